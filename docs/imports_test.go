@@ -37,6 +37,7 @@ var layers = map[string]int{
 	"node/internal/revocations": 3,
 	"node/internal/records":     0,
 	"node/internal/admissions":  1,
+	"node/internal/roles":       1,
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,
 	"node/internal/manifest":    1,

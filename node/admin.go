@@ -46,6 +46,10 @@ func (n adminBackend) Rule(ctx context.Context, req admin.RuleRequest) (admin.Ru
 	return n.evictor.Rule(ctx, req)
 }
 
+func (n adminBackend) ChangeRoles(ctx context.Context, req admin.RolesRequest) (admin.Ruled, error) {
+	return n.evictor.SetRoles(ctx, req)
+}
+
 func (n adminBackend) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
 	return n.evictor.Admissions(ctx, peer)
 }

@@ -24,6 +24,7 @@ type Event struct {
 	Detail   string    // human-readable description; the wording may change
 	Peer     pki.ID    // the peer concerned; zero if none
 	Name     string    // the peer's name, if known
+	Roles    pki.Roles // the peer's roles at that time, if it was in the view
 
 	// Broadcast and Payload are the name and content of the message in an [EventBroadcast]. Peer is
 	// the sender.
@@ -74,6 +75,9 @@ const (
 
 	// EventTags means that a peer changed its tags.
 	EventTags = string(gossip.KindTags)
+
+	// EventRoles means that the roles of a peer or of this node changed.
+	EventRoles = string(gossip.KindRoles)
 
 	// EventHandler means that an event handler failed. See [Node.HandlerFailed].
 	EventHandler = string(gossip.KindHandler)
@@ -157,6 +161,6 @@ func (n *Node) HandlerFailed(detail string, more ...any) {
 func eventOf(e admin.Event) Event {
 	return Event{
 		Sequence: e.Seq, Time: e.Time, Kind: string(e.Kind), Severity: string(e.Severity), Detail: e.Detail, Peer: e.Peer, Name: e.Name,
-		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Number: e.Number, sender: e.Sender,
+		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Number: e.Number, sender: e.Sender, Roles: e.Roles,
 	}
 }

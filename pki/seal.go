@@ -27,6 +27,7 @@ const (
 	DomainContact          Domain = "g2g/contact/v1"
 	DomainSignature        Domain = "g2g/signature/v1"
 	DomainRuling           Domain = "g2g/ruling/v1"
+	DomainGrant            Domain = "g2g/grant/v1"
 	DomainBroadcast        Domain = "g2g/broadcast/v1"
 	DomainQuery            Domain = "g2g/query/v1"
 	DomainManifest         Domain = "g2g/manifest/v1"

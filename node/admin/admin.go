@@ -43,6 +43,8 @@ type Node interface {
 	Revoke(ctx context.Context, id string) (pki.Nomination, error)
 	// Rule evicts a member or a token, or vouches for a member.
 	Rule(ctx context.Context, req RuleRequest) (Ruled, error)
+	// ChangeRoles replaces the roles of a member, or of the members of a token.
+	ChangeRoles(ctx context.Context, req RolesRequest) (Ruled, error)
 	// Admissions lists the members that any node has a record of and that match peer, if it is set.
 	Admissions(ctx context.Context, peer string) (Admissions, error)
 	// Audit reports the effect of each revocation record. With verify, it also asks other members.
@@ -190,6 +192,8 @@ type RuleRequest struct {
 	gossip.RuleRequest
 	DryRun bool     // return the plan without carrying it out
 	Sealed [][]byte // records that the founder key has signed, to be applied as they are
+
+	SignedGrants [][]byte // the same for the grants of the plan
 }
 
 // Ruled is the result of a [RuleRequest]. If the founder key is to sign, the plan has not been
@@ -202,6 +206,7 @@ type Ruled struct {
 
 // Admissions is a list of members that may be absent. See lookup.Admissions for Gap and Incomplete.
 type Admissions struct {
+	Grants     map[pki.ID][]access.Grant // about each member
 	Members    []access.Member
 	Gap        string
 	Incomplete []string

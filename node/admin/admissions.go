@@ -1,16 +1,12 @@
 package admin
 
 import (
-	"slices"
-
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
-
-// admissionsPerMessage keeps each message of an Admissions stream below MaxMessage.
-const admissionsPerMessage = 4096
 
 // Admissions lists the members that some node has a record of.
 func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
@@ -18,14 +14,18 @@ func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerSt
 	if err != nil {
 		return err
 	}
-	for members := range slices.Chunk(list.Members, admissionsPerMessage) {
-		part := &adminpb.AdmissionsResponse{}
-		for _, m := range members {
-			part.Members = append(part.Members, admissionOf(m))
+	part, size := &adminpb.AdmissionsResponse{}, 0
+	for i, m := range list.Members {
+		pb := admissionOf(m)
+		pb.Grants = grantsOf(list.Grants[m.ID])
+		part.Members = append(part.Members, pb)
+		if size += proto.Size(pb); size < MaxMessage/2 && i < len(list.Members)-1 {
+			continue
 		}
 		if err := stream.Send(part); err != nil {
 			return err
 		}
+		part, size = &adminpb.AdmissionsResponse{}, 0
 	}
 	return stream.Send(&adminpb.AdmissionsResponse{Gap: utf8Of(list.Gap), Incomplete: list.Incomplete})
 }
@@ -35,6 +35,8 @@ func admissionOf(m access.Member) *adminpb.Admission {
 		Id: m.ID.String(), Name: m.Name, Mode: m.Mode.String(), State: string(m.State), Nominator: m.Nominator.String(),
 		NominatorName: m.NominatorName, SeenMs: m.Seen, Ends: m.Ends, Action: string(m.Action),
 		FormerNames: m.Former(), EvictedMs: m.EvictedAt,
+		Roles: m.Roles.Roles.Names(), MayGrant: m.Roles.MayGrant.Names(),
+		RolesAfter: m.RolesAfter.Roles.Names(), MayGrantAfter: m.RolesAfter.MayGrant.Names(),
 	}
 	if !m.Token.IsZero() {
 		pb.TokenId = m.Token.String()

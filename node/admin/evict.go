@@ -56,7 +56,7 @@ func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
 		Reinstate: pb.GetReinstate(), DropAbsent: pb.GetDropAbsent(), Force: pb.GetForce(),
 	}
-	req.Sealed = signedRecords(pb.GetSealed(), pb.GetMoreSealed())
+	req.Sealed, req.SignedGrants = signedRecords(pb.GetSealed(), pb.GetMoreSealed()), pb.GetSignedGrants()
 	if pb != nil && pb.SeenWithinMs != nil {
 		req.SeenWithin = new(time.Duration(min(pb.GetSeenWithinMs(), maxSince)) * time.Millisecond)
 	}
@@ -81,7 +81,7 @@ func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 
 func vouchRequest(pb *adminpb.VouchRequest) (req RuleRequest, err error) {
 	req.Vouch, req.Founder, req.Sealed = true, pb.GetFounder(), signedRecords(pb.GetSealed(), pb.GetMoreSealed())
-	if len(req.Sealed) > 0 {
+	if req.SignedGrants = pb.GetSignedGrants(); len(req.Sealed) > 0 {
 		return req, nil
 	}
 	if pb.GetPeer() == "" {
@@ -106,20 +106,30 @@ func (s *service) rule(ctx context.Context, req RuleRequest) (*adminpb.EvictResp
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.EvictResponse{
-		Name: r.Name, Below: r.Below(req.RuleRequest), Old: r.Old, Network: r.Network.String(),
-		MemberCount: count(len(r.Members)), Unchanged: len(r.Rulings) == 0 && len(req.Sealed) == 0,
+	out := &adminpb.EvictResponse{Below: r.Below(req.RuleRequest), Unchanged: len(r.Rulings) == 0 && len(req.Sealed) == 0}
+	toSign := req.Founder && !req.DryRun
+	if last := len(r.Rulings) - 1; toSign && last >= 0 {
+		out.Payload = r.Rulings[last].Payload()
+		for _, record := range r.Rulings[:last] {
+			out.MorePayloads = append(out.MorePayloads, record.Payload())
+		}
 	}
+	return withPlan(out, r, toSign), nil
+}
+
+// withPlan adds the fields that all changes have to a response, and as many members as fit.
+func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictResponse {
+	out.Name, out.Old, out.Network, out.MemberCount = r.Name, r.Old, r.Network.String(), count(len(r.Members))
 	for _, warning := range r.Warnings {
 		out.Warnings = append(out.Warnings, utf8Of(warning))
 	}
 	if !r.Token.IsZero() {
 		out.TokenId = r.Token.String()
 	}
-	if last := len(r.Rulings) - 1; req.Founder && !req.DryRun && last >= 0 {
-		out.Payload = r.Rulings[last].Payload()
-		for _, record := range r.Rulings[:last] {
-			out.MorePayloads = append(out.MorePayloads, record.Payload())
+	out.Grants = grantsOf(r.Grants)
+	for _, g := range r.Grants {
+		if toSign {
+			out.GrantPayloads = append(out.GrantPayloads, g.Payload())
 		}
 	}
 	remaining := MaxMessage - proto.Size(out)
@@ -131,7 +141,7 @@ func (s *service) rule(ctx context.Context, req RuleRequest) (*adminpb.EvictResp
 		}
 		out.Members = append(out.Members, pb)
 	}
-	return out, nil
+	return out
 }
 
 // Rulings lists the revocation records and their effect.
@@ -180,6 +190,7 @@ func standingOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomi
 			n = &adminpb.Nomination{
 				TokenId: r.Token.String(), Mode: r.Mode.String(), NotAfter: r.Joins, Label: r.Name, Standing: true,
 				RevokedAt: status.RevokedAt, Ends: status.Ends, Used: count(status.Members),
+				Roles: status.Roles.Roles.Names(),
 			}
 			listed[r.Token], out = n, append(out, n)
 		}

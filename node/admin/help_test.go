@@ -367,3 +367,5 @@ func (f *fakeNode) Forget(context.Context, []pki.ID) (Forgotten, error) {
 }
 
 func (f *fakeNode) JoinRetry() error { return f.answer() }
+
+func (*fakeNode) ChangeRoles(context.Context, RolesRequest) (Ruled, error) { return Ruled{}, nil }

@@ -44,7 +44,9 @@ func tokensOf(p Picture, audit access.Audit) *adminpb.TokensResponse {
 	r := &adminpb.TokensResponse{}
 	for _, n := range p.Gossip.Nominations {
 		n.RevokedAt = cmp.Or(n.RevokedAt, audit.Tokens[n.TokenID()].RevokedAt)
-		r.Nominations = append(r.Nominations, nominationOf(n.Nomination, known))
+		pb, granted := nominationOf(n.Nomination, known), audit.Tokens[n.TokenID()].Roles
+		pb.Roles, pb.MayGrant = granted.Roles.Names(), granted.MayGrant.Names()
+		r.Nominations = append(r.Nominations, pb)
 	}
 	r.Nominations = append(r.Nominations, standingOf(p, known, audit)...)
 	if proto.Size(r) > MaxMessage {

@@ -50,7 +50,12 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 	if err := checkAddresses(pb.GetAt()); err != nil {
 		return fail(err)
 	}
+	roles, mayGrant, err := roleLists(pb.GetRoles(), pb.GetMayGrant())
+	if err != nil {
+		return fail(err)
+	}
 	return gossip.NominateRequest{
+		Roles: roles, MayGrant: mayGrant,
 		Mode: n.Mode, Life: time.Duration(n.NotAfter) * time.Second, Uses: n.Uses, For: n.For, Label: n.Label,
 		NoNominate: pb.GetNoNominate(), Addresses: pb.GetAt(), Standing: pb.GetStanding(),
 	}, nil

@@ -63,6 +63,7 @@ func (s *service) Nominate(ctx context.Context, pb *adminpb.NominateRequest) (*a
 		return nil, err
 	}
 	out := &adminpb.NominateResponse{Token: token.Reveal(), Nomination: nominationOf(n, s.names(ctx))}
+	out.Nomination.Roles, out.Nomination.MayGrant = req.Roles.Names(), req.MayGrant.Names()
 	if token.Standing() {
 		out.Nomination.Standing, out.Nomination.Ends = true, token.Ends()
 		if p, err := s.node.Picture(ctx); err == nil && p.Gossip != nil {

@@ -111,6 +111,10 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Clients, self.Active = clientsOf(g.Peers), count(len(g.Active))
 	self.MemberFrom, self.MemberUntil, self.Evicted = g.MemberFrom, g.MemberUntil, utf8Of(g.Evicted)
 	self.Converged, self.Isolated, self.Disagree = g.Converged, g.Isolated, namesOf(p).all(g.Disagree)
+	self.Roles, self.MayGrant, self.RolesState = g.Roles.Names(), g.MayGrant.Names(), "synchronizing"
+	if g.RolesSynchronized {
+		self.RolesState = "synchronized"
+	}
 	self.PartialView, self.Relay = g.PartialView, relayStatusOf(p)
 	return self
 }
@@ -153,7 +157,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
-	out.Offers, out.DirectLimitMs = offersOf(peer.Offers), millis(peer.DirectLimit)
+	out.Offers, out.DirectLimitMs, out.Roles = offersOf(peer.Offers), millis(peer.DirectLimit), peer.Roles.Names()
 	out.Relays, out.OffersRelay = relays.of(peer.Contact), peer.OffersRelay
 	dials := p.Dials[peer.ID]
 	out.Via, out.DialFailures = relays.via(peer.ID, dials.Via, out.Relays), dialFailuresOf(dials.Failures)

@@ -101,7 +101,7 @@ func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[ad
 func eventOf(e Event) *adminpb.Event {
 	out := &adminpb.Event{
 		Seq: e.Seq, TimeMs: unixMillis(e.Time), Kind: string(e.Kind), Severity: string(e.Severity), Name: utf8Of(e.Name), Detail: e.Detail,
-		Broadcast: e.Broadcast, Payload: []byte(e.Payload),
+		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Roles: e.Roles.Names(),
 	}
 	if !e.Peer.IsZero() {
 		out.Peer = e.Peer.String()

@@ -24,7 +24,8 @@ type AllowList struct {
 	entries string // escaped, and each followed by a space
 }
 
-// Allow returns a list of node IDs, or of [AnyMember]. With no entries, it allows no one.
+// Allow returns a list of node IDs, of roles in the form role:NAME, or of [AnyMember].
+// With no entries, it allows no one.
 //
 // A list refuses an ID that was evicted and has joined again. An entry of the form ID@TIME, with a
 // time in RFC 3339 format, disregards the evictions up to that time.
@@ -50,8 +51,8 @@ func (a AllowList) Entries() (entries []string) {
 	return entries
 }
 
-// Validate returns an error unless every entry is a full node ID or [AnyMember]. Names and tags are
-// not accepted, because each member chooses its own.
+// Validate returns an error unless every entry is a full node ID, role:NAME or [AnyMember]. Names and
+// tags are not accepted, because each member chooses its own.
 func (a AllowList) Validate() error {
 	entries := a.Entries()
 	if len(entries) > MaxAllow {
@@ -60,10 +61,14 @@ func (a AllowList) Validate() error {
 	for _, entry := range entries {
 		switch m, err := allow.ParseEntry(entry); {
 		case err == nil || entry == AnyMember:
+		case strings.HasPrefix(entry, allow.RolePrefix):
+			if err := pki.CheckName(strings.TrimPrefix(entry, allow.RolePrefix)); err != nil {
+				return fmt.Errorf("allow entry %s: role %w", quoted(entry), err)
+			}
 		case !m.ID.IsZero():
 			return fmt.Errorf("allow entry for %s: what follows @ is not a time such as 2026-01-02T15:04:05Z", m.ID.Short())
 		default:
-			return fmt.Errorf(`allow entry %s is neither a full node ID nor "*"`, quoted(entry))
+			return fmt.Errorf(`allow entry %s is not a full node ID, role:NAME or "*"`, quoted(entry))
 		}
 	}
 	return nil
@@ -91,6 +96,9 @@ func (a AllowList) IDs() (ids []pki.ID, everyone bool) {
 	return ids, false
 }
 
+// Roles returns the roles that the list names, or none if it allows all members.
+func (a AllowList) Roles() []string { return allow.Of(a).Roles() }
+
 // Matcher returns a function that reports whether an entry matches a member. It does not consider
-// evictions.
+// evictions or roles.
 func (a AllowList) Matcher() func(pki.ID) bool { return allow.Of(a).Matches }

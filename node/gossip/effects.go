@@ -17,6 +17,7 @@ type Effects struct {
 	Sends   []Send
 	Visits  []Visit
 	Trust   bool // Machine.Trust has changed
+	Roles   bool // Machine.Roles, Machine.RolesSynchronized or this node's chain has changed
 	Order   bool // Machine.Order has changed
 	Links   bool // the active peers have changed, or a dead peer has sent a heartbeat
 	Notices []Notice
@@ -124,6 +125,7 @@ type Notice struct {
 	Unproven  bool   // for KindRefused, the client did not prove that it holds a token
 
 	Sender *pki.Chain // for KindBroadcast, the sender's admission chain
+	Roles  pki.Roles  // of the peer, if it is in the view; for an evicted one, those that it would have
 }
 
 // Kind identifies the type of an event.
@@ -163,6 +165,7 @@ const (
 	KindBackend    Kind = "backend"     // the backend of one of this node's routes failed or recovered
 	KindDenied     Kind = "denied"      // an allow list refused a call or a provider
 	KindOverloaded Kind = "overloaded"  // this node ended calls to stay within proxy.memory
+	KindRoles      Kind = "roles"       // the roles of a peer or of this node changed
 	KindRelay      Kind = "relay"       // this node took or lost a relay, or a relay reached a limit
 )
 
@@ -172,7 +175,7 @@ func Kinds() []Kind {
 		KindAlive, KindLate, KindDead, KindForgotten, KindLeft, KindReachable, KindUnreached, KindNominated, KindAdmitted, KindRefused, KindRevoked,
 		KindRotated, KindAddress, KindClone, KindMisbehaved, KindHalted, KindRegrouped, KindOrder, KindIsolated, KindDisk, KindEvicted, KindVouched,
 		KindMembership, KindDiffering, KindAlike, KindBroadcast, KindTags, KindHandler, KindDimension,
-		KindBackend, KindDenied, KindOverloaded, KindRelay,
+		KindBackend, KindDenied, KindOverloaded, KindRelay, KindRoles,
 	}
 }
 
@@ -219,10 +222,10 @@ func (m *Machine) emit(k Kind, s Severity, peer pki.ID, format string, args ...a
 	m.emitEvent(Notice{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
 }
 
-// emitEvent emits an event, adding the peer's name if it is known.
+// emitEvent emits an event, adding the peer's name and roles if they are known.
 func (m *Machine) emitEvent(n Notice) {
 	if e := m.view.Get(n.Peer); e != nil {
-		n.Name = e.Name
+		n.Name, n.Roles = e.Name, m.rolesOf(e.Chain).Roles
 	}
 	m.effects.Notices = append(m.effects.Notices, n)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/internal/summary"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/rulings"
@@ -162,6 +163,7 @@ type Machine struct {
 	saves       [NumRecordKinds]saveState
 	tokens      *tokens.Table
 	rulings     evictions
+	grants      grants
 	revoked     revoked
 	admissions  admissionRecord
 	catchUp     catchUp
@@ -189,6 +191,8 @@ type call struct {
 	held  []*view.Entry // for an exchange, the peer at each index of the digest; nil for this node
 	again bool          // it repeats a push that failed
 	trial *trial        // of a ReachRequest that tests whether this node needs relays
+
+	collected *collected // for a pull of grants that continues an earlier one
 }
 
 // calls holds the requests in flight by number.
@@ -226,9 +230,11 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	}, now)
 	m.tokens = m.newTokens(now, saved)
 	m.rulings.Table = rulings.New(cfg.Identity.Key(), saved.Rulings)
+	m.grants.Table, m.effects.Roles = roles.New(cfg.Identity.Key(), m.rulings.Table, saved.Grants), true
 	m.revoked = newRevoked(now, saved.Revocations)
 	m.openAdmissions(now, saved)
 	m.beginCatchUp()
+	m.beginGrantSync(now)
 	m.openBroadcasts(now, saved.Tables)
 	m.records = m.newRecordTables()
 	m.view.Keep(cfg.DeadKeep)
@@ -317,6 +323,7 @@ func (m *Machine) Advance(now time.Time) {
 // check evaluates the peers. If a round is due, it also sends the ring probe.
 func (m *Machine) check(now time.Time) {
 	round := !now.Before(m.nextRound)
+	m.checkGrantSync(now)
 	m.evaluate(now)
 	if round {
 		m.probeSuccessor(now)

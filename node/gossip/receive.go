@@ -86,7 +86,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 		m.exchanged(now, c, resp)
 		m.cfg.Spare.recycle(c.held)
 	case PullResponse:
-		m.pulled(now, c.to, resp)
+		m.pulled(now, c, resp)
 	case ProbeResponse:
 		m.probed(now, c, resp)
 	case HintResponse:
@@ -132,6 +132,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	}
 	if how == Absent {
 		m.caughtUpWith(now, c.to, false)
+		m.absentForSync(now, c.to)
 	}
 	a.failures++
 	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)

@@ -74,9 +74,15 @@ func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullR
 }
 
 // pulled handles the response to a pull.
-func (m *Machine) pulled(now time.Time, from pki.ID, resp PullResponse) {
+func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
+	from, changed, done := c.to, false, true
 	t, p := &m.records[resp.Kind], &m.peerState(from).pulls[resp.Kind]
-	if !t.take(now, from, resp.Records) {
+	if t.collect == nil {
+		changed = t.take(now, from, resp.Records)
+	} else if changed, done = t.collect(now, c, resp.Records); !done {
+		return
+	}
+	if !changed {
 		p.empty = [2]uint64{p.hash, t.hash()}
 	} else if t.pullAll && p.hash != t.hash() {
 		m.pull(now, resp.Kind, from, Records{})

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -21,6 +22,7 @@ const (
 	Rulings                       // revocation records: evictions and standing tokens
 	Revocations                   // certificate revocations
 	Broadcasts
+	Grants // of roles
 	NumRecordKinds
 )
 
@@ -30,6 +32,7 @@ func (m *Machine) newRecordTables() [NumRecordKinds]recordTable {
 		Rulings:     m.rulingTable(),
 		Revocations: m.revocationTable(),
 		Broadcasts:  m.broadcastTable(),
+		Grants:      m.grantTable(),
 	}
 }
 
@@ -56,6 +59,9 @@ type recordTable struct {
 	shouldPull func(now time.Time, peer *view.Entry, hash uint64) (offered Records, ok bool)
 	// pullAll repeats a pull at once for as long as it brings new records.
 	pullAll bool
+	// collect handles the response to a pull in place of take, for a kind that applies several
+	// responses together. It makes the next pull itself, unless done is true.
+	collect func(now time.Time, c *call, in Records) (changed, done bool)
 	// synced is called when a peer has nothing more to pull. Confirmed is false if that is because
 	// the peer lacks the feature.
 	synced func(now time.Time, peer pki.ID, confirmed bool)
@@ -75,6 +81,8 @@ type Records struct {
 	Rulings     []rulings.Sealed
 	Revocations []*view.Contact // member records that revoke certificates
 	Broadcasts  []broadcasts.Sealed
+	Grants      []roles.Signed
+	More        bool // in a response, the peer has more grants than fit
 }
 
 func (r Records) counts() [NumRecordKinds]int {
@@ -83,6 +91,7 @@ func (r Records) counts() [NumRecordKinds]int {
 		Rulings:     len(r.Rulings),
 		Revocations: len(r.Revocations),
 		Broadcasts:  len(r.Broadcasts),
+		Grants:      len(r.Grants),
 	}
 }
 
@@ -95,6 +104,7 @@ func (r Records) without(w *Withheld) Records {
 	r.Nominations = omit(r.Nominations, w.keys[Nominations], nominationKey)
 	r.Rulings = omit(r.Rulings, w.keys[Rulings], rulings.Sealed.Hash)
 	r.Broadcasts = omit(r.Broadcasts, w.keys[Broadcasts], broadcasts.Sealed.Hash)
+	r.Grants = omit(r.Grants, w.keys[Grants], roles.Signed.Hash)
 	return r
 }
 
@@ -104,6 +114,7 @@ type Tables struct {
 	Revocations []*view.Contact
 	Broadcasts  []broadcasts.Sealed // only those that have been delivered
 	Heard       []broadcasts.ID     // of the delivered broadcasts, including recently expired ones
+	Grants      []roles.Signed
 }
 
 // Update replaces the tables that s changes.
@@ -116,6 +127,9 @@ func (t *Tables) Update(s Save) {
 	}
 	if s.Changed[Broadcasts] {
 		t.Broadcasts = s.Broadcasts
+	}
+	if s.Changed[Grants] {
+		t.Grants = s.Grants
 	}
 	if s.HeardChanged {
 		t.Heard = s.Heard

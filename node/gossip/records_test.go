@@ -12,7 +12,7 @@ import (
 )
 
 // kindNames holds the name of each kind's RPC.
-var kindNames = [NumRecordKinds]string{"Nominations", "Rulings", "Revocations", "Broadcasts"}
+var kindNames = [NumRecordKinds]string{"Nominations", "Rulings", "Revocations", "Broadcasts", "Grants"}
 
 // A recordCase is what TestRecordKinds needs to know about one kind of record.
 type recordCase struct {
@@ -51,6 +51,12 @@ var recordCases = [NumRecordKinds]recordCase{
 	Broadcasts: {
 		sign: func(a *actor) error { return a.Broadcast(a.w.now, "hello", nil) },
 		held: func(a *actor) int { return len(a.broadcasts.Heard()) },
+	},
+	Grants: {
+		sign: func(a *actor) error {
+			return a.SignGrants(a.w.now, pki.Grant{Chain: nobody(len(a.grants.All())), Version: 1})
+		},
+		held: func(a *actor) int { return len(a.grants.All()) },
 	},
 }
 

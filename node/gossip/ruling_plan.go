@@ -33,6 +33,7 @@ var (
 func (m *Machine) Facts(now time.Time, reported []admissions.Record) access.Facts {
 	return access.Facts{
 		Now: now, Founder: m.cfg.Genesis.Founder, Existing: m.rulings.All(), Nominations: m.tokens.Nominations(),
+		Granted:    m.grants.Set(),
 		Admissions: slices.Concat(m.Admissions(now).Records, reported),
 	}
 }
@@ -72,7 +73,7 @@ func (m *Machine) Plan(now time.Time, req RuleRequest, reported []admissions.Rec
 			"even after their memberships expire: "+strings.Join(old, ", "))
 	}
 	if m.Stranded() {
-		plan.Warnings = append(plan.Warnings, "this node is isolated, so no other member enforces the change until it reconnects")
+		plan.Warnings = append(plan.Warnings, warnStranded)
 	}
 	return plan, nil
 }
@@ -86,6 +87,8 @@ func (m *Machine) PeersWithout(feature uint32) (names []string) {
 	}
 	return names
 }
+
+const warnStranded = "this node is isolated, so no other member enforces the change until it reconnects"
 
 var errClientRules = access.Refusal(
 	"a client-mode node cannot distribute revocation records; use the founder key on a server-mode node")

@@ -40,8 +40,11 @@ func (m *Machine) rulingTable() recordTable {
 		prune:   m.pruneRulings,
 		export:  func(t *Tables) { t.Rulings = m.rulings.All() },
 
-		pullAll: true, synced: m.caughtUpWith,
-		feature: view.FeatureRulings, membersOnly: true,
+		synced: func(now time.Time, peer pki.ID, confirmed bool) {
+			m.caughtUpWith(now, peer, confirmed)
+			m.syncedWith(now, peer, Rulings, confirmed)
+		},
+		pullAll: true, feature: view.FeatureRulings, membersOnly: true,
 	}
 }
 
@@ -86,7 +89,7 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	if len(taken) == 0 {
 		return 0
 	}
-	m.effects.Trust, m.admissions.history = true, nil
+	m.rulingsChanged()
 	m.tableChanged(now, Rulings, from)
 	if from == m.id {
 		m.effects.signed.add(Rulings, keys(taken, rulings.Sealed.Hash))
@@ -101,6 +104,14 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	m.reportDiscarded(own)
 	m.enforceRulings(now)
 	return len(taken)
+}
+
+// rulingsChanged renews what is derived from the revocation records.
+func (m *Machine) rulingsChanged() {
+	m.effects.Trust, m.admissions.history = true, nil
+	old := m.grants.Set()
+	m.grants.Refresh()
+	m.rolesChanged(old)
 }
 
 // reportDiscarded warns of each of this node's records that the table no longer holds.
@@ -244,7 +255,7 @@ func (m *Machine) CheckRenewal(now time.Time, c pki.Chain) error {
 
 // RenewMembership replaces the admission chain with a newer one, which the next member record carries.
 func (m *Machine) RenewMembership(now time.Time, c pki.Chain) {
-	m.cfg.Chain = c
+	m.cfg.Chain, m.effects.Roles = c, true
 	_, until := m.Membership()
 	token, _ := c.StandingToken()
 	m.emit(KindMembership, Info, pki.ID{}, "renewed until %s with standing token %s",
@@ -255,7 +266,8 @@ func (m *Machine) RenewMembership(now time.Time, c pki.Chain) {
 // pruneRulings drops outdated records and evicts the peers whose membership has expired.
 func (m *Machine) pruneRulings(now time.Time) {
 	if m.rulings.Forget(now) {
-		m.effects.Save.Changed[Rulings], m.effects.Trust, m.admissions.history = true, true, nil
+		m.effects.Save.Changed[Rulings] = true
+		m.rulingsChanged()
 	}
 	m.enforceRulings(now)
 }

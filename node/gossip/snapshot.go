@@ -51,6 +51,9 @@ type Snapshot struct {
 	InboundError string        // why peers cannot connect to this node; empty unless that is confirmed
 	TokenExpiry  int64         // when this node's standing token expires, in Unix seconds; 0 for none
 	Relay        RelayStatus   // whether and how this node is reached through relays
+
+	Roles, MayGrant   pki.Roles // that this node holds, and that it may grant
+	RolesSynchronized bool      // see Machine.RolesSynchronized
 }
 
 // A Peer is an entry of the view, together with this node's measurements of that peer.
@@ -60,6 +63,8 @@ type Peer struct {
 	Comparable bool          // whether Distance is valid
 	Age        time.Duration // age of the peer's latest heartbeat
 	Active     bool          // whether this node gossips with the peer directly
+
+	Roles pki.Roles // that the peer holds
 
 	Path     Path // RTT measurements and latency group
 	Position int  // position in the query order, starting at 1; 0 if not in the order
@@ -84,6 +89,8 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		Nominations: m.tokens.Nominations(), Rulings: m.rulings.All(),
 	}
 	s.MemberFrom, s.MemberUntil = m.Membership()
+	own := m.grants.Set().Of(m.cfg.Chain)
+	s.Roles, s.MayGrant, s.RolesSynchronized = own.Roles, own.MayGrant, m.RolesSynchronized()
 	s.Evicted, s.Missing = m.Evicted(now), m.missing(now)
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
@@ -162,6 +169,9 @@ func (m *Machine) Isolated() bool {
 func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
 	p := Peer{Entry: *e, Age: e.Age(now), Active: m.Active(e.ID), Own: a.Own, Trusted: a.Trusted, Suspect: a.Suspect}
 	p.Distance, p.Comparable = m.ownSummary.Distance(e)
+	if e.State != view.Evicted {
+		p.Roles = m.rolesOf(e.Chain).Roles
+	}
 	p.Failures, p.Witnesses = m.detector.Against(e.ID)
 	p.Limit, p.DirectLimit, p.Verdict = m.detector.Limit(e), m.detector.DirectLimit(e), m.detector.Verdict(e)
 	return p

@@ -71,6 +71,27 @@ func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.N
 	if why := m.lostMembership(now); why != "" {
 		return pki.Token{}, pki.Nomination{}, access.Refusal("nominate: this node is no longer a member: " + why)
 	}
+	if req.Roles.IsZero() && req.MayGrant.IsZero() {
+		return m.nominate(now, req)
+	}
+	if err := access.New(m.Facts(now, nil)).CheckAuthority(m.cfg.Chain, req.Roles.Union(req.MayGrant)); err != nil {
+		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
+	}
+	req.NoNominate = req.MayGrant.IsZero()
+	token, n, err := m.nominate(now, req)
+	if err != nil {
+		return token, n, err
+	}
+	g := pki.Grant{
+		Token: token.ID(), Version: pki.Ruling{}.Next(now), Until: token.Ends(), Name: req.Label, Roles: req.Roles, MayGrant: req.MayGrant,
+	}
+	if err := m.SignGrants(now, g); err != nil { // no one learns the token's secret
+		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
+	}
+	return token, n, nil
+}
+
+func (m *Machine) nominate(now time.Time, req NominateRequest) (pki.Token, pki.Nomination, error) {
 	if req.Standing {
 		return m.nominateStanding(now, req)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -117,31 +118,19 @@ func TestSpreadsIsRateLimitedPerSigner(t *testing.T) {
 		after  time.Duration
 		want   int
 	}{
-		{"initial burst", child, 0, spreadAtOnce},
-		{"another signer", root, 0, spreadAtOnce},
+		{"initial burst", child, 0, records.PushBurst},
+		{"another signer", root, 0, records.PushBurst},
 		{"one per second", child, 3 * time.Second, 3},
-		{"burst after an idle hour", child, time.Hour, spreadAtOnce},
+		{"burst after an idle hour", child, time.Hour, records.PushBurst},
 	} {
 		got := 0
-		for range 2 * spreadAtOnce {
+		for range 2 * records.PushBurst {
 			if table.Spreads(now.Add(step.after), step.signer.Key()) {
 				got++
 			}
 		}
 		if got != step.want {
 			t.Errorf("%s: %d records forwarded, want %d", step.name, got, step.want)
-		}
-	}
-}
-
-func TestRateLimitersAreBounded(t *testing.T) {
-	table := tableWith()
-	for i := range 2 * Max {
-		if !table.Spreads(now, pki.Key(nodeID(i))) {
-			t.Fatalf("the first record of signer %d was not forwarded", i)
-		}
-		if len(table.spread) > Max {
-			t.Fatalf("table tracks %d signers, limit is %d", len(table.spread), Max)
 		}
 	}
 }

@@ -12,8 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -23,7 +21,6 @@ const (
 	Max           = 2048
 	MaxBytes      = 4 << 20               // total size of the records
 	MaxBatchBytes = records.MaxBatchBytes // per message
-	spreadAtOnce  = 64                    // burst of one signer's records that is pushed; then one per second
 	keptFor       = 30 * 24 * time.Hour   // after a record expires, to outlast any clock error
 )
 
@@ -70,12 +67,12 @@ type Table struct {
 	hashes  []uint64 // of the entries, ascending
 	hash    uint64
 	set     *pki.Rulings
-	spread  map[pki.Key]*rate.Limiter
+	pushes  records.PushLimit
 }
 
 // New returns a table with the saved records.
 func New(self pki.Key, saved []Sealed) *Table {
-	t := &Table{self: self, entries: map[key]entry{}, spread: map[pki.Key]*rate.Limiter{}}
+	t := &Table{self: self, entries: map[key]entry{}}
 	for _, s := range saved {
 		t.put(s)
 	}
@@ -116,13 +113,16 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 // which an ancestor or the founder key has since reinstated it. The reinstatement could not list the
 // effects of s, because members reject the calls of an evicted node.
 func (t *Table) discarded(s Sealed) bool {
-	if !s.Out && s.Node.IsZero() { // announces a standing token
-		return false
-	}
-	signer := s.Sealer.ID()
-	return slices.ContainsFunc(s.Chain.Links(), func(a pki.Admission) bool {
+	return (s.Out || !s.Node.IsZero()) && t.Discards(s.Chain, s.Version) // not if it announces a standing token
+}
+
+// Discards reports whether the owner of chain was evicted at a time in Unix milliseconds, according
+// to the record that has since reinstated it.
+func (t *Table) Discards(chain pki.Chain, at uint64) bool {
+	signer := chain.Subject().ID()
+	return slices.ContainsFunc(chain.Links(), func(a pki.Admission) bool {
 		vouch := t.entries[key{signer: a.Nominator, node: signer}]
-		return !vouch.Out && vouch.Joins > 0 && s.Version/1000 >= uint64(vouch.Joins) && s.Version < vouch.Version
+		return !vouch.Out && vouch.Joins > 0 && at/1000 >= uint64(vouch.Joins) && at < vouch.Version
 	})
 }
 
@@ -272,17 +272,7 @@ func (t *Table) Held(signer pki.Key, about pki.Ruling) (pki.Ruling, bool) {
 
 // Spreads reports whether a signer's new record may be pushed. Exchanges spread the rest of a
 // flood.
-func (t *Table) Spreads(now time.Time, signer pki.Key) bool {
-	l := t.spread[signer]
-	if l == nil {
-		if len(t.spread) >= Max {
-			clear(t.spread)
-		}
-		l = rate.NewLimiter(1, spreadAtOnce)
-		t.spread[signer] = l
-	}
-	return l.AllowN(now, 1)
-}
+func (t *Table) Spreads(now time.Time, signer pki.Key) bool { return t.pushes.Allow(now, signer) }
 
 func outdated(r pki.Ruling, now time.Time) bool {
 	return r.Until != 0 && now.Add(-keptFor).Unix() > r.Until

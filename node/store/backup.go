@@ -65,6 +65,9 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 			m.Files, sources[SamplesFile] = append(m.Files, BackupFile{SamplesFile, samples.size}), samples
 		}
 	}
+	if !m.Has(GrantsFile) {
+		m.Format = 1 // which earlier versions can restore
+	}
 	if err := m.check(); err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ import (
 // A backup is a gzip-compressed tar archive of regular files in backupPrefix: the manifest, the
 // files that it lists, in that order, and the checksums of all of these in the format of sha256sum.
 const (
-	backupFormat    = 1
+	backupFormat    = 2 // adds GrantsFile; a backup without that file has format 1
 	backupPrefix    = "g2g-backup/"
 	backupManifest  = "manifest.json"
 	backupChecksums = "SHA256SUMS"
@@ -248,11 +248,11 @@ func (b *backupReader) manifest() (m BackupManifest, err error) {
 	switch {
 	case m.Format > backupFormat:
 		b.notCorrupt = true
-		return m, fmt.Errorf("unsupported backup format %d (expected %d); "+
+		return m, fmt.Errorf("unsupported backup format %d (maximum %d); "+
 			"use the g2g version that made the backup, or a newer one", m.Format, backupFormat)
 	case err != nil:
 		return m, fmt.Errorf("%s: %w", backupManifest, err)
-	case m.Format != backupFormat:
+	case m.Format < 1:
 		return m, errors.New(backupManifest + " has no format version")
 	}
 	return m, m.check()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -26,11 +27,13 @@ type tableFile struct {
 	decode func(*wire.Gate, []byte, *gossip.Tables) error
 	// merge combines a backup's table with that of the directory that it replaces.
 	merge func(r *restore, backup, target gossip.Tables) gossip.Tables
+	// discard, if set, empties a table that could be read only in part.
+	discard func(*gossip.Tables)
 }
 
 // tableFiles lists the files that are saved, loaded, backed up and restored as tables. Nominations
 // are in the state file instead, and broadcastsFile is not backed up.
-var tableFiles = []tableFile{rulingsFile, revocationsFile}
+var tableFiles = []tableFile{rulingsFile, revocationsFile, grantsFile}
 
 var rulingsFile = tableFile{
 	recordFormat: recordFormat{name: RulingsFile, header: "g2g rulings 1\n", maxRecords: rulings.Max, maxBytes: 2 * rulings.MaxBytes},
@@ -89,6 +92,29 @@ var revocationsFile = tableFile{
 	},
 }
 
+var grantsFile = tableFile{
+	recordFormat: recordFormat{name: GrantsFile, header: "g2g grants 1\n", maxRecords: roles.Max + roles.MaxDropped, maxBytes: 64 << 20},
+	kind:         gossip.Grants, what: "grants",
+	encode: func(t gossip.Tables) (records [][]byte) {
+		for _, s := range t.Grants {
+			records = append(records, wire.EncodeGrant(s))
+		}
+		return records
+	},
+	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
+		s, err := gate.ParseGrant(record)
+		if err == nil {
+			t.Grants = append(t.Grants, s)
+		}
+		return err
+	},
+	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
+		self := r.identity.Key()
+		return gossip.Tables{Grants: roles.New(self, rulings.New(self, nil), slices.Concat(backup.Grants, target.Grants)).All()}
+	},
+	discard: func(t *gossip.Tables) { t.Grants = nil }, // one of the lost grants may have removed a role
+}
+
 // secondCopy describes the copy that each of tableFiles has. A node that lost these records would
 // accept members that it has evicted, and no peer might be left to tell it. The copy is not backed up.
 func (f tableFile) secondCopy() recordFormat {
@@ -110,6 +136,10 @@ func (d *Dir) saveTable(f tableFile, t gossip.Tables) error {
 func (d *Dir) readTable(f tableFile, file recordFormat, genesis pki.Genesis, t *gossip.Tables) error {
 	gate := wire.NewGate(genesis)
 	err := d.readRecords(file, func(record []byte) error { return f.decode(gate, record, t) })
+	if err != nil && f.discard != nil {
+		f.discard(t)
+		return fmt.Errorf("%s is damaged (the %s will be fetched from peers): %w", file.name, f.what, err)
+	}
 	if err != nil {
 		return fmt.Errorf("%s is damaged after %d %s (the rest will be fetched from peers): %w", file.name, len(f.encode(*t)), f.what, err)
 	}

@@ -37,6 +37,10 @@ type Request struct {
 	NoNominate bool     // nodes that join with it may not nominate
 	Addresses  []string // registration addresses to put in the token
 	Standing   bool     // the token works without its nominator, and ignores Uses, For and NoNominate
+
+	// Roles are those that nodes hold if they join with the token. Without MayGrant, they imply NoNominate.
+	// MayGrant are those that the nodes may give to themselves and to their descendants.
+	Roles, MayGrant pki.Roles
 }
 
 // Nominate issues a token. Only the caller gets the secret; the table keeps the nomination.

@@ -37,6 +37,7 @@ func Table() []Rule {
 		{Method: gossippb.Gossip_Query_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Rulings_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Revocations_FullMethodName, Client: true, Server: true},
+		{Method: gossippb.Gossip_Grants_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Broadcasts_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Push_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Nominations_FullMethodName, Server: true},

@@ -86,6 +86,11 @@ func (s *GossipService) Rulings(ctx context.Context, pb *gossippb.RulingsRequest
 	return serve[*gossippb.RulingsResponse](ctx, s, pb)
 }
 
+// Grants returns the grants that the caller lacks.
+func (s *GossipService) Grants(ctx context.Context, pb *gossippb.GrantsRequest) (*gossippb.GrantsResponse, error) {
+	return serve[*gossippb.GrantsResponse](ctx, s, pb)
+}
+
 // Revocations handles the Revocations RPC.
 func (s *GossipService) Revocations(ctx context.Context, pb *gossippb.RevocationsRequest) (*gossippb.RevocationsResponse, error) {
 	return serve[*gossippb.RevocationsResponse](ctx, s, pb)
@@ -198,6 +203,8 @@ func Ask(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, re
 		pb, err = client.Probe(ctx, encoded, options...)
 	case *gossippb.HintRequest:
 		pb, err = client.Hint(ctx, encoded, options...)
+	case *gossippb.GrantsRequest:
+		pb, err = client.Grants(ctx, encoded, options...)
 	case *gossippb.RulingsRequest:
 		pb, err = client.Rulings(ctx, encoded, options...)
 	case *gossippb.RevocationsRequest:

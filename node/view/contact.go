@@ -40,10 +40,11 @@ const (
 	FeatureSignedQueries   = 512  // the proof field of a query
 	FeatureManifests       = 1024 // sample labels and manifests in transfers
 	FeatureAbsences        = 2048 // reports of missing members in pushes
+	FeatureGrants          = 4096 // grants of roles
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
-		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences
+		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

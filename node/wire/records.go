@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -22,33 +23,34 @@ type exchange interface {
 	GetRulingsHash() uint64
 	GetRevocationsHash() uint64
 	GetBroadcastsHash() uint64
+	GetGrantsHash() uint64
 }
 
 func recordHashes(pb exchange) gossip.Hashes {
 	return gossip.Hashes{
 		gossip.Nominations: pb.GetNominationsHash(), gossip.Rulings: pb.GetRulingsHash(),
-		gossip.Revocations: pb.GetRevocationsHash(), gossip.Broadcasts: pb.GetBroadcastsHash(),
+		gossip.Revocations: pb.GetRevocationsHash(), gossip.Broadcasts: pb.GetBroadcastsHash(), gossip.Grants: pb.GetGrantsHash(),
 	}
 }
 
 func exchangeRequestWith(h gossip.Hashes) *gossippb.ExchangeRequest {
 	return &gossippb.ExchangeRequest{
 		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
-		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts],
+		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts], GrantsHash: h[gossip.Grants],
 	}
 }
 
 func exchangeResponseWith(h gossip.Hashes) *gossippb.ExchangeResponse {
 	return &gossippb.ExchangeResponse{
 		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
-		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts],
+		RevocationsHash: h[gossip.Revocations], BroadcastsHash: h[gossip.Broadcasts], GrantsHash: h[gossip.Grants],
 	}
 }
 
 func pushRequestWith(r gossip.Records) *gossippb.PushRequest {
 	return &gossippb.PushRequest{
 		Rulings: encodeAll(r.Rulings, rulingMessage), Revocations: envelopes(r.Revocations),
-		Broadcasts: encodeAll(r.Broadcasts, broadcastMessage),
+		Broadcasts: encodeAll(r.Broadcasts, broadcastMessage), Grants: encodeAll(r.Grants, grantMessage),
 	}
 }
 
@@ -57,6 +59,9 @@ func (g *Gate) pushedRecords(now time.Time, pb *gossippb.PushRequest) (r gossip.
 		return r, err
 	}
 	if r.Revocations, err = g.revocations(now, pb.GetRevocations()); err != nil {
+		return r, err
+	}
+	if r.Grants, err = g.grants(pb.GetGrants()); err != nil {
 		return r, err
 	}
 	r.Broadcasts, err = g.broadcasts(pb.GetBroadcasts())
@@ -72,6 +77,8 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 		return &gossippb.RulingsRequest{Held: held}
 	case gossip.Revocations:
 		return &gossippb.RevocationsRequest{Held: held}
+	case gossip.Grants:
+		return &gossippb.GrantsRequest{Held: held}
 	case gossip.Broadcasts:
 		return &gossippb.BroadcastsRequest{Held: held, Told: encodeAll(m.Offered.Broadcasts, broadcastMessage)}
 	}
@@ -86,6 +93,8 @@ func encodePullResponse(m gossip.PullResponse) proto.Message {
 		return &gossippb.RulingsResponse{Rulings: encodeAll(m.Rulings, rulingMessage)}
 	case gossip.Revocations:
 		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations)}
+	case gossip.Grants:
+		return &gossippb.GrantsResponse{Grants: encodeAll(m.Grants, grantMessage), More: m.More}
 	case gossip.Broadcasts:
 		return &gossippb.BroadcastsResponse{Broadcasts: encodeAll(m.Broadcasts, broadcastMessage)}
 	}
@@ -104,6 +113,9 @@ func (g *Gate) pullRequest(pb proto.Message) (m gossip.PullRequest, name string,
 	case *gossippb.RevocationsRequest:
 		m.Kind, name = gossip.Revocations, "certificate revocations"
 		m.Held, err = hashes(pb.GetHeld(), revocations.Max)
+	case *gossippb.GrantsRequest:
+		m.Kind, name = gossip.Grants, "grants"
+		m.Held, err = hashes(pb.GetHeld(), roles.MaxHashes)
 	case *gossippb.BroadcastsRequest:
 		m.Kind, name = gossip.Broadcasts, "broadcasts"
 		if m.Held, err = hashes(pb.GetHeld(), broadcasts.Max); err == nil {
@@ -125,6 +137,9 @@ func (g *Gate) pullResponse(now time.Time, pb proto.Message) (m gossip.PullRespo
 	case *gossippb.RevocationsResponse:
 		m.Kind, name = gossip.Revocations, "certificate revocations response"
 		m.Revocations, err = g.revocations(now, pb.GetRevocations())
+	case *gossippb.GrantsResponse:
+		m.Kind, m.More, name = gossip.Grants, pb.GetMore(), "grants response"
+		m.Grants, err = g.grants(pb.GetGrants())
 	case *gossippb.BroadcastsResponse:
 		m.Kind, name = gossip.Broadcasts, "broadcasts response"
 		m.Broadcasts, err = g.broadcasts(pb.GetBroadcasts())

@@ -28,18 +28,21 @@ func (g *Gate) ruling(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
 	if s.Statement, err = ParseEnvelope(pb.GetStatement()); err != nil {
 		return s, err
 	}
-	if s.Statement.Key == g.genesis.Founder {
-		if len(pb.GetChain()) > 0 {
-			return s, errors.New("a record signed by the founder key must not include an admission chain")
-		}
-	} else if s.Chain, err = g.signerChain(pb.GetChain(), s.Statement.Key); err != nil {
+	if s.Chain, err = g.signerChain(pb.GetChain(), s.Statement.Key); err != nil {
 		return s, err
 	}
 	s.Ruling, err = pki.OpenRuling(s.Statement, g.network)
 	return s, err
 }
 
+// signerChain verifies the chain that comes with a record. It is zero for the founder key.
 func (g *Gate) signerChain(b []byte, key pki.Key) (pki.Chain, error) {
+	if key == g.genesis.Founder {
+		if len(b) > 0 {
+			return pki.Chain{}, errors.New("a record signed by the founder key must not include an admission chain")
+		}
+		return pki.Chain{}, nil
+	}
 	chain, err := g.chain(b)
 	switch {
 	case err != nil:
@@ -58,15 +61,11 @@ func rulingMessage(s rulings.Sealed) *gossippb.Ruling {
 
 // ParseRuling verifies a record from EncodeRuling as strictly as one from a peer.
 func (g *Gate) ParseRuling(b []byte) (rulings.Sealed, error) {
-	if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
-		return rulings.Sealed{}, errors.New("read revocation record: truncated record")
-	}
-	end := 2 + int(binary.BigEndian.Uint16(b))
-	e, err := pki.ParseEnvelope(b[2:end])
+	e, chain, err := cutEnvelope(b)
 	if err != nil {
 		return rulings.Sealed{}, fmt.Errorf("read revocation record: %w", err)
 	}
-	s, err := g.ruling(&gossippb.Ruling{Statement: Envelope(e), Chain: b[end:]})
+	s, err := g.ruling(&gossippb.Ruling{Statement: Envelope(e), Chain: chain})
 	if err != nil {
 		return rulings.Sealed{}, fmt.Errorf("read revocation record: %w", err)
 	}
@@ -76,7 +75,20 @@ func (g *Gate) ParseRuling(b []byte) (rulings.Sealed, error) {
 // EncodeRuling encodes a revocation record for a file: the envelope's length in two bytes, the
 // envelope, and the signer's chain.
 func EncodeRuling(s rulings.Sealed) []byte {
-	e := s.Statement.AppendBinary(nil)
-	b := binary.BigEndian.AppendUint16(nil, uint16(len(e))) //nolint:gosec // an envelope has less than 7,000 bytes
-	return append(append(b, e...), s.Chain.Bytes()...)
+	return append(appendEnvelope(nil, s.Statement), s.Chain.Bytes()...)
+}
+
+func appendEnvelope(b []byte, e pki.Envelope) []byte {
+	encoded := e.AppendBinary(nil)
+	return append(binary.BigEndian.AppendUint16(b, uint16(len(encoded))), encoded...) //nolint:gosec // less than 7,000 bytes
+}
+
+// cutEnvelope parses what appendEnvelope has appended, and returns the rest of b.
+func cutEnvelope(b []byte) (e pki.Envelope, rest []byte, err error) {
+	if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
+		return e, nil, errors.New("truncated record")
+	}
+	end := 2 + int(binary.BigEndian.Uint16(b))
+	e, err = pki.ParseEnvelope(b[2:end])
+	return e, b[end:], err
 }

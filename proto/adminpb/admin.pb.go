@@ -360,15 +360,20 @@ type Self struct {
 	Evicted      string `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"`                                // Why this node lost its membership; empty while it is a member.
 	PartialView  bool   `protobuf:"varint,40,opt,name=partial_view,json=partialView,proto3" json:"partial_view,omitempty"`    // True if the network has more members than the node's view holds.
 	// What is wrong with this node and its network, most serious first. See docs/reference/events.md.
-	Findings      []*Finding      `protobuf:"bytes,41,rep,name=findings,proto3" json:"findings,omitempty"`
-	Diagnosed     bool            `protobuf:"varint,42,opt,name=diagnosed,proto3" json:"diagnosed,omitempty"`                          // False if the node's g2g version does not report findings.
-	Pid           uint32          `protobuf:"varint,43,opt,name=pid,proto3" json:"pid,omitempty"`                                      // Process ID of the node.
-	HasRules      bool            `protobuf:"varint,44,opt,name=has_rules,json=hasRules,proto3" json:"has_rules,omitempty"`            // False if the node's g2g version does not report the fields below.
-	Routes        []*ProxyRule    `protobuf:"bytes,45,rep,name=routes,proto3" json:"routes,omitempty"`                                 // Sorted by service; empty unless the node is a server-mode member.
-	Forwards      []*ProxyRule    `protobuf:"bytes,46,rep,name=forwards,proto3" json:"forwards,omitempty"`                             // In the order of the configuration.
-	Offers        []*Offer        `protobuf:"bytes,47,rep,name=offers,proto3" json:"offers,omitempty"`                                 // The services that the node advertises.
-	ServiceStats  []*ServiceStats `protobuf:"bytes,48,rep,name=service_stats,json=serviceStats,proto3" json:"service_stats,omitempty"` // Sorted by service, then by side.
-	Relay         *RelayStatus    `protobuf:"bytes,36,opt,name=relay,proto3" json:"relay,omitempty"`                                   // Unset if the node has not joined a network or its version has no relays.
+	Findings     []*Finding      `protobuf:"bytes,41,rep,name=findings,proto3" json:"findings,omitempty"`
+	Diagnosed    bool            `protobuf:"varint,42,opt,name=diagnosed,proto3" json:"diagnosed,omitempty"`                          // False if the node's g2g version does not report findings.
+	Pid          uint32          `protobuf:"varint,43,opt,name=pid,proto3" json:"pid,omitempty"`                                      // Process ID of the node.
+	HasRules     bool            `protobuf:"varint,44,opt,name=has_rules,json=hasRules,proto3" json:"has_rules,omitempty"`            // False if the node's g2g version does not report the fields below.
+	Routes       []*ProxyRule    `protobuf:"bytes,45,rep,name=routes,proto3" json:"routes,omitempty"`                                 // Sorted by service; empty unless the node is a server-mode member.
+	Forwards     []*ProxyRule    `protobuf:"bytes,46,rep,name=forwards,proto3" json:"forwards,omitempty"`                             // In the order of the configuration.
+	Offers       []*Offer        `protobuf:"bytes,47,rep,name=offers,proto3" json:"offers,omitempty"`                                 // The services that the node advertises.
+	ServiceStats []*ServiceStats `protobuf:"bytes,48,rep,name=service_stats,json=serviceStats,proto3" json:"service_stats,omitempty"` // Sorted by service, then by side.
+	Relay        *RelayStatus    `protobuf:"bytes,36,opt,name=relay,proto3" json:"relay,omitempty"`                                   // Unset if the node has not joined a network or its version has no relays.
+	Roles        []string        `protobuf:"bytes,49,rep,name=roles,proto3" json:"roles,omitempty"`
+	MayGrant     []string        `protobuf:"bytes,50,rep,name=may_grant,json=mayGrant,proto3" json:"may_grant,omitempty"` // The roles that this node may grant; "*" stands for all.
+	// "synchronizing" until a started node has fetched the grants that it missed, and then
+	// "synchronized". Empty if the node has not joined a network or its version has no roles.
+	RolesState    string `protobuf:"bytes,51,opt,name=roles_state,json=rolesState,proto3" json:"roles_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -730,6 +735,27 @@ func (x *Self) GetRelay() *RelayStatus {
 		return x.Relay
 	}
 	return nil
+}
+
+func (x *Self) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *Self) GetMayGrant() []string {
+	if x != nil {
+		return x.MayGrant
+	}
+	return nil
+}
+
+func (x *Self) GetRolesState() string {
+	if x != nil {
+		return x.RolesState
+	}
+	return ""
 }
 
 // RelayStatus describes how a node uses relays, and what it relays for others. See docs/reference/deployment.md.
@@ -2062,7 +2088,8 @@ type Peer struct {
 	DialFailures []*DialFailure `protobuf:"bytes,38,rep,name=dial_failures,json=dialFailures,proto3" json:"dial_failures,omitempty"`
 	// The direct threshold: the peer is late if it reports a heartbeat age above this one itself. It
 	// has no allowance for gossip delay. 0 for a client-mode peer, or if limit_ms is lower.
-	DirectLimitMs int64 `protobuf:"varint,39,opt,name=direct_limit_ms,json=directLimitMs,proto3" json:"direct_limit_ms,omitempty"`
+	DirectLimitMs int64    `protobuf:"varint,39,opt,name=direct_limit_ms,json=directLimitMs,proto3" json:"direct_limit_ms,omitempty"`
+	Roles         []string `protobuf:"bytes,40,rep,name=roles,proto3" json:"roles,omitempty"` // The roles that the peer holds, according to this node's grants.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2370,6 +2397,13 @@ func (x *Peer) GetDirectLimitMs() int64 {
 	return 0
 }
 
+func (x *Peer) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
 type EventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // Maximum age of past events to return; 0 for all retained events.
@@ -2433,6 +2467,7 @@ type Event struct {
 	Detail        string                 `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
 	Broadcast     string                 `protobuf:"bytes,8,opt,name=broadcast,proto3" json:"broadcast,omitempty"` // Name of the broadcast; empty for other kinds of events.
 	Payload       []byte                 `protobuf:"bytes,9,opt,name=payload,proto3" json:"payload,omitempty"`
+	Roles         []string               `protobuf:"bytes,10,rep,name=roles,proto3" json:"roles,omitempty"` // The roles of the peer at that time, if it was in the view.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2530,6 +2565,13 @@ func (x *Event) GetPayload() []byte {
 	return nil
 }
 
+func (x *Event) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
 type NominateRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Mode       string                 `protobuf:"bytes,1,opt,name=mode,proto3" json:"mode,omitempty"` // "server" or "client".
@@ -2541,7 +2583,11 @@ type NominateRequest struct {
 	At         []string               `protobuf:"bytes,7,rep,name=at,proto3" json:"at,omitempty"`
 	// Issues a standing token, which admits any number of nodes for ttl_s seconds and works while its
 	// nominator is offline. Leave the uses and for fields unset.
-	Standing      bool `protobuf:"varint,8,opt,name=standing,proto3" json:"standing,omitempty"`
+	Standing bool `protobuf:"varint,8,opt,name=standing,proto3" json:"standing,omitempty"`
+	// The roles of the nodes that join with the token. Without may_grant, they imply no_nominate. A
+	// node whose Self.roles_state is empty ignores both fields.
+	Roles         []string `protobuf:"bytes,9,rep,name=roles,proto3" json:"roles,omitempty"`
+	MayGrant      []string `protobuf:"bytes,10,rep,name=may_grant,json=mayGrant,proto3" json:"may_grant,omitempty"` // The roles that those nodes may grant; "*" stands for all.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2630,6 +2676,20 @@ func (x *NominateRequest) GetStanding() bool {
 		return x.Standing
 	}
 	return false
+}
+
+func (x *NominateRequest) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *NominateRequest) GetMayGrant() []string {
+	if x != nil {
+		return x.MayGrant
+	}
+	return nil
 }
 
 type NominateResponse struct {
@@ -2791,8 +2851,10 @@ type Nomination struct {
 	Users         []*TokenUse            `protobuf:"bytes,13,rep,name=users,proto3" json:"users,omitempty"`
 	// True for a standing token. In that case uses is 0, and used counts the members known to this
 	// node that joined with the token.
-	Standing      bool  `protobuf:"varint,14,opt,name=standing,proto3" json:"standing,omitempty"`
-	Ends          int64 `protobuf:"varint,15,opt,name=ends,proto3" json:"ends,omitempty"` // Expiry of the memberships granted by a standing token, in Unix seconds.
+	Standing      bool     `protobuf:"varint,14,opt,name=standing,proto3" json:"standing,omitempty"`
+	Ends          int64    `protobuf:"varint,15,opt,name=ends,proto3" json:"ends,omitempty"`  // Expiry of the memberships granted by a standing token, in Unix seconds.
+	Roles         []string `protobuf:"bytes,16,rep,name=roles,proto3" json:"roles,omitempty"` // The roles that a node gets if it joins with the token now.
+	MayGrant      []string `protobuf:"bytes,17,rep,name=may_grant,json=mayGrant,proto3" json:"may_grant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2930,6 +2992,20 @@ func (x *Nomination) GetEnds() int64 {
 		return x.Ends
 	}
 	return 0
+}
+
+func (x *Nomination) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *Nomination) GetMayGrant() []string {
+	if x != nil {
+		return x.MayGrant
+	}
+	return nil
 }
 
 type TokenUse struct {
@@ -3105,7 +3181,8 @@ type EvictRequest struct {
 	// are too many to keep. Otherwise, the request fails.
 	DropAbsent bool `protobuf:"varint,10,opt,name=drop_absent,json=dropAbsent,proto3" json:"drop_absent,omitempty"`
 	// Proceeds even if no member knows the peer, or if the members to keep cannot all be listed.
-	Force         bool `protobuf:"varint,11,opt,name=force,proto3" json:"force,omitempty"`
+	Force         bool     `protobuf:"varint,11,opt,name=force,proto3" json:"force,omitempty"`
+	SignedGrants  [][]byte `protobuf:"bytes,12,rep,name=signed_grants,json=signedGrants,proto3" json:"signed_grants,omitempty"` // With sealed, the signed grant_payloads of the response.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3217,12 +3294,20 @@ func (x *EvictRequest) GetForce() bool {
 	return false
 }
 
+func (x *EvictRequest) GetSignedGrants() [][]byte {
+	if x != nil {
+		return x.SignedGrants
+	}
+	return nil
+}
+
 type VouchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`                               // Node ID. It may be a node that is known only from a revocation record.
-	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"`                        // See EvictRequest.
-	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`                           // See EvictRequest.
-	MoreSealed    [][]byte               `protobuf:"bytes,4,rep,name=more_sealed,json=moreSealed,proto3" json:"more_sealed,omitempty"` // See EvictRequest.
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`                                     // Node ID. It may be a node that is known only from a revocation record.
+	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"`                              // See EvictRequest.
+	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`                                 // See EvictRequest.
+	MoreSealed    [][]byte               `protobuf:"bytes,4,rep,name=more_sealed,json=moreSealed,proto3" json:"more_sealed,omitempty"`       // See EvictRequest.
+	SignedGrants  [][]byte               `protobuf:"bytes,5,rep,name=signed_grants,json=signedGrants,proto3" json:"signed_grants,omitempty"` // See EvictRequest.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3285,6 +3370,122 @@ func (x *VouchRequest) GetMoreSealed() [][]byte {
 	return nil
 }
 
+func (x *VouchRequest) GetSignedGrants() [][]byte {
+	if x != nil {
+		return x.SignedGrants
+	}
+	return nil
+}
+
+// SetRolesRequest names either a peer or a token.
+type SetRolesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`   // Node ID.
+	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // Token ID or a unique prefix.
+	Roles         []string               `protobuf:"bytes,3,rep,name=roles,proto3" json:"roles,omitempty"`
+	MayGrant      []string               `protobuf:"bytes,4,rep,name=may_grant,json=mayGrant,proto3" json:"may_grant,omitempty"`                // "*" stands for all roles.
+	KeepRoles     bool                   `protobuf:"varint,5,opt,name=keep_roles,json=keepRoles,proto3" json:"keep_roles,omitempty"`            // Leaves the roles as they are, and ignores that field.
+	KeepMayGrant  bool                   `protobuf:"varint,6,opt,name=keep_may_grant,json=keepMayGrant,proto3" json:"keep_may_grant,omitempty"` // The same for may_grant.
+	DryRun        bool                   `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Founder       bool                   `protobuf:"varint,8,opt,name=founder,proto3" json:"founder,omitempty"`                              // Returns grant_payloads for the founder key to sign, without changing anything.
+	SignedGrants  [][]byte               `protobuf:"bytes,9,rep,name=signed_grants,json=signedGrants,proto3" json:"signed_grants,omitempty"` // The signed payloads, as binary pki.Envelopes. If set, no other field is read.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRolesRequest) Reset() {
+	*x = SetRolesRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRolesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRolesRequest) ProtoMessage() {}
+
+func (x *SetRolesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRolesRequest.ProtoReflect.Descriptor instead.
+func (*SetRolesRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *SetRolesRequest) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+func (x *SetRolesRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *SetRolesRequest) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *SetRolesRequest) GetMayGrant() []string {
+	if x != nil {
+		return x.MayGrant
+	}
+	return nil
+}
+
+func (x *SetRolesRequest) GetKeepRoles() bool {
+	if x != nil {
+		return x.KeepRoles
+	}
+	return false
+}
+
+func (x *SetRolesRequest) GetKeepMayGrant() bool {
+	if x != nil {
+		return x.KeepMayGrant
+	}
+	return false
+}
+
+func (x *SetRolesRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *SetRolesRequest) GetFounder() bool {
+	if x != nil {
+		return x.Founder
+	}
+	return false
+}
+
+func (x *SetRolesRequest) GetSignedGrants() [][]byte {
+	if x != nil {
+		return x.SignedGrants
+	}
+	return nil
+}
+
 type PreviewRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Request:
@@ -3298,7 +3499,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3511,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3524,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PreviewRequest) GetRequest() isPreviewRequest_Request {
@@ -3376,7 +3577,7 @@ type AdmissionsRequest struct {
 
 func (x *AdmissionsRequest) Reset() {
 	*x = AdmissionsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3388,7 +3589,7 @@ func (x *AdmissionsRequest) String() string {
 func (*AdmissionsRequest) ProtoMessage() {}
 
 func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3401,7 +3602,7 @@ func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsRequest.ProtoReflect.Descriptor instead.
 func (*AdmissionsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AdmissionsRequest) GetPeer() string {
@@ -3423,7 +3624,7 @@ type AdmissionsResponse struct {
 
 func (x *AdmissionsResponse) Reset() {
 	*x = AdmissionsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3435,7 +3636,7 @@ func (x *AdmissionsResponse) String() string {
 func (*AdmissionsResponse) ProtoMessage() {}
 
 func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3448,7 +3649,7 @@ func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsResponse.ProtoReflect.Descriptor instead.
 func (*AdmissionsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AdmissionsResponse) GetMembers() []*Admission {
@@ -3484,20 +3685,27 @@ type Admission struct {
 	TokenId       string                 `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	SeenMs        int64                  `protobuf:"varint,8,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"` // When the member was last seen, in Unix milliseconds; 0 if unknown.
 	Ends          int64                  `protobuf:"varint,9,opt,name=ends,proto3" json:"ends,omitempty"`                   // Expiry of the membership, in Unix seconds; 0 if it does not expire.
-	// In an EvictResponse, what happens to the member: "evict", "keep" or "reinstate". The state is
-	// the one before that.
+	// In an EvictResponse, what happens to the member: "evict", "keep", "reinstate", or "roles" if only
+	// its roles change. The state is the one before that.
 	Action      string   `protobuf:"bytes,10,opt,name=action,proto3" json:"action,omitempty"`
 	FormerNames []string `protobuf:"bytes,11,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"` // Other names that the member is known to have had.
 	// If the ID was evicted and has joined again: when it was evicted, in Unix milliseconds. Allow lists
 	// refuse it unless their entry has the form ID@TIME, with this time or a later one.
-	EvictedMs     int64 `protobuf:"varint,12,opt,name=evicted_ms,json=evictedMs,proto3" json:"evicted_ms,omitempty"`
+	EvictedMs int64    `protobuf:"varint,12,opt,name=evicted_ms,json=evictedMs,proto3" json:"evicted_ms,omitempty"`
+	Roles     []string `protobuf:"bytes,13,rep,name=roles,proto3" json:"roles,omitempty"`
+	MayGrant  []string `protobuf:"bytes,14,rep,name=may_grant,json=mayGrant,proto3" json:"may_grant,omitempty"` // "*" stands for all roles.
+	// In an EvictResponse, the same after the change.
+	RolesAfter    []string `protobuf:"bytes,15,rep,name=roles_after,json=rolesAfter,proto3" json:"roles_after,omitempty"`
+	MayGrantAfter []string `protobuf:"bytes,16,rep,name=may_grant_after,json=mayGrantAfter,proto3" json:"may_grant_after,omitempty"`
+	// In an AdmissionsResponse, the grants about the member or its token, in order of precedence.
+	Grants        []*Grant `protobuf:"bytes,17,rep,name=grants,proto3" json:"grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3509,7 +3717,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3522,7 +3730,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Admission) GetId() string {
@@ -3609,6 +3817,142 @@ func (x *Admission) GetEvictedMs() int64 {
 	return 0
 }
 
+func (x *Admission) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *Admission) GetMayGrant() []string {
+	if x != nil {
+		return x.MayGrant
+	}
+	return nil
+}
+
+func (x *Admission) GetRolesAfter() []string {
+	if x != nil {
+		return x.RolesAfter
+	}
+	return nil
+}
+
+func (x *Admission) GetMayGrantAfter() []string {
+	if x != nil {
+		return x.MayGrantAfter
+	}
+	return nil
+}
+
+func (x *Admission) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+// Grant is a signed record that gives roles to a member or to the members of a token.
+type Grant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // ID of the signer; empty for the founder key.
+	ByName        string                 `protobuf:"bytes,2,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
+	TokenId       string                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // Set if the subject is a token.
+	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`                      // Name of the subject, or the token's label.
+	Roles         []string               `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
+	MayGrant      []string               `protobuf:"bytes,6,rep,name=may_grant,json=mayGrant,proto3" json:"may_grant,omitempty"`
+	TimeMs        int64                  `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`            // When it was signed, in Unix milliseconds.
+	WhyLimited    string                 `protobuf:"bytes,8,opt,name=why_limited,json=whyLimited,proto3" json:"why_limited,omitempty"` // Why it has no effect, or less than it states; empty if it has its full effect.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_adminpb_admin_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *Grant) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Grant) GetByName() string {
+	if x != nil {
+		return x.ByName
+	}
+	return ""
+}
+
+func (x *Grant) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
+}
+
+func (x *Grant) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Grant) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *Grant) GetMayGrant() []string {
+	if x != nil {
+		return x.MayGrant
+	}
+	return nil
+}
+
+func (x *Grant) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *Grant) GetWhyLimited() string {
+	if x != nil {
+		return x.WhyLimited
+	}
+	return ""
+}
+
 type EvictResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // Name of the target.
@@ -3623,17 +3967,20 @@ type EvictResponse struct {
 	MorePayloads [][]byte `protobuf:"bytes,7,rep,name=more_payloads,json=morePayloads,proto3" json:"more_payloads,omitempty"` // Further records that the founder key must sign.
 	// The known members that lose, keep or regain access, including the target. The list is cut short
 	// if it does not fit, starting with the members that are kept.
-	Members       []*Admission `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
-	MemberCount   uint32       `protobuf:"varint,9,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"` // Length of the whole list.
-	Warnings      []string     `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                          // For example, why the list of members may be incomplete.
-	Unchanged     bool         `protobuf:"varint,11,opt,name=unchanged,proto3" json:"unchanged,omitempty"`                       // True if no revocation record was needed.
+	Members     []*Admission `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
+	MemberCount uint32       `protobuf:"varint,9,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"` // Length of the whole list.
+	Warnings    []string     `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                          // For example, why the list of members may be incomplete.
+	Unchanged   bool         `protobuf:"varint,11,opt,name=unchanged,proto3" json:"unchanged,omitempty"`                       // True if no revocation record or grant was needed.
+	// The grants that are signed. For an eviction, they replace those of the evicted signers.
+	Grants        []*Grant `protobuf:"bytes,12,rep,name=grants,proto3" json:"grants,omitempty"`
+	GrantPayloads [][]byte `protobuf:"bytes,13,rep,name=grant_payloads,json=grantPayloads,proto3" json:"grant_payloads,omitempty"` // The same, for the founder key to sign in the domain g2g/grant/v1.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3992,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +4005,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *EvictResponse) GetName() string {
@@ -3738,6 +4085,20 @@ func (x *EvictResponse) GetUnchanged() bool {
 	return false
 }
 
+func (x *EvictResponse) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *EvictResponse) GetGrantPayloads() [][]byte {
+	if x != nil {
+		return x.GrantPayloads
+	}
+	return nil
+}
+
 type RulingsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verify        bool                   `protobuf:"varint,1,opt,name=verify,proto3" json:"verify,omitempty"` // Asks all members for the admission chains that the records refer to.
@@ -3747,7 +4108,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +4120,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +4133,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RulingsRequest) GetVerify() bool {
@@ -3793,7 +4154,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +4166,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +4179,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -3866,7 +4227,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3878,7 +4239,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3891,7 +4252,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Ruling) GetPeer() string {
@@ -3995,7 +4356,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4368,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4381,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -4053,7 +4414,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4426,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4439,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinResponse) GetNetwork() string {
@@ -4146,7 +4507,7 @@ type FoundRequest struct {
 
 func (x *FoundRequest) Reset() {
 	*x = FoundRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4158,7 +4519,7 @@ func (x *FoundRequest) String() string {
 func (*FoundRequest) ProtoMessage() {}
 
 func (x *FoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4171,7 +4532,7 @@ func (x *FoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRequest.ProtoReflect.Descriptor instead.
 func (*FoundRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FoundRequest) GetNetwork() string {
@@ -4196,7 +4557,7 @@ type FoundResponse struct {
 
 func (x *FoundResponse) Reset() {
 	*x = FoundResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4569,7 @@ func (x *FoundResponse) String() string {
 func (*FoundResponse) ProtoMessage() {}
 
 func (x *FoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4582,7 @@ func (x *FoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundResponse.ProtoReflect.Descriptor instead.
 func (*FoundResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FoundResponse) GetId() string {
@@ -4282,7 +4643,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4294,7 +4655,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4307,7 +4668,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RotateRequest) GetRevoke() bool {
@@ -4329,7 +4690,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4341,7 +4702,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4354,7 +4715,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RotateResponse) GetLeaf() *Leaf {
@@ -4388,7 +4749,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4761,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4774,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PingRequest) GetPeer() string {
@@ -4443,7 +4804,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4455,7 +4816,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4468,7 +4829,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PingResponse) GetSeq() uint32 {
@@ -4507,7 +4868,7 @@ type ServicesRequest struct {
 
 func (x *ServicesRequest) Reset() {
 	*x = ServicesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +4880,7 @@ func (x *ServicesRequest) String() string {
 func (*ServicesRequest) ProtoMessage() {}
 
 func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +4893,7 @@ func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesRequest.ProtoReflect.Descriptor instead.
 func (*ServicesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type ServicesResponse struct {
@@ -4544,7 +4905,7 @@ type ServicesResponse struct {
 
 func (x *ServicesResponse) Reset() {
 	*x = ServicesResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4556,7 +4917,7 @@ func (x *ServicesResponse) String() string {
 func (*ServicesResponse) ProtoMessage() {}
 
 func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4569,7 +4930,7 @@ func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesResponse.ProtoReflect.Descriptor instead.
 func (*ServicesResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ServicesResponse) GetServices() []*Service {
@@ -4597,7 +4958,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4609,7 +4970,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4622,7 +4983,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Service) GetAddress() string {
@@ -4697,7 +5058,7 @@ type AddServiceRequest struct {
 
 func (x *AddServiceRequest) Reset() {
 	*x = AddServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +5070,7 @@ func (x *AddServiceRequest) String() string {
 func (*AddServiceRequest) ProtoMessage() {}
 
 func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +5083,7 @@ func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServiceRequest.ProtoReflect.Descriptor instead.
 func (*AddServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AddServiceRequest) GetAddress() string {
@@ -4741,7 +5102,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4753,7 +5114,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4766,7 +5127,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RemoveServiceRequest) GetAddress() string {
@@ -4785,7 +5146,7 @@ type ShowSignatureRequest struct {
 
 func (x *ShowSignatureRequest) Reset() {
 	*x = ShowSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4797,7 +5158,7 @@ func (x *ShowSignatureRequest) String() string {
 func (*ShowSignatureRequest) ProtoMessage() {}
 
 func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4810,7 +5171,7 @@ func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureRequest.ProtoReflect.Descriptor instead.
 func (*ShowSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ShowSignatureRequest) GetPeer() string {
@@ -4842,7 +5203,7 @@ type ShowSignatureResponse struct {
 
 func (x *ShowSignatureResponse) Reset() {
 	*x = ShowSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +5215,7 @@ func (x *ShowSignatureResponse) String() string {
 func (*ShowSignatureResponse) ProtoMessage() {}
 
 func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +5228,7 @@ func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureResponse.ProtoReflect.Descriptor instead.
 func (*ShowSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ShowSignatureResponse) GetId() string {
@@ -4961,7 +5322,7 @@ type PublishSignatureRequest struct {
 
 func (x *PublishSignatureRequest) Reset() {
 	*x = PublishSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4973,7 +5334,7 @@ func (x *PublishSignatureRequest) String() string {
 func (*PublishSignatureRequest) ProtoMessage() {}
 
 func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4986,7 +5347,7 @@ func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureRequest.ProtoReflect.Descriptor instead.
 func (*PublishSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PublishSignatureRequest) GetMean() []float64 {
@@ -5028,7 +5389,7 @@ type PublishSignatureResponse struct {
 
 func (x *PublishSignatureResponse) Reset() {
 	*x = PublishSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5401,7 @@ func (x *PublishSignatureResponse) String() string {
 func (*PublishSignatureResponse) ProtoMessage() {}
 
 func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5414,7 @@ func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureResponse.ProtoReflect.Descriptor instead.
 func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PublishSignatureResponse) GetSequence() uint64 {
@@ -5079,7 +5440,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5091,7 +5452,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5104,7 +5465,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Sample) GetValues() []float32 {
@@ -5128,7 +5489,7 @@ type LoadDataRequest struct {
 
 func (x *LoadDataRequest) Reset() {
 	*x = LoadDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5140,7 +5501,7 @@ func (x *LoadDataRequest) String() string {
 func (*LoadDataRequest) ProtoMessage() {}
 
 func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5153,7 +5514,7 @@ func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataRequest.ProtoReflect.Descriptor instead.
 func (*LoadDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LoadDataRequest) GetSamples() []*Sample {
@@ -5189,7 +5550,7 @@ type LoadDataResponse struct {
 
 func (x *LoadDataResponse) Reset() {
 	*x = LoadDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5201,7 +5562,7 @@ func (x *LoadDataResponse) String() string {
 func (*LoadDataResponse) ProtoMessage() {}
 
 func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5214,7 +5575,7 @@ func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataResponse.ProtoReflect.Descriptor instead.
 func (*LoadDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LoadDataResponse) GetAdded() uint32 {
@@ -5256,7 +5617,7 @@ type ClearDataRequest struct {
 
 func (x *ClearDataRequest) Reset() {
 	*x = ClearDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5268,7 +5629,7 @@ func (x *ClearDataRequest) String() string {
 func (*ClearDataRequest) ProtoMessage() {}
 
 func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5281,7 +5642,7 @@ func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataRequest.ProtoReflect.Descriptor instead.
 func (*ClearDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClearDataRequest) GetReceived() bool {
@@ -5300,7 +5661,7 @@ type ClearDataResponse struct {
 
 func (x *ClearDataResponse) Reset() {
 	*x = ClearDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5673,7 @@ func (x *ClearDataResponse) String() string {
 func (*ClearDataResponse) ProtoMessage() {}
 
 func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5686,7 @@ func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataResponse.ProtoReflect.Descriptor instead.
 func (*ClearDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClearDataResponse) GetRemoved() uint32 {
@@ -5345,7 +5706,7 @@ type PurgeDataRequest struct {
 
 func (x *PurgeDataRequest) Reset() {
 	*x = PurgeDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5357,7 +5718,7 @@ func (x *PurgeDataRequest) String() string {
 func (*PurgeDataRequest) ProtoMessage() {}
 
 func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5370,7 +5731,7 @@ func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PurgeDataRequest) GetOrigin() string {
@@ -5397,7 +5758,7 @@ type PurgeDataResponse struct {
 
 func (x *PurgeDataResponse) Reset() {
 	*x = PurgeDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5409,7 +5770,7 @@ func (x *PurgeDataResponse) String() string {
 func (*PurgeDataResponse) ProtoMessage() {}
 
 func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5422,7 +5783,7 @@ func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PurgeDataResponse) GetRemoved() uint32 {
@@ -5447,7 +5808,7 @@ type DataOriginsRequest struct {
 
 func (x *DataOriginsRequest) Reset() {
 	*x = DataOriginsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5459,7 +5820,7 @@ func (x *DataOriginsRequest) String() string {
 func (*DataOriginsRequest) ProtoMessage() {}
 
 func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5472,7 +5833,7 @@ func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOriginsRequest.ProtoReflect.Descriptor instead.
 func (*DataOriginsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 type DataOrigin struct {
@@ -5485,7 +5846,7 @@ type DataOrigin struct {
 
 func (x *DataOrigin) Reset() {
 	*x = DataOrigin{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5497,7 +5858,7 @@ func (x *DataOrigin) String() string {
 func (*DataOrigin) ProtoMessage() {}
 
 func (x *DataOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5510,7 +5871,7 @@ func (x *DataOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
 func (*DataOrigin) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DataOrigin) GetId() string {
@@ -5535,7 +5896,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5547,7 +5908,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5560,7 +5921,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 type DataStatResponse struct {
@@ -5579,7 +5940,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5591,7 +5952,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5604,7 +5965,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -5658,7 +6019,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +6031,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +6044,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -5712,7 +6073,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5724,7 +6085,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5737,7 +6098,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -5799,7 +6160,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +6172,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +6185,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -5879,7 +6240,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +6252,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +6265,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -5929,7 +6290,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5941,7 +6302,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5954,7 +6315,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 type SetTagsRequest struct {
@@ -5967,7 +6328,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5979,7 +6340,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5992,7 +6353,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -6018,7 +6379,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6030,7 +6391,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6043,7 +6404,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -6064,7 +6425,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6076,7 +6437,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6089,7 +6450,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Tag) GetKey() string {
@@ -6122,7 +6483,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6134,7 +6495,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6147,7 +6508,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -6169,7 +6530,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6181,7 +6542,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6194,7 +6555,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -6241,7 +6602,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6253,7 +6614,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6266,7 +6627,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Verdict) GetTimeMs() int64 {
@@ -6328,7 +6689,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6340,7 +6701,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6353,7 +6714,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -6379,7 +6740,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6391,7 +6752,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6404,7 +6765,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *BackupRequest) GetSkipSamples() bool {
@@ -6424,7 +6785,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6436,7 +6797,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6449,7 +6810,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -6467,7 +6828,7 @@ type JoinStatusRequest struct {
 
 func (x *JoinStatusRequest) Reset() {
 	*x = JoinStatusRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6840,7 @@ func (x *JoinStatusRequest) String() string {
 func (*JoinStatusRequest) ProtoMessage() {}
 
 func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6853,7 @@ func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
 func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 type JoinStatusResponse struct {
@@ -6504,7 +6865,7 @@ type JoinStatusResponse struct {
 
 func (x *JoinStatusResponse) Reset() {
 	*x = JoinStatusResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6516,7 +6877,7 @@ func (x *JoinStatusResponse) String() string {
 func (*JoinStatusResponse) ProtoMessage() {}
 
 func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6529,7 +6890,7 @@ func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
 func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *JoinStatusResponse) GetRetrying() string {
@@ -6547,7 +6908,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6559,7 +6920,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6572,7 +6933,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 type ConfigResponse struct {
@@ -6586,7 +6947,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6959,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +6972,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -6652,7 +7013,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +7025,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +7038,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Setting) GetKey() string {
@@ -6737,7 +7098,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6749,7 +7110,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6762,7 +7123,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -6777,7 +7138,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6789,7 +7150,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6802,7 +7163,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -6835,7 +7196,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6847,7 +7208,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6860,7 +7221,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -6886,7 +7247,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6898,7 +7259,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6911,7 +7272,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -6964,7 +7325,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6976,7 +7337,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6989,7 +7350,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 type LeaveResponse struct {
@@ -7000,7 +7361,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7012,7 +7373,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7025,7 +7386,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 type CountersRequest struct {
@@ -7036,7 +7397,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7048,7 +7409,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7061,7 +7422,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 type CountersResponse struct {
@@ -7074,7 +7435,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7086,7 +7447,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7099,7 +7460,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -7128,7 +7489,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7140,7 +7501,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7153,7 +7514,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Counter) GetName() string {
@@ -7195,7 +7556,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7207,7 +7568,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7220,7 +7581,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -7300,7 +7661,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7312,7 +7673,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7325,7 +7686,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -7431,7 +7792,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7443,7 +7804,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7456,7 +7817,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *QueryMember) GetId() string {
@@ -7490,7 +7851,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7502,7 +7863,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7515,7 +7876,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -7542,7 +7903,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7554,7 +7915,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7567,7 +7928,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -7587,7 +7948,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7599,7 +7960,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7612,7 +7973,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -7647,7 +8008,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7659,7 +8020,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7672,7 +8033,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -7726,7 +8087,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7738,7 +8099,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7751,7 +8112,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -7821,7 +8182,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7833,7 +8194,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7846,7 +8207,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -7888,7 +8249,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xb1\f\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\x85\r\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -7941,7 +8302,11 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bforwards\x18. \x03(\v2\x17.g2g.admin.v1.ProxyRuleR\bforwards\x12+\n" +
 	"\x06offers\x18/ \x03(\v2\x13.g2g.admin.v1.OfferR\x06offers\x12?\n" +
 	"\rservice_stats\x180 \x03(\v2\x1a.g2g.admin.v1.ServiceStatsR\fserviceStats\x12/\n" +
-	"\x05relay\x18$ \x01(\v2\x19.g2g.admin.v1.RelayStatusR\x05relayJ\x04\b\x0e\x10\x0f\"\xd9\x02\n" +
+	"\x05relay\x18$ \x01(\v2\x19.g2g.admin.v1.RelayStatusR\x05relay\x12\x14\n" +
+	"\x05roles\x181 \x03(\tR\x05roles\x12\x1b\n" +
+	"\tmay_grant\x182 \x03(\tR\bmayGrant\x12\x1f\n" +
+	"\vroles_state\x183 \x01(\tR\n" +
+	"rolesStateJ\x04\b\x0e\x10\x0f\"\xd9\x02\n" +
 	"\vRelayStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x03(\tR\x03use\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\x12\x16\n" +
@@ -8052,7 +8417,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xd7\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xed\n" +
 	"\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -8095,7 +8460,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06relays\x18$ \x03(\v2\x13.g2g.admin.v1.RelayR\x06relays\x12!\n" +
 	"\foffers_relay\x18% \x01(\bR\voffersRelay\x12>\n" +
 	"\rdial_failures\x18& \x03(\v2\x19.g2g.admin.v1.DialFailureR\fdialFailures\x12&\n" +
-	"\x0fdirect_limit_ms\x18' \x01(\x03R\rdirectLimitMs\x1a7\n" +
+	"\x0fdirect_limit_ms\x18' \x01(\x03R\rdirectLimitMs\x12\x14\n" +
+	"\x05roles\x18( \x03(\tR\x05roles\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
@@ -8106,7 +8472,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\t_distance\"B\n" +
 	"\rEventsRequest\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06follow\x18\x02 \x01(\bR\x06follow\"\xda\x01\n" +
+	"\x06follow\x18\x02 \x01(\bR\x06follow\"\xf0\x01\n" +
 	"\x05Event\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x12\n" +
@@ -8116,7 +8482,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04name\x18\x06 \x01(\tR\x04name\x12\x16\n" +
 	"\x06detail\x18\a \x01(\tR\x06detail\x12\x1c\n" +
 	"\tbroadcast\x18\b \x01(\tR\tbroadcast\x12\x18\n" +
-	"\apayload\x18\t \x01(\fR\apayload\"\xc3\x01\n" +
+	"\apayload\x18\t \x01(\fR\apayload\x12\x14\n" +
+	"\x05roles\x18\n" +
+	" \x03(\tR\x05roles\"\xf6\x01\n" +
 	"\x0fNominateRequest\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x13\n" +
 	"\x05ttl_s\x18\x02 \x01(\x03R\x04ttlS\x12\x12\n" +
@@ -8126,7 +8494,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vno_nominate\x18\x06 \x01(\bR\n" +
 	"noNominate\x12\x0e\n" +
 	"\x02at\x18\a \x03(\tR\x02at\x12\x1a\n" +
-	"\bstanding\x18\b \x01(\bR\bstanding\"t\n" +
+	"\bstanding\x18\b \x01(\bR\bstanding\x12\x14\n" +
+	"\x05roles\x18\t \x03(\tR\x05roles\x12\x1b\n" +
+	"\tmay_grant\x18\n" +
+	" \x03(\tR\bmayGrant\"t\n" +
 	"\x10NominateResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x128\n" +
 	"\n" +
@@ -8135,7 +8506,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x03old\x18\x03 \x03(\tR\x03old\"\x0f\n" +
 	"\rTokensRequest\"L\n" +
 	"\x0eTokensResponse\x12:\n" +
-	"\vnominations\x18\x01 \x03(\v2\x18.g2g.admin.v1.NominationR\vnominations\"\xac\x03\n" +
+	"\vnominations\x18\x01 \x03(\v2\x18.g2g.admin.v1.NominationR\vnominations\"\xdf\x03\n" +
 	"\n" +
 	"Nomination\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1c\n" +
@@ -8155,7 +8526,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\fmay_nominate\x18\f \x01(\bR\vmayNominate\x12,\n" +
 	"\x05users\x18\r \x03(\v2\x16.g2g.admin.v1.TokenUseR\x05users\x12\x1a\n" +
 	"\bstanding\x18\x0e \x01(\bR\bstanding\x12\x12\n" +
-	"\x04ends\x18\x0f \x01(\x03R\x04ends\"B\n" +
+	"\x04ends\x18\x0f \x01(\x03R\x04ends\x12\x14\n" +
+	"\x05roles\x18\x10 \x03(\tR\x05roles\x12\x1b\n" +
+	"\tmay_grant\x18\x11 \x03(\tR\bmayGrant\"B\n" +
 	"\bTokenUse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8165,7 +8538,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x13RevokeTokenResponse\x128\n" +
 	"\n" +
 	"nomination\x18\x01 \x01(\v2\x18.g2g.admin.v1.NominationR\n" +
-	"nomination\"\xd7\x02\n" +
+	"nomination\"\xfc\x02\n" +
 	"\fEvictRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x16\n" +
@@ -8181,14 +8554,27 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vdrop_absent\x18\n" +
 	" \x01(\bR\n" +
 	"dropAbsent\x12\x14\n" +
-	"\x05force\x18\v \x01(\bR\x05forceB\x11\n" +
-	"\x0f_seen_within_ms\"u\n" +
+	"\x05force\x18\v \x01(\bR\x05force\x12#\n" +
+	"\rsigned_grants\x18\f \x03(\fR\fsignedGrantsB\x11\n" +
+	"\x0f_seen_within_ms\"\x9a\x01\n" +
 	"\fVouchRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\afounder\x18\x02 \x01(\bR\afounder\x12\x16\n" +
 	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12\x1f\n" +
 	"\vmore_sealed\x18\x04 \x03(\fR\n" +
-	"moreSealed\"\x83\x01\n" +
+	"moreSealed\x12#\n" +
+	"\rsigned_grants\x18\x05 \x03(\fR\fsignedGrants\"\x8b\x02\n" +
+	"\x0fSetRolesRequest\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +
+	"\x05roles\x18\x03 \x03(\tR\x05roles\x12\x1b\n" +
+	"\tmay_grant\x18\x04 \x03(\tR\bmayGrant\x12\x1d\n" +
+	"\n" +
+	"keep_roles\x18\x05 \x01(\bR\tkeepRoles\x12$\n" +
+	"\x0ekeep_may_grant\x18\x06 \x01(\bR\fkeepMayGrant\x12\x17\n" +
+	"\adry_run\x18\a \x01(\bR\x06dryRun\x12\x18\n" +
+	"\afounder\x18\b \x01(\bR\afounder\x12#\n" +
+	"\rsigned_grants\x18\t \x03(\fR\fsignedGrants\"\x83\x01\n" +
 	"\x0ePreviewRequest\x122\n" +
 	"\x05evict\x18\x01 \x01(\v2\x1a.g2g.admin.v1.EvictRequestH\x00R\x05evict\x122\n" +
 	"\x05vouch\x18\x02 \x01(\v2\x1a.g2g.admin.v1.VouchRequestH\x00R\x05vouchB\t\n" +
@@ -8200,7 +8586,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x03gap\x18\x02 \x01(\tR\x03gap\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x03(\tR\n" +
-	"incomplete\"\xc0\x02\n" +
+	"incomplete\"\xe9\x03\n" +
 	"\tAdmission\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8215,7 +8601,23 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	" \x01(\tR\x06action\x12!\n" +
 	"\fformer_names\x18\v \x03(\tR\vformerNames\x12\x1d\n" +
 	"\n" +
-	"evicted_ms\x18\f \x01(\x03R\tevictedMs\"\xcf\x02\n" +
+	"evicted_ms\x18\f \x01(\x03R\tevictedMs\x12\x14\n" +
+	"\x05roles\x18\r \x03(\tR\x05roles\x12\x1b\n" +
+	"\tmay_grant\x18\x0e \x03(\tR\bmayGrant\x12\x1f\n" +
+	"\vroles_after\x18\x0f \x03(\tR\n" +
+	"rolesAfter\x12&\n" +
+	"\x0fmay_grant_after\x18\x10 \x03(\tR\rmayGrantAfter\x12+\n" +
+	"\x06grants\x18\x11 \x03(\v2\x13.g2g.admin.v1.GrantR\x06grants\"\xcc\x01\n" +
+	"\x05Grant\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12\x17\n" +
+	"\aby_name\x18\x02 \x01(\tR\x06byName\x12\x19\n" +
+	"\btoken_id\x18\x03 \x01(\tR\atokenId\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\x12\x14\n" +
+	"\x05roles\x18\x05 \x03(\tR\x05roles\x12\x1b\n" +
+	"\tmay_grant\x18\x06 \x03(\tR\bmayGrant\x12\x17\n" +
+	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x12\x1f\n" +
+	"\vwhy_limited\x18\b \x01(\tR\n" +
+	"whyLimited\"\xa3\x03\n" +
 	"\rEvictResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05below\x18\x02 \x03(\tR\x05below\x12\x10\n" +
@@ -8228,7 +8630,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\fmember_count\x18\t \x01(\rR\vmemberCount\x12\x1a\n" +
 	"\bwarnings\x18\n" +
 	" \x03(\tR\bwarnings\x12\x1c\n" +
-	"\tunchanged\x18\v \x01(\bR\tunchanged\"(\n" +
+	"\tunchanged\x18\v \x01(\bR\tunchanged\x12+\n" +
+	"\x06grants\x18\f \x03(\v2\x13.g2g.admin.v1.GrantR\x06grants\x12%\n" +
+	"\x0egrant_payloads\x18\r \x03(\fR\rgrantPayloads\"(\n" +
 	"\x0eRulingsRequest\x12\x16\n" +
 	"\x06verify\x18\x01 \x01(\bR\x06verify\"e\n" +
 	"\x0fRulingsResponse\x12.\n" +
@@ -8534,7 +8938,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xe4\x17\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xac\x18\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -8544,7 +8948,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vRevokeToken\x12 .g2g.admin.v1.RevokeTokenRequest\x1a!.g2g.admin.v1.RevokeTokenResponse\x12@\n" +
 	"\x05Evict\x12\x1a.g2g.admin.v1.EvictRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12@\n" +
 	"\x05Vouch\x12\x1a.g2g.admin.v1.VouchRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12D\n" +
-	"\aPreview\x12\x1c.g2g.admin.v1.PreviewRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12Q\n" +
+	"\aPreview\x12\x1c.g2g.admin.v1.PreviewRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12F\n" +
+	"\bSetRoles\x12\x1d.g2g.admin.v1.SetRolesRequest\x1a\x1b.g2g.admin.v1.EvictResponse\x12Q\n" +
 	"\n" +
 	"Admissions\x12\x1f.g2g.admin.v1.AdmissionsRequest\x1a .g2g.admin.v1.AdmissionsResponse0\x01\x12F\n" +
 	"\aRulings\x12\x1c.g2g.admin.v1.RulingsRequest\x1a\x1d.g2g.admin.v1.RulingsResponse\x12=\n" +
@@ -8594,7 +8999,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 113)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -8630,83 +9035,85 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*RevokeTokenResponse)(nil),      // 31: g2g.admin.v1.RevokeTokenResponse
 	(*EvictRequest)(nil),             // 32: g2g.admin.v1.EvictRequest
 	(*VouchRequest)(nil),             // 33: g2g.admin.v1.VouchRequest
-	(*PreviewRequest)(nil),           // 34: g2g.admin.v1.PreviewRequest
-	(*AdmissionsRequest)(nil),        // 35: g2g.admin.v1.AdmissionsRequest
-	(*AdmissionsResponse)(nil),       // 36: g2g.admin.v1.AdmissionsResponse
-	(*Admission)(nil),                // 37: g2g.admin.v1.Admission
-	(*EvictResponse)(nil),            // 38: g2g.admin.v1.EvictResponse
-	(*RulingsRequest)(nil),           // 39: g2g.admin.v1.RulingsRequest
-	(*RulingsResponse)(nil),          // 40: g2g.admin.v1.RulingsResponse
-	(*Ruling)(nil),                   // 41: g2g.admin.v1.Ruling
-	(*JoinRequest)(nil),              // 42: g2g.admin.v1.JoinRequest
-	(*JoinResponse)(nil),             // 43: g2g.admin.v1.JoinResponse
-	(*FoundRequest)(nil),             // 44: g2g.admin.v1.FoundRequest
-	(*FoundResponse)(nil),            // 45: g2g.admin.v1.FoundResponse
-	(*RotateRequest)(nil),            // 46: g2g.admin.v1.RotateRequest
-	(*RotateResponse)(nil),           // 47: g2g.admin.v1.RotateResponse
-	(*PingRequest)(nil),              // 48: g2g.admin.v1.PingRequest
-	(*PingResponse)(nil),             // 49: g2g.admin.v1.PingResponse
-	(*ServicesRequest)(nil),          // 50: g2g.admin.v1.ServicesRequest
-	(*ServicesResponse)(nil),         // 51: g2g.admin.v1.ServicesResponse
-	(*Service)(nil),                  // 52: g2g.admin.v1.Service
-	(*AddServiceRequest)(nil),        // 53: g2g.admin.v1.AddServiceRequest
-	(*RemoveServiceRequest)(nil),     // 54: g2g.admin.v1.RemoveServiceRequest
-	(*ShowSignatureRequest)(nil),     // 55: g2g.admin.v1.ShowSignatureRequest
-	(*ShowSignatureResponse)(nil),    // 56: g2g.admin.v1.ShowSignatureResponse
-	(*PublishSignatureRequest)(nil),  // 57: g2g.admin.v1.PublishSignatureRequest
-	(*PublishSignatureResponse)(nil), // 58: g2g.admin.v1.PublishSignatureResponse
-	(*Sample)(nil),                   // 59: g2g.admin.v1.Sample
-	(*LoadDataRequest)(nil),          // 60: g2g.admin.v1.LoadDataRequest
-	(*LoadDataResponse)(nil),         // 61: g2g.admin.v1.LoadDataResponse
-	(*ClearDataRequest)(nil),         // 62: g2g.admin.v1.ClearDataRequest
-	(*ClearDataResponse)(nil),        // 63: g2g.admin.v1.ClearDataResponse
-	(*PurgeDataRequest)(nil),         // 64: g2g.admin.v1.PurgeDataRequest
-	(*PurgeDataResponse)(nil),        // 65: g2g.admin.v1.PurgeDataResponse
-	(*DataOriginsRequest)(nil),       // 66: g2g.admin.v1.DataOriginsRequest
-	(*DataOrigin)(nil),               // 67: g2g.admin.v1.DataOrigin
-	(*DataStatRequest)(nil),          // 68: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 69: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 70: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 71: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 72: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 73: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 74: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 75: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 76: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 77: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 78: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 79: g2g.admin.v1.WhyResponse
-	(*Verdict)(nil),                  // 80: g2g.admin.v1.Verdict
-	(*RoundTrip)(nil),                // 81: g2g.admin.v1.RoundTrip
-	(*BackupRequest)(nil),            // 82: g2g.admin.v1.BackupRequest
-	(*BackupResponse)(nil),           // 83: g2g.admin.v1.BackupResponse
-	(*JoinStatusRequest)(nil),        // 84: g2g.admin.v1.JoinStatusRequest
-	(*JoinStatusResponse)(nil),       // 85: g2g.admin.v1.JoinStatusResponse
-	(*ConfigRequest)(nil),            // 86: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 87: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 88: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 89: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 90: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 91: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 92: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 93: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 94: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 95: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 96: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 97: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 98: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 99: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 100: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 101: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 102: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 103: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 104: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 105: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 106: g2g.admin.v1.QueryLink
-	nil,                              // 107: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 108: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 109: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 110: g2g.admin.v1.MembersRequest.TagsEntry
+	(*SetRolesRequest)(nil),          // 34: g2g.admin.v1.SetRolesRequest
+	(*PreviewRequest)(nil),           // 35: g2g.admin.v1.PreviewRequest
+	(*AdmissionsRequest)(nil),        // 36: g2g.admin.v1.AdmissionsRequest
+	(*AdmissionsResponse)(nil),       // 37: g2g.admin.v1.AdmissionsResponse
+	(*Admission)(nil),                // 38: g2g.admin.v1.Admission
+	(*Grant)(nil),                    // 39: g2g.admin.v1.Grant
+	(*EvictResponse)(nil),            // 40: g2g.admin.v1.EvictResponse
+	(*RulingsRequest)(nil),           // 41: g2g.admin.v1.RulingsRequest
+	(*RulingsResponse)(nil),          // 42: g2g.admin.v1.RulingsResponse
+	(*Ruling)(nil),                   // 43: g2g.admin.v1.Ruling
+	(*JoinRequest)(nil),              // 44: g2g.admin.v1.JoinRequest
+	(*JoinResponse)(nil),             // 45: g2g.admin.v1.JoinResponse
+	(*FoundRequest)(nil),             // 46: g2g.admin.v1.FoundRequest
+	(*FoundResponse)(nil),            // 47: g2g.admin.v1.FoundResponse
+	(*RotateRequest)(nil),            // 48: g2g.admin.v1.RotateRequest
+	(*RotateResponse)(nil),           // 49: g2g.admin.v1.RotateResponse
+	(*PingRequest)(nil),              // 50: g2g.admin.v1.PingRequest
+	(*PingResponse)(nil),             // 51: g2g.admin.v1.PingResponse
+	(*ServicesRequest)(nil),          // 52: g2g.admin.v1.ServicesRequest
+	(*ServicesResponse)(nil),         // 53: g2g.admin.v1.ServicesResponse
+	(*Service)(nil),                  // 54: g2g.admin.v1.Service
+	(*AddServiceRequest)(nil),        // 55: g2g.admin.v1.AddServiceRequest
+	(*RemoveServiceRequest)(nil),     // 56: g2g.admin.v1.RemoveServiceRequest
+	(*ShowSignatureRequest)(nil),     // 57: g2g.admin.v1.ShowSignatureRequest
+	(*ShowSignatureResponse)(nil),    // 58: g2g.admin.v1.ShowSignatureResponse
+	(*PublishSignatureRequest)(nil),  // 59: g2g.admin.v1.PublishSignatureRequest
+	(*PublishSignatureResponse)(nil), // 60: g2g.admin.v1.PublishSignatureResponse
+	(*Sample)(nil),                   // 61: g2g.admin.v1.Sample
+	(*LoadDataRequest)(nil),          // 62: g2g.admin.v1.LoadDataRequest
+	(*LoadDataResponse)(nil),         // 63: g2g.admin.v1.LoadDataResponse
+	(*ClearDataRequest)(nil),         // 64: g2g.admin.v1.ClearDataRequest
+	(*ClearDataResponse)(nil),        // 65: g2g.admin.v1.ClearDataResponse
+	(*PurgeDataRequest)(nil),         // 66: g2g.admin.v1.PurgeDataRequest
+	(*PurgeDataResponse)(nil),        // 67: g2g.admin.v1.PurgeDataResponse
+	(*DataOriginsRequest)(nil),       // 68: g2g.admin.v1.DataOriginsRequest
+	(*DataOrigin)(nil),               // 69: g2g.admin.v1.DataOrigin
+	(*DataStatRequest)(nil),          // 70: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 71: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 72: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 73: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 74: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 75: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 76: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 77: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 78: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 79: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 80: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 81: g2g.admin.v1.WhyResponse
+	(*Verdict)(nil),                  // 82: g2g.admin.v1.Verdict
+	(*RoundTrip)(nil),                // 83: g2g.admin.v1.RoundTrip
+	(*BackupRequest)(nil),            // 84: g2g.admin.v1.BackupRequest
+	(*BackupResponse)(nil),           // 85: g2g.admin.v1.BackupResponse
+	(*JoinStatusRequest)(nil),        // 86: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 87: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 88: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 89: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 90: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 91: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 92: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 93: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 94: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 95: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 96: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 97: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 98: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 99: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 100: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 101: g2g.admin.v1.QueryResponse
+	(*QueryMember)(nil),              // 102: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 103: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 104: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 105: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 106: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 107: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 108: g2g.admin.v1.QueryLink
+	nil,                              // 109: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 110: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 111: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 112: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -8718,7 +9125,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	20,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
 	15,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
 	17,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	77,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	79,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
 	14,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
 	10,  // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
 	10,  // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
@@ -8732,7 +9139,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	16,  // 20: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	18,  // 21: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	20,  // 22: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	107, // 23: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	109, // 23: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	12,  // 24: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	7,   // 25: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	7,   // 26: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -8743,120 +9150,124 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	28,  // 31: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
 	32,  // 32: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
 	33,  // 33: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
-	37,  // 34: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
-	37,  // 35: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
-	41,  // 36: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	18,  // 37: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	52,  // 38: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	59,  // 39: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	69,  // 40: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	108, // 41: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	77,  // 42: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	81,  // 43: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	80,  // 44: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	88,  // 45: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	88,  // 46: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	88,  // 47: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	88,  // 48: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	100, // 49: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	97,  // 50: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	109, // 51: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	105, // 52: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	100, // 53: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	100, // 54: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	110, // 55: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	21,  // 56: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	100, // 57: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	106, // 58: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,   // 59: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 60: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	22,  // 61: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	24,  // 62: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	26,  // 63: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	30,  // 64: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	32,  // 65: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	33,  // 66: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	34,  // 67: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	35,  // 68: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	39,  // 69: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	42,  // 70: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	84,  // 71: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	44,  // 72: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	46,  // 73: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	48,  // 74: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	98,  // 75: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	101, // 76: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	103, // 77: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	50,  // 78: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	53,  // 79: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	54,  // 80: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	95,  // 81: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	55,  // 82: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	57,  // 83: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	60,  // 84: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	62,  // 85: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	60,  // 86: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	64,  // 87: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	66,  // 88: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	68,  // 89: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	70,  // 90: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	73,  // 91: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	75,  // 92: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	72,  // 93: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	78,  // 94: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	101, // 95: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	82,  // 96: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	86,  // 97: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	89,  // 98: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	91,  // 99: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	93,  // 100: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 101: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 102: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	23,  // 103: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	25,  // 104: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	27,  // 105: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	31,  // 106: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	38,  // 107: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	38,  // 108: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	38,  // 109: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	36,  // 110: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	40,  // 111: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	43,  // 112: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	85,  // 113: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	45,  // 114: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	47,  // 115: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	49,  // 116: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	99,  // 117: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	102, // 118: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	104, // 119: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	51,  // 120: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	51,  // 121: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	51,  // 122: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	96,  // 123: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	56,  // 124: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	58,  // 125: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	61,  // 126: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	63,  // 127: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	61,  // 128: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	65,  // 129: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	67,  // 130: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	69,  // 131: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	59,  // 132: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	74,  // 133: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	76,  // 134: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	71,  // 135: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	79,  // 136: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 137: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	83,  // 138: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	87,  // 139: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	90,  // 140: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	92,  // 141: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	94,  // 142: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	101, // [101:143] is the sub-list for method output_type
-	59,  // [59:101] is the sub-list for method input_type
-	59,  // [59:59] is the sub-list for extension type_name
-	59,  // [59:59] is the sub-list for extension extendee
-	0,   // [0:59] is the sub-list for field type_name
+	38,  // 34: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	39,  // 35: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
+	38,  // 36: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	39,  // 37: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
+	43,  // 38: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	18,  // 39: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	54,  // 40: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	61,  // 41: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	71,  // 42: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	110, // 43: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	79,  // 44: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	83,  // 45: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	82,  // 46: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	90,  // 47: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	90,  // 48: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	90,  // 49: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	90,  // 50: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	102, // 51: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	99,  // 52: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	111, // 53: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	107, // 54: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	102, // 55: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	102, // 56: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	112, // 57: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	21,  // 58: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	102, // 59: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	108, // 60: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,   // 61: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 62: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	22,  // 63: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	24,  // 64: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	26,  // 65: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	30,  // 66: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	32,  // 67: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	33,  // 68: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	35,  // 69: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	34,  // 70: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	36,  // 71: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	41,  // 72: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	44,  // 73: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	86,  // 74: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	46,  // 75: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	48,  // 76: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	50,  // 77: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	100, // 78: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	103, // 79: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	105, // 80: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	52,  // 81: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	55,  // 82: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	56,  // 83: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	97,  // 84: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	57,  // 85: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	59,  // 86: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	62,  // 87: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	64,  // 88: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	62,  // 89: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	66,  // 90: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	68,  // 91: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	70,  // 92: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	72,  // 93: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	75,  // 94: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	77,  // 95: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	74,  // 96: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	80,  // 97: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	103, // 98: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	84,  // 99: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	88,  // 100: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	91,  // 101: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	93,  // 102: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	95,  // 103: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 104: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 105: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	23,  // 106: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	25,  // 107: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	27,  // 108: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	31,  // 109: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	40,  // 110: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	40,  // 111: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	40,  // 112: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	40,  // 113: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	37,  // 114: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	42,  // 115: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	45,  // 116: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	87,  // 117: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	47,  // 118: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	49,  // 119: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	51,  // 120: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	101, // 121: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	104, // 122: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	106, // 123: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	53,  // 124: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	53,  // 125: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	53,  // 126: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	98,  // 127: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	58,  // 128: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	60,  // 129: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	63,  // 130: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	65,  // 131: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	63,  // 132: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	67,  // 133: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	69,  // 134: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	71,  // 135: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	61,  // 136: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	76,  // 137: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	78,  // 138: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	73,  // 139: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	81,  // 140: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 141: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	85,  // 142: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	89,  // 143: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	92,  // 144: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	94,  // 145: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	96,  // 146: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	104, // [104:147] is the sub-list for method output_type
+	61,  // [61:104] is the sub-list for method input_type
+	61,  // [61:61] is the sub-list for extension type_name
+	61,  // [61:61] is the sub-list for extension extendee
+	0,   // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -8867,19 +9278,19 @@ func file_adminpb_admin_proto_init() {
 	file_adminpb_admin_proto_msgTypes[19].OneofWrappers = []any{}
 	file_adminpb_admin_proto_msgTypes[21].OneofWrappers = []any{}
 	file_adminpb_admin_proto_msgTypes[32].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[34].OneofWrappers = []any{
+	file_adminpb_admin_proto_msgTypes[35].OneofWrappers = []any{
 		(*PreviewRequest_Evict)(nil),
 		(*PreviewRequest_Vouch)(nil),
 	}
-	file_adminpb_admin_proto_msgTypes[56].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[88].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[58].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[90].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   111,
+			NumMessages:   113,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

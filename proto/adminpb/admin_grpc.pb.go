@@ -31,6 +31,7 @@ const (
 	Admin_Evict_FullMethodName            = "/g2g.admin.v1.Admin/Evict"
 	Admin_Vouch_FullMethodName            = "/g2g.admin.v1.Admin/Vouch"
 	Admin_Preview_FullMethodName          = "/g2g.admin.v1.Admin/Preview"
+	Admin_SetRoles_FullMethodName         = "/g2g.admin.v1.Admin/SetRoles"
 	Admin_Admissions_FullMethodName       = "/g2g.admin.v1.Admin/Admissions"
 	Admin_Rulings_FullMethodName          = "/g2g.admin.v1.Admin/Rulings"
 	Admin_Join_FullMethodName             = "/g2g.admin.v1.Admin/Join"
@@ -94,6 +95,8 @@ type AdminClient interface {
 	Vouch(ctx context.Context, in *VouchRequest, opts ...grpc.CallOption) (*EvictResponse, error)
 	// Preview reports what an Evict or Vouch request would do, without changing anything.
 	Preview(ctx context.Context, in *PreviewRequest, opts ...grpc.CallOption) (*EvictResponse, error)
+	// SetRoles replaces the roles of a member, or of the members that joined with a token.
+	SetRoles(ctx context.Context, in *SetRolesRequest, opts ...grpc.CallOption) (*EvictResponse, error)
 	// Admissions lists every member that some node has a record of, including absent ones.
 	Admissions(ctx context.Context, in *AdmissionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AdmissionsResponse], error)
 	// Rulings lists the revocation records, which cover evictions and standing tokens.
@@ -281,6 +284,16 @@ func (c *adminClient) Preview(ctx context.Context, in *PreviewRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(EvictResponse)
 	err := c.cc.Invoke(ctx, Admin_Preview_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetRoles(ctx context.Context, in *SetRolesRequest, opts ...grpc.CallOption) (*EvictResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EvictResponse)
+	err := c.cc.Invoke(ctx, Admin_SetRoles_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -708,6 +721,8 @@ type AdminServer interface {
 	Vouch(context.Context, *VouchRequest) (*EvictResponse, error)
 	// Preview reports what an Evict or Vouch request would do, without changing anything.
 	Preview(context.Context, *PreviewRequest) (*EvictResponse, error)
+	// SetRoles replaces the roles of a member, or of the members that joined with a token.
+	SetRoles(context.Context, *SetRolesRequest) (*EvictResponse, error)
 	// Admissions lists every member that some node has a record of, including absent ones.
 	Admissions(*AdmissionsRequest, grpc.ServerStreamingServer[AdmissionsResponse]) error
 	// Rulings lists the revocation records, which cover evictions and standing tokens.
@@ -819,6 +834,9 @@ func (UnimplementedAdminServer) Vouch(context.Context, *VouchRequest) (*EvictRes
 }
 func (UnimplementedAdminServer) Preview(context.Context, *PreviewRequest) (*EvictResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Preview not implemented")
+}
+func (UnimplementedAdminServer) SetRoles(context.Context, *SetRolesRequest) (*EvictResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRoles not implemented")
 }
 func (UnimplementedAdminServer) Admissions(*AdmissionsRequest, grpc.ServerStreamingServer[AdmissionsResponse]) error {
 	return status.Error(codes.Unimplemented, "method Admissions not implemented")
@@ -1084,6 +1102,24 @@ func _Admin_Preview_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).Preview(ctx, req.(*PreviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetRoles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRolesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetRoles(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetRoles_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetRoles(ctx, req.(*SetRolesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1641,6 +1677,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Preview",
 			Handler:    _Admin_Preview_Handler,
+		},
+		{
+			MethodName: "SetRoles",
+			Handler:    _Admin_SetRoles_Handler,
 		},
 		{
 			MethodName: "Rulings",

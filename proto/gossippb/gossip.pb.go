@@ -1240,7 +1240,9 @@ type ExchangeRequest struct {
 	// A hash of the sender's certificate revocations, or 0 if it has none.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
 	// Marks the hints whose peers appear to have exited, as in HintRequest.
-	Exited        uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
+	Exited uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
+	// A hash of the sender's grants, or 0 if it has none.
+	GrantsHash    uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1387,6 +1389,13 @@ func (x *ExchangeRequest) GetExited() uint64 {
 	return 0
 }
 
+func (x *ExchangeRequest) GetGrantsHash() uint64 {
+	if x != nil {
+		return x.GrantsHash
+	}
+	return 0
+}
+
 type ExchangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The heartbeats that the caller is missing. A heartbeat's index is either a position in the
@@ -1415,7 +1424,9 @@ type ExchangeResponse struct {
 	// A hash of the sender's certificate revocations, or 0 if it has none.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
 	// Marks the hints whose peers appear to have exited, as in HintRequest.
-	Exited        uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
+	Exited uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
+	// A hash of the sender's grants, or 0 if it has none.
+	GrantsHash    uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1548,6 +1559,13 @@ func (x *ExchangeResponse) GetExited() uint64 {
 	return 0
 }
 
+func (x *ExchangeResponse) GetGrantsHash() uint64 {
+	if x != nil {
+		return x.GrantsHash
+	}
+	return 0
+}
+
 type SignatureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1648,7 +1666,9 @@ type PushRequest struct {
 	Revocations []*Envelope `protobuf:"bytes,7,rep,name=revocations,proto3" json:"revocations,omitempty"`
 	// The members that the caller reports as missing, or corrections to such a report. Sent only to
 	// peers that advertise support in Contact.features.
-	Absences      []*Absence `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
+	Absences []*Absence `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
+	// New grants. Sent only to peers that advertise support in Contact.features.
+	Grants        []*Grant `protobuf:"bytes,9,rep,name=grants,proto3" json:"grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1735,6 +1755,13 @@ func (x *PushRequest) GetRevocations() []*Envelope {
 func (x *PushRequest) GetAbsences() []*Absence {
 	if x != nil {
 		return x.Absences
+	}
+	return nil
+}
+
+func (x *PushRequest) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
 	}
 	return nil
 }
@@ -2677,6 +2704,160 @@ func (x *RulingsResponse) GetRulings() []*Ruling {
 	return nil
 }
 
+// Grant gives roles to a member or to the members of a token.
+type Grant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record (pki.Grant), signed in the domain g2g/grant/v1.
+	Statement *Envelope `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
+	// The signer's admission chain (pki.Chain). Empty if the signer is the founder key.
+	Chain         []byte `protobuf:"bytes,2,opt,name=chain,proto3" json:"chain,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *Grant) GetStatement() *Envelope {
+	if x != nil {
+		return x.Statement
+	}
+	return nil
+}
+
+func (x *Grant) GetChain() []byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+type GrantsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hashes of the grants that the caller already has, truncated to 8 bytes each.
+	Held          []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantsRequest) Reset() {
+	*x = GrantsRequest{}
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantsRequest) ProtoMessage() {}
+
+func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantsRequest.ProtoReflect.Descriptor instead.
+func (*GrantsRequest) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *GrantsRequest) GetHeld() []byte {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+type GrantsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The grants that the request does not list, up to the response size limit.
+	Grants []*Grant `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
+	// Whether there are more. The caller applies none until it has them all.
+	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantsResponse) Reset() {
+	*x = GrantsResponse{}
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantsResponse) ProtoMessage() {}
+
+func (x *GrantsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantsResponse.ProtoReflect.Descriptor instead.
+func (*GrantsResponse) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *GrantsResponse) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *GrantsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 type RevocationsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The hashes of the certificate revocations that the caller already has, 8 bytes each.
@@ -2687,7 +2868,7 @@ type RevocationsRequest struct {
 
 func (x *RevocationsRequest) Reset() {
 	*x = RevocationsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2699,7 +2880,7 @@ func (x *RevocationsRequest) String() string {
 func (*RevocationsRequest) ProtoMessage() {}
 
 func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2712,7 +2893,7 @@ func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
 func (*RevocationsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RevocationsRequest) GetHeld() []byte {
@@ -2733,7 +2914,7 @@ type RevocationsResponse struct {
 
 func (x *RevocationsResponse) Reset() {
 	*x = RevocationsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2926,7 @@ func (x *RevocationsResponse) String() string {
 func (*RevocationsResponse) ProtoMessage() {}
 
 func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2939,7 @@ func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
 func (*RevocationsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RevocationsResponse) GetRevocations() []*Envelope {
@@ -2781,7 +2962,7 @@ type Broadcast struct {
 
 func (x *Broadcast) Reset() {
 	*x = Broadcast{}
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +2974,7 @@ func (x *Broadcast) String() string {
 func (*Broadcast) ProtoMessage() {}
 
 func (x *Broadcast) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +2987,7 @@ func (x *Broadcast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broadcast.ProtoReflect.Descriptor instead.
 func (*Broadcast) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Broadcast) GetStatement() *Envelope {
@@ -2835,7 +3016,7 @@ type BroadcastsRequest struct {
 
 func (x *BroadcastsRequest) Reset() {
 	*x = BroadcastsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2847,7 +3028,7 @@ func (x *BroadcastsRequest) String() string {
 func (*BroadcastsRequest) ProtoMessage() {}
 
 func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2860,7 +3041,7 @@ func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BroadcastsRequest) GetHeld() []byte {
@@ -2887,7 +3068,7 @@ type BroadcastsResponse struct {
 
 func (x *BroadcastsResponse) Reset() {
 	*x = BroadcastsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2899,7 +3080,7 @@ func (x *BroadcastsResponse) String() string {
 func (*BroadcastsResponse) ProtoMessage() {}
 
 func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2912,7 +3093,7 @@ func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BroadcastsResponse) GetBroadcasts() []*Broadcast {
@@ -2937,7 +3118,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3130,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3143,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TransferRequest) GetHave() []byte {
@@ -2995,7 +3176,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3188,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3201,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TransferResponse) GetItems() [][]byte {
@@ -3049,7 +3230,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3061,7 +3242,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3074,7 +3255,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClaimRequest) GetTokenKey() []byte {
@@ -3141,7 +3322,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3153,7 +3334,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3166,7 +3347,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClaimResponse) GetChain() []byte {
@@ -3224,7 +3405,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3417,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3430,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *QueryRequest) GetId() []byte {
@@ -3342,7 +3523,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3535,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3548,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *QueryResponse) GetStep() isQueryResponse_Step {
@@ -3424,7 +3605,7 @@ type QueryAccepted struct {
 
 func (x *QueryAccepted) Reset() {
 	*x = QueryAccepted{}
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3617,7 @@ func (x *QueryAccepted) String() string {
 func (*QueryAccepted) ProtoMessage() {}
 
 func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3630,7 @@ func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAccepted.ProtoReflect.Descriptor instead.
 func (*QueryAccepted) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *QueryAccepted) GetSeen() bool {
@@ -3476,7 +3657,7 @@ type QueryAnswers struct {
 
 func (x *QueryAnswers) Reset() {
 	*x = QueryAnswers{}
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3488,7 +3669,7 @@ func (x *QueryAnswers) String() string {
 func (*QueryAnswers) ProtoMessage() {}
 
 func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3501,7 +3682,7 @@ func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswers.ProtoReflect.Descriptor instead.
 func (*QueryAnswers) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *QueryAnswers) GetAnswers() []*QueryAnswer {
@@ -3546,7 +3727,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3739,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3752,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *QueryMember) GetNode() []byte {
@@ -3624,7 +3805,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3636,7 +3817,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3649,7 +3830,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LookupRequest) GetPeer() string {
@@ -3746,7 +3927,7 @@ type AdmissionRecord struct {
 
 func (x *AdmissionRecord) Reset() {
 	*x = AdmissionRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +3939,7 @@ func (x *AdmissionRecord) String() string {
 func (*AdmissionRecord) ProtoMessage() {}
 
 func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +3952,7 @@ func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionRecord.ProtoReflect.Descriptor instead.
 func (*AdmissionRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AdmissionRecord) GetContact() *Envelope {
@@ -3856,7 +4037,7 @@ type RecordVersion struct {
 
 func (x *RecordVersion) Reset() {
 	*x = RecordVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3868,7 +4049,7 @@ func (x *RecordVersion) String() string {
 func (*RecordVersion) ProtoMessage() {}
 
 func (x *RecordVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3881,7 +4062,7 @@ func (x *RecordVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordVersion.ProtoReflect.Descriptor instead.
 func (*RecordVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RecordVersion) GetNode() uint64 {
@@ -3923,7 +4104,7 @@ type LookupRecord struct {
 
 func (x *LookupRecord) Reset() {
 	*x = LookupRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4116,7 @@ func (x *LookupRecord) String() string {
 func (*LookupRecord) ProtoMessage() {}
 
 func (x *LookupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4129,7 @@ func (x *LookupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRecord.ProtoReflect.Descriptor instead.
 func (*LookupRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LookupRecord) GetContact() *Envelope {
@@ -4024,7 +4205,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[53]
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4217,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[53]
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4230,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{53}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -4191,7 +4372,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
 	"\x10observed_address\x18\x03 \x01(\tR\x0fobservedAddress\x12\x16\n" +
 	"\x06active\x18\x04 \x01(\bR\x06active\x123\n" +
-	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xff\x03\n" +
+	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xa0\x04\n" +
 	"\x0fExchangeRequest\x12\x12\n" +
 	"\x04salt\x18\x01 \x01(\x06R\x04salt\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
@@ -4210,7 +4391,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0fbroadcasts_hash\x18\x10 \x01(\x06R\x0ebroadcastsHash\x12\x1b\n" +
 	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\x12)\n" +
 	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x16\n" +
-	"\x06exited\x18\x13 \x01(\x06R\x06exited\"\xf7\x03\n" +
+	"\x06exited\x18\x13 \x01(\x06R\x06exited\x12\x1f\n" +
+	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
+	"grantsHash\"\x98\x04\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +
@@ -4227,10 +4410,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0fbroadcasts_hash\x18\x10 \x01(\x06R\x0ebroadcastsHash\x12\x1b\n" +
 	"\tdata_hash\x18\x11 \x01(\x06R\bdataHash\x12)\n" +
 	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x16\n" +
-	"\x06exited\x18\x13 \x01(\x06R\x06exited\"\x12\n" +
+	"\x06exited\x18\x13 \x01(\x06R\x06exited\x12\x1f\n" +
+	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
+	"grantsHash\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
-	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xe4\x02\n" +
+	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\x92\x03\n" +
 	"\vPushRequest\x123\n" +
 	"\bcontacts\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
 	"\x05beats\x18\x02 \x01(\fR\x05beats\x12\x18\n" +
@@ -4241,7 +4426,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"broadcasts\x12/\n" +
 	"\arulings\x18\x06 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\x129\n" +
 	"\vrevocations\x18\a \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\x122\n" +
-	"\babsences\x18\b \x03(\v2\x16.g2g.gossip.v1.AbsenceR\babsences\"P\n" +
+	"\babsences\x18\b \x03(\v2\x16.g2g.gossip.v1.AbsenceR\babsences\x12,\n" +
+	"\x06grants\x18\t \x03(\v2\x14.g2g.gossip.v1.GrantR\x06grants\"P\n" +
 	"\aAbsence\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x16\n" +
 	"\x06silent\x18\x02 \x01(\bR\x06silent\x12\x19\n" +
@@ -4291,7 +4477,15 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0eRulingsRequest\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\fR\x04held\"B\n" +
 	"\x0fRulingsResponse\x12/\n" +
-	"\arulings\x18\x01 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\"(\n" +
+	"\arulings\x18\x01 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\"T\n" +
+	"\x05Grant\x125\n" +
+	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
+	"\x05chain\x18\x02 \x01(\fR\x05chain\"#\n" +
+	"\rGrantsRequest\x12\x12\n" +
+	"\x04held\x18\x01 \x01(\fR\x04held\"R\n" +
+	"\x0eGrantsResponse\x12,\n" +
+	"\x06grants\x18\x01 \x03(\v2\x14.g2g.gossip.v1.GrantR\x06grants\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"(\n" +
 	"\x12RevocationsRequest\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\fR\x04held\"P\n" +
 	"\x13RevocationsResponse\x129\n" +
@@ -4407,7 +4601,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x11COVERAGE_COMPLETE\x10\x01\x12\x14\n" +
 	"\x10COVERAGE_PARTIAL\x10\x022_\n" +
 	"\fRegistration\x12O\n" +
-	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\x9d\t\n" +
+	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xe4\t\n" +
 	"\x06Gossip\x12?\n" +
 	"\x04Join\x12\x1a.g2g.gossip.v1.JoinRequest\x1a\x1b.g2g.gossip.v1.JoinResponse\x12K\n" +
 	"\bExchange\x12\x1e.g2g.gossip.v1.ExchangeRequest\x1a\x1f.g2g.gossip.v1.ExchangeResponse\x12?\n" +
@@ -4419,7 +4613,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x05Reach\x12\x1b.g2g.gossip.v1.ReachRequest\x1a\x1c.g2g.gossip.v1.ReachResponse\x12N\n" +
 	"\tSignature\x12\x1f.g2g.gossip.v1.SignatureRequest\x1a .g2g.gossip.v1.SignatureResponse\x12D\n" +
 	"\x05Query\x12\x1b.g2g.gossip.v1.QueryRequest\x1a\x1c.g2g.gossip.v1.QueryResponse0\x01\x12H\n" +
-	"\aRulings\x12\x1d.g2g.gossip.v1.RulingsRequest\x1a\x1e.g2g.gossip.v1.RulingsResponse\x12Q\n" +
+	"\aRulings\x12\x1d.g2g.gossip.v1.RulingsRequest\x1a\x1e.g2g.gossip.v1.RulingsResponse\x12E\n" +
+	"\x06Grants\x12\x1c.g2g.gossip.v1.GrantsRequest\x1a\x1d.g2g.gossip.v1.GrantsResponse\x12Q\n" +
 	"\n" +
 	"Broadcasts\x12 .g2g.gossip.v1.BroadcastsRequest\x1a!.g2g.gossip.v1.BroadcastsResponse\x12T\n" +
 	"\vRevocations\x12!.g2g.gossip.v1.RevocationsRequest\x1a\".g2g.gossip.v1.RevocationsResponse\x12O\n" +
@@ -4440,7 +4635,7 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
 	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
@@ -4479,25 +4674,28 @@ var file_gossippb_gossip_proto_goTypes = []any{
 	(*Ruling)(nil),              // 34: g2g.gossip.v1.Ruling
 	(*RulingsRequest)(nil),      // 35: g2g.gossip.v1.RulingsRequest
 	(*RulingsResponse)(nil),     // 36: g2g.gossip.v1.RulingsResponse
-	(*RevocationsRequest)(nil),  // 37: g2g.gossip.v1.RevocationsRequest
-	(*RevocationsResponse)(nil), // 38: g2g.gossip.v1.RevocationsResponse
-	(*Broadcast)(nil),           // 39: g2g.gossip.v1.Broadcast
-	(*BroadcastsRequest)(nil),   // 40: g2g.gossip.v1.BroadcastsRequest
-	(*BroadcastsResponse)(nil),  // 41: g2g.gossip.v1.BroadcastsResponse
-	(*TransferRequest)(nil),     // 42: g2g.gossip.v1.TransferRequest
-	(*TransferResponse)(nil),    // 43: g2g.gossip.v1.TransferResponse
-	(*ClaimRequest)(nil),        // 44: g2g.gossip.v1.ClaimRequest
-	(*ClaimResponse)(nil),       // 45: g2g.gossip.v1.ClaimResponse
-	(*QueryRequest)(nil),        // 46: g2g.gossip.v1.QueryRequest
-	(*QueryResponse)(nil),       // 47: g2g.gossip.v1.QueryResponse
-	(*QueryAccepted)(nil),       // 48: g2g.gossip.v1.QueryAccepted
-	(*QueryAnswers)(nil),        // 49: g2g.gossip.v1.QueryAnswers
-	(*QueryMember)(nil),         // 50: g2g.gossip.v1.QueryMember
-	(*LookupRequest)(nil),       // 51: g2g.gossip.v1.LookupRequest
-	(*AdmissionRecord)(nil),     // 52: g2g.gossip.v1.AdmissionRecord
-	(*RecordVersion)(nil),       // 53: g2g.gossip.v1.RecordVersion
-	(*LookupRecord)(nil),        // 54: g2g.gossip.v1.LookupRecord
-	(*QueryAnswer)(nil),         // 55: g2g.gossip.v1.QueryAnswer
+	(*Grant)(nil),               // 37: g2g.gossip.v1.Grant
+	(*GrantsRequest)(nil),       // 38: g2g.gossip.v1.GrantsRequest
+	(*GrantsResponse)(nil),      // 39: g2g.gossip.v1.GrantsResponse
+	(*RevocationsRequest)(nil),  // 40: g2g.gossip.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 41: g2g.gossip.v1.RevocationsResponse
+	(*Broadcast)(nil),           // 42: g2g.gossip.v1.Broadcast
+	(*BroadcastsRequest)(nil),   // 43: g2g.gossip.v1.BroadcastsRequest
+	(*BroadcastsResponse)(nil),  // 44: g2g.gossip.v1.BroadcastsResponse
+	(*TransferRequest)(nil),     // 45: g2g.gossip.v1.TransferRequest
+	(*TransferResponse)(nil),    // 46: g2g.gossip.v1.TransferResponse
+	(*ClaimRequest)(nil),        // 47: g2g.gossip.v1.ClaimRequest
+	(*ClaimResponse)(nil),       // 48: g2g.gossip.v1.ClaimResponse
+	(*QueryRequest)(nil),        // 49: g2g.gossip.v1.QueryRequest
+	(*QueryResponse)(nil),       // 50: g2g.gossip.v1.QueryResponse
+	(*QueryAccepted)(nil),       // 51: g2g.gossip.v1.QueryAccepted
+	(*QueryAnswers)(nil),        // 52: g2g.gossip.v1.QueryAnswers
+	(*QueryMember)(nil),         // 53: g2g.gossip.v1.QueryMember
+	(*LookupRequest)(nil),       // 54: g2g.gossip.v1.LookupRequest
+	(*AdmissionRecord)(nil),     // 55: g2g.gossip.v1.AdmissionRecord
+	(*RecordVersion)(nil),       // 56: g2g.gossip.v1.RecordVersion
+	(*LookupRecord)(nil),        // 57: g2g.gossip.v1.LookupRecord
+	(*QueryAnswer)(nil),         // 58: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
@@ -4520,71 +4718,76 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	2,  // 17: g2g.gossip.v1.ExchangeResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 18: g2g.gossip.v1.SignatureResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 19: g2g.gossip.v1.PushRequest.contacts:type_name -> g2g.gossip.v1.Envelope
-	39, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	42, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
 	34, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
 	2,  // 22: g2g.gossip.v1.PushRequest.revocations:type_name -> g2g.gossip.v1.Envelope
 	19, // 23: g2g.gossip.v1.PushRequest.absences:type_name -> g2g.gossip.v1.Absence
-	2,  // 24: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
-	2,  // 25: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
-	2,  // 26: g2g.gossip.v1.RelayRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	32, // 27: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
-	2,  // 28: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 29: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
-	34, // 30: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
-	2,  // 31: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 32: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
-	39, // 33: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
-	39, // 34: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	0,  // 35: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
-	2,  // 36: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	48, // 37: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
-	49, // 38: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	55, // 39: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
-	50, // 40: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
-	1,  // 41: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
-	53, // 42: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
-	2,  // 43: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	2,  // 44: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	3,  // 45: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	4,  // 46: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	12, // 47: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	14, // 48: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	18, // 49: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	31, // 50: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	25, // 51: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	21, // 52: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	23, // 53: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	27, // 54: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 55: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	46, // 56: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	35, // 57: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	40, // 58: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	37, // 59: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	42, // 60: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	44, // 61: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	29, // 62: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	5,  // 63: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 64: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 65: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	20, // 66: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	33, // 67: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	26, // 68: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	22, // 69: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	24, // 70: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	28, // 71: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 72: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	47, // 73: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	36, // 74: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	41, // 75: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	38, // 76: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	43, // 77: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	45, // 78: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	30, // 79: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	63, // [63:80] is the sub-list for method output_type
-	46, // [46:63] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	37, // 24: g2g.gossip.v1.PushRequest.grants:type_name -> g2g.gossip.v1.Grant
+	2,  // 25: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 26: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
+	2,  // 27: g2g.gossip.v1.RelayRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	32, // 28: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
+	2,  // 29: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 30: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
+	34, // 31: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
+	2,  // 32: g2g.gossip.v1.Grant.statement:type_name -> g2g.gossip.v1.Envelope
+	37, // 33: g2g.gossip.v1.GrantsResponse.grants:type_name -> g2g.gossip.v1.Grant
+	2,  // 34: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 35: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
+	42, // 36: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
+	42, // 37: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	0,  // 38: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
+	2,  // 39: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	51, // 40: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
+	52, // 41: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
+	58, // 42: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	53, // 43: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
+	1,  // 44: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
+	56, // 45: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	2,  // 46: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 47: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	3,  // 48: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
+	4,  // 49: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 50: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 51: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 52: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	31, // 53: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	25, // 54: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	21, // 55: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	23, // 56: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	27, // 57: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 58: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	49, // 59: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	35, // 60: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	38, // 61: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
+	43, // 62: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	40, // 63: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	45, // 64: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	47, // 65: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	29, // 66: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	5,  // 67: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 68: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 69: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 70: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	33, // 71: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 72: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 73: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 74: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 75: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 76: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	50, // 77: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	36, // 78: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	39, // 79: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
+	44, // 80: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	41, // 81: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	46, // 82: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	48, // 83: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 84: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	67, // [67:85] is the sub-list for method output_type
+	49, // [49:67] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }
@@ -4602,7 +4805,7 @@ func file_gossippb_gossip_proto_init() {
 		(*RegisterResponse_Admitted)(nil),
 		(*RegisterResponse_Done)(nil),
 	}
-	file_gossippb_gossip_proto_msgTypes[45].OneofWrappers = []any{
+	file_gossippb_gossip_proto_msgTypes[48].OneofWrappers = []any{
 		(*QueryResponse_Accepted)(nil),
 		(*QueryResponse_Answers)(nil),
 	}
@@ -4612,7 +4815,7 @@ func file_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   54,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -143,6 +143,7 @@ const (
 	Gossip_Signature_FullMethodName   = "/g2g.gossip.v1.Gossip/Signature"
 	Gossip_Query_FullMethodName       = "/g2g.gossip.v1.Gossip/Query"
 	Gossip_Rulings_FullMethodName     = "/g2g.gossip.v1.Gossip/Rulings"
+	Gossip_Grants_FullMethodName      = "/g2g.gossip.v1.Gossip/Grants"
 	Gossip_Broadcasts_FullMethodName  = "/g2g.gossip.v1.Gossip/Broadcasts"
 	Gossip_Revocations_FullMethodName = "/g2g.gossip.v1.Gossip/Revocations"
 	Gossip_Transfer_FullMethodName    = "/g2g.gossip.v1.Gossip/Transfer"
@@ -185,6 +186,8 @@ type GossipClient interface {
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error)
 	// Rulings returns the revocation records that the caller is missing.
 	Rulings(ctx context.Context, in *RulingsRequest, opts ...grpc.CallOption) (*RulingsResponse, error)
+	// Grants returns the grants of roles that the caller is missing.
+	Grants(ctx context.Context, in *GrantsRequest, opts ...grpc.CallOption) (*GrantsResponse, error)
 	// Broadcasts returns the broadcasts from the last ten minutes that the caller is missing.
 	Broadcasts(ctx context.Context, in *BroadcastsRequest, opts ...grpc.CallOption) (*BroadcastsResponse, error)
 	// Revocations returns the certificate revocations that the caller is missing.
@@ -325,6 +328,16 @@ func (c *gossipClient) Rulings(ctx context.Context, in *RulingsRequest, opts ...
 	return out, nil
 }
 
+func (c *gossipClient) Grants(ctx context.Context, in *GrantsRequest, opts ...grpc.CallOption) (*GrantsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GrantsResponse)
+	err := c.cc.Invoke(ctx, Gossip_Grants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *gossipClient) Broadcasts(ctx context.Context, in *BroadcastsRequest, opts ...grpc.CallOption) (*BroadcastsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BroadcastsResponse)
@@ -416,6 +429,8 @@ type GossipServer interface {
 	Query(*QueryRequest, grpc.ServerStreamingServer[QueryResponse]) error
 	// Rulings returns the revocation records that the caller is missing.
 	Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error)
+	// Grants returns the grants of roles that the caller is missing.
+	Grants(context.Context, *GrantsRequest) (*GrantsResponse, error)
 	// Broadcasts returns the broadcasts from the last ten minutes that the caller is missing.
 	Broadcasts(context.Context, *BroadcastsRequest) (*BroadcastsResponse, error)
 	// Revocations returns the certificate revocations that the caller is missing.
@@ -469,6 +484,9 @@ func (UnimplementedGossipServer) Query(*QueryRequest, grpc.ServerStreamingServer
 }
 func (UnimplementedGossipServer) Rulings(context.Context, *RulingsRequest) (*RulingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rulings not implemented")
+}
+func (UnimplementedGossipServer) Grants(context.Context, *GrantsRequest) (*GrantsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Grants not implemented")
 }
 func (UnimplementedGossipServer) Broadcasts(context.Context, *BroadcastsRequest) (*BroadcastsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Broadcasts not implemented")
@@ -697,6 +715,24 @@ func _Gossip_Rulings_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Gossip_Grants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GossipServer).Grants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Gossip_Grants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GossipServer).Grants(ctx, req.(*GrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Gossip_Broadcasts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BroadcastsRequest)
 	if err := dec(in); err != nil {
@@ -811,6 +847,10 @@ var Gossip_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Rulings",
 			Handler:    _Gossip_Rulings_Handler,
+		},
+		{
+			MethodName: "Grants",
+			Handler:    _Gossip_Grants_Handler,
 		},
 		{
 			MethodName: "Broadcasts",

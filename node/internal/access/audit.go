@@ -1,11 +1,13 @@
 package access
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -31,9 +33,10 @@ type Verdict struct {
 
 // A TokenStatus is what revocation records and admission chains show about a token.
 type TokenStatus struct {
-	RevokedAt int64 // Unix seconds; 0 if nothing has revoked the token or evicted its issuer
-	Ends      int64 // when its remaining members expire, in Unix seconds; 0 if not known or never
-	Members   int   // the known members whose membership comes from a standing token
+	Roles     roles.Result // that its members get, unless a grant names their chains
+	RevokedAt int64        // Unix seconds; 0 if nothing has revoked the token or evicted its issuer
+	Ends      int64        // when its remaining members expire, in Unix seconds; 0 if not known or never
+	Members   int          // the known members whose membership comes from a standing token
 }
 
 // An Audit describes the effect of all revocation records.
@@ -86,7 +89,7 @@ func (n *Network) Audit() Audit {
 		}
 		if s.Out && !s.Token.IsZero() && v.Status != Void {
 			token := n.tokenStatus(s.Token, pki.Key{})
-			token.RevokedAt = signedAt(s.Ruling)
+			token.RevokedAt, token.Roles = signedAt(s.Ruling), cmp.Or(token.Roles, a.Tokens[s.Token].Roles)
 			a.Tokens[s.Token] = token
 		}
 		a.Verdicts = append(a.Verdicts, v)
@@ -177,11 +180,19 @@ func (n *Network) vouchedInSpiteOf(r pki.Ruling) bool {
 		})
 }
 
-// tokenStatus returns the expiry of a token's members, and the time of its issuer's eviction if
+// tokenStatus returns the roles and the expiry of a token's members, and the time of its issuer's eviction if
 // that has made the token unusable.
 func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatus) {
 	usable := false
+	if l := n.current(issuer.ID()); l != nil {
+		status.Roles = n.Granted.ForToken(issuer, l.Chain, id)
+	} else if issuer == n.Founder {
+		status.Roles = n.Granted.ForToken(issuer, pki.Chain{}, id)
+	}
 	for _, l := range n.bySubject[subject{token: id}] {
+		if l.standing {
+			status.Roles, _ = n.Granted.Explain(l.Chain)
+		}
 		usable = usable || l.standing && l.denied == nil
 		for _, member := range l.children {
 			status.Ends = max(status.Ends, member.ends)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
@@ -30,6 +31,7 @@ type Facts struct {
 	Existing    []rulings.Sealed // the revocation records, newest first
 	Nominations []tokens.Sealed
 	Admissions  []admissions.Record
+	Granted     *roles.Set
 }
 
 // A subject is the node or token that a revocation record names.
@@ -93,6 +95,11 @@ func New(f Facts) *Network {
 		n.about[subjectOf(s.Ruling)] = append(n.about[subjectOf(s.Ruling)], s)
 		if !s.Chain.IsZero() {
 			n.insert(s.Chain)
+		}
+	}
+	for _, g := range f.Granted.All() {
+		if !g.SignerChain.IsZero() {
+			n.insert(g.SignerChain)
 		}
 	}
 	set := n.with()
@@ -242,6 +249,7 @@ const (
 	Evict     Action = "evict"
 	Keep      Action = "keep"
 	Reinstate Action = "reinstate"
+	SetRoles  Action = "roles" // only its roles change
 )
 
 // A Member describes a node with the admission chain that it used last.
@@ -257,6 +265,8 @@ type Member struct {
 	Ends          int64  // Unix seconds; 0 if the membership does not expire
 	Action        Action // set only in a Plan
 	EvictedAt     int64  // set if the member was evicted and has joined again; see allow.Member
+	Roles         roles.Result
+	RolesAfter    roles.Result // set only in a Plan
 
 	former string // separated by spaces, which keeps Member comparable
 }
@@ -278,7 +288,7 @@ func (n *Network) member(l *link) Member {
 	}
 	m.former = strings.Join(admissions.FormerNames(names, m.Name), " ")
 	if l.denied == nil {
-		m.EvictedAt = n.history.EvictedAt(l.id, l.Chain)
+		m.EvictedAt, m.Roles = n.history.EvictedAt(l.id, l.Chain), n.Granted.Of(l.Chain)
 	}
 	switch eviction, denied := errors.AsType[*pki.Eviction](l.denied); {
 	case denied && eviction.Ended != 0:

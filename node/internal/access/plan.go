@@ -61,9 +61,12 @@ type Plan struct {
 	// needs to change.
 	Rulings []pki.Ruling
 
+	// Grants are to be signed too, and before those records.
+	Grants []Grant
+
 	Name     string      // of the target
 	Token    pki.TokenID // the target, or the valid standing token that it joined with
-	Members  []Member    // the known members that lose, keep or regain access, in that order
+	Members  []Member    // the known members that lose, regain or keep access, or whose roles change, in that order
 	Warnings []string
 }
 
@@ -71,7 +74,7 @@ type Plan struct {
 // any, and otherwise of those that are evicted.
 func (p Plan) Below(req Request) (names []string) {
 	for _, m := range p.Members {
-		if m.ID != req.Peer && !req.Vouch && req.KeepOthers == (m.Action != Evict) {
+		if m.ID != req.Peer && !req.Vouch && req.KeepOthers == (m.Action != Evict) && m.Action != SetRoles {
 			names = append(names, m.Label())
 		}
 	}
@@ -115,6 +118,7 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 			return Plan{}, err
 		}
 	}
+	p.carryGrants()
 	p.listMembers()
 	p.warnOfLists()
 	p.warnOfUnseen()
@@ -171,7 +175,7 @@ func (p *planner) listMembers() {
 			}
 		}
 	}
-	after, history := p.after(), p.historyWith(p.Rulings...)
+	after, history, grants := p.after(), p.historyWith(p.Rulings...), p.rolesAfter()
 	for _, l := range p.links {
 		ends, err := p.verify(after, l)
 		var action Action
@@ -182,17 +186,19 @@ func (p *planner) listMembers() {
 			action = Reinstate
 		case err == nil && below[l]:
 			action = Keep
+		case err == nil && !grants.IsEmpty() && grants.Of(l.Chain) != p.Granted.Of(l.Chain):
+			action = SetRoles
 		}
 		if action == "" || !p.isCurrent(l) {
 			continue
 		}
 		m := p.member(l)
 		if m.Action = action; err == nil {
-			m.Ends = ends
+			m.Ends, m.RolesAfter = ends, grants.Of(l.Chain)
 		}
 		p.Members = append(p.Members, m)
 	}
-	order := []Action{Evict, Reinstate, Keep}
+	order := []Action{Evict, Reinstate, Keep, SetRoles}
 	slices.SortFunc(p.Members, func(a, b Member) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Action), slices.Index(order, b.Action)), byName(a, b))
 	})

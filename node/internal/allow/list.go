@@ -6,6 +6,7 @@ package allow
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,10 +16,16 @@ import (
 // Everyone is the entry that matches every member.
 const Everyone = "*"
 
+// RolePrefix starts an entry that matches the members that hold a role.
+const RolePrefix = "role:"
+
 // The reasons for a denial.
 var (
 	ErrNotListed = errors.New("the sender is not in the allow list")
 	ErrEvictedID = errors.New("the sender has joined again, but its ID is evicted")
+
+	// ErrUnsynchronized is temporary, and comes only from a list that names a role.
+	ErrUnsynchronized = errors.New("the node has just started, and is still fetching the grants of roles")
 )
 
 // A Member is what a node knows about a member when it checks a list.
@@ -28,6 +35,9 @@ type Member struct {
 	// EvictedAt is the time of the latest eviction that the ID has evaded by joining again, in Unix
 	// milliseconds. It is 0 if there is none.
 	EvictedAt int64
+
+	Roles          pki.Roles
+	Unsynchronized bool // the node has not fetched the grants that it missed, so Roles does not count
 }
 
 // ParseEntry reads an entry of the form ID or ID@TIME. The second form allows the ID again after an
@@ -42,10 +52,17 @@ func ParseEntry(entry string) (m Member, err error) {
 	return m, err
 }
 
+// ParseRole returns the role in an entry of the form role:NAME. Ok is false for any other entry.
+func ParseRole(entry string) (role string, ok bool) {
+	role, ok = strings.CutPrefix(entry, RolePrefix)
+	return role, ok && pki.CheckName(role) == nil
+}
+
 // A List is an allow list that is ready to be checked. The zero value allows no one.
 type List struct {
 	everyone bool
 	ids      map[pki.ID]int64 // the latest eviction to disregard
+	roles    []string
 }
 
 // A Source is an allow list as it is configured, which is a config.AllowList.
@@ -61,22 +78,36 @@ func Of(s Source) List {
 		if m, err := ParseEntry(entry); err == nil {
 			l.ids[m.ID] = max(l.ids[m.ID], m.EvictedAt)
 		}
+		if role, ok := ParseRole(entry); ok {
+			l.roles = append(l.roles, role)
+		}
 		l.everyone = l.everyone || entry == Everyone
 	}
 	return l
 }
 
-// Check returns nil if the list allows m, and otherwise [ErrNotListed] or [ErrEvictedID].
+// Check returns nil if an entry matches m, and otherwise [ErrNotListed], [ErrEvictedID] or
+// [ErrUnsynchronized]. A role belongs to the member's present chain, so an evicted ID can hold one.
 func (l List) Check(m Member) error {
 	switch disregarded, listed := l.ids[m.ID]; {
-	case l.everyone:
+	case l.everyone || listed && m.EvictedAt <= disregarded:
 		return nil
-	case !listed:
-		return ErrNotListed
-	case m.EvictedAt > disregarded:
+	case m.Unsynchronized && len(l.roles) > 0:
+		return ErrUnsynchronized
+	case slices.ContainsFunc(l.roles, m.Roles.Has):
+		return nil
+	case listed:
 		return ErrEvictedID
 	}
-	return nil
+	return ErrNotListed
+}
+
+// Roles returns the roles that the list names, or none if it allows everyone.
+func (l List) Roles() []string {
+	if l.everyone {
+		return nil
+	}
+	return l.roles
 }
 
 // Matches reports whether an entry matches the ID, regardless of evictions.

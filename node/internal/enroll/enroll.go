@@ -98,6 +98,9 @@ func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (to
 	if _, err := e.Self.Require(); err != nil {
 		return token, nomination, fmt.Errorf("nominate: %w", err)
 	}
+	if err := e.prepareRoles(ctx, req); err != nil {
+		return token, nomination, fmt.Errorf("nominate: %w", err)
+	}
 	if len(req.Addresses) == 0 {
 		req.Addresses = e.TokenAddresses(ctx)
 	}
@@ -116,4 +119,18 @@ func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (to
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
 	}
 	return token, nomination, nil
+}
+
+// prepareRoles checks the roles of a request, and waits until this node knows which it may grant.
+func (e *Enroller) prepareRoles(ctx context.Context, req gossip.NominateRequest) error {
+	switch {
+	case req.Roles.IsZero() && req.MayGrant.IsZero():
+		return nil
+	case req.Roles.Has(pki.AnyRole):
+		return fmt.Errorf("%w: %q is not a role that a member can hold", admin.ErrInvalid, pki.AnyRole)
+	case !req.MayGrant.IsZero() && (req.Standing || req.NoNominate || req.Mode == pki.Client):
+		return fmt.Errorf("%w: only a member that may nominate can grant roles, so may-grant does not apply to "+
+			"a standing token, to client mode or with no-nominate", admin.ErrInvalid)
+	}
+	return e.Self.AwaitRoles(ctx)
 }

@@ -47,7 +47,7 @@ func New(log *slog.Logger) *Log {
 		Ring: admin.NewRing(), log: log, unproven: newLimiter(), counts: map[gossip.Kind]*atomic.Uint64{},
 		limiters: map[gossip.Kind]*limiter{
 			gossip.KindRefused: newLimiter(), gossip.KindHandler: newLimiter(),
-			gossip.KindDenied: newLimiter(), gossip.KindOverloaded: newLimiter(),
+			gossip.KindDenied: newLimiter(), gossip.KindOverloaded: newLimiter(), gossip.KindRoles: newLimiter(),
 		},
 	}
 	for _, kind := range gossip.Kinds() {

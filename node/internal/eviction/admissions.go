@@ -39,12 +39,14 @@ func (e *Evictor) Admissions(ctx context.Context, peer string) (admin.Admissions
 	members := slices.DeleteFunc(network.List(), func(m access.Member) bool {
 		return peer != "" && m.Name != peer && !slices.Contains(m.Former(), peer) && !m.ID.HasPrefix(peer)
 	})
+	grants := map[pki.ID][]access.Grant{}
 	for i, m := range members {
+		grants[m.ID] = network.GrantsOf(m.ID)
 		if chain := network.Chain(m.ID); m.State == access.Running || m.State == access.Absent {
 			members[i].EvictedAt = max(m.EvictedAt, e.Self.Identify(m.ID, chain).EvictedAt)
 		}
 	}
-	return admin.Admissions{Members: members, Gap: found.Gap, Incomplete: found.Incomplete}, nil
+	return admin.Admissions{Members: members, Grants: grants, Gap: found.Gap, Incomplete: found.Incomplete}, nil
 }
 
 // EvictedAt returns when a node was evicted, or the zero time if it is not evicted. If the node seems

@@ -1,5 +1,5 @@
-// Package eviction carries out evictions, reinstatements and token revocations. It collects the
-// admissions that a request affects, has a plan made, and signs and applies the revocation records.
+// Package eviction carries out evictions, reinstatements, token revocations and changes of roles. It
+// collects the admissions that a request affects, has a plan made, and signs and applies the records.
 // It also collects the evicted admissions of the IDs that the node's allow lists name.
 //
 // It must not decide what an eviction affects, which package access does, or spread the records,
@@ -88,10 +88,17 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	}
 	out.Network = m.Genesis.Network()
 	var found lookup.Admissions
+	var led []access.Grant
 	if len(req.Sealed) == 0 {
-		if found, err = e.gather(ctx, req.RuleRequest); err != nil {
-			return out, err
-		}
+		found, err = e.gather(ctx, req.RuleRequest)
+	} else if len(req.SignedGrants) > 0 {
+		err = e.applyGrants(ctx, req.SignedGrants)
+	}
+	if err == nil {
+		led, err = e.leadWithGrants(ctx, req, found)
+	}
+	if err != nil {
+		return out, err
 	}
 	rule := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureRulings)
@@ -123,7 +130,7 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	if found.Gap != "" {
 		out.Warnings = append(out.Warnings, "the list of affected members may be incomplete: "+found.Gap)
 	}
-	out.Warnings = append(out.Warnings, found.Incomplete...)
+	out.Warnings, out.Grants = append(out.Warnings, found.Incomplete...), append(led, out.Grants...)
 	return out, err
 }
 
@@ -135,6 +142,9 @@ func (e *Evictor) carryOut(
 	machine.RecordAdmissions(now, affected[:min(len(affected), admissions.Max/4)])
 	if req.Founder {
 		return nil
+	}
+	if err := machine.SignGrants(now, plan.Unsigned()...); err != nil {
+		return err
 	}
 	var signed []pki.Envelope
 	for _, r := range plan.Rulings {
@@ -160,10 +170,14 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest) 
 		}
 		records[i].Sealer = signed[i].Key
 	}
+	network := access.New(machine.Facts(now, nil))
 	if !req.Vouch && !req.Reinstate && records[len(records)-1].Out {
-		if err := access.New(machine.Facts(now, nil)).CheckNoGain(records); err != nil {
+		if err := network.CheckNoGain(records); err != nil {
 			return err
 		}
+	}
+	if err := network.CheckCarried(signed[0].Key, records); err != nil {
+		return err
 	}
 	if err := machine.Rule(now, signed...); err != nil {
 		return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)

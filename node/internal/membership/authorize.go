@@ -11,7 +11,7 @@ import (
 )
 
 // Authorize returns nil if the owner of chain is a member that the list allows. Otherwise, the error
-// says that it has lost its membership, or is [allow.ErrNotListed] or [allow.ErrEvictedID].
+// says that it has lost its membership, or is one of those of [allow.List.Check].
 func (s *Self) Authorize(list config.AllowList, chain pki.Chain) error {
 	if err := s.checkMembership(chain); err != nil {
 		return err
@@ -42,10 +42,13 @@ func (s *Self) checkMembership(chain pki.Chain) error {
 // Identify returns what allow lists need to know about a member. If chain is zero, the member must be
 // in the query order. It does not block.
 func (s *Self) Identify(id pki.ID, chain pki.Chain) allow.Member {
+	member := allow.Member{ID: id, Unsynchronized: !s.RolesSynchronized()} // first, so that the roles are not older
 	if chain.IsZero() {
-		return allow.Member{ID: id, EvictedAt: s.order.now.Load().evictedAt[id]}
+		order := s.order.now.Load()
+		member.EvictedAt, member.Roles = order.evictedAt[id], s.RolesOf(order.chains[id])
+		return member
 	}
-	member := allow.Member{ID: id, EvictedAt: s.history.Load().EvictedAt(id, chain)}
+	member.EvictedAt, member.Roles = s.history.Load().EvictedAt(id, chain), s.RolesOf(chain)
 	// This node trusts itself and its ancestors, so their evictions count without proof.
 	if m, set := s.Member(), s.Trust().Rulings; m != nil && set.Names(id) {
 		if e, ok := errors.AsType[*pki.Eviction](set.JudgeSender(m.Chain(), chain)); ok {

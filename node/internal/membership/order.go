@@ -23,8 +23,9 @@ const maxCachedServices = 64
 // A queryOrder is one published order. It is immutable except for its cache.
 type queryOrder struct {
 	places    []gossip.Place
-	evictedAt map[pki.ID]int64 // of the peers in places that have evaded an eviction; see allow.Member
-	replaced  chan struct{}    // closed when a newer order is published
+	evictedAt map[pki.ID]int64     // of the peers in places that have evaded an eviction; see allow.Member
+	chains    map[pki.ID]pki.Chain // of the peers in places
+	replaced  chan struct{}        // closed when a newer order is published
 
 	mu      sync.Mutex
 	serving map[string][]gossip.Place // cached results of providers
@@ -32,7 +33,8 @@ type queryOrder struct {
 
 func newQueryOrder(places []gossip.Place) *queryOrder {
 	return &queryOrder{
-		places: places, evictedAt: map[pki.ID]int64{}, replaced: make(chan struct{}), serving: map[string][]gossip.Place{},
+		places: places, evictedAt: map[pki.ID]int64{}, chains: make(map[pki.ID]pki.Chain, len(places)),
+		replaced: make(chan struct{}), serving: map[string][]gossip.Place{},
 	}
 }
 
@@ -93,6 +95,9 @@ func (s *Self) Order() []gossip.Place { return s.order.now.Load().places }
 // Serving returns the peers that match a service selector, in query order.
 func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().providers(service) }
 
+// ChainOf returns the chain in the member record of a peer in the query order, or the zero chain.
+func (s *Self) ChainOf(id pki.ID) pki.Chain { return s.order.now.Load().chains[id] }
+
 // OrderReplaced returns a channel that is closed when the query order next changes.
 func (s *Self) OrderReplaced() <-chan struct{} { return s.order.now.Load().replaced }
 
@@ -106,6 +111,7 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 		if e == nil || e.Chain.IsZero() {
 			continue
 		}
+		next.chains[p.ID] = e.Chain
 		if at := s.Identify(p.ID, e.Chain).EvictedAt; at != 0 {
 			if next.evictedAt[p.ID] = at; s.order.now.Load().evictedAt[p.ID] == 0 {
 				s.Events.Emit(gossip.Notice{

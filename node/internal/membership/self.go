@@ -42,7 +42,7 @@ type Config struct {
 	Life     *lifecycle.Life
 	Events   *eventlog.Log
 
-	// RecheckAccess ends the service calls that an eviction forbids. It runs in the event loop.
+	// RecheckAccess ends the service calls that an eviction or the loss of a role forbids. It runs in the event loop.
 	RecheckAccess func()
 }
 
@@ -57,11 +57,15 @@ type Self struct {
 	contact atomic.Pointer[view.Contact]
 	hosts   atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
 	order   publishedOrder
+
+	roles             atomic.Pointer[publishedRoles] // never nil
+	rolesSynchronized chan struct{}
 }
 
 // New returns the state of a node that is not a member yet.
 func New(cfg Config) *Self {
-	s := &Self{Config: cfg}
+	s := &Self{Config: cfg, rolesSynchronized: make(chan struct{})}
+	s.roles.Store(&publishedRoles{})
 	s.order.now.Store(newQueryOrder(nil))
 	return s
 }
@@ -118,6 +122,9 @@ func (s *Self) KnowsHost(a netip.Addr) bool {
 
 // publish updates the snapshots after a turn.
 func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
+	if effects.Roles {
+		s.publishRoles(machine)
+	}
 	if effects.Trust {
 		s.history.Store(machine.EvictionHistory()) // first, so that no call is checked against an older one
 		s.trust.Store(machine.Trust())

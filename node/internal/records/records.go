@@ -7,6 +7,11 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"slices"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // MaxBatchBytes limits the total size of the records in one message.
@@ -51,4 +56,25 @@ func Batch[R Record](list []R) []R {
 func Pick[R Record](all []R, random *rand.Rand, skip func(R) bool) []R {
 	start := random.IntN(1 + len(all))
 	return Batch(slices.DeleteFunc(slices.Concat(all[start:], all[:start]), skip))
+}
+
+// Limits of a [PushLimit].
+const (
+	PushBurst     = 64 // of one signer's records; then one per second
+	maxPushLimits = 2048
+)
+
+// A PushLimit limits the pushes of each signer's records. Exchanges spread the rest of a flood. The
+// zero value is ready to use.
+type PushLimit struct{ bySigner map[pki.Key]*rate.Limiter }
+
+// Allow reports whether a signer's new record may be pushed.
+func (p *PushLimit) Allow(now time.Time, signer pki.Key) bool {
+	if p.bySigner[signer] == nil {
+		if p.bySigner == nil || len(p.bySigner) >= maxPushLimits {
+			p.bySigner = map[pki.Key]*rate.Limiter{}
+		}
+		p.bySigner[signer] = rate.NewLimiter(1, PushBurst)
+	}
+	return p.bySigner[signer].AllowN(now, 1)
 }

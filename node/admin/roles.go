@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"context"
+	"errors"
+
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A RolesRequest asks to replace the roles of a peer or token. See SetRolesRequest in admin.proto.
+type RolesRequest struct {
+	access.RoleRequest
+	DryRun bool     // return the plan without carrying it out
+	Signed [][]byte // grants that the founder key has signed, to be applied as they are
+}
+
+// SetRoles replaces the roles of a member, or of the members of a token.
+func (s *service) SetRoles(ctx context.Context, pb *adminpb.SetRolesRequest) (*adminpb.EvictResponse, error) {
+	req, err := rolesRequest(pb)
+	if err != nil {
+		return nil, invalidf("set roles: %w", err)
+	}
+	r, err := s.node.ChangeRoles(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	out := &adminpb.EvictResponse{Unchanged: len(r.Grants) == 0 && len(req.Signed) == 0}
+	return withPlan(out, r, req.Founder && !req.DryRun), nil
+}
+
+func rolesRequest(pb *adminpb.SetRolesRequest) (req RolesRequest, err error) {
+	if req.Signed = pb.GetSignedGrants(); len(req.Signed) > 0 {
+		return req, nil
+	}
+	req.Token, req.Founder, req.DryRun = pb.GetToken(), pb.GetFounder(), pb.GetDryRun()
+	req.KeepRoles, req.KeepMayGrant = pb.GetKeepRoles(), pb.GetKeepMayGrant()
+	switch {
+	case (pb.GetPeer() == "") == (req.Token == ""):
+		return req, errors.New("specify either a peer or a token")
+	case req.Token == "":
+		if req.Peer, err = pki.ParseID(pb.GetPeer()); err != nil {
+			return req, err
+		}
+	}
+	req.Roles, req.MayGrant, err = roleLists(pb.GetRoles(), pb.GetMayGrant())
+	return req, err
+}
+
+func roleLists(held, grantable []string) (roles, mayGrant pki.Roles, err error) {
+	if roles, err = pki.NewRoles(held...); err == nil {
+		mayGrant, err = pki.NewRoles(grantable...)
+	}
+	if err == nil {
+		err = pki.Grant{Token: pki.TokenID{1}, Version: 1, Roles: roles}.Check()
+	}
+	return roles, mayGrant, err
+}
+
+func grantsOf(list []access.Grant) (out []*adminpb.Grant) {
+	for _, g := range list {
+		pb := &adminpb.Grant{
+			ByName: g.ByName, Name: g.Name, Roles: g.Roles.Names(), MayGrant: g.MayGrant.Names(), WhyLimited: string(g.Why),
+			TimeMs: int64(g.Version), //nolint:gosec // Unix milliseconds, unless the signer misbehaves
+		}
+		if !g.By.IsZero() {
+			pb.By = g.By.String()
+		}
+		if !g.Token.IsZero() {
+			pb.TokenId = g.Token.String()
+		}
+		out = append(out, pb)
+	}
+	return out
+}

@@ -1,0 +1,221 @@
+package gossip
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Limits on the grants that pulls collect before they are applied.
+const (
+	maxCollected = 2 * roles.Max // in all pulls together
+	collectLimit = time.Minute   // for one series of pulls
+)
+
+// grants holds the table of grants and what is derived from it.
+type grants struct {
+	*roles.Table
+	pushes records.PushLimit
+	cache  map[[sha256.Size]byte]roles.Result // by chain, for the current set
+	sync   grantSync
+}
+
+// collected holds the grants from a series of pulls that has not ended.
+type collected struct {
+	since  time.Time
+	grants []roles.Signed
+}
+
+func (m *Machine) grantTable() recordTable {
+	return recordTable{
+		hash:    m.grants.Hash,
+		request: func() PullRequest { return PullRequest{Held: m.grants.Hashes(nil)} },
+		missing: func(req PullRequest) (r Records) {
+			r.Grants, r.More = m.grants.Missing(req.Held, m.cfg.Random)
+			return r
+		},
+		take:    func(now time.Time, from pki.ID, in Records) bool { return m.takeGrants(now, from, in.Grants, false) },
+		collect: m.collectGrants,
+		prune: func(now time.Time) {
+			if old := m.grants.Set(); m.grants.Forget(now) {
+				m.effects.Save.Changed[Grants] = true
+				m.rolesChanged(old)
+			}
+		},
+		export: func(t *Tables) { t.Grants = m.grants.All() },
+
+		synced:  func(now time.Time, peer pki.ID, confirmed bool) { m.syncedWith(now, peer, Grants, confirmed) },
+		feature: view.FeatureGrants, membersOnly: true,
+	}
+}
+
+// collectGrants pulls until a peer has no more, and only then applies the grants. Some of them
+// without the others could give a member a role that it never had.
+func (m *Machine) collectGrants(now time.Time, c *call, in Records) (changed, done bool) {
+	all := collected{now, in.Grants}
+	if c.collected != nil {
+		all = collected{c.collected.since, append(c.collected.grants, in.Grants...)}
+	}
+	if !in.More {
+		return m.takeGrants(now, c.to, all.grants, true), true
+	}
+	total := len(all.grants)
+	for _, other := range m.calls.open { // the order does not matter
+		if other.collected != nil {
+			total += len(other.collected.grants)
+		}
+	}
+	req := PullRequest{Kind: Grants, Held: m.grants.Hashes(all.grants)}
+	if len(in.Grants) > 0 && len(req.Held) <= roles.MaxHashes && total <= maxCollected && now.Sub(all.since) < collectLimit {
+		m.send(now, c.to, req).collected = &all
+	}
+	return false, false
+}
+
+// takeGrants stores, forwards and enforces new grants, and reports whether the table has changed.
+func (m *Machine) takeGrants(now time.Time, from pki.ID, list []roles.Signed, whole bool) bool {
+	old, hash := m.grants.Set(), m.grants.Hash()
+	taken := m.grants.Take(now, list, whole)
+	if m.grants.Set() == old {
+		return false
+	}
+	m.tableChanged(now, Grants, from)
+	if from == m.id {
+		m.effects.signed.add(Grants, keys(taken, roles.Signed.Hash))
+	}
+	m.rolesChanged(old)
+	if len(taken) == 0 {
+		return m.grants.Hash() != hash
+	}
+	var batch Records // all or none, for the reason in collectGrants
+	if len(records.Batch(taken)) == len(taken) && m.grants.pushes.Allow(now, taken[0].Signer) {
+		batch.Grants = taken
+	}
+	m.spreadRecords(now, Grants, from, batch)
+	return true
+}
+
+// TakeCallerGrants applies the grants that a caller has presented. It ignores them until the node
+// has synchronized, because the caller may withhold the one that removed its role.
+func (m *Machine) TakeCallerGrants(now time.Time, from pki.ID, list []roles.Signed) {
+	if m.RolesSynchronized() && from != m.id {
+		m.takeGrants(now, from, list, false)
+	}
+}
+
+// rolesChanged publishes a new set, and reports each member in the view whose roles differ from those
+// in the old one.
+func (m *Machine) rolesChanged(old *roles.Set) {
+	m.effects.Roles, m.grants.cache = true, nil
+	if m.cfg.Terse || !m.RolesSynchronized() || old.IsEmpty() && m.grants.Set().IsEmpty() {
+		return
+	}
+	report := func(peer pki.ID, subject string, c pki.Chain) {
+		was, _ := old.Explain(c)
+		if is := m.rolesOf(c); is != was {
+			detail := subject + "now holds " + cmp.Or(is.Roles.String(), "no roles")
+			if is.MayGrant != was.MayGrant {
+				detail += " and may grant " + cmp.Or(is.MayGrant.String(), "none")
+			}
+			m.emit(KindRoles, Info, peer, "%s", detail)
+		}
+	}
+	report(pki.ID{}, "this node ", m.cfg.Chain)
+	for _, e := range m.view.Entries() {
+		if e.Listed() && e.State != view.Evicted {
+			report(e.ID, "", e.Chain)
+		}
+	}
+}
+
+// rolesOf returns the roles that a chain has unless it is evicted itself.
+func (m *Machine) rolesOf(c pki.Chain) roles.Result {
+	r, ok := m.grants.cache[c.Hash()]
+	if ok || c.Depth() > 1 && m.grants.Set().IsEmpty() {
+		return r
+	}
+	if m.grants.cache == nil || len(m.grants.cache) > 2*len(m.view.Entries()) {
+		m.grants.cache = map[[sha256.Size]byte]roles.Result{}
+	}
+	r, _ = m.grants.Set().Explain(c)
+	m.grants.cache[c.Hash()] = r
+	return r
+}
+
+// Roles returns the immutable set of grants. Effects.Roles reports a change.
+func (m *Machine) Roles() *roles.Set { return m.grants.Set() }
+
+// PlanRoles returns the grant that a request needs. Nothing changes until it is signed and passed to
+// [Machine.Grant].
+func (m *Machine) PlanRoles(now time.Time, req access.RoleRequest, network *access.Network) (access.Plan, error) {
+	signer := m.cfg.Genesis.Founder
+	switch why := m.lostMembership(now); {
+	case why != "":
+		return access.Plan{}, access.Refusal("this node cannot change roles because it is no longer a member: " + why)
+	case req.Founder && m.mode() == pki.Client:
+		return access.Plan{}, errClientGrants
+	case !req.Founder:
+		signer = m.cfg.Identity.Key()
+	}
+	plan, err := network.PlanRoles(signer, m.cfg.Chain, req)
+	if len(plan.Grants) > 0 && m.Stranded() {
+		plan.Warnings = append(plan.Warnings, warnStranded)
+	}
+	return plan, err
+}
+
+var (
+	errClientGrants = access.Refusal("a client-mode node cannot distribute grants; use the founder key on a server-mode node")
+	errGrantsFull   = fmt.Errorf("the table of grants is full (%d grants); evict or narrow the signers that are not needed", roles.Max)
+)
+
+// Grant applies and distributes grants that the founder key or this node has signed. It applies all
+// of them or none.
+func (m *Machine) Grant(now time.Time, signed ...pki.Envelope) error {
+	var list []roles.Signed
+	for _, e := range signed {
+		var chain pki.Chain
+		if e.Key == m.cfg.Identity.Key() && m.cfg.Chain.MayNominate() {
+			chain = m.cfg.Chain
+		} else if e.Key != m.cfg.Genesis.Founder {
+			return errors.New("the grant was not signed by the founder key, or by this node with the right to nominate")
+		}
+		g, err := roles.Open(e, chain, m.cfg.Genesis.Network())
+		switch {
+		case err != nil:
+			return err
+		case m.mode() == pki.Client:
+			return errClientGrants
+		case g.Version <= m.grants.Set().Held(g.Grant).Version:
+			return errors.New("a newer grant already exists for this member or token")
+		case m.rulings.Discards(chain, g.Version):
+			return errors.New("this node's clock is behind that of the member that reinstated it")
+		}
+		list = append(list, g)
+	}
+	if !m.grants.Fits(now, list) {
+		return errGrantsFull
+	}
+	m.takeGrants(now, m.id, list, false)
+	return nil
+}
+
+// SignGrants signs grants with this node's key and passes them to [Machine.Grant].
+func (m *Machine) SignGrants(now time.Time, list ...pki.Grant) error {
+	signed := make([]pki.Envelope, len(list))
+	for i, g := range list {
+		var err error
+		if signed[i], err = g.Sign(m.cfg.Identity, m.cfg.Genesis.Network()); err != nil {
+			return err
+		}
+	}
+	return m.Grant(now, signed...)
+}

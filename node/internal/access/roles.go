@@ -1,0 +1,256 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A RoleRequest asks to replace the roles of a member, or of the members that joined with a token.
+type RoleRequest struct {
+	Peer  pki.ID // zero for a token
+	Token string // a token ID or a prefix of one
+
+	Roles, MayGrant         pki.Roles
+	KeepRoles, KeepMayGrant bool // leave that list as it is
+
+	Founder bool // the founder key signs
+}
+
+// apply returns what a subject is to have instead of its current roles.
+func (r RoleRequest) apply(current roles.Result) roles.Result {
+	if !r.KeepRoles {
+		current.Roles = r.Roles
+	}
+	if !r.KeepMayGrant {
+		current.MayGrant = r.MayGrant
+	}
+	return current
+}
+
+// A Grant is a grant together with the name of its signer.
+type Grant struct {
+	pki.Grant
+	By     pki.ID // zero for the founder key
+	ByName string
+	Why    roles.Reason
+}
+
+// Describe adds the signer's name to a grant.
+func (n *Network) Describe(g pki.Grant, why roles.Reason) Grant {
+	if g.Signer == n.Founder {
+		return Grant{Grant: g, Why: why}
+	}
+	return Grant{g, g.Signer.ID(), n.name(g.Signer.ID()), why}
+}
+
+// GrantsOf returns the grants about a known member and its token, in order of precedence.
+func (n *Network) GrantsOf(id pki.ID) (grants []Grant) {
+	_, verdicts := n.explain(n.Granted, n.current(id))
+	for _, v := range verdicts {
+		grants = append(grants, n.Describe(v.Grant, v.Why))
+	}
+	return grants
+}
+
+// explain returns a link's roles, and the verdicts about that link or about its standing token.
+func (n *Network) explain(set *roles.Set, l *link) (roles.Result, []roles.Verdict) {
+	if l.parent != nil && l.parent.standing {
+		l = l.parent
+	}
+	r, verdicts := set.Explain(l.Chain)
+	return r, slices.DeleteFunc(verdicts, func(v roles.Verdict) bool { return v.Link != l.Chain.Depth()-1 })
+}
+
+// decision returns the verdict that decides on a link, or the zero verdict.
+func (n *Network) decision(set *roles.Set, l *link) roles.Verdict {
+	_, verdicts := n.explain(set, l)
+	if i := slices.IndexFunc(verdicts, func(v roles.Verdict) bool { return v.Decides }); i >= 0 {
+		return verdicts[i]
+	}
+	return roles.Verdict{}
+}
+
+// runOn advises to repeat a request with another signer.
+func (n *Network) runOn(signer pki.Key) string {
+	if signer == n.Founder {
+		return "pass --founder-key FILE"
+	}
+	return fmt.Sprintf("run this on %s, or pass --founder-key FILE", n.label(signer.ID()))
+}
+
+// CheckAuthority returns a [Refusal] unless the owner of a chain may grant the roles.
+func (n *Network) CheckAuthority(chain pki.Chain, wanted pki.Roles) error {
+	may := n.Granted.Of(chain).MayGrant
+	missing := wanted.Without(may)
+	if missing.IsZero() {
+		return nil
+	}
+	signer := n.Founder
+	for i := range chain.Depth() - 1 {
+		if above := chain.Until(i); wanted.Without(n.Granted.Of(above).MayGrant).IsZero() {
+			signer = above.Subject()
+		}
+	}
+	return Refusal(fmt.Sprintf("this node may not grant %s (it may grant %s); %s", missing, cmp.Or(may.String(), "no roles"), n.runOn(signer)))
+}
+
+// PlanRoles returns the grant that signer must sign to carry out a request. The signer is the founder
+// key or the owner of own. It fails if the grant would not have the requested effect.
+func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Plan, error) {
+	p := &planner{Network: n, signer: signer}
+	if signer == n.Founder {
+		own = pki.Chain{}
+	} else if err := own.NominateError(); err != nil {
+		return Plan{}, Refusal(fmt.Sprintf("this node cannot change roles: %v; %s", err, n.runOn(own.Member(0))))
+	}
+	subject := p.memberToGrant
+	if req.Peer.IsZero() {
+		subject = p.tokenToGrant
+	}
+	g, target, err := subject(req)
+	if err != nil {
+		return Plan{}, err
+	}
+	g.Signer = signer
+	current := n.Granted.ForToken(signer, own, g.Token)
+	if target != nil {
+		current, _ = n.explain(n.Granted, target)
+	}
+	want := req.apply(current)
+	if g.Roles, g.MayGrant = want.Roles, want.MayGrant; target != nil && target.id == signer.ID() {
+		g.Roles, g.MayGrant = want.Roles.Without(n.decision(n.Granted, target).Effect.Roles), pki.Roles{}
+	}
+	if !own.IsZero() {
+		if err := n.CheckAuthority(own, g.Roles.Union(g.MayGrant)); err != nil {
+			return Plan{}, err
+		}
+	}
+	if held := n.Granted.Held(g); held.Version == 0 || held.Roles != g.Roles || held.MayGrant != g.MayGrant || current != want {
+		p.addGrant(g)
+	}
+	if err := cmp.Or(p.checkGrants(), p.checkEffect(target, want)); err != nil {
+		return Plan{}, err
+	}
+	p.warnOfOwnGrants(g.Token, want)
+	p.listMembers()
+	return p.Plan, nil
+}
+
+// memberToGrant returns a grant about a member, without its roles, and the member's link.
+func (p *planner) memberToGrant(req RoleRequest) (g pki.Grant, l *link, err error) {
+	if l = p.current(req.Peer); l == nil || l.standing {
+		return g, nil, fmt.Errorf("set the roles of %s: %w", req.Peer.Short(), ErrNoPeer)
+	}
+	p.Name = p.label(l.id)
+	switch token, standing := l.Chain.StandingToken(); {
+	case l.denied != nil:
+		err = Refusal(fmt.Sprintf("%s is not a member: %v", p.Name, l.denied))
+	case standing:
+		err = Refusal(fmt.Sprintf("%s joined with a standing token, whose members share their roles; pass --token %s", p.Name, token))
+	case l.id != p.signer.ID() && !p.hasAuthority(p.signer, l):
+		err = fmt.Errorf("set the roles of %s: it %w%s", p.Name, ErrNotAbove, p.whereToRun(l))
+	case !req.KeepMayGrant && !req.MayGrant.IsZero() && !l.Chain.MayNominate():
+		err = Refusal(p.Name + " cannot grant roles because it may not nominate; have it join with a token from g2g nominate --may-grant")
+	}
+	return pki.Grant{Chain: l.Chain.Hash(), Name: p.name(l.id)}, l, err
+}
+
+// tokenToGrant returns a grant about a token, without its roles, and the link of a standing token if
+// it is known. Only the issuer can name a token by its ID. Its ancestors name that link instead.
+func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error) {
+	if g.Token, err = p.findToken(Request{Token: req.Token}); err != nil {
+		return g, nil, err
+	}
+	var issuer pki.Key
+	mayNominate := false
+	for _, s := range p.about[subject{token: g.Token}] {
+		if s.Mode != 0 && (issuer.IsZero() || !s.Out && issuer != p.signer) {
+			issuer, g.Name, g.Until = s.Sealer, s.Name, s.Until
+		}
+	}
+	for _, other := range p.bySubject[subject{token: g.Token}] {
+		if link := other.Chain.Links()[other.Chain.Depth()-1]; other.standing {
+			l, issuer, g.Until = other, link.Nominator, link.IssuedAt
+		} else if issuer.IsZero() || link.Nominator == p.signer && l == nil {
+			issuer, mayNominate = link.Nominator, other.Chain.MayNominate()
+		}
+	}
+	for _, n := range p.Nominations {
+		if n.TokenID() == g.Token {
+			issuer, g.Name, mayNominate = n.Nominator, n.Label, n.MayNominate && n.Mode == pki.Server
+		}
+	}
+	p.Token, p.Name = g.Token, g.Name
+	switch {
+	case !req.KeepMayGrant && !req.MayGrant.IsZero() && (!mayNominate || l != nil):
+		err = Refusal(fmt.Sprintf("the members of token %s cannot grant roles because they may not nominate", g.Token))
+	case issuer == p.signer:
+	case l != nil && p.hasAuthority(p.signer, l):
+		g.Token, g.Chain = pki.TokenID{}, l.Chain.Hash()
+	case l != nil:
+		err = fmt.Errorf("set the roles of token %s: its issuer %w%s", g.Token, ErrNotAbove, p.whereToRun(l))
+	default:
+		err = Refusal(fmt.Sprintf("token %s was issued by %s; run this there, or set the roles of each member", g.Token, p.label(issuer.ID())))
+	}
+	return g, l, err
+}
+
+func (p *planner) addGrant(g pki.Grant) {
+	g.Signer = p.signer
+	g.Version = pki.Ruling{Version: p.Granted.Held(g).Version}.Next(p.Now)
+	p.Grants = append(p.Grants, p.Describe(g, ""))
+}
+
+// Unsigned returns the grants to sign.
+func (p Plan) Unsigned() (list []pki.Grant) {
+	for _, g := range p.Grants {
+		list = append(list, g.Grant)
+	}
+	return list
+}
+
+func (p *planner) checkGrants() (err error) {
+	for _, g := range p.Grants {
+		err = cmp.Or(err, g.Check())
+	}
+	return err
+}
+
+// rolesAfter returns the grants in effect once the plan is carried out.
+func (p *planner) rolesAfter() *roles.Set { return p.Granted.With(p.after(), p.Unsigned()...) }
+
+// checkEffect returns an error unless the plan leaves a link, if there is one, with the wanted roles.
+func (p *planner) checkEffect(l *link, want roles.Result) error {
+	if l == nil {
+		return nil
+	}
+	after := p.rolesAfter()
+	got, _ := p.explain(after, l)
+	switch decides := p.decision(after, l); {
+	case got == want:
+		return nil
+	case decides.Why == roles.Dropped || decides.Why == roles.UnknownFormat:
+		return Refusal(fmt.Sprintf("a grant by %s decides, but %s", p.label(decides.Signer.ID()), decides.Why))
+	case l.id == p.signer.ID():
+		return Refusal("this node can add to its own roles, but only an ancestor can change what it was granted" + p.whereToRun(l))
+	case decides.Signer != p.signer:
+		return Refusal(fmt.Sprintf("a grant by %s takes precedence; %s", p.label(decides.Signer.ID()), p.runOn(decides.Signer)))
+	}
+	return Refusal(fmt.Sprintf("%s has given itself %s; also remove that from the roles that it may grant, with --may-grant",
+		p.Name, got.Roles.Without(want.Roles)))
+}
+
+// warnOfOwnGrants names the members of a token whose roles a grant about that token does not decide.
+func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
+	after := p.rolesAfter()
+	for _, l := range p.bySubject[subject{token: token}] {
+		if got := after.Of(l.Chain).Roles; l.denied == nil && p.isCurrent(l) && got != want.Roles {
+			p.warn("%s has a grant of its own and holds %s; change that with g2g roles set %s",
+				p.label(l.id), cmp.Or(got.String(), "no roles"), l.id.Short())
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package eviction
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// grantLead is how long the grants that replace those of an evicted signer spread before the eviction.
+// A member that learned of the eviction first would end the calls of the members that are kept.
+const grantLead = time.Second
+
+// SetRoles plans a change of roles and, unless req is a dry run or the founder key is to sign, carries
+// it out. The grant is on disk before any peer hears of it.
+func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out admin.Ruled, err error) {
+	m, err := e.Self.Require()
+	if err == nil {
+		err = e.Self.AwaitRoles(ctx)
+	}
+	if err != nil {
+		return out, fmt.Errorf("set roles: %w", err)
+	}
+	if out.Network = m.Genesis.Network(); len(req.Signed) > 0 {
+		return out, e.applyGrants(ctx, req.Signed)
+	}
+	found, err := e.gather(ctx, gossip.RuleRequest{Peer: req.Peer, Token: req.Token})
+	if err != nil {
+		return out, err
+	}
+	change := func(now time.Time, machine *gossip.Machine) (err error) {
+		out.Old = machine.PeersWithout(view.FeatureGrants)
+		out.Plan, err = machine.PlanRoles(now, req.RoleRequest, access.New(machine.Facts(now, found.Records)))
+		if err != nil || req.DryRun || req.Founder {
+			return err
+		}
+		return machine.SignGrants(now, out.Unsigned()...)
+	}
+	if req.DryRun || req.Founder {
+		err = driver.Try(ctx, e.Self.DoWithOrder, change)
+	} else {
+		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, change)
+	}
+	if found.Gap != "" {
+		out.Warnings = append(out.Warnings, "the list of affected members may be incomplete: "+found.Gap)
+	}
+	return out, err
+}
+
+// SetRolesAndLog is like SetRoles for a caller that has no way to receive warnings. It logs them.
+func (e *Evictor) SetRolesAndLog(ctx context.Context, req access.RoleRequest) error {
+	if req.Peer.IsZero() == (req.Token == "") {
+		return fmt.Errorf("set roles: %w: specify either a peer or a token", admin.ErrInvalid)
+	}
+	out, err := e.SetRoles(ctx, admin.RolesRequest{RoleRequest: req})
+	if errors.Is(err, gossip.ErrNotAbove) {
+		return nodeerr.Also(err, admin.ErrRefused)
+	}
+	for _, warning := range out.Warnings {
+		e.Log.Warn("change of roles has a limitation", "target", out.Name, "detail", warning)
+	}
+	return err
+}
+
+// applyGrants applies the grants that the founder key has signed.
+func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) error {
+	signed := make([]pki.Envelope, len(encoded))
+	for i, b := range encoded {
+		var err error
+		if signed[i], err = pki.ParseEnvelope(b); err != nil {
+			return fmt.Errorf("apply grant: %w: %w", admin.ErrInvalid, err)
+		}
+	}
+	return e.Loop.Durably(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
+		if err := machine.Grant(now, signed...); err != nil {
+			return fmt.Errorf("apply grant: %w: %w", admin.ErrInvalid, err)
+		}
+		return nil
+	})
+}
+
+// leadWithGrants signs the grants that an eviction or reinstatement needs, unless the founder key has
+// done so, and gives them time to spread. It returns those that it signed.
+func (e *Evictor) leadWithGrants(ctx context.Context, req admin.RuleRequest, found lookup.Admissions) (led []access.Grant, err error) {
+	planned := len(req.Sealed) == 0 && !req.DryRun && !req.Founder && (req.Vouch || req.KeepOthers && (req.Force || found.Gap == ""))
+	if planned && e.Self.HasGrants() {
+		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
+			plan, err := machine.Plan(now, req.RuleRequest, found.Records)
+			if led = plan.Grants; err != nil {
+				return err
+			}
+			return machine.SignGrants(now, plan.Unsigned()...)
+		})
+	}
+	if err != nil || len(led)+len(req.SignedGrants) == 0 {
+		return nil, err
+	}
+	select {
+	case <-time.After(grantLead):
+		return led, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("change membership: %w", ctx.Err())
+	}
+}

@@ -1,0 +1,111 @@
+package membership
+
+import (
+	"context"
+	"crypto/sha256"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxCachedChains limits the chains whose roles are cached for one set of grants.
+const maxCachedChains = 8192
+
+// publishedRoles is one published set of grants. It is immutable except for its cache.
+type publishedRoles struct {
+	set *roles.Set
+	own []byte // see OwnGrants
+
+	mu      sync.RWMutex
+	byChain map[[sha256.Size]byte]pki.Roles
+}
+
+// publishRoles replaces the grants, and ends the calls that they no longer allow.
+func (s *Self) publishRoles(machine *gossip.Machine) {
+	next := &publishedRoles{set: machine.Roles(), byChain: map[[sha256.Size]byte]pki.Roles{}}
+	next.own = wire.EncodeOwnGrants(next.set, machine.Contact().Chain)
+	old := s.roles.Swap(next)
+	synchronized := machine.RolesSynchronized() && !s.RolesSynchronized()
+	if synchronized {
+		close(s.rolesSynchronized)
+	}
+	if synchronized || !old.set.IsEmpty() || !next.set.IsEmpty() {
+		s.order.changed = true // so that those who watch the order choose their providers again
+		if s.Member() != nil {
+			s.RecheckAccess()
+		}
+	}
+}
+
+// HasGrants reports whether the node knows any grant.
+func (s *Self) HasGrants() bool { return !s.roles.Load().set.IsEmpty() }
+
+// RolesOf returns the roles that the owner of a verified chain holds. It does not block.
+func (s *Self) RolesOf(chain pki.Chain) pki.Roles {
+	p := s.roles.Load()
+	if p.set.IsEmpty() {
+		return pki.Roles{}
+	}
+	p.mu.RLock()
+	held, ok := p.byChain[chain.Hash()]
+	p.mu.RUnlock()
+	if ok {
+		return held
+	}
+	held = p.set.Of(chain).Roles
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.byChain) >= maxCachedChains {
+		clear(p.byChain)
+	}
+	p.byChain[chain.Hash()] = held
+	return held
+}
+
+// RolesSynchronized reports whether the node has fetched the grants that it missed before it started,
+// or has stopped waiting for them.
+func (s *Self) RolesSynchronized() bool {
+	select {
+	case <-s.rolesSynchronized:
+		return true
+	default:
+		return false
+	}
+}
+
+// AwaitRoles blocks until RolesSynchronized is true, which takes a member at most 10 s from its start.
+func (s *Self) AwaitRoles(ctx context.Context) error {
+	if s.RolesSynchronized() {
+		return nil
+	}
+	select {
+	case <-s.rolesSynchronized:
+		return nil
+	case <-s.Life.Done:
+		return nodeerr.ErrStopped
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// OwnGrants returns the grants that give this node its roles, or nil if it has none. A provider that
+// has not received them yet passes them to LearnGrants. Callers must not modify the result.
+func (s *Self) OwnGrants() []byte { return s.roles.Load().own }
+
+// LearnGrants applies the grants that a caller has presented, if they are valid and new. It blocks on
+// the event loop only in that case, and RolesOf reflects them when it returns.
+func (s *Self) LearnGrants(ctx context.Context, caller pki.Chain, presented []byte) {
+	newer, err := s.Member().Gate.CallerGrants(presented, caller, s.roles.Load().set)
+	if err != nil || len(newer) == 0 {
+		return
+	}
+	_ = s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { // if that fails, the caller is denied
+		m.TakeCallerGrants(now, caller.Subject().ID(), newer)
+		s.publishRoles(m)
+	})
+}

@@ -1,0 +1,207 @@
+// Package roles keeps a node's table of grants and works out which roles an admission chain has. It
+// does no I/O. Package wire verifies the grants, gossip spreads them, and allow checks the roles.
+package roles
+
+import (
+	"crypto/sha256"
+	"maps"
+	"slices"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// All is the set of every role.
+var All, _ = pki.NewRoles(pki.AnyRole)
+
+// A Result holds a member's roles.
+type Result struct {
+	Roles    pki.Roles
+	MayGrant pki.Roles
+}
+
+// Intersect returns what both results contain.
+func (r Result) Intersect(other Result) Result {
+	return Result{r.Roles.Intersect(other.Roles), r.MayGrant.Intersect(other.MayGrant)}
+}
+
+// key identifies the grants that replace each other. A grant in an unknown format has no subject.
+type key struct {
+	signer pki.Key
+	chain  [sha256.Size]byte
+	token  pki.TokenID
+}
+
+func keyOf(g pki.Grant) key { return key{g.Signer, g.Chain, g.Token} }
+
+// A Set is an immutable set of grants, together with the evictions that they are evaluated against.
+// A nil *Set has no grants.
+type Set struct {
+	grants  map[key]Signed
+	void    map[pki.Key]Reason // the signers whose grants are not all known
+	rulings *pki.Rulings
+}
+
+// IsEmpty reports whether the set has no grants, so that no member holds a role.
+func (s *Set) IsEmpty() bool { return s == nil || len(s.grants) == 0 }
+
+// With returns the set for other evictions, and with more grants.
+func (s *Set) With(rulings *pki.Rulings, added ...pki.Grant) *Set {
+	out := &Set{grants: map[key]Signed{}, rulings: rulings}
+	if s != nil {
+		out.void = s.void
+		maps.Copy(out.grants, s.grants)
+	}
+	for _, g := range added {
+		out.grants[keyOf(g)] = Signed{Grant: g}
+	}
+	return out
+}
+
+// Held returns the grant that g would replace, or the zero grant.
+func (s *Set) Held(g pki.Grant) Signed {
+	if s == nil {
+		return Signed{}
+	}
+	return s.grants[keyOf(g)]
+}
+
+// All returns the grants, newest first.
+func (s *Set) All() []Signed {
+	if s == nil {
+		return nil
+	}
+	return slices.SortedFunc(maps.Values(s.grants), newestFirst)
+}
+
+// A Reason says why a grant has no effect, or less than it states.
+type Reason string
+
+// The reasons.
+const (
+	Overridden    Reason = "another grant takes precedence"
+	SignerEvicted Reason = "its signer is evicted"
+	Beyond        Reason = "its signer may not grant all of it"
+	Discarded     Reason = "its signer was evicted when it signed"
+	Dropped       Reason = "the table of grants is full, and the grants of its signer were dropped"
+	UnknownFormat Reason = "its signer uses a newer format; upgrade this node"
+)
+
+// A Verdict is the effect of a grant on one link of a chain. If the grants of a signer are not all
+// known, a Verdict that has only the signer decides in their place.
+type Verdict struct {
+	Signed
+	Link    int  // index in the chain
+	Decides bool // it is the one grant from above that counts for the link
+	Effect  Result
+	Why     Reason // empty if it has its full effect
+}
+
+// Of returns the roles of a chain, which are none if it is evicted. It does not consider expiry.
+func (s *Set) Of(c pki.Chain) Result {
+	if s != nil && !s.rulings.IsEmpty() {
+		if _, err := s.rulings.Judge(c); err != nil {
+			return Result{}
+		}
+	}
+	r, _ := s.Explain(c)
+	return r
+}
+
+// A signer is the founder key or a member, at its place in a chain.
+type signer struct {
+	key      pki.Key
+	mayGrant pki.Roles
+	evicted  bool
+}
+
+// Explain returns the roles that a chain has unless it is evicted itself, and a verdict for every
+// grant about one of its links. It walks the chain from the founder key. At each link, the highest
+// signer that has a grant decides, within what that signer may grant.
+func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
+	if s == nil {
+		s = &Set{}
+	}
+	var signers []signer
+	for i, link := range c.Links() {
+		if i == 0 {
+			signers = append(signers, signer{key: link.Nominator, mayGrant: All})
+		}
+		prefix := c.Until(i)
+		token, standing := c.Token(i)
+		r = Result{}
+		if i == 0 {
+			r.MayGrant = All
+		}
+		for _, v := range s.fromAbove(signers, key{link.Nominator, prefix.Hash(), token}) {
+			if v.Link = i; v.Decides {
+				r = v.Effect
+			}
+			verdicts = append(verdicts, v)
+		}
+		// The members of a standing token get its roles and no others, because they can change their identities.
+		if standing || !prefix.MayNominate() {
+			return Result{Roles: r.Roles}, verdicts
+		}
+		_, err := s.rulings.Judge(prefix)
+		self := signer{link.Subject, r.MayGrant, err != nil}
+		if g, ok := s.grants[key{signer: self.key, chain: prefix.Hash()}]; ok && s.void[self.key] == "" {
+			v := self.judge(g)
+			v.Link, r.Roles = i, r.Roles.Union(v.Effect.Roles)
+			verdicts = append(verdicts, v)
+		}
+		signers = append(signers, self)
+	}
+	return r, verdicts
+}
+
+// fromAbove judges the signers' grants for one link, whose key holds its nominator, hash and token.
+func (s *Set) fromAbove(signers []signer, link key) (verdicts []Verdict) {
+	decided := false
+	add := func(v Verdict) {
+		switch {
+		case v.Why == SignerEvicted:
+		case decided:
+			v.Effect, v.Why = Result{}, Overridden
+		default:
+			v.Decides, decided = true, true
+		}
+		verdicts = append(verdicts, v)
+	}
+	for _, by := range signers {
+		if why := s.void[by.key]; why != "" && !by.evicted { // one of its grants may remove a role
+			add(Verdict{Signed: Signed{Grant: pki.Grant{Signer: by.key}}, Why: why})
+		}
+		if g, ok := s.grants[key{signer: by.key, chain: link.chain}]; ok {
+			add(by.judge(g))
+		}
+		// Any nominator can write any token ID into a link.
+		if g, ok := s.grants[key{signer: by.key, token: link.token}]; ok && by.key == link.signer && !link.token.IsZero() {
+			add(by.judge(g))
+		}
+	}
+	return verdicts
+}
+
+func (by signer) judge(g Signed) Verdict {
+	stated := Result{g.Roles, g.MayGrant}
+	v := Verdict{Signed: g, Effect: stated.Intersect(Result{by.mayGrant, by.mayGrant})}
+	switch {
+	case by.evicted:
+		v.Effect, v.Why = Result{}, SignerEvicted
+	case g.discarded: // it still decides, because the grant that it replaced may have removed a role
+		v.Effect, v.Why = Result{}, Discarded
+	case v.Effect != stated:
+		v.Why = Beyond
+	}
+	return v
+}
+
+// ForToken returns what the members that join with an issuer's token get, unless a grant names their
+// chains. The issuer's chain is zero for the founder key.
+func (s *Set) ForToken(issuer pki.Key, chain pki.Chain, token pki.TokenID) Result {
+	by := signer{key: issuer, mayGrant: All}
+	if !chain.IsZero() {
+		by.mayGrant = s.Of(chain).MayGrant
+	}
+	return by.judge(s.Held(pki.Grant{Signer: issuer, Token: token})).Effect
+}

@@ -1,0 +1,258 @@
+package roles
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Limits of a [Table].
+const (
+	Max        = 4096
+	MaxHashes  = 8000                // in a pull, which lists the grants that it has collected too
+	MaxDropped = 1024                // signers that it remembers as dropped
+	keptFor    = 30 * 24 * time.Hour // after a grant expires, to outlast any clock error
+)
+
+// Signed is a grant with its signed envelope and its signer's chain.
+type Signed struct {
+	pki.Grant // only the signer is set if the format is unknown
+
+	Statement   pki.Envelope
+	SignerChain pki.Chain // zero for the founder key
+	Dropped     bool      // it only marks its signer as dropped, in a saved table
+
+	hash      uint64
+	discarded bool
+}
+
+// Open verifies an envelope from the owner of chain, or from the founder key if chain is zero.
+func Open(e pki.Envelope, chain pki.Chain, network pki.NetworkID) (Signed, error) {
+	if err := e.Verify(pki.DomainGrant, network); err != nil {
+		return Signed{}, err
+	}
+	g, err := pki.ParseGrant(e.Payload)
+	if err != nil && !errors.Is(err, pki.ErrGrantVersion) {
+		return Signed{}, err
+	}
+	g.Signer = e.Key
+	sum := sha256.Sum256(append(e.Key[:], e.Payload...))
+	return Signed{Grant: g, Statement: e, SignerChain: chain, hash: binary.BigEndian.Uint64(sum[:])}, nil
+}
+
+// Hash identifies the grant. It excludes the signature, so the signer cannot vary it.
+func (s Signed) Hash() uint64 { return s.hash }
+
+// Size returns an upper bound for the grant's size in a message, in bytes.
+func (s Signed) Size() int {
+	return len(s.Statement.Payload) + pki.SealSize + 192*s.SignerChain.Depth() + 64
+}
+
+// Replaces reports whether s is newer than held, which has the same signer and subject or is zero.
+func (s Signed) Replaces(held Signed) bool {
+	return held.Signer.IsZero() || cmp.Or(cmp.Compare(s.Version, held.Version), cmp.Compare(held.hash, s.hash)) > 0
+}
+
+func (s Signed) outdated(now time.Time) bool {
+	return s.Until != 0 && now.Add(-keptFor).Unix() > s.Until
+}
+
+// Evictions is the table of revocation records.
+type Evictions interface {
+	Set() *pki.Rulings
+	// Discards reports whether the owner of chain was evicted at the time in version, and has since
+	// been reinstated.
+	Discards(chain pki.Chain, version uint64) bool
+}
+
+// A Table holds each signer's newest grant for each subject. It is not safe for concurrent use.
+//
+//  1. Every grant is signed by the founder key, or by a verified member that may nominate.
+//  2. Tables that took the same grants in any order are equal, unless one of them has been full.
+//  3. A full table drops all grants of a signer, and then gives no roles in its name or from the
+//     signers below it. Dropping a single grant could undo a removal.
+type Table struct {
+	self      pki.Key // dropped last
+	evictions Evictions
+	entries   map[key]Signed
+	dropped   map[pki.Key]Signed
+	hashes    []uint64 // of the entries, ascending
+	hash      uint64
+	set       *Set
+}
+
+// New returns a table with the saved grants.
+func New(self pki.Key, evictions Evictions, saved []Signed) *Table {
+	t := &Table{self: self, evictions: evictions, entries: map[key]Signed{}, dropped: map[pki.Key]Signed{}}
+	for _, s := range saved {
+		if s.Dropped {
+			t.dropped[s.Signer] = s
+		} else if s.Replaces(t.entries[keyOf(s.Grant)]) {
+			t.entries[keyOf(s.Grant)] = s
+		}
+	}
+	t.removeDropped()
+	t.shrink()
+	return t
+}
+
+// Take stores and returns the grants that are newer than those in the table. It takes those of a
+// dropped signer only if whole is true, which means that list has all that a peer could add.
+func (t *Table) Take(now time.Time, list []Signed, whole bool) (taken []Signed) {
+	for _, s := range list {
+		if _, dropped := t.dropped[s.Signer]; dropped && !whole || s.outdated(now) || !s.Replaces(t.entries[keyOf(s.Grant)]) {
+			continue
+		}
+		delete(t.dropped, s.Signer)
+		t.entries[keyOf(s.Grant)], taken = s, append(taken, s)
+	}
+	if len(taken) > 0 {
+		t.shrink()
+	}
+	return slices.DeleteFunc(taken, func(s Signed) bool { return t.entries[keyOf(s.Grant)].hash != s.hash })
+}
+
+// Fits reports whether the table can take the grants without dropping their signer, or one that has
+// authority.
+func (t *Table) Fits(now time.Time, list []Signed) bool {
+	if len(t.entries)+len(list) <= Max && len(t.dropped) == 0 {
+		return true
+	}
+	trial := New(t.self, t.evictions, t.All())
+	taken := trial.Take(now, list, false)
+	for signer, s := range trial.dropped {
+		if _, earlier := t.dropped[signer]; !earlier && trial.hasAuthority(s) {
+			return false
+		}
+	}
+	return len(taken) == len(list)
+}
+
+func (t *Table) hasAuthority(s Signed) bool {
+	return s.SignerChain.IsZero() || !t.set.Of(s.SignerChain).MayGrant.IsZero()
+}
+
+// shrink drops signers until the table is within its limits, and refreshes it.
+func (t *Table) shrink() {
+	if t.Refresh(); len(t.entries) <= Max && len(t.dropped) <= MaxDropped {
+		return
+	}
+	newest, count := map[pki.Key]Signed{}, map[pki.Key]int{}
+	for _, s := range slices.Backward(t.sorted()) {
+		newest[s.Signer] = s
+		count[s.Signer]++
+	}
+	excess := len(t.entries) - Max
+	for _, s := range t.byPriority(newest, count) {
+		if excess > 0 {
+			s.Dropped = true
+			t.dropped[s.Signer], excess = s, excess-count[s.Signer]
+		}
+	}
+	t.removeDropped()
+	if excess = len(t.dropped) - MaxDropped; excess > 0 {
+		for _, s := range t.byPriority(t.dropped, nil)[:excess] {
+			delete(t.dropped, s.Signer)
+		}
+	}
+	t.Refresh()
+}
+
+func (t *Table) removeDropped() {
+	maps.DeleteFunc(t.entries, func(k key, _ Signed) bool { return t.dropped[k.signer].Dropped })
+}
+
+// byPriority sorts one grant of each signer into the order in which signers are dropped: first those
+// that neither have authority nor are above a signer that has, then the deepest, then the largest.
+func (t *Table) byPriority(signers map[pki.Key]Signed, count map[pki.Key]int) []Signed {
+	rank := map[pki.Key]int{}
+	for _, s := range signers { // the order does not matter
+		if !t.hasAuthority(s) {
+			continue
+		}
+		rank[s.Signer] = 1
+		for _, link := range s.SignerChain.Links() {
+			rank[link.Nominator] = 1
+		}
+	}
+	rank[t.self] = 2
+	return slices.SortedFunc(maps.Values(signers), func(a, b Signed) int {
+		return cmp.Or(cmp.Compare(rank[a.Signer], rank[b.Signer]), cmp.Compare(b.SignerChain.Depth(), a.SignerChain.Depth()),
+			cmp.Compare(count[b.Signer], count[a.Signer]), bytes.Compare(a.Signer[:], b.Signer[:]))
+	})
+}
+
+// Refresh replaces the set. Call it when the evictions have changed.
+func (t *Table) Refresh() {
+	t.hashes, t.set = t.hashes[:0], &Set{grants: map[key]Signed{}, void: map[pki.Key]Reason{}, rulings: t.evictions.Set()}
+	for k, s := range t.entries { // the order does not matter
+		if s.Version == 0 {
+			t.set.void[s.Signer] = UnknownFormat
+		}
+		s.discarded = t.evictions.Discards(s.SignerChain, s.Version)
+		t.set.grants[k], t.hashes = s, append(t.hashes, s.hash)
+	}
+	for signer := range t.dropped {
+		t.set.void[signer] = Dropped
+	}
+	slices.Sort(t.hashes)
+	t.hash = records.Hash(t.hashes)
+}
+
+// Forget drops the grants that expired long ago, and reports whether there were any.
+func (t *Table) Forget(now time.Time) bool {
+	before := len(t.entries)
+	if maps.DeleteFunc(t.entries, func(_ key, s Signed) bool { return s.outdated(now) }); len(t.entries) == before {
+		return false
+	}
+	t.Refresh()
+	return true
+}
+
+// Set returns the immutable set against which chains are evaluated.
+func (t *Table) Set() *Set { return t.set }
+
+// Hash identifies the table's content. It is 0 for an empty table.
+func (t *Table) Hash() uint64 { return t.hash }
+
+// Hashes returns the sorted hashes of the table's grants and of those that are about to be added,
+// without the ones that they replace.
+func (t *Table) Hashes(added []Signed) []uint64 {
+	replaced, hashes := map[uint64]bool{}, slices.Clone(t.hashes)
+	for _, s := range added {
+		if held := t.entries[keyOf(s.Grant)]; s.Replaces(held) {
+			replaced[held.hash] = true
+		}
+		hashes = append(hashes, s.hash)
+	}
+	slices.Sort(hashes)
+	return slices.DeleteFunc(hashes, func(h uint64) bool { return replaced[h] })
+}
+
+// Missing returns one batch of the grants whose hashes are not in held, and whether there are more.
+func (t *Table) Missing(held []uint64, random *rand.Rand) (batch []Signed, more bool) {
+	known := records.Set(held)
+	missing := slices.DeleteFunc(t.sorted(), func(s Signed) bool { return known[s.hash] })
+	batch = records.Pick(missing, random, func(Signed) bool { return false })
+	return batch, len(batch) < len(missing)
+}
+
+// All returns what to save: the grants, newest first, and then a mark for each dropped signer.
+func (t *Table) All() []Signed {
+	return append(t.sorted(), slices.SortedFunc(maps.Values(t.dropped), newestFirst)...)
+}
+
+func (t *Table) sorted() []Signed { return slices.SortedFunc(maps.Values(t.entries), newestFirst) }
+
+func newestFirst(a, b Signed) int {
+	return cmp.Or(cmp.Compare(b.Version, a.Version), cmp.Compare(a.hash, b.hash))
+}

@@ -1,0 +1,28 @@
+package node
+
+import (
+	"context"
+
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A Grant describes a change of roles for [Node.SetRoles]. Set either Peer or Token.
+type Grant struct {
+	Peer  pki.ID
+	Token string // the ID of a token, or a unique prefix; stands for all members that joined with it
+
+	Roles    pki.Roles // that the subject is to hold
+	MayGrant pki.Roles // that it may give to itself and to its descendants
+}
+
+// SetRoles replaces the roles of this node or of one of its descendants, whether it is running or not.
+// The change is on disk when SetRoles returns, and reaches the other members as an eviction does. They
+// end the calls that needed a removed role.
+//
+// It returns [ErrRefused] if this node may not grant the roles, or if the grant would not have the
+// requested effect, for example because a higher ancestor has decided. To give roles to members as they
+// join, set them in the request to [Node.Nominate].
+func (n *Node) SetRoles(ctx context.Context, g Grant) error {
+	return n.evictor.SetRolesAndLog(ctx, access.RoleRequest{Peer: g.Peer, Token: g.Token, Roles: g.Roles, MayGrant: g.MayGrant})
+}
