@@ -71,7 +71,7 @@ func TestSnapshotOf(t *testing.T) {
 		Leaf:      &adminpb.Leaf{Epoch: 5, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 3600, Fingerprint: noFingerprint},
 		Signature: &adminpb.Signature{Sequence: 7, AgeMs: 1200}, Depth: 1, Chain: []*adminpb.ChainLink{w.adaLink()},
 		Clients: 1, Active: 1, Isolated: true, Disagree: []string{"node-a", w.founder.ID().Short()},
-		Pid: count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Isolated),
+		Pid: count(os.Getpid()), HasRules: true, Diagnosed: true, Findings: wantFinding(t, got, health.Isolated), RolesState: "synchronizing",
 		Relay: &adminpb.RelayStatus{Relaying: &adminpb.Relaying{}},
 	})
 	carol := w.peerMessage(w.carol, "node-a", w.serverToken, "alive")

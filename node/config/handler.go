@@ -88,7 +88,7 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 var kinds = []string{
 	"alive", "late", "dead", "forgotten", "left", "reachable", "unreachable", "nominated", "admitted", "refused", "revoked", "rotated", "address", "clone",
 	"misbehaved", "halted", "regrouped", "order", "isolated", "disk", "evicted", "vouched", "membership", "differing", "alike", "broadcast", "tags",
-	"dimension", "backend", "denied", "overloaded", "relay",
+	"dimension", "backend", "denied", "overloaded", "relay", "roles",
 }
 
 // handlerText is the JSON form of a Handler. Versions of g2g that do not know a key would ignore it,

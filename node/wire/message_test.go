@@ -32,10 +32,10 @@ func (w *world) requests() []gossip.Message {
 		gossip.JoinRequest{Contact: oak, Beat: beat(0, 2).Beat, Active: true, Urgent: true},
 		gossip.ExchangeRequest{
 			Salt: 1<<64 - 1, Digest: []view.Version{{Hash: 1, Contact: 1<<31 - 1, Beat: 3}, {Hash: 1<<32 - 1, Contact: 1<<32 - 1, Beat: 4096}},
-			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11}, Hints: hints(1),
+			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11, 17}, Hints: hints(1),
 			Summary: w.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
 		},
-		gossip.PushRequest{Contacts: []*view.Contact{oak, w.seal(w.client, w.clientContact)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: w.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: w.broadcasts()}},
+		gossip.PushRequest{Contacts: []*view.Contact{oak, w.seal(w.client, w.clientContact)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: w.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: w.broadcasts(), Grants: w.grants()}},
 		gossip.PullRequest{Kind: gossip.Nominations, Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
 		gossip.ReachRequest{Address: "10.0.0.1:7401"},
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
@@ -44,6 +44,7 @@ func (w *world) requests() []gossip.Message {
 		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}},
 		gossip.PullRequest{Kind: gossip.Broadcasts, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Broadcasts: w.broadcasts()}},
 		gossip.PullRequest{Kind: gossip.Revocations, Held: []uint64{1, 1<<64 - 1}},
+		gossip.PullRequest{Kind: gossip.Grants, Held: []uint64{1, 1<<64 - 1}},
 	}
 }
 
@@ -63,7 +64,7 @@ func (w *world) responses() []gossip.Message {
 	oak := w.oak()
 	return []gossip.Message{
 		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{w.seal(w.client, w.clientContact)}},
-		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13}, Summary: w.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Gives: true, DataHash: 14},
+		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: w.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Gives: true, DataHash: 14},
 		gossip.PushResponse{},
 		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []tokens.Sealed{{Nomination: w.nomination, Sealed: testutil.Must(w.nomination.Seal(w.server))}}}},
 		gossip.ReachResponse{Error: "dial 10.0.0.1:7401: refused"},
@@ -73,6 +74,7 @@ func (w *world) responses() []gossip.Message {
 		gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: w.rulings()}},
 		gossip.PullResponse{Kind: gossip.Broadcasts, Records: gossip.Records{Broadcasts: w.broadcasts()}},
 		gossip.PullResponse{Kind: gossip.Revocations, Records: gossip.Records{Revocations: []*view.Contact{oak}}},
+		gossip.PullResponse{Kind: gossip.Grants, Records: gossip.Records{Grants: w.grants(), More: true}},
 	}
 }
 
