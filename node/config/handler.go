@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -80,9 +81,9 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 	`broadcast:NAME, query:NAME, or one of Serf's filters, such as member-join, user:NAME, query or *. ` +
 	`The event kinds "handler" and "gap" are not allowed. "run" is a list that ` +
 	`holds the program's absolute path, followed by its arguments. "timeout" is optional, ranges from 1s to 1h ` +
-	`and defaults to 30s. "allow" is an optional list of node IDs that limits the handler to events about those ` +
-	`nodes, and to broadcasts and queries from them. "*" stands for every member, and an empty list allows no one. ` +
-	`"from" is an older form of "allow", whose empty list allows every member`
+	`and defaults to 30s. "allow" is an optional list of role:NAME entries and node IDs that limits the handler to events about those ` +
+	`members, and to broadcasts and queries from them. "*" stands for every member, and an empty list allows no one. ` +
+	`"from" is an older form of "allow" that takes only node IDs, and whose empty list allows every member`
 
 // kinds lists the event kinds that can trigger a handler.
 var kinds = []string{
@@ -183,6 +184,9 @@ func (h Handler) checkList() string {
 		return "from and allow cannot be combined; keep only allow"
 	}
 	for _, id := range h.From {
+		if strings.HasPrefix(id, allow.RolePrefix) {
+			return "from takes only node IDs; to use " + quoted(id) + ", rename from to allow"
+		}
 		if _, err := pki.ParseID(id); err != nil {
 			return "from entry " + quoted(id) + " is not a full node ID" + fix
 		}

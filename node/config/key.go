@@ -289,7 +289,7 @@ var table = []Key{
 			"every member can. With health_check = false, the node advertises the service even while the backend " +
 			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. The " +
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
-			"postgres=127.0.0.1:5432?protocol=tcp&allow=ID+ID.",
+			"postgres=127.0.0.1:5432?protocol=tcp&allow=role:web+ID.",
 		field: func(c *Config) any { return &c.Routes },
 		check: checkPassage(checkRouteService, checkAddress, routeOptions), cross: crossRoutes,
 	},
@@ -302,7 +302,7 @@ var table = []Key{
 			"distant ones. With pick = \"order\", it instead sends each call to the first matching peer in the query " +
 			"order. With wait = true, it holds calls while no provider is available. The environment variable " +
 			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
-			"postgres=127.0.0.1:15432?protocol=tcp&allow=ID+ID.",
+			"postgres=127.0.0.1:15432?protocol=tcp&allow=role:db+ID.",
 		field: func(c *Config) any { return &c.Forwards },
 		check: checkPassage(checkSelector, checkLoopback, forwardOptions), cross: crossForwards,
 	},

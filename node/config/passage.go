@@ -83,7 +83,7 @@ const (
 	passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service, or any name of that ` +
 		`form for a TCP service. A TCP service name of up to 60 characters can also contain hyphens. ` +
 		`The protobuf packages g2g and g2g.* are reserved. "protocol" is "grpc" (the default) ` +
-		`or "tcp". "allow" lists up to 256 node IDs, or "*", and is required for TCP. `
+		`or "tcp". "allow" lists up to 256 entries, each role:NAME, a node ID or "*", and is required for TCP. `
 
 	routeRule = passageRule + `Each service can have only one route. "proxy_protocol" (TCP only) and "health_check" ` +
 		`are true or false. "backend" is a host:port address. ` + addressRule
@@ -148,7 +148,7 @@ func (p Passage) checkOptions(valid []string) error {
 	case !p.TCP() && strings.Contains(p.Name(), "-"):
 		return errors.New(`a gRPC service name cannot contain hyphens; for a TCP service, use --protocol tcp or protocol = "tcp"`)
 	case p.TCP() && !p.Allow.IsSet():
-		return errors.New(`TCP requires allow, with node IDs or "*" for every member`)
+		return errors.New(`TCP requires allow, with role:NAME, node IDs, or "*" for every member`)
 	case p.ProxyProtocol && !p.TCP():
 		return errors.New("proxy_protocol requires TCP; a gRPC backend receives the caller's ID as metadata")
 	}

@@ -95,7 +95,7 @@ func escapeOption(value string) string {
 	if value == "" {
 		return "%22%22" // keeps an empty entry invalid; it would otherwise read as an empty list
 	}
-	return strings.NewReplacer("%2A", "*", "+", "%20").Replace(url.QueryEscape(value))
+	return strings.NewReplacer("%2A", "*", "%3A", ":", "+", "%20").Replace(url.QueryEscape(value))
 }
 
 // parsePassage is the inverse of text. It checks only the syntax.

@@ -30,7 +30,8 @@ var commonSettings = []struct {
 
 const templateTables = `
 # Tables must come after all the settings. "g2g route add" and "g2g forward add"
-# write their own. To run a program when a member fails or leaves, add:
+# write their own. To limit a table to some members, set allow = ["role:web"].
+# To run a program when a member fails or leaves, add:
 #   [[on]]
 #   event = ["dead", "left"]
 #   run = ["/etc/g2g/balancer.sh"]

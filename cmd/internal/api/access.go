@@ -16,15 +16,18 @@ import (
 // An AccessChange says that a member gains or loses access to a route, forward or handler.
 type AccessChange struct {
 	Rule   string `json:"rule"`
-	Member string `json:"member"` // a node ID, or "*" for every member that the rule does not name
+	Member string `json:"member"` // a node ID, role:NAME, or "*" for every member that the rule does not name
 	Name   string `json:"name"`   // empty if not known
 	Gains  bool   `json:"gains"`
-	Keeps  string `json:"keeps,omitempty"` // another rule that still allows a member that loses access
+	Keeps  string `json:"keeps,omitempty"` // another rule, or a role:NAME entry, that still allows a member that loses access
 	Status string `json:"status"`          // ChangeApplied or ChangeSaved; set by the command that prints JSON
 
 	others   bool // Member is "*", and the rule existed before and after
 	rejoined bool // the change concerns the suffix of an ID@TIME entry
 	refused  bool // the member is added to the list, but an eviction keeps it out
+
+	holders string // of the role in Member; empty if not known
+	except  string // a clause that names the members that the change does not affect
 }
 
 func (c AccessChange) String() string {
@@ -36,21 +39,25 @@ func (c AccessChange) String() string {
 		who = "every member"
 	case c.rejoined:
 		who += ", as an evicted ID that has joined again,"
+	case c.holders != "":
+		who += " (" + c.holders + ")"
 	}
 	switch {
 	case c.refused:
 		return who + " is now listed in " + c.Rule + ", but its eviction keeps it out"
 	case c.Gains:
-		return who + " gains access to " + c.Rule
+		return who + " gains access to " + c.Rule + c.except
+	case IsRole(c.Keeps):
+		return who + " is no longer listed in " + c.Rule + ", but keeps access through " + c.Keeps
 	case c.Keeps != "":
 		return who + " loses access to " + c.Rule + ", but keeps access through " + c.Keeps
 	}
-	return who + " loses access to " + c.Rule
+	return who + " loses access to " + c.Rule + c.except
 }
 
 // Print reports a change that the user asked for. It is a warning if it may not be what they meant.
 func (c AccessChange) Print(a *cli.App) {
-	if c.Keeps != "" || c.others && !c.Gains {
+	if !c.Gains && (c.Keeps != "" || c.others || c.except != "") {
 		a.Warn("%s", c)
 	} else {
 		a.Note("%s", c)
@@ -119,7 +126,10 @@ func grantsOf(c config.Config) map[string]grant {
 }
 
 // DiffAccess returns who gains and loses access when a node's rules change from before to after.
-func DiffAccess(before, after config.Config) (changes []AccessChange) {
+// It does not know who holds which role, and says so where that matters.
+func DiffAccess(before, after config.Config) []AccessChange { return diffAccess(before, after, nil) }
+
+func diffAccess(before, after config.Config, known roleHolders) (changes []AccessChange) {
 	olds, news := grantsOf(before), grantsOf(after)
 	rules := cli.KeysOf(news)
 	for _, rule := range rules {
@@ -127,7 +137,8 @@ func DiffAccess(before, after config.Config) (changes []AccessChange) {
 		for _, entry := range news[rule].entries {
 			id := EntryID(entry)
 			if rejoined := id != entry && !slices.Contains(old.entries, entry); rejoined || !old.allows(id) {
-				changes = append(changes, AccessChange{Rule: rule, Member: id, Gains: true, others: existed && id == config.AnyMember, rejoined: rejoined})
+				c := AccessChange{Rule: rule, Member: id, Gains: true, others: existed && id == config.AnyMember, rejoined: rejoined}
+				changes = append(changes, known.qualify(c, old)...)
 			}
 		}
 	}
@@ -137,23 +148,24 @@ func DiffAccess(before, after config.Config) (changes []AccessChange) {
 			id := EntryID(entry)
 			c := AccessChange{Rule: rule, Member: id, others: remains && id == config.AnyMember, rejoined: id != entry && slices.Contains(g.entries, id)}
 			if i := slices.IndexFunc(rules, func(other string) bool {
-				return other != rule && news[other].allows(id) && slices.ContainsFunc(olds[rule].subjects, news[other].covers)
+				return other != rule && (news[other].allows(id) || known.roleIn(news[other], id) != "") &&
+					slices.ContainsFunc(olds[rule].subjects, news[other].covers)
 			}); i >= 0 {
 				c.Keeps = rules[i]
 			}
 			_, keepsOld := olds[c.Keeps]
 			replaced := !remains && c.Keeps != "" && !keepsOld // the new rule is listed as a gain
 			if !replaced && (c.rejoined || !g.allows(id)) {
-				changes = append(changes, c)
+				changes = append(changes, known.qualify(c, g)...)
 			}
 		}
 	}
-	return append(slices.Compact(changes), fallbackGains(before, after)...)
+	return append(slices.Compact(changes), fallbackGains(before, after, known)...)
 }
 
 // fallbackGains returns who can newly have a query answered because it has lost its own handler, so that
 // the handler for all other queries gets it.
-func fallbackGains(before, after config.Config) (changes []AccessChange) {
+func fallbackGains(before, after config.Config, known roleHolders) (changes []AccessChange) {
 	answers := func(name string) func(config.Handler) bool {
 		return func(h config.Handler) bool { return slices.Contains(h.Queries(), name) }
 	}
@@ -165,8 +177,8 @@ func fallbackGains(before, after config.Config) (changes []AccessChange) {
 			}
 			rule := fmt.Sprintf("query:%s, which now goes to the handler for all queries (%s)", name, CommandLine(after.On[i].Run))
 			for _, entry := range AllowEntries(after.On[i].AllowList()) {
-				if !(grant{entries: AllowEntries(old.AllowList())}).allows(EntryID(entry)) {
-					changes = append(changes, AccessChange{Rule: rule, Member: EntryID(entry), Gains: true})
+				if g := (grant{entries: AllowEntries(old.AllowList())}); !g.allows(EntryID(entry)) {
+					changes = append(changes, known.qualify(AccessChange{Rule: rule, Member: EntryID(entry), Gains: true}, g)...)
 				}
 			}
 		}
@@ -184,6 +196,9 @@ func DescribeAccess(c config.Config) (lines []string) {
 	return lines
 }
 
+// reportTime limits each search for the names or roles in a report, which are not worth a long wait.
+const reportTime = 2 * time.Second
+
 // ReportReload prints and returns the changes of access that a reload has applied. Those that the user
 // has not asked for are warnings.
 func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeView, asked func(AccessChange) bool) []AccessChange {
@@ -196,16 +211,17 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 			a.Warn("cannot tell who gains or loses access; [[%s]] changed from %q to %q", change.Key, change.Old, change.New)
 		}
 	}
-	access := DiffAccess(before, after)
-	if len(access) == 0 {
+	if len(DiffAccess(before, after)) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // names are not worth a long wait
+	known := c.holders(ctx, a, rolesIn(before), rolesIn(after))
+	access := diffAccess(before, after, known)
+	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	name, evicted := c.namer(ctx), c.EvictedMembers(ctx)
 	for i, change := range access {
 		access[i].refused = change.Gains && slices.ContainsFunc(evicted, func(m AdmissionView) bool {
-			return m.ID == change.Member && (m.Evicted == nil || !change.rejoined)
+			return m.ID == change.Member && (m.Evicted == nil || !change.rejoined) && known.roleIn(grantsOf(after)[change.Rule], m.ID) == ""
 		})
 		if access[i].Name = name(change.Member); asked(change) {
 			access[i].Print(a)
@@ -220,12 +236,12 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 // network only about members that the node does not list.
 func (c *Client) namer(ctx context.Context) func(id string) string {
 	p, _ := c.Picture(ctx)
-	names := map[string]string{config.AnyMember: "", p.Self.ID: p.Self.Name}
+	names := map[string]string{p.Self.ID: p.Self.Name}
 	for _, peer := range p.Peers {
 		names[peer.ID] = peer.Name
 	}
 	return func(id string) string {
-		if _, known := names[id]; !known {
+		if _, known := names[id]; !known && cli.CheckID(id) == nil {
 			names[id] = ""
 			if list, _ := c.Admissions(ctx, id); len(list.Members) == 1 {
 				names[id] = list.Members[0].Name

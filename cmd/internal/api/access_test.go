@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/config"
@@ -71,6 +72,42 @@ func TestDiffAccessOfHandlers(t *testing.T) {
 	} {
 		if got := fmt.Sprint(DiffAccess(config.Config{On: c.before}, config.Config{On: c.after})); got != c.want {
 			t.Errorf("got %s, want %s", got, c.want)
+		}
+	}
+}
+
+func TestDiffAccessWithRoles(t *testing.T) {
+	a, b, c := pki.ID{1}.String(), pki.ID{2}.String(), pki.ID{3}.String()
+	known := roleHolders{
+		{Id: b, Name: "b", Roles: []string{"web"}, State: "absent", EvictedMs: 1},
+		{Id: a, Name: "a", Roles: []string{"ops", "web"}},
+	}
+	route := func(entries string) config.Config {
+		list := config.Allow(strings.Fields(strings.NewReplacer("A", a, "B", b, "C", c).Replace(entries))...)
+		return config.Config{Routes: []config.Passage{{Service: "db", Address: "x:1", Allow: list}}}
+	}
+	short := strings.NewReplacer(a, "A", b, "B", c, "C", "the gRPC route for db at x:1", "db")
+	for _, c := range []struct {
+		known               roleHolders
+		before, after, want string
+	}{
+		{known, "", "role:web", "role:web (held by a, b) gains access to db"},
+		{known, "", "role:new", "role:new (held by no known member) gains access to db"},
+		{known, "A", "A role:web", "role:web (held by a, b) gains access to db; already allowed by another entry: a"},
+		{known, "role:web", "role:web A", ""},
+		{known, "role:ops", "role:ops B", "B gains access to db"},
+		{known, "role:web A", "role:web", "A is no longer listed in db, but keeps access through role:web"},
+		{known, "role:ops B", "role:ops", "B loses access to db"},
+		{known, "role:ops C", "role:ops", "C loses access to db, unless it has role:ops (held by a)"},
+		{known, "role:web role:ops", "role:ops", "role:web (held by a, b) loses access to db; still allowed by another entry: a"},
+		{known, "role:web B", "B", "role:web (held by a, b) loses access to db"}, // its eviction keeps B out
+		{known, "role:web", "*", "every member that is not in the list gains access to db, unless it has role:web (held by a, b)"},
+		{known, "*", "role:web", "every member that is not in the list loses access to db, unless it has role:web (held by a, b)"},
+		{nil, "role:web A", "role:web", "A loses access to db, unless it has role:web"},
+		{nil, "role:web A", "A", "role:web loses access to db; still allowed by another entry: any holder that matches A"},
+	} {
+		if got := short.Replace(fmt.Sprint(diffAccess(route(c.before), route(c.after), c.known))); got != "["+c.want+"]" {
+			t.Errorf("from %q to %q: got %s, want %s", c.before, c.after, got, c.want)
 		}
 	}
 }

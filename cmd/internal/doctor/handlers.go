@@ -14,7 +14,7 @@ import (
 // programs checks the [[on]] programs, because anyone who can modify one can act as the node's user.
 func (d *doctor) programs(c config.Config) {
 	for _, warning := range c.Warnings() {
-		d.problem("on", `in `+config.FileName+`, write an allow list with plain node IDs, or "*" for everyone, and run g2g reload`, "%s", warning)
+		d.problem("on", `in `+config.FileName+`, write an allow list with roles or plain node IDs, or "*" for everyone, and run g2g reload`, "%s", warning)
 	}
 	sound := 0
 	for _, h := range c.On {

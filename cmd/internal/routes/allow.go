@@ -22,7 +22,7 @@ type listEditor func(file config.Config, subject string, change func(...*config.
 func ruleAllowCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "allow SERVICE MEMBER...",
-		Example: fmt.Sprintf("  g2g %s allow redis node-3\n  g2g %[1]s allow redis node-1 --remove", kind),
+		Example: fmt.Sprintf("  g2g %s allow redis role:web node-3\n  g2g %[1]s allow redis node-1 --remove", kind),
 	}
 	selectRules := ruleSelector(c, kind)
 	return allowCommand(a, c, kind, func(file config.Config, service string, change func(...*config.AllowList) error) (config.Edit, error) {
@@ -49,7 +49,7 @@ open to every member, so the first one that you add excludes all the others. Rem
 leaves a list that allows no one. Naming a member that was evicted and has joined again lets it back in.
 
 --remove changes nothing and exits with status 5 if a member is not in the list, or with status 1 if
-the %[1]s would still allow every member.`, kind) + ruleEditHelp
+the %[1]s would still allow every member. It warns if a member keeps access through a role.`, kind) + ruleEditHelp
 	remove := c.Flags().Bool("remove", false, "remove the members from the list")
 	f := cli.Output(c)
 	c.Args = func(c *cobra.Command, args []string) error {
@@ -125,9 +125,13 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 		}
 	}
 	if i := slices.IndexFunc(ids, func(id string) bool { return indexOfMember(listed, id) < 0 }); i >= 0 {
+		hint := "nothing was changed; if you have edited the file, apply it with g2g reload"
+		if roles := api.Matching(listed, api.IsRole); len(roles) > 0 && !api.IsRole(ids[i]) {
+			hint = "nothing was changed; if it has access through " + strings.Join(roles, " or ") + ", take the role away with g2g roles set"
+		}
 		return "", &cli.Failure{
 			Why:  fmt.Errorf("%s is not in the allow list in %s", members[i], config.FileName),
-			Hint: "nothing was changed; if you have edited the file, apply it with g2g reload", Code: cli.ExitNobody,
+			Hint: hint, Code: cli.ExitNobody,
 		}
 	}
 	return warning, nil

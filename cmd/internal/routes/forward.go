@@ -23,7 +23,7 @@ service; see "g2g catalog". Any user on this host can connect to the port and ac
 Forwards are stored as [[forward]] tables in g2g.toml.
 
 Without a command, lists the forwards.`,
-		Example: "  g2g forward add postgres --protocol tcp --listen 127.0.0.1:15432 --allow db-1\n  g2g forward",
+		Example: "  g2g forward add postgres --protocol tcp --listen 127.0.0.1:15432 --allow role:db\n  g2g forward",
 	}, forwardAddCommand(a), ruleAllowCommand(a, config.Forward), ruleRemoveCommand(a, config.Forward), forwardListCommand(a))
 }
 
@@ -38,7 +38,7 @@ share an address.
 Only the members in --allow are used as providers. TCP forwards require it, because any member can
 claim to provide a service and would then receive the client's password.` + ruleAddHelp,
 		Example: `  g2g forward add hello.Greeter --listen 127.0.0.1:9100 --allow api-1
-  g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow cache-1`,
+  g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache`,
 	}
 	var rule config.Passage
 	c.Flags().StringVar(&rule.Address, "listen", "", "loopback address to listen on, as HOST:PORT")

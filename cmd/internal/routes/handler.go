@@ -30,7 +30,7 @@ func NewHandlerCommand(a *cli.App) *cobra.Command {
 occurs, such as a member's failure. Handlers are stored as [[on]] tables in g2g.toml.
 
 Without a command, lists the handlers.`,
-		Example: "  g2g handler add query:uptime --allow ops -- /usr/bin/uptime\n  g2g handler",
+		Example: "  g2g handler add query:uptime --allow role:ops -- /usr/bin/uptime\n  g2g handler",
 	}, handlerAddCommand(a), handlerAllowCommand(a), handlerRemoveCommand(a), handlerListCommand(a))
 }
 
@@ -43,12 +43,12 @@ program must exist. It runs as the node's user, without a shell, and reads the i
 
 Only the queries and broadcasts of the members in --allow, and events about them, run the program.
 Without --allow, those of every member do. --replace changes the handler that has exactly these events.` + ruleAddHelp,
-		Example: `  g2g handler add broadcast:deploy --allow ops --timeout 5m -- /usr/local/bin/deploy
+		Example: `  g2g handler add broadcast:deploy --allow role:ops --timeout 5m -- /usr/local/bin/deploy
   g2g handler add alive dead left -- /bin/sh /etc/g2g/balancer.sh`,
 	}
 	var given config.Handler
 	cli.DurationFlag(c, &given.Timeout, "timeout", 30*time.Second, "time limit for each run; a query has its own deadline instead")
-	allow := c.Flags().StringSlice("allow", nil, "members to allow, by node ID or name, or '*' for all; can be repeated")
+	allow := c.Flags().StringSlice("allow", nil, allowUsage)
 	replace := c.Flags().Bool("replace", false, "change the existing handler for these events")
 	choose, f := handlerChooser(c), cli.Output(c)
 	c.Args = func(c *cobra.Command, args []string) (err error) {

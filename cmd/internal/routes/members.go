@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // resolveAllow returns the entries that give access to the members that the user has named. Every
@@ -32,10 +33,15 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 		a.Warn("--allow is empty, so no member is allowed")
 	}
 	var evicted []api.AdmissionView
+	var tooOld bool
 	_ = api.Call(ctx, a, func(node *api.Client) error { // without an answer, the lists go on refusing them
-		evicted = node.EvictedMembers(ctx)
-		return nil
+		s, err := node.RPC.Show(ctx, &adminpb.ShowRequest{})
+		evicted, tooOld = node.EvictedMembers(ctx), s.GetSelf().GetNetwork() != "" && s.GetSelf().GetRolesState() == ""
+		return err
 	})
+	if tooOld && slices.ContainsFunc(entries, api.IsRole) {
+		return config.AllowList{}, api.TooOld("roles")
+	}
 	for _, m := range evicted {
 		switch i := slices.Index(entries, m.ID); {
 		case i < 0:
@@ -58,8 +64,11 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 
 // identify returns value if it is a valid entry, and otherwise the ID of the member that it names.
 func identify(ctx context.Context, a *cli.App, value string, purpose api.Purpose) (string, error) {
-	if config.Allow(value).Validate() == nil {
+	switch err := config.Allow(value).Validate(); {
+	case err == nil:
 		return value, nil
+	case api.IsRole(value):
+		return "", cli.WrongUsage(err.Error(), "")
 	}
 	var member api.AdmissionView
 	err := api.Call(ctx, a, func(node *api.Client) (err error) {

@@ -32,7 +32,7 @@ func NewRouteCommand(a *cli.App) *cobra.Command {
 through a forward; see "g2g forward". Routes are stored as [[route]] tables in g2g.toml.
 
 Without a command, lists the routes.`,
-		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow web-1\n  g2g route",
+		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow role:web\n  g2g route",
 	}, routeAddCommand(a), ruleAllowCommand(a, config.Route), ruleRemoveCommand(a, config.Route), routeListCommand(a))
 }
 
@@ -48,7 +48,7 @@ contain hyphens, as in redis-cache.
 Only the members in --allow can use the route. TCP routes require it. Without it, every member can
 call a gRPC route.` + ruleAddHelp,
 		Example: `  g2g route add hello.Greeter --backend 127.0.0.1:9000
-  g2g route add redis --protocol tcp --backend 127.0.0.1:6379 --allow web-1,web-2`,
+  g2g route add redis --protocol tcp --backend 127.0.0.1:6379 --allow role:web,laptop`,
 	}
 	var rule config.Passage
 	c.Flags().StringVar(&rule.Address, "backend", "", "address of the local server, as HOST:PORT")
@@ -165,7 +165,9 @@ func allowCell(entries []string) string {
 	for i, entry := range entries {
 		id := api.EntryID(entry)
 		date, _, _ := strings.Cut(entry[len(id):], "T") // of an ID@TIME entry
-		short[i] = cli.ShortID(id) + date
+		if short[i] = cli.ShortID(id) + date; api.IsRole(entry) {
+			short[i] = entry
+		}
 	}
 	return cli.ListFirst(short)
 }

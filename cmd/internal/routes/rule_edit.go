@@ -25,12 +25,15 @@ If there is nothing to replace, the rule is added.` + ruleEditHelp
 
 const ruleEditHelp = `
 
-A member is a node ID, or '*' for every member. It can also be a name or ID prefix that exactly one
-member has. Check the ID that the command prints, because members choose their own names.
+A member is a node ID, role:NAME for all that hold a role, or '*' for every member; see "g2g roles".
+It can also be a name or ID prefix that exactly one member has. Check the ID that the command prints,
+because members choose their own names.
 
 The command changes g2g.toml, reloads the running node and reports who gains or loses access. The
 reload also applies any other changes in the file. If the node rejects the result, the file is
 restored. If the node is not running, only the file is changed.`
+
+const allowUsage = "members to allow, by role:NAME, node ID or name, or '*' for all; can be repeated"
 
 // A ruleReport prints the rules that a running node has just accepted.
 type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error
@@ -38,7 +41,7 @@ type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []
 // ruleAddCommand completes route add or forward add. The command's own flags fill in rule.
 func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *config.Passage, report ruleReport) *cobra.Command {
 	c.Flags().StringVar(&rule.Protocol, "protocol", "", "grpc (default) or tcp")
-	allow := c.Flags().StringSlice("allow", nil, "members to allow, by node ID or name, or '*' for all; can be repeated")
+	allow := c.Flags().StringSlice("allow", nil, allowUsage)
 	replace := c.Flags().Bool("replace", false, "change the existing "+string(kind)+" for each service")
 	f := cli.Output(c)
 	c.Args = atLeastOneService
@@ -249,7 +252,9 @@ func editRules(
 			return err
 		}
 		changes, err := reloadRules(ctx, a, node, kind, file)
-		access = node.ReportReload(ctx, a, changes, func(c api.AccessChange) bool { return slices.Contains(intended, c) })
+		access = node.ReportReload(ctx, a, changes, func(c api.AccessChange) bool {
+			return slices.ContainsFunc(intended, func(i api.AccessChange) bool { return i.Rule == c.Rule && i.Member == c.Member && i.Gains == c.Gains })
+		})
 		return err
 	})
 	if !errors.Is(err, api.ErrNoNode) {

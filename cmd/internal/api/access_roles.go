@@ -1,0 +1,135 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+const rolePrefix = "role:"
+
+// IsRole reports whether an entry of an allow list has the form role:NAME.
+func IsRole(entry string) bool { return strings.HasPrefix(entry, rolePrefix) }
+
+// rolesIn returns the role:NAME entries in the lists of c.
+func rolesIn(c config.Config) (entries []string) {
+	for _, g := range grantsOf(c) {
+		entries = append(entries, Matching(g.entries, IsRole)...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(entries)))
+}
+
+// roleHolders lists the members whose roles are known. It is nil if the node could not be asked.
+type roleHolders []*adminpb.Admission
+
+// holders returns the members with their roles, or nil if neither set of lists names a role. It warns of
+// each new role that no member or token has.
+func (c *Client) holders(ctx context.Context, a *cli.App, before, after []string) (known roleHolders) {
+	if len(before)+len(after) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportTime)
+	defer cancel()
+	s, _ := c.RPC.Show(ctx, &adminpb.ShowRequest{})
+	if s.GetSelf().GetRolesState() == "" {
+		return nil
+	}
+	tokens, _ := c.RPC.Tokens(ctx, &adminpb.TokensRequest{})
+	stream, err := c.RPC.Admissions(ctx, &adminpb.AdmissionsRequest{})
+	for err == nil {
+		var part *adminpb.AdmissionsResponse
+		part, err = stream.Recv()
+		known = append(known, part.GetMembers()...)
+	}
+	if len(known) == 0 { // the network was too slow
+		known = roleHolders{{Id: s.GetSelf().GetId(), Name: s.GetSelf().GetName(), Roles: s.GetSelf().GetRoles()}}
+		for _, p := range s.GetPeers() {
+			known = append(known, &adminpb.Admission{Id: p.GetId(), Name: p.GetName(), Roles: p.GetRoles()})
+		}
+	}
+	for _, entry := range after {
+		if !slices.Contains(before, entry) && len(known.of(entry)) == 0 && !slices.ContainsFunc(tokens.GetNominations(), func(n *adminpb.Nomination) bool {
+			state := health.StateOfToken(n, time.Now())
+			return holds(n.GetRoles(), entry) && (state == health.TokenOpen || state == health.TokenStanding)
+		}) {
+			a.Warn("no known member or token has %s; check the spelling with g2g roles", entry)
+		}
+	}
+	return known
+}
+
+func holds(roles []string, entry string) bool {
+	role, ok := strings.CutPrefix(entry, rolePrefix)
+	return ok && slices.Contains(roles, role)
+}
+
+// of returns the members that match a role:NAME entry.
+func (h roleHolders) of(entry string) roleHolders {
+	return Matching(h, func(m *adminpb.Admission) bool { return holds(m.GetRoles(), entry) })
+}
+
+// String names the members, starting with those that are running.
+func (h roleHolders) String() string {
+	var running, absent []string
+	for _, m := range h {
+		if label := cmp.Or(m.GetName(), cli.ShortID(m.GetId())); m.GetState() == "absent" {
+			absent = append(absent, label)
+		} else {
+			running = append(running, label)
+		}
+	}
+	return cli.ListFirst(append(running, absent...))
+}
+
+// describe says who matches a role:NAME entry.
+func (h roleHolders) describe(entry string) string {
+	return "held by " + cmp.Or(h.of(entry).String(), "no known member")
+}
+
+// roleIn returns the role:NAME entry through which g allows a member, or "".
+func (h roleHolders) roleIn(g grant, id string) string {
+	i := slices.IndexFunc(h, func(m *adminpb.Admission) bool { return m.GetId() == id })
+	for _, entry := range g.entries {
+		if i >= 0 && holds(h[i].GetRoles(), entry) {
+			return entry
+		}
+	}
+	return ""
+}
+
+// qualify corrects a change for the members that match another entry. g is the list that lacks the
+// changed entry: the old one for a gain, and the new one for a loss. The result is empty if a member
+// already had the access that it would gain.
+func (h roleHolders) qualify(c AccessChange, g grant) []AccessChange {
+	roles, through := Matching(g.entries, IsRole), h.roleIn(g, c.Member)
+	clause := map[bool]string{true: "; already allowed by another entry: ", false: "; still allowed by another entry: "}[c.Gains]
+	switch {
+	case through != "" && c.Gains:
+		return nil
+	case through != "":
+		c.Keeps = through
+	case IsRole(c.Member) && h != nil:
+		c.holders = h.describe(c.Member)
+		if unaffected := roleHolders(Matching(h.of(c.Member), func(m *adminpb.Admission) bool {
+			listed := slices.Contains(g.entries, m.GetId()) // without @TIME, which an evicted ID needs
+			return h.roleIn(g, m.GetId()) != "" || g.allows(m.GetId()) && (m.GetEvictedMs() == 0 || !listed)
+		})); len(unaffected) > 0 {
+			c.except = clause + unaffected.String()
+		}
+	case IsRole(c.Member) && len(g.entries) > 0:
+		c.except = clause + "any holder that matches " + cli.ListFirst(g.entries)
+	case len(roles) > 0 && !slices.ContainsFunc(h, func(m *adminpb.Admission) bool { return m.GetId() == c.Member }):
+		for i := 0; h != nil && i < len(roles); i++ {
+			roles[i] += " (" + h.describe(roles[i]) + ")"
+		}
+		c.except = ", unless it has " + strings.Join(roles, " or ")
+	}
+	return []AccessChange{c}
+}
