@@ -164,11 +164,19 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 	if err := e.Dir.SaveMembership(m.Genesis, chain); err != nil {
 		return err
 	}
-	return driver.Try(context.WithoutCancel(ctx), e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
+	ctx = context.WithoutCancel(ctx)
+	err = driver.Try(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
 		m.SetChain(chain)
 		machine.RenewMembership(now, chain)
 		return e.Rotate(now, machine) // the new certificate and member record carry the chain
 	})
+	if err == nil {
+		err = e.Loop.Flush(ctx, e.Self.DoWithOrder)
+	}
+	for _, c := range m.Pool.Clients() { // a call has the roles of the chain in its connection's handshake
+		m.Pool.Redial(c.ID)
+	}
+	return err
 }
 
 // logUnusedToken logs why the node did not switch to a token, unless it logged the same last time.
