@@ -27,15 +27,22 @@ import (
 // modelLists is the part of a modelMember that concerns allow lists and names. A member uses one list
 // for its route, forward, Go service and query handler.
 type modelLists struct {
-	entries  map[*modelMember]string
-	again    map[*modelMember]bool // the entry was written after that member's last eviction
-	reported bool                  // a command listed the member as evicted, and none has reinstated it
-	doubtful bool                  // a command warned that lists refuse it, or may have undone one of its evictions
-	rejoined bool
-	names    []string // all that it has had
+	entries   map[*modelMember]string
+	again     map[*modelMember]bool // the entry was written after that member's last eviction
+	reported  bool                  // a command listed the member as evicted, and none has reinstated it
+	doubtful  bool                  // a command warned that lists refuse it, or may have undone one of its evictions
+	rejoined  bool
+	namesRole bool     // its list has an entry for modelRole
+	names     []string // all that it has had
 }
 
-func (l modelLists) list() AllowList { return Allow(slices.Sorted(maps.Values(l.entries))...) }
+func (l modelLists) list() AllowList {
+	entries := slices.Sorted(maps.Values(l.entries))
+	if l.namesRole {
+		entries = append(entries, "role:"+modelRole.String())
+	}
+	return Allow(entries...)
+}
 
 // withRules gives a node every kind of rule, with an empty list.
 func (m *accessModel) withRules(a *actor) {
@@ -73,6 +80,10 @@ func (m *accessModel) editList(target *modelMember) {
 		x.again[target] = false
 	}
 	m.note("%s lists %s: %t, again: %t", x.name, target.name, x.entries[target] != "", x.again[target])
+	m.applyList(x)
+}
+
+func (m *accessModel) applyList(x *modelMember) {
 	x.changeRules(func(p *config.Passage) { p.Allow = x.list() })
 	testutil.NoError(m.t, x.SetAllow("test.Echo", x.list()))
 	testutil.NoError(m.t, handleFor(x.Node, x.list()))
@@ -160,12 +171,17 @@ func (m *accessModel) noteReport(req gossip.RuleRequest, done admin.Ruled) {
 	}
 }
 
-// checkLists has the members that a list names, and one other, use each rule of each running server.
+// checkLists has the members that a list names, one with its role and one other use each rule of each running server.
 func (m *accessModel) checkLists() {
 	answers := map[*modelMember][]fanout.Answer{} // to one query of each caller
-	for _, server := range m.choices(func(x *modelMember) bool { return m.isActive(x) && x.chain.Mode() == pki.Server && len(x.entries) > 0 }) {
+	for _, server := range m.choices(func(x *modelMember) bool {
+		return m.isActive(x) && x.chain.Mode() == pki.Server && (len(x.entries) > 0 || x.namesRole)
+	}) {
 		outsider := m.pick(func(x *modelMember) bool { return m.isActive(x) && server.entries[x] == "" && x != server })
-		for _, x := range m.choices(func(x *modelMember) bool { return m.isActive(x) && (server.entries[x] != "" || x == outsider) }) {
+		holder := m.pick(func(x *modelMember) bool { return m.isActive(x) && server.namesRole && m.holds(x) && x != server })
+		for _, x := range m.choices(func(x *modelMember) bool {
+			return m.isActive(x) && (server.entries[x] != "" || x == outsider || x == holder)
+		}) {
 			want := m.allows(server, x)
 			// A node that has just reconnected refuses queries until it has fetched the evictions.
 			for tries := 0; answers[x] == nil || want && tries < 8 && answerOf(server, answers[x]) != nil; tries++ {
@@ -184,7 +200,7 @@ func (m *accessModel) checkLists() {
 }
 
 func (m *accessModel) allows(server, x *modelMember) bool {
-	return server.entries[x] != "" && (!x.reported || server.again[x])
+	return server.entries[x] != "" && (!x.reported || server.again[x]) || server.namesRole && m.holds(x)
 }
 
 // use returns the result of a real call to each rule of a server.

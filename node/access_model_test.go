@@ -42,16 +42,19 @@ type accessModel struct {
 	tokens    []string       // the standing ones
 	newcomers []pki.Chain    // for each of those, a node that nobody knows
 	trace     []string
+	grants    map[grantKey]modelGrant
 }
 
 // Real nodes, some behind NAT, are admitted, stopped, forgotten, renamed, allowed, evicted, kept, vouched
-// for, restarted, restored and admitted again in random order. Whenever the network has settled:
+// for, restarted, restored and admitted again in random order, while they gain and lose a role and replace
+// their tokens. Whenever the network has settled:
 //
 //   - every node refuses the members listed as evicted;
 //   - no member outside a preview has lost access, and no eviction has given or extended access;
 //   - an eviction has named the members that were not there to learn of it;
 //   - a call to a rule succeeds exactly if its list names the caller, and the caller was not reported as
-//     evicted or has been allowed again;
+//     evicted or has been allowed again, or if it names a role that the caller holds;
+//   - every node sees the roles that follow from the reported grants, and no eviction has given one;
 //   - a name finds every member that ever had it.
 func TestAccessModel(t *testing.T) {
 	parallel(t)
@@ -64,7 +67,7 @@ func TestAccessModel(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			inWorld(t, time.Millisecond, func(w *world) {
-				m := &accessModel{world: w, backend: w.backend(), random: rand.New(rand.NewPCG(seed, 33))}
+				m := &accessModel{world: w, backend: w.backend(), random: rand.New(rand.NewPCG(seed, 33)), grants: map[grantKey]modelGrant{}}
 				m.enroll(w.founder(m.withRules))
 				for step := 0; step < 48 && !t.Failed(); step++ {
 					m.step(step)
@@ -94,6 +97,10 @@ func (m *accessModel) enroll(a *actor) {
 		actor: a, id: a.ID(), chain: a.self.Member().Chain(), stolen: a.self.Leaf(), running: true,
 		modelLists: modelLists{entries: map[*modelMember]string{}, again: map[*modelMember]bool{}, names: []string{a.name}},
 	})
+	if x := m.members[len(m.members)-1]; len(m.members)%2 == 1 && x.chain.Mode() == pki.Server {
+		x.namesRole = true
+		m.applyList(x)
+	}
 }
 
 func (m *accessModel) choices(ok func(*modelMember) bool) []*modelMember {
@@ -146,6 +153,11 @@ func (m *accessModel) step(step int) {
 		m.change(other)
 	}
 	m.settleDown()
+	if step >= 4 && m.random.IntN(2) == 0 {
+		m.changeRoles()
+		m.settleDown()
+	}
+	m.checkRoles()
 	m.checkListing()
 	if step >= 11 {
 		m.checkLists()
@@ -200,7 +212,7 @@ func (m *accessModel) disturb(x *modelMember) {
 	}
 }
 
-// settleDown waits until the running members hold the same revocation records and list each other.
+// settleDown waits until the running members hold the same revocation records and grants, and list each other.
 func (m *accessModel) settleDown() {
 	m.pass(3 * time.Second)
 	root := m.members[0]
@@ -212,6 +224,7 @@ func (m *accessModel) settleDown() {
 			}
 			s := x.snapshot()
 			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.snapshot().Rulings) ||
+				!s.RolesSynchronized || x.grantsHash() != root.grantsHash() ||
 				x.chain.Mode() == pki.Server && (!listed(root.actor, x.actor) || !listed(x.actor, root.actor))
 		})
 		if len(unsettled) == 0 {
@@ -248,7 +261,7 @@ func (m *accessModel) change(target *modelMember) {
 	for _, x := range m.members {
 		chains = append(chains, x.chain)
 	}
-	before := m.members[0].self.Trust().Rulings
+	before, without := m.members[0].self.Trust().Rulings, m.choices(func(x *modelMember) bool { return !m.holds(x) })
 	rule := adminBackend{operator.Node}.Rule
 	preview, err := rule(context.Background(), admin.RuleRequest{RuleRequest: req, DryRun: true})
 	var done admin.Ruled
@@ -262,6 +275,10 @@ func (m *accessModel) change(target *modelMember) {
 	m.settleDown()
 	if err == nil {
 		m.noteReport(req, done)
+		m.record(done)
+	}
+	if i := slices.IndexFunc(without, m.holds); i >= 0 && !req.Vouch {
+		m.t.Errorf("the eviction gave %s a role", without[i].name)
 	}
 	for i, c := range chains {
 		endedAt, denied := before.Judge(c)

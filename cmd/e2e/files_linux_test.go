@@ -39,6 +39,8 @@ var outcomes = map[string][4]outcome{
 	"g2g.toml.last":       {heals, heals, heals, named},
 	"samples.db":          {heals, named, named, named},
 	"columns":             {heals, heals, heals, named},
+	"grants.db":           {heals, heals, heals, named},
+	"grants-copy.db":      {heals, heals, heals, named},
 	"rulings.db":          {heals, heals, heals, named},
 	"rulings-copy.db":     {heals, heals, heals, named},
 	"revocations.db":      {heals, heals, heals, named},
@@ -221,6 +223,7 @@ func makeEveryFile(t *testing.T, model, backup string) string {
 	await(t, []*site{a, b}, "alive==2")
 	a.run("evict", "evicted", "--yes")
 	a.run("cert", "rotate", "--revoke")
+	a.run("roles", "set", "b", "web")
 	b.run("seeds", "add", b.ready["gossip"])
 	a.run("broadcast", "job", "blocks")
 	a.run("broadcast", "job", "queued")

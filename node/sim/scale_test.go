@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -212,11 +213,28 @@ func (s scale) until(what string, limit time.Duration, missing func() int) {
 	s.Logf("%s: %s", what, time.Since(began).Round(100*time.Millisecond))
 }
 
-// revocation has a new node revoke its certificates and stop, while another node is offline.
+// revocation has a new node revoke its certificates and stop, and the first node remove a role from the
+// standing token, while another node is offline.
 func (s scale) revocation(revoker *member) {
+	grant := pki.Grant{Token: s.w.token.ID(), Roles: testutil.Must(pki.NewRoles("web"))}
+	unawareOfGrant := func() int {
+		return s.count(func(m *gossip.Machine) bool { return m.Roles().Of(revoker.chain).Roles != grant.Roles })
+	}
+	sign := func() {
+		grant.Version++
+		testutil.NoError(s, s.running()[0].loop(s.Context(), func(now time.Time, m *gossip.Machine) {
+			if err := m.SignGrants(now, grant); err != nil {
+				s.Error(err)
+			}
+		}))
+	}
+	sign()
 	time.Sleep(5 * time.Second)
+	s.until("a grant has reached every node", 10*time.Second, unawareOfGrant)
 	offline := s.spread(1)[0]
 	s.locked(offline.leave)
+	grant.Roles = pki.Roles{}
+	sign()
 	if err := revoker.loop(s.Context(), func(now time.Time, m *gossip.Machine) {
 		if _, err := m.Rotate(now); err != nil || m.RevokeLeaves(now) != nil {
 			s.Error("cannot revoke")
@@ -227,9 +245,13 @@ func (s scale) revocation(revoker *member) {
 	unaware := func() int {
 		return s.count(func(m *gossip.Machine) bool { return m.Trust().MinEpoch[revoker.id] == 0 })
 	}
+	s.until("the removal of a role reaches every node", 15*time.Second, unawareOfGrant)
 	s.until("a revocation reaches every node", 15*time.Second, unaware)
 	s.locked(func() { revoker.leave(); s.w.start(offline.node) })
-	s.until("it reaches a node that was offline", 15*time.Second, unaware)
+	if unawareOfGrant() != 1 {
+		s.Error("the node that was offline does not start with the removed role")
+	}
+	s.until("both reach a node that was offline", 15*time.Second, func() int { return unaware() + unawareOfGrant() })
 }
 
 // deaths suspends 50 nodes. A query must name them, and one node must learn that all are dead.

@@ -102,6 +102,9 @@ func (w *world) try(signer *member, req Request) (Plan, error) {
 	for _, r := range plan.Rulings {
 		w.store(signer, r)
 	}
+	if w.Granted != nil {
+		w.grant(signer, plan.Unsigned()...)
+	}
 	return plan, err
 }
 

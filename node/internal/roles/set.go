@@ -118,8 +118,11 @@ type signer struct {
 // grant about one of its links. It walks the chain from the founder key. At each link, the highest
 // signer that has a grant decides, within what that signer may grant.
 func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
-	if s == nil {
-		s = &Set{}
+	if s == nil || len(s.grants)+len(s.void) == 0 { // the usual case, which needs no hashes
+		if c.Depth() == 1 && c.MayNominate() {
+			r.MayGrant = All
+		}
+		return r, nil
 	}
 	var signers []signer
 	for i, link := range c.Links() {

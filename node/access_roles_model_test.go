@@ -1,0 +1,121 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// modelRole is the one role of TestAccessModel. The list of every second member names it.
+var modelRole = testutil.Must(pki.NewRoles("web"))
+
+type grantKey struct {
+	signer pki.Key
+	chain  [32]byte
+	token  pki.TokenID
+}
+
+type modelGrant struct{ holds, mayGrant bool }
+
+// record notes the grants that a command has reported.
+func (m *accessModel) record(done admin.Ruled) {
+	for _, g := range done.Grants {
+		m.grants[grantKey{g.Signer, g.Chain, g.Token}] = modelGrant{!g.Roles.IsZero(), !g.MayGrant.IsZero()}
+	}
+}
+
+// granted applies the rules of docs/reference/roles.md to the recorded grants.
+func (m *accessModel) granted(c pki.Chain) (result modelGrant) {
+	last, link := c.Depth()-1, c.Links()[c.Depth()-1]
+	token, standing := c.Token(last)
+	if _, pod := c.StandingToken(); pod {
+		return modelGrant{holds: m.granted(c.Until(last - 1)).holds}
+	}
+	result.mayGrant = last == 0
+	for i := range last {
+		signer := c.Until(i)
+		g, ok := m.grants[grantKey{signer: signer.Subject(), chain: c.Hash()}]
+		if !ok && signer.Subject() == link.Nominator {
+			g, ok = m.grants[grantKey{signer: link.Nominator, token: token}]
+		}
+		if _, member := m.judge(signer); ok && member {
+			may := m.granted(signer).mayGrant
+			result = modelGrant{g.holds && may, g.mayGrant && may && !standing && c.MayNominate()}
+			break
+		}
+	}
+	result.holds = result.holds || result.mayGrant && m.grants[grantKey{signer: c.Subject(), chain: c.Hash()}].holds
+	return result
+}
+
+func (m *accessModel) holds(x *modelMember) bool {
+	_, member := m.judge(x.chain)
+	return member && m.granted(x.chain).holds
+}
+
+// changeRoles gives or removes the role, or replaces the token of a pod.
+func (m *accessModel) changeRoles() {
+	target := m.pick(func(*modelMember) bool { return true })
+	operator := m.pick(func(x *modelMember) bool {
+		_, ancestor := target.chain.Place(x.id)
+		return m.isActive(x) && (x == m.members[0] || ancestor || m.random.IntN(6) == 0)
+	})
+	req := access.RoleRequest{Peer: target.id, KeepMayGrant: m.random.IntN(2) == 0}
+	if m.random.IntN(3) > 0 {
+		req.Roles = modelRole
+	}
+	if m.random.IntN(3) > 0 {
+		req.MayGrant = modelRole
+	}
+	token, pod := target.chain.StandingToken()
+	if pod && m.isActive(target) && !target.doubtful && m.random.IntN(2) == 0 {
+		m.replaceToken(target, req.Roles)
+		return
+	} else if pod {
+		req.Peer, req.Token, req.KeepMayGrant = pki.ID{}, token.String(), true
+	}
+	done, err := adminBackend{operator.Node}.ChangeRoles(context.Background(), admin.RolesRequest{RoleRequest: req})
+	m.note("%s sets the roles of %s to %q, may grant %q unless %t: %v", operator.name, target.name, req.Roles, req.MayGrant, req.KeepMayGrant, err)
+	if err != nil && !errors.Is(err, gossip.ErrNotAbove) {
+		m.t.Errorf("unexpected error: %v", err)
+	}
+	if m.record(done); err == nil && m.isActive(target) && m.holds(target) == req.Roles.IsZero() {
+		m.t.Error("the request succeeded without effect")
+	}
+}
+
+// replaceToken has a pod switch to a new standing token of the first member.
+func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
+	root := m.members[0]
+	token := root.token(gossip.NominateRequest{Mode: x.chain.Mode(), Life: 24 * time.Hour, Standing: true, Roles: roles})
+	m.grants[grantKey{signer: root.chain.Subject(), token: token.ID()}] = modelGrant{holds: !roles.IsZero()}
+	testutil.NoError(m.t, x.enroller.UseToken(context.Background(), token.Reveal(), ""))
+	m.note("%s switches to token %s with roles %q", x.name, token.ID(), roles)
+	x.chain, x.stolen, x.backup = x.self.Member().Chain(), x.self.Leaf(), ""
+}
+
+// checkRoles checks that every running member sees the roles of the model.
+func (m *accessModel) checkRoles() {
+	for _, observer := range m.choices(m.isActive) {
+		for _, x := range m.members {
+			if got := observer.self.RolesOf(x.chain); got.IsZero() == m.holds(x) {
+				m.t.Errorf("%s sees %s with the roles %q", observer.name, x.name, got)
+			}
+		}
+	}
+}
+
+func (x *modelMember) grantsHash() (hash uint64) {
+	testutil.NoError(x.w.t, x.loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
+		for _, g := range machine.Roles().All() {
+			hash ^= g.Hash()
+		}
+	}))
+	return hash
+}

@@ -1,0 +1,254 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func named(names string) pki.Roles { return testutil.Must(pki.NewRoles(strings.Fields(names)...)) }
+
+// grant stores grants of a member, or of the founder key if signer is nil, without any check. It also
+// applies the evictions to them.
+func (w *world) grant(signer *member, list ...pki.Grant) {
+	identity, chain, all := w.founder, pki.Chain{}, w.Granted.All()
+	if signer != nil {
+		identity, chain = signer.Identity, signer.chain
+	}
+	for _, g := range list {
+		g.Version = max(g.Version, uint64(w.Now.UnixMilli()))
+		all = append(all, testutil.Must(roles.Open(testutil.Must(g.Sign(identity, w.genesis.Network())), chain, w.genesis.Network())))
+	}
+	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), all).Set()
+}
+
+func (w *world) trySetRoles(signer *member, req RoleRequest) (Plan, error) {
+	w.Now = w.Now.Add(time.Second)
+	key, chain := w.Founder, pki.Chain{}
+	if signer != nil {
+		key, chain = signer.Key(), signer.chain
+	}
+	plan, err := New(w.Facts).PlanRoles(key, chain, req)
+	w.grant(signer, plan.Unsigned()...)
+	return plan, err
+}
+
+func (w *world) setRoles(signer, subject *member, held, mayGrant string) {
+	w.t.Helper()
+	_, err := w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), Roles: named(held), MayGrant: named(mayGrant)})
+	testutil.NoError(w.t, err)
+}
+
+func (w *world) wantRoles(when string, m *member, want string) {
+	w.t.Helper()
+	if got := w.Granted.Of(m.chain).Roles; got != named(want) {
+		w.t.Errorf("%s: %s holds %q, want %q", when, m.name, got, want)
+	}
+}
+
+// A request without authority fails, and its grant has no effect if it is signed all the same.
+func TestGrantsWithoutAuthority(t *testing.T) {
+	w, root := newWorld(t)
+	ops, other := w.admit(root, "ops", 1), w.admit(root, "other", 2)
+	host, token := w.admit(ops, "host", 3), w.standing(ops)
+	pod := w.pod(token, "pod")
+	w.setRoles(root, ops, "", "web")
+	for name, c := range map[string]struct {
+		signer, subject *member
+		role            string
+	}{
+		"upward": {ops, root, "web"}, "sideways": {ops, other, "web"}, "beyond its authority": {ops, host, "db"},
+		"to itself": {host, host, "web"}, "as a pod": {pod, pod, "web"}, "to one pod": {root, pod, "web"},
+	} {
+		if _, err := w.trySetRoles(c.signer, RoleRequest{Peer: c.subject.ID(), Roles: named(c.role), KeepMayGrant: true}); !errors.Is(err, ErrNotAbove) {
+			t.Errorf("%s: got %v", name, err)
+		}
+		w.grant(c.signer, pki.Grant{Chain: c.subject.chain.Hash(), Roles: named(c.role), MayGrant: named(c.role)})
+		w.wantRoles(name, c.subject, "")
+	}
+	w.grant(ops, pki.Grant{Token: token.ID(), Roles: named("web db"), MayGrant: named("web")})
+	if got := w.Granted.Of(pod.chain); got != (roles.Result{Roles: named("web")}) {
+		t.Errorf("the pod has %+v", got)
+	}
+}
+
+func TestLinkThatNamesAnothersToken(t *testing.T) {
+	w, root := newWorld(t)
+	rogue, honest := w.admit(root, "rogue", 1), w.admit(root, "honest", 2)
+	token, _ := honest.chain.Token(1)
+	w.grant(root, pki.Grant{Token: token, Roles: named("db")})
+	b := w.admit(rogue, "forged", 2).chain.Bytes()
+	payload := b[len(b)-pki.SealSize-116 : len(b)-pki.SealSize]
+	copy(payload[len(payload)-len(token):], token[:])
+	copy(b[len(b)-pki.SealSize:], testutil.Must(rogue.Seal(pki.DomainAdmission, w.genesis.Network(), payload)).Seal)
+	w.wantRoles("with the token", honest, "db")
+	w.wantRoles("with its ID in the link", &member{name: "forged", chain: testutil.Must(pki.VerifyChain(b, w.genesis))}, "")
+}
+
+func TestRolesAreLost(t *testing.T) {
+	for name, lose := range map[string]func(w *world, root, ops, host *member){
+		"removed":         func(w *world, _, ops, host *member) { w.setRoles(ops, host, "", "") },
+		"overridden":      func(w *world, root, _, host *member) { w.setRoles(root, host, "", "") },
+		"signer narrowed": func(w *world, root, ops, _ *member) { w.setRoles(root, ops, "", "db") },
+		"root narrowed":   func(w *world, root, _, _ *member) { w.setRoles(nil, root, "", "db") },
+		"signer evicted":  func(w *world, root, ops, _ *member) { w.do(root, Request{Peer: ops.ID()}) },
+		"evicted":         func(w *world, root, _, host *member) { w.do(root, Request{Peer: host.ID()}) },
+		"joined again":    func(w *world, _, ops, _ *member) { w.admit(ops, "host", 9) },
+		"kept without a grant": func(w *world, root, ops, host *member) {
+			w.store(root, pki.Ruling{Node: ops.ID(), Out: true, Version: 1, Kept: []pki.ChainPin{host.chain.Pin()}})
+			w.grant(nil)
+		},
+		"signed while evicted": func(w *world, root, ops, host *member) {
+			w.do(root, Request{Peer: ops.ID()})
+			w.Now = w.Now.Add(time.Hour)
+			w.grant(ops, pki.Grant{Chain: host.chain.Hash(), Roles: named("web db")})
+			w.do(root, Request{Peer: ops.ID(), Vouch: true})
+		},
+	} {
+		w, root := newWorld(t)
+		ops := w.admit(root, "ops", 1)
+		host := w.admit(ops, "host", 2)
+		w.setRoles(root, ops, "", "web db")
+		w.setRoles(ops, host, "web", "")
+		w.wantRoles("before it is "+name, host, "web")
+		lose(w, root, ops, host)
+		w.wantRoles(name, host, "")
+	}
+}
+
+// An evicted signer's removals are repeated, also for a member that no node has a record of, and for one
+// that is reinstated later.
+func TestRemovalsOutliveTheirSigner(t *testing.T) {
+	for _, how := range []string{"kept", "unknown", "reinstated"} {
+		w, root := newWorld(t)
+		ops := w.admit(root, "ops", 1)
+		team := w.admit(ops, "team", 2)
+		host := w.admit(team, "host", 3)
+		w.setRoles(root, team, "", "web")
+		w.setRoles(team, host, "web", "")
+		w.setRoles(ops, host, "", "")
+		if how == "unknown" {
+			w.Admissions = w.Admissions[:3]
+		}
+		req := Request{Peer: ops.ID(), KeepOthers: true}
+		if how == "reinstated" {
+			w.do(root, Request{Peer: ops.ID()})
+			req = Request{Peer: team.ID(), Vouch: true}
+		}
+		before := w.Facts
+		before.Existing = slices.Clone(before.Existing)
+		plan := w.do(root, req)
+		w.wantAccess("root", "team", "host")
+		w.wantRoles(how, host, "")
+		if New(before).CheckCarried(root.Key(), plan.Rulings) == nil {
+			t.Errorf("%s: the revocation records are accepted without the grants", how)
+		}
+	}
+}
+
+// A rolesModel makes random changes, and checks each against a simple statement of the rules.
+type rolesModel struct {
+	*world
+	random *rand.Rand
+}
+
+func (m rolesModel) some() (r pki.Roles) {
+	for _, role := range []string{"a", "b"} {
+		if m.random.IntN(3) > 0 {
+			r = r.Union(named(role))
+		}
+	}
+	return r
+}
+
+func (m rolesModel) pick(ok func(*member) bool) *member {
+	list := slices.DeleteFunc(slices.Clone(m.members), func(x *member) bool { return !ok(x) })
+	return list[m.random.IntN(len(list))]
+}
+
+func (m rolesModel) isMember(x *member) bool {
+	_, ok := m.verify(x.chain)
+	return ok
+}
+
+// change makes one change. It returns its plan, and whether it may add roles.
+func (m rolesModel) change(step int) (plan Plan, mayGain bool) {
+	target := m.pick(func(*member) bool { return true })
+	signer := m.pick(func(x *member) bool {
+		_, above := target.chain.Place(x.ID())
+		return x == m.members[0] || m.isMember(x) && x.chain.MayNominate() && (above || m.random.IntN(8) == 0)
+	})
+	token, _ := target.chain.Token(target.chain.Depth() - 1)
+	switch n := m.random.IntN(12); {
+	case step < 6 && target.chain.MayNominate():
+		m.admit(target, fmt.Sprint("n", step), step%2)
+	case step < 9:
+		m.pod(m.standing(signer), fmt.Sprint("pod", step))
+	case n < 7:
+		req := RoleRequest{Peer: target.ID(), Roles: m.some(), MayGrant: m.some(), KeepMayGrant: m.random.IntN(3) == 0}
+		if n < 2 {
+			req.Peer, req.Token = pki.ID{}, token.String()
+		}
+		plan, err := m.trySetRoles(signer, req)
+		if got := m.Granted.Of(target.chain).Roles; err == nil && len(plan.Warnings) == 0 && m.isMember(target) && got != req.Roles {
+			m.t.Errorf("step %d: %s holds %q after a request for %q", step, target.name, got, req.Roles)
+		}
+		return plan, true
+	case target == m.members[0]:
+	case m.isMember(target):
+		plan, _ = m.try(signer, Request{Peer: target.ID(), KeepOthers: n < 11})
+	default:
+		plan, _ = m.try(signer, Request{Peer: target.ID(), Vouch: true})
+		return plan, true
+	}
+	return plan, false
+}
+
+// justified reports whether the founder key, or a member at or above x that may grant it, has stated a role.
+func (m rolesModel) justified(x *member, role string) bool {
+	return slices.ContainsFunc(m.Granted.All(), func(g roles.Signed) bool {
+		i, above := x.chain.Place(g.Signer.ID())
+		return g.Roles.Has(role) && above && m.Granted.Of(x.chain.Until(i)).MayGrant.Has(role)
+	})
+}
+
+// In random networks, a successful request has its effect, a preview lists exactly the changes, an
+// eviction gives no role and takes none from those that the first member keeps, and every role comes
+// from an ancestor that may grant it.
+func TestRolesModel(t *testing.T) {
+	for seed := range uint64(25) {
+		w, root := newWorld(t)
+		m := rolesModel{w, rand.New(rand.NewPCG(seed, 55))}
+		for step := 0; step < 50 && !t.Failed(); step++ {
+			before := map[*member]roles.Result{}
+			for _, x := range m.members {
+				before[x] = m.Granted.Of(x.chain)
+			}
+			plan, mayGain := m.change(step)
+			for x, was := range before {
+				is, previewed := m.Granted.Of(x.chain), was
+				if i := slices.IndexFunc(plan.Members, func(p Member) bool { return p.ID == x.ID() }); i >= 0 {
+					previewed = plan.Members[i].RolesAfter
+				}
+				byRoot := len(plan.Rulings) > 0 && plan.Rulings[0].Sealer == root.Key()
+				switch {
+				case is != previewed:
+					t.Errorf("seed %d, step %d: %s has %+v, but the preview says %+v", seed, step, x.name, is, previewed)
+				case !mayGain && (is.Intersect(was) != is || byRoot && m.isMember(x) && is != was):
+					t.Errorf("seed %d, step %d: an eviction changed %s from %+v to %+v", seed, step, x.name, was, is)
+				case slices.ContainsFunc(is.Roles.Names(), func(role string) bool { return !m.justified(x, role) }):
+					t.Errorf("seed %d, step %d: no ancestor of %s may grant %s", seed, step, x.name, is.Roles)
+				}
+			}
+		}
+	}
+}

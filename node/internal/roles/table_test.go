@@ -1,0 +1,175 @@
+package roles
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var (
+	now     = time.Unix(1_800_000_000, 0)
+	founder = testutil.Identity("founder")
+	genesis = testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", now))
+	web     = testutil.Must(pki.NewRoles("web"))
+)
+
+// A member is the founder key if its chain is zero.
+type member struct {
+	*pki.Identity
+	chain pki.Chain
+}
+
+func (m member) admit(name string) member {
+	id := testutil.Identity(name)
+	if m.chain.IsZero() {
+		return member{id, testutil.Must(pki.AdmitRoot(founder, genesis, id.Key(), now))}
+	}
+	return member{id, testutil.Must(m.chain.Admit(m.Identity, id.Key(), pki.Nomination{Mode: pki.Server, MayNominate: true}, now))}
+}
+
+// line returns the founder key and four members, each admitted by the one before.
+func line() []member {
+	members := []member{{Identity: founder}}
+	for i := range 4 {
+		members = append(members, members[i].admit(fmt.Sprint("n", i)))
+	}
+	return members
+}
+
+var serial uint64
+
+// grants returns a grant without a signature, which the table does not read.
+func (m member) grants(subject member, version uint64, r Result) Signed {
+	serial++
+	return Signed{
+		Grant:       pki.Grant{Signer: m.Key(), Chain: subject.chain.Hash(), Version: version, Roles: r.Roles, MayGrant: r.MayGrant},
+		SignerChain: m.chain, hash: serial,
+	}
+}
+
+func (m member) floods(n int) (list []Signed) {
+	for i := range n {
+		g := m.grants(member{}, 1, Result{})
+		g.Token = pki.TokenID{1, byte(i), byte(i >> 8)}
+		list = append(list, g)
+	}
+	return list
+}
+
+func tableWith(list ...Signed) *Table { return New(pki.Key{}, rulings.New(pki.Key{}, nil), list) }
+
+func randomGrants(random *rand.Rand, members []member, n int) (list []Signed) {
+	for range n {
+		subject := 1 + random.IntN(len(members)-1)
+		r := []Result{{}, {Roles: web}, {MayGrant: web}, {web, web}}[random.IntN(4)]
+		list = append(list, members[random.IntN(subject+1)].grants(members[subject], 1+random.Uint64N(3), r))
+	}
+	return list
+}
+
+// The order of arrival does not matter, so a replayed grant changes nothing.
+func TestTablesConverge(t *testing.T) {
+	members := line()
+	for seed := range uint64(50) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		list, other := randomGrants(random, members, 30), tableWith()
+		want := tableWith(list...)
+		for _, i := range random.Perm(len(list)) {
+			other.Take(now, list[i:i+1], false)
+		}
+		if taken := other.Take(now, list, true); other.Hash() != want.Hash() || len(taken) > 0 {
+			t.Fatalf("seed %d: the tables differ, or %d grants were taken again", seed, len(taken))
+		}
+	}
+}
+
+// Whichever signer overflows the table, no member gains a role: not when its grants are dropped, not
+// when some of them arrive again, and not after a restart.
+func TestFullTableGivesNoRole(t *testing.T) {
+	members := line()
+	floods := make([][]Signed, len(members))
+	for i, m := range members {
+		floods[i] = m.floods(Max)
+	}
+	for seed := range uint64(40) {
+		random := rand.New(rand.NewPCG(seed, 2))
+		list := randomGrants(random, members, 12)
+		table := tableWith(list...)
+		before, flooder := table.Set(), 1+random.IntN(3)
+		table.Take(now, floods[flooder], false)
+		for _, stage := range []string{"dropped", "pushed again", "restarted"} {
+			for i, m := range members[1:] {
+				was, is := before.Of(m.chain), table.Set().Of(m.chain)
+				if is.Intersect(was) != is || i+1 < flooder && is != was || len(table.entries) > Max {
+					t.Fatalf("seed %d, %s: member %d has %+v instead of %+v, with %d grants", seed, stage, i+1, is, was, len(table.entries))
+				}
+			}
+			table.Take(now, list[random.IntN(len(list)):], false)
+			if stage == "pushed again" {
+				table = tableWith(table.All()...)
+			}
+		}
+	}
+}
+
+func TestFullTableDropsSignersWithoutAuthorityFirst(t *testing.T) {
+	m := line()
+	rogue := m[1].admit("rogue")
+	table := tableWith(m[1].grants(m[3], 1, Result{MayGrant: web}), m[3].grants(m[4], 1, Result{Roles: web}))
+	table.Take(now, rogue.floods(Max-2), false)
+	if more := m[1].floods(Max); !table.Fits(now, more[:Max-2]) || table.Fits(now, more[:Max-1]) || table.Fits(now, more) {
+		t.Error("a command must displace the signer without authority, and no other")
+	}
+	table.Take(now, m[3].floods(1), false)
+	if table.Set().Of(m[4].chain).Roles != web || len(table.entries) != 3 {
+		t.Errorf("%d grants are left", len(table.entries))
+	}
+	if table.Take(now, rogue.floods(1), true); len(table.dropped) > 0 {
+		t.Error("the signer is still dropped after a whole pull")
+	}
+}
+
+func TestDroppedSignersAreBounded(t *testing.T) {
+	root := line()[1]
+	list := root.floods(Max)
+	for i := range MaxDropped + 1 {
+		g := root.floods(1)[0]
+		g.Signer = pki.Key{byte(i), byte(i >> 8), 1}
+		list = append(list, g)
+	}
+	table := New(root.Key(), rulings.New(pki.Key{}, nil), list)
+	if len(table.All()) != Max+MaxDropped {
+		t.Errorf("%d records are saved", len(table.All()))
+	}
+}
+
+func TestUnknownFormatVoidsItsSignerAndThoseBelow(t *testing.T) {
+	m := line()
+	table := tableWith(m[1].grants(m[2], 1, Result{web, web}), m[1].grants(m[3], 1, Result{web, web}), m[3].grants(m[4], 1, Result{Roles: web}))
+	e := testutil.Must(m[2].Seal(pki.DomainGrant, genesis.Network(), []byte{2}))
+	table.Take(now, []Signed{testutil.Must(Open(e, m[2].chain, genesis.Network()))}, false)
+	var got []bool
+	for _, x := range m[2:] {
+		got = append(got, table.Set().Of(x.chain).Roles == web)
+	}
+	if want := []bool{true, true, false}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestExpiredGrantsAreForgotten(t *testing.T) {
+	m := line()
+	expiring := m[1].floods(1)
+	expiring[0].Until = now.Unix()
+	table, later := tableWith(append(expiring, m[1].grants(m[2], 1, Result{}))...), now.Add(keptFor+time.Second)
+	if table.Forget(now.Add(keptFor)) || !table.Forget(later) || len(table.Take(later, expiring, true)) > 0 || len(table.All()) != 1 {
+		t.Errorf("%d grants are left, want only the empty one", len(table.All()))
+	}
+}

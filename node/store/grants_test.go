@@ -1,0 +1,65 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// saveGrants replaces the table with the given version of a grant for each of two tokens.
+func saveGrants(t *testing.T, d *Dir, version uint64) {
+	t.Helper()
+	genesis, chain, _, _ := d.Membership()
+	save := gossip.Save{Changed: [gossip.NumRecordKinds]bool{gossip.Grants: true}}
+	for i := range byte(2) {
+		e := testutil.Must(pki.Grant{Token: pki.TokenID{1 + i}, Version: version}.Sign(testutil.Must(d.Identity()), genesis.Network()))
+		save.Grants = append(save.Grants, testutil.Must(roles.Open(e, chain, genesis.Network())))
+	}
+	testutil.NoError(t, d.Save(save))
+}
+
+func TestGrantsInBackups(t *testing.T) {
+	d := founded(t)
+	genesis, _, _, _ := d.Membership()
+	without := backupOf(t, d, BackupOptions{})
+	saveGrants(t, d, 1)
+	with := backupOf(t, d, BackupOptions{})
+	saveGrants(t, d, 2)
+	testutil.NoError(t, d.Close())
+	for i, archive := range [][]byte{without, with} {
+		if format := testutil.Must(VerifyBackup(bytes.NewReader(archive))).Format; format != 1+i {
+			t.Errorf("backup %d has format %d", i, format)
+		}
+	}
+	for _, c := range []struct {
+		archive []byte
+		path    string
+		want    uint64
+	}{{with, t.TempDir(), 1}, {with, d.Path(), 2}, {without, d.Path(), 2}} {
+		testutil.Must(restoreTo(c.path, c.archive, true))
+		restored := open(t, c.path)
+		if got := restored.Tables(genesis, func(err error) { t.Error(err) }).Grants; len(got) != 2 || got[0].Version != c.want {
+			t.Errorf("restored %+v, want version %d", got, c.want)
+		}
+		testutil.NoError(t, restored.Close())
+	}
+}
+
+// The grant that is lost may be the one that removed a role.
+func TestDamagedGrantsAreNotUsedInPart(t *testing.T) {
+	d := founded(t)
+	genesis, _, _, _ := d.Membership()
+	saveGrants(t, d, 1)
+	b := testutil.Must(d.root.ReadFile(GrantsFile))
+	b[len(b)-1] ^= 1
+	testutil.NoError(t, errors.Join(d.root.WriteFile(GrantsFile, b, 0o600), d.root.WriteFile(grantsFile.secondCopy().name, b, 0o600)))
+	var warning error
+	if got := d.Tables(genesis, func(err error) { warning = err }).Grants; len(got) > 0 || warning == nil {
+		t.Errorf("read %d grants, with the warning %v", len(got), warning)
+	}
+}
