@@ -221,8 +221,8 @@ func (a *app) addCommands(root *cobra.Command) {
 		members.NewNominateCommand(a.App), setup.NewJoinCommand(a.App),
 		inspect.NewPeersCommand(a.App), inspect.NewStatusCommand(a.App), top.NewCommand(a.App, connectDashboard),
 		routes.NewRouteCommand(a.App), routes.NewForwardCommand(a.App), doctor.NewCommand(a.App))
-	add("Membership", members.NewTokenCommand(a.App), members.NewEvictCommand(a.App), members.NewVouchCommand(a.App),
-		members.NewForgetCommand(a.App), members.NewFounderKeyCommand(a.App), certs.NewCommand(a.App))
+	add("Membership", members.NewTokenCommand(a.App), members.NewRolesCommand(a.App), members.NewEvictCommand(a.App),
+		members.NewVouchCommand(a.App), members.NewForgetCommand(a.App), members.NewFounderKeyCommand(a.App), certs.NewCommand(a.App))
 	add("This node", settings.NewConfigCommand(a.App), settings.NewReloadCommand(a.App),
 		settings.NewTagsCommand(a.App), settings.NewSeedsCommand(a.App), setup.NewLeaveCommand(a.App),
 		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App), generate.NewCommand(a.App, templates))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -23,12 +24,29 @@ type AdmissionView struct {
 	TokenID       string     `json:"token_id"`
 	LastSeen      *time.Time `json:"last_seen"`
 	Ends          *time.Time `json:"ends"`             // when the membership expires
-	Action        string     `json:"action,omitempty"` // evict, keep or reinstate; only in the result of a change
+	Action        string     `json:"action,omitempty"` // evict, keep, reinstate or roles; only in the result of a change
 
 	FormerNames []string `json:"former_names,omitempty"`
 
 	// Evicted is set if the ID was evicted and has joined again, so that allow lists refuse it.
 	Evicted *time.Time `json:"evicted,omitempty"`
+
+	RolesView
+	RolesAfter    []string    `json:"roles_after,omitzero"` // only in the result of a change
+	MayGrantAfter []string    `json:"may_grant_after,omitzero"`
+	Grants        []GrantView `json:"grants,omitempty"` // about the member or its token, in order of precedence
+}
+
+// RolesChange describes the member's roles, and how a change affects them. It is empty if no grant is involved.
+func (v AdmissionView) RolesChange() string {
+	first, after := v.TokenID == "", RolesView{v.RolesAfter, v.MayGrantAfter}
+	switch {
+	case !v.HasGranted(first) && !after.HasGranted(first) && v.Action != "roles":
+		return ""
+	case v.Action == "" || v.RolesText() == after.RolesText():
+		return v.RolesText()
+	}
+	return cmp.Or(v.RolesText(), "none") + " -> " + cmp.Or(after.RolesText(), "none")
 }
 
 // Label returns the member's name, or its short ID if the name is not known.
@@ -41,6 +59,10 @@ func admissionsOf(list []*adminpb.Admission) []AdmissionView {
 			ID: a.GetId(), Name: a.GetName(), Mode: a.GetMode(), State: a.GetState(), Nominator: a.GetNominator(),
 			NominatorName: a.GetNominatorName(), TokenID: a.GetTokenId(), LastSeen: atMilli(a.GetSeenMs()),
 			Ends: AtSecond(a.GetEnds()), Action: a.GetAction(), FormerNames: a.GetFormerNames(), Evicted: atMilli(a.GetEvictedMs()),
+			RolesView: NewRolesView(a.GetRoles(), a.GetMayGrant()), Grants: grantViews(a.GetGrants()),
+		}
+		if a.GetAction() != "" {
+			views[i].RolesAfter, views[i].MayGrantAfter = cli.NonNil(a.GetRolesAfter()), cli.NonNil(a.GetMayGrantAfter())
 		}
 	}
 	return views
@@ -51,6 +73,17 @@ type AdmissionList struct {
 	Members    []AdmissionView
 	Gap        string   // why not all members could be asked; empty if they were
 	Incomplete []string // why the records of those that answered may lack members
+}
+
+// ReportGaps warns if the records may lack members, and returns an error if some members could not be asked.
+func (l AdmissionList) ReportGaps(a *cli.App) error {
+	for _, why := range l.Incomplete {
+		a.Warn("%s", why)
+	}
+	if l.Gap != "" {
+		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", l.Gap), Code: cli.ExitUnreachable}
+	}
+	return nil
 }
 
 // Admissions lists the members with the given name, ID or ID prefix, or all if peer is empty.
@@ -82,7 +115,7 @@ func (c *Client) EvictedMembers(ctx context.Context) []AdmissionView {
 }
 
 // AdmissionListing lists members with their admissions. withAction adds what a change does to each.
-func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView] {
+func AdmissionListing(now time.Time, members []AdmissionView, withAction bool) cli.Listing[AdmissionView] {
 	columns := []cli.Column[AdmissionView]{
 		{Title: "ACTION", Cell: func(m AdmissionView) string { return m.Action }},
 		{Title: "NAME", Cell: func(m AdmissionView) string {
@@ -112,9 +145,8 @@ func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView]
 	if !withAction {
 		columns = columns[1:]
 	}
-	return cli.Listing[AdmissionView]{
-		Name: func(m AdmissionView) string { return cmp.Or(m.Name, m.ID) }, Columns: columns,
-	}
+	listing := cli.Listing[AdmissionView]{Name: func(m AdmissionView) string { return cmp.Or(m.Name, m.ID) }, Columns: columns}
+	return WithColumn(listing, members, "MODE", cli.Column[AdmissionView]{Title: "ROLES", Cell: AdmissionView.RolesChange})
 }
 
 func lastSeen(m AdmissionView, now time.Time) string {

@@ -97,6 +97,8 @@ type Nomination struct {
 	NoNominate bool
 	At         []string
 	Standing   bool
+	Roles      []string
+	MayGrant   []string
 }
 
 // IssuedTokenView is a new token with its nomination.
@@ -113,7 +115,7 @@ func (c *Client) Nominate(ctx context.Context, n Nomination) (IssuedTokenView, e
 	defer cancel()
 	reply, err := c.RPC.Nominate(ctx, &adminpb.NominateRequest{
 		Mode: n.Mode, TtlS: int64(n.TTL / time.Second), Uses: n.Uses, For: n.ForID, Label: n.Label,
-		NoNominate: n.NoNominate, At: n.At, Standing: n.Standing,
+		NoNominate: n.NoNominate, At: n.At, Standing: n.Standing, Roles: n.Roles, MayGrant: n.MayGrant,
 	})
 	if err != nil {
 		return IssuedTokenView{}, err
@@ -152,7 +154,7 @@ func (c *Client) Nomination(ctx context.Context, id string) (NominationView, err
 			return n, nil
 		}
 	}
-	return NominationView{TokenID: id, Users: []UseView{}}, err
+	return NominationView{TokenID: id, Users: []UseView{}, RolesView: NewRolesView(nil, nil)}, err
 }
 
 // TokenID expands a prefix to a token ID. A token that the node does not know needs its full ID.

@@ -12,13 +12,13 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// MembershipChangeView is the effect of an eviction, a token revocation or a reinstatement.
+// MembershipChangeView is the effect of an eviction, a token revocation, a reinstatement or a change of roles.
 type MembershipChangeView struct {
 	ID      string   `json:"id"`   // of the peer; empty for a token
 	Name    string   `json:"name"` // empty for a token
 	TokenID string   `json:"token_id"`
 	Below   []string `json:"below"`     // the members that joined through the peer or with the token
-	Old     []string `json:"old_peers"` // the peers that ignore evictions
+	Old     []string `json:"old_peers"` // the peers that ignore the change
 	EffectView
 }
 
@@ -29,6 +29,7 @@ type EffectView struct {
 	Warnings    []string        `json:"warnings"`
 	Unchanged   bool            `json:"unchanged"` // there was nothing to do
 	DryRun      bool            `json:"dry_run"`
+	Grants      []GrantView     `json:"grants,omitempty"` // those that the change signs
 }
 
 // Values of RevocationView.Status.
@@ -66,7 +67,7 @@ func membershipChangeOf(reply *adminpb.EvictResponse) MembershipChangeView {
 		Name: reply.GetName(), TokenID: reply.GetTokenId(), Below: cli.NonNil(reply.GetBelow()), Old: cli.NonNil(reply.GetOld()),
 		EffectView: EffectView{
 			Members: admissionsOf(reply.GetMembers()), MemberCount: int(reply.GetMemberCount()),
-			Warnings: cli.NonNil(reply.GetWarnings()), Unchanged: reply.GetUnchanged(),
+			Warnings: cli.NonNil(reply.GetWarnings()), Unchanged: reply.GetUnchanged(), Grants: grantViews(reply.GetGrants()),
 		},
 	}
 }
@@ -81,8 +82,11 @@ func (c *Client) Preview(ctx context.Context, req *adminpb.PreviewRequest) (Memb
 	return result, err
 }
 
-// Evict revokes a peer or a token. If founder is not nil, that key signs the records.
-func (c *Client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity) (MembershipChangeView, error) {
+// Evict revokes a peer or a token. If founder is not nil, that key signs the records, and the
+// grants that the preview listed.
+func (c *Client) Evict(
+	ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity, preview MembershipChangeView,
+) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
 	req.Founder = founder != nil
@@ -98,14 +102,19 @@ func (c *Client) Evict(ctx context.Context, req *adminpb.EvictRequest, founder *
 		return r.Out && req.GetKeepOthers() && earlier.By == req.GetPeer()
 	}
 	signed := &adminpb.EvictRequest{Reinstate: req.GetReinstate()}
+	carriedGrant := carriesOver(preview)
+	signed.SignedGrants, err = signGrants(founder, reply, preview.Grants, func(g pki.Grant) bool { return req.GetKeepOthers() && carriedGrant(g) })
+	if err != nil {
+		return MembershipChangeView{}, err
+	}
 	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
 		_, err = c.RPC.Evict(ctx, signed)
 	}
 	return membershipChangeOf(reply), err
 }
 
-// Vouch reinstates a peer. If founder is not nil, that key signs the records.
-func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (MembershipChangeView, error) {
+// Vouch reinstates a peer. If founder is not nil, that key signs as in Evict.
+func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity, preview MembershipChangeView) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
 	wanted := func(r pki.Ruling) bool { return !r.Out && r.Node.String() == peer || r.Out && len(r.Kept) > 0 }
@@ -115,6 +124,9 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 		return membershipChangeOf(reply), err
 	}
 	signed := &adminpb.VouchRequest{}
+	if signed.SignedGrants, err = signGrants(founder, reply, preview.Grants, carriesOver(preview)); err != nil {
+		return MembershipChangeView{}, err
+	}
 	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
 		_, err = c.RPC.Vouch(ctx, signed)
 	}

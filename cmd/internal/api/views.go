@@ -36,7 +36,8 @@ type selfView struct {
 	Converged   bool
 	Disagree    []string
 	PartialView bool
-	Diagnosed   bool // false if the node is too old to check its own heartbeat, port and disk latency
+	Diagnosed   bool   // false if the node is too old to check its own heartbeat, port and disk latency
+	RolesState  string // empty if the node has not joined, or is too old to have roles
 	Status      StatusView
 
 	HasRules bool // false if the node is too old to report the fields below
@@ -86,6 +87,7 @@ type StatusView struct {
 
 	Relay    RelayUseView `json:"relay"`
 	Relaying RelayingView `json:"relaying"`
+	RolesView
 }
 
 // FindingView is a problem that the node has detected.
@@ -162,6 +164,7 @@ type PeerView struct {
 	Via          string            `json:"via"` // the relay that the latest connection went through; empty if none
 	Relays       []RelayView       `json:"relays"`
 	OffersRelay  bool              `json:"offers_relay"`
+	Roles        []string          `json:"roles"` // verified by this node
 
 	Throttled    bool              `json:"-"` // the rate limit of Via is delaying the peer's connections
 	DialFailures []DialFailureView `json:"-"`
@@ -190,6 +193,7 @@ type EventView struct {
 	Peer     string     `json:"peer"`
 	Name     string     `json:"name"`
 	Detail   string     `json:"detail"`
+	Roles    []string   `json:"roles"` // of the peer at that time, if it was in the view
 
 	Broadcast string  `json:"broadcast"` // the name of a broadcast, which Peer sent
 	Payload   *string `json:"payload"`   // null unless it is valid UTF-8
@@ -214,6 +218,7 @@ type NominationView struct {
 	Users         []UseView  `json:"users"`
 	Standing      bool       `json:"standing"` // admits any number of nodes
 	Ends          *time.Time `json:"ends"`     // when memberships by a standing token expire
+	RolesView                // of a node that joins now
 
 	record *adminpb.Nomination
 }
@@ -256,8 +261,8 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	return selfView{
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: cert, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
-		PartialView: s.GetPartialView(),
-		HasRules:    s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
+		PartialView: s.GetPartialView(), RolesState: s.GetRolesState(),
+		HasRules: s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
 		Status: StatusView{
 			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 			Version: s.GetVersion(), UptimeS: s.GetUptimeMs() / 1000,
@@ -274,6 +279,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 			Leaf: cert, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
 			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standing,
 			PID: s.GetPid(), Relay: relayUseOf(s.GetRelay()), Relaying: relayingOf(s.GetRelay().GetRelaying()),
+			RolesView: NewRolesView(s.GetRoles(), s.GetMayGrant()),
 		},
 	}
 }
@@ -319,7 +325,7 @@ func PeerOf(p *adminpb.Peer) PeerView {
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
 		Leaf: cert, chain: linksOf(p.GetChain()), offers: health.Offers(p),
 		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: relaysOf(p.GetRelays()),
-		OffersRelay: p.GetOffersRelay(), DialFailures: dialFailuresOf(p.GetDialFailures()),
+		OffersRelay: p.GetOffersRelay(), DialFailures: dialFailuresOf(p.GetDialFailures()), Roles: cli.NonNil(p.GetRoles()),
 	}
 }
 
@@ -345,7 +351,7 @@ func linksOf(links []*adminpb.ChainLink) []linkView {
 func EventOf(e *adminpb.Event) EventView {
 	v := EventView{
 		Seq: e.GetSeq(), Time: atMilli(e.GetTimeMs()), Kind: e.GetKind(), Severity: e.GetSeverity(),
-		Peer: e.GetPeer(), Name: e.GetName(), Detail: e.GetDetail(), Broadcast: e.GetBroadcast(),
+		Peer: e.GetPeer(), Name: e.GetName(), Detail: e.GetDetail(), Broadcast: e.GetBroadcast(), Roles: cli.NonNil(e.GetRoles()),
 	}
 	v.Payload, v.Base64 = textOrBase64(e.GetPayload())
 	return v
@@ -358,7 +364,7 @@ func NominationOf(n *adminpb.Nomination) NominationView {
 		Uses: n.GetUses(), Used: n.GetUsed(), UsesLeft: n.GetUses() - min(n.GetUses(), n.GetUsed()),
 		NotBefore: AtSecond(n.GetNotBefore()), NotAfter: AtSecond(n.GetNotAfter()), RevokedAt: AtSecond(n.GetRevokedAt()),
 		For: n.GetFor(), Label: n.GetLabel(), MayNominate: n.GetMayNominate(), Users: make([]UseView, len(n.GetUsers())),
-		Standing: n.GetStanding(), Ends: AtSecond(n.GetEnds()), record: n,
+		Standing: n.GetStanding(), Ends: AtSecond(n.GetEnds()), RolesView: NewRolesView(n.GetRoles(), n.GetMayGrant()), record: n,
 	}
 	for i, u := range n.GetUsers() {
 		view.Users[i] = UseView{ID: u.GetId(), Name: u.GetName(), Time: AtSecond(u.GetTime())}

@@ -61,10 +61,20 @@ func Filter(a *cli.App) cobra.CompletionFunc {
 		case key == "serves":
 			serves := ServicesOfPeers(c.Context(), a, func(p api.PeerView) []string { return p.Serves })
 			return cli.WithPrefix("serves:", serves), cobra.ShellCompDirectiveNoFileComp
+		case key == peerfilter.RoleKey:
+			roles, directive := Roles(a)(c, nil, "")
+			return cli.WithPrefix("role:", roles), directive
 		case key == peerfilter.TagKey:
 			return cli.WithPrefix("tag:", tagsOfPeers(c.Context(), a)), cobra.ShellCompDirectiveNoFileComp
 		}
 		return cli.WithPrefix(key+":", peerfilter.Keys[key]), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// Roles completes the roles that the peers hold.
+func Roles(a *cli.App) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return ServicesOfPeers(c.Context(), a, func(p api.PeerView) []string { return p.Roles }), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 

@@ -94,7 +94,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 	limit := c.Flags().Int("limit", 0, "maximum number of peers to show (0 for all)")
 	service := c.Flags().String("service", "", "include only peers with this service or seed address")
 	tags := c.Flags().StringArrayP("filter", "f", nil,
-		"include only peers that match tag:KEY=VALUE or tag:KEY (repeatable)")
+		"include only peers that match tag:KEY=VALUE, tag:KEY or role:NAME (repeatable)")
 	pick := c.Flags().String("pick", config.PickOrder,
 		"peer selection policy: order (virtual query order) or near (nearest first)")
 	f := cli.Output(c)
@@ -116,6 +116,9 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		p, err := api.FetchServing(c.Context(), a, *service)
+		if err == nil {
+			err = peerfilter.Check(p, filters)
+		}
 		if err != nil {
 			return err
 		}
@@ -125,7 +128,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 			if places = p.Only(func(api.PeerView) bool { return true }); len(places) == 0 {
 				return &cli.Failure{
 					Why:  errors.New("no peers in the query order match the filter"),
-					Hint: "run g2g peers to see each peer's tags",
+					Hint: "run g2g peers to see each peer's tags and roles",
 					Code: cli.ExitNobody,
 				}
 			}

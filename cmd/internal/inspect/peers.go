@@ -33,6 +33,7 @@ The table includes these columns:
   POS         the peer's position in the query order (see "g2g order")
   VIA         the relay through which this node is connected to the peer, or in parentheses the
               peer's relays if it is not using one; shown only if a listed peer has relays
+  ROLES       the peer's verified roles (see "g2g roles"); shown only if a listed peer holds one
   SEEDS       the peer's seed addresses (see "g2g seeds"; called "services" in JSON)
   DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
               to the peer
@@ -65,6 +66,7 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 		Example: `  g2g peers
   g2g peers --filter state:dead --allow-empty -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
+  g2g peers --filter role:db
   g2g peers --filter 'via:*'
   g2g peers --sort -age,name --watch
   g2g peers --all --filter state:dead
@@ -153,6 +155,9 @@ func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
 }
 
 func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
+	if err := peerfilter.Check(p, choice.filters); err != nil {
+		return err
+	}
 	peers := choice.of(p.Peers)
 	if err := writePeers(a.Out, f, peers); err != nil {
 		return err
@@ -182,6 +187,9 @@ func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error
 	first := true
 	err := follow(c.Context(), a, func(node *api.Client) error {
 		return node.Watch(c.Context(), func(p api.Picture) error {
+			if err := peerfilter.Check(p, choice.filters); err != nil {
+				return err
+			}
 			before := ""
 			switch {
 			case f == cli.AsTable && a.Screen:

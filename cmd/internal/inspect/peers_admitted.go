@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -26,14 +25,8 @@ func printAdmitted(ctx context.Context, a *cli.App, f string) error {
 	if err != nil {
 		return err
 	}
-	if err := api.AdmissionListing(time.Now(), false).Write(a.Out, f, list.Members); err != nil {
+	if err := api.AdmissionListing(time.Now(), list.Members, false).Write(a.Out, f, list.Members); err != nil {
 		return err
 	}
-	for _, why := range list.Incomplete {
-		a.Warn("%s", why)
-	}
-	if list.Gap != "" {
-		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", list.Gap), Code: cli.ExitUnreachable}
-	}
-	return nil
+	return list.ReportGaps(a)
 }

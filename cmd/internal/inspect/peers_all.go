@@ -1,9 +1,11 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -25,8 +27,15 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		}
 	}
 	var members api.MembersView
-	err := api.Call(ctx, a, func(node *api.Client) (err error) {
-		members, err = node.Members(ctx, req)
+	var admitted api.AdmissionList
+	err := api.Call(ctx, a, func(node *api.Client) error {
+		p, err := node.Picture(ctx)
+		if err = cmp.Or(err, peerfilter.Check(p, choice.filters)); err == nil {
+			members, err = node.Members(ctx, req)
+		}
+		if err == nil {
+			admitted, err = addRoles(ctx, node, p, members.Peers)
+		}
 		return err
 	})
 	if status.Code(err) == codes.Unimplemented {
@@ -41,10 +50,31 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		return err
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
+	case admitted.Gap != "":
+		return admitted.ReportGaps(a)
 	case len(peers) == 0 && choice.mustMatch:
 		return &cli.Failure{
 			Why: errors.New("no peers match the filter"), Hint: "run g2g peers --all for the full list", Code: cli.ExitNobody,
 		}
 	}
 	return nil
+}
+
+// addRoles sets the roles of the peers. Members report no admission chains with their state, so for
+// those beyond the view it asks the network for its admissions, and returns them.
+func addRoles(ctx context.Context, node *api.Client, p api.Picture, peers []api.PeerView) (list api.AdmissionList, err error) {
+	roles := map[string][]string{p.Self.ID: p.Self.Status.Roles}
+	for _, peer := range p.Peers {
+		roles[peer.ID] = peer.Roles
+	}
+	if p.Self.RolesState != "" && slices.ContainsFunc(peers, func(peer api.PeerView) bool { return roles[peer.ID] == nil }) {
+		list, err = node.Admissions(ctx, "")
+	}
+	for _, m := range list.Members {
+		roles[m.ID] = m.Roles
+	}
+	for i, peer := range peers {
+		peers[i].Roles = cli.NonNil(roles[peer.ID])
+	}
+	return list, err
 }

@@ -16,12 +16,9 @@ import (
 
 // writePeers prints a list of peers. The table has a VIA column only if a peer uses relays.
 func writePeers(w io.Writer, f string, peers []api.PeerView) error {
-	listing := PeerListing
-	if slices.ContainsFunc(peers, func(p api.PeerView) bool { return viaText(p) != "" }) {
-		at := slices.IndexFunc(listing.Columns, func(c cli.Column[api.PeerView]) bool { return c.Title == "ADDRESSES" })
-		listing.Columns = slices.Insert(slices.Clone(listing.Columns), at, cli.Column[api.PeerView]{Title: "VIA", Cell: viaText})
-	}
-	return listing.Write(w, f, peers)
+	listing := api.WithColumn(PeerListing, peers, "ADDRESSES", cli.Column[api.PeerView]{Title: "VIA", Cell: viaText})
+	roles := cli.Column[api.PeerView]{Title: "ROLES", Cell: func(p api.PeerView) string { return cli.List(p.Roles) }}
+	return api.WithColumn(listing, peers, "AGE", roles).Write(w, f, peers)
 }
 
 func viaText(p api.PeerView) string {

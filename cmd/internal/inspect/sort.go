@@ -32,6 +32,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"first_seen":    func(a, b api.PeerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
 	"last_exchange": func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
 	"addresses":     func(a, b api.PeerView) int { return slices.Compare(a.Addresses, b.Addresses) },
+	"roles":         func(a, b api.PeerView) int { return slices.Compare(a.Roles, b.Roles) },
 	"seeds":         func(a, b api.PeerView) int { return slices.Compare(a.Services, b.Services) },
 	"tags":          func(a, b api.PeerView) int { return slices.Compare(pki.TagList(a.Tags), pki.TagList(b.Tags)) },
 	"via":           func(a, b api.PeerView) int { return cmp.Compare(viaText(a), viaText(b)) },

@@ -39,7 +39,7 @@ func TestSort(t *testing.T) {
 }
 
 func TestEveryColumnIsASortKey(t *testing.T) {
-	titles := []string{"VIA"}
+	titles := []string{"VIA", "ROLES"}
 	for _, c := range PeerListing.Columns {
 		titles = append(titles, c.Title)
 	}

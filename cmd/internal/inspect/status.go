@@ -98,6 +98,9 @@ func StatusFields(p api.Picture) []cli.Field {
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	})
+	if s.HasGranted(s.Depth == 1) {
+		fields = append(fields, cli.Field{Label: "roles", Value: s.RolesText()})
+	}
 	if s.Evicted != "" {
 		fields = append(fields, cli.Field{Label: "evicted", Value: s.Evicted})
 	}

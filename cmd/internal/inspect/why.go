@@ -23,6 +23,7 @@ type whyView struct {
 	ID       string       `json:"id"`
 	Name     string       `json:"name"`
 	State    string       `json:"state"`
+	Roles    []string     `json:"roles"`
 	Age      whyAgeView   `json:"staleness"`
 	Verdict  *verdictView `json:"verdict"` // null unless the peer is dead
 	Distance distanceView `json:"latency"`
@@ -180,7 +181,7 @@ func (v whyView) reasons() []string {
 
 func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
 	view := whyView{
-		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Age: whyAge(p, peer),
+		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Roles: peer.Roles, Age: whyAge(p, peer),
 		Verdict: verdictOf(reply.GetVerdict()),
 		Distance: distanceView{
 			Samples: []sampleView{}, CountS: reply.GetCountsMs() / 1000,
@@ -375,6 +376,9 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "position", Value: position},
 		{Label: "", Value: v.Position.Why},
 	})
+	if len(v.Roles) > 0 {
+		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)})
+	}
 	if len(v.Distance.Samples) == 0 {
 		return slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "median, p99" || f.Label == "floor" })
 	}

@@ -49,7 +49,7 @@ func writeAffected(a *cli.App, r api.MembershipChangeView) error {
 	if len(r.Members) == 0 {
 		return nil
 	}
-	listing := api.AdmissionListing(time.Now(), true)
+	listing := api.AdmissionListing(time.Now(), r.Members, true)
 	listing.Columns = slices.DeleteFunc(listing.Columns, func(c cli.Column[api.AdmissionView]) bool {
 		return c.Title == "TOKEN" || c.Title == "MEMBER UNTIL"
 	})

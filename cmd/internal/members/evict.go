@@ -28,10 +28,11 @@ terminal, it then asks you to confirm by typing the peer's name or the token ID.
 --yes, which requires the full name or ID of the target. Members that are absent or cut off keep
 accepting the evicted nodes until they reach another member; the command names them.
 
-With --keep-others, the known descendants remain members, even if they are absent. Review the list,
-because an attacker may have admitted some of them. Add --seen-within to leave out those that have
-been absent for long. The nodes and tokens that PEER evicted stay evicted, unless you add
---reinstate. That flag also restores the descendants after an eviction without --keep-others.
+With --keep-others, the known descendants remain members and keep their roles, even if they are
+absent. Review the list, because an attacker may have admitted some of them or granted their roles.
+Add --seen-within to leave out those that have been absent for long. The nodes and tokens that PEER
+evicted stay evicted, unless you add --reinstate. That flag also restores the descendants after an
+eviction without --keep-others.
 
 A node can evict only its own descendants, and the command fails unless it can prove that PEER is
 one. To evict any other peer, pass the network's founder key with --founder-key.
@@ -148,7 +149,9 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 		changeOptions: &e.changeOptions, asks: !e.yes.confirmed,
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
 		confirm: func(api.MembershipChangeView) error { return confirmEviction(ctx, a, e.yes.confirmed, names) },
-		apply:   func() (api.MembershipChangeView, error) { return node.Evict(ctx, req, founder) },
+		apply: func(p api.MembershipChangeView) (api.MembershipChangeView, error) {
+			return node.Evict(ctx, req, founder, p)
+		},
 	})
 	if e.token == "" {
 		result.ID, result.Name = peer.ID, peer.Name
@@ -212,6 +215,7 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 	if e.keepOthers {
 		reportNotKept(a, r)
 	}
+	reportRoleEffects(a, r)
 	if r.ID != "" && r.TokenID != "" {
 		a.Hint("the evicted node still has standing token %s; stop the node so that it cannot read a new token, "+
 			"then replace this one and evict it with g2g evict --token", r.TokenID)

@@ -1,6 +1,8 @@
 package members
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -20,6 +23,10 @@ Use --standing for pods and other short-lived machines. A standing token admits 
 even while its issuer is offline. Nodes that join with it remain members after the token expires,
 for a further third of the token's lifetime (--ttl). By default, the token expires after 90 days,
 and the memberships expire 30 days later. Replace the token before it expires.
+
+With --role, the nodes that join hold those roles from the start (see "g2g roles"). They cannot
+issue tokens, unless you also pass --may-grant. When you replace a standing token, pass the same
+--label and --role; the command warns if the previous token with that label had other roles.
 
 If this node is reached through relays, the token also contains their registration addresses, and the
 command warns if none of them accepts a connection. The node's relays can change, so give a standing
@@ -39,8 +46,9 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 		Long:  nominateLong,
 		Example: `  g2g nominate | ssh other g2g join -
   g2g nominate --mode client --ttl 24h --uses 10 --label "build machines"
+  g2g nominate --role db | ssh db-1 g2g join -
   g2g nominate --dir a | g2g join - --dir b
-  g2g nominate --standing --ttl 90d --label web --at mesh.example:7402 | g2g generate secret | kubectl apply -f -`,
+  g2g nominate --standing --ttl 90d --label web --role web --at mesh.example:7402 | g2g generate secret | kubectl apply -f -`,
 		Args: cli.ExactArgs(0),
 	}
 	var n api.Nomination
@@ -54,6 +62,10 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringSliceVar(&n.At, "at", nil,
 		"registration address to include in the token (repeatable; default: the advertised addresses)")
 	c.Flags().BoolVar(&n.Standing, "standing", false, "issue a reusable token that works even while this node is offline")
+	c.Flags().StringSliceVar(&n.Roles, "role", nil, "role to give to the nodes that join (repeatable)")
+	c.Flags().StringSliceVar(&n.MayGrant, "may-grant", nil, "role that the nodes that join may grant (repeatable; '*' for all)")
+	cli.MustComplete(c, "role", complete.Roles(a))
+	cli.MustComplete(c, "may-grant", complete.Roles(a))
 	key := founderFlag(c)
 	f := cli.Output(c)
 	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))
@@ -61,16 +73,12 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 		if err := checkStandingFlags(&n, c.Flags().Changed, *key); err != nil {
 			return err
 		}
-		if err := checkNomination(n); err != nil {
+		if err := cmp.Or(checkRoleFlags(&n, c.Flags().Changed), checkNomination(n)); err != nil {
 			return err
 		}
 		var issued api.IssuedTokenView
 		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
-			if founder != nil {
-				issued, err = nominateAs(c.Context(), node, n, founder)
-				return err
-			}
-			issued, err = node.Nominate(c.Context(), n)
+			issued, err = nominate(c.Context(), a, node, n, founder)
 			return err
 		})
 		if err != nil {
@@ -80,24 +88,62 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		checkTokenRelays(c.Context(), a, n)
-		if !n.Standing {
-			a.Note("issued a %s-mode token: %s, expires in %s", issued.Mode, cli.Count(int(issued.Uses), "use"),
-				cli.InDays(n.TTL))
-			return nil
-		}
-		members := n.TTL
-		if issued.Ends != nil && issued.NotAfter != nil {
-			members += issued.Ends.Sub(*issued.NotAfter)
-		}
-		a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s", issued.TokenID,
-			cli.InDays(n.TTL), cli.InDays(members))
-		if len(issued.Old) > 0 {
-			a.Hint("these peers run an older version of g2g that does not enforce membership expiry: %s",
-				cli.ListFirst(issued.Old))
-		}
+		reportIssued(a, n, issued)
 		return nil
 	}
 	return c
+}
+
+// nominate issues a token, with the founder key if it is not nil.
+func nominate(ctx context.Context, a *cli.App, node *api.Client, n api.Nomination, founder *pki.Identity) (issued api.IssuedTokenView, err error) {
+	if len(n.Roles)+len(n.MayGrant) > 0 {
+		if _, err := node.PictureForRoles(ctx); err != nil {
+			return issued, err
+		}
+	}
+	if founder != nil {
+		issued, err = nominateAs(ctx, node, n, founder)
+	} else {
+		issued, err = node.Nominate(ctx, n)
+	}
+	if err == nil && n.Standing {
+		warnOfOtherRoles(ctx, a, node, issued.NominationView)
+	}
+	return issued, err
+}
+
+// checkRoleFlags validates --role and --may-grant, and normalizes their lists.
+func checkRoleFlags(n *api.Nomination, given func(flag string) bool) error {
+	switch {
+	case given("role") && len(n.Roles) == 0: // an empty variable in a script would give a token that may nominate
+		return cli.WrongUsage("--role must not be empty", "")
+	case len(n.MayGrant) > 0 && (n.Standing || n.NoNominate || n.Mode == api.ModeClient):
+		return cli.WrongUsage("--may-grant cannot be used with --standing, --no-nominate or --mode client: "+
+			"only a member that can issue tokens can grant roles", "")
+	}
+	return normalizeRoles(&n.Roles, &n.MayGrant)
+}
+
+func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
+	var roles string
+	if issued.HasGranted(false) {
+		roles = "; roles: " + issued.RolesText()
+	}
+	if !n.Standing {
+		a.Note("issued a %s-mode token: %s, expires in %s%s", issued.Mode, cli.Count(int(issued.Uses), "use"),
+			cli.InDays(n.TTL), roles)
+		return
+	}
+	members := n.TTL
+	if issued.Ends != nil && issued.NotAfter != nil {
+		members += issued.Ends.Sub(*issued.NotAfter)
+	}
+	a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s%s", issued.TokenID,
+		cli.InDays(n.TTL), cli.InDays(members), roles)
+	if len(issued.Old) > 0 {
+		a.Hint("these peers run an older version of g2g that does not enforce membership expiry: %s",
+			cli.ListFirst(issued.Old))
+	}
 }
 
 // printToken prints only the token, unless the format is JSON.

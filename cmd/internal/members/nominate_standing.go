@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -41,7 +42,7 @@ func checkStandingFlags(n *api.Nomination, given func(flag string) bool, founder
 	return nil
 }
 
-// nominateAs signs a standing token with the founder key, and has the node publish its record.
+// nominateAs signs a standing token with the founder key, and has the node publish its record and its grant.
 func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *pki.Identity) (api.IssuedTokenView, error) {
 	fail := func(err error) (api.IssuedTokenView, error) { return api.IssuedTokenView{}, err }
 	p, err := c.Picture(ctx)
@@ -77,6 +78,16 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	}
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
+	if len(n.Roles) > 0 {
+		roles, _ := pki.NewRoles(n.Roles...) // checkRoleFlags has validated them
+		grant, err := pki.Grant{Token: token.ID(), Version: record.Version, Until: token.Ends(), Name: n.Label, Roles: roles}.Sign(founder, network)
+		if err == nil {
+			_, err = c.RPC.SetRoles(ctx, &adminpb.SetRolesRequest{SignedGrants: [][]byte{grant.AppendBinary(nil)}})
+		}
+		if err != nil {
+			return fail(err)
+		}
+	}
 	reply, err := c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: signed.AppendBinary(nil)})
 	if err != nil {
 		return fail(err)
@@ -84,7 +95,30 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	return api.IssuedTokenView{Token: token.Reveal(), Old: reply.GetOld(), NominationView: api.NominationView{
 		TokenID: token.ID().String(), Nominator: founder.ID().String(), Mode: n.Mode, Label: n.Label, Users: []api.UseView{}, Standing: true,
 		NotBefore: api.AtSecond(time.Now().Unix()), NotAfter: api.AtSecond(token.NotAfter), Ends: api.AtSecond(token.Ends()),
+		RolesView: api.NewRolesView(n.Roles, nil),
 	}}, nil
+}
+
+// warnOfOtherRoles warns if a standing token gives other roles than the one that it probably replaces:
+// the latest with the same label, preferably one that is not revoked. Tokens without a label may be
+// unrelated, so there it warns only if the new one has no roles.
+func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued api.NominationView) {
+	all, err := node.Nominations(ctx)
+	if err != nil {
+		a.Warn("cannot compare the roles with those of earlier tokens: %s", cli.Reason(err))
+	}
+	earlier := api.Matching(all, func(n api.NominationView) bool {
+		return n.Standing && n.Label == issued.Label && n.TokenID != issued.TokenID
+	})
+	if len(earlier) == 0 || issued.Label == "" && len(issued.Roles) > 0 {
+		return
+	}
+	previous := earlier[max(0, slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil }))]
+	if !slices.Equal(previous.Roles, issued.Roles) {
+		a.Warn("this token gives %s, but the previous one with the same label, %s, gives %s; if it replaces that one, "+
+			"run g2g roles set --token %s %s", cmp.Or(cli.List(issued.Roles), "no roles"), previous.TokenID,
+			cmp.Or(cli.List(previous.Roles), "no roles"), issued.TokenID, cmp.Or(cli.List(previous.Roles), "--none"))
+	}
 }
 
 // registerAddresses returns the addresses for a token, in the order that the node uses for its own

@@ -2,6 +2,8 @@ package members
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// changeOptions are the flags that evict, vouch and token revoke share.
+// changeOptions are the flags that evict, vouch, token revoke and roles set share.
 type changeOptions struct {
 	dryRun, force bool
 	seenWithin    *time.Duration // nil unless the flag is set
@@ -54,13 +56,13 @@ func (o *changeOptions) request(keepOthers bool) *adminpb.EvictRequest {
 	return req
 }
 
-// A change is an operation that affects who is a member.
+// A change is an operation that affects who is a member, or their roles.
 type change struct {
 	*changeOptions
-	preview *adminpb.PreviewRequest
+	preview *adminpb.PreviewRequest              // nil for a change of roles
 	asks    bool                                 // whether confirm prompts, so that the list must be shown
 	confirm func(api.MembershipChangeView) error // receives the preview
-	apply   func() (api.MembershipChangeView, error)
+	apply   func(preview api.MembershipChangeView) (api.MembershipChangeView, error)
 }
 
 // applyChange lists the members that a change affects, asks for confirmation and applies it.
@@ -76,13 +78,18 @@ func applyChange(ctx context.Context, a *cli.App, node *api.Client, c change) (a
 		return preview, err
 	}
 	preview.Warnings = append(preview.Warnings, relayWarnings(ctx, node, preview)...)
+	return applyPreviewed(a, preview, c)
+}
+
+// applyPreviewed is applyChange for a caller that already has the preview.
+func applyPreviewed(a *cli.App, preview api.MembershipChangeView, c change) (api.MembershipChangeView, error) {
 	if err := showPreview(a, preview, c); err != nil || c.dryRun {
 		return preview, err
 	}
 	if err := c.confirm(preview); err != nil {
 		return api.MembershipChangeView{}, err
 	}
-	done, err := c.apply()
+	done, err := c.apply(preview)
 	if err == nil {
 		reportDifferences(a, preview, done)
 	}
@@ -122,8 +129,8 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 		if err := c.review(preview); err != nil {
 			return err
 		}
-	} else if len(preview.Members) > 0 && (c.dryRun && c.format.Value == cli.AsTable || !c.dryRun && (c.asks || !a.Quiet)) {
-		if err := api.AdmissionListing(time.Now(), true).Write(to, cli.AsTable, preview.Members); err != nil {
+	} else if c.dryRun && c.format.Value == cli.AsTable || !c.dryRun && (c.asks || !a.Quiet) {
+		if err := writePreview(to, preview, c.preview != nil); err != nil {
 			return err
 		}
 	}
@@ -133,20 +140,49 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 	for _, warning := range preview.Warnings {
 		a.Warn("%s", warning)
 	}
-	if len(preview.Old) > 0 && c.dryRun {
+	if len(preview.Old) > 0 && c.dryRun && c.preview != nil {
 		api.WarnOldPeers(a, preview.Old)
 	}
 	return nil
 }
 
+// writePreview prints the affected members and, for a change of membership, the grants that it signs again.
+func writePreview(w io.Writer, preview api.MembershipChangeView, membership bool) (err error) {
+	if len(preview.Members) > 0 {
+		err = api.AdmissionListing(time.Now(), preview.Members, membership).Write(w, cli.AsTable, preview.Members)
+	}
+	if err != nil || !membership || len(preview.Grants) == 0 {
+		return err
+	}
+	var rows [][]string
+	for _, g := range preview.Grants {
+		rows = append(rows, []string{g.Name, cli.List(g.Roles), cli.List(g.MayGrant), g.Signer()})
+	}
+	fmt.Fprintln(w)
+	return cli.Table(w, []string{"GRANT FOR", "ROLES", "MAY GRANT", "SIGNED AGAIN BY"}, rows)
+}
+
+// reportRoleEffects reports what a change of membership did to the roles of the remaining members.
+func reportRoleEffects(a *cli.App, r api.MembershipChangeView) {
+	if r.DryRun {
+		return
+	}
+	if len(r.Grants) > 0 {
+		a.Note("replaced %s whose signer is evicted; review the roles with g2g roles", cli.Count(len(r.Grants), "grant"))
+	}
+	if names := withAction(r, "roles"); len(names) > 0 {
+		a.Note("this also changed the roles of %s", cli.ListFirst(names))
+	}
+}
+
 // unlistedEffects returns the members that a later result treats in a way that the preview did not list.
 func unlistedEffects(preview, later api.MembershipChangeView) []api.AdmissionView {
-	type effect struct{ id, action string }
+	type effect struct{ id, action, roles string }
 	listed := map[effect]bool{}
 	for _, m := range preview.Members {
-		listed[effect{m.ID, m.Action}] = true
+		listed[effect{m.ID, m.Action, m.RolesChange()}] = true
 	}
-	return api.Matching(later.Members, func(m api.AdmissionView) bool { return !listed[effect{m.ID, m.Action}] })
+	return api.Matching(later.Members, func(m api.AdmissionView) bool { return !listed[effect{m.ID, m.Action, m.RolesChange()}] })
 }
 
 // reportDifferences reports what a change did beyond its preview.

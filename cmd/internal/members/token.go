@@ -1,6 +1,6 @@
 // Package members implements the commands that control who is a member of the network: nominate,
-// token, evict, vouch, forget and founder-key. It previews and confirms changes, and signs with the
-// founder key, which it must never send to the node. The node decides what is permitted.
+// token, roles, evict, vouch, forget and founder-key. It previews and confirms changes, and signs with
+// the founder key, which it must never send to the node. The node decides what is permitted.
 package members
 
 import (
@@ -36,7 +36,9 @@ shows a token's ID, issuer, mode, use count and expiry. It also lists the nodes 
 token. The secret part of a token is never stored.
 
 A standing token admits any number of nodes until it expires. The MEMBERS UNTIL column shows when
-the memberships of those nodes expire, and USED counts those of them that this node has seen.`,
+the memberships of those nodes expire, and USED counts those of them that this node has seen.
+
+If any token gives roles, the ROLES column shows what a node gets if it joins with the token now.`,
 		Example: "  g2g token list\n  g2g token list -o json | jq '.[] | select(.uses_left > 0)'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -50,7 +52,8 @@ the memberships of those nodes expire, and USED counts those of them that this n
 		if err != nil {
 			return err
 		}
-		return NominationListing(time.Now()).Write(a.Out, f.Value, all)
+		roles := cli.Column[api.NominationView]{Title: "ROLES", Cell: api.NominationView.RolesText}
+		return api.WithColumn(NominationListing(time.Now()), all, "LABEL", roles).Write(a.Out, f.Value, all)
 	}
 	return c
 }

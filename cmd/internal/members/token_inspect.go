@@ -17,7 +17,8 @@ func tokenInspectCommand(a *cli.App) *cobra.Command {
 and addresses. The token's secret is never printed. Pass - to read the token from standard input, or
 @FILE to read it from a file.
 
-To check whether the token has been used up or revoked, run "g2g token list" on a member.`,
+To see which roles the token gives, or whether it has been used up or revoked, run "g2g token list"
+on a member.`,
 		Example: "  g2g token inspect @token.txt\n  g2g nominate | g2g token inspect - -o json",
 		Args:    cli.ExactArgs(0, "TOKEN"),
 	}

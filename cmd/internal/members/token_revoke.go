@@ -95,7 +95,9 @@ func revoke(
 		result, err = applyChange(ctx, a, node, change{
 			changeOptions: o, asks: asks, confirm: askToProceed(ctx, a, asks, "Revoke token "+id+"?"),
 			preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
-			apply:   func() (api.MembershipChangeView, error) { return node.Evict(ctx, req, founder) },
+			apply: func(p api.MembershipChangeView) (api.MembershipChangeView, error) {
+				return node.Evict(ctx, req, founder, p)
+			},
 		})
 	} else {
 		err = revokeAtIssuer(ctx, node, token, o)
@@ -136,6 +138,7 @@ func reportRevoked(a *cli.App, token api.NominationView, r api.MembershipChangeV
 		a.Note("revoked %s (uses: %d of %d)", token.TokenID, token.Used, token.Uses)
 	}
 	reportNotKept(a, r)
+	reportRoleEffects(a, r)
 	api.WarnOldPeers(a, r.Old)
 }
 

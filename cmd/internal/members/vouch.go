@@ -71,7 +71,9 @@ func vouch(
 	result, err := applyChange(ctx, a, node, change{
 		changeOptions: o, asks: asks, confirm: askToProceed(ctx, a, asks, "Reinstate "+peer.Name+"?"),
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Vouch{Vouch: req}},
-		apply:   func() (api.MembershipChangeView, error) { return node.Vouch(ctx, peer.ID, founder) },
+		apply: func(p api.MembershipChangeView) (api.MembershipChangeView, error) {
+			return node.Vouch(ctx, peer.ID, founder, p)
+		},
 	})
 	result.ID, result.Name = peer.ID, peer.Name
 	return result, err
@@ -88,6 +90,7 @@ func reportVouched(a *cli.App, r api.MembershipChangeView) {
 	default:
 		a.Note("%s is reinstated", r.Name)
 	}
+	reportRoleEffects(a, r)
 	if names := withAction(r, "evict"); len(names) > 0 && !r.DryRun {
 		a.Warn("the evictions that reinstated members had signed apply again, so these lost access: %s", cli.ListFirst(names))
 	}

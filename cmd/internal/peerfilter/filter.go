@@ -27,6 +27,7 @@ var Keys = map[string][]string{
 	"serves":        nil,
 	"via":           nil,
 	TagKey:          nil,
+	RoleKey:         nil,
 	"group":         {"A", "B", "C", "D", "E", "F", "G", "H"},
 	api.Unreachable: {"true", "false"},
 }
@@ -57,6 +58,17 @@ func Parse(text string) (Filter, error) {
 // TagKey is the key that filters by tag: tag:zone=eu, or tag:zone for any value.
 const TagKey = "tag"
 
+// RoleKey is the key that filters by the roles that the local node has verified.
+const RoleKey = "role"
+
+// Check returns an error if the node cannot answer one of the filters, which would then match nothing.
+func Check(p api.Picture, filters []Filter) error {
+	if slices.ContainsFunc(filters, func(f Filter) bool { return f.Key == RoleKey }) {
+		return p.RequireRoles()
+	}
+	return nil
+}
+
 func checkTagFilter(text string) error {
 	if !strings.Contains(text, "=") {
 		text += "="
@@ -67,11 +79,11 @@ func checkTagFilter(text string) error {
 	return nil
 }
 
-// ParseTags parses the filters of a command that selects only by tag.
+// ParseTags parses the filters of a command that selects only by tag or role.
 func ParseTags(texts []string) ([]Filter, error) {
 	var filters []Filter
 	for _, text := range texts {
-		if key, _, _ := strings.Cut(text, ":"); key != TagKey {
+		if key, _, _ := strings.Cut(text, ":"); key != TagKey && key != RoleKey {
 			return nil, cli.WrongUsage(fmt.Sprintf("invalid filter %q: expected tag:KEY=VALUE", text),
 				"try --filter tag:zone=eu")
 		}
@@ -98,6 +110,8 @@ func (f Filter) fits(p api.PeerView) bool {
 		return p.Via != "" && f.matches(p.Via)
 	case api.Unreachable:
 		return fmt.Sprint(p.Unreachable) == f.Value
+	case RoleKey:
+		return slices.ContainsFunc(p.Roles, f.matches)
 	case TagKey:
 		key, value, exact := strings.Cut(f.Value, "=")
 		have, ok := p.Tags[key]

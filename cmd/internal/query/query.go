@@ -119,6 +119,10 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 func exactTags(filters []peerfilter.Filter) (map[string]string, error) {
 	tags := map[string]string{}
 	for _, f := range filters {
+		if f.Key == peerfilter.RoleKey {
+			return nil, cli.WrongUsage("a query cannot select by role, because each node decides itself whether it matches",
+				"list the members that hold it with g2g peers --all --filter role:"+f.Value)
+		}
 		key, value, ok := strings.Cut(f.Value, "=")
 		if !ok {
 			return nil, cli.WrongUsage(fmt.Sprintf("filter tag:%s has no value", key),

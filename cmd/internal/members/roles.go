@@ -1,0 +1,150 @@
+package members
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+)
+
+const rolesHelp = `Lists the members and tokens that hold roles or may grant them, and who granted that. A role is a
+name that an authorized member gives to another, and that an allow list accepts as role:NAME. The
+list includes absent members. In the table, the members of a standing token share its row.
+
+With PEER, the command shows that member's roles and every grant about it, in order of precedence.
+It says why a grant has no effect, or less than it states. PEER is a node name, an ID or a unique ID
+prefix.
+
+To give roles to nodes as they join, use "g2g nominate --role". See docs/reference/roles.md.
+
+Exits with status 3 after printing if some members could not be asked, or 5 if the peer is not found.`
+
+// roleHoldersView is the JSON output of g2g roles.
+type roleHoldersView struct {
+	Members []api.AdmissionView  `json:"members"`
+	Tokens  []api.NominationView `json:"tokens"`
+}
+
+// NewRolesCommand returns the roles command.
+func NewRolesCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:               "roles [PEER]",
+		Short:             "List and change the roles of members",
+		Long:              rolesHelp,
+		Example:           "  g2g roles\n  g2g roles db-1\n  g2g roles set db-1 db backup",
+		Args:              cli.ExactArgs(0, "PEER"),
+		ValidArgsFunction: complete.Peers(a),
+	}
+	c.AddCommand(rolesSetCommand(a))
+	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return api.Call(c.Context(), a, func(node *api.Client) error { return showRoles(c.Context(), a, node, args, f.Value) })
+	}
+	return c
+}
+
+func showRoles(ctx context.Context, a *cli.App, node *api.Client, args []string, format string) error {
+	p, err := node.PictureForRoles(ctx)
+	var peer api.AdmissionView
+	if err == nil && len(args) > 0 {
+		peer, err = node.Member(ctx, args[0], api.ToReinstate)
+	}
+	if err != nil {
+		return err
+	}
+	list, err := node.Admissions(ctx, peer.ID)
+	switch {
+	case err != nil:
+	case len(args) == 0:
+		err = writeHolders(ctx, a, node, list.Members, format)
+	case len(list.Members) == 0:
+		err = api.NoSuchPeer(nil, args[0])
+	default:
+		err = writeGrants(a.Out, list.Members[0], format)
+	}
+	if err != nil {
+		return err
+	}
+	if p.Self.RolesState == "synchronizing" {
+		a.Warn("this node is still fetching the grants that it missed, so the roles may be out of date")
+	}
+	return list.ReportGaps(a)
+}
+
+// writeHolders prints the members that have roles, and the tokens that give roles to present or future members.
+func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []api.AdmissionView, format string) error {
+	tokens, err := node.Nominations(ctx)
+	if err != nil {
+		return err
+	}
+	members = api.Matching(members, func(m api.AdmissionView) bool { return m.HasGranted(false) })
+	now, shared := time.Now(), map[string][]api.AdmissionView{}
+	for _, m := range members {
+		shared[m.TokenID] = append(shared[m.TokenID], m)
+	}
+	tokens = api.Matching(tokens, func(t api.NominationView) bool {
+		return t.HasGranted(false) && (t.State(now).Usable() || t.Standing && len(shared[t.TokenID]) > 0)
+	})
+	if format != cli.AsTable {
+		return cli.WriteObject(a.Out, format, roleHoldersView{cli.NonNil(members), cli.NonNil(tokens)}, "", nil)
+	}
+	var rows [][]string
+	for _, m := range members {
+		if !slices.ContainsFunc(tokens, func(t api.NominationView) bool { return t.Standing && t.TokenID == m.TokenID }) {
+			rows = append(rows, []string{m.Name, cli.ShortID(m.ID), m.State, cli.List(m.Roles), cli.List(m.MayGrant), grantedBy(m)})
+		}
+	}
+	for _, t := range tokens {
+		name, by := strings.TrimSpace("token "+t.Label), nominatorName(t)
+		if joined := shared[t.TokenID]; t.Standing && len(joined) > 0 {
+			name, by = fmt.Sprintf("%s (%s)", name, cli.Count(len(joined), "member")), grantedBy(joined[0])
+		}
+		rows = append(rows, []string{name, t.TokenID, string(t.State(now)), cli.List(t.Roles), cli.List(t.MayGrant), by})
+	}
+	return cli.Table(a.Out, []string{"NAME", "ID", "STATE", "ROLES", "MAY GRANT", "GRANTED BY"}, rows)
+}
+
+// grantedBy names the signers of the grants that have their full effect on a member.
+func grantedBy(m api.AdmissionView) string {
+	var signers []string
+	for _, g := range m.Grants {
+		if g.WhyLimited == "" {
+			signers = append(signers, g.Signer())
+		}
+	}
+	switch {
+	case len(signers) == 0 && len(m.Grants) > 0:
+		return "limited; see g2g roles " + m.Label()
+	case len(signers) == 0:
+		return "default for the first member"
+	}
+	return strings.Join(signers, ", ")
+}
+
+// writeGrants prints a member's roles and the grants about it.
+func writeGrants(w io.Writer, m api.AdmissionView, format string) error {
+	fields := []cli.Field{
+		{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID}, {Label: "state", Value: m.State},
+		{Label: "roles", Value: cli.List(m.Roles)}, {Label: "may grant", Value: cli.List(m.MayGrant)},
+	}
+	if err := cli.WriteObject(w, format, m, "", fields); err != nil || format != cli.AsTable || len(m.Grants) == 0 {
+		return err
+	}
+	var rows [][]string
+	for _, g := range m.Grants {
+		rows = append(rows, []string{
+			g.Signer(), g.TokenID, cli.List(g.Roles), cli.List(g.MayGrant), cli.Moment(g.Time), cmp.Or(g.WhyLimited, "in effect"),
+		})
+	}
+	fmt.Fprintln(w)
+	return cli.Table(w, []string{"GRANTED BY", "TOKEN", "ROLES", "MAY GRANT", "SIGNED", "STATUS"}, rows)
+}

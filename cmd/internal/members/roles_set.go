@@ -1,0 +1,188 @@
+package members
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+const rolesSetHelp = `Replaces the roles that PEER holds. The change needs no restart, and ends the calls that needed a
+removed role. PEER is a node name, an ID or a unique ID prefix. It can be this node, and need not be
+running. With --token, the command sets the roles of all members that joined with that token, which
+is the only way to change those of a standing token's members.
+
+The roles that PEER may grant change only with --may-grant or --none. With --may-grant and no ROLE,
+PEER keeps the roles that it holds. A node cannot change what it may grant itself.
+
+A node can grant only the roles that it may grant, and only to itself and its descendants, which are
+the nodes that joined through it. For any other change, pass --founder-key.
+
+The command first lists every known member whose roles change. With --dry-run, it stops there. On a
+terminal, it asks for confirmation if that is more than one member; in a script, it proceeds.
+
+Exits with status 3 if the search for a name is incomplete, 4 if the grant is not permitted or would
+not have the requested effect, or 5 if the peer or token is not found.`
+
+// A roleChange holds the arguments and flags of g2g roles set.
+type roleChange struct {
+	changeOptions
+	peer, token             string // exactly one is set
+	roles, mayGrant         []string
+	keepRoles, keepMayGrant bool
+	asks                    bool // prompt if several members are affected
+}
+
+func rolesSetCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "set [PEER] [ROLE...]",
+		Short: "Replace the roles of a member or a token",
+		Long:  rolesSetHelp,
+		Example: `  g2g roles set db-1 db backup
+  g2g roles set laptop --none
+  g2g roles set --token 93f43563e7f08a56 web --dry-run
+  g2g roles set provisioner --may-grant web,db
+  g2g roles set node-a --may-grant '' --founder-key /media/key/founder.key`,
+		Args: cobra.ArbitraryArgs,
+	}
+	var r roleChange
+	c.Flags().StringVar(&r.token, "token", "", "set the roles of the members that joined with the token with this ID")
+	c.Flags().StringSliceVar(&r.mayGrant, "may-grant", nil, "replace the roles that it may grant (repeatable; '*' for all, '' for none)")
+	none := c.Flags().Bool("none", false, "remove all roles, and the right to grant any unless --may-grant is given")
+	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
+	key := founderFlag(c)
+	r.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	cli.MustComplete(c, "token", completeTokens(a))
+	cli.MustComplete(c, "may-grant", complete.Roles(a))
+	c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) == 0 && r.token == "" {
+			return complete.Peers(a)(c, args, typed)
+		}
+		return complete.Roles(a)(c, args, typed)
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if r.roles = args; !c.Flags().Changed("token") && len(args) > 0 {
+			r.peer, r.roles = args[0], args[1:]
+		}
+		r.keepRoles, r.keepMayGrant = !*none && len(r.roles) == 0, !*none && !c.Flags().Changed("may-grant")
+		r.asks = a.CanPrompt() && !*yes
+		if err := r.check(*none); err != nil {
+			return err
+		}
+		var result api.MembershipChangeView
+		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+			result, err = setRoles(c.Context(), a, node, r, founder)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		reportRolesSet(a, result, r)
+		if r.format.Value == cli.AsTable {
+			return nil
+		}
+		return cli.WriteObject(a.Out, r.format.Value, result, "", nil)
+	}
+	return c
+}
+
+// check validates the arguments, and normalizes the lists of roles.
+func (r *roleChange) check(none bool) error {
+	switch {
+	case r.peer == "" && r.token == "":
+		return cli.WrongUsage("specify either PEER or --token", "list peers with g2g peers, or tokens with g2g token list")
+	case cli.IsToken(r.token):
+		return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
+	case none && len(r.roles) > 0:
+		return cli.WrongUsage("--none cannot be used with a ROLE", "")
+	case r.keepRoles && r.keepMayGrant:
+		return cli.WrongUsage("specify a ROLE, --may-grant or --none", "to remove all roles, pass --none")
+	}
+	return normalizeRoles(&r.roles, &r.mayGrant)
+}
+
+// normalizeRoles validates both lists, splits their entries at commas, and sorts them as a grant does.
+func normalizeRoles(held, mayGrant *[]string) error {
+	for _, list := range []*[]string{held, mayGrant} {
+		if len(*list) == 0 {
+			continue
+		}
+		roles, err := pki.NewRoles(strings.Split(cli.List(*list), ",")...)
+		if err != nil {
+			return cli.WrongUsage(err.Error(), "")
+		}
+		*list = roles.Names()
+	}
+	if slices.Contains(*held, pki.AnyRole) {
+		return cli.WrongUsage(`"*" is not a role that a member can hold`, "to let it grant every role, pass --may-grant '*'")
+	}
+	return nil
+}
+
+func setRoles(ctx context.Context, a *cli.App, node *api.Client, r roleChange, founder *pki.Identity) (result api.MembershipChangeView, err error) {
+	p, err := node.PictureForRoles(ctx)
+	if err != nil {
+		return result, err
+	}
+	req := &adminpb.SetRolesRequest{
+		Roles: r.roles, MayGrant: r.mayGrant, KeepRoles: r.keepRoles, KeepMayGrant: r.keepMayGrant, Founder: founder != nil,
+	}
+	var peer api.AdmissionView
+	switch {
+	case r.token != "":
+		req.Token, err = node.TokenID(ctx, r.token)
+	case len(r.roles)+len(r.mayGrant) == 0:
+		peer, err = node.Member(ctx, r.peer, api.ToRemove)
+	default:
+		peer, err = node.Member(ctx, r.peer, api.ToGrant)
+	}
+	if req.Peer = peer.ID; err != nil {
+		return result, err
+	}
+	if peer.ID == p.Self.ID && founder == nil && !r.keepRoles && len(r.mayGrant) == 0 {
+		req.KeepMayGrant = true // only an ancestor can change that, and --none must work on the first member
+	}
+	preview, err := node.PreviewRoles(ctx, req)
+	if err != nil {
+		return result, err
+	}
+	if len(r.mayGrant) > 0 && slices.Contains(preview.Old, peer.Name) {
+		preview.Warnings = append(preview.Warnings, peer.Name+" runs an older version of g2g, and cannot grant roles until it is upgraded")
+	}
+	question := fmt.Sprintf("Change the roles of %s?", cli.Count(preview.MemberCount, "member"))
+	result, err = applyPreviewed(a, preview, change{
+		changeOptions: &r.changeOptions, asks: r.asks, confirm: askToProceed(ctx, a, r.asks && preview.MemberCount > 1, question),
+		apply: func(api.MembershipChangeView) (api.MembershipChangeView, error) {
+			return node.SetRoles(ctx, req, founder, preview.Grants)
+		},
+	})
+	result.ID, result.Name = peer.ID, peer.Name
+	return result, err
+}
+
+func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
+	var now []string
+	if !r.keepRoles {
+		now = append(now, "holds "+cmp.Or(cli.List(r.roles), "no roles"))
+	}
+	if !r.keepMayGrant && (r.keepRoles || len(r.mayGrant) > 0) {
+		now = append(now, "may grant "+cmp.Or(cli.List(r.mayGrant), "no roles"))
+	}
+	switch subject := cmp.Or(result.Name, "a member of token "+result.TokenID); {
+	case result.Unchanged:
+		a.Note("%s already %s; nothing was changed", subject, strings.Join(now, " and "))
+	case result.DryRun:
+		reportDryRun(a, result)
+	default:
+		a.Note("%s now %s", subject, strings.Join(now, " and "))
+	}
+}
