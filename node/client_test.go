@@ -90,7 +90,7 @@ func TestClientModeMember(t *testing.T) {
 		if got := f.states(); got != "n1 server alive, n2 client alive" {
 			t.Errorf("the founder lists %s", got)
 		}
-		if err := shout(guest.program("n0"), 10*time.Millisecond); err != nil || caller != (Caller{guest.ID(), pki.Client}) {
+		if err := shout(guest.program("n0"), 10*time.Millisecond); err != nil || caller != (Caller{ID: guest.ID(), Mode: pki.Client}) {
 			t.Errorf("%v, called by %v", err, caller)
 		}
 		if info := guest.Info(); info.Gossip != "" || info.Register != "" || !info.Member {

@@ -114,9 +114,9 @@ func (n *Node) CheckSender(e Event) error { return n.self.CheckSender(e.sender) 
 
 // AuthorizeBroadcast returns an error unless the sender of a broadcast is still a member, and passes
 // the list as the caller of a service would. If the list refuses it, the node emits a rate-limited
-// "denied" event.
+// "denied" event. On a node that has just started, a list that names a role makes it wait for up to 10 s.
 func (n *Node) AuthorizeBroadcast(e Event, allow config.AllowList) error {
-	return n.queries.AuthorizeSender(e.sender, allow, "broadcast "+e.Broadcast)
+	return n.queries.AuthorizeSender(context.Background(), e.sender, allow, "broadcast "+e.Broadcast)
 }
 
 // RestoreEvent returns a broadcast event that was stored together with its [Event.SenderChain], in

@@ -82,6 +82,7 @@ func (n *Node) startMember(
 	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, p membership.Listeners,
 ) (*gossip.Machine, error) {
 	m, now := membership.NewMember(genesis, chain, saved.Reserve, p), time.Now()
+	m.Registry.RolesOf = n.self.CurrentRoles
 	machine, err := n.newMachine(now, m, saved)
 	if err != nil {
 		return nil, err
@@ -95,7 +96,7 @@ func (n *Node) startMember(
 	}
 	m.Pool = transport.NewPool(transport.PoolConfig{
 		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, Hub: &n.relays.Hub,
-		Watch: proxy.Reach(), Limits: n.services.Limits,
+		Watch: proxy.Reach(), Limits: n.services.Limits, Grants: n.self.OwnGrants,
 		IsOwn: func(address string) bool { return slices.Contains(n.self.Contact().Addresses, address) },
 		// This must not block. If the report is dropped, the next exchange finds the broken connection.
 		Broken: func(id pki.ID) { n.loop.Offer(func(now time.Time, m *gossip.Machine) { m.Broken(now, id) }) },

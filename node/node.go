@@ -214,6 +214,8 @@ type Info struct {
 	Admin    string   // path of the admin socket; empty if disabled
 	Member   bool     // whether the node has joined a network
 	Forwards []string // bound address of each proxy port in Config.Forwards, in the same order
+
+	Roles pki.Roles // that the node holds
 }
 
 // Info returns the node's identity and the addresses that it is listening on.
@@ -227,6 +229,7 @@ func (n *Node) Info() Info {
 	}
 	if m := n.self.Member(); m != nil {
 		info.Gossip, info.Register, info.Member = m.GossipAddress, m.RegisterAddress, true
+		info.Roles = n.self.RolesOf(m.Chain())
 	}
 	return info
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -36,6 +37,10 @@ var (
 type Caller struct {
 	ID   pki.ID
 	Mode pki.Mode
+
+	// Roles holds the member's roles when the Caller was obtained. It is empty until a node that has
+	// just started has synchronized its grants.
+	Roles pki.Roles
 }
 
 // CallerFrom returns the member that made a gRPC call, given the context of a handler or
@@ -48,7 +53,7 @@ func CallerFrom(ctx context.Context) (Caller, bool) {
 	if !ok {
 		return Caller{}, false
 	}
-	return Caller{ID: m.ID, Mode: m.Mode()}, true
+	return Caller{ID: m.ID, Mode: m.Mode(), Roles: transport.RolesFrom(ctx)}, true
 }
 
 // A Peer describes another member from this node's point of view.
@@ -68,6 +73,9 @@ type Peer struct {
 
 	// Tags holds the labels that the peer set on itself. Do not use them for authorization.
 	Tags map[string]string
+
+	// Roles holds the roles that the peer has been granted.
+	Roles pki.Roles
 }
 
 // Peers returns the other members that this node knows, sorted by ID. A client-mode member is
@@ -86,6 +94,7 @@ func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 		peers[i] = Peer{
 			ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
 			Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
+			Roles: p.Roles,
 		}
 	}
 	return peers, nil
@@ -101,7 +110,7 @@ type PeerList struct {
 // AllPeers lists the other members of the whole network that have all of the given tags. Unlike
 // [Node.Peers], it is not limited to this node's view: it queries every member, so it is expensive
 // in a large network. The list includes client-mode members, and members that recently died or
-// left. The entries are not signed, and have no Latency or Distance.
+// left. The entries are not signed, and have no Latency, Distance or Roles.
 //
 // If some members do not answer, the list may be incomplete although the error is nil; check its
 // Coverage. AllPeers returns the same errors as [Node.Query].
@@ -164,20 +173,27 @@ func (n *Node) Clients() []Client {
 // The node manages one connection per peer and shares it among all callers of Dial. For that reason
 // the result is not a [grpc.ClientConn], and does not need to be closed.
 func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface, error) {
-	p, err := n.queries.Resolve(ctx, peer)
+	p, err := n.resolveServer(ctx, peer)
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
-	}
-	if p.ID == n.ID() {
-		return nil, fmt.Errorf("dial %q: %w: a node cannot dial itself", peer, ErrNoPort)
-	}
-	if p.Mode != pki.Server {
-		return nil, fmt.Errorf("dial %q: %w: %s-mode members do not accept connections", peer, ErrNoPort, p.Mode)
 	}
 	newest := func(ctx context.Context) []string { return n.queries.AddressesOf(ctx, p.ID) }
 	paths := p.Addresses
 	_ = n.loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { paths = view.Paths(paths, m.Relays(p.ID)) })
 	return n.self.Member().Pool.Channel(p.ID, paths, newest), nil
+}
+
+// resolveServer returns the peer with the given name, ID or ID prefix, if it can be called.
+func (n *Node) resolveServer(ctx context.Context, peer string) (queries.Peer, error) {
+	p, err := n.queries.Resolve(ctx, peer)
+	switch {
+	case err != nil:
+	case p.ID == n.ID():
+		err = fmt.Errorf("%w: a node cannot dial itself", ErrNoPort)
+	case p.Mode != pki.Server:
+		err = fmt.Errorf("%w: %s-mode members do not accept connections", ErrNoPort, p.Mode)
+	}
+	return p, err
 }
 
 // Ping measures the round-trip time (RTT) to a peer, making count attempts. After each attempt, it

@@ -106,7 +106,7 @@ func TestProgramsServeAndCall(t *testing.T) {
 		n1 := w.joiner(1, f)
 		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
 		for _, peer := range []string{"n0", f.ID().String(), f.ID().Short()} {
-			if err := shout(n1.program(peer), 0); err != nil || caller != (Caller{n1.ID(), pki.Server}) {
+			if err := shout(n1.program(peer), 0); err != nil || caller != (Caller{ID: n1.ID(), Mode: pki.Server}) {
 				t.Errorf("%s: %v, called by %v", peer, err, caller)
 			}
 		}

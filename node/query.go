@@ -72,7 +72,7 @@ func SenderFrom(ctx context.Context) (Caller, bool) {
 	if chain == nil {
 		return Caller{}, false
 	}
-	return Caller{ID: chain.Subject().ID(), Mode: chain.Mode()}, true
+	return Caller{ID: chain.Subject().ID(), Mode: chain.Mode(), Roles: queries.SenderRoles(ctx)}, true
 }
 
 // CheckQuerySender is like [Node.CheckSender] for the sender of a query, given the context of its

@@ -26,3 +26,13 @@ type Grant struct {
 func (n *Node) SetRoles(ctx context.Context, g Grant) error {
 	return n.evictor.SetRolesAndLog(ctx, access.RoleRequest{Peer: g.Peer, Token: g.Token, Roles: g.Roles, MayGrant: g.MayGrant})
 }
+
+// AwaitRoles blocks while an allow list in the configuration or in Options.Allow names a role, and the
+// node has not fetched the grants that it missed while it was stopped. That takes a member at most 10 s.
+// Until then the node is not ready, and such a list answers calls with code Unavailable.
+func (n *Node) AwaitRoles(ctx context.Context) error {
+	if !n.services.AwaitsRoles() {
+		return nil
+	}
+	return n.self.AwaitRoles(ctx)
+}

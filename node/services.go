@@ -1,19 +1,23 @@
 package node
 
 import (
+	"context"
 	"fmt"
 
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // An AllowList names the members that may use a service. Create one with [Allow]; the zero value
 // allows every member. It is an alias for [config.AllowList].
 type AllowList = config.AllowList
 
-// Allow returns a list of node IDs, or of "*" for every member. With no entries, it allows no one.
+// Allow returns a list of node IDs, of roles in the form role:NAME, or of "*" for every member. With
+// no entries, it allows no one.
 func Allow(entries ...string) AllowList { return config.Allow(entries...) }
 
 // SetAllow replaces the allow list of a service in Options.Services, and ends the calls in flight
@@ -41,10 +45,41 @@ func (n *Node) SetAllow(service string, allow AllowList) error {
 // service config, for example one with a retry policy, should select [client.Policy] as its load
 // balancer.
 func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
-	if _, err := client.ServiceOf(target); err != nil {
+	return n.NewClientAllowing(target, AllowList{}, options...)
+}
+
+// NewClientAllowing is like [Node.NewClient], but calls only the providers that the list allows, for
+// example Allow("role:db"). Any member can claim to serve a service, so use it for calls that carry
+// secrets. The others receive nothing, even if no allowed provider is left. If a provider loses its
+// role, its calls in flight end with code Unavailable.
+func (n *Node) NewClientAllowing(target string, allow AllowList, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+	return n.newClient(target, pki.ID{}, allow, options)
+}
+
+// DialAllowing is like [Node.Dial], but the peer gets calls only while it is available and the list
+// allows it, as with [Node.NewClientAllowing]. Any member can claim a name, but not a role. The caller
+// must close the connection.
+func (n *Node) DialAllowing(ctx context.Context, peer string, allow AllowList) (*grpc.ClientConn, error) {
+	p, err := n.resolveServer(ctx, peer)
+	if err == nil && len(allow.Roles()) > 0 {
+		err = n.self.AwaitRoles(ctx)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("dial %q: %w", peer, err)
+	}
+	return n.newClient(client.Scheme+":///peer", p.ID, allow, nil)
+}
+
+func (n *Node) newClient(target string, peer pki.ID, allow AllowList, options []grpc.DialOption) (*grpc.ClientConn, error) {
+	service, err := client.ServiceOf(target)
+	if err != nil {
 		return nil, fmt.Errorf("new client: %w", err)
 	}
-	own, err := n.DialOptions()
+	if err := allow.Validate(); err != nil {
+		return nil, fmt.Errorf("new client: %w", nodeerr.Also(err, ErrInvalid))
+	}
+	selector, _ := pki.ParseSelector(service) // ServiceOf has validated it
+	own, err := n.services.DialOptions(selector, peer, allow)
 	if err != nil {
 		return nil, fmt.Errorf("new client %q: %w", target, err)
 	}
@@ -55,4 +90,6 @@ func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.Clien
 // DialOptions returns the options that a program needs in order to call [grpc.NewClient] directly
 // instead of using [Node.NewClient]. Use them with a target of the form "g2g:///pkg.Service" and a
 // service config that selects [client.Policy], such as [client.ServiceConfig].
-func (n *Node) DialOptions() ([]grpc.DialOption, error) { return n.services.DialOptions() }
+func (n *Node) DialOptions() ([]grpc.DialOption, error) {
+	return n.services.DialOptions(pki.Selector{}, pki.ID{}, AllowList{})
+}

@@ -32,7 +32,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	})
 	n.self = membership.New(membership.Config{
 		Identity: identity, Loop: n.loop, Life: n.life, Events: n.events,
-		RecheckAccess: func() { n.services.Calls.Recheck() },
+		RecheckAccess: func() { n.services.Recheck() },
 	})
 	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen})
 	n.tags = tags.New(tags.Config{Loop: n.loop, Life: n.life, Settings: settings, Advertise: n.advertise})

@@ -153,6 +153,7 @@ type Picture struct {
 	DiskError       string                    // why the disk is not writable; empty if it is
 	DataError       string                    // why the samples cannot be read; empty if they can
 	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
+	AwaitsRoles     bool                      // whether an allow list names a role, and the grants are not synchronized yet
 	Leaving         bool                      // whether the node is shutting down
 	Routes          []Rule                    // sorted by service
 	Forwards        []Rule                    // in the order of the configuration

@@ -62,6 +62,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 		for _, c := range *cmp.Or(r.Checks, new([]health.Check)) {
 			rule.Checks = append(rule.Checks, &adminpb.PathCheck{
 				TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
+				RolesCommand: c.RolesCommand,
 			})
 		}
 		out = append(out, rule)

@@ -20,7 +20,7 @@ import (
 // latest failure detection pass.
 func snapshotOf(p Picture) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
-	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError}
+	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError, AwaitsRoles: p.AwaitsRoles}
 	if g := p.Gossip; g != nil {
 		relays := newRelayIndex(p)
 		for _, peer := range byName(g.Peers) {

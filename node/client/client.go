@@ -88,6 +88,9 @@ type discoverer interface {
 	Discover(ctx context.Context, service string, ready func())
 }
 
+// An explainer is a Node that may know why it lists no provider. WhyNone returns nil if it does not.
+type explainer interface{ WhyNone(service string) error }
+
 // A Loan is a lease on a slot in a node's connection pool, for one of the balancer's connections.
 // The balancer reports calls and state changes through it to keep the pool's statistics up to date.
 type Loan interface {

@@ -124,6 +124,9 @@ func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 // update sends the current providers to gRPC. It ignores gRPC's error, because the next change of
 // the order sends another update anyway.
 func (l *peerResolver) update(places []gossip.Place, none error) {
+	if e, ok := l.node.(explainer); ok && none == nil && len(places) == 0 {
+		none = e.WhyNone(l.service)
+	}
 	if none == nil && len(places) == 0 {
 		none = fmt.Errorf("no available peer serves %s", l.service)
 	}

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -30,6 +33,8 @@ func (r *reach) cause(err error) health.Cause {
 		return health.CauseUnreachable
 	case unsent && code == codes.PermissionDenied:
 		return health.CauseDenied
+	case unsent && code == codes.Unavailable && inflight.RequiredRole(err) != "": // it has just started
+		return health.CauseUnreachable
 	case unsent && code == codes.Unavailable:
 		return health.CauseBackend
 	}
@@ -43,6 +48,15 @@ func checkOf(p gossip.Place, cause health.Cause, message string) health.Check {
 	}
 	message = strings.Join(strings.Fields(truncate(message, 300)), " ") // it can come from the provider
 	return health.Check{Time: time.Now(), Cause: cause, Provider: p.ID.String(), Name: p.Name, Message: message}
+}
+
+// failedAt describes the failure of a call or a test at a provider.
+func (u *upstream) failedAt(p gossip.Place, cause health.Cause, err error) health.Check {
+	c := checkOf(p, cause, dialError(err))
+	if role := inflight.RequiredRole(err); role != "" && cause == health.CauseDenied {
+		c.RolesCommand = u.rolesCommand(pki.Chain{}, role)
+	}
+	return c
 }
 
 // survey divides the providers into those that can get calls, and checks that say why the others
@@ -59,13 +73,22 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 	}
 	for _, p := range peers {
 		fail := func(cause health.Cause, message string) { checks = append(checks, checkOf(p, cause, message)) }
-		switch o, e := offerOf(p, u.Name()), absent[p.ID]; {
+		e, chain := absent[p.ID], u.calls.ChainOf(p.ID)
+		if e != nil {
+			chain = e.Chain
+		}
+		switch o, verdict := offerOf(p, u.Name()), u.list.Check(u.calls.Identify(p.ID, chain)); {
 		case o.Name == "" || !pki.HasTags(p.Tags, want.Tags) || len(u.siblings) > 0 && !u.suits(p):
-		case !u.list.Matches(p.ID):
-			fail(health.CauseExcluded, "it is not in the forward's allow list")
+		case errors.Is(verdict, allow.ErrUnsynchronized):
+			fail(health.CauseNoProvider, "this node has just started, and is still fetching the grants of roles")
+		case errors.Is(verdict, allow.ErrNotListed):
+			fail(health.CauseExcluded, "it is not in the forward's allow list"+u.list.Accepts())
+			if roles := u.list.Roles(); len(roles) > 0 {
+				checks[len(checks)-1].RolesCommand = u.rolesCommand(chain, roles[0])
+			}
 		case !u.suits(p):
 			fail(health.CauseProtocol, "it provides the service with another protocol")
-		case !u.keeps(p):
+		case verdict != nil:
 			fail(health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
 		case o.Has(view.OfferUnhealthy):
 			fail(health.CauseBackend, "it reports that its backend is unhealthy")
@@ -96,7 +119,7 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 	usable, checks := u.survey(nil)
 	for _, p := range usable {
 		if !seen.handed.Load() || peer != nil && *peer == p.ID {
-			checks = append(checks, checkOf(p, cause, dialError(err)))
+			checks = append(checks, u.failedAt(p, cause, err))
 		}
 	}
 	if len(checks) > 0 {

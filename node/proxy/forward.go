@@ -98,7 +98,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 // relay passes a gRPC call to a provider.
 func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string) error {
 	ctx := in.Context()
-	call, err := f.rule.Begin(conn, pki.Member{}, conn.Aborter(ctx))
+	call, err := f.rule.Begin(ctx, conn, pki.Member{}, conn.Aborter(ctx))
 	if err != nil {
 		return err
 	}

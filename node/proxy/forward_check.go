@@ -51,7 +51,7 @@ func (u *upstream) check(ctx context.Context) []health.Check {
 // test tests the path to each provider concurrently. It returns nil if ctx ends first.
 func (u *upstream) test(ctx context.Context) []health.Check {
 	if len(u.providers()) == 0 { // a connection searches beyond the view
-		if conn, err := u.network.Connect(Selection{Target: u.target(), Keep: u.keeps, Find: u.searches()}); err == nil {
+		if conn, err := u.network.Connect(u.selection()); err == nil {
 			defer conn.Close()
 			searching, cancel := context.WithTimeout(ctx, checkTimeout)
 			defer cancel()
@@ -94,7 +94,7 @@ func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 	default:
 		return u.untested(p)
 	}
-	return checkOf(p, cause, dialError(err))
+	return u.failedAt(p, cause, err)
 }
 
 // untested describes a provider that does not know tests and may be a Go service, whose allow list
@@ -113,7 +113,9 @@ func (u *upstream) untested(p gossip.Place) health.Check {
 // send makes the call of a test. A provider that does not know tests opens a tunnel, which send
 // closes without data, or passes on a method that no backend has.
 func (u *upstream) send(ctx context.Context, p gossip.Place, seen *reach) error {
-	conn, err := u.network.Connect(Selection{Target: u.target(), Keep: func(q gossip.Place) bool { return q.ID == p.ID }})
+	only := u.selection()
+	only.Find, only.Keep = nil, func(q gossip.Place) bool { return q.ID == p.ID }
+	conn, err := u.network.Connect(only)
 	if err != nil {
 		return err
 	}

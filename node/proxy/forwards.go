@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -31,6 +32,10 @@ type ForwardsConfig struct {
 
 	// Peers returns all known peers, including those that are not available. It may be nil.
 	Peers func(context.Context) []gossip.Peer
+
+	// RolesCommand returns the command that adds a role to those of a member, which is this node if the
+	// chain is zero. It may be nil.
+	RolesCommand func(member pki.Chain, role string) string
 }
 
 // Forwards passes the calls and connections of local programs to other members. Only one change may
@@ -62,6 +67,9 @@ type ForwardStatus struct {
 func NewForwards(c ForwardsConfig) *Forwards {
 	if c.Peers == nil {
 		c.Peers = func(context.Context) []gossip.Peer { return nil }
+	}
+	if c.RolesCommand == nil {
+		c.RolesCommand = func(pki.Chain, string) string { return "" }
 	}
 	f := &Forwards{config: c}
 	f.entries.Store(new([]entry))
@@ -152,7 +160,7 @@ func (c *Change) Commit(grace time.Duration) {
 		}
 	}
 	for _, e := range next {
-		e.rule.SetAllow(e.upstreams.current().list.Check)
+		e.rule.SetAllow(e.upstreams.current().list)
 	}
 	for _, e := range f.draining {
 		e.follow(next)
@@ -167,18 +175,9 @@ func (e entry) follow(remaining []entry) {
 			lists = append(lists, other.upstreams.current().list)
 		}
 	}
-	if len(lists) == 0 {
-		return
+	if len(lists) > 0 {
+		e.rule.SetAllow(e.upstreams.current().list, lists...)
 	}
-	own := e.upstreams.current().list
-	e.rule.SetAllow(func(m allow.Member) (err error) {
-		for _, list := range lists {
-			if err = list.Check(m); err == nil {
-				return own.Check(m)
-			}
-		}
-		return err
-	})
 }
 
 // forwardFor returns the port's forward for a rule, which is new unless service and protocol match.
@@ -190,7 +189,7 @@ func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 	}
 	f.config.Log.Info("forwarding local port to service", "service", rule.Service, "listen", p.socket.Addr().String())
 	return &forward{
-		service: rule.Name(), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow).Check),
+		service: rule.Name(), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow)),
 		maxMessage: f.config.MaxMessage, log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
 }

@@ -19,6 +19,8 @@ const (
 	PeerID = "g2g-peer-id"
 	// PeerMode holds the caller's mode, server or client.
 	PeerMode = "g2g-peer-mode"
+	// PeerRoles holds the caller's roles, separated by commas. It is absent if there are none.
+	PeerRoles = "g2g-peer-roles"
 
 	reservedPrefix = "g2g-"
 )

@@ -97,7 +97,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	}
 	for _, rt := range slices.AppendSeq(slices.Clone(r.draining), maps.Values(next)) {
 		if current := next[rt.Service]; current != nil {
-			rt.rule.SetAllow(allow.Of(current.allow.Load()).Check)
+			rt.rule.SetAllow(allow.Of(current.allow.Load()))
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(context.Background())
 	rt := &route{
-		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list).Check),
+		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
 		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
@@ -150,7 +150,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if tunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0 {
 		return r.answerCheck(rt, in, caller)
 	}
-	call, err := rt.rule.Begin(conn, caller, conn.Aborter(ctx))
+	call, err := rt.rule.Begin(ctx, conn, caller, conn.Aborter(ctx))
 	if err != nil {
 		return unsent(in, err)
 	}
@@ -181,6 +181,9 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	defer relay.close()
 	relay.source.settle()
 	relay.headers[PeerID], relay.headers[PeerMode] = []string{caller.ID.String()}, []string{caller.Mode().String()}
+	if !call.Roles.IsZero() {
+		relay.headers[PeerRoles] = []string{call.Roles.String()}
+	}
 	seen := reach{backend: true}
 	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
 	if seen.unsent.Store(false); seen.unseen(err) { // only nodes can say that a call was not sent

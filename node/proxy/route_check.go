@@ -14,7 +14,7 @@ const checkKey = reservedPrefix + "check"
 
 // answerCheck answers a member's test as the route would answer a call, without counting it.
 func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member) error {
-	if err := rt.rule.Check(caller); err != nil {
+	if err := rt.rule.Check(in.Context(), caller); err != nil {
 		return unsent(in, err)
 	}
 	if err := rt.checkNow(in.Context()); err != nil {

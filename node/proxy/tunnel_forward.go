@@ -93,7 +93,7 @@ func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker
 	load := calls.Open(inflight.Local, cancel)
 	defer load.Closed()
 	var err error
-	if s.call, err = f.rule.Begin(load, pki.Member{}, func(*status.Status) { cancel() }); err == nil {
+	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err == nil {
 		waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 		defer stopWaiting()
 		err = s.call.End(f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {

@@ -34,7 +34,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	defer context.AfterFunc(ctx, s.close)()
 	if rt.ProxyProtocol {
 		p, _ := peer.FromContext(ctx)
-		if _, err := conn.Write(proxyHeader(p.Addr, p.LocalAddr, caller)); err != nil {
+		if _, err := conn.Write(proxyHeader(p.Addr, p.LocalAddr, caller, call.Roles)); err != nil {
 			return r.unreachable(rt, in, err)
 		}
 	}
@@ -73,13 +73,14 @@ const (
 	proxyLocal, proxyRelay = 0x20, 0x21 // version and command
 	proxyTCP4, proxyTCP6   = 0x11, 0x21 // address family and transport
 	tlvPeerID, tlvPeerMode = 0xE0, 0xE1
+	tlvPeerRoles           = 0xE2
 )
 
 // localProxyHeader returns the header of a connection that the node makes for itself.
 func localProxyHeader() []byte { return append([]byte(proxySignature), proxyLocal, 0, 0, 0) }
 
 // proxyHeader returns the header for a caller whose node connected from source to target.
-func proxyHeader(source, target net.Addr, caller pki.Member) []byte {
+func proxyHeader(source, target net.Addr, caller pki.Member, roles pki.Roles) []byte {
 	from, _ := netip.ParseAddrPort(source.String())
 	to, _ := netip.ParseAddrPort(target.String())
 	a, b := from.Addr().As16(), to.Addr().As16()
@@ -91,9 +92,12 @@ func proxyHeader(source, target net.Addr, caller pki.Member) []byte {
 	body = binary.BigEndian.AppendUint16(body, to.Port())
 	body = appendSized(append(body, tlvPeerID), []byte(caller.ID.String()))
 	body = appendSized(append(body, tlvPeerMode), []byte(caller.Mode().String()))
+	if !roles.IsZero() {
+		body = appendSized(append(body, tlvPeerRoles), []byte(roles.String()))
+	}
 	return appendSized(append([]byte(proxySignature), proxyRelay, family), body)
 }
 
 func appendSized(b, value []byte) []byte {
-	return append(binary.BigEndian.AppendUint16(b, uint16(len(value))), value...) //nolint:gosec // at most 200 bytes
+	return append(binary.BigEndian.AppendUint16(b, uint16(len(value))), value...) //nolint:gosec // at most 3 KiB
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,12 +41,33 @@ type Selection struct {
 	Target string                  // as for package client
 	Keep   func(gossip.Place) bool // which of the target's peers may get calls
 	Find   []Search                // what to look for in a network larger than the view
+
+	// Allow, if not nil, must accept each provider as it appears in its handshake, for as long as the
+	// connection lasts.
+	Allow func(allow.Member) error
 }
 
-// A Search is for the providers of a service, or only for one member if Peer is set.
+// A Search is for the providers of a service, or only for one member or the holders of a role.
 type Search struct {
 	Service pki.Selector
 	Peer    pki.ID
+	Role    string
+}
+
+// Searches returns one search for each entry of a list, because a search for the service alone stops
+// after a few providers, which may all be excluded.
+func Searches(service pki.Selector, list config.AllowList) (searches []Search) {
+	ids, everyone := list.IDs()
+	if everyone {
+		ids = []pki.ID{{}}
+	}
+	for _, id := range ids {
+		searches = append(searches, Search{Service: service, Peer: id})
+	}
+	for _, role := range list.Roles() {
+		searches = append(searches, Search{Service: service, Role: role})
+	}
+	return searches
 }
 
 // An upstream is the connection that a forward uses with one version of its settings.
@@ -56,11 +78,14 @@ type upstream struct {
 	calls   *inflight.Tracker
 	list    allow.List
 
+	rolesCommand func(pki.Chain, string) string
+
 	// siblings are the other services on the port, if this one is reflection or health. Many
 	// unrelated servers provide those, so only the servers of the siblings are asked.
 	siblings []config.Passage
 
-	users int // guarded by the lock of upstreams
+	users    int // guarded by the lock of upstreams
+	replaced atomic.Bool
 
 	failure   atomic.Pointer[[]health.Check] // nil unless the path is failing
 	retesting sync.Once
@@ -77,7 +102,7 @@ func auxiliary(service string) bool {
 }
 
 func newUpstream(c ForwardsConfig, rule config.Passage, port []config.Passage) *upstream {
-	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow), peers: c.Peers}
+	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow), peers: c.Peers, rolesCommand: c.RolesCommand}
 	u.ctx, u.cancel = context.WithCancel(context.Background())
 	if auxiliary(rule.Name()) {
 		u.siblings = slices.DeleteFunc(slices.Clone(port), func(p config.Passage) bool { return auxiliary(p.Name()) })
@@ -93,7 +118,7 @@ func (u *upstream) conn() (*grpc.ClientConn, error) {
 		return u.made, nil
 	}
 	var err error
-	u.made, err = u.network.Connect(Selection{Target: u.target(), Keep: u.keeps, Find: u.searches()})
+	u.made, err = u.network.Connect(u.selection())
 	return u.made, err
 }
 
@@ -117,29 +142,30 @@ func (u *upstream) target() string {
 	return target + "?pick=" + u.Pick
 }
 
-// searches names each allowed member, because a search for the service alone stops after a few
-// providers, which may all be excluded.
-func (u *upstream) searches() (list []Search) {
-	rules := u.siblings
+// selection describes the providers that the forward uses.
+func (u *upstream) selection() Selection {
+	s, rules := Selection{Target: u.target(), Keep: u.keeps}, u.siblings
 	if len(rules) == 0 {
 		rules = []config.Passage{u.Passage}
 	}
 	for _, rule := range rules {
 		selector, _ := pki.ParseSelector(rule.Service) // validated with the configuration
-		ids, everyone := rule.Allow.IDs()
-		if everyone {
-			ids = []pki.ID{{}}
-		}
-		for _, id := range ids {
-			list = append(list, Search{Service: selector, Peer: id})
+		s.Find = append(s.Find, Searches(selector, rule.Allow)...)
+	}
+	if len(u.list.Roles()) > 0 {
+		s.Allow = func(m allow.Member) error {
+			if u.replaced.Load() { // the new list decides about the remaining calls
+				return nil
+			}
+			return u.list.Check(m)
 		}
 	}
-	return list
+	return s
 }
 
-func (u *upstream) keeps(p gossip.Place) bool {
-	return u.list.Check(u.calls.Provider(p.ID)) == nil && u.suits(p)
-}
+func (u *upstream) verdict(p gossip.Place) error { return u.list.Check(u.calls.Provider(p.ID)) }
+
+func (u *upstream) keeps(p gossip.Place) bool { return u.verdict(p) == nil && u.suits(p) }
 
 // suits reports whether a provider has the right protocol and, if that matters, the right server.
 func (u *upstream) suits(p gossip.Place) bool {
@@ -186,7 +212,7 @@ func (u *upstream) hint() string {
 	}
 	for _, p := range u.network.Order() {
 		switch o := offerOf(p, u.Name()); {
-		case o.Name == "" || !u.list.Matches(p.ID):
+		case o.Name == "" || errors.Is(u.verdict(p), allow.ErrNotListed):
 		case o.Has(view.OfferTCP) != u.TCP():
 			return fmt.Sprintf(" (%s routes it with another protocol)", p.Name)
 		case o.Has(view.OfferUnhealthy):
@@ -230,6 +256,9 @@ func (s *upstreams) set(u *upstream) {
 	old := s.now
 	if old != nil && old.Passage == u.Passage && slices.Equal(old.siblings, u.siblings) {
 		return
+	}
+	if old != nil {
+		old.replaced.Store(true)
 	}
 	if s.now = u; old != nil && old.users == 0 {
 		go old.close()

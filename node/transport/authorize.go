@@ -162,3 +162,11 @@ func MemberFrom(ctx context.Context) (pki.Member, bool) {
 	member, ok := ctx.Value(memberKey{}).(pki.Member)
 	return member, ok
 }
+
+// RolesFrom returns the present roles of the caller that [MemberFrom] returns.
+func RolesFrom(ctx context.Context) pki.Roles {
+	if member, ok := MemberFrom(ctx); ok {
+		return connectionFrom(ctx).rolesOf(member.Chain)
+	}
+	return pki.Roles{}
+}

@@ -22,6 +22,8 @@ type connection struct {
 	programs bool
 	via      string                                       // the address of the relay that it goes through, if any
 	verify   func([]byte, pki.Genesis) (pki.Chain, error) // verifies chains; nil means pki.VerifyChain
+	rolesOf  func(pki.Chain) pki.Roles                    // if inbound
+	allow    func(pki.Chain) error                        // see Pool.ServiceOptions
 	key      any                                          // registry key, if inbound
 	claims   pki.LeafClaims                               // the peer's verified certificate; zero if it sent none
 	verdict  atomic.Pointer[verdict]

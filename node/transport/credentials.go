@@ -133,7 +133,7 @@ func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 // port. A non-member completes the handshake and is refused at its first call. Its connection stays
 // unauthenticated in the gate.
 func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain}
+	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain, rolesOf: c.registry.RolesOf}
 	if g, ok := accepted.(*gated); ok {
 		open.via = g.via
 	}
@@ -208,7 +208,8 @@ type peerCredentials struct {
 	programs bool   // the connection is for the calls of applications
 	via      string // the address of the relay that was dialed, if any
 
-	result *handshakeResult // receives the outcome of each handshake; may be nil
+	allow  func(pki.Chain) error // must accept the peer; may be nil
+	result *handshakeResult      // receives the outcome of each handshake; may be nil
 }
 
 func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
@@ -242,7 +243,7 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 }
 
 func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, pki.LeafClaims, error) {
-	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, verify: c.registry.VerifyChain}
+	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, verify: c.registry.VerifyChain, allow: c.allow}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.dialled)
 	conn := tls.Client(counted, c.config(open))
 	if err := c.runHandshake(ctx, conn, open); err != nil {
@@ -299,6 +300,9 @@ func (c peerCredentials) verifyMember(open *connection) error {
 	if member.Mode() != pki.Server {
 		return fmt.Errorf("node %s: the peer is in %s mode, but only %s-mode members accept connections",
 			found, member.Mode(), pki.Server)
+	}
+	if c.allow != nil {
+		return c.allow(member.Chain)
 	}
 	return nil
 }

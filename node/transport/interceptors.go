@@ -57,7 +57,7 @@ func (c checks) unary(name string, m grpc.MethodDesc) grpc.StreamHandler {
 			return err
 		}
 		return c.track(streamWith{stream, ctx}, func(stream grpc.ServerStream) error {
-			reply, err := m.Handler(impl, ctx, decode, c.ownUnary)
+			reply, err := m.Handler(impl, stream.Context(), decode, c.ownUnary)
 			if err != nil {
 				return err
 			}
@@ -90,10 +90,15 @@ func (c checks) track(stream grpc.ServerStream, handle func(grpc.ServerStream) e
 	ctx := stream.Context()
 	caller, _ := MemberFrom(ctx)
 	conn := connectionFrom(ctx).load
-	call, err := c.rule.Begin(conn, caller, conn.Aborter(ctx))
+	call, err := c.rule.Begin(ctx, conn, caller, conn.Aborter(ctx))
 	if err != nil {
 		stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 		return err
+	}
+	if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
+		md, _ := metadata.FromIncomingContext(ctx)
+		delete(md, inflight.Grants)
+		stream = streamWith{stream, metadata.NewIncomingContext(ctx, md)}
 	}
 	err = errPanicked
 	defer func() { _ = call.End(err) }() // an aborted call has its status already

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -77,19 +78,46 @@ func (l *Loan) End(err error, sent bool) { l.peer.conns[forServices].endIfSent(e
 
 // ServiceOptions returns the dial options for connections in leased slots: the node's credentials,
 // its dialer and the limits for application calls. Each address must carry the ID of the node that
-// is expected there.
-func (p *Pool) ServiceOptions() []grpc.DialOption {
-	options := append(dialOptions(), programOptions(p.config.Limits)...)
-	if p.config.Watch != nil {
-		options = append(options, grpc.WithStatsHandler(p.config.Watch))
-	}
-	return append(options,
+// is expected there. If allow is not nil, it must accept the chain in each handshake; see also
+// [Registry.CloseDisallowed].
+func (p *Pool) ServiceOptions(allow func(pki.Chain) error) []grpc.DialOption {
+	return append(p.programDialOptions(),
 		grpc.WithIdleTimeout(programIdle),
-		grpc.WithTransportCredentials(expectedCredentials{source: p.config.Source, registry: p.config.Registry}),
+		grpc.WithTransportCredentials(expectedCredentials{source: p.config.Source, registry: p.config.Registry, allow: allow}),
 		grpc.WithContextDialer(p.dialLeased),
 		grpc.WithChainUnaryInterceptor(p.config.Registry.traffic.asked),
 		grpc.WithConnectParams(connectParams()),
 	)
+}
+
+// programDialOptions returns the options that all connections for application calls share.
+func (p *Pool) programDialOptions() []grpc.DialOption {
+	options := append(dialOptions(), programOptions(p.config.Limits)...)
+	if p.config.Watch != nil {
+		options = append(options, grpc.WithStatsHandler(p.config.Watch))
+	}
+	if p.config.Grants != nil {
+		options = append(options, grpc.WithPerRPCCredentials(ownGrants(p.config.Grants)))
+	}
+	return options
+}
+
+// maxPresented limits the grants in a header, so that they fit beside the largest headers that a
+// forward passes on.
+const maxPresented = 1 << 10
+
+// ownGrants adds the node's grants to the calls of applications.
+type ownGrants func() []byte
+
+func (ownGrants) RequireTransportSecurity() bool { return true }
+
+func (g ownGrants) GetRequestMetadata(ctx context.Context, _ ...string) (header map[string]string, _ error) {
+	if info, _ := credentials.RequestInfoFromContext(ctx); !reserved(info.Method) {
+		if grants := g(); len(grants) > 0 && len(grants) <= maxPresented {
+			header = map[string]string{inflight.Grants: string(grants)}
+		}
+	}
+	return header, nil
 }
 
 // programIdle is how long an application's connection may be idle before it is closed.
@@ -116,6 +144,7 @@ type expectedCredentials struct {
 	baseCredentials
 	source   Source
 	registry *Registry
+	allow    func(pki.Chain) error
 }
 
 func (c expectedCredentials) Clone() credentials.TransportCredentials { return c }
@@ -128,5 +157,6 @@ func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, d
 		return nil, nil, fmt.Errorf("cannot authenticate %s: no node ID is associated with the address",
 			dialled.RemoteAddr())
 	}
-	return peerCredentials{source: c.source, registry: c.registry, expected: id, programs: true}.ClientHandshake(ctx, name, dialled)
+	creds := peerCredentials{source: c.source, registry: c.registry, expected: id, programs: true, allow: c.allow}
+	return creds.ClientHandshake(ctx, name, dialled)
 }

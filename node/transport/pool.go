@@ -65,6 +65,8 @@ type PoolConfig struct {
 	// Watch, if set, observes the calls of applications.
 	Watch  stats.Handler
 	Limits Limits
+	// Grants, if set, returns the grants to present with the calls of applications.
+	Grants func() []byte
 	// Hub, if set, reaches the node's own edges. IsOwn reports whether a relay's address is the node's.
 	Hub   *relay.Hub
 	IsOwn func(address string) bool
@@ -234,10 +236,7 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	creds.result = &l.handshake
 	options := dialOptions()
 	if u == forPrograms {
-		options = append(options, programOptions(p.config.Limits)...)
-		if p.config.Watch != nil {
-			options = append(options, grpc.WithStatsHandler(p.config.Watch))
-		}
+		options = p.programDialOptions()
 	}
 	l.conn, err = grpc.NewClient(scheme+":///"+id.String(), append(options,
 		grpc.WithResolvers(l.resolver),

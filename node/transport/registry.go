@@ -39,6 +39,8 @@ const (
 type Registry struct {
 	// VerifyChain is pki.VerifyChain or a caching equivalent. Set it before the first connection.
 	VerifyChain func([]byte, pki.Genesis) (pki.Chain, error)
+	// RolesOf returns the roles of a caller. Set it before the first connection.
+	RolesOf func(pki.Chain) pki.Roles
 
 	mu     sync.Mutex
 	peers  map[pki.ID][]*connection // in order of arrival
@@ -68,6 +70,7 @@ func NewRegistry() *Registry {
 		owners: make(map[[sha256.Size]byte]pki.ID),
 
 		VerifyChain: pki.VerifyChain,
+		RolesOf:     func(pki.Chain) pki.Roles { return pki.Roles{} },
 
 		traffic: newTraffic(),
 		dials:   dialLog{peers: map[pki.ID]*Dials{}},
@@ -101,6 +104,11 @@ func (r *Registry) CloseOut(trust *pki.Trust, now time.Time) int {
 		_, err := c.verifyMember(trust, now)
 		return lostMembership(err)
 	})
+}
+
+// CloseDisallowed closes the outbound connections whose handshakes would no longer be allowed.
+func (r *Registry) CloseDisallowed() int {
+	return r.end(func(c *connection) bool { return c.allow != nil && c.allow(c.verdict.Load().member.Chain) != nil })
 }
 
 // CloseSilent closes the inbound connections that have had calls but no traffic during the last count

@@ -165,7 +165,7 @@ func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	caller, ok := MemberFrom(s.Context())
 	if service, check := strings.CutSuffix(strings.TrimPrefix(method, "/"), "/"+inflight.CheckMethod); ok && check && c.Rules[service] != nil {
 		s.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
-		return c.Rules[service].Check(caller)
+		return c.Rules[service].Check(s.Context(), caller)
 	}
 	if ok && c.Routes != nil && !reserved(method) {
 		return c.Routes.Handle(s, connectionFrom(s.Context()).load, caller)

@@ -77,7 +77,7 @@ func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 	c.ownUnary, c.ownStream = chainUnary(s.unary), chainStream(s.streams)
 	for _, service := range s.list {
 		if c.rule = config.Rules[service.desc.ServiceName]; c.rule == nil {
-			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, func(allow.Member) error { return nil })
+			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, allow.All)
 		}
 		server.RegisterService(c.wrap(service.desc), service.impl)
 	}

@@ -31,6 +31,7 @@ const (
 type Lookup struct {
 	Peer    string // a name, an ID or an ID prefix
 	Service string
+	Role    string    // only in a search; an older node ignores it
 	Tags    []string  // key=value, sorted by key
 	Known   []Version // only newer records of these members match
 	Signed  bool      // records must be signed
@@ -58,6 +59,8 @@ func (l Lookup) Check() error {
 		return fmt.Errorf("too many known members: %d (limit %d)", len(l.Known), MaxKnown)
 	case len(l.Subjects) > MaxSubjects:
 		return fmt.Errorf("too many nodes and tokens: %d (limit %d)", len(l.Subjects), MaxSubjects)
+	case l.Role != "" && pki.CheckName(l.Role) != nil:
+		return fmt.Errorf("role %w", pki.CheckName(l.Role))
 	case service != "" && pki.CheckServiceName(service) != nil:
 		return pki.CheckServiceName(service)
 	}
@@ -70,7 +73,7 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 		return nil, err
 	}
 	pb := &gossippb.LookupRequest{
-		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects,
+		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects, Role: l.Role,
 	}
 	pb.Service, pb.ServiceEscaped = escapeService(l.Service)
 	for _, v := range l.Known {
@@ -87,7 +90,7 @@ func ParseLookup(payload []byte) (Lookup, error) {
 	}
 	l := Lookup{
 		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
-		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(),
+		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(), Role: pb.GetRole(),
 	}
 	if strings.Contains(l.Service, "-") { // Check would accept a hyphen, but the wire form has none
 		return Lookup{}, fmt.Errorf("read lookup: service name %.80q is not escaped", l.Service)

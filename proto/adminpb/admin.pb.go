@@ -1275,7 +1275,8 @@ type PathCheck struct {
 	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	ProviderId    string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
 	ProviderName  string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
-	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"` // The error or, if the path works, what could not be tested.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`                               // The error or, if the path works, what could not be tested.
+	RolesCommand  string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"` // If a role is missing, the command that grants it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1341,6 +1342,13 @@ func (x *PathCheck) GetProviderName() string {
 func (x *PathCheck) GetMessage() string {
 	if x != nil {
 		return x.Message
+	}
+	return ""
+}
+
+func (x *PathCheck) GetRolesCommand() string {
+	if x != nil {
+		return x.RolesCommand
 	}
 	return ""
 }
@@ -8353,14 +8361,15 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04pick\x18\n" +
 	" \x01(\tR\x04pick\x12\x12\n" +
 	"\x04wait\x18\v \x01(\bR\x04wait\x12/\n" +
-	"\x06checks\x18\f \x03(\v2\x17.g2g.admin.v1.PathCheckR\x06checks\"\x9a\x01\n" +
+	"\x06checks\x18\f \x03(\v2\x17.g2g.admin.v1.PathCheckR\x06checks\"\xbf\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
 	"\vprovider_id\x18\x03 \x01(\tR\n" +
 	"providerId\x12#\n" +
 	"\rprovider_name\x18\x04 \x01(\tR\fproviderName\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"U\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\x12#\n" +
+	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\"U\n" +
 	"\x05Offer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x16\n" +

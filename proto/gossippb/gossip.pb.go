@@ -3799,8 +3799,11 @@ type LookupRequest struct {
 	Subjects []uint64 `protobuf:"fixed64,8,rep,packed,name=subjects,proto3" json:"subjects,omitempty"`
 	// Whether service is the escaped form of a TCP service name with hyphens.
 	ServiceEscaped bool `protobuf:"varint,9,opt,name=service_escaped,json=serviceEscaped,proto3" json:"service_escaped,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// In g2g.find, a role that the member must hold according to the grants of the node that answers
+	// or relays. Older nodes ignore it.
+	Role          string `protobuf:"bytes,10,opt,name=role,proto3" json:"role,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LookupRequest) Reset() {
@@ -3894,6 +3897,13 @@ func (x *LookupRequest) GetServiceEscaped() bool {
 		return x.ServiceEscaped
 	}
 	return false
+}
+
+func (x *LookupRequest) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
 }
 
 // AdmissionRecord is the body of an answer to g2g.list, if the request asked for admissions. The
@@ -4546,7 +4556,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vQueryMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06missed\x18\x03 \x01(\rR\x06missed\"\x9c\x02\n" +
+	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xb0\x02\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
@@ -4558,7 +4568,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"admissions\x18\a \x01(\bR\n" +
 	"admissions\x12\x1a\n" +
 	"\bsubjects\x18\b \x03(\x06R\bsubjects\x12'\n" +
-	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\"\xd4\x02\n" +
+	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\x12\x12\n" +
+	"\x04role\x18\n" +
+	" \x01(\tR\x04role\"\xd4\x02\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +

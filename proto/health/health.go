@@ -37,6 +37,7 @@ const (
 	Forward     Kind = "forward"
 
 	Connecting     Kind = "connecting"
+	Synchronizing  Kind = "synchronizing"
 	NoRelay        Kind = "no_relay"
 	RelayThrottled Kind = "relay_throttled"
 )
@@ -66,6 +67,7 @@ var Classes = []Class{
 	{Stalled, Error, true, "the node is stalled"},
 	{Unreachable, Error, true, "peers cannot connect to the node"},
 	{Connecting, Warning, true, "peers may not be able to call the node yet"},
+	{Synchronizing, Warning, true, "the node is still fetching the grants of roles"},
 	{Isolated, Error, false, "the node is isolated"},
 	{Partitioned, Error, false, "the network may be partitioned"},
 	{DiskFailing, Error, false, "the node cannot write to its disk"},
@@ -95,6 +97,7 @@ type Local struct {
 	DataError    string        // why the samples cannot be read, followed by "; " and the remedy if there is one
 	InboundError string        // why peers cannot connect to the node
 	Connecting   bool          // the node has just started, and probably needs a relay that it does not have yet
+	AwaitsRoles  bool          // an allow list names a role, and the grants are not synchronized yet
 	DiskDelay    time.Duration // duration of a recent or pending write
 	TokenExpiry  time.Time     // when the node's standing token stops admitting nodes
 
@@ -134,6 +137,9 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 	case !local.Stopping:
 		d.heartbeat()
 		d.inbound()
+		if local.AwaitsRoles {
+			d.add(Synchronizing, "allow lists cannot check roles yet", "wait; the node stops waiting for its peers 10 s after it starts")
+		}
 		d.peers()
 		d.expiry()
 		d.backends()

@@ -34,6 +34,8 @@ type Check struct {
 	Name     string    `json:"provider_name"`
 	Message  string    `json:"message"`
 	Advice   string    `json:"advice"` // set by ChecksOf
+
+	RolesCommand string `json:"-"` // grants the role that is missing, if one is; part of the advice
 }
 
 // String returns the cause, the provider and the message.
@@ -51,6 +53,7 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 		c := Check{
 			Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
 			Name: pb.GetProviderName(), Message: strings.Replace(pb.GetMessage(), service+": node "+self, thisNode, 1),
+			RolesCommand: pb.GetRolesCommand(),
 		}
 		c.Advice = c.advice(self, service, forward.GetProtocol())
 		checks = append(checks, c)
@@ -62,6 +65,12 @@ func (c Check) advice(self, service, protocol string) string {
 	name, other, embedded := cmp.Or(c.Name, "the provider"), "grpc", ""
 	if protocol == other {
 		other, embedded = "tcp", " (for a Go service, change Options.Allow)"
+	}
+	switch {
+	case c.RolesCommand != "" && c.Cause == CauseExcluded:
+		return fmt.Sprintf("if you trust %s, run on one of its ancestors that may grant the role: %s", name, c.RolesCommand)
+	case c.RolesCommand != "":
+		return "on an ancestor of this node that may grant the role, run " + c.RolesCommand
 	}
 	switch c.Cause {
 	case CauseNoProvider:

@@ -197,7 +197,9 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader,
 		select {
 		case <-entered:
 			entered = nil
-			announceReady(a, r, reload.log)
+			if r.Node.AwaitRoles(ctx) == nil { // otherwise, the node is stopping
+				announceReady(a, r, reload.log)
+			}
 		case err := <-joined:
 			if joined = nil; err != nil {
 				return errors.Join(err, r.Stop())

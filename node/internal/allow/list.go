@@ -65,6 +65,9 @@ type List struct {
 	roles    []string
 }
 
+// All allows every member.
+var All = List{everyone: true}
+
 // A Source is an allow list as it is configured, which is a config.AllowList.
 type Source interface {
 	IsSet() bool
@@ -108,6 +111,14 @@ func (l List) Roles() []string {
 		return nil
 	}
 	return l.roles
+}
+
+// Accepts returns a clause that names the list's roles, to follow "the allow list" in a denial, or "".
+func (l List) Accepts() string {
+	if len(l.Roles()) == 0 {
+		return ""
+	}
+	return ", which accepts " + RolePrefix + strings.Join(l.roles, " or "+RolePrefix)
 }
 
 // Matches reports whether an entry matches the ID, regardless of evictions.

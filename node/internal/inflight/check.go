@@ -1,19 +1,21 @@
 package inflight
 
-import "github.com/g2g-net/g2g/pki"
+import (
+	"context"
+
+	"github.com/g2g-net/g2g/pki"
+)
 
 // CheckMethod is the method with which a member tests its path to a gRPC service. No application
 // has this method, because the names of protobuf methods cannot contain dots.
 const CheckMethod = "g2g.Check"
 
-// Check returns the denial that [Rule.Begin] would return for a member, or nil. It records nothing.
-func (r *Rule) Check(from pki.Member) error {
+// Check returns the denial that [Rule.Begin] would return for a member, or nil. It counts nothing.
+func (r *Rule) Check(ctx context.Context, from pki.Member) error {
 	r.tracker.mu.Lock()
 	defer r.tracker.mu.Unlock()
-	if c := (&Call{rule: r, peer: from.ID, chain: from.Chain}); !c.allowed() {
-		return r.denial(from.ID).Err()
-	}
-	return nil
+	_, why := r.judgeCaller(ctx, from)
+	return why.Err()
 }
 
 // Refused counts a call of a forward that failed because the provider's allow list denied it.

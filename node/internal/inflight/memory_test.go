@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -37,7 +38,7 @@ func inScene(t *testing.T, ownsHeap bool, f func(s *scene)) {
 		s := &scene{T: t}
 		s.tracker = NewTracker(Config{Window: testWindow, MaxMessage: 4, OwnsHeap: ownsHeap, heap: func(bool) int64 { return s.heap.Load() }})
 		s.tracker.SetMemory(testLimit)
-		s.rule = s.tracker.NewRule(Client, "a.B", func(allow.Member) error { return nil })
+		s.rule = s.tracker.NewRule(Client, "a.B", allow.List{})
 		f(s)
 		for _, end := range s.ends {
 			end()
@@ -60,7 +61,7 @@ func (s *scene) open(calls int, size int64, stalled bool, backlog int) *client {
 	c.conn.Queued(backlog)
 	s.heap.Add(int64(backlog))
 	for range calls {
-		call, err := s.rule.Begin(c.conn, pki.Member{}, func(why *status.Status) {
+		call, err := s.rule.Begin(context.Background(), c.conn, pki.Member{}, func(why *status.Status) {
 			if why.Code() == codes.ResourceExhausted {
 				c.aborted.Add(1)
 				c.calls.Add(-1)

@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"context"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -22,9 +23,6 @@ const (
 
 func (s Side) String() string { return [...]string{"server", "client"}[s] }
 
-// A Check returns nil for the members that a rule allows, as [allow.List.Check] does.
-type Check func(allow.Member) error
-
 // A Rule admits the calls of one route, forward or Go service.
 type Rule struct {
 	tracker *Tracker
@@ -33,15 +31,16 @@ type Rule struct {
 	stats   *stats
 
 	// Guarded by the tracker's lock.
-	check   Check
+	list    allow.List
+	others  []allow.List // see SetAllow
 	calls   map[*Call]struct{}
 	retired bool
 	drained func() // set by Retire until it is called
 }
 
-// NewRule returns a rule for the peers that check accepts. Rules with the same side and service
+// NewRule returns a rule for the peers that list allows. Rules with the same side and service
 // share their statistics, which exist until the last of those rules has retired.
-func (t *Tracker) NewRule(side Side, service string, check Check) *Rule {
+func (t *Tracker) NewRule(side Side, service string, list allow.List) *Rule {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := statsKey{side, service}
@@ -49,21 +48,24 @@ func (t *Tracker) NewRule(side Side, service string, check Check) *Rule {
 		t.stats[key] = &stats{Stats: Stats{Side: side, Service: service}}
 	}
 	t.stats[key].rules++
-	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], check: check, calls: map[*Call]struct{}{}}
+	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], list: list, calls: map[*Call]struct{}{}}
 }
 
 // Begin admits a call that arrived on conn, or returns a status error. A forward passes the zero
 // Member and uses [Call.SetPeer]. The tracker ends the call by calling abort, which must not block.
 // The caller must call [Call.End].
-func (r *Rule) Begin(conn *Conn, from pki.Member, abort func(*status.Status)) (*Call, error) {
+func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, abort func(*status.Status)) (*Call, error) {
 	t, peer := r.tracker, from.ID
 	c := &Call{rule: r, conn: conn, peer: peer, chain: from.Chain, began: time.Now(), abort: abort}
 	t.mu.Lock()
 	r.stats.Calls++
-	if r.side == Server && !c.allowed() {
-		r.stats.fail(codes.PermissionDenied)
-		t.mu.Unlock()
-		return nil, r.Deny(peer)
+	if r.side == Server {
+		var why *status.Status
+		if c.Roles, why = r.judgeCaller(ctx, from); why != nil {
+			r.stats.fail(why.Code())
+			t.mu.Unlock()
+			return nil, r.deny(peer, why)
+		}
 	}
 	if err := r.checkCapacity(peer); err != nil {
 		r.stats.fail(status.Code(err))
@@ -96,12 +98,26 @@ func (r *Rule) checkCapacity(peer pki.ID) error {
 	return nil
 }
 
-// Deny records that the allow list excluded peer, and returns the error for the caller.
+// Deny records that a forward has no other provider than peer, which its allow list excludes, and
+// returns the error for the caller. The peer is zero if the list is empty.
 func (r *Rule) Deny(peer pki.ID) error {
+	r.tracker.mu.Lock()
+	why := r.denial(r.tracker.Provider(peer))
+	r.tracker.mu.Unlock()
+	if why == nil {
+		return status.Errorf(codes.Unavailable, "forward %s: the providers have just changed; try again", r.service)
+	}
+	return r.deny(peer, why)
+}
+
+// deny counts and reports a denial, unless it is temporary, and returns it as an error.
+func (r *Rule) deny(peer pki.ID, why *status.Status) error {
 	t := r.tracker
+	if why.Code() != codes.PermissionDenied {
+		return why.Err()
+	}
 	t.mu.Lock()
 	r.stats.Denied++
-	why := r.denial(peer)
 	t.mu.Unlock()
 	if t.config.Denied != nil {
 		t.config.Denied(r.side, r.service, peer)
@@ -109,27 +125,15 @@ func (r *Rule) Deny(peer pki.ID) error {
 	return why.Err()
 }
 
-// denial says why the rule refuses peer. The caller holds the lock.
-func (r *Rule) denial(peer pki.ID) *status.Status {
-	switch {
-	case !peer.IsZero() && r.check(allow.Member{ID: peer}) == nil:
-		return status.Newf(codes.PermissionDenied, "%s: node %s is in the allow list, but its ID is evicted", r.service, peer)
-	case r.side == Server:
-		return status.Newf(codes.PermissionDenied, "%s: node %s is not in the provider's allow list", r.service, peer)
-	case peer.IsZero():
-		return status.Newf(codes.PermissionDenied, "forward %s: the allow list is empty", r.service)
-	}
-	return status.Newf(codes.PermissionDenied, "forward %s: provider %s is not in the forward's allow list", r.service, peer)
-}
-
 func (r *Rule) removed() *status.Status {
 	return status.Newf(codes.Unavailable, "%s: the route or forward was removed", r.service)
 }
 
-// SetAllow replaces the allow list, and ends the calls in flight that it does not allow.
-func (r *Rule) SetAllow(check Check) {
+// SetAllow replaces the allow list, and ends the calls in flight that it does not allow. If there are
+// other lists, a peer must also pass one of them.
+func (r *Rule) SetAllow(list allow.List, others ...allow.List) {
 	r.tracker.mu.Lock()
-	r.check = check
+	r.list, r.others = list, others
 	denied := condemnDenied(r.calls)
 	r.tracker.mu.Unlock()
 	for _, end := range denied {
@@ -142,13 +146,14 @@ func (r *Rule) SetAllow(check Check) {
 func condemnDenied(calls map[*Call]struct{}) (denied []func()) {
 	for c := range calls {
 		peer := c.peer
-		if peer.IsZero() || c.allowed() {
+		why := c.denial()
+		if why == nil {
 			continue
 		}
-		if abort, ok := c.condemn(c.rule.denial(peer)); ok {
+		if abort, ok := c.condemn(why); ok {
 			denied = append(denied, func() {
 				abort()
-				_ = c.rule.Deny(peer)
+				_ = c.rule.deny(peer, why)
 			})
 		}
 	}

@@ -33,9 +33,13 @@ type Config struct {
 	// OwnsHeap means that nothing but the node allocates in this process; see [Tracker.SetMemory].
 	OwnsHeap bool
 
-	// Identify returns what allow lists need to know about a member. The chain is zero for the
-	// provider of a forward. It may be nil, and must not block.
+	// Identify returns what allow lists need to know about a member. ChainOf returns the chain of an
+	// available peer, which is also what a zero chain stands for. Either may be nil, and neither may block.
 	Identify func(pki.ID, pki.Chain) allow.Member
+	ChainOf  func(pki.ID) pki.Chain
+
+	// Learn applies the grants that a caller presents. It may be nil, and may block.
+	Learn func(ctx context.Context, caller pki.Chain, grants []byte)
 
 	// Denied is called for each call that an allow list refuses or ends. Shed is called when calls
 	// or connections were ended to free memory. Either may be nil, and neither may block.
@@ -67,6 +71,9 @@ func NewTracker(c Config) *Tracker {
 	if c.Identify == nil {
 		c.Identify = func(id pki.ID, _ pki.Chain) allow.Member { return allow.Member{ID: id} }
 	}
+	if c.ChainOf == nil {
+		c.ChainOf = func(pki.ID) pki.Chain { return pki.Chain{} }
+	}
 	if c.Shed == nil {
 		c.Shed = func(int, int) {}
 	}
@@ -82,6 +89,14 @@ func (t *Tracker) Running(side Side) int {
 
 // Provider returns what allow lists need to know about an available peer.
 func (t *Tracker) Provider(id pki.ID) allow.Member { return t.config.Identify(id, pki.Chain{}) }
+
+// Identify calls Config.Identify.
+func (t *Tracker) Identify(id pki.ID, chain pki.Chain) allow.Member {
+	return t.config.Identify(id, chain)
+}
+
+// ChainOf calls Config.ChainOf.
+func (t *Tracker) ChainOf(id pki.ID) pki.Chain { return t.config.ChainOf(id) }
 
 // Recheck ends the calls in flight that their rules no longer allow. Call it when the results of
 // Config.Identify may have changed.
@@ -173,9 +188,10 @@ const (
 
 // A Call is a gRPC call or a tunnel in flight.
 type Call struct {
+	Roles pki.Roles // of the caller, when the call began
+
 	rule    *Rule
 	conn    *Conn
-	chain   pki.Chain // of the caller; zero in a forward
 	began   time.Time
 	abort   func(*status.Status)
 	sending [2]atomic.Int64 // by Direction: when the current send began, in Unix nanoseconds; 0 if none
@@ -185,6 +201,7 @@ type Call struct {
 
 	// Guarded by the tracker's lock.
 	peer    pki.ID
+	chain   pki.Chain // of the peer; kept, because a provider can leave the query order or renew its chain
 	aborted *status.Status
 	timed   bool
 }
@@ -234,21 +251,26 @@ func (c *Call) Connected() {
 func (c *Call) SetPeer(id pki.ID) error {
 	r := c.rule
 	r.tracker.mu.Lock()
-	if c.peer = id; id.IsZero() || c.allowed() {
+	c.peer, c.chain = id, r.tracker.config.ChainOf(id)
+	why := c.denial()
+	if why == nil {
 		r.tracker.mu.Unlock()
 		return nil
 	}
-	abort, ok := c.condemn(r.denial(id))
+	abort, ok := c.condemn(why)
 	r.tracker.mu.Unlock()
 	if ok {
 		abort()
 	}
-	return r.Deny(id)
+	return r.deny(id, why)
 }
 
-// allowed reports whether the rule accepts the call's peer. The caller holds the lock.
-func (c *Call) allowed() bool {
-	return c.rule.check(c.rule.tracker.config.Identify(c.peer, c.chain)) == nil
+// denial says why the rule refuses the call's peer, if it has one, or returns nil. The caller holds the lock.
+func (c *Call) denial() *status.Status {
+	if c.peer.IsZero() {
+		return nil
+	}
+	return c.rule.denial(c.rule.tracker.config.Identify(c.peer, c.chain))
 }
 
 // End records the outcome. It returns err, or the reason if the tracker ended the call.

@@ -28,6 +28,9 @@ const MaxProviders = 8
 
 // A Directory implements [fanout.Directory]. It is safe for concurrent use.
 type Directory struct {
+	// RolesOf returns the roles of a member. Set it before the first lookup.
+	RolesOf func(pki.Chain) pki.Roles
+
 	peers    *overlay.Cache
 	verify   func(pki.Envelope) (*view.Contact, error)
 	admitted AdmissionVerifier
@@ -58,14 +61,14 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 		return r.Sequence, true
 	}}
 	var found []wire.Record
-	if s.Self.Mode == pki.Server && !s.Self.Left && matches(l, s.Self.Contact) {
+	if s.Self.Mode == pki.Server && !s.Self.Left && d.matches(l, s.Self.Contact) {
 		found = append(found, recordOf(s.Self, true))
 	}
-	for _, e := range candidates(s, l) {
+	for _, e := range d.candidates(s, l) {
 		found = append(found, recordOf(e, false))
 	}
 	for _, r := range d.recent.matching(l) {
-		if _, listed := s.Get(r.ID); !listed { // otherwise, the view knows better
+		if _, listed := s.Get(r.ID); !listed && d.matches(l, r.Contact) { // otherwise, the view knows better
 			found = append(found, r)
 		}
 	}
@@ -77,11 +80,11 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 }
 
 // candidates returns the live server-mode peers that match: pinned ones first, the others shuffled.
-func candidates(s *overlay.Snapshot, l wire.Lookup) []overlay.Entry {
+func (d *Directory) candidates(s *overlay.Snapshot, l wire.Lookup) []overlay.Entry {
 	var pinned, others []overlay.Entry
 	for _, e := range s.Entries {
 		switch {
-		case e.State != view.Alive || e.Unreachable || e.Mode != pki.Server || !matches(l, e.Contact):
+		case e.State != view.Alive || e.Unreachable || e.Mode != pki.Server || !d.matches(l, e.Contact):
 		case e.Pinned:
 			pinned = append(pinned, e)
 		default:
@@ -145,7 +148,12 @@ func (d *Directory) read(l wire.Lookup, a fanout.Answer) (wire.Record, bool) {
 		verify = nil
 	}
 	r, err := wire.ParseRecord(a.ID, a.Name, a.Body, verify)
-	return r, err == nil && matches(l, r.Contact)
+	return r, err == nil && d.matches(l, r.Contact)
+}
+
+// matches is like the function of that name, but also requires the role, according to this node's grants.
+func (d *Directory) matches(l wire.Lookup, c *view.Contact) bool {
+	return matches(l, c) && (l.Role == "" || d.RolesOf != nil && d.RolesOf(c.Chain).Has(l.Role))
 }
 
 func matches(l wire.Lookup, c *view.Contact) bool {

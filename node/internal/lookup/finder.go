@@ -122,7 +122,7 @@ func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, er
 		return nil, err
 	}
 	var members []*view.Contact
-	for _, e := range candidates(s, l) {
+	for _, e := range f.directory.candidates(s, l) {
 		if len(members) < MaxProviders {
 			members = append(members, e.Contact)
 		}

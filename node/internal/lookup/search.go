@@ -72,7 +72,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 	for _, e := range s.Entries {
 		known = append(known, e.Contact)
 	}
-	known = slices.DeleteFunc(known, func(c *view.Contact) bool { return !matches(l, c) })
+	known = slices.DeleteFunc(known, func(c *view.Contact) bool { return !f.directory.matches(l, c) })
 	var silent *view.Contact // a match that did not respond
 	var coverage fanout.Coverage
 	for i, stale := 0, 0; i < len(rings) && stale <= maxStale; {

@@ -27,7 +27,7 @@ const (
 )
 
 // key identifies the target of a search.
-func key(l wire.Lookup) string { return fmt.Sprintf("%q %q %q", l.Peer, l.Service, l.Tags) }
+func key(l wire.Lookup) string { return fmt.Sprintf("%q %q %q %q", l.Peer, l.Service, l.Tags, l.Role) }
 
 type ring struct {
 	key  string

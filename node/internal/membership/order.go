@@ -25,6 +25,7 @@ type queryOrder struct {
 	places    []gossip.Place
 	evictedAt map[pki.ID]int64     // of the peers in places that have evaded an eviction; see allow.Member
 	chains    map[pki.ID]pki.Chain // of the peers in places
+	before    map[pki.ID]pki.Chain // the chains of the previous order
 	replaced  chan struct{}        // closed when a newer order is published
 
 	mu      sync.Mutex
@@ -95,8 +96,15 @@ func (s *Self) Order() []gossip.Place { return s.order.now.Load().places }
 // Serving returns the peers that match a service selector, in query order.
 func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().providers(service) }
 
-// ChainOf returns the chain in the member record of a peer in the query order, or the zero chain.
-func (s *Self) ChainOf(id pki.ID) pki.Chain { return s.order.now.Load().chains[id] }
+// ChainOf returns the chain in the member record of a peer in the query order, or the zero chain. The
+// previous order counts too, because a balancer can still pick from it for a moment.
+func (s *Self) ChainOf(id pki.ID) pki.Chain {
+	order := s.order.now.Load()
+	if chain, ok := order.chains[id]; ok {
+		return chain
+	}
+	return order.before[id]
+}
 
 // OrderReplaced returns a channel that is closed when the query order next changes.
 func (s *Self) OrderReplaced() <-chan struct{} { return s.order.now.Load().replaced }
@@ -105,6 +113,7 @@ func (s *Self) OrderReplaced() <-chan struct{} { return s.order.now.Load().repla
 func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	places := machine.Order(now)
 	next, history := newQueryOrder(places), machine.EvictionHistory()
+	next.before = s.order.now.Load().chains
 	learned := s.history.Swap(history) != history
 	for _, p := range places {
 		e := machine.Held(p.ID)

@@ -35,7 +35,7 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 		close(s.rolesSynchronized)
 	}
 	if synchronized || !old.set.IsEmpty() || !next.set.IsEmpty() {
-		s.order.changed = true // so that those who watch the order choose their providers again
+		s.order.changed, s.order.at = true, time.Time{} // so that clients choose their providers again at once
 		if s.Member() != nil {
 			s.RecheckAccess()
 		}
@@ -67,6 +67,14 @@ func (s *Self) RolesOf(chain pki.Chain) pki.Roles {
 	return held
 }
 
+// CurrentRoles is like RolesOf, but returns no roles until RolesSynchronized is true.
+func (s *Self) CurrentRoles(chain pki.Chain) pki.Roles {
+	if !s.RolesSynchronized() {
+		return pki.Roles{}
+	}
+	return s.RolesOf(chain)
+}
+
 // RolesSynchronized reports whether the node has fetched the grants that it missed before it started,
 // or has stopped waiting for them.
 func (s *Self) RolesSynchronized() bool {
@@ -86,7 +94,7 @@ func (s *Self) AwaitRoles(ctx context.Context) error {
 	select {
 	case <-s.rolesSynchronized:
 		return nil
-	case <-s.Life.Done:
+	case <-s.Life.Stopping:
 		return nodeerr.ErrStopped
 	case <-ctx.Done():
 		return ctx.Err()
@@ -105,7 +113,8 @@ func (s *Self) LearnGrants(ctx context.Context, caller pki.Chain, presented []by
 		return
 	}
 	_ = s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { // if that fails, the caller is denied
-		m.TakeCallerGrants(now, caller.Subject().ID(), newer)
-		s.publishRoles(m)
+		if m.TakeCallerGrants(now, caller.Subject().ID(), newer); m.Roles() != s.roles.Load().set {
+			s.publishRoles(m)
+		}
 	})
 }

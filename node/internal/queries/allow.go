@@ -14,6 +14,8 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -75,7 +77,7 @@ func guarded(h fanout.Handler, check func(context.Context) error) fanout.Handler
 // Authorize returns an error unless the sender of a query may run a handler with the given list.
 func (q *Queries) Authorize(ctx context.Context, list config.AllowList) error {
 	if _, everyone := list.IDs(); everyone {
-		return q.AuthorizeSender(SenderFrom(ctx), list, "query "+fanout.NameFrom(ctx))
+		return q.AuthorizeSender(ctx, SenderFrom(ctx), list, "query "+fanout.NameFrom(ctx))
 	}
 	return q.authorizeSigned(ctx, list)
 }
@@ -90,7 +92,7 @@ func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) er
 		return replay.ErrExpired
 	}
 	trigger := "query " + fanout.NameFrom(ctx)
-	if err := q.AuthorizeSender(sender.chain, list, trigger); err != nil { // before it can cause a write
+	if err := q.AuthorizeSender(ctx, sender.chain, list, trigger); err != nil { // before it can cause a write
 		return fmt.Errorf("this handler does not accept queries from %s: %w", sender.chain.Subject().ID().Short(), err)
 	}
 	if !sender.local && !q.awaitCatchUp(ctx, true) {
@@ -100,12 +102,13 @@ func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) er
 	if errors.Is(err, store.ErrNoRoom) {
 		return errors.New("cannot record the query, because this node's disk is full or read-only")
 	}
-	return cmp.Or(err, q.AuthorizeSender(sender.chain, list, trigger))
+	return cmp.Or(err, q.AuthorizeSender(ctx, sender.chain, list, trigger))
 }
 
 // AuthorizeSender returns an error unless the sender of a query or broadcast is still a member, and
-// list allows it. The chain is nil if the sender is not known. trigger describes what it sent.
-func (q *Queries) AuthorizeSender(chain *pki.Chain, list config.AllowList, trigger string) error {
+// list allows it. The chain is nil if the sender is not known. trigger describes what it sent. If the
+// answer depends on a role, it waits for the grants, for at most half of the context's time.
+func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list config.AllowList, trigger string) error {
 	if chain == nil {
 		if _, everyone := list.IDs(); everyone {
 			return nil
@@ -113,6 +116,17 @@ func (q *Queries) AuthorizeSender(chain *pki.Chain, list config.AllowList, trigg
 		return errors.New("the sender is not known")
 	}
 	err := q.Self.Authorize(list, *chain)
+	if errors.Is(err, allow.ErrUnsynchronized) {
+		ctx, cancel := lifecycle.WithinHalf(ctx)
+		defer cancel()
+		if waited := q.Self.AwaitRoles(ctx); errors.Is(waited, nodeerr.ErrStopped) {
+			return waited
+		}
+		err = q.Self.Authorize(list, *chain)
+	}
+	if errors.Is(err, allow.ErrNotListed) {
+		err = fmt.Errorf("%w%s", err, allow.Of(list).Accepts())
+	}
 	if id := chain.Subject().ID(); errors.Is(err, allow.ErrNotListed) || errors.Is(err, allow.ErrEvictedID) {
 		q.reportDenial(id, fmt.Sprintf("%s is not allowed to run a handler for %s: %v", id, trigger, err))
 	}

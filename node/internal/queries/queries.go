@@ -85,6 +85,7 @@ func New(cfg Config) (*Queries, error) {
 	}, func(body []byte, known admissions.Record) (wire.Admission, error) {
 		return q.Self.Member().Gate.Admission(body, known)
 	})
+	directory.RolesOf = q.Self.RolesOf
 	q.Engine = fanout.New(fanout.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,
 		Authenticator: q,

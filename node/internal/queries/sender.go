@@ -30,6 +30,8 @@ type querySender struct {
 
 	// accept passes a signed query through the replay guard, and then repeats its verdict.
 	accept func() error
+
+	rolesOf func(pki.Chain) pki.Roles
 }
 
 // SenderFrom returns the admission chain of a query's sender, given the context of its handler. It
@@ -37,6 +39,12 @@ type querySender struct {
 func SenderFrom(ctx context.Context) *pki.Chain {
 	s, _ := ctx.Value(senderKey{}).(querySender)
 	return s.chain
+}
+
+// SenderRoles returns the present roles of a query's sender, which must be known.
+func SenderRoles(ctx context.Context) pki.Roles {
+	s, _ := ctx.Value(senderKey{}).(querySender)
+	return s.rolesOf(*s.chain)
 }
 
 // CheckSender returns an error if the sender of a query has lost its membership.
@@ -66,6 +74,7 @@ func (q *Queries) Admit(ctx context.Context, d fanout.Delivery) (context.Context
 		identify = q.unsigned
 	}
 	sender, err := identify(ctx, d)
+	sender.rolesOf = q.Self.CurrentRoles
 	sender.accept = sync.OnceValue(func() error {
 		return q.guard().Accept(time.Now(), sender.chain.Subject().ID(), sender.signed.ID, sender.signed.Time)
 	})

@@ -3,6 +3,7 @@ package services
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/g2g-net/g2g/node/admin"
@@ -21,6 +22,9 @@ const maxConcurrentChecks = 8
 func (s *Services) Check(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
 	if _, err := s.Self.Require(); err != nil {
 		return nil, nil, err
+	}
+	if s.AwaitsRoles() {
+		_ = s.Self.AwaitRoles(ctx) // the result reports ctx's error
 	}
 	var p admin.Picture
 	s.Describe(&p)
@@ -53,6 +57,22 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	}
 	tests.Wait()
 	return routes, forwards, ctx.Err()
+}
+
+// rolesCommand implements [proxy.ForwardsConfig.RolesCommand]. The command lists the present roles too,
+// because it replaces them.
+func (s *Services) rolesCommand(member pki.Chain, role string) string {
+	if member.IsZero() {
+		member = s.Self.Member().Chain()
+	}
+	subject, held := member.Subject().ID().String(), s.Self.RolesOf(member)
+	if token, standing := member.StandingToken(); standing {
+		subject = "--token " + token.String()
+	}
+	if held.Has(role) { // the provider does not accept the grant, so another would not help
+		return ""
+	}
+	return "g2g roles set " + subject + " " + strings.Join(append(held.Names(), role), " ")
 }
 
 // peers returns all peers in the view, or none if the node has stopped.

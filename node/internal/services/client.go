@@ -2,13 +2,17 @@ package services
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -17,7 +21,9 @@ import (
 // providers implements [client.Node] and [proxy.Network].
 type providers struct {
 	services *Services
-	forward  *proxy.Selection // restricts the providers; nil for a program's connection
+	forward  *proxy.Selection // restricts the providers; nil for a program's connection without an allow list
+	peer     pki.ID           // if set, the connection is to this peer, whatever it serves
+	list     config.AllowList // of a program's connection
 }
 
 // Order returns the virtual query order.
@@ -29,10 +35,25 @@ func (c providers) OrderReplaced() <-chan struct{} { return c.services.Self.Orde
 // Serving returns the providers that the connection may use.
 func (c providers) Serving(service string) []gossip.Place {
 	places := c.services.Self.Serving(service)
+	if !c.peer.IsZero() {
+		places = c.Order()
+	}
 	if c.forward == nil {
 		return places
 	}
 	return slices.DeleteFunc(slices.Clone(places), func(p gossip.Place) bool { return !c.forward.Keep(p) })
+}
+
+// WhyNone explains why a program's connection has no provider, or returns nil for the usual reason.
+func (c providers) WhyNone(service string) error {
+	accepts := allow.Of(c.list).Accepts()
+	switch {
+	case !c.peer.IsZero():
+		return fmt.Errorf("node %s is not available, or is not in the allow list%s", c.peer, accepts)
+	case c.list.IsSet() && len(c.services.Self.Serving(service)) > 0:
+		return fmt.Errorf("no available provider of %s is in the allow list%s", service, accepts)
+	}
+	return nil
 }
 
 // EvictedID implements [proxy.Network].
@@ -40,7 +61,7 @@ func (c providers) EvictedID(id pki.ID) bool { return c.services.Calls.Provider(
 
 // Connect returns the connection of a forward.
 func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
-	options, err := c.services.dialOptions(&s)
+	options, err := c.services.dialOptions(providers{services: c.services, forward: &s})
 	if err != nil {
 		return nil, err
 	}
@@ -67,9 +88,12 @@ func (c providers) Discover(ctx context.Context, service string, ready func()) {
 	if c.forward != nil {
 		searches = c.forward.Find
 	}
+	if slices.ContainsFunc(searches, func(s proxy.Search) bool { return s.Role != "" }) {
+		_ = c.services.Self.AwaitRoles(ctx) // if ctx has ended, so do the searches
+	}
 	var running, first sync.WaitGroup
 	for _, s := range searches {
-		l := wire.Lookup{Service: s.Service.Service, Tags: pki.TagList(s.Service.Tags)}
+		l := wire.Lookup{Service: s.Service.Service, Tags: pki.TagList(s.Service.Tags), Role: s.Role}
 		if !s.Peer.IsZero() {
 			l.Peer = s.Peer.String()
 		}
@@ -98,9 +122,19 @@ func (c providers) Lend(peer pki.ID, addresses []string, reconnect func()) (clie
 	return lease, nil
 }
 
-// DialOptions returns the options for a program's connection to the providers of a service.
-func (s *Services) DialOptions() ([]grpc.DialOption, error) {
-	options, err := s.dialOptions(nil)
+// DialOptions returns the options for a program's connection to the providers of a service that list
+// allows. If peer is set, the connection is to that peer alone.
+func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.AllowList) ([]grpc.DialOption, error) {
+	c := providers{services: s, peer: peer, list: list}
+	if check := allow.Of(list).Check; list.IsSet() || !peer.IsZero() {
+		c.forward = &proxy.Selection{Find: proxy.Searches(service, list), Allow: check, Keep: func(p gossip.Place) bool {
+			return (peer.IsZero() || p.ID == peer) && check(s.Calls.Provider(p.ID)) == nil
+		}}
+	}
+	if !peer.IsZero() {
+		c.forward.Find = []proxy.Search{{Peer: peer}}
+	}
+	options, err := s.dialOptions(c)
 	if err != nil {
 		return nil, err
 	}
@@ -113,11 +147,20 @@ func (s *Services) countProviders(target string) int {
 	return len(s.Self.Serving(service))
 }
 
-// dialOptions returns the options for a forward's connection, or a program's if forward is nil.
-func (s *Services) dialOptions(forward *proxy.Selection) ([]grpc.DialOption, error) {
+// dialOptions returns the options for a connection to the given providers.
+func (s *Services) dialOptions(c providers) ([]grpc.DialOption, error) {
 	m, err := s.Self.Require()
 	if err != nil {
 		return nil, err
 	}
-	return append(m.Pool.ServiceOptions(), grpc.WithResolvers(client.NewBuilder(providers{s, forward}))), nil
+	var check func(pki.Chain) error
+	if c.forward != nil && c.forward.Allow != nil {
+		check = func(chain pki.Chain) error {
+			if c.forward.Allow(s.Self.Identify(chain.Subject().ID(), chain)) != nil {
+				return errors.New("the allow list does not accept the admission chain in its certificate")
+			}
+			return nil
+		}
+	}
+	return append(m.Pool.ServiceOptions(check), grpc.WithResolvers(client.NewBuilder(c))), nil
 }

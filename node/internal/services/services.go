@@ -96,17 +96,18 @@ func New(cfg Config) *Services {
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone,
-		Identify: s.Self.Identify, Denied: s.reportDenial, Shed: s.reportOverload,
+		Identify: s.Self.Identify, ChainOf: s.Self.ChainOf, Learn: s.Self.LearnGrants, Denied: s.reportDenial, Shed: s.reportOverload,
 	})
 	s.Calls.SetMemory(int64(limits.Memory))
 	for _, name := range s.Registered.Names() {
-		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]).Check)
+		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]))
 	}
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
 		Dial: proxy.Dialer(s.Dial), Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
 		Listen: s.Listen, Network: providers{services: s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
+		RolesCommand: s.rolesCommand,
 	})
 	return s
 }
@@ -149,30 +150,45 @@ func (s *Services) SetAllow(service string, list config.AllowList) error {
 	s.mu.Lock()
 	s.lists[service] = list
 	s.mu.Unlock()
-	s.Rules[service].SetAllow(allow.Of(list).Check)
+	s.Rules[service].SetAllow(allow.Of(list))
 	s.ListsChanged()
 	return nil
 }
 
-// Listed returns the IDs in the allow lists of all routes, forwards, handlers and registered services.
-func (s *Services) Listed() (ids []pki.ID) {
-	add := func(list config.AllowList) {
-		named, _ := list.IDs()
-		ids = append(ids, named...)
-	}
+// allLists returns the allow lists of all routes, forwards, handlers and registered services.
+func (s *Services) allLists() (lists []config.AllowList) {
 	settings := s.Settings()
 	for _, rule := range slices.Concat(settings.Routes, settings.Forwards) {
-		add(rule.Allow)
+		lists = append(lists, rule.Allow)
 	}
 	for _, h := range settings.On {
-		add(h.AllowList())
+		lists = append(lists, h.AllowList())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, list := range s.lists {
-		add(list)
+	return slices.AppendSeq(lists, maps.Values(s.lists))
+}
+
+// Listed returns the IDs in all allow lists.
+func (s *Services) Listed() (ids []pki.ID) {
+	for _, list := range s.allLists() {
+		named, _ := list.IDs()
+		ids = append(ids, named...)
 	}
 	return ids
+}
+
+// AwaitsRoles reports whether an allow list names a role, and the node has not synchronized its grants yet.
+func (s *Services) AwaitsRoles() bool {
+	return !s.Self.RolesSynchronized() && slices.ContainsFunc(s.allLists(), func(l config.AllowList) bool { return len(l.Roles()) > 0 })
+}
+
+// Recheck ends the calls, and then the connections, that the allow lists no longer accept.
+func (s *Services) Recheck() {
+	s.Calls.Recheck()
+	if m := s.Self.Member(); m != nil {
+		m.Registry.CloseDisallowed()
+	}
 }
 
 // Offers returns the services that the node advertises with the given routes, sorted by name.

@@ -9,6 +9,7 @@ import (
 
 // Describe adds the routes, the forwards and their statistics to a snapshot.
 func (s *Services) Describe(p *admin.Picture) {
+	p.AwaitsRoles = s.AwaitsRoles()
 	for _, r := range s.Routes.Status() {
 		p.Routes = append(p.Routes, admin.Rule{Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error})
 	}

@@ -1,0 +1,87 @@
+package inflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Grants is the request header in which a caller presents the grants that give it its roles.
+const Grants = "g2g-grants-bin"
+
+// roleDomain marks the detail of a status from a list that names a role. It must differ from the
+// domain of package refusal, in which released nodes take every reason for a loss of membership.
+const roleDomain = "g2g.roles"
+
+// judgeCaller returns a caller's roles, and why the rule refuses it, or nil. The grants that it presents
+// count too, because they may not have spread yet. The caller holds the lock, which judgeCaller may
+// release for a while.
+func (r *Rule) judgeCaller(ctx context.Context, from pki.Member) (pki.Roles, *status.Status) {
+	t := r.tracker
+	m := t.config.Identify(from.ID, from.Chain)
+	if m.Unsynchronized {
+		return pki.Roles{}, r.denial(m)
+	}
+	why := r.denial(m)
+	if why == nil && !m.Roles.IsZero() {
+		return m.Roles, nil
+	}
+	presented := metadata.ValueFromIncomingContext(ctx, Grants)
+	if len(presented) == 0 || t.config.Learn == nil {
+		return m.Roles, why
+	}
+	t.mu.Unlock()
+	t.config.Learn(ctx, from.Chain, []byte(presented[0]))
+	t.mu.Lock()
+	m = t.config.Identify(from.ID, from.Chain)
+	return m.Roles, r.denial(m)
+}
+
+// denial says why the rule refuses m, or returns nil. The caller holds the lock.
+func (r *Rule) denial(m allow.Member) *status.Status {
+	list := r.list
+	if len(r.others) > 0 && !slices.ContainsFunc(r.others, func(l allow.List) bool { return l.Check(m) == nil }) {
+		list = r.others[0]
+	}
+	var text string
+	code := codes.PermissionDenied
+	switch err := list.Check(m); {
+	case err == nil:
+		return nil
+	case errors.Is(err, allow.ErrUnsynchronized):
+		code, text = codes.Unavailable, fmt.Sprintf("%s: %v", r.service, err)
+	case errors.Is(err, allow.ErrEvictedID):
+		return status.Newf(code, "%s: node %s is in the allow list, but its ID is evicted", r.service, m.ID)
+	case r.side == Server:
+		text = fmt.Sprintf("%s: node %s is not in the provider's allow list%s", r.service, m.ID, list.Accepts())
+	case m.ID.IsZero():
+		return status.Newf(code, "forward %s: the allow list is empty", r.service)
+	default:
+		text = fmt.Sprintf("forward %s: provider %s is not in the forward's allow list%s", r.service, m.ID, list.Accepts())
+	}
+	why := status.New(code, text)
+	if roles := list.Roles(); len(roles) > 0 {
+		info := &errdetails.ErrorInfo{Domain: roleDomain, Reason: "ROLE_REQUIRED", Metadata: map[string]string{"role": roles[0]}}
+		why, _ = why.WithDetails(info) // fails only for OK and for invalid UTF-8
+	}
+	return why
+}
+
+// RequiredRole returns the first role in the allow list that caused err, or "".
+func RequiredRole(err error) string {
+	for _, d := range status.Convert(err).Details() {
+		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetDomain() == roleDomain && pki.CheckName(info.GetMetadata()["role"]) == nil {
+			return info.GetMetadata()["role"]
+		}
+	}
+	return ""
+}
