@@ -27,14 +27,14 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		}
 	}
 	var members api.MembersView
-	var admitted api.AdmissionList
+	var unknown []string
 	err := api.Call(ctx, a, func(node *api.Client) error {
 		p, err := node.Picture(ctx)
 		if err = cmp.Or(err, peerfilter.Check(p, choice.filters)); err == nil {
 			members, err = node.Members(ctx, req)
 		}
 		if err == nil {
-			admitted, err = addRoles(ctx, node, p, members.Peers)
+			unknown, err = addRoles(ctx, node, p, members.Peers)
 		}
 		return err
 	})
@@ -50,8 +50,10 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		return err
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
-	case admitted.Gap != "":
-		return admitted.ReportGaps(a)
+	case len(unknown) > 0 && (peerfilter.UsesRoles(choice.filters) || slices.ContainsFunc(peers, hasRoles)):
+		return &cli.Failure{
+			Why: fmt.Errorf("cannot verify the roles of %s: no member reported their admissions", cli.ListFirst(unknown)), Code: cli.ExitUnreachable,
+		}
 	case len(peers) == 0 && choice.mustMatch:
 		return &cli.Failure{
 			Why: errors.New("no peers match the filter"), Hint: "run g2g peers --all for the full list", Code: cli.ExitNobody,
@@ -61,8 +63,9 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 }
 
 // addRoles sets the roles of the peers. Members report no admission chains with their state, so for
-// those beyond the view it asks the network for its admissions, and returns them.
-func addRoles(ctx context.Context, node *api.Client, p api.Picture, peers []api.PeerView) (list api.AdmissionList, err error) {
+// those beyond the view it asks the network for its admissions. It returns the peers that still lack one.
+func addRoles(ctx context.Context, node *api.Client, p api.Picture, peers []api.PeerView) (unknown []string, err error) {
+	var list api.AdmissionList
 	roles := map[string][]string{p.Self.ID: p.Self.Status.Roles}
 	for _, peer := range p.Peers {
 		roles[peer.ID] = peer.Roles
@@ -74,7 +77,11 @@ func addRoles(ctx context.Context, node *api.Client, p api.Picture, peers []api.
 		roles[m.ID] = m.Roles
 	}
 	for i, peer := range peers {
-		peers[i].Roles = cli.NonNil(roles[peer.ID])
+		if peers[i].Roles = cli.NonNil(roles[peer.ID]); roles[peer.ID] == nil {
+			unknown = append(unknown, peer.Name)
+		}
 	}
-	return list, err
+	return unknown, err
 }
+
+func hasRoles(p api.PeerView) bool { return len(p.Roles) > 0 }

@@ -117,21 +117,23 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 func grantedBy(m api.AdmissionView) string {
 	var signers []string
 	for _, g := range m.Grants {
-		if g.WhyLimited == "" {
+		if g.WhyLimited == "" && g.HasGranted(false) {
 			signers = append(signers, g.Signer())
 		}
 	}
-	switch {
-	case len(signers) == 0 && len(m.Grants) > 0:
-		return "limited; see g2g roles " + m.Label()
-	case len(signers) == 0:
+	if len(signers) == 0 && !m.HasGranted(m.TokenID == "") {
 		return "default for the first member"
 	}
-	return strings.Join(signers, ", ")
+	return cmp.Or(strings.Join(signers, ", "), "limited; see g2g roles "+m.Label())
 }
 
 // writeGrants prints a member's roles and the grants about it.
 func writeGrants(w io.Writer, m api.AdmissionView, format string) error {
+	for i, g := range m.Grants {
+		if m.State == api.StateEvicted || m.State == "expired" {
+			m.Grants[i].WhyLimited = cmp.Or(g.WhyLimited, "the member is "+m.State)
+		}
+	}
 	fields := []cli.Field{
 		{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID}, {Label: "state", Value: m.State},
 		{Label: "roles", Value: cli.List(m.Roles)}, {Label: "may grant", Value: cli.List(m.MayGrant)},

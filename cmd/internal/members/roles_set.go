@@ -171,13 +171,17 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r roleChange, f
 
 func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
 	var now []string
+	subject, holds, mayGrant := result.Name, "holds ", "may grant "
+	if r.token != "" {
+		subject, holds, mayGrant = "token "+result.TokenID, "gives ", "lets its members grant "
+	}
 	if !r.keepRoles {
-		now = append(now, "holds "+cmp.Or(cli.List(r.roles), "no roles"))
+		now = append(now, holds+cmp.Or(cli.List(r.roles), "no roles"))
 	}
 	if !r.keepMayGrant && (r.keepRoles || len(r.mayGrant) > 0) {
-		now = append(now, "may grant "+cmp.Or(cli.List(r.mayGrant), "no roles"))
+		now = append(now, mayGrant+cmp.Or(cli.List(r.mayGrant), "no roles"))
 	}
-	switch subject := cmp.Or(result.Name, "a member of token "+result.TokenID); {
+	switch {
 	case result.Unchanged:
 		a.Note("%s already %s; nothing was changed", subject, strings.Join(now, " and "))
 	case result.DryRun:

@@ -61,9 +61,14 @@ const TagKey = "tag"
 // RoleKey is the key that filters by the roles that the local node has verified.
 const RoleKey = "role"
 
+// UsesRoles reports whether any of the filters selects by role.
+func UsesRoles(filters []Filter) bool {
+	return slices.ContainsFunc(filters, func(f Filter) bool { return f.Key == RoleKey })
+}
+
 // Check returns an error if the node cannot answer one of the filters, which would then match nothing.
 func Check(p api.Picture, filters []Filter) error {
-	if slices.ContainsFunc(filters, func(f Filter) bool { return f.Key == RoleKey }) {
+	if UsesRoles(filters) {
 		return p.RequireRoles()
 	}
 	return nil
