@@ -123,6 +123,7 @@ func TestTopInALocale(t *testing.T) {
 func TestTopFiltersLikePeers(t *testing.T) {
 	s := clitest.FakePicture()
 	s.Peers[0].Tags, s.Peers[0].Serves, s.Peers[0].Group = map[string]string{"zone": "eu"}, []string{"hello.Greeter"}, "A"
+	s.Peers[1].Roles, s.Self.RolesState = []string{"db"}, "synchronized"
 	s.Peers[1].Tags, s.Peers[2].Via = map[string]string{"zone": "us east"}, &adminpb.Relay{Id: clitest.FakeID(2), Name: "node-b"}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
 	row := regexp.MustCompile(`(?m)^[ ▸]\S [a-z ]+ (node-[b-d]) `)
@@ -135,7 +136,7 @@ func TestTopFiltersLikePeers(t *testing.T) {
 	}
 	filters := []string{
 		"state:dead", "mode:server", "reason:silent", "name:*-[bc]", "serves:hello.*", "via:node-b", "tag:zone=eu", "tag:zone",
-		"group:A", "unreachable:true",
+		"group:A", "unreachable:true", "role:db",
 	}
 	for key := range peerfilter.Keys {
 		if !slices.ContainsFunc(filters, func(f string) bool { return strings.HasPrefix(f, key+":") }) {
