@@ -30,7 +30,7 @@ func (m *accessModel) record(done admin.Ruled) {
 	}
 }
 
-// granted applies the rules of docs/reference/roles.md to the recorded grants.
+// granted applies the rules of "Evaluating a chain's roles" in docs/internals/protocol.md to the recorded grants.
 func (m *accessModel) granted(c pki.Chain) (result modelGrant) {
 	last, link := c.Depth()-1, c.Links()[c.Depth()-1]
 	token, standing := c.Token(last)

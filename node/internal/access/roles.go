@@ -120,8 +120,14 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	if target != nil {
 		current, _ = n.explain(n.Granted, target)
 	}
+	self := target != nil && target.id == signer.ID()
+	if self && !req.KeepMayGrant && req.MayGrant.IsZero() {
+		if req.KeepMayGrant = true; req.Roles.IsZero() && !current.MayGrant.IsZero() {
+			p.warn("this node may still grant %s; only an ancestor or the founder key can change that", current.MayGrant)
+		}
+	}
 	want := req.apply(current)
-	if g.Roles, g.MayGrant = want.Roles, want.MayGrant; target != nil && target.id == signer.ID() {
+	if g.Roles, g.MayGrant = want.Roles, want.MayGrant; self {
 		g.Roles, g.MayGrant = want.Roles.Without(n.decision(n.Granted, target).Effect.Roles), pki.Roles{}
 	}
 	if !own.IsZero() {

@@ -81,6 +81,23 @@ func TestGrantsWithoutAuthority(t *testing.T) {
 	}
 }
 
+func TestMemberGivesItselfARole(t *testing.T) {
+	w, root := newWorld(t)
+	ops := w.admit(root, "ops", 1)
+	w.setRoles(root, ops, "", "web")
+	for _, m := range []*member{root, ops} {
+		for _, held := range []string{"web", "", "web"} {
+			w.setRoles(m, m, held, "")
+			w.wantRoles("by its own grant", m, held)
+		}
+	}
+	if _, err := w.trySetRoles(root, RoleRequest{Peer: ops.ID(), KeepMayGrant: true}); !errors.Is(err, ErrNotAbove) {
+		t.Errorf("a removal without effect returns %v", err)
+	}
+	w.setRoles(root, ops, "", "")
+	w.wantRoles("once it may not grant it", ops, "")
+}
+
 func TestLinkThatNamesAnothersToken(t *testing.T) {
 	w, root := newWorld(t)
 	rogue, honest := w.admit(root, "rogue", 1), w.admit(root, "honest", 2)
