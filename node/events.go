@@ -119,6 +119,15 @@ func (n *Node) AuthorizeBroadcast(e Event, allow config.AllowList) error {
 	return n.queries.AuthorizeSender(context.Background(), e.sender, allow, "broadcast "+e.Broadcast)
 }
 
+// SenderRoles returns the roles that the sender of a broadcast holds now, even if it is not in the view.
+// Like [Caller].Roles, it is empty until a node that has just started has synchronized its grants.
+func (n *Node) SenderRoles(e Event) pki.Roles {
+	if e.sender == nil {
+		return pki.Roles{}
+	}
+	return n.self.CurrentRoles(*e.sender)
+}
+
 // RestoreEvent returns a broadcast event that was stored together with its [Event.SenderChain], in
 // a form that [Node.CheckSender] can check. It blocks until the node has joined a network and
 // fetched the evictions that it missed. It returns [ErrInvalid] unless the chain admits e.Peer to
