@@ -262,7 +262,7 @@ func (c Config) Warnings() (warnings []string) {
 // Matches reports whether h should run for an event. The kind argument is the event's kind, and id
 // is the ID of the node that the event is about. If the event is a broadcast, pass the broadcast's
 // name in the broadcast argument and the sender's ID in id. For other events, leave broadcast
-// empty.
+// empty. Entries of the form role:NAME match no one here; see [AllowList.Roles].
 func (h Handler) Matches(kind, broadcast, id string) bool {
 	subscribed := h.Subscribes(kind) || broadcast != "" && h.Subscribes(broadcastKind+":"+broadcast)
 	peer, _ := pki.ParseID(id) // no list holds the zero ID

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"log/slog"
 	"slices"
@@ -40,6 +41,8 @@ type handlerNode interface {
 	SetQueryHandlers(allow map[string]config.AllowList, h fanout.Handler) error
 	AuthorizeBroadcast(e node.Event, allow config.AllowList) error
 	AuthorizeQuery(ctx context.Context, allow config.AllowList) error
+	AwaitRoles(ctx context.Context) error
+	SenderRoles(e node.Event) pki.Roles
 	HandlerFailed(detail string, more ...any)
 }
 
@@ -156,6 +159,9 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 			case e.Kind == node.EventGap:
 				h.node.HandlerFailed("handlers missed some events: " + e.Detail)
 			case !isMemberEvent(e):
+				if e.Broadcast == "" && e.Roles.IsZero() && slices.ContainsFunc(entries, (*handler).namesRoles) {
+					e.Roles = h.subject(e).Roles // events from outside the gossip protocol lack them
+				}
 				entries = entriesFor(entries, e)
 				if stale && len(entries) > 0 {
 					reconcile() // keeps the order of the two events
@@ -196,8 +202,11 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 		return
 	}
 	for _, entry := range entries {
-		// The list is also checked here, so that a member that it refuses cannot fill the queue.
-		if e.Broadcast == "" || h.node.AuthorizeBroadcast(e, entry.AllowList()) == nil {
+		var err error
+		if e.Broadcast != "" { // the list is also checked here, so that a member that it refuses cannot fill the queue
+			err = h.node.AuthorizeBroadcast(e, entry.AllowList())
+		}
+		if err == nil || errors.Is(err, node.ErrStopped) { // if it stopped before it had the grants, its next start decides
 			h.push(&job{entry: entry, event: e, senderChain: e.SenderChain(), subject: subject})
 		}
 	}

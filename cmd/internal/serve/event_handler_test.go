@@ -78,6 +78,9 @@ func (n *fakeNode) Tags() map[string]string {
 }
 func (n *fakeNode) Info() node.Info { return node.Info{Name: "self"} }
 
+func (n *fakeNode) AwaitRoles(context.Context) error   { return nil }
+func (n *fakeNode) SenderRoles(e node.Event) pki.Roles { return e.Roles }
+
 func (n *fakeNode) Reload(context.Context, config.Config) error { return nil }
 
 func (n *fakeNode) SetQueryHandlers(lists map[string]config.AllowList, _ fanout.Handler) error {

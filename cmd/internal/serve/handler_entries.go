@@ -16,8 +16,16 @@ import (
 type handler struct {
 	config.Handler
 	*backlog
-	listed func(pki.ID) bool // selects the peers that events are about; senders are authorized by the node
+	listed func(pki.ID) bool // by an entry other than a role
+	roles  []string
 }
+
+// selects reports whether the handler runs for events about a peer. Senders are authorized by the node.
+func (h *handler) selects(id pki.ID, roles pki.Roles) bool {
+	return h.listed(id) || slices.ContainsFunc(h.roles, roles.Has)
+}
+
+func (h *handler) namesRoles() bool { return len(h.roles) > 0 }
 
 // A backlog is the state that all versions of an entry share. It is guarded by handlers.mu.
 type backlog struct {
@@ -39,13 +47,14 @@ func (h *handler) wants(e node.Event) bool {
 	if h != nil && e.Broadcast != "" {
 		return h.Subscribes(e.Kind) || h.Subscribes(e.Kind+":"+e.Broadcast)
 	}
-	return h != nil && h.Subscribes(e.Kind) && h.listed(e.Peer)
+	return h != nil && h.Subscribes(e.Kind) && h.selects(e.Peer, e.Roles)
 }
 
 // wantsChange is like wants for a job that holds a member change.
 func (h *handler) wantsChange(j *job) bool {
-	return h != nil && (j.only == nil || j.only == h.backlog) && h.receives(j.change.Kind) && h.listed(j.change.Member.ID) &&
-		(j.change.Reason != roster.Recovered || h.receives(roster.Late))
+	c := j.change
+	return h != nil && (j.only == nil || j.only == h.backlog) && h.receives(c.Kind) && h.selects(c.Member.ID, c.Member.Roles) &&
+		(c.Reason != roster.Recovered || h.receives(roster.Late)) && (c.Reason != roster.Roles || !h.selects(c.Member.ID, c.Other))
 }
 
 func (h *handler) watchesMembers() bool { return slices.ContainsFunc(roster.Kinds(), h.receives) }
@@ -107,7 +116,7 @@ func (h *handlers) configure(on []config.Handler) {
 func nextEntries(old []*handler, on []config.Handler) []*handler {
 	entries := make([]*handler, len(on))
 	for i, c := range on {
-		entries[i] = &handler{Handler: c, listed: c.AllowList().Matcher()}
+		entries[i] = &handler{Handler: c, listed: c.AllowList().Matcher(), roles: c.AllowList().Roles()}
 	}
 	for _, entry := range old {
 		entry.current = nil

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -53,17 +54,18 @@ func (h *handlers) newProgram(entry *handler, kind, input string, variables ...s
 // and tags, separated by tabs.
 func (h *handlers) memberProgram(entry *handler, kind string, members []roster.Member) *program {
 	var lines strings.Builder
-	ids := make([]string, len(members))
+	ids, roles := make([]string, len(members)), make([]string, len(members))
 	for i, m := range members {
 		fmt.Fprintf(&lines, "%s\t%s\t%s\t%s\n", m.Name, m.Address, pki.TagMap(m.Tags)["role"], strings.Join(m.Tags, ","))
-		ids[i] = m.ID.String()
+		ids[i], roles[i] = m.ID.String(), cmp.Or(m.Roles.String(), "-")
 	}
-	return h.newProgram(entry, kind, lines.String(), "G2G_EVENT_IDS="+strings.Join(ids, " "))
+	return h.newProgram(entry, kind, lines.String(), "G2G_EVENT_IDS="+strings.Join(ids, " "), "G2G_EVENT_ROLES="+strings.Join(roles, " "))
 }
 
 func (h *handlers) broadcastProgram(entry *handler, e node.Event) *program {
 	return h.newProgram(entry, e.Kind, withNewline(e.Payload), "SERF_USER_EVENT="+e.Broadcast,
-		fmt.Sprintf("SERF_USER_LTIME=%d", e.Number), "G2G_EVENT_NAME="+e.Broadcast, "G2G_EVENT_FROM="+e.Peer.String())
+		fmt.Sprintf("SERF_USER_LTIME=%d", e.Number), "G2G_EVENT_NAME="+e.Broadcast, "G2G_EVENT_FROM="+e.Peer.String(),
+		"G2G_EVENT_ROLES="+h.node.SenderRoles(e).String())
 }
 
 // withNewline terminates a nonempty payload with the newline that a shell's read command needs.

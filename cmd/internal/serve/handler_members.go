@@ -28,7 +28,7 @@ func (h *handlers) reconcile() {
 		}
 	}
 	h.mu.Unlock()
-	if waiting >= maxQueued || !h.readMembers() {
+	if waiting >= maxQueued || h.awaitsRoles() || !h.readMembers() {
 		return
 	}
 	for _, m := range h.members {
@@ -36,6 +36,15 @@ func (h *handlers) reconcile() {
 	}
 	h.queueChanges(slices.AppendSeq(slices.Clip(h.members), maps.Values(h.removed)))
 	clear(h.removed)
+}
+
+// awaitsRoles reports whether a handler for member events names a role, while the node may still have
+// grants that were replaced before it started.
+func (h *handlers) awaitsRoles() bool {
+	ctx, cancel := context.WithTimeout(h.ctx, eventDelay)
+	defer cancel()
+	return slices.ContainsFunc(h.currentEntries(), func(entry *handler) bool { return entry.namesRoles() && entry.watchesMembers() }) &&
+		h.node.AwaitRoles(ctx) != nil
 }
 
 // queueChanges queues the live members for each new or changed entry, and then for all entries the
@@ -91,7 +100,7 @@ func (h *handlers) readMembers() bool {
 	h.members, h.observedAt = make([]roster.Member, len(peers)), time.Now()
 	for i, p := range peers {
 		m := roster.Member{
-			ID: p.ID, Name: p.Name, Address: noAddress, Tags: pki.TagList(p.Tags), State: roster.Kind(p.State),
+			ID: p.ID, Name: p.Name, Address: noAddress, Tags: pki.TagList(p.Tags), Roles: p.Roles, State: roster.Kind(p.State),
 		}
 		if len(p.Addresses) > 0 {
 			m.Address, _, _ = net.SplitHostPort(p.Addresses[0])
@@ -109,7 +118,7 @@ func (h *handlers) subject(e node.Event) roster.Member {
 	if i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID == e.Peer }); i >= 0 {
 		return h.members[i]
 	}
-	return roster.Member{ID: e.Peer, Name: e.Name, Address: noAddress}
+	return roster.Member{ID: e.Peer, Name: e.Name, Address: noAddress, Roles: e.Roles}
 }
 
 // runChanges runs the handlers for a batch of member changes, and keeps the journal.

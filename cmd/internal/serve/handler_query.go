@@ -57,7 +57,7 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 		fmt.Sprintf("SERF_QUERY_LTIME=%d", time.Now().UnixMilli()))
 	p.answer, p.answerStderr = &headBuffer{limit: fanout.MaxAnswer + 1}, h.serf != nil
 	if sender, ok := node.SenderFrom(ctx); ok {
-		p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String())
+		p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String(), "G2G_EVENT_ROLES="+sender.Roles.String())
 	}
 	err = h.execute(ctx, p)
 	h.logResult(p, "query:"+name, err)

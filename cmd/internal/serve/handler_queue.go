@@ -15,6 +15,9 @@ import (
 // maxQueued is the number of events that can wait for one handler. It is also the size of a batch.
 const maxQueued = 256
 
+// maxBatchRoles ends a batch before G2G_EVENT_ROLES is too long for an environment variable, in bytes.
+const maxBatchRoles = 16 << 10
+
 // A queue holds jobs that run one at a time, in order. A job stays in it until it has finished.
 type queue struct {
 	jobs    []*job
@@ -116,14 +119,16 @@ func (h *handlers) wake(q *queue) {
 func (h *handlers) nextBatch(q *queue) (batch []*job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	roles := 0
 	for _, j := range q.jobs {
 		if h.restoring && j.isBroadcast() {
 			continue
 		}
-		if h.ctx.Err() != nil || len(batch) == maxQueued || len(batch) > 0 && !batch[0].batchesWith(j) {
+		if h.ctx.Err() != nil || len(batch) == maxQueued || roles > maxBatchRoles || len(batch) > 0 && !batch[0].batchesWith(j) {
 			break
 		}
 		batch, j.taken = append(batch, j), true
+		roles += len(j.change.Member.Roles.String()) + len(j.subject.Roles.String())
 	}
 	q.working = batch != nil
 	return batch

@@ -46,7 +46,7 @@ func (s *serfMode) members(ctx context.Context, peers []node.Peer) ([]node.Peer,
 	}
 	c := p.Gossip.Contact
 	peers = append(peers, node.Peer{
-		ID: c.ID, Name: c.Name, Mode: c.Mode, State: node.StateAlive, Addresses: c.Addresses, Tags: pki.TagMap(c.Tags),
+		ID: c.ID, Name: c.Name, Mode: c.Mode, State: node.StateAlive, Addresses: c.Addresses, Tags: pki.TagMap(c.Tags), Roles: p.Gossip.Roles,
 	})
 	peers = slices.DeleteFunc(peers, func(p node.Peer) bool { return p.Mode == pki.Client })
 	var names []string

@@ -56,6 +56,7 @@ type savedMember struct {
 	Address string      `json:"address"`
 	Tags    []string    `json:"tags,omitempty"`
 	State   roster.Kind `json:"state"`
+	Roles   []string    `json:"roles,omitempty"`
 }
 
 type savedBroadcast struct {
@@ -157,7 +158,8 @@ func (h *handlers) loadState() {
 	h.journal = roster.Journal{}
 	for _, m := range members {
 		if id, err := pki.ParseID(m.ID); err == nil {
-			h.journal[id] = roster.Member{ID: id, Name: m.Name, Address: m.Address, Tags: m.Tags, State: m.State}
+			roles, _ := pki.NewRoles(m.Roles...) // none if they are invalid
+			h.journal[id] = roster.Member{ID: id, Name: m.Name, Address: m.Address, Tags: m.Tags, Roles: roles, State: m.State}
 		}
 	}
 
@@ -217,7 +219,7 @@ func (h *handlers) restoreBroadcasts() {
 	h.mu.Unlock()
 	for _, j := range jobs {
 		e, err := h.node.RestoreEvent(h.ctx, j.event, j.senderChain)
-		if h.ctx.Err() != nil || errors.Is(err, node.ErrStopped) {
+		if h.ctx.Err() != nil || errors.Is(err, node.ErrStopped) || h.node.AwaitRoles(h.ctx) != nil {
 			return
 		}
 		h.mu.Lock()
@@ -269,7 +271,7 @@ func (h *handlers) saveJournal() {
 	h.mu.Lock()
 	for _, id := range slices.SortedFunc(maps.Keys(h.journal), pki.ID.Compare) {
 		m := h.journal[id]
-		members = append(members, savedMember{id.String(), m.Name, m.Address, m.Tags, m.State})
+		members = append(members, savedMember{id.String(), m.Name, m.Address, m.Tags, m.State, m.Roles.Names()})
 	}
 	h.mu.Unlock()
 	_ = h.save(f, members) // logged; handlers must also run while the disk is full

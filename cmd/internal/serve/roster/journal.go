@@ -18,7 +18,9 @@ func (j Journal) Finish(c Change) {
 	case Forgotten:
 		delete(j, c.Member.ID)
 	case Dead, Left, Evicted:
-		j[c.Member.ID] = c.Member
+		if c.Reason != Roles { // otherwise, the member is still in the lists of other handlers
+			j[c.Member.ID] = c.Member
+		}
 	case Alive, Late, Tags:
 	}
 }

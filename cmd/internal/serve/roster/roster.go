@@ -42,6 +42,7 @@ const (
 	Missing   Reason = "missing"   // Left: the node no longer lists a member that was alive
 	Namesake  Reason = "namesake"  // Alive: another member with the same name was removed
 	Recovered Reason = "recovered" // Alive: undoes a Late, so it is only for handlers of Late
+	Roles     Reason = "roles"     // Left, then Alive: only for handlers that select the member with Member.Roles but not Other
 )
 
 const (
@@ -58,15 +59,17 @@ type Member struct {
 	Name    string
 	Address string   // without the port; "-" if the member has none
 	Tags    []string // sorted key=value pairs
+	Roles   pki.Roles
 	State   Kind
 }
 
-// A Change is one member event. A removal carries the name, address and tags that were last
+// A Change is one member event. A removal carries the name, address, tags and roles that were last
 // reported for the member, so that a handler finds the entry that it added.
 type Change struct {
 	Kind   Kind
 	Reason Reason
 	Member Member
+	Other  pki.Roles // for the reason Roles, the member's roles on the other side of the change
 }
 
 // A Tracker remembers what was last reported about each member.
@@ -158,10 +161,18 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 	switch {
 	case state.live() && (old.Name != m.Name || old.Address != m.Address):
 		old.State, state = Left, Alive
-		changes = append(changes, Change{Left, Moved, old}, Change{Alive, Moved, m})
+		changes = append(changes, Change{Kind: Left, Reason: Moved, Member: old}, Change{Kind: Alive, Reason: Moved, Member: m})
 	case !state.live() || restored:
+		if state.live() && old.Roles != m.Roles {
+			changes = append(changes, Change{Left, Roles, old, m.Roles})
+		}
 		state = Alive
 		changes = append(changes, Change{Kind: Alive, Member: m})
+	case old.Roles != m.Roles:
+		changes = append(changes, Change{Left, Roles, old, m.Roles}, Change{Alive, Roles, m, old.Roles})
+		if state == Late && m.State == Late {
+			changes = append(changes, Change{Late, Roles, m, old.Roles})
+		}
 	}
 	if !slices.Equal(old.Tags, m.Tags) {
 		changes = append(changes, Change{Kind: Tags, Member: m})
@@ -171,7 +182,7 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 	case m.State == Late:
 		changes = append(changes, Change{Kind: Late, Member: m})
 	default:
-		changes = append(changes, Change{Alive, Recovered, m})
+		changes = append(changes, Change{Kind: Alive, Reason: Recovered, Member: m})
 	}
 	return changes
 }
@@ -186,10 +197,10 @@ func (t *Tracker) absent(now time.Time, r *record) []Change {
 		return nil
 	case r.State.live():
 		r.State, r.keepUntil = Left, now.Add(forgetDelay)
-		return []Change{{Left, Missing, r.Member}}
+		return []Change{{Kind: Left, Reason: Missing, Member: r.Member}}
 	}
 	delete(t.reported, r.ID)
-	return []Change{{Forgotten, Reason(r.State), r.Member}}
+	return []Change{{Kind: Forgotten, Reason: Reason(r.State), Member: r.Member}}
 }
 
 // protectNamesakes announces a live member again if the changes remove another member with its
@@ -199,30 +210,33 @@ func (t *Tracker) protectNamesakes(changes []Change) []Change {
 		id   pki.ID
 		kind Kind
 	}
-	removed, late, sent := map[string]bool{}, map[string]bool{}, map[event]Reason{}
+	removed, late, sent := map[string][]pki.ID{}, map[string]bool{}, map[event]Reason{}
 	for _, c := range changes {
-		sent[event{c.Member.ID, c.Kind}] = c.Reason
+		if c.Reason != Roles { // which only some handlers receive
+			sent[event{c.Member.ID, c.Kind}] = c.Reason
+		}
 		switch {
 		case c.Kind == Alive || c.Kind == Tags || !t.handled(c.Kind):
 		case c.Kind == Late:
 			late[c.Member.Name] = true
 		default:
-			removed[c.Member.Name] = true
+			removed[c.Member.Name] = append(removed[c.Member.Name], c.Member.ID)
 		}
 	}
 	announce := func(r *record) bool { return r.State.live() && !r.restored }
 	for _, r := range t.reported {
-		if reason, ok := sent[event{r.ID, Alive}]; !announce(r) || !removed[r.Name] || ok && reason != Recovered {
+		hit := slices.ContainsFunc(removed[r.Name], func(id pki.ID) bool { return id != r.ID })
+		if reason, ok := sent[event{r.ID, Alive}]; !announce(r) || !hit || ok && reason != Recovered {
 			continue
 		}
-		changes = append(changes, Change{Alive, Namesake, r.Member})
+		changes = append(changes, Change{Kind: Alive, Reason: Namesake, Member: r.Member})
 		if _, ok := sent[event{r.ID, Late}]; !ok && r.State == Late {
 			changes, late[r.Name] = append(changes, Change{Kind: Late, Member: r.Member}), true
 		}
 	}
 	for _, r := range t.reported {
 		if announce(r) && r.State == Alive && late[r.Name] && sent[event{r.ID, Alive}] != Recovered {
-			changes = append(changes, Change{Alive, Recovered, r.Member})
+			changes = append(changes, Change{Kind: Alive, Reason: Recovered, Member: r.Member})
 		}
 	}
 	return changes

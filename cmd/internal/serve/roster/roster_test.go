@@ -61,10 +61,25 @@ type lists struct {
 	byID      map[pki.ID]Member // mirrors every peer with its state
 	byName    map[string]string // adds a name if it is absent, and deletes by name
 	responses map[string]bool   // like byName, but also deletes late members
+	web       map[string]bool   // like byName, but only of the members with that role
 }
 
 func (l lists) apply(c Change) {
 	m := c.Member
+	if m.Roles.Has("web") && !c.Other.Has("web") {
+		switch c.Kind {
+		case Alive:
+			if c.Reason != Recovered {
+				l.web[m.Name] = true
+			}
+		case Dead, Left, Evicted, Forgotten:
+			delete(l.web, m.Name)
+		}
+	}
+	if c.Reason == Roles {
+		return
+	}
+	m.Roles = pki.Roles{}
 	switch c.Kind {
 	case Alive:
 		if l.byName[m.Name] == "" && c.Reason != Recovered {
@@ -87,7 +102,12 @@ func (l lists) apply(c Change) {
 
 func (l lists) check(peers map[pki.ID]Member) error {
 	addresses, responses := map[string][]string{}, map[string]bool{}
+	web := map[string]bool{}
 	for id, m := range peers {
+		if m.State.live() && m.Roles.Has("web") {
+			web[m.Name] = true
+		}
+		m.Roles = pki.Roles{}
 		got := l.byID[id]
 		if got.State != m.State || m.State.live() && fmt.Sprint(got) != fmt.Sprint(m) {
 			return fmt.Errorf("the list by ID has %v, want %v", got, m)
@@ -104,7 +124,7 @@ func (l lists) check(peers map[pki.ID]Member) error {
 			return fmt.Errorf("the list by name has %s at %s, want one of %v", name, address, addresses[name])
 		}
 	}
-	if len(l.byID) != len(peers) || len(l.byName) != len(addresses) || !maps.Equal(l.responses, responses) {
+	if len(l.byID) != len(peers) || len(l.byName) != len(addresses) || !maps.Equal(l.responses, responses) || !maps.Equal(l.web, web) {
 		return fmt.Errorf("the lists are %v, but the peers are %v", l, peers)
 	}
 	return nil
@@ -115,7 +135,7 @@ func TestListsConverge(t *testing.T) {
 	for seed := range uint64(1000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		now, peers := time.Unix(0, 0), map[pki.ID]Member{}
-		l := lists{map[pki.ID]Member{}, map[string]string{}, map[string]bool{}}
+		l := lists{map[pki.ID]Member{}, map[string]string{}, map[string]bool{}, map[string]bool{}}
 		journal, disk := Journal{}, Journal{}
 		handled := func(Kind) bool { return true }
 		tracker := NewTracker(journal, handled)
@@ -146,7 +166,9 @@ func TestListsConverge(t *testing.T) {
 			if !ok {
 				m = Member{ID: id, Name: pick("a", "b", "c"), Address: "1", State: Alive}
 			}
-			switch random.IntN(8) {
+			switch random.IntN(10) {
+			case 8, 9:
+				m.Roles, _ = pki.NewRoles(strings.Fields(pick("", "web", "db", "db web"))...)
 			case 0:
 				m.Name = pick("a", "b", "c")
 			case 1:
