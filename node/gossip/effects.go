@@ -17,7 +17,7 @@ type Effects struct {
 	Sends   []Send
 	Visits  []Visit
 	Trust   bool // Machine.Trust has changed
-	Roles   bool // Machine.Roles, Machine.RolesSynchronized or this node's chain has changed
+	Roles   bool // Machine.Roles, Machine.RolesSynchronized or a member's chain has changed
 	Order   bool // Machine.Order has changed
 	Links   bool // the active peers have changed, or a dead peer has sent a heartbeat
 	Notices []Notice

@@ -84,6 +84,9 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if before == nil || moved || !slices.Equal(before.Serves, c.Serves) || !slices.Equal(before.Offers, c.Offers) {
 		m.distances.ContactsChanged() // the order has the same peers, but their details differ
 	}
+	if before != nil && before.Chain.Hash() != c.Chain.Hash() && !m.grants.Set().IsEmpty() {
+		m.effects.Roles = true // its streams may depend on the roles of its previous token
+	}
 	changed := before != nil && before.Mode != c.Mode
 	if before != nil && !slices.Equal(before.Tags, c.Tags) {
 		m.distances.ContactsChanged()

@@ -48,7 +48,7 @@ func (s *Self) Identify(id pki.ID, chain pki.Chain) allow.Member {
 		member.EvictedAt, member.Roles = order.evictedAt[id], s.RolesOf(order.chains[id])
 		return member
 	}
-	member.EvictedAt, member.Roles = s.history.Load().EvictedAt(id, chain), s.RolesOf(chain)
+	member.EvictedAt, member.Roles = s.history.Load().EvictedAt(id, chain), s.remainingRoles(id, chain)
 	// This node trusts itself and its ancestors, so their evictions count without proof.
 	if m, set := s.Member(), s.Trust().Rulings; m != nil && set.Names(id) {
 		if e, ok := errors.AsType[*pki.Eviction](set.JudgeSender(m.Chain(), chain)); ok {

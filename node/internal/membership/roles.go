@@ -21,13 +21,20 @@ type publishedRoles struct {
 	set *roles.Set
 	own []byte // see OwnGrants
 
+	standing map[pki.ID]pki.Chain // the latest chains of the peers that joined with a standing token
+
 	mu      sync.RWMutex
 	byChain map[[sha256.Size]byte]pki.Roles
 }
 
 // publishRoles replaces the grants, and ends the calls that they no longer allow.
 func (s *Self) publishRoles(machine *gossip.Machine) {
-	next := &publishedRoles{set: machine.Roles(), byChain: map[[sha256.Size]byte]pki.Roles{}}
+	next := &publishedRoles{set: machine.Roles(), byChain: map[[sha256.Size]byte]pki.Roles{}, standing: map[pki.ID]pki.Chain{}}
+	for _, e := range machine.Entries() {
+		if _, ok := e.Chain.StandingToken(); ok {
+			next.standing[e.ID] = e.Chain
+		}
+	}
 	next.own = wire.EncodeOwnGrants(next.set, machine.Contact().Chain)
 	old := s.roles.Swap(next)
 	synchronized := machine.RolesSynchronized() && !s.RolesSynchronized()
@@ -64,6 +71,16 @@ func (s *Self) RolesOf(chain pki.Chain) pki.Roles {
 		clear(p.byChain)
 	}
 	p.byChain[chain.Hash()] = held
+	return held
+}
+
+// remainingRoles is like RolesOf, but omits the roles that the member lacks with the standing token that
+// it has since switched to. Otherwise, no change of that token's roles would end its older streams.
+func (s *Self) remainingRoles(id pki.ID, chain pki.Chain) pki.Roles {
+	held := s.RolesOf(chain)
+	if latest, ok := s.roles.Load().standing[id]; ok && latest.IssuedAt() > chain.IssuedAt() {
+		return held.Intersect(s.RolesOf(latest))
+	}
 	return held
 }
 
