@@ -55,7 +55,9 @@ run the same demo again.
 
 Nodes are assigned to simulated regions in round-robin order: node-1 to region-1, node-2 to
 region-2, and so on. The round-trip time is 1 ms within a region and 8 to 240 ms between regions.
-node-1 makes five calls a second to the service demo.Greeter, which node-2 to node-4 provide.`,
+node-1 makes five calls a second to the service demo.Greeter, which node-2 to node-4 provide.
+The caller needs the role frontend, and the providers the role greeter. To take a role away, run
+"g2g roles set node-2 --none" with the --dir flag of node-1.`,
 		Example: "  g2g demo\n  g2g demo --headless --nodes 8 --regions 3 --seed 7\n  g2g peers --dir DIR      # in another terminal\n  g2g demo cut node-2",
 		Args:    cli.ExactArgs(0),
 	}
@@ -156,8 +158,8 @@ func (d *demo) start(ctx context.Context, n int, headless bool) error {
 			return err
 		}
 	}
-	if headless {
-		return nil
+	if err := d.grantRoles(ctx); err != nil || headless {
+		return err
 	}
 	p.Step("waiting for %s to measure RTTs to its peers", d.nodes[0].name)
 	return d.measured(ctx)

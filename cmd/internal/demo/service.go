@@ -16,13 +16,18 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
 )
 
 const (
 	demoService   = "demo.Greeter"
 	demoProviders = 3                      // the nodes after the first provide the service
 	callInterval  = 200 * time.Millisecond // between the first node's calls to the service
+
+	callerRole   = "frontend" // of the first node
+	providerRole = "greeter"
 )
 
 // provides reports whether a node has a backend for the demo service.
@@ -36,12 +41,27 @@ func (d *demo) configOf(node *demoNode) config.Config {
 	c := demoConfig(node.name)
 	c.Tags = []string{"region=" + fmt.Sprint(d.net.region(node.index)+1)}
 	if node.index == 0 && d.size > 1 { // a forward does not call its own node
-		c.Forwards = []config.Passage{{Service: demoService, Address: "127.0.0.1:0"}}
+		c.Forwards = []config.Passage{{Service: demoService, Address: "127.0.0.1:0", Allow: config.Allow("role:" + providerRole)}}
 	}
 	if node.backend != nil {
-		c.Routes = []config.Passage{{Service: demoService, Address: node.backend.address}}
+		c.Routes = []config.Passage{{Service: demoService, Address: node.backend.address, Allow: config.Allow("role:" + callerRole)}}
 	}
 	return c
+}
+
+// grantRoles has the first node give itself and the providers the roles that their rules allow.
+func (d *demo) grantRoles(ctx context.Context) error {
+	for _, n := range d.nodes[:min(len(d.nodes), 1+demoProviders)] {
+		g := node.Grant{Peer: n.Node.ID()}
+		g.Roles, _ = pki.NewRoles(providerRole) // the names are valid
+		if n.index == 0 {
+			g.Roles, _ = pki.NewRoles(callerRole)
+		}
+		if err := d.nodes[0].Node.SetRoles(ctx, g); err != nil {
+			return n.failure(err)
+		}
+	}
+	return nil
 }
 
 // A backend is a gRPC server that answers every call with an empty message, unless it is failing.
