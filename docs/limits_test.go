@@ -81,6 +81,11 @@ var userLimits = []limitGroup{
 		{"Admission records on a node", 4096, ""},
 		{"Former names in an admission record", 8, ""},
 	}},
+	{"Roles", []limit{
+		{"Length of a role name", pki.MaxName, "characters"},
+		{"Roles in one grant, to hold or to grant", pki.MaxRoles, ""},
+		{"Grants in a network, one for each signer and member or token", 4096, ""},
+	}},
 	{"Registration", []limit{
 		{"Join timeout", node.JoinTimeout, ""},
 		{"Registrations per second from one address", transport.RegistrationRate, ""},

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -20,6 +21,7 @@ func TestInternalLimitsAreDocumented(t *testing.T) {
 	for row, value := range map[string]float64{
 		"Members with a certificate revocation in the last 30 days":          revocations.Max,
 		"Of those, members that joined with the tokens of one node":          revocations.MaxPerIssuer,
+		"Grants in a network, one for each signer and member or token":       roles.Max,
 		"Admission records on a node":                                        admissions.Max,
 		"Members that have run a restricted handler in the last 5.5 minutes": replay.MaxSenders,
 		"Providers of a service that a node keeps in its view":               lookup.MaxProviders,
