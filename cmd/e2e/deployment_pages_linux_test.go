@@ -163,7 +163,7 @@ func TestReadmeService(t *testing.T) {
 	one, two := l.add().openShell(homes, "machine-1"), l.add().openShell(homes, "machine-2")
 	const serve = "\ng2g serve >g2g.log 2>&1 &\n"
 	one.run("g2g init --name machine-1" + serve + "g2g wait --for joined")
-	two.run("ssh machine-1 g2g nominate | g2g join - --name machine-2" + serve + "g2g wait --for peer:machine-1=alive")
+	two.run("ssh machine-1 g2g nominate --role cache | g2g join - --name machine-2" + serve + "g2g wait --for peer:machine-1=alive")
 	two.run("redis-server --bind 127.0.0.1 >redis.log &\nuntil redis-cli ping 2>/dev/null; do kill -0 $!; sleep 0.05; done")
 	one.run("g2g wait --for peer:machine-2=alive")
 	if output := one.run(recipes(t, "README.md", "redis-cli")[0]); !strings.HasSuffix(output, "PONG\n") {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -46,7 +47,10 @@ func TestPods(t *testing.T) {
 		t.Fatalf("remove the founder key: %v: %s", err, out)
 	}
 	first.until("/readyz", http.StatusOK)
-	s.token = first.exec("nominate")
+	s.token = first.exec("nominate --standing")
+	// The pods of this test also provide the service that the manual's sidecar calls.
+	first.run("roles", "set", "--token", first.run("token", "inspect", s.token, "-o", "name"), "stock")
+	first.run("roles", "set", first.name, "stock")
 	if code, why := second.probe("/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(why, "not a member") {
 		t.Errorf("without a token it is ready: %d %s", code, why)
 	}
@@ -100,6 +104,7 @@ type pod struct {
 	spec          container
 	host          *host
 	volume, token string // folders
+	secret        string // its own token, if it does not use that of the StatefulSet
 }
 
 const (
@@ -143,7 +148,7 @@ exec setpriv --reuid 65532 --regid 65532 --groups 65532 --no-new-privs --boundin
 func (s *pods) start() *pod {
 	s.t.Helper()
 	p := s.newPod(fmt.Sprint("g2g-", len(s.pods)), statefulSetContainer(s.t))
-	p.spec.env = append(p.spec.env, "G2G_ROUTE=lab.Tallied=127.0.0.1:9000", "G2G_FORWARD=lab.Tallied="+podForward)
+	p.spec.env = append(p.spec.env, "G2G_ROUTE=lab.Tallied=127.0.0.1:9000?allow=role:cart+role:stock", "G2G_FORWARD=lab.Tallied="+podForward)
 	s.pods = append(s.pods, p)
 	s.move(p)
 	s.name()
@@ -231,7 +236,7 @@ func (s *pods) tell() {
 		}
 		file, newest := filepath.Join(version, "token"), filepath.Join(p.token, "..data")
 		for _, step := range []error{
-			os.Chmod(version, 0o755), os.WriteFile(file, []byte(s.token), 0o440), os.Chown(file, 0, podUser),
+			os.Chmod(version, 0o755), os.WriteFile(file, []byte(cmp.Or(p.secret, s.token)), 0o440), os.Chown(file, 0, podUser),
 			os.Symlink(filepath.Base(version), newest+"_tmp"), os.Rename(newest+"_tmp", newest),
 		} {
 			if step != nil {
@@ -270,7 +275,8 @@ func (p *pod) exec(command string) string {
 	if !there {
 		p.t.Fatalf("docs/kubernetes.md does not have %s run g2g %s", p.name, command)
 	}
-	return p.run(command, strings.Fields(args[:strings.IndexAny(args, ">|\n")])...)
+	words := strings.Fields(command + args[:strings.IndexAny(args, ">|\n")])
+	return p.run(words[0], words[1:]...)
 }
 
 // probe asks as kubelet does. The code is 0 where nobody answers.
@@ -410,7 +416,7 @@ func (s *pods) call() (end func() int) {
 	for i, variable := range caller.spec.env {
 		caller.spec.env[i] = strings.Replace(variable, "shop.Stock", "lab.Tallied", 1)
 	}
-	s.caller = caller
+	s.caller, caller.secret = caller, s.pods[0].exec("nominate --standing --label cart")
 	s.move(caller)
 	caller.launch()
 	for end := time.Now().Add(clitest.Timeout); ; { // the probe itself waits

@@ -232,7 +232,7 @@ func TestRecipesKeepTheSecret(t *testing.T) {
 	parallel(t)
 	node, key := newFounder(t)
 	token := node.run("nominate", "--standing")
-	example := regexp.MustCompile(`(?m)^  g2g .*\| kubectl .*`).FindString(node.run("help", "generate", "secret"))
+	example := regexp.MustCompile(`(?m)^  g2g .*\|\n.*\| kubectl .*`).FindString(node.run("help", "generate", "secret"))
 	all := slices.Concat(recipes(t, "docs/kubernetes.md", "nominate"), recipes(t, "docs/operations.md", "kubectl"), []string{example})
 	for _, recipe := range all {
 		testRecipe(t, node, recipe, func(w *workstation) recipeCheck {

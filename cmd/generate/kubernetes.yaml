@@ -79,7 +79,7 @@ spec:
             - {name: node, mountPath: /var/lib/g2g}
             - {name: token, mountPath: /run/g2g}
       volumes:
-        - name: token
+        - name: token # the pods that join with it hold its roles: see g2g nominate --role
           secret: {secretName: g2g-token, optional: true, defaultMode: 0440}
   volumeClaimTemplates: # Kubernetes rejects changes to this section of an existing StatefulSet
     - metadata:

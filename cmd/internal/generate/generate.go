@@ -88,7 +88,7 @@ func (g generator) generateComposeCommand() *cobra.Command {
 whenever it exits, even after "g2g leave". To stop it, run "docker compose stop".`,
 		Example: `  g2g generate compose --image g2g > compose.yaml
   docker compose up -d
-  docker compose exec -T g2g g2g join - < token`,
+  ssh member g2g nominate --role web | docker compose exec -T g2g g2g join -`,
 		Args: cli.ExactArgs(0),
 	}
 	withImage := g.imageFlag(c)

@@ -32,8 +32,8 @@ image must contain this version of g2g or a later one.
 
 After applying the manifests, run "g2g init" in one pod to create the network, and move the founder
 key out of that pod with "g2g founder-key". Then store a standing token in a Secret with
-"g2g generate secret". The other pods use that token to join. For the complete steps, see
-docs/kubernetes.md in the source repository.
+"g2g generate secret". The other pods use that token to join. Give each application a token of its
+own, with --role. For the complete steps, see docs/kubernetes.md in the source repository.
 
 Applying the manifests sets the number of pods, so scale with --replicas instead of kubectl scale.
 Kubernetes does not allow --storage to change once the StatefulSet exists.`,
@@ -82,12 +82,13 @@ func (g generator) generateSecretCommand() *cobra.Command {
 		Use:   "secret",
 		Short: "Generate a Kubernetes Secret for a standing token",
 		Long: `Reads a standing token from standard input and prints a Kubernetes Secret that contains it under the
-key "token".
+key "token". Whoever can read the Secret can join with the token's roles.
 
 If the input is not a complete, unexpired standing token, the command prints nothing. In a pipeline,
 kubectl then fails and leaves the existing Secret unchanged. The command does not contact a node, so
 it cannot tell whether the token has been revoked.`,
-		Example: "  g2g nominate --standing --at mesh.example:7402 | g2g generate secret | kubectl apply -f -",
+		Example: `  g2g nominate --standing --label web --role web --at mesh.example:7402 |
+    g2g generate secret --name web-token | kubectl apply -f -`,
 		Args:    cli.ExactArgs(0),
 	}
 	name := c.Flags().String("name", "g2g-token", "name of the Secret")
