@@ -145,6 +145,8 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 		return m.revokeToken()
 	case key.Matches(k, keys.Tags):
 		m.editTags()
+	case key.Matches(k, keys.Roles):
+		m.editRoles()
 	case keys.disabled(k) && m.link.replay:
 		m.fail("a recording is read-only")
 	case keys.disabled(k):

@@ -19,6 +19,14 @@ type Console interface {
 	Forget(ctx context.Context, id string) (Plan, error)
 	RevokeToken(ctx context.Context, id string) (Plan, error)
 	EditTags(ctx context.Context, edits string) (Plan, error) // takes "KEY=VALUE, -KEY"
+	SetRoles(ctx context.Context, change RoleChange) (Plan, error)
+}
+
+// A RoleChange replaces the roles of either a peer or the members of a token. Without any roles, it
+// also removes the right to grant roles.
+type RoleChange struct {
+	Peer, Token string // IDs
+	Roles       []string
 }
 
 // An Explanation is the output of g2g why.

@@ -1,8 +1,10 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -52,6 +54,10 @@ func (c *fakeConsole) RevokeToken(_ context.Context, id string) (Plan, error) {
 
 func (c *fakeConsole) EditTags(_ context.Context, edits string) (Plan, error) {
 	return c.plan("tags", edits, "")
+}
+
+func (c *fakeConsole) SetRoles(_ context.Context, change RoleChange) (Plan, error) {
+	return c.plan("roles", fmt.Sprint(cmp.Or(change.Peer, "token "+change.Token), " ", change.Roles), "")
 }
 
 // withConsole returns a live 80x24 dashboard that allows actions and has two tokens.

@@ -37,7 +37,7 @@ func (s *scene) visibleEvents(peer string) []*adminpb.Event {
 			peer == "" && s.ui.page == overviewPage && s.ui.zoom == noPanel && minor[e.GetKind()],
 			s.ui.serious && peer == "" && e.GetSeverity() == "info",
 			s.ui.kind != "" && peer == "" && e.GetKind() != s.ui.kind,
-			peer == "" && s.ui.page == eventsPage && !textMatches(e.GetName()+" "+e.GetKind()+" "+e.GetDetail(), s.ui.filter.text):
+			peer == "" && s.ui.page == eventsPage && !textMatches(e.GetName()+" "+e.GetKind()+" "+e.GetDetail(), e.GetRoles(), s.ui.filter.text):
 		default:
 			out = append(out, e)
 		}

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -75,7 +76,7 @@ func parseTerm(term string, parse ParseFilter) (Match, error) {
 		key, value = lower, "true"
 	case key == "state" && (lower == "stalled" || lower == "silent"):
 		key, value = "reason", lower
-	case key == "state", key == "mode":
+	case key == "state", key == "mode", key == "role":
 		value = lower
 	case key == "group":
 		value = strings.ToUpper(value)
@@ -90,14 +91,23 @@ func nameContains(lower string) Match {
 }
 
 // textMatches reports whether text contains every term of a filter, and none of the negated terms.
-func textMatches(text, filter string) bool {
+// A term role:NAME matches only roles, because anyone can put a role's name into the text.
+func textMatches(text string, roles []string, filter string) bool {
 	text = strings.ToLower(text)
 	for _, term := range filterTerms(strings.ToLower(filter)) {
 		term, negated := strings.CutPrefix(term, "!")
-		if _, value, ok := strings.Cut(term, ":"); ok {
+		key, value, keyed := strings.Cut(term, ":")
+		if keyed {
 			term = value
 		}
-		if term != "" && strings.Contains(text, term) == negated {
+		found := strings.Contains(text, term)
+		if keyed && key == "role" {
+			found = slices.ContainsFunc(roles, func(role string) bool {
+				matches, _ := path.Match(term, role) // a malformed pattern matches nothing
+				return matches
+			})
+		}
+		if term != "" && found == negated {
 			return false
 		}
 	}

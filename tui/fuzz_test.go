@@ -55,7 +55,7 @@ func (h hostile) peer() *adminpb.Peer {
 		Witnesses: uint32(h.IntN(4)), FirstSeenMs: h.whole(), LastExchangeMs: h.whole(),
 	}
 	for range h.IntN(4) {
-		p.Addresses, p.Services = append(p.Addresses, h.text()), append(p.Services, h.text())
+		p.Addresses, p.Services, p.Roles = append(p.Addresses, h.text()), append(p.Services, h.text()), append(p.Roles, h.text())
 		p.Chain = append(p.Chain, &adminpb.ChainLink{Subject: h.text(), Nominator: h.text(), IssuedAt: h.whole(), TokenId: h.text()})
 		p.Offers, p.Tags, p.DirectLimitMs = append(p.Offers, h.offer()), map[string]string{h.text(): h.text()}, h.whole()
 	}
@@ -72,6 +72,7 @@ func (h hostile) tokens() tokensMsg {
 		list.Nominations = append(list.Nominations, &adminpb.Nomination{
 			TokenId: h.text(), Label: h.text(), Mode: h.text(), NominatorName: h.text(), For: h.text(), Standing: h.IntN(2) == 0,
 			Uses: uint32(h.IntN(3)), Used: uint32(h.IntN(3)), NotAfter: h.whole(), Ends: h.whole(), Users: []*adminpb.TokenUse{{Name: h.text()}},
+			Roles: []string{h.text()},
 		})
 	}
 	return tokensMsg{list: list}
@@ -82,6 +83,7 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 		Id: h.text(), Name: h.text(), Network: h.text(), NetworkName: h.text(), UptimeMs: h.whole(), GossipAddress: h.text(), LimitMs: h.whole(),
 		LimitN: uint32(h.IntN(20)), MeanMs: h.number(), SdMs: h.number(), Isolated: h.IntN(9) == 0, Leaf: h.leaf(),
 		Signature: &adminpb.Signature{Count: uint64(h.whole()), MeanDistance: h.maybe()},
+		Roles:     []string{h.text()}, MayGrant: []string{h.text()}, RolesState: h.text(),
 	}}
 	if h.IntN(9) == 0 {
 		s.Self = nil
@@ -119,7 +121,7 @@ func (h hostile) event() *adminpb.Event {
 }
 
 var allKeys = strings.Fields("up down k j pgup pgdown g G enter l esc h [ ] 1 2 3 space r / s S c z + - v t ? m a x y backspace p R N " +
-	"4 5 w e V F D T")
+	"4 5 w e V F D T o")
 
 // FuzzScreen lets a dashboard bear random pictures, keys and sizes: no line is wider than the screen, there are no more lines
 // than it has, nothing from outside reaches the terminal as a command, and nothing panics.

@@ -21,7 +21,7 @@ type keyMap struct {
 
 	Export, Save, Copy, Mouse, Help, Quit key.Binding
 
-	Ping, Rotate, Nominate, Evict, Vouch, Forget, Revoke, Tags key.Binding
+	Ping, Rotate, Nominate, Evict, Vouch, Forget, Revoke, Tags, Roles key.Binding
 
 	Controls []key.Binding // of a demo
 }
@@ -56,6 +56,7 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Ping: bind("p", "ping peer", "p"), Rotate: bind("R", "rotate own cert", "R"),
 		Nominate: bind("N", "issue a token", "N"), Evict: bind("e", "evict peer", "e"), Vouch: bind("V", "vouch for peer", "V"),
 		Forget: bind("F", "forget peer", "F"), Revoke: bind("D", "revoke token", "D"), Tags: bind("T", "edit own tags", "T"),
+		Roles: bind("o", "set roles", "o"),
 	}
 	for _, b := range k.actions() {
 		b.SetEnabled(actions)
@@ -68,7 +69,7 @@ func newKeys(actions bool, controls []Control) keyMap {
 
 // actions returns the keys that require --allow-actions.
 func (k *keyMap) actions() []*key.Binding {
-	return []*key.Binding{&k.Ping, &k.Evict, &k.Vouch, &k.Forget, &k.Revoke, &k.Tags, &k.Rotate, &k.Nominate}
+	return []*key.Binding{&k.Ping, &k.Evict, &k.Vouch, &k.Forget, &k.Revoke, &k.Roles, &k.Tags, &k.Rotate, &k.Nominate}
 }
 
 // disabled reports whether a key belongs to an action that is not allowed.
@@ -135,7 +136,8 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 		b.SetHelp(b.Help().Key, text)
 		return b
 	}
-	onPeer := []key.Binding{brief(k.Ping, "ping"), brief(k.Evict, "evict"), brief(k.Vouch, "vouch"), brief(k.Forget, "forget")}
+	roles := brief(k.Roles, "roles")
+	onPeer := []key.Binding{brief(k.Ping, "ping"), brief(k.Evict, "evict"), roles, brief(k.Vouch, "vouch"), brief(k.Forget, "forget")}
 	var out []key.Binding
 	switch {
 	case s.ui.help > 0, s.ui.choosing:
@@ -147,7 +149,7 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 	case s.ui.page == servicesPage:
 		out = append(out, k.Back, move, k.Filter, k.Tokens)
 	case s.ui.page == tokensPage:
-		out = append(out, k.Back, move, k.Filter, brief(k.Revoke, "revoke"), brief(k.Nominate, "issue"), k.Services)
+		out = append(out, k.Back, move, k.Filter, brief(k.Revoke, "revoke"), brief(k.Nominate, "issue"), roles, k.Services)
 	case len(s.ui.briefs) > 0:
 		out = append(out, move)
 		for i, b := range k.Controls {

@@ -9,6 +9,7 @@ import (
 // A listRow is a row of the services or tokens view.
 type listRow struct {
 	id    string
+	roles []string // for the filter
 	cells []word
 }
 
@@ -19,8 +20,18 @@ func search(rows []listRow, filter string) []listRow {
 		for _, c := range r.cells {
 			text.WriteString(c.text + " ")
 		}
-		return !textMatches(text.String(), filter)
+		text.WriteString(strings.Join(r.roles, " "))
+		return !textMatches(text.String(), r.roles, filter)
 	})
+}
+
+// addRolesColumn inserts a cell with its roles before the last cell of each row, and returns the new header.
+func addRolesColumn(header []string, rows []listRow) []string {
+	at := len(header) - 1
+	for i, r := range rows {
+		rows[i].cells = slices.Insert(r.cells, at, word{r.cells[0].s, roleCell(r.roles).text})
+	}
+	return slices.Insert(slices.Clone(header), at, "ROLES")
 }
 
 // rowIndex returns the index of the row with the given ID, or 0.

@@ -22,6 +22,9 @@ func view(s *scene) string {
 	top := 1 + s.bannerHeight()
 	drawBanner(a.at(0, 1, a.w, 1), s)
 	drawSummary(a.at(0, top, a.w, 1), s)
+	if s.ownRolesHeight() > 0 {
+		drawOwnRoles(a.at(0, top+1, a.w, 1), s.snap.GetSelf())
+	}
 	body := s.body()
 	body.c = c
 	drawBody(body, s)
@@ -40,9 +43,9 @@ func view(s *scene) string {
 	return c.text(s.renderer)
 }
 
-// body returns the area between the summary line and the footer.
+// body returns the area between the header lines and the footer.
 func (s *scene) body() area {
-	top := 2 + s.bannerHeight()
+	top := 2 + s.bannerHeight() + s.ownRolesHeight()
 	return area{y: top, w: s.w, h: max(0, s.h-top-1)}
 }
 

@@ -17,6 +17,9 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 	text("ID", p.GetId())
 	text("address", commaList(p.GetAddresses()))
 	add("link", linkOf(p))
+	if s.snap.hasRoles {
+		text("roles", commaList(p.GetRoles()))
+	}
 	text("tags", orDash(tagList(p)))
 	text("services", offerList(p))
 	add("RTT", word{bold, rtt(p)}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})

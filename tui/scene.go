@@ -98,6 +98,7 @@ type snapshot struct {
 	end    certExpiry         // the certificate that expires first
 
 	services      []*service
+	hasRoles      bool                    // roles are in use, so the views show them
 	provisional   bool                    // the latency groups are likely to change
 	previousStats []*adminpb.ServiceStats // of the previous snapshot
 	sincePrevious time.Duration           // 0 if there is no previous snapshot
@@ -114,7 +115,7 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	p.groups = groupsOf(s)
 	p.lanes, p.laneOf = lanesOf(s, p.groups)
 	p.lost, p.far, p.end = health.LossOf(s), p.farthest(), p.nextExpiry()
-	p.alerts, p.services = alertsOf(p), servicesOf(s)
+	p.alerts, p.services, p.hasRoles = alertsOf(p), servicesOf(s), hasRoles(s)
 	p.provisional = health.ProvisionalGroups(s) || len(p.groups) < len(s.GetSelf().GetGroups())
 	return p
 }

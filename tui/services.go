@@ -25,6 +25,7 @@ type provider struct {
 	peer   *adminpb.Peer // nil for this node
 	name   string
 	health string
+	roles  []string
 }
 
 // serviceStats counts the calls that this node has forwarded or served.
@@ -51,14 +52,14 @@ func servicesOf(s *adminpb.Snapshot) []*service {
 	}
 	self := s.GetSelf()
 	for _, o := range health.OwnOffers(self) {
-		add(o, provider{name: self.GetName(), health: o.GetHealth()})
+		add(o, provider{name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles()})
 	}
 	for _, p := range s.GetPeers() {
 		if gone(p) {
 			continue
 		}
 		for _, o := range health.Offers(p) {
-			add(o, provider{p, name(p), health.OfProvider(p.GetState(), p.GetUnreachable(), o)})
+			add(o, provider{p, name(p), health.OfProvider(p.GetState(), p.GetUnreachable(), o), p.GetRoles()})
 		}
 	}
 	for _, f := range self.GetForwards() {
@@ -161,7 +162,11 @@ func (s *scene) serviceRows() (rows []listRow) {
 		if !s.snap.GetSelf().GetHasRules() {
 			traffic = slices.Repeat([]word{{dim, "-"}}, len(traffic))
 		}
-		rows = append(rows, listRow{svc.name, append([]word{
+		var roles []string
+		for _, p := range svc.providers {
+			roles = append(roles, p.roles...)
+		}
+		rows = append(rows, listRow{svc.name, roles, append([]word{
 			{plain, svc.name}, {plain, svc.protocol}, svc.status(), {plain, fmt.Sprintf("%d of %d", svc.available, len(svc.providers))},
 		}, traffic...)})
 	}
@@ -215,7 +220,11 @@ func drawService(a area, s *scene, svc *service) {
 	for i, p := range providers {
 		rows[i] = providerRow(p)
 	}
-	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), []string{"PROVIDER", "HEALTH", "RTT", "GROUP", "TAGS"}, rows, noCursor)
+	header := []string{"PROVIDER", "HEALTH", "RTT", "GROUP", "TAGS"}
+	if s.snap.hasRoles {
+		header = addRolesColumn(header, rows)
+	}
+	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), header, rows, noCursor)
 }
 
 func providerRow(p provider) listRow {
@@ -230,7 +239,7 @@ func providerRow(p provider) listRow {
 	case p.health != "dead":
 		trip = rtt(p.peer)
 	}
-	return listRow{cells: []word{
+	return listRow{roles: p.roles, cells: []word{
 		{plain, p.name}, state, {plain, trip}, {plain, orDash(p.peer.GetGroup())}, {plain, orDash(tagList(p.peer))},
 	}}
 }

@@ -13,6 +13,7 @@ type columnKind int
 const (
 	stateColumn columnKind = iota
 	nameColumn
+	rolesColumn
 	groupColumn
 	placeColumn
 	latencyColumn
@@ -44,7 +45,7 @@ type column struct {
 // dropOrder is the order in which columns are dropped when they do not all fit.
 var dropOrder = []columnKind{
 	addressColumn, depthColumn, epochColumn, modeColumn, witnessColumn, medianColumn, p99Column, placeColumn,
-	distanceColumn, groupColumn, expiryColumn, latencyColumn, heartbeatColumn, barColumn, ageColumn,
+	distanceColumn, groupColumn, expiryColumn, rolesColumn, latencyColumn, heartbeatColumn, barColumn, ageColumn,
 }
 
 // hiddenByDefault marks the columns that the user must enable with c.
@@ -56,6 +57,9 @@ var columns = [columnKinds]column{
 	stateColumn: {title: "STATE", help: "peer state, or why the peer is dead", width: 9, left: true},
 	nameColumn: {title: "PEER", help: "peer name", left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, name(p)}
+	}},
+	rolesColumn: {title: "ROLES", help: "granted roles; shown only if roles are in use", width: 5, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
+		return roleCell(p.GetRoles())
 	}},
 	groupColumn: {title: "GRP", help: "latency group; A is the nearest; ? if provisional", width: 3, left: true, cell: func(s *scene, p *adminpb.Peer) word {
 		if s.snap.provisional && p.GetGroup() != "" {
@@ -175,6 +179,7 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 	widths[nameColumn] = 4
 	for _, p := range rows {
 		widths[nameColumn] = max(widths[nameColumn], width(name(p)))
+		widths[rolesColumn] = max(widths[rolesColumn], min(width(roleCell(p.GetRoles()).text), w/6))
 	}
 	widths[nameColumn] = min(widths[nameColumn], max(8, w/7))
 	widths[barColumn] = minBar
@@ -190,7 +195,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	on := [columnKinds]bool{}
 	total := margin
 	for k := range on {
-		on[k] = !s.ui.hidden[k]
+		on[k] = !s.ui.hidden[k] && (columnKind(k) != rolesColumn || s.snap.hasRoles)
 		if on[k] {
 			total += widths[k] + gap
 		}
@@ -246,6 +251,8 @@ func drawPeers(a area, s *scene, framed bool) {
 		for y, line := range wrap(strings.ReplaceAll(s.ui.filter.err.Error(), "\n", "; "), in.w-margin) {
 			in.put(margin, y+1, warn, line)
 		}
+	case len(rows) == 0 && strings.Contains(s.ui.filter.text, "role:") && s.snap.GetSelf().GetRolesState() == "":
+		in.put(margin, 1, warn, "this node is too old to report roles")
 	case len(rows) == 0 && s.ui.filter.text != "":
 		in.put(margin, 1, dim, "no peers match the filter")
 	case len(rows) == 0:

@@ -129,7 +129,7 @@ func (s *scene) tokenRow(t *adminpb.Nomination, expiring bool) listRow {
 	if t.GetStanding() {
 		used = fmt.Sprint(t.GetUsed())
 	}
-	return listRow{t.GetTokenId(), []word{
+	return listRow{t.GetTokenId(), t.GetRoles(), []word{
 		{st, t.GetTokenId()}, {st, string(state)}, {st, t.GetMode()}, {st, used}, expires,
 		{st, cmp.Or(t.GetNominatorName(), short(t.GetNominator()))}, {st, orDash(t.GetLabel())},
 	}}
@@ -151,7 +151,11 @@ func drawTokens(a area, s *scene) {
 	rows := s.tokenRows()
 	cursor := rowIndex(rows, s.ui.token)
 	list, rest := listPanels(a, s, "Tokens", len(rows), cursor)
-	drawList(list, tokenHeader, rows, cursor)
+	header := tokenHeader
+	if slices.ContainsFunc(s.shownTokens().GetNominations(), func(t *adminpb.Nomination) bool { return len(t.GetRoles()) > 0 }) {
+		header = addRolesColumn(header, rows)
+	}
+	drawList(list, header, rows, cursor)
 	switch t := s.selectedToken(); {
 	case t != nil:
 		in := panel(rest, s.framed(), "Token "+t.GetTokenId(), nil)
@@ -188,6 +192,12 @@ func (s *scene) tokenFields(t *adminpb.Nomination) (fields []field) {
 	if t.GetFor() != "" {
 		add("only for", plain, t.GetFor())
 	}
+	if len(t.GetRoles()) > 0 {
+		add("roles", plain, roleList(t.GetRoles()))
+	}
+	if len(t.GetMayGrant()) > 0 {
+		add("may grant", plain, roleList(t.GetMayGrant()))
+	}
 	add("members", plain, s.snap.tokenMembers(t))
 	return fields
 }
@@ -202,9 +212,7 @@ func (p *snapshot) tokenMembers(t *adminpb.Nomination) string {
 	if !t.GetStanding() {
 		return commaList(names)
 	}
-	admitted := func(chain []*adminpb.ChainLink) bool {
-		return len(chain) > 0 && chain[0].GetTokenId() == t.GetTokenId()
-	}
+	admitted := func(chain []*adminpb.ChainLink) bool { return standingToken(chain) == t.GetTokenId() }
 	if admitted(p.GetSelf().GetChain()) {
 		names = append(names, p.GetSelf().GetName()+" (this node)")
 	}

@@ -53,8 +53,8 @@ Press < and > to step through the last ten minutes of history. If the node stops
 keeps the last data on screen and reconnects when the node returns.
 
 The dashboard is read-only by default. With --allow-actions, you can ping, evict, vouch for and
-forget peers, issue and revoke tokens, edit this node's tags and rotate its certificate. Every
-change needs confirmation, and shows the equivalent g2g command.
+forget peers, set roles, issue and revoke tokens, edit this node's tags and rotate its certificate.
+Every change needs confirmation, and shows the equivalent g2g command.
 
 Use --record to save a session to a file and --replay to view it later without a running node.
 Without a terminal, the command exits with status 2 unless you pass --once or --batch.`,

@@ -1,0 +1,54 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestConsoleSetsRoles(t *testing.T) {
+	parallel(t)
+	n := startConsoleNetwork(t)
+	n.add("alpha", "join", strings.TrimSpace(n.on("root", "nominate", "-q", "--role", "db", "--may-grant", "web")))
+	n.add("pod", "join", strings.TrimSpace(n.on("root", "nominate", "-q", "--standing", "--label", "pods", "--role", "web")))
+	n.waitFor("root", "peer:alpha=alive")
+	n.waitFor("root", "peer:pod=alive")
+	c := n.openConsole("root", "--allow-actions")
+	const erase = "\x15" // Ctrl-U
+
+	c.choose("alpha")
+	c.press("o", "Roles: db █")
+	c.press("\r", "No roles change now", "Sign the grant?")
+	c.press("y", "alpha now holds db", "esc closes")
+	c.closeDialog()
+	c.press("o", "Roles: db █")
+	c.press("\r", "alpha already holds db; nothing was changed", "esc closes")
+	c.closeDialog()
+	c.press("o", "Roles: db █")
+	c.press("*\r", "error:", "not a role", "esc closes")
+	c.closeDialog()
+
+	// A change that would undo another one, made after the preview, is refused.
+	c.press("o", "Roles: db █")
+	c.press("backup\r", "-> backup,db (may grant web)", "y = yes")
+	n.on("root", "roles", "set", "alpha", "cache")
+	c.press("y", "error: the affected members changed after the preview", "esc closes")
+	n.wantNames("alpha", "peers", "-f", "role:cache")
+	c.closeDialog()
+
+	c.press("o", "Roles:")
+	c.press(erase+"\r", "cache (may grant web) -> none", "--none", "y = yes")
+	c.press("y", "alpha now holds no roles", "esc closes")
+	if holders := n.on("root", "roles"); strings.Contains(holders, "alpha") {
+		t.Fatalf("alpha still has roles:\n%s", holders)
+	}
+	c.closeDialog()
+
+	c.choose("pod")
+	c.press("o", "ALL members", "Roles: web █")
+	c.press("db\r", "web -> db,web", "Change the roles of the token and all its members?")
+	c.press("y", "now gives db,web", "esc closes")
+	n.wantNames("pod", "peers", "-f", "role:db")
+	c.closeDialog()
+	c.press("/", "/█")
+	c.press("role:db\r", "1-1 of 1", "pod db,web")
+}

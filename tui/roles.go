@@ -1,0 +1,119 @@
+package tui
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// anyRole stands for all roles in a list of those that may be granted.
+const anyRole = "*"
+
+// hasRoles reports whether a snapshot shows that roles are in use. The first member may grant all
+// roles even if they are not.
+func hasRoles(s *adminpb.Snapshot) bool {
+	self := s.GetSelf()
+	return len(self.GetRoles()) > 0 || len(self.GetMayGrant()) > 0 && !slices.Contains(self.GetMayGrant(), anyRole) ||
+		slices.ContainsFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return len(p.GetRoles()) > 0 })
+}
+
+// roleCell formats roles for a table.
+func roleCell(roles []string) word { return word{plain, orDash(strings.Join(roles, ","))} }
+
+// roleList formats roles for a sentence.
+func roleList(roles []string) string {
+	if slices.Contains(roles, anyRole) {
+		return "all roles"
+	}
+	return cmp.Or(strings.Join(roles, ", "), "no roles")
+}
+
+// ownRolesHeight returns 1 if this node's roles are shown below the summary line, otherwise 0.
+func (s *scene) ownRolesHeight() int {
+	if s.snap == nil || !s.snap.hasRoles || s.ui.page == peerPage || s.ui.page == eventsPage {
+		return 0
+	}
+	return 1
+}
+
+// drawOwnRoles shows the roles that this node holds and those that it may grant.
+func drawOwnRoles(a area, self *adminpb.Self) {
+	x := a.put(1, 0, dim, "This node holds ")
+	grants, state := roleList(self.GetMayGrant()), ""
+	if self.GetRolesState() == "synchronizing" {
+		state = " (synchronizing)"
+	}
+	const between = " and may grant "
+	avail := a.w - x - width(between+state)
+	x = a.put(x, 0, plain, fit(roleList(self.GetRoles()), max(avail/2, avail-width(grants))))
+	x = a.put(x, 0, dim, between)
+	x = a.put(x, 0, plain, fit(grants, a.w-x-width(state)))
+	a.put(x, 0, warn, state)
+}
+
+// standingMark begins the token ID in the link of a standing token's key.
+var standingMark = hex.EncodeToString([]byte("standin"))
+
+// standingToken returns the ID of the standing token that admitted the owner of a chain, or "". The
+// ID in the owner's link is no proof by itself, because a nominator can write any ID there.
+func standingToken(chain []*adminpb.ChainLink) string {
+	if len(chain) > 1 && strings.HasPrefix(chain[1].GetTokenId(), standingMark) {
+		return chain[0].GetTokenId()
+	}
+	return ""
+}
+
+// editRoles asks for the roles of the selected token or peer. For a member of a standing token, it
+// asks for those of the token.
+func (m *model) editRoles() {
+	p, t := m.target(), m.selectedToken()
+	switch token := standingToken(p.GetChain()); {
+	case p == nil && (t == nil || m.ui.page != tokensPage):
+		m.fail("no peer or token is selected")
+	case m.snap.GetSelf().GetRolesState() == "":
+		m.fail("the running node is too old for roles; restart it with this version of g2g")
+	case p == nil:
+		m.askRoles(RoleChange{Token: t.GetTokenId(), Roles: t.GetRoles()}, m.tokenName(t.GetTokenId()),
+			"This changes the roles of all members that joined with this token, and of those that join later.\n\n")
+	case token != "":
+		m.askRoles(RoleChange{Token: token, Roles: p.GetRoles()}, m.tokenName(token), fmt.Sprintf(
+			"warning: %s joined with a standing token and has no roles of its own. This changes the roles of ALL members of %s, "+
+				"and of those that join later.\n\n", name(p), m.tokenName(token)))
+	default:
+		m.askRoles(RoleChange{Peer: p.GetId(), Roles: p.GetRoles()}, name(p), "")
+	}
+}
+
+// tokenName names a token by its ID and, if it is known, its label.
+func (s *scene) tokenName(id string) string {
+	for _, t := range s.tokens.list.GetNominations() {
+		if t.GetTokenId() == id && t.GetLabel() != "" {
+			return "token " + id + " (" + t.GetLabel() + ")"
+		}
+	}
+	return "token " + id
+}
+
+// askRoles lets the user edit the roles in a change, and then previews it.
+func (m *model) askRoles(c RoleChange, subject, scope string) {
+	title := "Set the roles of " + subject
+	m.ui.dialog = &dialog{title: title, phase: confirming, text: scope + fmt.Sprintf(
+		"Edit the list of roles, separated by spaces, and press enter for a preview.\n"+
+			"An empty list also removes the right to grant roles.\n\nCurrent roles: %s\nThis node may grant %s.",
+		cmp.Or(strings.Join(c.Roles, ", "), "none"), roleList(m.snap.GetSelf().GetMayGrant()))}
+	p := newPrompt("Roles: ", strings.TrimLeft(strings.Join(c.Roles, " ")+" ", " "))
+	p.cancel = (*model).cancelDialog
+	p.done = func(m *model, typed string) tea.Cmd {
+		c.Roles = strings.Fields(strings.ReplaceAll(typed, ",", " "))
+		console := m.opt.Console
+		return m.preview(title, "", func(ctx context.Context, _ string) (Plan, error) { return console.SetRoles(ctx, c) })
+	}
+	m.ui.prompt = p
+}
