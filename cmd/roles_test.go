@@ -2,8 +2,10 @@ package cmd
 
 import (
 	"context"
+	"crypto/rand"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -17,6 +19,7 @@ import (
 type granter struct {
 	clitest.FakeRuler
 	asked    pki.Grant
+	subject  pki.Chain
 	signed   int // grants that it has received
 	outside  []*adminpb.Peer
 	admitted []*adminpb.Admission
@@ -34,7 +37,7 @@ func (f *granter) SetRoles(_ context.Context, r *adminpb.SetRolesRequest) (*admi
 	if f.signed += len(r.GetSignedGrants()); r.GetDryRun() {
 		return f.Previewed, nil
 	}
-	return &adminpb.EvictResponse{Network: pki.NetworkID{9}.String(), GrantPayloads: [][]byte{f.asked.Payload()}}, f.Refuse
+	return f.withGrant(&adminpb.EvictResponse{Network: pki.NetworkID{9}.String(), SubjectChain: f.subject.Bytes()}, f.Refuse)
 }
 
 func (f *granter) Evict(ctx context.Context, r *adminpb.EvictRequest) (*adminpb.EvictResponse, error) {
@@ -104,10 +107,14 @@ func TestRolesNeedANodeThatKnowsThem(t *testing.T) {
 
 func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 	const token = "0100000000000000"
-	target, _ := pki.ParseID(clitest.FakeID(3))
+	founder, _ := pki.NewIdentity(rand.Reader)
+	genesis, _ := pki.Found(rand.Reader, founder, "test", time.Now())
+	subject, _ := pki.AdmitRoot(founder, genesis, founder.Key(), time.Now())
+	other, _ := pki.AdmitRoot(founder, genesis, pki.Key{1}, time.Now())
+	target := founder.ID()
 	web, _ := pki.NewRoles("web")
 	db, _ := pki.NewRoles("db")
-	chain := [32]byte{1}
+	chain := subject.Hash()
 	for _, c := range []struct {
 		line     string
 		asked    pki.Grant
@@ -119,6 +126,8 @@ func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 		{"roles set node-c web", pki.Grant{Chain: chain, Roles: web, MayGrant: db}, false, true},
 		{"roles set node-c web", pki.Grant{Chain: chain, Roles: web, MayGrant: db}, true, false},
 		{"roles set node-c web", pki.Grant{Token: pki.TokenID{1}, Roles: web}, false, false},
+		{"roles set node-c web", pki.Grant{Chain: other.Hash(), Roles: web}, false, false},
+		{"roles set node-c web", pki.Grant{Chain: [32]byte{1}, Roles: web}, false, false},
 		{"roles set node-c --none", pki.Grant{Chain: chain, MayGrant: db}, false, false},
 		{"roles set web --token " + token, pki.Grant{Token: pki.TokenID{1}, Roles: web}, false, true},
 		{"roles set web --token " + token, pki.Grant{Token: pki.TokenID{2}, Roles: web}, false, false},
@@ -134,7 +143,10 @@ func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 		f := serveGranter(t)
 		key, _ := f.FounderKey(t)
 		f.asked, f.Payload = c.asked, pki.Ruling{Node: target, Out: strings.HasPrefix(c.line, "evict"), Version: 1}
-		f.asked.Version = 1
+		f.asked.Version, f.subject, f.Shows[0].Peers[1].Id = 1, subject, target.String()
+		if c.asked.Chain == other.Hash() {
+			f.subject = other
+		}
 		listed := &adminpb.Grant{Roles: c.asked.Roles.Names(), MayGrant: c.asked.MayGrant.Names()}
 		if c.unlisted {
 			listed = &adminpb.Grant{Roles: web.Names()}

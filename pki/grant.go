@@ -77,6 +77,20 @@ func (g Grant) Sign(signer *Identity, network NetworkID) (Envelope, error) {
 	return signer.Seal(DomainGrant, network, g.Payload())
 }
 
+// Subject returns the node or the standing token that the grant names, given the encoding of that
+// subject's admission chain. Both are zero for any other chain.
+func (g Grant) Subject(chain []byte) (node ID, token TokenID) {
+	links, _ := parseLinks(chain) // a chain that is not valid gives no roles, so the signatures do not matter
+	switch c := (Chain{links: links}); {
+	case c.IsZero() || c.Until(c.Depth()-1).Hash() != g.Chain:
+	case c.last().standing():
+		token = c.last().token()
+	default:
+		node = c.Subject().ID()
+	}
+	return node, token
+}
+
 // ParseGrant parses and validates the result of [Grant.Payload], which does not include the signer.
 func ParseGrant(payload []byte) (g Grant, err error) {
 	r := reader{b: payload}

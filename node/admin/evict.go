@@ -130,6 +130,7 @@ func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictRe
 	for _, g := range r.Grants {
 		if toSign {
 			out.GrantPayloads = append(out.GrantPayloads, g.Payload())
+			out.SubjectChain = r.Subject.Bytes()
 		}
 	}
 	remaining := MaxMessage - proto.Size(out)

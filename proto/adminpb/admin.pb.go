@@ -3982,6 +3982,7 @@ type EvictResponse struct {
 	// The grants that are signed. For an eviction, they replace those of the evicted signers.
 	Grants        []*Grant `protobuf:"bytes,12,rep,name=grants,proto3" json:"grants,omitempty"`
 	GrantPayloads [][]byte `protobuf:"bytes,13,rep,name=grant_payloads,json=grantPayloads,proto3" json:"grant_payloads,omitempty"` // The same, for the founder key to sign in the domain g2g/grant/v1.
+	SubjectChain  []byte   `protobuf:"bytes,14,opt,name=subject_chain,json=subjectChain,proto3" json:"subject_chain,omitempty"`    // With the grant_payloads of SetRoles, the admission chain that the grant names.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4103,6 +4104,13 @@ func (x *EvictResponse) GetGrants() []*Grant {
 func (x *EvictResponse) GetGrantPayloads() [][]byte {
 	if x != nil {
 		return x.GrantPayloads
+	}
+	return nil
+}
+
+func (x *EvictResponse) GetSubjectChain() []byte {
+	if x != nil {
+		return x.SubjectChain
 	}
 	return nil
 }
@@ -8626,7 +8634,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tmay_grant\x18\x06 \x03(\tR\bmayGrant\x12\x17\n" +
 	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x12\x1f\n" +
 	"\vwhy_limited\x18\b \x01(\tR\n" +
-	"whyLimited\"\xa3\x03\n" +
+	"whyLimited\"\xc8\x03\n" +
 	"\rEvictResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05below\x18\x02 \x03(\tR\x05below\x12\x10\n" +
@@ -8641,7 +8649,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	" \x03(\tR\bwarnings\x12\x1c\n" +
 	"\tunchanged\x18\v \x01(\bR\tunchanged\x12+\n" +
 	"\x06grants\x18\f \x03(\v2\x13.g2g.admin.v1.GrantR\x06grants\x12%\n" +
-	"\x0egrant_payloads\x18\r \x03(\fR\rgrantPayloads\"(\n" +
+	"\x0egrant_payloads\x18\r \x03(\fR\rgrantPayloads\x12#\n" +
+	"\rsubject_chain\x18\x0e \x01(\fR\fsubjectChain\"(\n" +
 	"\x0eRulingsRequest\x12\x16\n" +
 	"\x06verify\x18\x01 \x01(\bR\x06verify\"e\n" +
 	"\x0fRulingsResponse\x12.\n" +

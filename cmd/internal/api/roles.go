@@ -106,8 +106,9 @@ func (c *Client) SetRoles(
 		return membershipChangeOf(reply), err
 	}
 	signed, err := signGrants(founder, reply, previewed, func(g pki.Grant) bool {
-		// A grant with an expiry names the chain of a standing token, which the founder key need not have issued.
-		subject := g.Token.String() == req.GetToken() || g.Token.IsZero() && (g.Until != 0) == (req.GetToken() != "")
+		node, standing := g.Subject(reply.GetSubjectChain())
+		token := cmp.Or(g.Token, standing)
+		subject := !node.IsZero() && node.String() == req.GetPeer() || !token.IsZero() && token.String() == req.GetToken()
 		return subject && len(reply.GetGrantPayloads()) == 1 &&
 			(req.GetKeepRoles() || slices.Equal(g.Roles.Names(), req.GetRoles())) &&
 			(req.GetKeepMayGrant() || slices.Equal(g.MayGrant.Names(), req.GetMayGrant()))

@@ -44,8 +44,9 @@ func (p *planner) carryGrants() {
 	p.carryUnknown(rulings, after)
 }
 
-// carryUnknown repeats the grants about unknown chains that the plan voids while it keeps some of
-// their signer's descendants. An absent member below those would regain a removed role.
+// carryUnknown replaces with empty ones the grants about unknown chains that the plan voids while it keeps
+// some of their signer's descendants. An absent member below those could regain a removed role, and no
+// preview can show whom a role would go to.
 func (p *planner) carryUnknown(rulings *pki.Rulings, after *roles.Set) {
 	for _, g := range p.Granted.All() {
 		signer := p.byChain[g.SignerChain.Hash()]
@@ -56,8 +57,8 @@ func (p *planner) carryUnknown(rulings *pki.Rulings, after *roles.Set) {
 		overridden := slices.ContainsFunc(signer.Chain.Links(), func(above pki.Admission) bool {
 			return after.Held(pki.Grant{Signer: above.Nominator, Chain: g.Chain}).Version != 0
 		})
-		if may := p.Granted.Of(signer.Chain).MayGrant; !overridden {
-			g.Roles, g.MayGrant = g.Roles.Intersect(may), g.MayGrant.Intersect(may)
+		if !overridden {
+			g.Roles, g.MayGrant = pki.Roles{}, pki.Roles{}
 			p.addGrant(g.Grant)
 		}
 	}

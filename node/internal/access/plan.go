@@ -62,7 +62,8 @@ type Plan struct {
 	Rulings []pki.Ruling
 
 	// Grants are to be signed too, and before those records.
-	Grants []Grant
+	Grants  []Grant
+	Subject pki.Chain // of the target of a change of roles, if it is known
 
 	Name     string      // of the target
 	Token    pki.TokenID // the target, or the valid standing token that it joined with

@@ -119,6 +119,7 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	current := n.Granted.ForToken(signer, own, g.Token)
 	if target != nil {
 		current, _ = n.explain(n.Granted, target)
+		p.Subject = target.Chain
 	}
 	self := target != nil && target.id == signer.ID()
 	if self && !req.KeepMayGrant && req.MayGrant.IsZero() {
