@@ -20,6 +20,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -220,12 +221,52 @@ func BenchmarkCallsAtOnce(b *testing.B) {
 	report(b, spent)
 }
 
+// BenchmarkRoleCheck compares a forwarded call between members without grants, whose lists allow
+// everyone, with one whose forward and route each require a role. The two alternate.
+func BenchmarkRoleCheck(b *testing.B) {
+	backend := benchServer(b, insecure.NewCredentials())
+	way := func(callers, providers string) benchWay {
+		far := benchNode(b, "far", Options{}, func(c *config.Config) {
+			c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: Allow(callers)}}
+		})
+		near := benchNode(b, "near", Options{}, func(c *config.Config) {
+			c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0", Allow: Allow(providers)}}
+		})
+		request := gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1}
+		if callers != config.AnyMember {
+			request.Roles = roleSet("web")
+			testutil.NoError(b, far.SetRoles(b.Context(), Grant{Peer: far.ID(), Roles: roleSet("db"), MayGrant: roleSet(pki.AnyRole)}))
+		}
+		token, _, err := far.Nominate(b.Context(), request)
+		testutil.NoError(b, err)
+		testutil.Must(near.Join(b.Context(), token, ""))
+		return benchWay{callers, benchDial(b, near.Info().Forwards[0], insecure.NewCredentials()), benchRouted}
+	}
+	ways, message := []benchWay{way("*", "*"), way("role:web", "role:db")}, wrapperspb.Bytes(make([]byte, 100))
+	spent := map[string][]time.Duration{}
+	for b.Loop() {
+		slices.Reverse(ways)
+		for _, w := range ways {
+			began := time.Now()
+			w.call(b, message)
+			spent[w.name] = append(spent[w.name], time.Since(began))
+		}
+	}
+	open, roles := medianMicros(spent["*"]), medianMicros(spent["role:web"])
+	b.ReportMetric(open, "open-µs")
+	b.ReportMetric(roles, "roles-µs")
+	b.ReportMetric(roles/open, "roles/open")
+	b.ReportMetric(0, "ns/op")
+}
+
+func medianMicros(times []time.Duration) float64 {
+	slices.Sort(times)
+	return float64(times[len(times)/2]) / float64(time.Microsecond)
+}
+
 // report gives medians in microseconds, and their ratios.
 func report(b *testing.B, spent map[string][]time.Duration) {
-	of := func(way string) float64 {
-		slices.Sort(spent[way])
-		return float64(spent[way][len(spent[way])/2]) / float64(time.Microsecond)
-	}
+	of := func(way string) float64 { return medianMicros(spent[way]) }
 	for _, way := range []string{"mTLS", "secured", "direct", "routed", "proxied"} {
 		b.ReportMetric(of(way), way+"-µs")
 	}

@@ -88,6 +88,12 @@ type discoverer interface {
 	Discover(ctx context.Context, service string, ready func())
 }
 
+// A presenter is a Node with a request header that each peer needs to see once. The value is empty if
+// there is none.
+type presenter interface {
+	Credentials() (key string, value []byte)
+}
+
 // An explainer is a Node that may know why it lists no provider. WhyNone returns nil if it does not.
 type explainer interface{ WhyNone(service string) error }
 

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/balancer/pickfirst"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/resolver"
 
 	"github.com/g2g-net/g2g/pki"
@@ -23,6 +24,9 @@ type link struct {
 	first  balancer.Balancer
 	done   func(balancer.DoneInfo)
 
+	presenter presenter              // may be nil
+	accepted  atomic.Pointer[string] // the credentials of a call that succeeded; nil after a failure
+
 	running atomic.Int64
 	used    atomic.Int64 // Unix nanoseconds at the last call's end
 }
@@ -30,6 +34,7 @@ type link struct {
 func newLink(b *branch, lease Loan) *link {
 	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.id, lease: lease}
 	l.done = l.end // bound once, because a method value allocates
+	l.presenter, _ = b.policy.node.(presenter)
 	l.used.Store(time.Now().UnixNano())
 	l.first = balancer.Get(pickfirst.Name).Build(l, b.policy.options)
 	return l
@@ -60,10 +65,32 @@ func (l *link) begin() {
 	l.lease.Begin()
 }
 
+// present adds the node's credentials to a call, unless the peer has accepted them already. Sending
+// them every time would make a small call several percent slower.
+func (l *link) present(r *balancer.PickResult) {
+	if l.presenter == nil {
+		return
+	}
+	key, value := l.presenter.Credentials()
+	if accepted := l.accepted.Load(); len(value) == 0 || accepted != nil && *accepted == string(value) {
+		return
+	}
+	r.Metadata = metadata.Pairs(key, string(value))
+	r.Done = func(info balancer.DoneInfo) {
+		if info.Err == nil && info.BytesReceived {
+			l.accepted.Store(new(string(value)))
+		}
+		l.end(info)
+	}
+}
+
 // end records the result of a call. gRPC also calls it for a call that found the connection closed
 // and was never sent, and calls it before it picks a peer for a retry.
 func (l *link) end(info balancer.DoneInfo) {
 	now := time.Now()
+	if info.Err != nil {
+		l.accepted.Store(nil)
+	}
 	l.lease.End(info.Err, info.BytesSent || info.Err != nil)
 	l.used.Store(now.UnixNano())
 	l.running.Add(-1)

@@ -14,7 +14,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A picker spreads calls over connected peers until it is replaced. It does not allocate.
+// A picker spreads calls over connected peers until it is replaced. It does not allocate,
+// except to present credentials.
 type picker struct {
 	turn    *atomic.Uint32 // round-robin counter, shared with the policy
 	from    []choice       // at least one
@@ -43,6 +44,7 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	}
 	c.link.begin()
 	r.Done = c.link.done
+	c.link.present(&r)
 	if report, ok := info.Ctx.Value(pickedKey{}).(func(pki.ID)); ok {
 		report(c.link.peer)
 	}

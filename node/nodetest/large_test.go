@@ -26,6 +26,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 )
 
 const (
@@ -59,6 +60,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		f.tunnel(stock[2])
 		f.listings(stock[0])
 		f.tokenRevocation(other)
+		f.roles()
 	})
 }
 
@@ -228,6 +230,46 @@ func (f *fleet) forward(stock []*node.Node) {
 	var header metadata.MD
 	if err := callStock(f.Context(), conn, grpc.Header(&header)); err != nil || !slices.Equal(header["g2g-peer-id"], []string{allowed}) {
 		f.Errorf("call through a forward: %v, headers %v", err, header)
+	}
+}
+
+// roles finds the one provider that holds a role, although the caller lists more impostors than a
+// search returns.
+func (f *fleet) roles() {
+	const service = "shop.Ledger"
+	route := func(n *node.Node) {
+		cfg := f.configs[n]
+		cfg.Routes = []config.Passage{{Service: service, Address: "127.0.0.1:1", NoHealthCheck: true}}
+		if err := n.Reload(f.Context(), cfg); err != nil {
+			f.Fatal(err)
+		}
+	}
+	for _, n := range f.nodes[1:11] {
+		route(n)
+	}
+	db, _ := pki.NewRoles("db")
+	token, _, err := f.nodes[0].Nominate(f.Context(), node.NominateRequest{Standing: true, Life: time.Hour, Roles: db})
+	if err != nil {
+		f.Fatal(err)
+	}
+	provider := f.add("ledger", node.Options{Token: token.Reveal(), Services: func(r grpc.ServiceRegistrar) {
+		r.RegisterService(&grpc.ServiceDesc{ServiceName: service, Methods: grpc_health_v1.Health_ServiceDesc.Methods}, health.NewServer())
+	}})
+	time.Sleep(2 * time.Second)
+	n := f.strangers(20, provider)[19]
+	cfg := f.configs[n]
+	cfg.Forwards = []config.Passage{{Service: service, Address: anyLoopback, Allow: config.Allow("role:db")}}
+	if err := n.Reload(f.Context(), cfg); err != nil || len(n.Serving(service)) < 8 {
+		f.Fatalf("%d impostors are listed: %v", len(n.Serving(service)), err)
+	}
+	conn, err := grpc.NewClient("passthrough:///"+n.Info().Forwards[0],
+		grpc.WithContextDialer(f.net.Host("127.0.0.1").Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.Invoke(f.Context(), "/"+service+"/Check", &grpc_health_v1.HealthCheckRequest{}, &grpc_health_v1.HealthCheckResponse{}); err != nil {
+		f.Errorf("call a provider by its role: %v", err)
 	}
 }
 

@@ -10,8 +10,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -130,7 +132,7 @@ func (c *Channel) Invoke(ctx context.Context, method string, args, reply any, op
 	if err != nil {
 		return err
 	}
-	return conn.Invoke(ctx, method, args, reply, opts...)
+	return conn.Invoke(c.withGrants(ctx), method, args, reply, opts...)
 }
 
 // NewStream starts a streaming call.
@@ -139,7 +141,14 @@ func (c *Channel) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 	if err != nil {
 		return nil, err
 	}
-	return conn.NewStream(ctx, desc, method, opts...)
+	return conn.NewStream(c.withGrants(ctx), desc, method, opts...)
+}
+
+func (c *Channel) withGrants(ctx context.Context) context.Context {
+	if own := c.pool.config.Grants; own != nil && len(own()) > 0 {
+		return metadata.AppendToOutgoingContext(ctx, inflight.Grants, string(own()))
+	}
+	return ctx
 }
 
 func (c *Channel) conn(ctx context.Context) (*grpc.ClientConn, error) {

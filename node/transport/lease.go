@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/g2g-net/g2g/node/client"
-	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -96,28 +95,7 @@ func (p *Pool) programDialOptions() []grpc.DialOption {
 	if p.config.Watch != nil {
 		options = append(options, grpc.WithStatsHandler(p.config.Watch))
 	}
-	if p.config.Grants != nil {
-		options = append(options, grpc.WithPerRPCCredentials(ownGrants(p.config.Grants)))
-	}
 	return options
-}
-
-// maxPresented limits the grants in a header, so that they fit beside the largest headers that a
-// forward passes on.
-const maxPresented = 1 << 10
-
-// ownGrants adds the node's grants to the calls of applications.
-type ownGrants func() []byte
-
-func (ownGrants) RequireTransportSecurity() bool { return true }
-
-func (g ownGrants) GetRequestMetadata(ctx context.Context, _ ...string) (header map[string]string, _ error) {
-	if info, _ := credentials.RequestInfoFromContext(ctx); !reserved(info.Method) {
-		if grants := g(); len(grants) > 0 && len(grants) <= maxPresented {
-			header = map[string]string{inflight.Grants: string(grants)}
-		}
-	}
-	return header, nil
 }
 
 // programIdle is how long an application's connection may be idle before it is closed.

@@ -65,7 +65,7 @@ type PoolConfig struct {
 	// Watch, if set, observes the calls of applications.
 	Watch  stats.Handler
 	Limits Limits
-	// Grants, if set, returns the grants to present with the calls of applications.
+	// Grants, if set, returns the grants to present with the calls on a Channel.
 	Grants func() []byte
 	// Hub, if set, reaches the node's own edges. IsOwn reports whether a relay's address is the node's.
 	Hub   *relay.Hub

@@ -27,22 +27,15 @@ const roleDomain = "g2g.roles"
 // release for a while.
 func (r *Rule) judgeCaller(ctx context.Context, from pki.Member) (pki.Roles, *status.Status) {
 	t := r.tracker
+	if presented := metadata.ValueFromIncomingContext(ctx, Grants); len(presented) > 0 && t.config.Learn != nil {
+		t.mu.Unlock()
+		t.config.Learn(ctx, from.Chain, []byte(presented[len(presented)-1])) // the node adds its own last
+		t.mu.Lock()
+	}
 	m := t.config.Identify(from.ID, from.Chain)
 	if m.Unsynchronized {
-		return pki.Roles{}, r.denial(m)
+		m.Roles = pki.Roles{}
 	}
-	why := r.denial(m)
-	if why == nil && !m.Roles.IsZero() {
-		return m.Roles, nil
-	}
-	presented := metadata.ValueFromIncomingContext(ctx, Grants)
-	if len(presented) == 0 || t.config.Learn == nil {
-		return m.Roles, why
-	}
-	t.mu.Unlock()
-	t.config.Learn(ctx, from.Chain, []byte(presented[0]))
-	t.mu.Lock()
-	m = t.config.Identify(from.ID, from.Chain)
 	return m.Roles, r.denial(m)
 }
 

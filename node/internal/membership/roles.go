@@ -16,6 +16,9 @@ import (
 // maxCachedChains limits the chains whose roles are cached for one set of grants.
 const maxCachedChains = 8192
 
+// maxPresented limits OwnGrants, so that they fit beside the largest headers that a forward passes on.
+const maxPresented = 1 << 10
+
 // publishedRoles is one published set of grants. It is immutable except for its cache.
 type publishedRoles struct {
 	set *roles.Set
@@ -35,7 +38,9 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 			next.standing[e.ID] = e.Chain
 		}
 	}
-	next.own = wire.EncodeOwnGrants(next.set, machine.Contact().Chain)
+	if own := wire.EncodeOwnGrants(next.set, machine.Contact().Chain); len(own) <= maxPresented {
+		next.own = own
+	}
 	old := s.roles.Swap(next)
 	synchronized := machine.RolesSynchronized() && !s.RolesSynchronized()
 	if synchronized {
@@ -125,6 +130,9 @@ func (s *Self) OwnGrants() []byte { return s.roles.Load().own }
 // LearnGrants applies the grants that a caller has presented, if they are valid and new. It blocks on
 // the event loop only in that case, and RolesOf reflects them when it returns.
 func (s *Self) LearnGrants(ctx context.Context, caller pki.Chain, presented []byte) {
+	if !s.RolesSynchronized() {
+		return
+	}
 	newer, err := s.Member().Gate.CallerGrants(presented, caller, s.roles.Load().set)
 	if err != nil || len(newer) == 0 {
 		return

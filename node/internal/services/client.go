@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -66,6 +67,11 @@ func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
 		return nil, err
 	}
 	return grpc.NewClient(s.Target, append(options, grpc.WithDefaultServiceConfig(client.ServiceConfig))...)
+}
+
+// Credentials returns the header in which the node presents its grants.
+func (c providers) Credentials() (key string, value []byte) {
+	return inflight.Grants, c.services.Self.OwnGrants()
 }
 
 // Stopped returns a channel that is closed when the event loop has ended.
