@@ -49,12 +49,18 @@ func writeAffected(a *cli.App, r api.MembershipChangeView) error {
 	if len(r.Members) == 0 {
 		return nil
 	}
-	listing := api.AdmissionListing(time.Now(), r.Members, true)
+	membership := slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.Action != "roles" })
+	roles := slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.RolesChange() != "" })
+	listing := api.AdmissionListing(time.Now(), r.Members, membership)
 	listing.Columns = slices.DeleteFunc(listing.Columns, func(c cli.Column[api.AdmissionView]) bool {
-		return c.Title == "TOKEN" || c.Title == "MEMBER UNTIL"
+		return c.Title == "TOKEN" || c.Title == "MEMBER UNTIL" || roles && (c.Title == "MODE" || c.Title == "ADMITTED BY")
 	})
 	fmt.Fprintf(a.Out, "This affects %s:\n\n", cli.Count(r.MemberCount, "known member"))
-	return listing.Write(a.Out, cli.AsTable, r.Members)
+	if err := listing.Write(a.Out, cli.AsTable, r.Members); err != nil {
+		return err
+	}
+	r.Members = nil // so that only the grants remain to be printed
+	return writePreview(a.Out, r, membership)
 }
 
 // Evict implements tui.Console.
