@@ -46,7 +46,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 
 	file := filepath.Join(t.TempDir(), "token")
 	issue := func() {
-		if err := os.WriteFile(file+".new", []byte(admin.run("nominate", "-q", "--standing", "--role", "web")), 0o600); err != nil {
+		if err := os.WriteFile(file+".new", []byte(admin.run("nominate", "-q", "--standing", "--mode", "client", "--role", "web")), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.Rename(file+".new", file); err != nil {
@@ -85,15 +85,19 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 	tokenOf := func(p client) string { return p.look().Self.Status.StandingToken }
 	old := tokenOf(pods[0])
 	issue()
-	deadline := time.Now().Add(clitest.Timeout)
-	for _, p := range pods {
-		for ; tokenOf(p) == old; time.Sleep(100 * time.Millisecond) {
+	poll := func(what string, done func() bool) {
+		t.Helper()
+		for deadline := time.Now().Add(clitest.Timeout); !done(); time.Sleep(200 * time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s did not switch to the new token", p.name)
+				t.Fatal("timed out waiting for " + what)
 			}
 		}
 	}
+	for _, p := range pods {
+		poll(p.name+" to switch", func() bool { return tokenOf(p) != old })
+	}
 	admin.run("token", "revoke", old)
+	poll("the revocation", func() bool { return strings.Contains(db.run("token", "list"), "revoked") })
 	if out, err := psql(pods[0].port, "-c", "select 1").CombinedOutput(); err != nil {
 		t.Errorf("a pod cannot connect with the new token: %s", out)
 	}
