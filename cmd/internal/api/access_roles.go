@@ -5,11 +5,9 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -27,7 +25,7 @@ func rolesIn(c config.Config) (entries []string) {
 }
 
 // roleHolders lists the members whose roles are known. It is nil if the node could not be asked.
-type roleHolders []*adminpb.Admission
+type roleHolders []AdmissionView
 
 // holders returns the members with their roles, or nil if neither set of lists names a role. It warns of
 // each new role that no member or token has.
@@ -37,27 +35,21 @@ func (c *Client) holders(ctx context.Context, a *cli.App, before, after []string
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
-	s, _ := c.RPC.Show(ctx, &adminpb.ShowRequest{})
-	if s.GetSelf().GetRolesState() == "" {
+	p, _ := c.Picture(ctx)
+	if p.Self.RolesState == "" {
 		return nil
 	}
-	tokens, _ := c.RPC.Tokens(ctx, &adminpb.TokensRequest{})
-	stream, err := c.RPC.Admissions(ctx, &adminpb.AdmissionsRequest{})
-	for err == nil {
-		var part *adminpb.AdmissionsResponse
-		part, err = stream.Recv()
-		known = append(known, part.GetMembers()...)
-	}
-	if len(known) == 0 { // the network was too slow
-		known = roleHolders{{Id: s.GetSelf().GetId(), Name: s.GetSelf().GetName(), Roles: s.GetSelf().GetRoles()}}
-		for _, p := range s.GetPeers() {
-			known = append(known, &adminpb.Admission{Id: p.GetId(), Name: p.GetName(), Roles: p.GetRoles()})
+	tokens, _ := c.Nominations(ctx)
+	list, _ := c.Admissions(ctx, "")
+	if known = list.Members; len(known) == 0 { // the network was too slow
+		for _, peer := range append(p.Peers, p.Self.asPeer) {
+			known = append(known, AdmissionView{ID: peer.ID, Name: peer.Name, RolesView: RolesView{Roles: peer.Roles}})
 		}
 	}
 	for _, entry := range after {
-		if !slices.Contains(before, entry) && len(known.of(entry)) == 0 && !slices.ContainsFunc(tokens.GetNominations(), func(n *adminpb.Nomination) bool {
-			state := health.StateOfToken(n, time.Now())
-			return holds(n.GetRoles(), entry) && (state == health.TokenOpen || state == health.TokenStanding)
+		if !slices.Contains(before, entry) && len(known.of(entry)) == 0 && !slices.ContainsFunc(tokens, func(n NominationView) bool {
+			state := n.State(p.Taken)
+			return holds(n.Roles, entry) && (state == health.TokenOpen || state == health.TokenStanding)
 		}) {
 			a.Warn("no known member or token has %s; check the spelling with g2g roles", entry)
 		}
@@ -72,17 +64,17 @@ func holds(roles []string, entry string) bool {
 
 // of returns the members that match a role:NAME entry.
 func (h roleHolders) of(entry string) roleHolders {
-	return Matching(h, func(m *adminpb.Admission) bool { return holds(m.GetRoles(), entry) })
+	return Matching(h, func(m AdmissionView) bool { return holds(m.Roles, entry) })
 }
 
 // String names the members, starting with those that are running.
 func (h roleHolders) String() string {
 	var running, absent []string
 	for _, m := range h {
-		if label := cmp.Or(m.GetName(), cli.ShortID(m.GetId())); m.GetState() == "absent" {
-			absent = append(absent, label)
+		if m.State == "absent" {
+			absent = append(absent, m.Label())
 		} else {
-			running = append(running, label)
+			running = append(running, m.Label())
 		}
 	}
 	return cli.ListFirst(append(running, absent...))
@@ -95,9 +87,9 @@ func (h roleHolders) describe(entry string) string {
 
 // roleIn returns the role:NAME entry through which g allows a member, or "".
 func (h roleHolders) roleIn(g grant, id string) string {
-	i := slices.IndexFunc(h, func(m *adminpb.Admission) bool { return m.GetId() == id })
+	i := slices.IndexFunc(h, func(m AdmissionView) bool { return m.ID == id })
 	for _, entry := range g.entries {
-		if i >= 0 && holds(h[i].GetRoles(), entry) {
+		if i >= 0 && holds(h[i].Roles, entry) {
 			return entry
 		}
 	}
@@ -117,15 +109,15 @@ func (h roleHolders) qualify(c AccessChange, g grant) []AccessChange {
 		c.Keeps = through
 	case IsRole(c.Member) && h != nil:
 		c.holders = h.describe(c.Member)
-		if unaffected := roleHolders(Matching(h.of(c.Member), func(m *adminpb.Admission) bool {
-			listed := slices.Contains(g.entries, m.GetId()) // without @TIME, which an evicted ID needs
-			return h.roleIn(g, m.GetId()) != "" || g.allows(m.GetId()) && (m.GetEvictedMs() == 0 || !listed)
+		if unaffected := roleHolders(Matching(h.of(c.Member), func(m AdmissionView) bool {
+			listed := slices.Contains(g.entries, m.ID) // without @TIME, which an evicted ID needs
+			return h.roleIn(g, m.ID) != "" || g.allows(m.ID) && (m.Evicted == nil || !listed)
 		})); len(unaffected) > 0 {
 			c.except = clause + unaffected.String()
 		}
 	case IsRole(c.Member) && len(g.entries) > 0:
 		c.except = clause + "any holder that matches " + cli.ListFirst(g.entries)
-	case len(roles) > 0 && !slices.ContainsFunc(h, func(m *adminpb.Admission) bool { return m.GetId() == c.Member }):
+	case len(roles) > 0 && !slices.ContainsFunc(h, func(m AdmissionView) bool { return m.ID == c.Member }):
 		for i := 0; h != nil && i < len(roles); i++ {
 			roles[i] += " (" + h.describe(roles[i]) + ")"
 		}

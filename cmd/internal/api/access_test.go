@@ -79,8 +79,8 @@ func TestDiffAccessOfHandlers(t *testing.T) {
 func TestDiffAccessWithRoles(t *testing.T) {
 	a, b, c := pki.ID{1}.String(), pki.ID{2}.String(), pki.ID{3}.String()
 	known := roleHolders{
-		{Id: b, Name: "b", Roles: []string{"web"}, State: "absent", EvictedMs: 1},
-		{Id: a, Name: "a", Roles: []string{"ops", "web"}},
+		{ID: b, Name: "b", RolesView: RolesView{Roles: []string{"web"}}, State: "absent", Evicted: AtSecond(1)},
+		{ID: a, Name: "a", RolesView: RolesView{Roles: []string{"ops", "web"}}},
 	}
 	route := func(entries string) config.Config {
 		list := config.Allow(strings.Fields(strings.NewReplacer("A", a, "B", b, "C", c).Replace(entries))...)

@@ -102,6 +102,8 @@ type ProviderView struct {
 	LatencyMS *float64          `json:"latency_ms"` // RTT from this node; null if not measured
 	Tags      map[string]string `json:"tags"`
 	LastError *health.Check     `json:"last_error"` // why a failing forward of this node cannot use it; null if none
+	Roles     []string          `json:"roles"`      // null if the provider is outside this node's view
+	Excluded  bool              `json:"excluded"`   // this node has forwards for the service, and no entry of their lists matches
 }
 
 // Available reports whether calls can go to the provider. This node's own rules do not count against it.
@@ -120,10 +122,23 @@ func (p Picture) lastError(service, provider string) *health.Check {
 	return nil
 }
 
+// excludes reports whether the node has forwards for a service, none of which lists a provider. A role
+// can match any provider whose roles are not known.
+func (p Picture) excludes(service string, provider ProviderView) bool {
+	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") })
+	return len(forwards) > 0 && !provider.Self && !slices.ContainsFunc(forwards, func(f ForwardView) bool {
+		return grant{entries: f.Allow}.allows(provider.ID) ||
+			slices.ContainsFunc(f.Allow, func(entry string) bool { return holds(provider.Roles, entry) || IsRole(entry) && provider.Roles == nil })
+	})
+}
+
 // Catalog returns the services of this node and of the given peers, sorted by name. Within a service,
 // available providers come first, the nearest at the top. Members that left or were evicted are omitted.
 func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
-	byName := map[string][]ProviderView{}
+	byName, roles := map[string][]ProviderView{}, map[string][]string{p.Self.ID: p.Self.asPeer.Roles}
+	for _, peer := range p.Peers {
+		roles[peer.ID] = peer.Roles
+	}
 	for _, peer := range append(slices.Clone(peers), p.Self.asPeer) {
 		if peer.State == StateLeft || peer.State == StateEvicted {
 			continue
@@ -132,7 +147,9 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 			v := ProviderView{
 				ID: peer.ID, Name: peer.Name, Self: peer.ID == p.Self.ID, Protocol: o.GetProtocol(),
 				Health: health.OfProvider(peer.State, peer.Unreachable, o), Tags: peer.Tags, LastError: p.lastError(o.GetService(), peer.ID),
+				Roles: roles[peer.ID],
 			}
+			v.Excluded = p.excludes(o.GetService(), v)
 			if peer.State != StateDead {
 				v.LatencyMS = peer.LatencyMS
 			}
@@ -168,6 +185,7 @@ func compareProviders(a, b ProviderView) int {
 // selfAsPeer describes the local node as a provider.
 func selfAsPeer(s *adminpb.Self) PeerView {
 	self := PeerView{ID: s.GetId(), Name: s.GetName(), State: StateAlive, Tags: map[string]string{}, offers: health.OwnOffers(s)}
+	self.Roles = cli.NonNil(s.GetRoles())
 	if s.GetEvicted() != "" {
 		self.State = StateEvicted
 	}

@@ -35,8 +35,8 @@ func NewBackupCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Back up the node to a file",
-		Long: `Writes the node's keys, configuration, state and samples to FILE as a tar.gz archive, or to stdout
-if FILE is "-". The node can be running or stopped. Use "g2g restore" to restore the archive.
+		Long: `Writes the node's keys, configuration, state, grants of roles and samples to FILE as a tar.gz archive,
+or to stdout if FILE is "-". The node can be running or stopped. Use "g2g restore" to restore it.
 
 Anyone who has the backup can impersonate the node, so store it encrypted. FILE gets mode 0600, and
 is created or replaced only after the archive has been written and verified.

@@ -40,7 +40,8 @@ the subdirectory before-restore-TIME.
 
 The restore revokes the node's outstanding tokens, except standing tokens, because the backup does
 not show which were used or revoked later. It also brings back the allow lists of the backup, and
-prints them. Before you start the node, remove any member that must not have access.
+prints them. Before you start the node, remove any member that must not have access. The node fetches
+later evictions and changes of roles from its peers.
 
 Never run two copies of a node. Make sure that the original is stopped permanently before you start
 the restored one.`,

@@ -64,7 +64,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		case f.Listen == "":
 			failures = append(failures, unhealthy("this node has no forward for "+f.Service, fmt.Sprintf(
 				"on this node, run g2g forward add %s --protocol %s --listen 127.0.0.1:PORT --allow %s",
-				cli.ShellWord(f.Service), f.Protocol, f.Checks[0].Provider)))
+				cli.ShellWord(f.Service), f.Protocol, allowEntry(p, f.Checks[0].Provider))))
 		}
 		fields = append(fields, pathFields(f, failed)...)
 	}
@@ -73,6 +73,14 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		defer a.Note("to test the allow list and the connection, run the same command on a node that calls the service")
 	}
 	return cmp.Or(cli.WriteObject(a.Out, format, view, service, fields), cmp.Or(failures...))
+}
+
+// allowEntry returns the entry to suggest for a provider: its role if it has exactly one, and otherwise its ID.
+func allowEntry(p api.Picture, id string) string {
+	if i := slices.IndexFunc(p.Peers, func(peer api.PeerView) bool { return peer.ID == id }); i >= 0 && len(p.Peers[i].Roles) == 1 {
+		return "role:" + p.Peers[i].Roles[0]
+	}
+	return id
 }
 
 // noRule returns err unless the node has a route or forward for the service.

@@ -28,8 +28,9 @@ and its round-trip time from this node. SERVICE may have tags, as in postgres?ro
   unreachable   this node cannot connect to the provider's node
 
 A backend's failure can take 15 seconds to show. The command tests nothing; "g2g why SERVICE" does.
-While a forward of this node is failing, LAST ERROR says why it cannot use each provider. In a large
-network, the command queries every member.
+If roles are in use, ROLES shows those of each provider, and says "excluded" if this node's forwards for
+the service do not allow it. While a forward is failing, LAST ERROR says why it cannot use each provider.
+In a large network, the command queries every member, but knows only the roles of those in the view.
 
 With SERVICE, exits with status 5 if every provider is down, or has denied or failed such a forward.
 Exits with status 3 if some members could not be queried.`,
@@ -63,7 +64,11 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 		}
 	}
 	entries := selectServices(p.Catalog(members.Peers), want)
-	if err := writeCatalog(a, format, entries); err != nil {
+	usesRoles := slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return slices.ContainsFunc(f.Allow, api.IsRole) })
+	for _, e := range entries {
+		usesRoles = usesRoles || slices.ContainsFunc(e.Providers, func(p api.ProviderView) bool { return len(p.Roles) > 0 })
+	}
+	if err := writeCatalog(a, format, entries, usesRoles); err != nil {
 		return err
 	}
 	switch {
@@ -99,12 +104,15 @@ func selectServices(entries []api.ServiceEntry, want pki.Selector) []api.Service
 }
 
 // writeCatalog prints a table with a row per provider. The other formats have an item per service.
-func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry) error {
+func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry, usesRoles bool) error {
 	if format != cli.AsTable {
 		return cli.Listing[api.ServiceEntry]{Name: func(e api.ServiceEntry) string { return e.Service }}.Write(a.Out, format, entries)
 	}
 	var rows [][]string
 	header := []string{"SERVICE", "PROTOCOL", "PROVIDER", "ID", "HEALTH", "LATENCY"}
+	if usesRoles {
+		header = append(header, "ROLES")
+	}
 	for _, e := range entries {
 		for _, p := range e.Providers {
 			latency := ""
@@ -114,6 +122,15 @@ func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry) error {
 				latency = cli.Fractional(*p.LatencyMS)
 			}
 			row := []string{e.Service, p.Protocol, p.Name, cli.ShortID(p.ID), p.Health, latency}
+			switch {
+			case !usesRoles:
+			case p.Roles == nil && !p.Excluded:
+				row = append(row, "unknown")
+			case p.Excluded:
+				row = append(row, cli.Cell(cli.List(p.Roles))+" (excluded)")
+			default:
+				row = append(row, cli.List(p.Roles))
+			}
 			if c := p.LastError; c != nil {
 				header, row = append(header[:len(row)], "LAST ERROR"), append(row, string(c.Cause)+": "+c.Message)
 			}

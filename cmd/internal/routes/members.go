@@ -10,7 +10,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // resolveAllow returns the entries that give access to the members that the user has named. Every
@@ -33,14 +32,14 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 		a.Warn("--allow is empty, so no member is allowed")
 	}
 	var evicted []api.AdmissionView
-	var tooOld bool
+	var tooOld error
 	_ = api.Call(ctx, a, func(node *api.Client) error { // without an answer, the lists go on refusing them
-		s, err := node.RPC.Show(ctx, &adminpb.ShowRequest{})
-		evicted, tooOld = node.EvictedMembers(ctx), s.GetSelf().GetNetwork() != "" && s.GetSelf().GetRolesState() == ""
+		p, err := node.Picture(ctx)
+		evicted, tooOld = node.EvictedMembers(ctx), p.RequireRoles()
 		return err
 	})
-	if tooOld && slices.ContainsFunc(entries, api.IsRole) {
-		return config.AllowList{}, api.TooOld("roles")
+	if tooOld != nil && slices.ContainsFunc(entries, api.IsRole) {
+		return config.AllowList{}, tooOld
 	}
 	for _, m := range evicted {
 		switch i := slices.Index(entries, m.ID); {
