@@ -89,7 +89,7 @@ kubectl then fails and leaves the existing Secret unchanged. The command does no
 it cannot tell whether the token has been revoked.`,
 		Example: `  g2g nominate --standing --label web --role web --at mesh.example:7402 |
     g2g generate secret --name web-token | kubectl apply -f -`,
-		Args:    cli.ExactArgs(0),
+		Args: cli.ExactArgs(0),
 	}
 	name := c.Flags().String("name", "g2g-token", "name of the Secret")
 	cli.MustComplete(c, "name", cobra.NoFileCompletions)
