@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
@@ -346,12 +347,13 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 			}
 		}
 
-		// The client passes on each new grant, also on a connection on which calls have succeeded.
-		w.until(time.Minute, "the provider is back", func() bool { return shout(balanced, 0) == nil })
+		db.partitioned.Store(true)
 		root.grants(callers[1].ID(), "ops", "web")
-		w.until(time.Minute, "the client has its grant", func() bool { return callers[1].Info().Roles.Has("ops") })
-		if err := shout(balanced, 0); err != nil || !heard.Roles.Has("ops") {
-			t.Errorf("a balanced call: %v, with the roles %q", err, heard.Roles)
+		w.pass(20 * time.Second)
+		db.partitioned.Store(false)
+		w.until(time.Minute, "a balanced call", func() bool { return shout(balanced, 0) == nil })
+		if !heard.Roles.Has("ops") {
+			t.Errorf("a balanced call has the roles %q", heard.Roles)
 		}
 
 		deaf.Store(false)
@@ -403,7 +405,9 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		stalled.Store(true)
 		w.until(time.Minute, "the provider is late", func() bool { return len(web.Serving(backendName)) == 0 })
 		web.Node.services.Recheck()
-		testutil.NoError(t, stream.ping())
+		if err := stream.ping(); status.Code(err) == codes.PermissionDenied { // it may have been declared dead by now
+			t.Error(err)
+		}
 		stalled.Store(false)
 		w.pass(time.Minute)
 

@@ -253,7 +253,9 @@ func (f *fleet) roles() {
 		f.Fatal(err)
 	}
 	provider := f.add("ledger", node.Options{Token: token.Reveal(), Services: func(r grpc.ServiceRegistrar) {
-		r.RegisterService(&grpc.ServiceDesc{ServiceName: service, Methods: grpc_health_v1.Health_ServiceDesc.Methods}, health.NewServer())
+		desc := grpc_health_v1.Health_ServiceDesc
+		desc.ServiceName = service
+		r.RegisterService(&desc, health.NewServer())
 	}})
 	time.Sleep(2 * time.Second)
 	n := f.strangers(20, provider)[19]
