@@ -127,11 +127,10 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 		named := testutil.Must(caller.DialAllowing(w.t.Context(), db.name, Allow("role:db")))
 		misled := testutil.Must(caller.DialAllowing(w.t.Context(), impostor.name, Allow("role:db")))
 		refusals := map[*grpc.ClientConn]codes.Code{forward: codes.PermissionDenied, program: codes.Unavailable, named: codes.Unavailable}
-		defer misled.Close()
+		defer func() { _ = errors.Join(forward.Close(), program.Close(), named.Close(), misled.Close()) }()
 		w.expectCall(misled, codes.Unavailable)
 		streams := map[chat]codes.Code{}
 		for conn, code := range refusals {
-			defer conn.Close()
 			for range 8 {
 				w.expectCall(conn, codes.OK)
 			}

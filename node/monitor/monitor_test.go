@@ -105,6 +105,7 @@ g2g_finding{kind="partitioned",severity="error"} 0
 g2g_finding{kind="relay_throttled",severity="warning"} 0
 g2g_finding{kind="stalled",severity="error"} 0
 g2g_finding{kind="stopping",severity="warning"} 0
+g2g_finding{kind="synchronizing",severity="warning"} 0
 g2g_finding{kind="unjoined",severity="warning"} 0
 g2g_finding{kind="unreachable",severity="error"} 0
 # HELP g2g_isolated 1 if the node has lost contact with all of its peers, otherwise 0.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -177,7 +178,7 @@ func TestServerWithoutNetworkRefuses(t *testing.T) {
 
 func TestCredentialsHaveOneDirection(t *testing.T) {
 	for _, c := range []credentials.TransportCredentials{serverCredentials{}, peerCredentials{}, handshakeDone{}} {
-		if c.Clone() != c || c.Info().SecurityProtocol != "tls" {
+		if !reflect.DeepEqual(c.Clone(), c) || c.Info().SecurityProtocol != "tls" {
 			t.Errorf("%T", c)
 		}
 	}
