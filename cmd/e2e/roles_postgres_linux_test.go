@@ -44,6 +44,8 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 		}
 	}()
 
+	// With this fourth server, some pods do not gossip with db, which then knows them only by their connections.
+	laptop, laptopPort := startCaller(t, "laptop", admin.run("nominate", "-q"))
 	file := filepath.Join(t.TempDir(), "token")
 	issue := func() {
 		if err := os.WriteFile(file+".new", []byte(admin.run("nominate", "-q", "--standing", "--mode", "client", "--role", "web")), 0o600); err != nil {
@@ -78,7 +80,6 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 			t.Errorf("g2g why on %s does not say %q:\n%s", s.name, why, out)
 		}
 	}
-	laptop, laptopPort := startCaller(t, "laptop", admin.run("nominate", "-q"))
 	denied(laptop, laptopPort, "role:web")
 
 	// The token is replaced, and the old one is revoked.

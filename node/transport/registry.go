@@ -137,6 +137,20 @@ func (r *Registry) Leaf(id pki.ID) (pki.LeafClaims, bool) {
 	return claims, ok
 }
 
+// Chains returns the verified admission chain of each connection with a member.
+func (r *Registry) Chains() (chains []pki.Chain) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, of := range r.peers {
+		for _, c := range of {
+			if v := c.verdict.Load(); v != nil && v.err == nil {
+				chains = append(chains, v.member.Chain)
+			}
+		}
+	}
+	return chains
+}
+
 // Counts returns the current counts.
 func (r *Registry) Counts() Counts {
 	r.mu.Lock()

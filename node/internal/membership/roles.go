@@ -33,9 +33,16 @@ type publishedRoles struct {
 // publishRoles replaces the grants, and ends the calls that they no longer allow.
 func (s *Self) publishRoles(machine *gossip.Machine) {
 	next := &publishedRoles{set: machine.Roles(), byChain: map[[sha256.Size]byte]pki.Roles{}, standing: map[pki.ID]pki.Chain{}}
+	var chains []pki.Chain
+	if m := s.Member(); m != nil {
+		chains = m.Registry.Chains() // a client-mode caller is rarely in the view
+	}
 	for _, e := range machine.Entries() {
-		if _, ok := e.Chain.StandingToken(); ok {
-			next.standing[e.ID] = e.Chain
+		chains = append(chains, e.Chain)
+	}
+	for _, c := range chains {
+		if _, ok := c.StandingToken(); ok && c.IssuedAt() >= next.standing[c.Subject().ID()].IssuedAt() {
+			next.standing[c.Subject().ID()] = c
 		}
 	}
 	if own := wire.EncodeOwnGrants(next.set, machine.Contact().Chain); len(own) <= maxPresented {
