@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
@@ -88,10 +87,8 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 	issue()
 	poll := func(what string, done func() bool) {
 		t.Helper()
-		for deadline := time.Now().Add(clitest.Timeout); !done(); time.Sleep(200 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatal("timed out waiting for " + what)
-			}
+		if !awaitServer(nil, done) {
+			t.Fatal("timed out waiting for " + what)
 		}
 	}
 	for _, p := range pods {
