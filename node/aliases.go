@@ -115,6 +115,8 @@ type Nomination = pki.Nomination
 //	NoNominate bool          // prevent nodes that join with it from issuing tokens
 //	Addresses  []string      // registration addresses for the token; default this node's own
 //	Standing   bool          // issue a reusable token that works while this node is offline
+//	Roles      pki.Roles     // the roles of the nodes that join with it
+//	MayGrant   pki.Roles     // the roles that they may grant
 //
 // A standing token admits any number of nodes, and those nodes cannot issue tokens. Leave Uses and
 // For unset when you request one.
@@ -245,6 +247,7 @@ type Answers = fanout.Result
 //	DiskError       string                    // why the disk is not writable; empty if it is
 //	DataError       string                    // why the samples cannot be read; empty if they can
 //	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
+//	AwaitsRoles     bool                      // whether an allow list names a role, and the grants are not synchronized yet
 //	Leaving         bool                      // whether the node is shutting down
 //	Routes          []admin.Rule              // routes in effect, sorted by service
 //	Forwards        []admin.Rule              // forwards in effect
