@@ -442,8 +442,7 @@ func TestRolesThroughARelay(t *testing.T) {
 	})
 }
 
-// Grants add one hash to each exchange. Three nodes have the least traffic to compare with, and the
-// result varies by half a percentage point around 4.6%, so the limit leaves room for that.
+// Grants add one hash to each exchange. Three nodes have the least traffic to compare with.
 func TestIdleCostOfGrants(t *testing.T) {
 	testenv.Long(t)
 	traffic := func(roles ...string) (bytes float64) {
@@ -468,7 +467,7 @@ func TestIdleCostOfGrants(t *testing.T) {
 		return bytes
 	}
 	with, without := traffic("web"), traffic()
-	if t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1)); with > 1.065*without {
-		t.Error("that is more than one hash explains")
+	if t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1)); with > 1.05*without {
+		t.Error("want less than 5%")
 	}
 }

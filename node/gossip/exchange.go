@@ -166,6 +166,9 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	}
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
+	if resp.Hashes[Grants] == req.Hashes[Grants] {
+		resp.Hashes[Grants] = 0 // which also means that there is nothing to pull, and is not sent
+	}
 	resp.Passive = req.Active && m.linkClaimed(now, from)
 	resp.Summary, resp.SummaryHeld = m.summaryFor(now, from), m.heldSummary(from)
 	if e := m.view.Get(from); e != nil && e.Server() {

@@ -1425,7 +1425,7 @@ type ExchangeResponse struct {
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
 	// Marks the hints whose peers appear to have exited, as in HintRequest.
 	Exited uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
-	// A hash of the sender's grants, or 0 if it has none.
+	// A hash of the responder's grants, or 0 if it has none or the same as the caller.
 	GrantsHash    uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
