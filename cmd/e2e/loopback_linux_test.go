@@ -2,20 +2,31 @@ package e2e
 
 import (
 	"errors"
+	"os"
 	"runtime"
+	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
-// isolateLoopback moves the calling goroutine, and the processes that it starts, into a new network
+// isolateLoopback moves the test's goroutine, and the processes that it starts, into a new network
 // namespace. A stopped node thus gets its ports back when it starts again, whereas on a shared
 // loopback interface another test may have taken them. Without the privilege, it changes nothing.
-func isolateLoopback() error {
-	runtime.LockOSThread() // never unlocked, so that the thread ends with the goroutine
-	if unix.Unshare(unix.CLONE_NEWNET) != nil {
+func isolateLoopback(t testing.TB) error {
+	runtime.LockOSThread()
+	shared, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil || unix.Unshare(unix.CLONE_NEWNET) != nil {
 		runtime.UnlockOSThread()
+		_ = shared.Close()
 		return nil //nolint:nilerr // the script uses the shared interface
 	}
+	// A thread that stayed locked would end with the test, and so kill the nodes that it has started for others.
+	t.Cleanup(func() {
+		if err := errors.Join(unix.Setns(int(shared.Fd()), unix.CLONE_NEWNET), shared.Close()); err != nil {
+			t.Fatal(err)
+		}
+		runtime.UnlockOSThread()
+	})
 	request, err := unix.NewIfreq("lo")
 	if err != nil {
 		return err

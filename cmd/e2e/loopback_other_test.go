@@ -2,5 +2,7 @@
 
 package e2e
 
+import "testing"
+
 // isolateLoopback does nothing on a system without network namespaces.
-func isolateLoopback() error { return nil }
+func isolateLoopback(testing.TB) error { return nil }

@@ -46,7 +46,7 @@ func setUpScript(env *testscript.Env) error {
 	if t := env.T().(testing.TB); t.Name() != "TestScripts/"+idleScript {
 		takeSlot(t)
 	}
-	if err := isolateLoopback(); err != nil {
+	if err := isolateLoopback(env.T().(testing.TB)); err != nil {
 		return err
 	}
 	return provideTools(env)
