@@ -10,7 +10,6 @@ import (
 // stopped. As in catchUp, only the peers that it knew before count.
 type grantSync struct {
 	pending   map[pki.ID][NumRecordKinds]bool // the tables that each peer has confirmed; nil once done
-	absent    map[pki.ID]bool                 // the pending peers that are not running
 	anyPeer   bool                            // the node has lost its address cache
 	confirmed int
 	deadline  time.Time
@@ -22,7 +21,7 @@ func (m *Machine) beginGrantSync(now time.Time) {
 	if s.anyPeer && m.cfg.Chain.Depth() == 1 { // the first member is alone
 		return
 	}
-	s.pending, s.absent, s.deadline = map[pki.ID][NumRecordKinds]bool{}, map[pki.ID]bool{}, now.Add(catchUpLimit)
+	s.pending, s.deadline = map[pki.ID][NumRecordKinds]bool{}, now.Add(catchUpLimit)
 	for _, a := range m.cache.entries {
 		s.pending[a.ID] = [NumRecordKinds]bool{}
 	}
@@ -36,7 +35,6 @@ func (m *Machine) syncedWith(now time.Time, id pki.ID, kind RecordKind, confirme
 	if !known && (!s.anyPeer || s.pending == nil) {
 		return
 	}
-	delete(s.absent, id)
 	tables[kind] = true
 	s.pending[id] = tables
 	if complete := tables[Rulings] && tables[Grants]; complete || !confirmed {
@@ -48,23 +46,14 @@ func (m *Machine) syncedWith(now time.Time, id pki.ID, kind RecordKind, confirme
 	m.checkGrantSync(now)
 }
 
-// absentForSync records that a peer is not running.
-func (m *Machine) absentForSync(now time.Time, id pki.ID) {
-	if _, known := m.grants.sync.pending[id]; known {
-		m.grants.sync.absent[id] = true
-		m.checkGrantSync(now)
-	}
-}
-
-// checkGrantSync ends the wait once enough peers have confirmed, or all that are running, or at the
-// deadline.
+// checkGrantSync ends the wait once enough peers have confirmed, or all, or at the deadline. A stopped
+// peer is not excused, because the only one that runs may be the member whose role was removed.
 func (m *Machine) checkGrantSync(now time.Time) {
 	s := &m.grants.sync
 	if s.pending == nil {
 		return
 	}
-	all := !s.anyPeer && len(s.pending) == len(s.absent) && (s.confirmed > 0 || len(s.absent) == 0)
-	if !all && s.confirmed < catchUpQuorum {
+	if (s.anyPeer || len(s.pending) > 0) && s.confirmed < catchUpQuorum {
 		if now.Before(s.deadline) {
 			return
 		}
@@ -73,7 +62,7 @@ func (m *Machine) checkGrantSync(now time.Time) {
 				"and may include roles that have been removed", counted(s.confirmed, "peer"), catchUpLimit)
 		}
 	}
-	s.pending, s.absent, m.effects.Roles = nil, nil, true
+	s.pending, m.effects.Roles = nil, true
 }
 
 // RolesSynchronized reports whether the node has fetched the grants and evictions that it missed

@@ -79,7 +79,7 @@ func TestRolesAreSynchronizedAfterAStart(t *testing.T) {
 
 func TestSynchronizationOfSmallNetworks(t *testing.T) {
 	w := settled(t, 1, 3, 10*time.Second)
-	for running, want := range []time.Duration{catchUpLimit, 0, 0} {
+	for running, want := range []time.Duration{catchUpLimit, catchUpLimit, 0} {
 		for i, a := range w.nodes {
 			if a.kill(); i > 0 && i <= running {
 				a.start()

@@ -132,7 +132,6 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	}
 	if how == Absent {
 		m.caughtUpWith(now, c.to, false)
-		m.absentForSync(now, c.to)
 	}
 	a.failures++
 	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)
