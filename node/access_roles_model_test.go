@@ -3,6 +3,9 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
@@ -80,6 +83,7 @@ func (m *accessModel) changeRoles() {
 	} else if pod {
 		req.Peer, req.Token, req.KeepMayGrant = pki.ID{}, token.String(), true
 	}
+	held := m.holds(target)
 	done, err := adminBackend{operator.Node}.ChangeRoles(context.Background(), admin.RolesRequest{RoleRequest: req})
 	m.note("%s sets the roles of %s to %q, may grant %q unless %t: %v", operator.name, target.name, req.Roles, req.MayGrant, req.KeepMayGrant, err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) {
@@ -87,6 +91,14 @@ func (m *accessModel) changeRoles() {
 	}
 	if m.record(done); err == nil && m.isActive(target) && m.holds(target) == req.Roles.IsZero() {
 		m.t.Error("the request succeeded without effect")
+	}
+	absent := m.pick(func(x *modelMember) bool {
+		_, member := m.judge(x.chain)
+		affected := slices.ContainsFunc(done.Members, func(c access.Member) bool { return c.ID == x.id })
+		return member && !x.running && !affected && x.chain.Mode() == pki.Server
+	})
+	if absent != nil && held && !m.holds(target) && !strings.Contains(fmt.Sprint(done.Warnings), "absent or cut off") {
+		m.t.Errorf("%s is stopped, but the warnings are %q", absent.name, done.Warnings)
 	}
 }
 

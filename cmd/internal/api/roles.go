@@ -109,7 +109,8 @@ func (c *Client) SetRoles(
 		node, standing := g.Subject(reply.GetSubjectChain())
 		token := cmp.Or(g.Token, standing)
 		subject := !node.IsZero() && node.String() == req.GetPeer() || !token.IsZero() && token.String() == req.GetToken()
-		return subject && len(reply.GetGrantPayloads()) == 1 &&
+		earlier := req.GetPeer() != "" && g.Token.IsZero() && g.Roles.IsZero() && g.MayGrant.IsZero() // empties another admission
+		return earlier && len(reply.GetGrantPayloads()) > 1 || subject &&
 			(req.GetKeepRoles() || slices.Equal(g.Roles.Names(), req.GetRoles())) &&
 			(req.GetKeepMayGrant() || slices.Equal(g.MayGrant.Names(), req.GetMayGrant()))
 	})

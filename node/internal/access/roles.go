@@ -142,7 +142,9 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	if err := cmp.Or(p.checkGrants(), p.checkEffect(target, want)); err != nil {
 		return Plan{}, err
 	}
+	p.clearOtherAdmissions(req.Peer, target, want)
 	p.warnOfOwnGrants(g.Token, want)
+	p.warnOfTokens(target)
 	p.listMembers()
 	return p.Plan, nil
 }
@@ -200,6 +202,8 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 		g.Token, g.Chain = pki.TokenID{}, l.Chain.Hash()
 	case l != nil:
 		err = fmt.Errorf("set the roles of token %s: its issuer %w%s", g.Token, ErrNotAbove, p.whereToRun(l))
+	case issuer == p.Founder:
+		err = Refusal(fmt.Sprintf("token %s was issued with the founder key; pass --founder-key FILE", g.Token))
 	default:
 		err = Refusal(fmt.Sprintf("token %s was issued by %s; run this there, or set the roles of each member", g.Token, p.label(issuer.ID())))
 	}
@@ -249,15 +253,4 @@ func (p *planner) checkEffect(l *link, want roles.Result) error {
 	}
 	return Refusal(fmt.Sprintf("%s has given itself %s; also remove that from the roles that it may grant, with --may-grant",
 		p.Name, got.Roles.Without(want.Roles)))
-}
-
-// warnOfOwnGrants names the members of a token whose roles a grant about that token does not decide.
-func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
-	after := p.rolesAfter()
-	for _, l := range p.bySubject[subject{token: token}] {
-		if got := after.Of(l.Chain).Roles; l.denied == nil && p.isCurrent(l) && got != want.Roles {
-			p.warn("%s has a grant of its own and holds %s; change that with g2g roles set %s",
-				p.label(l.id), cmp.Or(got.String(), "no roles"), l.id.Short())
-		}
-	}
 }

@@ -98,6 +98,45 @@ func TestMemberGivesItselfARole(t *testing.T) {
 	w.wantRoles("once it may not grant it", ops, "")
 }
 
+// A member that has joined again can return to its earlier admission, unless that was evicted.
+func TestRemovalCoversEveryAdmission(t *testing.T) {
+	for _, pod := range []bool{false, true} {
+		w, root := newWorld(t)
+		token := w.standing(root)
+		w.grant(root, pki.Grant{Token: token.ID(), Roles: named("web")})
+		host := w.admit(root, "host", 1)
+		if w.setRoles(root, host, "web", ""); pod {
+			w.setRoles(root, host, "", "")
+			w.pod(token, "host")
+		}
+		earlier := &member{name: "the earlier admission", chain: host.chain}
+		plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: w.admit(root, "host", 2).ID()}))
+		if len(plan.Warnings) > 0 != pod {
+			t.Errorf("as a pod: %t; warnings: %q", pod, plan.Warnings)
+		} else if !pod {
+			w.wantRoles("after the removal", earlier, "")
+		}
+	}
+}
+
+func TestChangesToTokensAreReported(t *testing.T) {
+	w, root := newWorld(t)
+	ops := w.admit(root, "ops", 1)
+	w.setRoles(root, ops, "", "web")
+	old, next := w.standing(ops), w.standing(ops)
+	w.grant(ops, pki.Grant{Token: old.ID(), Roles: named("web")}, pki.Grant{Token: next.ID(), Roles: named("web")})
+	w.pod(old, "pod")
+	w.pod(next, "pod")
+	for _, c := range []struct {
+		req  RoleRequest
+		want string
+	}{{RoleRequest{Token: old.ID().String()}, "have switched"}, {RoleRequest{Peer: ops.ID()}, next.ID().String() + " will hold no roles"}} {
+		if plan := testutil.Must(w.trySetRoles(root, c.req)); !strings.Contains(fmt.Sprint(plan.Warnings), c.want) {
+			t.Errorf("the warnings are %q, want %q", plan.Warnings, c.want)
+		}
+	}
+}
+
 func TestLinkThatNamesAnothersToken(t *testing.T) {
 	w, root := newWorld(t)
 	rogue, honest := w.admit(root, "rogue", 1), w.admit(root, "honest", 2)
@@ -216,7 +255,7 @@ func (m rolesModel) change(step int) (plan Plan, mayGain bool) {
 			req.Peer, req.Token = pki.ID{}, token.String()
 		}
 		plan, err := m.trySetRoles(signer, req)
-		if got := m.Granted.Of(target.chain).Roles; err == nil && len(plan.Warnings) == 0 && m.isMember(target) && got != req.Roles {
+		if got := m.Granted.Of(target.chain).Roles; err == nil && !strings.Contains(fmt.Sprint(plan.Warnings), target.name+" has a grant") && m.isMember(target) && got != req.Roles {
 			m.t.Errorf("step %d: %s holds %q after a request for %q", step, target.name, got, req.Roles)
 		}
 		return plan, true

@@ -39,7 +39,9 @@ func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out adm
 	}
 	change := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureGrants)
-		out.Plan, err = machine.PlanRoles(now, req.RoleRequest, access.New(machine.Facts(now, found.Records)))
+		network := access.New(machine.Facts(now, found.Records))
+		out.Plan, err = machine.PlanRoles(now, req.RoleRequest, network)
+		out.Warnings = append(out.Warnings, warnOfUnawareOfRemoval(network, out.Plan, found.Missed)...)
 		if err != nil || req.DryRun || req.Founder {
 			return err
 		}

@@ -30,13 +30,38 @@ func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access
 	if !slices.ContainsFunc(plan.Members, func(m access.Member) bool { return evicted[m.ID] }) {
 		return nil
 	}
+	names := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) {
+		relays := machine.Relays(m.ID)
+		return !evicted[m.ID], len(relays) > 0 && !slices.ContainsFunc(relays, func(r view.Relay) bool { return !addresses[r.Address] })
+	})
+	if names == "" {
+		return nil
+	}
+	return []string{"absent or cut off: " + names + "; each keeps accepting the evicted members until it " +
+		"reaches another member. If it can reach only evicted ones, run this command there too, with --founder-key, " +
+		"or give it the address of another member with g2g seeds add"}
+}
+
+// warnOfUnawareOfRemoval is like warnOfUnaware for a plan that removes a role. It names only servers.
+func warnOfUnawareOfRemoval(network *access.Network, plan access.Plan, missed []fanout.Member) []string {
+	loses := func(m access.Member) bool { return !m.Roles.Roles.Without(m.RolesAfter.Roles).IsZero() }
+	names := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) {
+		return m.Mode == pki.Server && !slices.ContainsFunc(plan.Members, func(c access.Member) bool { return c.ID == m.ID }), false
+	})
+	if names == "" || !slices.ContainsFunc(plan.Members, loses) {
+		return nil
+	}
+	return []string{"absent or cut off: " + names + "; each honors the removed roles until it reaches a member that knows of this change"}
+}
+
+// unaware lists the relevant members that are absent, cut off or among the missed ones.
+func unaware(network *access.Network, missed []fanout.Member, judge func(access.Member) (relevant, cutOff bool)) string {
 	var machines, pods []string
 	for _, m := range network.List() {
-		relays := machine.Relays(m.ID)
-		cutOff := len(relays) > 0 && !slices.ContainsFunc(relays, func(r view.Relay) bool { return !addresses[r.Address] }) ||
-			slices.ContainsFunc(missed, func(silent fanout.Member) bool { return silent.ID == m.ID })
+		relevant, cutOff := judge(m)
+		cutOff = cutOff || slices.ContainsFunc(missed, func(silent fanout.Member) bool { return silent.ID == m.ID })
 		switch {
-		case evicted[m.ID] || m.State != access.Absent && (m.State != access.Running || !cutOff):
+		case !relevant || m.State != access.Absent && (m.State != access.Running || !cutOff):
 		case m.Ends != 0 && m.State == access.Absent: // probably replaced, so the others matter more
 			pods = append(pods, m.Label())
 		default:
@@ -44,13 +69,8 @@ func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access
 		}
 	}
 	names := slices.Concat(machines, pods)
-	if len(names) == 0 {
-		return nil
-	}
 	if more := len(names) - maxUnaware; more > 0 {
 		names = append(names[:maxUnaware], fmt.Sprintf("%d more (see g2g peers --admitted)", more))
 	}
-	return []string{"absent or cut off: " + strings.Join(names, ", ") + "; each keeps accepting the evicted members until it " +
-		"reaches another member. If it can reach only evicted ones, run this command there too, with --founder-key, " +
-		"or give it the address of another member with g2g seeds add"}
+	return strings.Join(names, ", ")
 }

@@ -1,0 +1,68 @@
+package access
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// This file deals with what a change of roles means beyond its subject's present chain.
+
+// clearOtherAdmissions removes the roles of a member's other valid chains, if they exceed the wanted ones.
+// The member could otherwise return to such a chain, for example from a backup.
+func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want roles.Result) {
+	exceeds := func(l *link) bool {
+		got := p.rolesAfter().Of(l.Chain)
+		return l != current && l.denied == nil && got.Intersect(want) != got
+	}
+	for _, l := range p.bySubject[subject{node: id}] {
+		if _, pod := l.Chain.StandingToken(); exceeds(l) && !pod && p.hasAuthority(p.signer, l) {
+			p.addGrant(pki.Grant{Chain: l.Chain.Hash(), Name: p.name(id)})
+		}
+		if exceeds(l) {
+			p.warn("%s has another admission, from token %s, that still gives it roles; revoke that with g2g evict --token %[2]s",
+				p.label(id), l.token)
+		}
+	}
+}
+
+// warnOfOwnGrants names the members of a token whose roles a grant about that token does not decide.
+func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
+	after := p.rolesAfter()
+	for _, l := range p.bySubject[subject{token: token}] {
+		if got := after.Of(l.Chain).Roles; l.denied == nil && p.isCurrent(l) && got != want.Roles {
+			p.warn("%s has a grant of its own and holds %s; change that with g2g roles set %s",
+				p.label(l.id), cmp.Or(got.String(), "no roles"), l.id.Short())
+		}
+	}
+}
+
+// warnOfTokens names the other usable tokens whose roles the plan changes. If the target is a standing
+// token that loses a role, it also counts the former members whose older streams end.
+func (p *planner) warnOfTokens(target *link) {
+	after := p.rolesAfter()
+	check := func(token pki.TokenID, issuer pki.Key) {
+		if l := p.current(issuer.ID()); l != nil && token != p.Token {
+			if is := after.ForToken(issuer, l.Chain, token); is != p.Granted.ForToken(issuer, l.Chain, token) {
+				p.warn("nodes that join with token %s will hold %s", token, cmp.Or(is.Roles.String(), "no roles"))
+			}
+		}
+	}
+	for _, n := range p.Nominations {
+		if n.RevokedAt == 0 && n.Used < n.Uses && p.Now.Unix() < n.NotAfter {
+			check(n.TokenID(), n.Nominator)
+		}
+	}
+	for _, s := range p.Existing {
+		if s.Mode != 0 && !s.Out && p.Now.Unix() < s.Joins {
+			check(s.Token, s.Sealer)
+		}
+	}
+	if target != nil && target.standing && slices.ContainsFunc(target.children, func(l *link) bool {
+		return l.denied == nil && !p.isCurrent(l) && !p.Granted.Of(l.Chain).Roles.Without(after.Of(l.Chain).Roles).IsZero()
+	}) {
+		p.warn("some members have switched from this token to another; the change ends the streams that they opened before that")
+	}
+}
