@@ -45,11 +45,6 @@ func (f *granter) Evict(ctx context.Context, r *adminpb.EvictRequest) (*adminpb.
 	return f.withGrant(f.FakeRuler.Evict(ctx, r))
 }
 
-func (f *granter) Vouch(ctx context.Context, r *adminpb.VouchRequest) (*adminpb.EvictResponse, error) {
-	f.signed += len(r.GetSignedGrants())
-	return f.withGrant(f.FakeRuler.Vouch(ctx, r))
-}
-
 func (f *granter) withGrant(reply *adminpb.EvictResponse, err error) (*adminpb.EvictResponse, error) {
 	if reply != nil {
 		reply.GrantPayloads = [][]byte{f.asked.Payload()}
@@ -137,8 +132,6 @@ func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 		{"evict node-c --yes --keep-others", pki.Grant{Chain: chain, Roles: db}, false, false},
 		{"evict node-c --yes --keep-others", pki.Grant{Token: pki.TokenID{1}, Roles: web}, false, false},
 		{"evict node-c --yes", pki.Grant{Chain: chain, Roles: web}, false, false},
-		{"vouch node-c", pki.Grant{Chain: chain}, false, true},
-		{"vouch node-c", pki.Grant{Chain: chain, MayGrant: db}, false, false},
 	} {
 		f := serveGranter(t)
 		key, _ := f.FounderKey(t)

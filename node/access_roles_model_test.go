@@ -47,8 +47,8 @@ func (m *accessModel) granted(c pki.Chain) (result modelGrant) {
 		if !ok && signer.Subject() == link.Nominator {
 			g, ok = m.grants[grantKey{signer: link.Nominator, token: token}]
 		}
-		if _, member := m.judge(signer); ok && member {
-			may := m.granted(signer).mayGrant
+		if _, member := m.judge(signer); ok {
+			may := member && m.granted(signer).mayGrant
 			result = modelGrant{g.holds && may, g.mayGrant && may && !standing && c.MayNominate()}
 			break
 		}

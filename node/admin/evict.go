@@ -81,7 +81,7 @@ func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 
 func vouchRequest(pb *adminpb.VouchRequest) (req RuleRequest, err error) {
 	req.Vouch, req.Founder, req.Sealed = true, pb.GetFounder(), signedRecords(pb.GetSealed(), pb.GetMoreSealed())
-	if req.SignedGrants = pb.GetSignedGrants(); len(req.Sealed) > 0 {
+	if len(req.Sealed) > 0 {
 		return req, nil
 	}
 	if pb.GetPeer() == "" {

@@ -3311,11 +3311,10 @@ func (x *EvictRequest) GetSignedGrants() [][]byte {
 
 type VouchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`                                     // Node ID. It may be a node that is known only from a revocation record.
-	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"`                              // See EvictRequest.
-	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`                                 // See EvictRequest.
-	MoreSealed    [][]byte               `protobuf:"bytes,4,rep,name=more_sealed,json=moreSealed,proto3" json:"more_sealed,omitempty"`       // See EvictRequest.
-	SignedGrants  [][]byte               `protobuf:"bytes,5,rep,name=signed_grants,json=signedGrants,proto3" json:"signed_grants,omitempty"` // See EvictRequest.
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`                               // Node ID. It may be a node that is known only from a revocation record.
+	Founder       bool                   `protobuf:"varint,2,opt,name=founder,proto3" json:"founder,omitempty"`                        // See EvictRequest.
+	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`                           // See EvictRequest.
+	MoreSealed    [][]byte               `protobuf:"bytes,4,rep,name=more_sealed,json=moreSealed,proto3" json:"more_sealed,omitempty"` // See EvictRequest.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3374,13 +3373,6 @@ func (x *VouchRequest) GetSealed() []byte {
 func (x *VouchRequest) GetMoreSealed() [][]byte {
 	if x != nil {
 		return x.MoreSealed
-	}
-	return nil
-}
-
-func (x *VouchRequest) GetSignedGrants() [][]byte {
-	if x != nil {
-		return x.SignedGrants
 	}
 	return nil
 }
@@ -8573,14 +8565,13 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"dropAbsent\x12\x14\n" +
 	"\x05force\x18\v \x01(\bR\x05force\x12#\n" +
 	"\rsigned_grants\x18\f \x03(\fR\fsignedGrantsB\x11\n" +
-	"\x0f_seen_within_ms\"\x9a\x01\n" +
+	"\x0f_seen_within_ms\"u\n" +
 	"\fVouchRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\afounder\x18\x02 \x01(\bR\afounder\x12\x16\n" +
 	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12\x1f\n" +
 	"\vmore_sealed\x18\x04 \x03(\fR\n" +
-	"moreSealed\x12#\n" +
-	"\rsigned_grants\x18\x05 \x03(\fR\fsignedGrants\"\x8b\x02\n" +
+	"moreSealed\"\x8b\x02\n" +
 	"\x0fSetRolesRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +

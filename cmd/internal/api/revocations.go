@@ -113,8 +113,8 @@ func (c *Client) Evict(
 	return membershipChangeOf(reply), err
 }
 
-// Vouch reinstates a peer. If founder is not nil, that key signs as in Evict.
-func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity, preview MembershipChangeView) (MembershipChangeView, error) {
+// Vouch reinstates a peer. If founder is not nil, that key signs the records.
+func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
 	wanted := func(r pki.Ruling) bool { return !r.Out && r.Node.String() == peer || r.Out && len(r.Kept) > 0 }
@@ -124,9 +124,6 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity, 
 		return membershipChangeOf(reply), err
 	}
 	signed := &adminpb.VouchRequest{}
-	if signed.SignedGrants, err = signGrants(founder, reply, preview.Grants, carriesOver(preview)); err != nil {
-		return MembershipChangeView{}, err
-	}
 	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
 		_, err = c.RPC.Vouch(ctx, signed)
 	}

@@ -71,8 +71,8 @@ func vouch(
 	result, err := applyChange(ctx, a, node, change{
 		changeOptions: o, asks: asks, confirm: askToProceed(ctx, a, asks, "Reinstate "+peer.Name+"?"),
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Vouch{Vouch: req}},
-		apply: func(p api.MembershipChangeView) (api.MembershipChangeView, error) {
-			return node.Vouch(ctx, peer.ID, founder, p)
+		apply: func(api.MembershipChangeView) (api.MembershipChangeView, error) {
+			return node.Vouch(ctx, peer.ID, founder)
 		},
 	})
 	result.ID, result.Name = peer.ID, peer.Name

@@ -8,9 +8,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// carryGrants adds the grants that replace those of evicted signers, which have no effect. Members
-// that are kept would otherwise lose their roles, or regain those that such a signer had removed. A
-// member that is reinstated gets no role from an evicted signer, but the removals are repeated.
+// carryGrants adds the grants that replace those of the signers that the plan evicts, which would give
+// no roles to the members that it keeps.
 func (p *planner) carryGrants() {
 	if p.Granted.IsEmpty() {
 		return
@@ -22,55 +21,24 @@ func (p *planner) carryGrants() {
 			continue
 		}
 		was, is := p.decision(p.Granted, l), p.decision(after, l)
-		want, carry := was.Effect, true
-		if !p.keepsAccess(before, l) {
-			if was = p.decision(unevicted, l); p.req.KeepOthers && was.Signer.ID() == p.req.Peer {
-				want = was.Effect
-			} else {
-				want = was.Effect.Intersect(is.Effect)
-				carry = want != is.Effect
-			}
+		if !p.keepsAccess(before, l) && is.Signer.ID() == p.req.Peer { // Reinstate brings it back
+			was = p.decision(unevicted, l)
 		}
-		if !carry || !was.Decides || was.Signer == is.Signer {
+		if !was.Decides || was.Why == roles.SignerEvicted || was.Signer == is.Signer && is.Why != roles.SignerEvicted {
 			continue
 		}
-		g := pki.Grant{Chain: l.Chain.Hash(), Name: cmp.Or(p.name(l.id), was.Name), Roles: want.Roles, MayGrant: want.MayGrant}
+		g := pki.Grant{Chain: l.Chain.Hash(), Name: cmp.Or(p.name(l.id), was.Name), Roles: was.Effect.Roles, MayGrant: was.Effect.MayGrant}
 		if l.standing {
 			g.Until = l.Chain.IssuedAt()
 		}
 		p.addGrant(g)
 		after = p.rolesAfter()
 	}
-	p.carryUnknown(rulings, after)
-}
-
-// carryUnknown replaces with empty ones the grants about unknown chains that the plan voids while it keeps
-// some of their signer's descendants. An absent member below those could regain a removed role, and no
-// preview can show whom a role would go to.
-func (p *planner) carryUnknown(rulings *pki.Rulings, after *roles.Set) {
-	for _, g := range p.Granted.All() {
-		signer := p.byChain[g.SignerChain.Hash()]
-		if !g.Token.IsZero() || g.Version == 0 || p.byChain[g.Chain] != nil || signer == nil || signer.denied != nil ||
-			p.allows(rulings, signer) || !slices.ContainsFunc(signer.children, func(l *link) bool { return p.keepsBelow(rulings, l) }) {
-			continue
-		}
-		overridden := slices.ContainsFunc(signer.Chain.Links(), func(above pki.Admission) bool {
-			return after.Held(pki.Grant{Signer: above.Nominator, Chain: g.Chain}).Version != 0
-		})
-		if !overridden {
-			g.Roles, g.MayGrant = pki.Roles{}, pki.Roles{}
-			p.addGrant(g.Grant)
-		}
-	}
 }
 
 // keepsAccess reports whether a member has access, or some member of a standing token.
 func (p *planner) keepsAccess(rulings *pki.Rulings, l *link) bool {
-	return p.allows(rulings, l) || l.standing && p.keepsBelow(rulings, l)
-}
-
-func (p *planner) keepsBelow(rulings *pki.Rulings, l *link) bool {
-	return !l.walk(func(below *link) bool { return !p.allows(rulings, below) })
+	return p.allows(rulings, l) || l.standing && slices.ContainsFunc(l.children, func(pod *link) bool { return p.allows(rulings, pod) })
 }
 
 // CheckCarried returns an error if revocation records would void grants that signer has not replaced.

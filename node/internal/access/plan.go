@@ -119,7 +119,9 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 			return Plan{}, err
 		}
 	}
-	p.carryGrants()
+	if req.KeepOthers {
+		p.carryGrants()
+	}
 	p.listMembers()
 	p.warnOfLists()
 	p.warnOfUnseen()

@@ -248,6 +248,8 @@ func (p *planner) checkEffect(l *link, want roles.Result) error {
 		return Refusal(fmt.Sprintf("a grant by %s decides, but %s", p.label(decides.Signer.ID()), decides.Why))
 	case l.id == p.signer.ID():
 		return Refusal("this node can add to its own roles, but only an ancestor can change what it was granted" + p.whereToRun(l))
+	case decides.Why == roles.SignerEvicted:
+		return Refusal(fmt.Sprintf("a grant by the evicted %s takes precedence%s", p.label(decides.Signer.ID()), p.whereToRun(l.ancestor(decides.Signer))))
 	case decides.Signer != p.signer:
 		return Refusal(fmt.Sprintf("a grant by %s takes precedence; %s", p.label(decides.Signer.ID()), p.runOn(decides.Signer)))
 	}

@@ -181,34 +181,38 @@ func TestRolesAreLost(t *testing.T) {
 	}
 }
 
-// An evicted signer's removals are repeated, also for a member that no node has a record of, and for one
-// that is reinstated later.
+// An evicted signer's removal still overrides a lower signer, even if nothing signs it again.
 func TestRemovalsOutliveTheirSigner(t *testing.T) {
-	for _, how := range []string{"kept", "unknown", "reinstated"} {
-		w, root := newWorld(t)
-		ops := w.admit(root, "ops", 1)
-		team := w.admit(ops, "team", 2)
-		host := w.admit(team, "host", 3)
-		w.setRoles(root, team, "", "web")
-		w.setRoles(team, host, "web", "")
-		w.setRoles(ops, host, "", "")
-		if how == "unknown" {
-			w.Admissions = w.Admissions[:3]
-		}
-		req := Request{Peer: ops.ID(), KeepOthers: true}
-		if how == "reinstated" {
-			w.do(root, Request{Peer: ops.ID()})
-			req = Request{Peer: team.ID(), Vouch: true}
-		}
-		before := w.Facts
-		before.Existing = slices.Clone(before.Existing)
-		plan := w.do(root, req)
-		w.wantAccess("root", "team", "host")
-		w.wantRoles(how, host, "")
-		if New(before).CheckCarried(root.Key(), plan.Rulings) == nil {
-			t.Errorf("%s: the revocation records are accepted without the grants", how)
-		}
+	w, root := newWorld(t)
+	ops := w.admit(root, "ops", 1)
+	team := w.admit(ops, "team", 2)
+	host := w.admit(team, "host", 3)
+	w.setRoles(root, team, "", "web")
+	w.setRoles(team, host, "web", "")
+	w.setRoles(ops, host, "", "")
+	network := New(w.Facts)
+	plan := testutil.Must(network.Plan(root.Key(), Request{Peer: ops.ID(), KeepOthers: true}))
+	if len(plan.Grants) != 1 || network.CheckCarried(root.Key(), plan.Rulings) == nil {
+		t.Errorf("the plan has the grants %+v, or is accepted without them", plan.Grants)
 	}
+	w.store(root, plan.Rulings[0])
+	w.grant(nil)
+	w.wantAccess("root", "team", "host")
+	w.wantRoles("after the eviction", host, "")
+	if _, err := w.trySetRoles(team, RoleRequest{Peer: host.ID(), Roles: named("web")}); !strings.Contains(fmt.Sprint(err), "run this on root") {
+		t.Errorf("the lower signer gets %v", err)
+	}
+}
+
+func TestReinstatedMembersKeepTheirRoles(t *testing.T) {
+	w, root := newWorld(t)
+	ops := w.admit(root, "ops", 1)
+	host := w.admit(ops, "host", 2)
+	w.setRoles(root, ops, "", "web")
+	w.setRoles(ops, host, "web", "")
+	w.do(root, Request{Peer: ops.ID()})
+	w.do(root, Request{Peer: ops.ID(), KeepOthers: true, Reinstate: true})
+	w.wantRoles("after it was reinstated", host, "web")
 }
 
 // A rolesModel makes random changes, and checks each against a simple statement of the rules.

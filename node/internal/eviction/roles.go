@@ -90,10 +90,10 @@ func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) error {
 	})
 }
 
-// leadWithGrants signs the grants that an eviction or reinstatement needs, unless the founder key has
+// leadWithGrants signs the grants that an eviction needs, unless the founder key has
 // done so, and gives them time to spread. It returns those that it signed.
 func (e *Evictor) leadWithGrants(ctx context.Context, req admin.RuleRequest, found lookup.Admissions) (led []access.Grant, err error) {
-	planned := len(req.Sealed) == 0 && !req.DryRun && !req.Founder && (req.Vouch || req.KeepOthers && (req.Force || found.Gap == ""))
+	planned := len(req.Sealed) == 0 && !req.DryRun && !req.Founder && req.KeepOthers && (req.Force || found.Gap == "")
 	if planned && e.Self.HasGrants() {
 		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
 			plan, err := machine.Plan(now, req.RuleRequest, found.Records)

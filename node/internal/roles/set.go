@@ -161,13 +161,10 @@ func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
 func (s *Set) fromAbove(signers []signer, link key) (verdicts []Verdict) {
 	decided := false
 	add := func(v Verdict) {
-		switch {
-		case v.Why == SignerEvicted:
-		case decided:
+		if v.Decides = !decided; decided && v.Why != SignerEvicted {
 			v.Effect, v.Why = Result{}, Overridden
-		default:
-			v.Decides, decided = true, true
 		}
+		decided = true
 		verdicts = append(verdicts, v)
 	}
 	for _, by := range signers {
@@ -189,9 +186,9 @@ func (by signer) judge(g Signed) Verdict {
 	stated := Result{g.Roles, g.MayGrant}
 	v := Verdict{Signed: g, Effect: stated.Intersect(Result{by.mayGrant, by.mayGrant})}
 	switch {
-	case by.evicted:
+	case by.evicted: // it still decides, because it may have removed a role
 		v.Effect, v.Why = Result{}, SignerEvicted
-	case g.discarded: // it still decides, because the grant that it replaced may have removed a role
+	case g.discarded: // the same holds for the grant that it replaced
 		v.Effect, v.Why = Result{}, Discarded
 	case v.Effect != stated:
 		v.Why = Beyond
