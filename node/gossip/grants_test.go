@@ -71,7 +71,7 @@ func TestRolesAreSynchronizedAfterAStart(t *testing.T) {
 			w.run(10 * time.Millisecond)
 		}
 		warned := slices.ContainsFunc(away.notices, func(n Notice) bool { return n.Kind == KindRoles && n.Severity == Warning })
-		if !away.RolesSynchronized() || w.now == began || (away.sees(holder) == web) != isolated || isolated && !warned {
+		if !away.RolesSynchronized() || w.now.Equal(began) || (away.sees(holder) == web) != isolated || isolated && !warned {
 			t.Errorf("seed %d: after %s, synchronized %t, roles %q, warned %t", seed, w.now.Sub(began), away.RolesSynchronized(), away.sees(holder), warned)
 		}
 	}

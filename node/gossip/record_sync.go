@@ -75,7 +75,8 @@ func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullR
 
 // pulled handles the response to a pull.
 func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
-	from, changed, done := c.to, false, true
+	var changed, done bool
+	from := c.to
 	t, p := &m.records[resp.Kind], &m.peerState(from).pulls[resp.Kind]
 	if t.collect == nil {
 		changed = t.take(now, from, resp.Records)
