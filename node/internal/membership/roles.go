@@ -49,11 +49,10 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 		next.own = own
 	}
 	old := s.roles.Swap(next)
-	synchronized := machine.RolesSynchronized() && !s.RolesSynchronized()
-	if synchronized {
+	if machine.RolesSynchronized() && !s.RolesSynchronized() {
 		close(s.rolesSynchronized)
 	}
-	if synchronized || !old.set.IsEmpty() || !next.set.IsEmpty() {
+	if !old.set.IsEmpty() || !next.set.IsEmpty() { // otherwise, no call depends on a role
 		s.order.changed, s.order.at = true, time.Time{} // so that clients choose their providers again at once
 		if s.Member() != nil {
 			s.RecheckAccess()
