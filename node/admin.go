@@ -130,8 +130,8 @@ func (n adminBackend) ReloadConfig(ctx context.Context) ([]admin.Setting, error)
 }
 
 // Backup writes an archive of the data directory to w. It does not involve the event loop.
-func (n adminBackend) Backup(ctx context.Context, w io.Writer, skipSamples bool) error {
-	err := n.dir.Backup(ctx, w, time.Now(), store.BackupOptions{SkipSamples: skipSamples})
+func (n adminBackend) Backup(ctx context.Context, w io.Writer, opt admin.BackupOptions) error {
+	err := n.dir.Backup(ctx, w, time.Now(), store.BackupOptions(opt))
 	switch {
 	case err != nil && n.life.Stopped.Reached():
 		return ErrStopped

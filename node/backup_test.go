@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
@@ -28,7 +29,7 @@ func (s *slowArchive) Write(p []byte) (int, error) {
 func (a *actor) onlineBackup() []byte {
 	a.w.t.Helper()
 	archive := &slowArchive{w: a.w}
-	testutil.NoError(a.w.t, adminBackend{a.Node}.Backup(context.Background(), archive, false))
+	testutil.NoError(a.w.t, adminBackend{a.Node}.Backup(context.Background(), archive, admin.BackupOptions{}))
 	return archive.Bytes()
 }
 

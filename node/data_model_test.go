@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
@@ -141,7 +142,7 @@ func (o *dataOrigin) readFile() ([][]float32, bool, error) {
 
 func (m *dataModel) backUp(o *dataOrigin) {
 	var archive bytes.Buffer
-	testutil.NoError(m.t, adminBackend{o.Node}.Backup(context.Background(), &archive, m.random.IntN(4) == 0))
+	testutil.NoError(m.t, adminBackend{o.Node}.Backup(context.Background(), &archive, admin.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
 	o.backup = archive.Bytes()
 }
 

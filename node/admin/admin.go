@@ -95,7 +95,7 @@ type Node interface {
 	// Broadcast sends a small named message to all members.
 	Broadcast(ctx context.Context, name string, payload []byte) error
 	// Backup writes an archive of the data directory to w.
-	Backup(ctx context.Context, w io.Writer, skipSamples bool) error
+	Backup(ctx context.Context, w io.Writer, opt BackupOptions) error
 	// Attach replicates an application's data until detach is called.
 	Attach(items Items) (detach func(), err error)
 	// Config returns the settings in effect.

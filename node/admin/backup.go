@@ -12,9 +12,12 @@ import (
 // backupChunk is the maximum size of the data in one BackupResponse.
 const backupChunk = 256 << 10
 
+// BackupOptions select what a backup contains.
+type BackupOptions struct{ SkipSamples, SkipGrants bool }
+
 // Backup streams an archive of the data directory.
 func (s *service) Backup(pb *adminpb.BackupRequest, stream grpc.ServerStreamingServer[adminpb.BackupResponse]) error {
-	return s.node.Backup(stream.Context(), backupWriter{stream}, pb.GetSkipSamples())
+	return s.node.Backup(stream.Context(), backupWriter{stream}, BackupOptions{SkipSamples: pb.GetSkipSamples(), SkipGrants: pb.GetMaxFormat() < 2})
 }
 
 type backupWriter struct {

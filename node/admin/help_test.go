@@ -165,7 +165,7 @@ func (*fakeNode) ChangeTags(context.Context, map[string]string, []string) ([]Tag
 }
 func (*fakeNode) Broadcast(context.Context, string, []byte) error { return nil }
 
-func (*fakeNode) Backup(context.Context, io.Writer, bool) error { return nil }
+func (*fakeNode) Backup(context.Context, io.Writer, BackupOptions) error { return nil }
 
 func (*fakeNode) Attach(Items) (func(), error) { return func() {}, nil }
 

@@ -25,6 +25,7 @@ const maxLeftOut = 100
 // BackupOptions select what a backup contains.
 type BackupOptions struct {
 	SkipSamples bool
+	SkipGrants  bool // for a reader of format 1; the manifest lists the file as left out
 }
 
 // Backup writes an archive of the directory to w. It fails if [Restore] would refuse the result.
@@ -50,6 +51,9 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	files, err := d.readSmallFiles(genesis)
 	if err != nil {
 		return err
+	}
+	if opt.SkipGrants {
+		delete(files, GrantsFile)
 	}
 	sources := map[string]io.Reader{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -173,7 +177,7 @@ func (d *Dir) listLeftOut(m *BackupManifest) error {
 	}
 	m.LeftOut = []string{}
 	for _, e := range entries {
-		if name := e.Name(); m.Has(name) || isDisposable(name) || slices.Contains(networkFiles, name) {
+		if name := e.Name(); m.Has(name) || isDisposable(name) || slices.Contains(networkFiles, name) && name != GrantsFile {
 			continue
 		}
 		if m.LeftOutCount++; len(m.LeftOut) < maxLeftOut {

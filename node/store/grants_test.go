@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -29,6 +30,10 @@ func TestGrantsInBackups(t *testing.T) {
 	without := backupOf(t, d, BackupOptions{})
 	saveGrants(t, d, 1)
 	with := backupOf(t, d, BackupOptions{})
+	skipped := testutil.Must(VerifyBackup(bytes.NewReader(backupOf(t, d, BackupOptions{SkipGrants: true}))))
+	if skipped.Format != 1 || !slices.Contains(skipped.LeftOut, GrantsFile) {
+		t.Errorf("without the grants, the manifest is %+v", skipped)
+	}
 	saveGrants(t, d, 2)
 	testutil.NoError(t, d.Close())
 	for i, archive := range [][]byte{without, with} {

@@ -6740,8 +6740,10 @@ func (x *RoundTrip) GetRttUs() int64 {
 }
 
 type BackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SkipSamples   bool                   `protobuf:"varint,1,opt,name=skip_samples,json=skipSamples,proto3" json:"skip_samples,omitempty"` // Leaves samples.db out of the archive.
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	SkipSamples bool                   `protobuf:"varint,1,opt,name=skip_samples,json=skipSamples,proto3" json:"skip_samples,omitempty"` // Leaves samples.db out of the archive.
+	// The newest archive format that the caller reads; 0 means 1. Format 1 lists grants.db as left out.
+	MaxFormat     uint32 `protobuf:"varint,2,opt,name=max_format,json=maxFormat,proto3" json:"max_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6781,6 +6783,13 @@ func (x *BackupRequest) GetSkipSamples() bool {
 		return x.SkipSamples
 	}
 	return false
+}
+
+func (x *BackupRequest) GetMaxFormat() uint32 {
+	if x != nil {
+		return x.MaxFormat
+	}
+	return 0
 }
 
 // BackupResponse is the next part of the archive.
@@ -8828,9 +8837,11 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\twitnesses\x18\a \x01(\rR\twitnesses\"9\n" +
 	"\tRoundTrip\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x15\n" +
-	"\x06rtt_us\x18\x02 \x01(\x03R\x05rttUs\"2\n" +
+	"\x06rtt_us\x18\x02 \x01(\x03R\x05rttUs\"Q\n" +
 	"\rBackupRequest\x12!\n" +
-	"\fskip_samples\x18\x01 \x01(\bR\vskipSamples\"$\n" +
+	"\fskip_samples\x18\x01 \x01(\bR\vskipSamples\x12\x1d\n" +
+	"\n" +
+	"max_format\x18\x02 \x01(\rR\tmaxFormat\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\x13\n" +
 	"\x11JoinStatusRequest\"0\n" +

@@ -19,7 +19,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, skipSamples bool) erro
 	defer cancel(nil)
 	idle := time.AfterFunc(backupIdleTimeout, func() { cancel(TimeoutError(c.Dir)) })
 	defer idle.Stop()
-	stream, err := c.RPC.Backup(ctx, &adminpb.BackupRequest{SkipSamples: skipSamples})
+	stream, err := c.RPC.Backup(ctx, &adminpb.BackupRequest{SkipSamples: skipSamples, MaxFormat: 2})
 	for err == nil {
 		var part *adminpb.BackupResponse
 		if part, err = stream.Recv(); err != nil {
