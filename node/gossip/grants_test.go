@@ -104,3 +104,17 @@ func TestChangeOfRolesIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestSynchronizationNeedsBothTables(t *testing.T) {
+	for _, first := range []RecordKind{Rulings, Grants} {
+		w := settled(t, 1, 2, 10*time.Second)
+		a, peer := w.nodes[0], w.nodes[1].ID()
+		a.kill()
+		a.start()
+		for i, kind := range []RecordKind{first, Rulings + Grants - first} {
+			if a.records[kind].synced(w.now, peer, true); a.RolesSynchronized() != (i == 1) {
+				t.Errorf("after %d tables, synchronized is %t", i+1, a.RolesSynchronized())
+			}
+		}
+	}
+}

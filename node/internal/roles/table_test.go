@@ -101,8 +101,15 @@ func TestFullTableGivesNoRole(t *testing.T) {
 	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		list := randomGrants(random, members, 12)
+		flooder := 1 + random.IntN(3)
+		if seed == 0 { // the flooder has removed a role that a lower signer gave
+			flooder, list = 2, []Signed{
+				members[1].grants(members[3], 1, Result{MayGrant: web}), members[2].grants(members[4], 1, Result{}),
+				members[3].grants(members[4], 1, Result{Roles: web}),
+			}
+		}
 		table := tableWith(list...)
-		before, flooder := table.Set(), 1+random.IntN(3)
+		before := table.Set()
 		table.Take(now, floods[flooder], false)
 		for _, stage := range []string{"dropped", "pushed again", "restarted"} {
 			for i, m := range members[1:] {
@@ -112,7 +119,8 @@ func TestFullTableGivesNoRole(t *testing.T) {
 				}
 			}
 			table.Take(now, list[random.IntN(len(list)):], false)
-			if stage == "pushed again" {
+			if stage == "pushed again" { // the other signers fit again
+				table.Take(now, slices.DeleteFunc(slices.Clone(list), func(s Signed) bool { return s.Signer == members[flooder].Key() }), true)
 				table = tableWith(table.All()...)
 			}
 		}
