@@ -245,13 +245,13 @@ func (s scale) revocation(revoker *member) {
 	unaware := func() int {
 		return s.count(func(m *gossip.Machine) bool { return m.Trust().MinEpoch[revoker.id] == 0 })
 	}
-	s.until("the removal of a role reaches every node", 15*time.Second, unawareOfGrant)
-	s.until("a revocation reaches every node", 15*time.Second, unaware)
+	either := func() int { return unaware() + unawareOfGrant() }
+	s.until("a revocation and the removal of a role reach every node", 15*time.Second, either)
 	s.locked(func() { revoker.leave(); s.w.start(offline.node) })
 	if unawareOfGrant() != 1 {
 		s.Error("the node that was offline does not start with the removed role")
 	}
-	s.until("both reach a node that was offline", 15*time.Second, func() int { return unaware() + unawareOfGrant() })
+	s.until("both reach a node that was offline", 15*time.Second, either)
 }
 
 // deaths suspends 50 nodes. A query must name them, and one node must learn that all are dead.
