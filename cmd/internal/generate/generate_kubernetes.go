@@ -82,7 +82,7 @@ func (g generator) generateSecretCommand() *cobra.Command {
 		Use:   "secret",
 		Short: "Generate a Kubernetes Secret for a standing token",
 		Long: `Reads a standing token from standard input and prints a Kubernetes Secret that contains it under the
-key "token". Whoever can read the Secret can join with the token's roles.
+key "token". Anyone who can read the Secret can join with the token's roles.
 
 If the input is not a complete, unexpired standing token, the command prints nothing. In a pipeline,
 kubectl then fails and leaves the existing Secret unchanged. The command does not contact a node, so

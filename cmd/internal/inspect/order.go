@@ -76,8 +76,8 @@ are balanced across the peers in the nearest group that responds.
 Use --service to include only the peers that offer the given service or advertise the given seed
 address. A service name can include tags, as in pkg.Search?zone=eu.
 
-Use --filter to compute the order from only the peers that match all the given tags. The command
-exits with status 5 if --service or --filter matches no peers.`
+Use --filter to compute the order from only the peers that match all the given tags and roles. The
+command exits with status 5 if --service or --filter matches no peers.`
 
 // NewOrderCommand returns the order command.
 func NewOrderCommand(a *cli.App) *cobra.Command {
@@ -102,14 +102,8 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 	cli.MustComplete(c, "filter", complete.TagFilter(a))
 	cli.MustComplete(c, "pick", cobra.FixedCompletions([]cobra.Completion{config.PickOrder, config.PickNear}, cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if *pick != config.PickOrder && *pick != config.PickNear {
-			return cli.WrongUsage(fmt.Sprintf("invalid --pick %s: must be order or near", *pick), "")
-		}
-		if *limit < 0 || *limit > maxLimit {
-			return cli.WrongUsage(fmt.Sprintf("invalid --limit %d: must be between 0 and %d", *limit, maxLimit), "")
-		}
-		if _, err := pki.ParseSelector(*service); err != nil && strings.Contains(*service, "?") {
-			return cli.WrongUsage(err.Error(), "try --service 'pkg.Search?zone=eu'")
+		if err := checkOrderFlags(*pick, *limit, *service); err != nil {
+			return err
 		}
 		filters, err := peerfilter.ParseTags(*tags)
 		if err != nil {
@@ -151,6 +145,19 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		return orderListing.Write(a.Out, f.Value, places)
 	}
 	return c
+}
+
+func checkOrderFlags(pick string, limit int, service string) error {
+	if pick != config.PickOrder && pick != config.PickNear {
+		return cli.WrongUsage(fmt.Sprintf("invalid --pick %s: must be order or near", pick), "")
+	}
+	if limit < 0 || limit > maxLimit {
+		return cli.WrongUsage(fmt.Sprintf("invalid --limit %d: must be between 0 and %d", limit, maxLimit), "")
+	}
+	if _, err := pki.ParseSelector(service); err != nil && strings.Contains(service, "?") {
+		return cli.WrongUsage(err.Error(), "try --service 'pkg.Search?zone=eu'")
+	}
+	return nil
 }
 
 var orderListing = cli.Listing[api.PlaceView]{
