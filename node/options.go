@@ -131,7 +131,7 @@ func (o Options) withDefaults() Options {
 		if o.Resolve == nil {
 			o.Resolve = dialer.SystemResolver
 		}
-		d := &net.Dialer{Timeout: dialer.Timeout}
+		var d net.Dialer // package dialer limits the dials of peers
 		o.Dial = func(ctx context.Context, address string) (net.Conn, error) { return d.DialContext(ctx, "tcp", address) }
 	}
 	if o.hosts == nil {

@@ -100,16 +100,23 @@ func (d *Dialer) dialIf(ctx context.Context, names *dnsCache, address string, re
 		if err := refuse(address); err != nil {
 			return nil, err
 		}
-		return d.Connect(ctx, address)
+		return d.connect(ctx, address)
 	}
 	if len(addresses) == 1 {
 		return try(ctx, addresses[0])
 	}
-	return transport.First(ctx, addresses, func(ctx context.Context, address string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, Timeout)
+	return transport.First(ctx, addresses, try, func(c net.Conn) { _ = c.Close() })
+}
+
+// connect opens a connection to one address. It leaves the time limit to the caller if Connect has to
+// look up a name.
+func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
+	if _, err := netip.ParseAddrPort(address); err == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, Timeout)
 		defer cancel()
-		return try(ctx, address)
-	}, func(c net.Conn) { _ = c.Close() })
+	}
+	return d.Connect(ctx, address)
 }
 
 // DialFor returns a dialer for addresses chosen by a node that connected from the host observed. It
@@ -177,7 +184,7 @@ func (d *Dialer) DialRegistration(ctx context.Context, address string, network p
 		leaf pki.LeafClaims
 	}
 	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (acceptor, error) {
-		conn, leaf, err := transport.DialRegistration(ctx, d.Connect, address, network)
+		conn, leaf, err := transport.DialRegistration(ctx, d.connect, address, network)
 		return acceptor{conn, leaf}, err
 	}, func(a acceptor) { _ = a.conn.Close() })
 	return found.conn, found.leaf, err

@@ -144,7 +144,7 @@ func (d *Dialer) firstPeer(ctx context.Context, m *membership.Member, addresses 
 		conn *grpc.ClientConn
 		id   pki.ID
 	}
-	pool := transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.Connect}
+	pool := transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.connect}
 	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (host, error) {
 		conn, who, err := transport.Visit(ctx, pool, address)
 		if err == nil && who == d.Self.ID() {
