@@ -226,7 +226,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add("This node", settings.NewConfigCommand(a.App), settings.NewReloadCommand(a.App),
 		settings.NewTagsCommand(a.App), settings.NewSeedsCommand(a.App), setup.NewLeaveCommand(a.App),
 		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App), generate.NewCommand(a.App, templates))
-	add("Services, messages and data", routes.NewCatalogCommand(a.App), query.NewQueryCommand(a.App),
+	add("Services, messages and data", routes.NewCatalogCommand(a.App), routes.NewConnectCommand(a.App), query.NewQueryCommand(a.App),
 		query.NewBroadcastCommand(a.App), routes.NewHandlerCommand(a.App), data.NewDataCommand(a.App), data.NewSignatureCommand(a.App))
 	add("Monitoring", inspect.NewEventsCommand(a.App), inspect.NewWaitCommand(a.App), inspect.NewPingCommand(a.App),
 		inspect.NewWhyCommand(a.App), inspect.NewGroupsCommand(a.App), inspect.NewOrderCommand(a.App),

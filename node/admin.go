@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // serveAdmin opens the admin socket, unless it is disabled.
@@ -64,6 +65,10 @@ func (n adminBackend) Find(ctx context.Context, peer string, service pki.Selecto
 
 func (n adminBackend) CheckService(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
 	return n.services.Check(ctx, service)
+}
+
+func (n adminBackend) DialService(ctx context.Context, service string, list config.AllowList) (admin.Tunnel, health.Check, error) {
+	return n.services.DialService(ctx, service, list)
 }
 
 // Members lists the members of the whole network that match a name or ID, if one is given, and the

@@ -60,14 +60,18 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			rule.Allow = []string{config.AnyMember}
 		}
 		for _, c := range *cmp.Or(r.Checks, new([]health.Check)) {
-			rule.Checks = append(rule.Checks, &adminpb.PathCheck{
-				TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
-				RolesCommand: c.RolesCommand,
-			})
+			rule.Checks = append(rule.Checks, checkOf(c))
 		}
 		out = append(out, rule)
 	}
 	return out
+}
+
+func checkOf(c health.Check) *adminpb.PathCheck {
+	return &adminpb.PathCheck{
+		TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
+		RolesCommand: c.RolesCommand,
+	}
 }
 
 // CheckService tests routes and forwards, and returns a snapshot with the results.

@@ -44,6 +44,9 @@ func statusOf(err error) error {
 	if err == nil {
 		return nil
 	}
+	if e, ok := errors.AsType[tunnelError](err); ok {
+		return e.error
+	}
 	for _, s := range statusCodes {
 		if errors.Is(err, s.is) {
 			return refusal.Status(s.code, err.Error(), err)

@@ -79,6 +79,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 		}
 		switch o, verdict := offerOf(p, u.Name()), u.list.Check(u.calls.Identify(p.ID, chain)); {
 		case o.Name == "" || !pki.HasTags(p.Tags, want.Tags) || len(u.siblings) > 0 && !u.suits(p):
+		case u.named && errors.Is(verdict, allow.ErrNotListed):
 		case errors.Is(verdict, allow.ErrUnsynchronized):
 			fail(health.CauseNoProvider, "this node has just started, and is still fetching the grants of roles")
 		case errors.Is(verdict, allow.ErrNotListed):
@@ -108,7 +109,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 
 // noteCall remembers the failure of a call's last attempt, if the path is to blame, and returns its cause.
 func (u *upstream) noteCall(seen *reach, err error) health.Cause {
-	cause, peer := seen.cause(err), seen.peer.Load()
+	cause := seen.cause(err)
 	if cause == "" {
 		return cause
 	}
@@ -116,16 +117,21 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 		u.failure.CompareAndSwap(last, new(dated(*last, time.Now()))) // the retests know more than one call does
 		return cause
 	}
-	usable, checks := u.survey(nil)
-	for _, p := range usable {
-		if !seen.handed.Load() || peer != nil && *peer == p.ID {
-			checks = append(checks, u.failedAt(p, cause, err))
-		}
-	}
-	if len(checks) > 0 {
+	if checks := u.failures(seen, err, nil); len(checks) > 0 {
 		u.remember(checks)
 	}
 	return cause
+}
+
+// failures describes the providers that a failed attempt has used or could not use.
+func (u *upstream) failures(seen *reach, err error, known []gossip.Peer) []health.Check {
+	usable, checks := u.survey(known)
+	for _, p := range usable {
+		if peer := seen.peer.Load(); !seen.handed.Load() || peer != nil && *peer == p.ID {
+			checks = append(checks, u.failedAt(p, seen.cause(err), err))
+		}
+	}
+	return checks
 }
 
 // dated returns a copy of checks with the given time.

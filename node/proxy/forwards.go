@@ -46,6 +46,7 @@ type Forwards struct {
 	draining []entry
 	stopping []server // of ports that were closed or changed their protocol
 	tasks    sync.WaitGroup
+	dialer   dialer
 }
 
 // An entry is one forward rule in effect.
@@ -71,7 +72,7 @@ func NewForwards(c ForwardsConfig) *Forwards {
 	if c.RolesCommand == nil {
 		c.RolesCommand = func(pki.Chain, string) string { return "" }
 	}
-	f := &Forwards{config: c}
+	f := &Forwards{config: c, dialer: dialer{tunnelServer: newTunnelServer(nil, c), forwards: map[dialKey]*dialed{}}}
 	f.entries.Store(new([]entry))
 	return f
 }
@@ -165,6 +166,7 @@ func (c *Change) Commit(grace time.Duration) {
 	for _, e := range f.draining {
 		e.follow(next)
 	}
+	f.restrictDialed()
 }
 
 // follow restricts a removed forward to the providers that the remaining forwards of its service allow.
@@ -188,6 +190,10 @@ func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 		}
 	}
 	f.config.Log.Info("forwarding local port to service", "service", rule.Service, "listen", p.socket.Addr().String())
+	return f.newForward(rule)
+}
+
+func (f *Forwards) newForward(rule config.Passage) *forward {
 	return &forward{
 		service: rule.Name(), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow)),
 		maxMessage: f.config.MaxMessage, log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
@@ -207,7 +213,9 @@ func (f *Forwards) serve(p *port, table map[string]*forward, tcp bool, grace tim
 	p.table, p.tcp = new(forwardTable), tcp
 	p.table.Store(&table)
 	if tcp {
-		p.server = newTunnelServer(p.table, f.config)
+		tunnels := newTunnelServer(p.table, f.config)
+		tunnels.running.Add(1) // for Serve
+		p.server = tunnels
 	} else {
 		p.server = newGRPCServer(p.table, f.config)
 	}
@@ -240,7 +248,8 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 
 // servers closes all ports, and returns the servers that may still have calls.
 func (f *Forwards) servers() []server {
-	all := slices.Clone(f.stopping)
+	f.dialer.list(true)
+	all := append(slices.Clone(f.stopping), f.dialer.tunnelServer)
 	for _, e := range *f.entries.Load() {
 		_ = e.port.socket.Close()
 		if !slices.Contains(all, e.port.server) {
@@ -272,5 +281,9 @@ func (f *Forwards) Close() {
 	for _, e := range slices.Concat(*f.entries.Load(), f.draining) {
 		e.upstreams.current().close()
 	}
+	for _, d := range f.dialer.list(true) {
+		d.upstreams.current().close()
+	}
+	f.dialer.GracefulStop()
 	f.tasks.Wait()
 }

@@ -43,21 +43,28 @@ var errTruncated = errors.New("the stream ended before the other side closed its
 // Its peer sees a normal end only after it has been sent all data. Until then, closing the socket
 // resets the connection, and so does the kernel if this process is killed.
 type socket struct {
-	conn net.Conn
-	call *inflight.Call
+	conn      localConn
+	call      *inflight.Call
+	connected chan<- *reach // if not nil, receives the attempt that succeeds; must have room
 
 	writing  sync.Mutex
 	writeErr error
 }
 
-func newSocket(conn net.Conn) *socket {
+// A localConn is a net.Conn or a pipe.
+type localConn interface {
+	io.ReadWriteCloser
+	SetWriteDeadline(time.Time) error
+}
+
+func newSocket(conn localConn) *socket {
 	s := &socket{conn: conn}
 	s.linger(0)
 	return s
 }
 
 // underlying returns the connection beneath a wrapper that hides its optional methods.
-func (s *socket) underlying() net.Conn {
+func (s *socket) underlying() localConn {
 	if wrapper, ok := s.conn.(interface{ Unwrap() net.Conn }); ok {
 		return wrapper.Unwrap()
 	}

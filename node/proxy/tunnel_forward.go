@@ -44,7 +44,6 @@ type tunnelServer struct {
 func newTunnelServer(table *forwardTable, c ForwardsConfig) *tunnelServer {
 	s := &tunnelServer{table: table, config: c}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	s.running.Add(1)
 	return s
 }
 
@@ -62,7 +61,12 @@ func (s *tunnelServer) Serve(l net.Listener) {
 				f.logFailure(err)
 				sleep(s.ctx, acceptPause)
 			} else {
-				s.running.Go(func() { f.tunnel(s.ctx, newSocket(conn), s.config.Calls) })
+				s.running.Go(func() {
+					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls, func(*reach, error) {})
+					if code := status.Code(err); code != codes.OK && code != codes.Canceled {
+						f.logFailure(err)
+					}
+				})
 			}
 		}
 	}
@@ -85,7 +89,8 @@ func (f *forward) logFailure(err error) {
 }
 
 // tunnel carries one client connection to a provider, until both sides have closed it or ctx ends.
-func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker) {
+// It reports the outcome of each attempt to tried.
+func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker, tried func(*reach, error)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.close()
@@ -97,12 +102,12 @@ func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker
 		waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 		defer stopWaiting()
 		err = s.call.End(f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
-			return f.connect(ctx, s, conn, seen)
+			again, err := f.connect(ctx, s, conn, seen)
+			tried(seen, err)
+			return again, err
 		}))
 	}
-	if code := status.Code(err); code != codes.OK && code != codes.Canceled {
-		f.logFailure(err)
-	}
+	return err
 }
 
 // connect runs the tunnel through one provider. It reads nothing from the client before the backend
@@ -129,7 +134,9 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 	if err != nil {
 		return true, err
 	}
-	s.call.Connected()
+	if s.call.Connected(); s.connected != nil {
+		s.connected <- seen
+	}
 	return false, splice(s, out, cancel)
 }
 

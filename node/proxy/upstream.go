@@ -77,6 +77,7 @@ type upstream struct {
 	peers   func(context.Context) []gossip.Peer
 	calls   *inflight.Tracker
 	list    allow.List
+	named   bool // the caller has chosen the list, so the providers outside it are of no interest
 
 	rolesCommand func(pki.Chain, string) string
 
@@ -198,7 +199,7 @@ func (u *upstream) excluded() (id pki.ID, ok bool) {
 		if u.keeps(p) {
 			return pki.ID{}, false
 		}
-		if u.suits(p) && (!ok || u.list.Matches(p.ID)) {
+		if u.suits(p) && (!ok && !u.named || u.list.Matches(p.ID)) {
 			id, ok = p.ID, true
 		}
 	}

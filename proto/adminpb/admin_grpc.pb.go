@@ -60,6 +60,7 @@ const (
 	Admin_Items_FullMethodName            = "/g2g.admin.v1.Admin/Items"
 	Admin_Why_FullMethodName              = "/g2g.admin.v1.Admin/Why"
 	Admin_CheckService_FullMethodName     = "/g2g.admin.v1.Admin/CheckService"
+	Admin_Connect_FullMethodName          = "/g2g.admin.v1.Admin/Connect"
 	Admin_Backup_FullMethodName           = "/g2g.admin.v1.Admin/Backup"
 	Admin_Config_FullMethodName           = "/g2g.admin.v1.Admin/Config"
 	Admin_Reload_FullMethodName           = "/g2g.admin.v1.Admin/Reload"
@@ -161,6 +162,9 @@ type AdminClient interface {
 	// with the results in error and checks. A service that has neither rule is tested as a forward
 	// without an address.
 	CheckService(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*Snapshot, error)
+	// Connect carries one connection to a TCP service. Closing the request stream is a half-close, and
+	// canceling the call is a reset. The status is OK only if both directions ended normally.
+	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error)
 	// Backup streams an archive of the data directory, which includes the node's private keys.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error)
 	// Config returns the settings that the node is using, and how they differ from g2g.toml.
@@ -634,9 +638,22 @@ func (c *adminClient) CheckService(ctx context.Context, in *FindRequest, opts ..
 	return out, nil
 }
 
+func (c *adminClient) Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_Connect_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ConnectRequest, ConnectResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_ConnectClient = grpc.BidiStreamingClient[ConnectRequest, ConnectResponse]
+
 func (c *adminClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_Backup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[11], Admin_Backup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -787,6 +804,9 @@ type AdminServer interface {
 	// with the results in error and checks. A service that has neither rule is tested as a forward
 	// without an address.
 	CheckService(context.Context, *FindRequest) (*Snapshot, error)
+	// Connect carries one connection to a TCP service. Closing the request stream is a half-close, and
+	// canceling the call is a reset. The status is OK only if both directions ended normally.
+	Connect(grpc.BidiStreamingServer[ConnectRequest, ConnectResponse]) error
 	// Backup streams an archive of the data directory, which includes the node's private keys.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error
 	// Config returns the settings that the node is using, and how they differ from g2g.toml.
@@ -921,6 +941,9 @@ func (UnimplementedAdminServer) Why(context.Context, *WhyRequest) (*WhyResponse,
 }
 func (UnimplementedAdminServer) CheckService(context.Context, *FindRequest) (*Snapshot, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckService not implemented")
+}
+func (UnimplementedAdminServer) Connect(grpc.BidiStreamingServer[ConnectRequest, ConnectResponse]) error {
+	return status.Error(codes.Unimplemented, "method Connect not implemented")
 }
 func (UnimplementedAdminServer) Backup(*BackupRequest, grpc.ServerStreamingServer[BackupResponse]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
@@ -1560,6 +1583,13 @@ func _Admin_CheckService_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Connect_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(AdminServer).Connect(&grpc.GenericServerStream[ConnectRequest, ConnectResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_ConnectServer = grpc.BidiStreamingServer[ConnectRequest, ConnectResponse]
+
 func _Admin_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(BackupRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1828,6 +1858,12 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Items",
 			Handler:       _Admin_Items_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Connect",
+			Handler:       _Admin_Connect_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // providers implements [client.Node] and [proxy.Network].
@@ -145,6 +146,14 @@ func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.Al
 		return nil, err
 	}
 	return append(options, proxy.Again(s.countProviders)...), nil
+}
+
+// DialService is [proxy.Forwards.Dial] for a member of a network.
+func (s *Services) DialService(ctx context.Context, service string, list config.AllowList) (*proxy.Tunnel, health.Check, error) {
+	if _, err := s.Self.Require(); err != nil {
+		return nil, health.Check{}, err
+	}
+	return s.Forwards.Dial(ctx, service, list)
 }
 
 // countProviders returns how many peers serve a target.

@@ -1,0 +1,181 @@
+package routes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// closeTime is how long input may pause after the service has closed, and how long the command runs
+// after SIGHUP, which ssh sends without waiting for its last bytes to be delivered.
+const closeTime = 500 * time.Millisecond
+
+// NewConnectCommand returns the connect command.
+func NewConnectCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "connect SERVICE [PEER]",
+		Short: "Join standard input and output to a member's TCP service",
+		Long: `Connects to a TCP service through the running node, without a forward. Standard input goes to the
+service, and standard output receives only what the service sends. The end of input is a half-close.
+The command exits when the service closes, with status 0 only if the connection ended normally.
+
+PEER is a node ID, role:NAME, or a name or ID prefix that exactly one member has. Without PEER, the
+command uses the nearest provider that this node's forwards for the service allow. If there are none,
+it uses the nearest provider, which can be any member.`,
+		Example: "  ssh -o ProxyCommand='g2g connect ssh %h' web-1\n  printf 'PING\\r\\n' | g2g connect redis role:cache",
+		Args:    cli.ExactArgs(1, "SERVICE", "PEER"),
+		ValidArgsFunction: func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return complete.Peers(a)(c, args, typed)
+			}
+			return complete.ServicesOfPeers(c.Context(), a, func(p api.PeerView) []string { return p.Serves }), cobra.ShellCompDirectiveNoFileComp
+		},
+		RunE: func(c *cobra.Command, args []string) error {
+			hangup, stop := signal.NotifyContext(c.Context(), syscall.SIGHUP)
+			defer stop()
+			ctx, cancel := context.WithCancel(c.Context())
+			defer cancel()
+			defer context.AfterFunc(hangup, func() { time.AfterFunc(closeTime, cancel) })()
+			c.SetContext(hangup)
+			return cli.MuteInterrupt(c, api.Call(ctx, a, func(node *api.Client) error { return connect(ctx, a, node, args[0], args[1:]) }))
+		},
+	}
+}
+
+// connect runs a connection to a service of one peer, or of any if peer is empty.
+func connect(ctx context.Context, a *cli.App, node *api.Client, service string, peer []string) error {
+	p, err := node.Picture(ctx)
+	request := &adminpb.ConnectRequest{Service: service, Allow: slices.Clone(peer)}
+	if err == nil && len(peer) > 0 {
+		request.Allow[0], err = identify(ctx, a, peer[0], api.ToGrant)
+	}
+	if err != nil {
+		return err
+	}
+	if slices.Contains(request.GetAllow(), p.Self.ID) {
+		return cli.WrongUsage(fmt.Sprintf("cannot connect to %q: it is the local node", peer[0]), "connect to the backend in g2g route list directly")
+	}
+	stream, err := node.RPC.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	_ = stream.Send(request) // Recv reports any error
+	first, err := stream.Recv()
+	if err != nil {
+		return api.OrTooOld(err, "g2g connect")
+	}
+	c := health.ChecksOf(p.Self.ID, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{first.GetPath()}})[0]
+	if c.Cause != "" {
+		return connectFailure(c, service, peer)
+	}
+	if len(peer) == 0 {
+		a.Note("connected to %s (%s)", c.Name, c.Provider)
+	}
+	if err = copyStreams(ctx, a, stream); status.Code(err) == codes.Unavailable {
+		return fmt.Errorf("lost the connection to %s or to the local node: %w", c.Name, err)
+	}
+	return err
+}
+
+// connectFailure returns the error for a check that has failed.
+func connectFailure(c health.Check, service string, peer []string) error {
+	f := &cli.Failure{Why: fmt.Errorf("%s: %s", service, c), Hint: c.Advice, Code: cli.ExitUnreachable}
+	switch named := len(peer) > 0; {
+	case c.Cause == health.CauseNoProvider && named:
+		f.Why, f.Code = fmt.Errorf("no other member that matches %q provides %s", peer[0], service), cli.ExitNobody
+		f.Hint = "run g2g catalog to list the providers, or g2g peers --admitted to see whether the member is absent or evicted"
+	case c.Cause == health.CauseNoProvider:
+		f.Code = cli.ExitNobody
+	case c.Cause == health.CauseProtocol:
+		f.Why, f.Hint, f.Code = fmt.Errorf("%s provides %s over gRPC, not TCP", c.Name, service), "call it through a forward; see g2g forward add", cli.ExitFailed
+	case c.Cause == health.CauseExcluded && named:
+		f.Why, f.Hint, f.Code = fmt.Errorf("%s was evicted and has joined again", c.Name), "if you trust it, pass role:NAME or ID@TIME, as in an allow list", cli.ExitRefused
+	case c.Cause == health.CauseExcluded, c.Cause == health.CauseDenied:
+		f.Code = cli.ExitRefused
+	}
+	return f
+}
+
+// copyStreams copies between the standard streams and a connection until it ends. It does not wait for
+// a read or write that is blocked then.
+func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectClient) error {
+	closed, result := make(chan struct{}), make(chan error, 2)
+	go func() {
+		if err := sendInput(a, stream, closed); err != nil {
+			result <- fmt.Errorf("read standard input: %w", err)
+		}
+	}()
+	go func() {
+		for {
+			r, err := stream.Recv()
+			if r.GetEof() {
+				close(closed)
+				if out, ok := a.Out.(io.Closer); ok { // its reader may end the input only then
+					err = out.Close()
+				}
+			} else if err == nil {
+				_, err = a.Out.Write(r.GetData())
+			}
+			if err != nil {
+				result <- err
+				return
+			}
+		}
+	}()
+	select {
+	case err := <-result:
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// sendInput sends standard input until it ends, or pauses after the service has closed its side.
+func sendInput(a *cli.App, stream adminpb.Admin_ConnectClient, closed <-chan struct{}) (err error) {
+	for buffer := make([]byte, 32<<10); err == nil; {
+		var n int
+		read := make(chan error, 1)
+		go func() {
+			var err error
+			n, err = a.In.Read(buffer)
+			read <- err
+		}()
+		select {
+		case err = <-read:
+		case <-closed:
+			select {
+			case err = <-read:
+			case <-time.After(closeTime):
+				if !cli.IsTerminal(a.In) {
+					a.Note("the service has closed the connection before the end of standard input")
+				}
+				return stream.CloseSend()
+			}
+		}
+		if stream.Send(&adminpb.ConnectRequest{Data: buffer[:n]}) != nil {
+			return nil //nolint:nilerr // Recv reports the cause
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return stream.CloseSend()
+	}
+	return err
+}

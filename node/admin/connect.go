@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// A Tunnel is a connection to a TCP service. See proxy.Tunnel.
+type Tunnel interface {
+	io.ReadWriteCloser
+	CloseWrite() error
+	Wait() error
+}
+
+// A tunnelError is the status of a tunnel, which the client receives unchanged.
+type tunnelError struct{ error }
+
+// Connect carries one connection to a TCP service.
+func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
+	node, ok := s.node.(interface {
+		DialService(ctx context.Context, service string, list config.AllowList) (Tunnel, health.Check, error)
+	})
+	if !ok {
+		return s.UnimplementedAdminServer.Connect(stream)
+	}
+	first, err := stream.Recv()
+	var list config.AllowList
+	if len(first.GetAllow()) > 0 {
+		list = config.Allow(first.GetAllow()...)
+	}
+	if _, invalid := pki.ParseSelector(first.GetService()); cmp.Or(err, invalid, list.Validate()) != nil {
+		return invalidf("connect: %w", cmp.Or(invalid, list.Validate(), err))
+	}
+	t, check, err := node.DialService(stream.Context(), first.GetService(), list)
+	if check != (health.Check{}) {
+		_ = stream.Send(&adminpb.ConnectResponse{Path: checkOf(check)}) // a failure ends the stream's context
+	}
+	if err == nil {
+		defer t.Close()
+		err = carry(stream, first, t)
+	}
+	if status.Code(err) != codes.Unknown && err != nil {
+		return tunnelError{err}
+	}
+	return err
+}
+
+// carry copies both ways between a client and its tunnel, and returns the status of the tunnel.
+func carry(stream adminpb.Admin_ConnectServer, request *adminpb.ConnectRequest, t Tunnel) error {
+	go func() {
+		var err error
+		for ; err == nil; request, err = stream.Recv() {
+			_, _ = t.Write(request.GetData()) // Wait reports why the tunnel has ended
+		}
+		if errors.Is(err, io.EOF) {
+			_ = t.CloseWrite()
+		}
+	}()
+	for buffer := make([]byte, 32<<10); ; {
+		n, err := t.Read(buffer)
+		if ended := errors.Is(err, io.EOF); err == nil || ended {
+			err = cmp.Or(stream.Send(&adminpb.ConnectResponse{Data: buffer[:n], Eof: ended}), err)
+		}
+		if err != nil {
+			return t.Wait()
+		}
+	}
+}
