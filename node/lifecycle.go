@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -85,7 +86,9 @@ func (n *Node) serveUntil(ctx context.Context) error {
 // drain waits up to stop.timeout for the calls of programs to end. It stops the forwards last,
 // because the handler of a member's call may use them.
 func (n *Node) drain() {
-	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.Load().Stop.Timeout)
+	timeout := n.cfg.Load().Stop.Timeout
+	lastCall := time.Now().Add(timeout - timeout/10) // leaves it time to finish
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if m := n.self.Member(); m != nil && m.Listening() {
 		var hub sync.WaitGroup
@@ -94,6 +97,7 @@ func (n *Node) drain() {
 		hub.Wait()
 	}
 	n.replicator.Close(ctx)
+	ports.Linger(lastCall, n.services.Calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, func() int { return n.services.Calls.Running(inflight.Client) })
 }
 

@@ -21,9 +21,10 @@ type branch struct {
 	generation int
 	link       *link
 
-	state balancer.State
-	since time.Time // when the connectivity state last changed
-	err   error     // why the connection failed
+	state  balancer.State
+	since  time.Time // when the connectivity state last changed
+	err    error     // why the connection failed
+	wanted bool      // a call that other peers refused waits for a connection; guarded by policy.mu
 
 	breaker breaker
 }
@@ -34,6 +35,11 @@ func newBranch(p *policy, t target) *branch {
 
 // connected reports whether the connection is ready. The caller holds policy.mu.
 func (b *branch) connected() bool { return b.state.ConnectivityState == connectivity.Ready }
+
+// usable reports whether the peer is healthy and not known to be unreachable. The caller holds policy.mu.
+func (b *branch) usable() bool {
+	return !b.target.unhealthy && b.state.ConnectivityState != connectivity.TransientFailure
+}
 
 // set records a state. The caller holds policy.mu.
 func (b *branch) set(s balancer.State) {

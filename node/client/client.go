@@ -97,6 +97,11 @@ type presenter interface {
 // An explainer is a Node that may know why it lists no provider. WhyNone returns nil if it does not.
 type explainer interface{ WhyNone(service string) error }
 
+// A standbyLister is a Node that knows the peers that have withdrawn a service, and may have recovered.
+type standbyLister interface {
+	Unhealthy(service string) []gossip.Place
+}
+
 // A Loan is a lease on a slot in a node's connection pool, for one of the balancer's connections.
 // The balancer reports calls and state changes through it to keep the pool's statistics up to date.
 type Loan interface {

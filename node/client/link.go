@@ -75,7 +75,7 @@ func (l *link) present(r *balancer.PickResult) {
 	if accepted := l.accepted.Load(); len(value) == 0 || accepted != nil && *accepted == string(value) {
 		return
 	}
-	r.Metadata = metadata.Pairs(key, string(value))
+	r.Metadata = metadata.Join(r.Metadata, metadata.Pairs(key, string(value)))
 	r.Done = func(info balancer.DoneInfo) {
 		if info.Err == nil && info.BytesReceived {
 			l.accepted.Store(new(string(value)))

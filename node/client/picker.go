@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,17 +10,22 @@ import (
 	"time"
 
 	"google.golang.org/grpc/balancer"
+	"google.golang.org/grpc/balancer/base"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // A picker spreads calls over connected peers until it is replaced. It does not allocate,
 // except to present credentials.
 type picker struct {
-	turn    *atomic.Uint32 // round-robin counter, shared with the policy
-	from    []choice       // at least one
-	ejected []choice       // ejected peers that would otherwise get calls
+	policy  *policy
+	usable  []pki.ID // see branch.usable
+	none    error    // for a call that has only unhealthy peers left; nil if there are none
+	from    []choice // at least one
+	ejected []choice // ejected peers that would otherwise get calls
 
 	connect   func() // opens another connection; called at most once
 	connectAt int32  // which call, counting from 1, triggers connect
@@ -28,9 +34,12 @@ type picker struct {
 
 // A choice is a connected peer.
 type choice struct {
-	link  *link
-	first balancer.Picker // of the link's pick_first
+	link   *link
+	first  balancer.Picker // of the link's pick_first
+	target target
 }
+
+func (b *branch) choice() choice { return choice{b.link, b.state.Picker, b.target} }
 
 // Pick chooses the connection for a call.
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
@@ -38,9 +47,23 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 		p.connect()
 	}
 	c := p.choose()
+	a, _ := info.Ctx.Value(inflight.AttemptKey{}).(*inflight.Attempt)
+	if a != nil && slices.Contains(a.Refused, c.link.peer) && !p.policy.untried(a, &c) {
+		return balancer.PickResult{}, balancer.ErrNoSubConnAvailable
+	}
+	if c.target.unhealthy && (a == nil || a.Waits || slices.Contains(a.Refused, c.link.peer)) {
+		return balancer.PickResult{}, p.none
+	}
 	r, err := c.first.Pick(info)
 	if err != nil {
 		return r, err
+	}
+	if a != nil {
+		other := slices.ContainsFunc(p.usable, func(id pki.ID) bool { return id != c.link.peer && !slices.Contains(a.Refused, id) })
+		a.More.Store(other || p.none != nil)
+		if a.Last.Store(!other); !other && (a.Forwarded || c.target.route) { // a header would only slow a Go service down
+			r.Metadata = lastHeader
+		}
 	}
 	c.link.begin()
 	r.Done = c.link.done
@@ -49,6 +72,30 @@ func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 		report(c.link.peer)
 	}
 	return r, nil
+}
+
+var lastHeader = metadata.Pairs(inflight.Last, "true")
+
+// untried sets c to the first peer that has not refused the call, if one is left. It reports false if the
+// call must wait for a connection to that peer.
+func (p *policy) untried(a *inflight.Attempt, c *choice) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.order {
+		switch state := b.state.ConnectivityState; {
+		case state == connectivity.TransientFailure, slices.Contains(a.Refused, b.target.id), b.target.unhealthy && a.Waits:
+		case state == connectivity.Ready:
+			*c = b.choice()
+			return true
+		case state == connectivity.Idle:
+			b.wanted = true
+			p.reconcileAsyncLocked()
+			return false
+		default:
+			return false
+		}
+	}
+	return true
 }
 
 // choose returns an ejected peer that is due for a probe, or else the peer with the fewest calls in
@@ -62,7 +109,7 @@ func (p *picker) choose() choice {
 	if len(p.from) == 1 {
 		return p.from[0]
 	}
-	turn, n := p.turn.Add(1), uint32(len(p.from)) //nolint:gosec // at most the number of peers
+	turn, n := p.policy.turn.Add(1), uint32(len(p.from)) //nolint:gosec // at most the number of peers
 	best := p.from[turn%n]
 	for i := uint32(1); i < n; i++ {
 		if c := p.from[(turn+i)%n]; c.link.running.Load() < best.link.running.Load() {
@@ -86,28 +133,21 @@ func (w *waiter) Pick(balancer.PickInfo) (balancer.PickResult, error) {
 	return balancer.PickResult{}, balancer.ErrNoSubConnAvailable
 }
 
-// An errPicker fails every call that is not wait-for-ready.
-type errPicker struct{ err error }
-
-// Pick returns the error.
-func (r errPicker) Pick(balancer.PickInfo) (balancer.PickResult, error) {
-	return balancer.PickResult{}, r.err
-}
-
 // publish gives gRPC the current state and picker. The caller holds p.mu.
 func (p *policy) publish() {
-	p.cc.UpdateState(p.state())
+	s := p.state()
+	if !slices.ContainsFunc(p.order, (*branch).usable) { // although calls may try unhealthy peers
+		s.ConnectivityState = connectivity.TransientFailure
+	}
+	p.cc.UpdateState(s)
 }
 
 func (p *policy) state() balancer.State {
-	if len(p.order) == 0 {
-		return balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: errPicker{p.none}}
-	}
 	if active := p.active(); len(active) > 0 {
 		return balancer.State{ConnectivityState: connectivity.Ready, Picker: p.pickerOf(active)}
 	}
 	idle := false
-	for _, b := range p.order {
+	for _, b := range p.candidates() {
 		switch b.state.ConnectivityState {
 		case connectivity.Connecting:
 			return balancer.State{ConnectivityState: connectivity.Connecting, Picker: &waiter{}}
@@ -119,21 +159,24 @@ func (p *policy) state() balancer.State {
 	if idle {
 		return balancer.State{ConnectivityState: connectivity.Idle, Picker: &waiter{connect: p.connectAsync}}
 	}
-	return balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: errPicker{p.failures()}}
+	return balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: base.NewErrPicker(p.failures())}
 }
 
 // pickerOf returns a picker that spreads calls over active. The caller holds p.mu.
 func (p *policy) pickerOf(active []*branch) *picker {
-	k := &picker{turn: &p.turn}
+	k := &picker{policy: p}
+	if p.order[len(p.order)-1].target.unhealthy {
+		k.none = p.failures()
+	}
 	for _, b := range active {
-		k.from = append(k.from, choice{b.link, b.state.Picker})
+		k.from = append(k.from, b.choice())
 	}
 	for _, b := range p.order {
-		if b.target.tier > active[0].target.tier {
-			break
+		if b.usable() {
+			k.usable = append(k.usable, b.target.id)
 		}
-		if b.connected() && b.breaker.ejected() && !slices.Contains(active, b) {
-			k.ejected = append(k.ejected, choice{b.link, b.state.Picker})
+		if b.target.tier <= active[0].target.tier && b.connected() && b.breaker.ejected() && !slices.Contains(active, b) {
+			k.ejected = append(k.ejected, b.choice())
 		}
 	}
 	if next := p.next(time.Now()); next != nil {
@@ -151,18 +194,19 @@ func (p *policy) connectAsync() { go p.ExitIdle() }
 // maxNamed limits the peers that an error names.
 const maxNamed = 4
 
-// failures returns an error that explains why no peer is connected. The caller holds p.mu.
+// failures returns an error that explains why no healthy peer is connected. The caller holds p.mu.
 func (p *policy) failures() error {
-	var texts []string
-	for _, b := range p.order[:min(len(p.order), maxNamed)] {
-		err := b.err
-		if err == nil {
-			err = errors.New("no connection")
-		}
-		texts = append(texts, fmt.Sprintf("%s (%s): %v", b.target.name, b.target.id.Short(), err))
+	if p.none != nil {
+		return p.none
 	}
-	if more := len(p.order) - maxNamed; more > 0 {
-		texts = append(texts, fmt.Sprintf("%d more", more))
+	var texts []string
+	for _, b := range p.order {
+		if !b.target.unhealthy {
+			texts = append(texts, fmt.Sprintf("%s (%s): %v", b.target.name, b.target.id.Short(), cmp.Or(b.err, errors.New("no connection"))))
+		}
+	}
+	if more := len(texts) - maxNamed; more > 0 {
+		texts = append(texts[:maxNamed], fmt.Sprintf("%d more", more))
 	}
 	return errors.New("no peer that serves this service is reachable: " + strings.Join(texts, "; "))
 }

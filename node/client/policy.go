@@ -51,7 +51,7 @@ type policy struct {
 	mu          sync.Mutex
 	branches    map[pki.ID]*branch
 	order       []*branch
-	none        error // why order is empty
+	none        error // why order has no healthy peer
 	reconciling bool  // a goroutine is about to call reconcile
 	timer       *time.Timer
 	turn        atomic.Uint32
@@ -147,17 +147,30 @@ func (p *policy) reconcile(wanted bool) {
 func (p *policy) due(wanted bool) *branch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if i := slices.IndexFunc(p.order, func(b *branch) bool { return b.wanted }); i >= 0 {
+		p.order[i].wanted = false
+		return p.order[i]
+	}
 	if !wanted && (len(p.active()) > 0 || !p.trying()) {
 		return nil
 	}
 	return p.next(time.Now())
 }
 
+// candidates returns the peers for the first attempt of a call. They include the unhealthy ones only if
+// no other is usable. The caller holds p.mu.
+func (p *policy) candidates() []*branch {
+	if i := slices.IndexFunc(p.order, func(b *branch) bool { return b.target.unhealthy }); i > 0 && slices.ContainsFunc(p.order, (*branch).usable) {
+		return p.order[:i]
+	}
+	return p.order
+}
+
 // next returns the first idle peer. It returns nil if an earlier peer still has its head start, or
 // if enough are connected. The caller holds p.mu.
 func (p *policy) next(now time.Time) *branch {
 	connected, tier := 0, 0
-	for _, b := range p.order {
+	for _, b := range p.candidates() {
 		if connected == maxActive || connected > 0 && b.target.tier != tier {
 			return nil
 		}
@@ -181,12 +194,9 @@ func (p *policy) next(now time.Time) *branch {
 
 // trying reports whether a connection attempt is in progress or has failed. The caller holds p.mu.
 func (p *policy) trying() bool {
-	for _, b := range p.order {
-		if s := b.state.ConnectivityState; s == connectivity.Connecting || s == connectivity.TransientFailure {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.order, func(b *branch) bool {
+		return b.state.ConnectivityState == connectivity.Connecting || b.state.ConnectivityState == connectivity.TransientFailure
+	})
 }
 
 // active returns the peers that calls are spread over: the first connected peer that is not
@@ -194,7 +204,7 @@ func (p *policy) trying() bool {
 // ejected peers that are connected. The caller holds p.mu.
 func (p *policy) active() (active []*branch) {
 	pending := false
-	for _, b := range p.order {
+	for _, b := range p.candidates() {
 		switch state := b.state.ConnectivityState; {
 		case len(active) == maxActive || len(active) > 0 && b.target.tier != active[0].target.tier:
 			return active
@@ -208,7 +218,7 @@ func (p *policy) active() (active []*branch) {
 	if len(active) > 0 || pending {
 		return active
 	}
-	return slices.DeleteFunc(slices.Clone(p.order), func(b *branch) bool { return !b.connected() })
+	return slices.DeleteFunc(slices.Clone(p.candidates()), func(b *branch) bool { return !b.connected() })
 }
 
 // unneeded returns the branches to disconnect: those that are inactive and idle. It spares one that

@@ -2,8 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 
@@ -136,9 +139,17 @@ func (l *peerResolver) update(places []gossip.Place, none error) {
 	if l.pick == PickNear {
 		places = order.Nearest(places, rank)
 	}
+	healthy := len(places)
+	if s, ok := l.node.(standbyLister); ok && !errors.Is(none, errStopped) {
+		places = slices.Concat(places, s.Unhealthy(l.service))
+	}
+	name, _, _ := strings.Cut(l.service, "?")
 	for i, p := range places {
-		t := target{id: p.ID, name: p.Name, addresses: view.Paths(p.Addresses, p.Relays), tier: i}
-		if l.pick == PickNear {
+		t := target{id: p.ID, name: p.Name, addresses: view.Paths(p.Addresses, p.Relays), tier: i, unhealthy: i >= healthy}
+		t.route = slices.ContainsFunc(p.Offers, func(o view.Offer) bool { return o.Name == name && o.Has(view.OfferChecked) })
+		if t.unhealthy {
+			t.tier = math.MaxInt
+		} else if l.pick == PickNear {
 			t.tier = rank(p)
 		}
 		r.targets = append(r.targets, t)
@@ -164,7 +175,7 @@ type resolutionKey struct{}
 type resolution struct {
 	node    Node
 	targets []target // in the order to try
-	none    error    // why targets is empty
+	none    error    // why no target is healthy
 }
 
 // A target is a peer to call.
@@ -172,7 +183,9 @@ type target struct {
 	id        pki.ID
 	name      string
 	addresses []string
-	tier      int // calls are spread within a tier, whose peers are adjacent in the list
+	tier      int  // calls are spread within a tier, whose peers are adjacent in the list
+	route     bool // the service is known to be a route, not a Go service
+	unhealthy bool // the peer has withdrawn the service; these come last
 }
 
 // endpoints returns one endpoint per address, in the order to try.

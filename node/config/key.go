@@ -204,7 +204,8 @@ var table = []Key{
 	{
 		Path: "stop.timeout", Type: Duration, Live: true, Rule: "0s to 1h",
 		Doc: "How long the node waits during shutdown for in-flight calls to finish. This covers calls to the " +
-			"node's own services as well as calls that it proxies for route and forward rules. Keep the timeout " +
+			"node's own services as well as calls that it proxies for route and forward rules. Forwards also " +
+			"accept new calls during this time, as long as local programs keep using them. Keep the timeout " +
 			"shorter than your process manager's grace period, which is 30s in the generated systemd unit and in " +
 			"Kubernetes.",
 		field: func(c *Config) any { return &c.Stop.Timeout }, check: within(0, time.Hour),

@@ -1,14 +1,18 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
-	"encoding/binary"
+	"errors"
+	"io"
 	"math"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
@@ -17,8 +21,14 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// maxBackendConns limits the connections of one route to its gRPC backend.
-const maxBackendConns = 256
+const (
+	maxBackendConns = 256 // connections of one route to its gRPC backend
+
+	// A call waits failoverTime for a connection to the backend, which allows for a lost SYN. It waits
+	// acceptTime if its caller has no other provider.
+	failoverTime = 3 * time.Second
+	acceptTime   = 25 * time.Second
+)
 
 // A Dialer opens a TCP connection to host:port.
 type Dialer func(ctx context.Context, address string) (net.Conn, error)
@@ -38,30 +48,55 @@ type backend struct {
 type backendConn struct {
 	*grpc.ClientConn
 	running atomic.Int64
+	asked   atomic.Int64 // when the first call since the server's last byte began, in Unix nanoseconds; 0 if none
 }
 
 func (c *backendConn) release() { c.running.Add(-1) }
 
-// acquire returns a connection with capacity for a stream. The caller must release it.
-func (b *backend) acquire(ctx context.Context) (*backendConn, error) {
-	if b.streams.Load() == 0 {
-		first, err := b.take()
-		if err != nil {
-			return nil, err
-		}
-		awaitConnection(ctx, first.ClientConn)
-		first.release()
+// suspect reports whether c has failed, or has been silent since a call began. New calls then use a new
+// connection, which resolves the name again and skips gRPC's backoff. Calls in flight continue, because
+// the server may only be busy. Keepalive pings could tell, but servers disconnect clients that send many.
+func (c *backendConn) suspect() bool {
+	asked := c.asked.Load()
+	return asked != 0 && time.Since(time.Unix(0, asked)) >= checkTimeout || c.GetState() == connectivity.TransientFailure
+}
+
+// acquire returns a connection with capacity for a stream, which the caller must release. It waits at
+// most limit for the server to accept. If the attempt fails sooner, a call on the result reports why.
+func (b *backend) acquire(ctx context.Context, limit time.Duration) (*backendConn, error) {
+	known := b.streams.Load() != 0
+	c, err := b.take()
+	if err != nil || known && c.GetState() == connectivity.Ready {
+		return c, err
 	}
-	return b.take()
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	switch ready := awaitConnection(ctx, c.ClientConn); {
+	case !ready && ctx.Err() != nil:
+		c.release()
+		return nil, errConnectTimeout
+	case ready && !known: // c may have more calls than the server allows
+		c.release()
+		return b.take()
+	}
+	return c, nil
 }
 
 func (b *backend) take() (*backendConn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.conns = slices.DeleteFunc(b.conns, func(c *backendConn) bool {
+		unused := c.running.Load() == 0 && c.suspect()
+		if unused {
+			go c.Close()
+		}
+		return unused
+	})
 	limit := int64(b.streams.Load())
 	for _, c := range b.conns {
-		if limit == 0 || c.running.Load() < limit {
+		if (limit == 0 || c.running.Load() < limit) && (len(b.conns) == maxBackendConns || !c.suspect()) {
 			c.running.Add(1)
+			c.asked.CompareAndSwap(0, time.Now().UnixNano())
 			return c, nil
 		}
 	}
@@ -72,17 +107,19 @@ func (b *backend) take() (*backendConn, error) {
 		return nil, status.Errorf(codes.ResourceExhausted,
 			"the backend allows only %d streams on each of %d connections", limit, maxBackendConns)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+b.address, b.options()...)
+	c := new(backendConn)
+	conn, err := grpc.NewClient("passthrough:///"+b.address, b.options(c)...)
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	c := &backendConn{ClientConn: conn}
+	c.ClientConn = conn
 	c.running.Add(1)
+	c.asked.Store(time.Now().UnixNano())
 	b.conns = append(b.conns, c)
 	return c, nil
 }
 
-func (b *backend) options() []grpc.DialOption {
+func (b *backend) options(c *backendConn) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
@@ -90,7 +127,7 @@ func (b *backend) options() []grpc.DialOption {
 			if err != nil {
 				return nil, err
 			}
-			return &settingsReader{Conn: conn, streams: &b.streams}, nil
+			return &settingsReader{Conn: conn, streams: &b.streams, asked: &c.asked}, nil
 		}),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
@@ -101,7 +138,7 @@ func (b *backend) options() []grpc.DialOption {
 		grpc.WithStatsHandler(Reach()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: recheckEvery},
-			MinConnectTimeout: handshakeTime,
+			MinConnectTimeout: acceptTime,
 		}),
 	}
 }
@@ -140,13 +177,14 @@ func awaitConnection(ctx context.Context, conn *grpc.ClientConn) bool {
 type settingsReader struct {
 	net.Conn
 	streams *atomic.Uint32
-	head    []byte // of the first frame
+	asked   *atomic.Int64 // cleared by every read
+	head    []byte        // of the first frame
 	done    bool
 }
 
 func (r *settingsReader) Read(b []byte) (int, error) {
 	n, err := r.Conn.Read(b)
-	if !r.done {
+	if r.asked.Store(0); !r.done {
 		r.head = append(r.head, b[:n]...)
 		r.parse()
 	}
@@ -154,25 +192,18 @@ func (r *settingsReader) Read(b []byte) (int, error) {
 }
 
 func (r *settingsReader) parse() {
-	const (
-		headerSize, settingSize, maxFrame = 9, 6, 16 << 10
-		typeSettings, maxStreamsSetting   = 4, 3
-	)
-	if len(r.head) < headerSize {
+	framer := http2.NewFramer(nil, bytes.NewReader(r.head))
+	framer.SetMaxReadFrameSize(16 << 10)
+	first, err := framer.ReadFrame()
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return
 	}
-	size := int(binary.BigEndian.Uint32(r.head) >> 8)
-	if r.head[3] == typeSettings && size <= maxFrame { // otherwise, gRPC rejects the connection
-		if len(r.head) < headerSize+size {
-			return
+	if settings, ok := first.(*http2.SettingsFrame); ok { // otherwise, gRPC rejects the connection
+		limit, ok := settings.Value(http2.SettingMaxConcurrentStreams)
+		if !ok {
+			limit = math.MaxUint32
 		}
-		limit := uint32(math.MaxUint32)
-		for s := r.head[headerSize : headerSize+size]; len(s) >= settingSize; s = s[settingSize:] {
-			if binary.BigEndian.Uint16(s) == maxStreamsSetting {
-				limit = max(1, binary.BigEndian.Uint32(s[2:]))
-			}
-		}
-		r.streams.Store(limit)
+		r.streams.Store(max(1, limit))
 	}
 	r.head, r.done = nil, true
 }

@@ -1,21 +1,27 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 const (
 	checkEvery   = 2 * time.Second
 	recheckEvery = time.Second // after a failure
 	checkTimeout = 2 * time.Second
-	maxFailures  = 2 // consecutive failures that make a backend unhealthy
+	busyTimeout  = 15 * time.Second // replaces checkTimeout while a healthy backend has calls in flight
+	maxFailures  = 2                // consecutive failures that make a backend unhealthy
 )
 
 // Health is what a route knows about its backend.
@@ -32,6 +38,7 @@ const (
 type checkResult struct {
 	failures int // in a row
 	err      error
+	timeouts int // in a row, of connection attempts
 }
 
 func (c *checkResult) health() Health {
@@ -55,11 +62,10 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 			return
 		}
 		before, now := r.checked.Load(), &checkResult{err: err}
-		if err != nil {
-			now.failures = 1
-			if before != nil {
-				now.failures += before.failures
-			}
+		if last := cmp.Or(before, now); errors.Is(err, errConnectTimeout) {
+			now.failures, now.timeouts = last.failures+1, last.timeouts+1
+		} else if err != nil {
+			now.failures = last.failures + 1
 		} else if r.TCP() {
 			now = nil
 		}
@@ -72,7 +78,8 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 
 // nextCheck waits until a check is due and returns its result.
 func (r *route) nextCheck(ctx context.Context) error {
-	switch last := r.checked.Load(); {
+	last := r.checked.Load()
+	switch {
 	case last == nil && r.TCP():
 		select {
 		case err := <-r.dialFailed:
@@ -86,17 +93,54 @@ func (r *route) nextCheck(ctx context.Context) error {
 	default:
 		sleep(ctx, checkEvery)
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 	defer cancel()
+	go func() { // a busy server queues the check behind its calls
+		defer cancel()
+		trusted := last.health() != Unhealthy && (r.TCP() || last.health() != Failing)
+		for sleep(ctx, checkTimeout); trusted && ctx.Err() == nil && r.rule.Running() > 0; {
+			sleep(ctx, checkTimeout)
+		}
+	}()
+	served, check := r.served.Load(), r.checkGRPC
 	if r.TCP() {
-		return r.checkTCP(ctx)
+		check = r.checkTCP
 	}
-	return r.checkGRPC(ctx)
+	if err := check(ctx); timedOut(err) && last != nil && errors.Is(last.err, errNotServing) {
+		return errNotServing // only an answer revokes that
+	} else if !timedOut(err) || r.served.Load() == served {
+		return err
+	}
+	return nil
+}
+
+// admit returns why a gRPC call must not go to the backend, or nil. It checks an unhealthy backend
+// again, because that may have recovered. One that is only slow gets the calls that have no other.
+func (r *route) admit(ctx context.Context) error {
+	switch last := r.checked.Load(); {
+	case last.health() != Unhealthy, timedOut(last.err) && r.patience(ctx) == acceptTime:
+		return nil
+	case timedOut(last.err):
+		return last.err
+	}
+	return r.checkNow(ctx)
+}
+
+// patience returns how long the call of ctx may wait for a connection. A slow backend is better than
+// none, unless it has accepted nothing for acceptTime already.
+func (r *route) patience(ctx context.Context) time.Duration {
+	last := r.checked.Load()
+	if len(metadata.ValueFromIncomingContext(ctx, inflight.Last)) == 0 || last != nil && last.timeouts > int(acceptTime/(checkTimeout+recheckEvery)) {
+		return failoverTime
+	}
+	return acceptTime
 }
 
 func (r *route) checkTCP(ctx context.Context) error {
 	conn, err := r.backend.dial(ctx, r.Address)
-	if err != nil {
+	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() || err != nil && ctx.Err() != nil {
+		return errConnectTimeout
+	} else if err != nil {
 		return err
 	}
 	if r.ProxyProtocol {
@@ -111,14 +155,19 @@ func (r *route) checkTCP(ctx context.Context) error {
 }
 
 var (
-	errNotServing   = errors.New("the backend reports NOT_SERVING")
-	errCheckTimeout = errors.New("the health check timed out")
+	errNotServing     = errors.New("the backend reports NOT_SERVING")
+	errCheckTimeout   = errors.New("the health check timed out")
+	errConnectTimeout = errors.New("the connection attempt timed out")
 )
+
+func timedOut(err error) bool {
+	return errors.Is(err, errCheckTimeout) || errors.Is(err, errConnectTimeout)
+}
 
 // checkGRPC asks about the route's service, or about the whole server if that does not know the
 // service. Any other answer, such as UNIMPLEMENTED or UNAUTHENTICATED, shows that the server runs.
 func (r *route) checkGRPC(ctx context.Context) error {
-	conn, err := r.backend.acquire(ctx)
+	conn, err := r.backend.acquire(ctx, acceptTime)
 	if status.Code(err) == codes.ResourceExhausted {
 		return nil // busy
 	}
@@ -134,7 +183,7 @@ func (r *route) checkGRPC(ctx context.Context) error {
 	switch s := status.Convert(err); {
 	case s.Code() == codes.Unavailable:
 		return errors.New(truncate(dialError(err), 200))
-	case s.Code() == codes.DeadlineExceeded:
+	case s.Code() == codes.DeadlineExceeded, err != nil && ctx.Err() != nil:
 		return errCheckTimeout
 	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && r.Service != healthService:
 		return errNotServing // the health service itself must stay reachable to say so

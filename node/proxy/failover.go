@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // Again returns dial options that make a call fail over to the next provider if its peer did not
-// process it. The balancer avoids the first peer, because the call failed there.
+// process it.
 func Again(providers Providers) []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(providers.unaryFailover), grpc.WithChainStreamInterceptor(providers.streamFailover)}
 }
@@ -22,7 +25,7 @@ type Providers func(target string) int
 func (providers Providers) unaryFailover(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var tried tries
 	for {
-		var seen reach
+		seen := reach{Attempt: inflight.Attempt{Refused: tried, Waits: waits(opts)}}
 		err := invoke(seen.watch(ctx), method, req, reply, cc, opts...)
 		if !seen.refused(err) || !tried.more(&seen, providers(cc.Target())) || ctx.Err() != nil {
 			return err
@@ -31,24 +34,26 @@ func (providers Providers) unaryFailover(ctx context.Context, method string, req
 }
 
 func (providers Providers) streamFailover(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	s := &stream{open: func() (grpc.ClientStream, *reach, error) {
-		seen := new(reach)
+	s := &stream{open: func(tried tries) (grpc.ClientStream, *reach, error) {
+		seen := &reach{Attempt: inflight.Attempt{Refused: tried, Waits: waits(opts)}}
 		now, err := open(seen.watch(ctx), desc, cc, method, opts...)
 		return now, seen, err
 	}}
 	s.providers = func() int { return providers(cc.Target()) }
 	var err error
-	s.now, s.seen, err = s.open()
+	s.now, s.seen, err = s.open(nil)
 	if err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
+func waits(opts []grpc.CallOption) bool { return slices.Contains(opts, grpc.WaitForReady(true)) }
+
 // A stream is a client stream that restarts on the next provider as long as no peer has processed
 // it. It keeps only the first message, so it cannot restart after sending a second.
 type stream struct {
-	open      func() (grpc.ClientStream, *reach, error)
+	open      func(tries) (grpc.ClientStream, *reach, error)
 	providers func() int
 
 	mu     sync.Mutex // held while sending
@@ -75,7 +80,7 @@ func (s *stream) restartLocked(failed grpc.ClientStream) bool {
 	if s.sent > 1 || !s.seen.unsent.Load() || !s.tried.more(s.seen, s.providers()) {
 		return false
 	}
-	next, seen, err := s.open()
+	next, seen, err := s.open(s.tried)
 	if err != nil {
 		return false
 	}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -81,7 +82,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		}
 	}()
 	for {
-		seen = &reach{call: call, up: up}
+		seen = &reach{call: call, up: up, Attempt: inflight.Attempt{Refused: tried, Forwarded: true, Waits: up.Wait && !up.TCP()}}
 		if again, err = try(up, conn, seen); !again || ctx.Err() != nil {
 			return again, err
 		}
@@ -123,20 +124,15 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 // compressionFor returns the caller's encoding if every provider accepts it, and "" otherwise. The
 // encoding must be chosen before the balancer picks one of them.
 func compressionFor(ctx context.Context, up *upstream) string {
-	encoding := inflight.Compression(ctx)
-	if encoding != "gzip" {
+	if inflight.Compression(ctx) != "gzip" {
 		return ""
 	}
-	providers := up.providers()
-	for _, p := range providers {
-		if !offerOf(p, up.Name()).Has(view.OfferGzip) {
-			return ""
-		}
-	}
-	if len(providers) == 0 {
+	lacks := func(p gossip.Place) bool { return !offerOf(p, up.Name()).Has(view.OfferGzip) }
+	standby := func(p gossip.Place) bool { return offerOf(p, up.Name()).Has(view.OfferUnhealthy) && lacks(p) }
+	if providers := up.providers(); len(providers) == 0 || slices.ContainsFunc(providers, lacks) || slices.ContainsFunc(up.network.Order(), standby) {
 		return ""
 	}
-	return encoding
+	return "gzip"
 }
 
 // offerOf returns a peer's offer of a service, or the zero offer.

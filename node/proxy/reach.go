@@ -23,7 +23,9 @@ import (
 // received nothing and ended with one of the refusals. Any other attempt may have been processed,
 // unless a node answered it with the trailer inflight.Unsent.
 type reach struct {
+	inflight.Attempt
 	handed, heard, unsent, denied atomic.Bool
+	gzip, plain                   atomic.Bool // the response uses gzip, and its latest message does not
 
 	peer    atomic.Pointer[pki.ID] // of the last attempt, if a balancer chose one
 	call    *inflight.Call         // of a forward; nil otherwise
@@ -38,7 +40,7 @@ func (r *reach) watch(ctx context.Context) context.Context {
 	if ctx = context.WithValue(ctx, reachKey{}, r); r.backend {
 		return ctx
 	}
-	return client.WithPicked(ctx, r.picked)
+	return client.WithPicked(context.WithValue(ctx, inflight.AttemptKey{}, &r.Attempt), r.picked)
 }
 
 // refusals are gRPC's error messages for a stream that the other end did not process.
@@ -100,7 +102,7 @@ func (t *tries) more(seen *reach, providers int) bool {
 		return false
 	}
 	*t = append(*t, *peer)
-	return len(*t) < min(maxTries, providers)
+	return len(*t) < maxTries && (len(*t) < providers || seen.More.Load())
 }
 
 // Reach returns the stats handler that every connection for proxied calls needs. It ignores other calls.
@@ -122,7 +124,10 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.OutHeader:
 		r.handed.Store(true)
 	case *stats.InHeader:
+		r.gzip.Store(event.Compression == "gzip")
 		r.answered()
+	case *stats.InPayload:
+		r.plain.Store(event.CompressedLength == event.Length)
 	case *stats.InTrailer:
 		r.unsent.Store(len(event.Trailer[inflight.Unsent]) > 0)
 		r.answered()

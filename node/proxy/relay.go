@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -80,6 +81,9 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 		if size := sizeOf(header); size > maxHeaders {
 			return nil, headersTooLarge("response headers", size)
 		}
+		if !seen.gzip.Load() || grpc.SetSendCompressor(in.Context(), "gzip") != nil { // the caller may not accept it
+			_ = grpc.SetSendCompressor(in.Context(), encoding.Identity)
+		}
 		if err := in.SendHeader(seen.name(header)); err != nil {
 			return nil, err
 		}
@@ -96,7 +100,12 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 			}
 			return trailer, explainSize(err)
 		}
-		err := call.Respond(in, &f, f.data.Len())
+		var m any = &f
+		if seen.gzip.Load() && seen.plain.Load() { // the backend may have left it uncompressed to protect a secret
+			m = new(grpc.PreparedMsg)
+			_ = m.(*grpc.PreparedMsg).Encode(plainStream(), &f) // cannot fail for a frame
+		}
+		err := call.Respond(in, m, f.data.Len())
 		if f.free(); err != nil {
 			return nil, err
 		}

@@ -51,6 +51,7 @@ type route struct {
 	rule       *inflight.Rule
 	backend    *backend
 	checked    atomic.Pointer[checkResult] // nil if there is no current result
+	served     atomic.Uint64               // gRPC calls that the backend has completed, or connections that it has accepted
 	dialFailed chan error
 	checking   chan struct{} // has an element for each test in progress
 	stopWatch  context.CancelFunc
@@ -169,11 +170,13 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 
 func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, method string) error {
 	ctx := in.Context()
-	if checked := rt.checked.Load(); checked.health() == Unhealthy {
-		return r.unreachable(rt, in, checked.err)
+	if err := rt.admit(ctx); err != nil {
+		return r.unreachable(rt, in, err)
 	}
-	conn, err := rt.backend.acquire(ctx)
-	if err != nil {
+	conn, err := rt.backend.acquire(ctx, rt.patience(ctx))
+	if timedOut(err) {
+		return r.unreachable(rt, in, err)
+	} else if err != nil {
 		return unsent(in, err)
 	}
 	defer conn.release()
@@ -188,6 +191,9 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
 	if seen.unsent.Store(false); seen.unseen(err) { // only nodes can say that a call was not sent
 		return r.unreachable(rt, in, err)
+	}
+	if seen.heard.Load() && ctx.Err() == nil && status.Code(err) != codes.DeadlineExceeded {
+		rt.served.Add(1)
 	}
 	in.SetTrailer(trailer)
 	return err

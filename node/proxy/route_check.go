@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/grpc"
 
@@ -44,7 +45,10 @@ func (r *route) checkNow(ctx context.Context) error {
 		return errCheckTimeout
 	}
 	if !r.TCP() && !r.NoHealthCheck {
-		return r.checkGRPC(limited)
+		if err := r.checkGRPC(limited); !errors.Is(err, errCheckTimeout) || r.checked.Load().health() != Healthy || r.rule.Running() == 0 {
+			return err
+		}
+		return nil // busy, as far as the regular checks can tell
 	}
 	err := r.checkTCP(limited)
 	r.noteDial(ctx, err)

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// connectTime is how long one provider may take to connect to its backend.
+	// connectTime is how long one provider may take to connect to its backend, unless it is the last.
 	connectTime = 10 * time.Second
 
 	// maxWait limits how long a connection waits for a provider. The forward does not read from it in
@@ -115,11 +115,16 @@ func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker
 func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timeout := time.AfterFunc(connectTime, cancel)
+	limit := connectTime
+	timeout := time.AfterFunc(limit, cancel)
 	defer timeout.Stop()
 	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec)
 	if err == nil {
 		err = seen.allowed()
+	}
+	if seen.Last.Load() && timeout.Stop() {
+		limit = acceptTime + time.Second
+		timeout.Reset(limit)
 	}
 	if err == nil {
 		if header, _ := out.Header(); header == nil {
@@ -129,7 +134,7 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 		}
 	}
 	if !timeout.Stop() {
-		err = status.Errorf(codes.Unavailable, "no provider connected within %s", connectTime)
+		err = status.Errorf(codes.Unavailable, "no provider connected within %s", limit)
 	}
 	if err != nil {
 		return true, err

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -23,11 +24,15 @@ func tunnelMethod(service string) string { return "/" + service + "/g2g.Tunnel" 
 // the backend is connected.
 func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) error {
 	ctx := in.Context()
-	conn, err := r.config.Dial(ctx, rt.Address)
-	if err != nil {
+	dialing, cancel := context.WithTimeout(ctx, rt.patience(ctx))
+	slow := time.AfterFunc(failoverTime, func() { rt.noteDial(ctx, errConnectTimeout) })
+	conn, err := rt.backend.dial(dialing, rt.Address)
+	slow.Stop()
+	if cancel(); err != nil {
 		rt.noteDial(ctx, err)
 		return r.unreachable(rt, in, err)
 	}
+	rt.served.Add(1)
 	s := newSocket(conn)
 	s.call = call
 	defer s.close()

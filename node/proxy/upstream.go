@@ -181,13 +181,8 @@ func (u *upstream) suits(p gossip.Place) bool {
 }
 
 // providers returns the peers that may get calls now.
-func (u *upstream) providers() (list []gossip.Place) {
-	for _, p := range u.network.Serving(u.Service) {
-		if u.keeps(p) {
-			list = append(list, p)
-		}
-	}
-	return list
+func (u *upstream) providers() []gossip.Place {
+	return slices.DeleteFunc(slices.Clone(u.network.Serving(u.Service)), func(p gossip.Place) bool { return !u.keeps(p) })
 }
 
 func (u *upstream) allowsNobody() bool { return u.Allow == config.Allow() }

@@ -61,6 +61,7 @@ type Tracker struct {
 	stats    map[statsKey]*stats
 	byMember map[pki.ID]int // inbound calls
 	running  [sides]int
+	lastUsed time.Time // when a call through a forward last ended
 }
 
 // NewTracker returns a tracker without a memory limit.
@@ -85,6 +86,19 @@ func (t *Tracker) Running(side Side) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.running[side]
+}
+
+// LocalUse returns when the forwards last carried a call, and whether a program is connected to them.
+func (t *Tracker) LocalUse() (last time.Time, connected bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.running[Client] > 0 {
+		return time.Now(), true
+	}
+	for c := range t.conns {
+		connected = connected || c.kind == Local
+	}
+	return t.lastUsed, connected
 }
 
 // Provider returns what allow lists need to know about an available peer.
@@ -222,7 +236,8 @@ func (c *Call) Keep(n int) { c.kept.Store(int64(n)) }
 // Respond sends a message of the given size to the caller, and accounts for its memory.
 func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
 	queued := size
-	if !c.rule.tracker.config.OwnsHeap && Compression(stream.Context()) != "" {
+	s, ok := grpc.ServerTransportStreamFromContext(stream.Context()).(interface{ SendCompress() string })
+	if !c.rule.tracker.config.OwnsHeap && ok && s.SendCompress() != "" && s.SendCompress() != "identity" {
 		queued = 0 // its size is unknown, and there is no heap size to correct a guess
 	}
 	c.conn.Queued(queued)
@@ -290,6 +305,8 @@ func (c *Call) End(err error) error {
 		if t.byMember[c.peer]--; t.byMember[c.peer] == 0 {
 			delete(t.byMember, c.peer)
 		}
+	} else {
+		t.lastUsed = time.Now()
 	}
 	r.stats.Running--
 	r.stats.fail(status.Code(err))
@@ -336,6 +353,22 @@ func Compression(ctx context.Context) string {
 // Unsent is the trailer of a call that did not reach its backend or handler, so that the caller may
 // send it to another provider.
 const Unsent = "g2g-unsent"
+
+// Last is the request header of a call whose caller has no other healthy provider to try.
+const Last = "g2g-last"
+
+// AttemptKey is the context key of an *Attempt.
+type AttemptKey struct{}
+
+// An Attempt is what the balancer and a caller that fails over tell each other about one try of a call.
+type Attempt struct {
+	Refused   []pki.ID // the peers that have refused the call
+	Forwarded bool     // the call came through a forward
+	Waits     bool     // the call waits for a healthy provider instead of trying unhealthy ones
+
+	Last atomic.Bool // set by the balancer: it added the header Last
+	More atomic.Bool // set by the balancer: another attempt could have another result
+}
 
 func overloaded(format string, args ...any) error {
 	return status.Errorf(codes.ResourceExhausted, format, args...)

@@ -10,12 +10,28 @@ const (
 	// its peers to disconnect. A peer that hangs never does.
 	quietTime = time.Second
 	drainPoll = quietTime / 10
+
+	// A stopping node waits idleTime for the next call of a connected client, and reconnectTime for a
+	// client that connects for each call.
+	idleTime      = 5 * time.Second
+	reconnectTime = 2 * time.Second
 )
 
 // A Server is a gRPC server or a set of forwards.
 type Server interface {
 	GracefulStop()
 	Stop()
+}
+
+// Linger blocks while local clients use the forwards, at most until the deadline. A program that was told
+// to stop together with its node may need them to finish.
+func Linger(deadline time.Time, use func() (last time.Time, connected bool)) {
+	for began := time.Now(); time.Now().Before(deadline); time.Sleep(drainPoll) {
+		last, connected := use()
+		if idle := time.Since(last); idle >= reconnectTime && (!connected || min(idle, time.Since(began)) >= idleTime) {
+			return
+		}
+	}
 }
 
 // Drain makes s refuse new calls, and returns as soon as none is running. It ends the calls that

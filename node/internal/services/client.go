@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/proxy"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -44,6 +45,15 @@ func (c providers) Serving(service string) []gossip.Place {
 		return places
 	}
 	return slices.DeleteFunc(slices.Clone(places), func(p gossip.Place) bool { return !c.forward.Keep(p) })
+}
+
+// Unhealthy returns the peers that the connection could use if their backends were healthy.
+func (c providers) Unhealthy(service string) []gossip.Place {
+	want, _ := pki.ParseSelector(service) // the resolver has validated it
+	withdrawn := func(o view.Offer) bool { return o.Name == want.Service && o.Has(view.OfferUnhealthy) }
+	return slices.DeleteFunc(slices.Clone(c.Order()), func(p gossip.Place) bool {
+		return !c.peer.IsZero() || !slices.ContainsFunc(p.Offers, withdrawn) || !pki.HasTags(p.Tags, want.Tags) || c.forward != nil && !c.forward.Keep(p)
+	})
 }
 
 // WhyNone explains why a program's connection has no provider, or returns nil for the usual reason.
