@@ -59,7 +59,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Dial: n.dialer.Dial, Relocate: n.queries.Relocate,
 	})
 	n.services = services.New(services.Config{
-		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
+		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Dir: n.dir.Path(),
 		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Listen: opt.Listen, Dial: opt.Dial,
 		Advertise: n.advertise, Maintain: n.queries.Maintain, ListsChanged: func() { n.evictor.ListsChanged() },
 	})

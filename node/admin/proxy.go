@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
@@ -55,6 +56,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			Service: r.Service, Protocol: cmp.Or(r.Protocol, config.ProtocolGRPC), Address: cmp.Or(r.Bound, r.Address),
 			Allow: r.Allow.Entries(), Running: count(r.Running), Health: r.Health, Error: utf8Of(r.Error),
 			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
+			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode,
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}

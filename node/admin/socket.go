@@ -7,9 +7,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/g2g-net/g2g/node/config"
 )
 
 const (
@@ -59,8 +62,7 @@ func pointedPath(dir string) (string, bool) {
 
 // Listen opens the admin socket for a data directory and returns its path, which SocketPath also
 // returns from then on. It replaces a stale socket, but fails if a process is serving it. Only the
-// user can connect: the socket's mode is 0600, and the directory's mode of 0700 protects it until
-// that is set. Closing the listener removes the files that Listen created.
+// user can connect: the socket's mode is 0600. Closing the listener removes the files that Listen created.
 func Listen(dir string) (net.Listener, string, error) {
 	l, path, err := listen(absolute(dir))
 	if err != nil {
@@ -81,16 +83,33 @@ func listen(dir string) (net.Listener, string, error) {
 	return l, path, err
 }
 
-func listenAt(path string) (net.Listener, error) {
-	l, err := net.Listen("unix", path)
-	if err != nil {
+// CheckBackends returns an error if a route leads to the admin socket of dir, which would let its
+// callers control the node.
+func CheckBackends(dir string, routes ...config.Passage) error {
+	own := SocketPath(dir)
+	info, _ := os.Stat(own) // it may not exist yet
+	for _, r := range routes {
+		if backend, _ := os.Stat(r.Socket()); r.Socket() == own || os.SameFile(info, backend) {
+			return fmt.Errorf("the backend %s is this node's admin socket, which would let other members control the node", r.Address)
+		}
+	}
+	return nil
+}
+
+// ListenForward opens a forward's address, and passes only a TCP address to listen. A Unix socket gets
+// mode 0600, and replaces a stale socket but nothing else.
+func ListenForward(address string, listen func(network, address string) (net.Listener, error)) (net.Listener, error) {
+	path := config.Passage{Address: address}.Socket()
+	if path == "" {
+		return listen("tcp", address)
+	}
+	if runtime.GOOS == "windows" {
+		return nil, errors.New("a forward cannot listen on a Unix socket on Windows, which ignores its mode")
+	}
+	if err := removeDead(path, false); err != nil {
 		return nil, err
 	}
-	if err := restrict(path); err != nil {
-		_ = l.Close()
-		return nil, err
-	}
-	return l, nil
+	return listenAt(path)
 }
 
 // listenShort opens the socket in a new temporary directory with an unpredictable name.
@@ -149,7 +168,7 @@ func (l *shortListener) Close() error {
 // removeStale removes the sockets and the pointer file that a dead process left behind.
 func removeStale(dir string) error {
 	if path, ok := pointedPath(dir); ok {
-		if err := removeDead(path); err != nil {
+		if err := removeDead(path, true); err != nil {
 			return err
 		}
 		_ = os.Remove(filepath.Dir(path)) // fails if somebody put something else there
@@ -157,18 +176,19 @@ func removeStale(dir string) error {
 	if err := os.Remove(filepath.Join(dir, pointerFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return removeDead(filepath.Join(dir, socketFile))
+	return removeDead(filepath.Join(dir, socketFile), true)
 }
 
-// removeDead removes a socket, and fails if a process is serving it.
-func removeDead(path string) error {
+// removeDead removes a socket, and fails if a process is serving it. Only in the node's own
+// directories does it also remove a file that it cannot confirm to be a stale socket.
+func removeDead(path string, own bool) error {
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
 		return err
-	case info.Mode().IsRegular() && info.Size() == 0: // some tools copy a socket like this
+	case own && info.Mode().IsRegular() && info.Size() == 0: // some tools copy a socket like this
 		return os.Remove(path)
 	case info.Mode().Type() != fs.ModeSocket:
 		return fmt.Errorf("%q already exists and is not a socket", path)
@@ -179,7 +199,7 @@ func removeDead(path string) error {
 		return fmt.Errorf("another process is already listening on %q", path)
 	}
 	// A socket of another user is from a node that root ran here. It no longer locks the directory.
-	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, windowsRefused) && !errors.Is(err, fs.ErrPermission) {
+	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, windowsRefused) && (!own || !errors.Is(err, fs.ErrPermission)) {
 		return fmt.Errorf("check whether socket %q is in use: %w", path, err)
 	}
 	return os.Remove(path)

@@ -2,10 +2,13 @@
 
 package admin
 
-import "io/fs"
+import (
+	"io/fs"
+	"net"
+)
 
-// restrict does nothing, because the socket inherits its directory's access list.
-func restrict(string) error { return nil }
+// listenAt opens a socket that inherits its directory's access list.
+func listenAt(path string) (net.Listener, error) { return net.Listen("unix", path) }
 
 // private returns true, because every user has their own temporary directory on these systems.
 func private(_, _ fs.FileInfo) bool { return true }

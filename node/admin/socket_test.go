@@ -85,8 +85,12 @@ func abandon(t *testing.T, l net.Listener) {
 	if short, ok := l.(*shortListener); ok {
 		l = short.Listener
 	}
-	l.(*net.UnixListener).SetUnlinkOnClose(false)
+	path := l.Addr().String()
 	testutil.NoError(t, l.Close())
+	stale, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
+	testutil.NoError(t, err)
+	stale.SetUnlinkOnClose(false)
+	testutil.NoError(t, stale.Close())
 }
 
 func TestListenAfterADeadProcess(t *testing.T) {

@@ -3,13 +3,74 @@
 package admin
 
 import (
+	"cmp"
 	"io/fs"
+	"math"
+	"net"
 	"os"
+	"strconv"
+	"sync"
 	"syscall"
 )
 
-// restrict lets only the user connect.
-func restrict(path string) error { return os.Chmod(path, 0o600) }
+// listenAt opens a socket to which only the user can connect. It sets the mode between bind and listen,
+// while every connection is still refused.
+func listenAt(path string) (net.Listener, error) {
+	syscall.ForkLock.RLock()
+	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	syscall.CloseOnExec(fd)
+	syscall.ForkLock.RUnlock()
+	file, l := os.NewFile(uintptr(fd), path), &unixListener{path: path} //nolint:gosec // nil for -1
+	defer file.Close()
+	if err == nil {
+		err = syscall.Bind(fd, &syscall.SockaddrUnix{Name: path})
+	}
+	if err == nil {
+		l.info, _ = os.Lstat(path) // Chmod reports a missing file
+		err = l.Chmod("")
+	}
+	if err == nil {
+		err = syscall.Listen(fd, math.MaxUint16) // the system applies its own limit
+	}
+	if err == nil {
+		l.Listener, err = net.FileListener(file)
+	}
+	if err != nil {
+		return nil, &fs.PathError{Op: "listen on", Path: path, Err: err}
+	}
+	return l, nil
+}
+
+// A unixListener changes and removes its file only as long as nothing has taken its place.
+type unixListener struct {
+	net.Listener
+	path string
+	info fs.FileInfo
+	once sync.Once
+}
+
+func (l *unixListener) Exists() bool {
+	now, _ := os.Lstat(l.path)
+	return os.SameFile(l.info, now)
+}
+
+// Chmod sets a valid config.Passage.SocketMode.
+func (l *unixListener) Chmod(mode string) error {
+	if !l.Exists() {
+		return fs.ErrNotExist
+	}
+	bits, _ := strconv.ParseUint(cmp.Or(mode, "600"), 8, 9)
+	return os.Chmod(l.path, fs.FileMode(bits))
+}
+
+func (l *unixListener) Close() error {
+	l.once.Do(func() {
+		if l.Exists() {
+			_ = os.Remove(l.path)
+		}
+	})
+	return l.Listener.Close()
+}
 
 // private reports whether socketDir is accessible only to the owner of dataDir, or to root.
 func private(socketDir, dataDir fs.FileInfo) bool {

@@ -59,7 +59,7 @@ const (
 )
 
 // listKeys are keys within tables whose value is a list.
-var listKeys = []string{eventKey, runKey, fromKey, allowKey}
+var listKeys = []string{eventKey, runKey, fromKey, allowKey, sourcesKey}
 
 const (
 	handlerTimeout = 30 * time.Second
@@ -247,7 +247,9 @@ func (c Config) Warnings() (warnings []string) {
 		}
 	}
 	for _, rule := range slices.Concat(c.Routes, c.Forwards) {
-		checkDates(rule.Allow)
+		if checkDates(rule.Allow); strings.Contains(rule.Sources+" ", "/0 ") {
+			warnings = append(warnings, "every host that can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because sources has a /0 network")
+		}
 	}
 	for _, h := range c.On {
 		checkDates(h.Allow)

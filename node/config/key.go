@@ -292,12 +292,13 @@ var table = []Key{
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
 			"postgres=127.0.0.1:5432?protocol=tcp&allow=role:web+ID.",
 		field: func(c *Config) any { return &c.Routes },
-		check: checkPassage(checkRouteService, checkAddress, routeOptions), cross: crossRoutes,
+		check: checkPassage(checkRouteService, checkBackend, routeOptions), cross: crossRoutes,
 	},
 	{
 		Path: "forward", Type: Passages, Live: true, most: MaxForwards, required: []string{serviceKey, "listen"}, optional: forwardOptions, Rule: forwardRule,
 		Doc: "Opens a local plaintext port through which programs on this host can reach a gRPC or TCP service on " +
-			"other members. Any user on this host can connect to the port and make calls with this node's identity. " +
+			"other members. Whoever can connect to it makes calls with this node's identity: any user on this host for " +
+			"a loopback port, the networks in sources if it is set, and the node's user for a Unix socket without socket_mode. " +
 			"Calls go only to peers that offer the service, match any tags you specify and are in allow, if it is " +
 			"present. By default, the node balances calls across the nearest of those peers and fails over to more " +
 			"distant ones. With pick = \"order\", it instead sends each call to the first matching peer in the query " +
@@ -305,7 +306,7 @@ var table = []Key{
 			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
 			"postgres=127.0.0.1:15432?protocol=tcp&allow=role:db+ID.",
 		field: func(c *Config) any { return &c.Forwards },
-		check: checkPassage(checkSelector, checkLoopback, forwardOptions), cross: crossForwards,
+		check: checkPassage(checkSelector, checkForwardPort, forwardOptions), cross: crossForwards,
 	},
 	{
 		Path: "on", Type: Handlers, Live: true, most: MaxHandlers, Rule: onRule,

@@ -45,7 +45,7 @@ type Passage struct {
 	// pkg.Search?zone=eu. See [pki.ParseSelector] for the syntax.
 	Service string
 
-	// Address is a host:port address. In a route rule, it is the address of the backend. In a
+	// Address is host:port or unix:/path. In a route rule, it is the address of the backend. In a
 	// forward rule, it is the local address to listen on.
 	Address string
 
@@ -68,6 +68,13 @@ type Passage struct {
 
 	// Wait makes a forward hold calls and connections until a provider is available.
 	Wait bool
+
+	// Sources lists the IP addresses and CIDR networks that may connect to a forward, separated by
+	// spaces. A forward on another address than loopback requires it.
+	Sources string
+
+	// SocketMode is the permissions of a forward's Unix socket, in octal. The default is "0600".
+	SocketMode string
 }
 
 // TCP reports whether the rule tunnels TCP connections.
@@ -86,15 +93,19 @@ const (
 		`or "tcp". "allow" lists up to 256 entries, each role:NAME, a node ID or "*", and is required for TCP. `
 
 	routeRule = passageRule + `Each service can have only one route. "proxy_protocol" (TCP only) and "health_check" ` +
-		`are true or false. "backend" is a host:port address. ` + addressRule
+		`are true or false. "backend" is unix:/path or a host:port address. ` + addressRule
 
-	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is a loopback ` +
-		`address, such as 127.0.0.1:9100 or [::1]:9100. Different gRPC services can share an address. Port 0 picks a ` +
+	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
+		`IP address and a port, such as 127.0.0.1:9100. Any address but loopback requires "sources", a list of IP addresses ` +
+		`and CIDR networks. "socket_mode" is a string such as "0660". Different gRPC services can share an address. Port 0 picks a ` +
 		`free port. "pick" is "near" or "order", and "wait" is true or false`
 )
 
 // clean canonicalizes the address. For a forward, localhost becomes its IPv4 address.
 func (p Passage) clean(k Key) Passage {
+	if p.Sources = strings.Join(slices.Sorted(strings.FieldsSeq(p.Sources)), " "); strings.HasPrefix(p.Address, "unix:/") {
+		p.Address = "unix:" + p.Socket()
+	}
 	p.Address = pki.CleanAddress(p.Address)
 	if port, ok := strings.CutPrefix(p.Address, "localhost:"); ok && k.Path == "forward" {
 		p.Address = "127.0.0.1:" + port
@@ -117,16 +128,19 @@ func checkRouteService(text string) error {
 }
 
 // checkPassage returns a check for rules that may have the given options.
-func checkPassage(checkService func(string) error, checkAddress func(string) string, options []string) func(string) string {
+func checkPassage(checkService func(string) error, checkAddress func(Passage) string, options []string) func(string) string {
 	return func(text string) string {
 		p, err := parsePassage(text)
 		if err == nil {
-			err = cmp.Or(checkService(p.Service), p.checkOptions(options))
+			err = cmp.Or(checkService(p.Service), p.checkOptions(options), p.checkLocal())
 		}
 		if err != nil {
 			return err.Error()
 		}
-		return checkAddress(p.Address)
+		if p.Socket() != "" {
+			return ""
+		}
+		return checkAddress(p)
 	}
 }
 
@@ -155,19 +169,22 @@ func (p Passage) checkOptions(valid []string) error {
 	return p.Allow.Validate()
 }
 
-// checkLoopback returns why text is not a loopback address, or "" if it is one. Anyone who can
-// reach a forward's plaintext port calls as the node, so a port open to other hosts would give away
-// its membership.
-func checkLoopback(text string) string {
-	host, _, reason := splitAddress(text)
-	if reason != "" {
+func checkBackend(p Passage) string { return checkAddress(p.Address) }
+
+// checkForwardPort returns why a forward cannot listen on its TCP address, or "". Anyone who can reach
+// its plaintext port calls as the node, so a port open to all hosts would give away its membership.
+func checkForwardPort(p Passage) string {
+	host, _, reason := splitAddress(p.Address)
+	switch ip, err := netip.ParseAddr(cmp.Or(host, "::")); {
+	case reason != "":
 		return reason
+	case err != nil:
+		return "not a loopback address or another IP address"
+	case !ip.IsLoopback() && p.Sources == "":
+		return "not a loopback address, so other hosts could make calls with this node's identity; list the networks that may " +
+			`connect with --source 172.17.0.0/16 or sources = ["172.17.0.0/16"]`
 	}
-	ip, err := netip.ParseAddr(host)
-	if err != nil || !ip.IsLoopback() {
-		return "not a loopback address, so other hosts could make calls with this node's identity"
-	}
-	return ""
+	return checkListen(p.Address)
 }
 
 // crossRoutes rejects two backends for one service, and a backend that is one of this node's
@@ -198,6 +215,8 @@ func crossForwards(k Key, c Config) (violations []violation) {
 				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port, and a TCP forward cannot share one"))
 			case f.Name() == other.Name():
 				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port for the service"))
+			case f.Sources != other.Sources || f.SocketMode != other.SocketMode:
+				violations = append(violations, k.violation(i, f.text(), "another forward uses this port with different sources or socket_mode"))
 			}
 		}
 	}
@@ -222,5 +241,7 @@ func samePort(a, b string) bool {
 	if portA != portB || portA == "0" {
 		return false
 	}
-	return hostA == hostB || hostA == "localhost" || hostB == "localhost"
+	ipA, _ := netip.ParseAddr(hostA)
+	ipB, _ := netip.ParseAddr(cmp.Or(hostB, "::"))
+	return hostA == hostB || ipA.IsLoopback() && ipB.IsUnspecified() || hostA == "localhost" && (ipB.IsLoopback() || ipB.IsUnspecified())
 }

@@ -18,17 +18,19 @@ const (
 	proxyProtocolKey = "proxy_protocol"
 	healthCheckKey   = "health_check"
 	waitKey          = "wait"
+	sourcesKey       = "sources"
+	socketModeKey    = "socket_mode"
 )
 
 var (
 	routeOptions   = []string{protocolKey, allowKey, proxyProtocolKey, healthCheckKey}
-	forwardOptions = []string{pickKey, protocolKey, allowKey, waitKey}
+	forwardOptions = []string{pickKey, protocolKey, allowKey, waitKey, sourcesKey, socketModeKey}
 
 	// switchKeys are the keys within tables whose value is true or false.
 	switchKeys = []string{proxyProtocolKey, healthCheckKey, waitKey}
 )
 
-// An option is an optional key of a rule, with its value. Only allow can have several or none.
+// An option is an optional key of a rule, with its value. Only lists can have several or none.
 type option struct {
 	name   string
 	values []string
@@ -47,6 +49,8 @@ func (p Passage) options() (set []option) {
 	add(p.ProxyProtocol, proxyProtocolKey, "true")
 	add(p.NoHealthCheck, healthCheckKey, "false")
 	add(p.Wait, waitKey, "true")
+	add(p.Sources != "", sourcesKey, strings.Fields(p.Sources)...)
+	add(p.SocketMode != "", socketModeKey, p.SocketMode)
 	return set
 }
 
@@ -71,6 +75,12 @@ func (p *Passage) setOption(o option) error {
 		p.NoHealthCheck = !on
 	case waitKey:
 		p.Wait = on
+	case sourcesKey:
+		if p.Sources = strings.TrimSpace(value); p.Sources == "" {
+			return errors.New("sources must not be empty")
+		}
+	case socketModeKey:
+		p.SocketMode = value
 	default:
 		return errors.New("unknown option " + quoted(o.name) + suggestion(o.name, slices.Concat(routeOptions, forwardOptions)))
 	}
@@ -151,7 +161,7 @@ func (p Passage) keys(k Key) []tableKey {
 	keys := []tableKey{{serviceKey, tomlString(p.Service)}, {k.required[1], tomlString(p.Address)}}
 	for _, o := range p.options() {
 		switch {
-		case o.name == allowKey:
+		case slices.Contains(listKeys, o.name):
 			keys = append(keys, tableKey{o.name, tomlList(o.values)})
 		case slices.Contains(switchKeys, o.name):
 			keys = append(keys, tableKey{o.name, o.values[0]})

@@ -83,7 +83,7 @@ func TestValidate(t *testing.T) {
 		},
 			strings.Join([]string{
 				`forward[0] = "a.B=:1"` + wantForward, `forward[1] = "a.B=0.0.0.0:1"` + wantForward, `forward[2] = "a.B=10.0.0.1:1"` + wantForward,
-				`forward[3] = "a.B=example.org:1"` + wantForward,
+				`forward[3] = "a.B=example.org:1": not a loopback address or another IP address; valid values: ` + forwardRule,
 			}, "\n")},
 		{"forward that picks", func(c *Config) {
 			c.Forwards = passages("a.B=127.0.0.1:1?pick=near", "a.C=127.0.0.1:2?pick=order", "a.D=127.0.0.1:3?pick=far")
@@ -128,7 +128,8 @@ func TestValidate(t *testing.T) {
 
 const (
 	wantRoute   = "; valid values: " + routeRule
-	wantForward = ": not a loopback address, so other hosts could make calls with this node's identity; valid values: " + forwardRule
+	wantForward = ": not a loopback address, so other hosts could make calls with this node's identity; list the networks that may " +
+		`connect with --source 172.17.0.0/16 or sources = ["172.17.0.0/16"]; valid values: ` + forwardRule
 )
 
 func passages(texts ...string) (list []Passage) {

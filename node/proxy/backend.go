@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,7 +31,7 @@ const (
 	acceptTime   = 25 * time.Second
 )
 
-// A Dialer opens a TCP connection to host:port.
+// A Dialer connects to host:port or unix:/path.
 type Dialer func(ctx context.Context, address string) (net.Conn, error)
 
 // A backend holds the connections to a gRPC server. It opens another when all have as many streams
@@ -130,6 +131,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 			return &settingsReader{Conn: conn, streams: &b.streams, asked: &c.asked}, nil
 		}),
 		grpc.WithNoProxy(),
+		grpc.WithAuthority(map[bool]string{true: "localhost"}[strings.HasPrefix(b.address, "unix:/")]), // servers reject a path
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(time.Minute),
 		grpc.WithMaxHeaderListSize(decodeHeaders),

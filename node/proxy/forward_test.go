@@ -250,7 +250,7 @@ func TestForwardGoesOn(t *testing.T) {
 
 func TestListenerClosesOneConnectionTooMany(t *testing.T) {
 	inner := listen(t)
-	l := &clientListener{Listener: inner, calls: inflight.NewTracker(inflight.Config{}), slots: make(chan struct{}, 1)}
+	l := &clientListener{Listener: inner, gate: newGate(nil), calls: inflight.NewTracker(inflight.Config{}), slots: make(chan struct{}, 1)}
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", inner.Addr().String())
 		if err != nil {

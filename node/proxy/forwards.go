@@ -72,7 +72,7 @@ func NewForwards(c ForwardsConfig) *Forwards {
 	if c.RolesCommand == nil {
 		c.RolesCommand = func(pki.Chain, string) string { return "" }
 	}
-	f := &Forwards{config: c, dialer: dialer{tunnelServer: newTunnelServer(nil, c), forwards: map[dialKey]*dialed{}}}
+	f := &Forwards{config: c, dialer: dialer{tunnelServer: newTunnelServer(new(port), c), forwards: map[dialKey]*dialed{}}}
 	f.entries.Store(new([]entry))
 	return f
 }
@@ -98,7 +98,9 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 	c := &Change{forwards: f, rules: rules}
 	free := map[string][]*port{}
 	for _, e := range *f.entries.Load() {
-		free[e.port.key] = append(free[e.port.key], e.port)
+		if e.port.file == nil || e.port.file.Exists() { // a deleted socket is created again
+			free[e.port.key] = append(free[e.port.key], e.port)
+		}
 	}
 	for _, rule := range rules {
 		key := portKey(rule)
@@ -108,7 +110,8 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 				c.Cancel()
 				return nil, fmt.Errorf("open local port for forward %s: %w", rule.Service, err)
 			}
-			free[key] = []*port{{key: key, socket: handoff.New(l)}}
+			file, _ := l.(socketFile)
+			free[key] = []*port{{key: key, socket: handoff.New(l), file: file, gate: newGate(f.config.Log.With("listen", rule.Address))}}
 			c.opened = append(c.opened, free[key][0])
 		}
 		c.ports = append(c.ports, free[key][0])
@@ -147,6 +150,11 @@ func (c *Change) Commit(grace time.Duration) {
 		tables[p][rule.Name()] = next[i].forward
 	}
 	for p, table := range tables {
+		if p.gate.set(byPort[p][0].Networks()); p.file != nil {
+			if err := p.file.Chmod(byPort[p][0].SocketMode); err != nil {
+				f.config.Log.Error("failed to set the mode of a forward's socket", "error", err)
+			}
+		}
 		f.serve(p, table, byPort[p][0].TCP(), grace)
 	}
 	f.entries.Store(&next)
@@ -213,11 +221,11 @@ func (f *Forwards) serve(p *port, table map[string]*forward, tcp bool, grace tim
 	p.table, p.tcp = new(forwardTable), tcp
 	p.table.Store(&table)
 	if tcp {
-		tunnels := newTunnelServer(p.table, f.config)
+		tunnels := newTunnelServer(p, f.config)
 		tunnels.running.Add(1) // for Serve
 		p.server = tunnels
 	} else {
-		p.server = newGRPCServer(p.table, f.config)
+		p.server = newGRPCServer(p, f.config)
 	}
 	s := p.server
 	f.tasks.Go(func() { s.Serve(l) })
@@ -237,9 +245,12 @@ func (f *Forwards) retire(p *port, grace time.Duration) {
 // Status returns the forwards, in the order of the configuration.
 func (f *Forwards) Status() (list []ForwardStatus) {
 	for _, e := range *f.entries.Load() {
-		up := e.upstreams.current()
+		up, bound := e.upstreams.current(), e.port.socket.Addr().String()
+		if up.Socket() != "" || up.Sources != "" && e.port.key == up.Address { // the system reports every wildcard as [::]
+			bound = up.Address
+		}
 		list = append(list, ForwardStatus{
-			Passage: up.Passage, Bound: e.port.socket.Addr().String(), Providers: len(up.providers()), Running: e.rule.Running(),
+			Passage: up.Passage, Bound: bound, Providers: len(up.providers()), Running: e.rule.Running(),
 			Failure: up.failure.Load(),
 		})
 	}

@@ -28,6 +28,14 @@ type port struct {
 	server server // nil until the port is first served, and after it is closed
 	table  *forwardTable
 	tcp    bool
+	gate   *gate
+	file   socketFile // nil for a TCP port
+}
+
+// A socketFile is the listener of a Unix socket.
+type socketFile interface {
+	Exists() bool
+	Chmod(mode string) error
 }
 
 // A forwardTable holds the forwards of a port, by service.
@@ -47,6 +55,7 @@ type server interface {
 type grpcServer struct {
 	server  *grpc.Server
 	table   *forwardTable
+	gate    *gate
 	calls   *inflight.Tracker
 	log     *slog.Logger
 	closing chan struct{} // ends health watches
@@ -54,8 +63,8 @@ type grpcServer struct {
 	stopped atomic.Bool
 }
 
-func newGRPCServer(table *forwardTable, c ForwardsConfig) *grpcServer {
-	s := &grpcServer{table: table, calls: c.Calls, log: c.Log, closing: make(chan struct{})}
+func newGRPCServer(p *port, c ForwardsConfig) *grpcServer {
+	s := &grpcServer{table: p.table, gate: p.gate, calls: c.Calls, log: c.Log, closing: make(chan struct{})}
 	s.close = sync.OnceFunc(func() { close(s.closing) })
 	s.server = grpc.NewServer(
 		grpc.ForceServerCodecV2(Codec()),
@@ -74,7 +83,7 @@ func newGRPCServer(table *forwardTable, c ForwardsConfig) *grpcServer {
 }
 
 func (s *grpcServer) Serve(l net.Listener) {
-	err := s.server.Serve(&clientListener{Listener: l, calls: s.calls, slots: make(chan struct{}, maxConns)})
+	err := s.server.Serve(&clientListener{Listener: l, gate: s.gate, calls: s.calls, slots: make(chan struct{}, maxConns)})
 	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
 		s.log.Error("listener failed", "port", l.Addr().String(), "error", err)
 	}
@@ -108,6 +117,7 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 // no client waits in a queue that it cannot see.
 type clientListener struct {
 	net.Listener
+	gate  *gate
 	calls *inflight.Tracker
 	slots chan struct{}
 }
@@ -118,14 +128,20 @@ func (l *clientListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+		leave := l.gate.admit(conn)
+		if leave == nil {
+			continue
+		}
 		select {
 		case l.slots <- struct{}{}:
 		default:
+			leave()
 			_ = conn.Close()
 			continue
 		}
 		c := &clientConn{Conn: conn, load: l.calls.Open(inflight.Local, func() { _ = conn.Close() })}
 		c.release = sync.OnceFunc(func() {
+			leave()
 			c.load.Closed()
 			<-l.slots
 		})

@@ -34,6 +34,7 @@ const (
 // A tunnelServer passes TCP connections to the one forward of a port.
 type tunnelServer struct {
 	table   *forwardTable
+	gate    *gate
 	config  ForwardsConfig
 	ctx     context.Context //nolint:containedctx // ends all tunnels
 	stop    context.CancelFunc
@@ -41,8 +42,8 @@ type tunnelServer struct {
 	stopped atomic.Bool
 }
 
-func newTunnelServer(table *forwardTable, c ForwardsConfig) *tunnelServer {
-	s := &tunnelServer{table: table, config: c}
+func newTunnelServer(p *port, c ForwardsConfig) *tunnelServer {
+	s := &tunnelServer{table: p.table, gate: p.gate, config: c}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -60,8 +61,9 @@ func (s *tunnelServer) Serve(l net.Listener) {
 			if err != nil {
 				f.logFailure(err)
 				sleep(s.ctx, acceptPause)
-			} else {
+			} else if leave := s.gate.admit(conn); leave != nil {
 				s.running.Go(func() {
+					defer leave()
 					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls, func(*reach, error) {})
 					if code := status.Code(err); code != codes.OK && code != codes.Canceled {
 						f.logFailure(err)

@@ -1149,6 +1149,8 @@ type ProxyRule struct {
 	// The state of a forward's path, for up to 8 providers, with the one at which a call gets
 	// furthest first. Except in the result of CheckService, it is empty unless the forward is failing.
 	Checks        []*PathCheck `protobuf:"bytes,12,rep,name=checks,proto3" json:"checks,omitempty"`
+	Sources       []string     `protobuf:"bytes,13,rep,name=sources,proto3" json:"sources,omitempty"`                         // The networks that may connect to a forward; empty if any may.
+	SocketMode    string       `protobuf:"bytes,14,opt,name=socket_mode,json=socketMode,proto3" json:"socket_mode,omitempty"` // Of a forward's Unix socket, if it is configured.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1265,6 +1267,20 @@ func (x *ProxyRule) GetChecks() []*PathCheck {
 		return x.Checks
 	}
 	return nil
+}
+
+func (x *ProxyRule) GetSources() []string {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *ProxyRule) GetSocketMode() string {
+	if x != nil {
+		return x.SocketMode
+	}
+	return ""
 }
 
 // PathCheck is the outcome of a call or a test on the path from a forward to one provider.
@@ -8481,7 +8497,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xd7\x02\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\x92\x03\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -8495,7 +8511,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04pick\x18\n" +
 	" \x01(\tR\x04pick\x12\x12\n" +
 	"\x04wait\x18\v \x01(\bR\x04wait\x12/\n" +
-	"\x06checks\x18\f \x03(\v2\x17.g2g.admin.v1.PathCheckR\x06checks\"\xbf\x01\n" +
+	"\x06checks\x18\f \x03(\v2\x17.g2g.admin.v1.PathCheckR\x06checks\x12\x18\n" +
+	"\asources\x18\r \x03(\tR\asources\x12\x1f\n" +
+	"\vsocket_mode\x18\x0e \x01(\tR\n" +
+	"socketMode\"\xbf\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +

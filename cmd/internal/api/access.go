@@ -104,6 +104,14 @@ func (g grant) covers(subject string) bool {
 	})
 }
 
+// ListenText returns the address of a forward with the option that says who may connect, if it has one.
+func ListenText(address, sources, mode string) string {
+	if sources+mode == "" {
+		return address
+	}
+	return address + " (" + map[bool]string{true: "from ", false: "mode "}[mode == ""] + strings.ReplaceAll(sources, " ", ", ") + mode + ")"
+}
+
 // grantsOf returns the grants of c by a description of their rule. That includes where the rule leads,
 // so one with a new address, protocol or program counts as a new rule.
 func grantsOf(c config.Config) map[string]grant {
@@ -115,7 +123,7 @@ func grantsOf(c config.Config) map[string]grant {
 	for _, kind := range []config.RuleKind{config.Route, config.Forward} {
 		for _, p := range c.Rules(kind) {
 			protocol := map[bool]string{false: "gRPC", true: "TCP"}[p.TCP()]
-			add(fmt.Sprintf("the %s %s for %s at %s", protocol, kind, p.Service, p.Address), p.Allow, string(kind)+" "+p.Name())
+			add(fmt.Sprintf("the %s %s for %s at %s", protocol, kind, p.Service, ListenText(p.Address, p.Sources, p.SocketMode)), p.Allow, string(kind)+" "+p.Name())
 		}
 	}
 	for _, h := range c.On {

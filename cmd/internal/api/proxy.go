@@ -27,14 +27,16 @@ type RouteView struct {
 
 // ForwardView is one row of g2g forward list.
 type ForwardView struct {
-	Service   string   `json:"service"`
-	Protocol  string   `json:"protocol"`
-	Listen    string   `json:"listen"` // as bound
-	Allow     []string `json:"allow"`
-	Pick      string   `json:"pick"`
-	Wait      bool     `json:"wait"`
-	Providers uint32   `json:"providers"`
-	Running   uint32   `json:"running"`
+	Service    string   `json:"service"`
+	Protocol   string   `json:"protocol"`
+	Listen     string   `json:"listen"` // as bound
+	Allow      []string `json:"allow"`
+	Pick       string   `json:"pick"`
+	Wait       bool     `json:"wait"`
+	Providers  uint32   `json:"providers"`
+	Running    uint32   `json:"running"`
+	Sources    []string `json:"sources,omitempty"`
+	SocketMode string   `json:"socket_mode,omitempty"`
 
 	// Checks has an entry per provider, with the verdict first. Except in the result of
 	// [Client.CheckService], it is empty unless the forward is failing.
@@ -79,7 +81,7 @@ func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
 		forwards = append(forwards, ForwardView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
-			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)),
+			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
 		})
 	}
 	return forwards

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -40,17 +41,17 @@ func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
 		return
 	}
 	if address := c.Config.Monitor.Listen; address != "" {
-		d.free(ctx, "monitor.listen", address)
+		d.free("monitor.listen", address)
 	}
 	for _, f := range c.Config.Forwards {
-		d.free(ctx, "the listen address of forward "+f.Name(), f.Address)
+		d.free("the listen address of forward "+f.Name(), f.Address)
 	}
 	if m.Mode == api.ModeClient {
 		d.ok("ports", "a client-mode node does not listen on any ports")
 		return
 	}
-	d.free(ctx, "gossip.listen", c.Config.Gossip.Listen)
-	d.free(ctx, "register.listen", c.Config.Register.Listen)
+	d.free("gossip.listen", c.Config.Gossip.Listen)
+	d.free("register.listen", c.Config.Register.Listen)
 }
 
 // restartable reports a configuration that is valid, but with which this node could not start.
@@ -112,8 +113,8 @@ func (d *doctor) databases(ctx context.Context) error {
 }
 
 // free checks that a node could listen on an address.
-func (d *doctor) free(ctx context.Context, key, address string) {
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+func (d *doctor) free(key, address string) {
+	l, err := admin.ListenForward(address, net.Listen)
 	if err == nil {
 		_ = l.Close()
 		d.ok("ports", "%s %s is free", key, address)

@@ -23,6 +23,7 @@ type Membership struct {
 	token                     string // ID of the token that it joined with
 	evicted                   string // why it is no longer a member; from its own records if it is stopped
 
+	dir   string   // set by StartingMembership
 	seeds []string // added at run time; of a running node, only StartingMembership asks for them
 }
 

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -24,7 +26,7 @@ func StartingMembership(ctx context.Context, dir string) Membership {
 	ctx, cancel := context.WithTimeout(ctx, membershipTimeout)
 	defer cancel()
 	m, running, _ := CurrentMembership(ctx, dir)
-	if !running {
+	if m.dir = dir; !running {
 		return m
 	}
 	if client, err := api.Dial(ctx, dir); err == nil {
@@ -49,7 +51,7 @@ func (m Membership) CheckConfig(c config.Config) (warning string, err error) {
 	if m.Mode == api.ModeClient {
 		mode = pki.Client
 	}
-	if err := node.CheckConfig(c, mode, max(m.depth, 1)); err != nil {
+	if err := cmp.Or(node.CheckConfig(c, mode, max(m.depth, 1)), admin.CheckBackends(m.dir, c.Routes...)); err != nil {
 		return "", fmt.Errorf("a %s-mode node cannot start: %w", mode, err)
 	}
 	for depth := 2; m.depth == 0 && depth <= pki.MaxDepth; depth++ {

@@ -18,8 +18,8 @@ func NewForwardCommand(a *cli.App) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "forward",
 		Short: "Reach another member's gRPC or TCP service on a local port",
-		Long: `A forward listens on a loopback port and passes calls or connections to members that provide a
-service; see "g2g catalog". Any user on this host can connect to the port and act as this node.
+		Long: `A forward listens on a local port or Unix socket and passes calls or connections to members that
+provide a service; see "g2g catalog". Whoever can connect to it acts as this node.
 Forwards are stored as [[forward]] tables in g2g.toml.
 
 Without a command, lists the forwards.`,
@@ -31,9 +31,10 @@ func forwardAddCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add SERVICE... --listen ADDRESS",
 		Short: "Add or change a forward",
-		Long: `Listens on a loopback address and passes calls or connections to the nearest providers of SERVICE.
+		Long: `Listens on a local address and passes calls or connections to the nearest providers of SERVICE.
 To use only providers with certain tags, write 'postgres?role=primary'. Several gRPC services can
-share an address.
+share an address. Any user on this host can connect to a loopback port, and only the node's user to
+a Unix socket. Any other address requires --source.
 
 Only the members in --allow are used as providers. TCP forwards require it, because any member can
 claim to provide a service and would then receive the client's password.` + ruleAddHelp,
@@ -41,7 +42,9 @@ claim to provide a service and would then receive the client's password.` + rule
   g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache`,
 	}
 	var rule config.Passage
-	c.Flags().StringVar(&rule.Address, "listen", "", "loopback address to listen on, as HOST:PORT")
+	c.Flags().StringVar(&rule.Address, "listen", "", "address to listen on, as IP:PORT or unix:PATH")
+	c.Flags().StringSlice("source", nil, "IP addresses or CIDR networks that may connect; can be repeated")
+	c.Flags().StringVar(&rule.SocketMode, "socket-mode", "", "permissions of a Unix socket, such as 0660 (default 0600)")
 	c.Flags().StringVar(&rule.Pick, "pick", "", "how to choose among providers: near (default) or order")
 	c.Flags().BoolVar(&rule.Wait, "wait", false, "hold calls and connections until a provider is available")
 	return ruleAddCommand(a, c, config.Forward, &rule, reportForwards)
@@ -116,7 +119,9 @@ var forwardListing = cli.Listing[api.ForwardView]{
 	Columns: []cli.Column[api.ForwardView]{
 		{Title: "SERVICE", Cell: func(f api.ForwardView) string { return f.Service }},
 		{Title: "PROTOCOL", Cell: func(f api.ForwardView) string { return f.Protocol }},
-		{Title: "LISTEN", Cell: func(f api.ForwardView) string { return f.Listen }},
+		{Title: "LISTEN", Cell: func(f api.ForwardView) string {
+			return api.ListenText(f.Listen, strings.Join(f.Sources, " "), f.SocketMode)
+		}},
 		{Title: "PROVIDERS", Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Providers) }},
 		{Title: "ACTIVE", Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Running) }},
 		{Title: "ALLOW", Cell: func(f api.ForwardView) string { return allowCell(f.Allow) }},

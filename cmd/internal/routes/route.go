@@ -51,7 +51,7 @@ call a gRPC route.` + ruleAddHelp,
   g2g route add redis --protocol tcp --backend 127.0.0.1:6379 --allow role:web,laptop`,
 	}
 	var rule config.Passage
-	c.Flags().StringVar(&rule.Address, "backend", "", "address of the local server, as HOST:PORT")
+	c.Flags().StringVar(&rule.Address, "backend", "", "address of the local server, as HOST:PORT or unix:PATH")
 	c.Flags().BoolVar(&rule.ProxyProtocol, "proxy-protocol", false, "send a TCP backend a PROXY v2 header with the caller's ID")
 	c.Flags().BoolVar(&rule.NoHealthCheck, "no-health-check", false, "advertise the service even while the backend is down")
 	return ruleAddCommand(a, c, config.Route, &rule, reportRoutes)

@@ -49,7 +49,8 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 	c.RunE = func(c *cobra.Command, services []string) error {
 		ctx := c.Context()
 		r := ruleRequest{kind: kind, given: *rule, isGiven: c.Flags().Changed, replace: *replace}
-		if r.isGiven("allow") {
+		sources, _ := c.Flags().GetStringSlice("source") // a route has none
+		if r.given.Sources = strings.Join(sources, " "); r.isGiven("allow") {
 			r.given.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
 		}
 		added, err := r.rules(nil, services)
@@ -79,6 +80,9 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 		})
 		if err == nil && kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
 			a.Warn("without --allow, any member can provide the service and receive its calls")
+		}
+		for _, warning := range (config.Config{Forwards: added}).Warnings() {
+			a.Warn("%s", warning)
 		}
 		switch {
 		case err != nil:
@@ -174,7 +178,7 @@ func ruleSelector(c *cobra.Command, kind config.RuleKind) func(file config.Confi
 		c.Flags().StringVar(&listen, "listen", "", "select only the forwards with this listen address in g2g.toml")
 	}
 	return func(file config.Config, services ...string) ([]config.Passage, error) {
-		at, err := kind.Check(config.Passage{Service: "any", Address: listen})
+		at, err := cleanAddress(kind, listen)
 		if err != nil && listen != "" {
 			return nil, cli.WrongUsage("invalid --listen: "+err.Error(), "")
 		}

@@ -3,6 +3,7 @@ package routes
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -23,9 +24,26 @@ func (r ruleRequest) replaces(p, old config.Passage) bool {
 	return p.Name() == old.Name() && (r.kind == config.Route || p.Address == old.Address || r.replace && p.Service == old.Service)
 }
 
+// cleanAddress returns a minimal rule with an address in canonical form. It has sources only if the
+// address requires them.
+func cleanAddress(kind config.RuleKind, address string) (config.Passage, error) {
+	p := config.Passage{Service: "any", Address: address}
+	if path, err := filepath.Abs(p.Socket()); err == nil && p.Socket() != "" {
+		p.Address = "unix:" + path
+	}
+	if clean, err := kind.Check(p); err == nil || p.Socket() != "" {
+		return clean, err
+	}
+	p.Sources = "::1"
+	return kind.Check(p)
+}
+
 // rules returns a valid rule for each service.
 func (r ruleRequest) rules(existing []config.Passage, services []string) (rules []config.Passage, err error) {
-	at, _ := r.kind.Check(config.Passage{Service: "any", Address: r.given.Address}) // the whole rule is checked below
+	at, err := cleanAddress(r.kind, r.given.Address) // the whole rule is checked below
+	if err != nil && r.given.Socket() != "" {        // the error is about the absolute path
+		return nil, cli.WrongUsage(fmt.Sprintf("invalid address %.80q: %v", r.given.Address, err), "")
+	}
 	r.given.Address = cmp.Or(at.Address, r.given.Address)
 	for _, r.given.Service = range services {
 		olds := api.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
@@ -58,7 +76,15 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 func (r ruleRequest) merge(old config.Passage) config.Passage {
 	p := r.given
 	p.Address, p.Allow = cmp.Or(p.Address, old.Address), replaceList(old.Allow, p.Allow)
+	if at, _ := cleanAddress(r.kind, p.Address); p.Address != old.Address && at.Sources == "" {
+		old.Sources = "" // they would lock out the clients of a loopback port
+	}
+	if p.Socket() == "" {
+		old.SocketMode = ""
+	}
 	for flag, keep := range map[string]func(){
+		"source":          func() { p.Sources = old.Sources },
+		"socket-mode":     func() { p.SocketMode = old.SocketMode },
 		"allow":           func() { p.Allow = old.Allow },
 		"protocol":        func() { p.Protocol = old.Protocol },
 		"pick":            func() { p.Pick = old.Pick },

@@ -52,6 +52,7 @@ type Config struct {
 	Events   *eventlog.Log
 	Log      *slog.Logger
 	Settings func() *config.Config
+	Dir      string // the data directory
 
 	// These come from the node's Options.
 	Registered transport.Services
@@ -103,10 +104,10 @@ func New(cfg Config) *Services {
 		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]))
 	}
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
-		Dial: proxy.Dialer(s.Dial), Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
+		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
-		Listen: s.Listen, Network: providers{services: s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
+		Listen: s.listen, Network: providers{services: s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
 		RolesCommand: s.rolesCommand,
 	})
 	return s

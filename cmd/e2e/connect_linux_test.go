@@ -1,0 +1,160 @@
+package e2e
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+)
+
+// serveModes serves connections whose first line says what the server does.
+func serveModes(l net.Listener, sunk chan<- int64) {
+	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+		go func() {
+			defer conn.Close()
+			in := bufio.NewReader(conn)
+			switch mode, _ := in.ReadString('\n'); mode {
+			case "echo\n":
+				_, _ = io.Copy(conn, in)
+				fmt.Fprint(conn, "bye")
+			case "close\n":
+				fmt.Fprint(conn, "closed")
+			case "reset\n":
+				_ = conn.(*net.TCPConn).SetLinger(0)
+			case "sink\n":
+				_ = conn.(*net.TCPConn).CloseWrite()
+				n, _ := io.Copy(io.Discard, in)
+				sunk <- n
+			}
+		}()
+	}
+}
+
+// connectOnce runs g2g connect, and checks its exit code, its output and a part of its messages.
+func (s *site) connectOnce(args string, in io.Reader, code int, out, said string) {
+	s.t.Helper()
+	c := s.command("g2g", append([]string{"connect", "--dir", s.dir}, strings.Fields(args)...)...)
+	var stderr strings.Builder
+	c.Stdin, c.Stderr = in, &stderr
+	got, _ := c.Output()
+	if c.ProcessState.ExitCode() != code || string(got) != out || !strings.Contains(stderr.String(), said) {
+		s.t.Errorf("connect %s: %v, printed %.40q and %q; want code %d, %.40q and %q", args, c.ProcessState, got, &stderr, code, out, said)
+	}
+}
+
+// connectOpen starts g2g connect, and returns once the service has echoed a line.
+func (s *site) connectOpen(t *testing.T, args ...string) *exec.Cmd {
+	c := s.command("g2g", append([]string{"connect", "--dir", s.dir}, args...)...)
+	startConsole(t, c).ask("echo\nhello")
+	return c
+}
+
+func wantExit(t *testing.T, why string, c *exec.Cmd, code int) {
+	t.Helper()
+	defer time.AfterFunc(clitest.Timeout, func() { _ = c.Process.Kill() }).Stop()
+	if _ = c.Wait(); c.ProcessState.ExitCode() != code {
+		t.Errorf("%s: %v, want code %d", why, c.ProcessState, code)
+	}
+}
+
+// TestConnectAndUnixSockets checks what g2g connect prints and how it exits, and then a tunnel between two Unix sockets.
+func TestConnectAndUnixSockets(t *testing.T) {
+	parallel(t)
+	far, near := newSite(t, "far"), newSite(t, "near")
+	near.env = append(near.env, "G2G_STOP_TIMEOUT=1s")
+	network(t, []*site{far, near})
+	backend, sunk := listenLoopback(t), make(chan int64, 1)
+	go serveModes(backend, sunk)
+	far.run("route", "add", "s", "--protocol", "tcp", "--backend", backend.Addr().String(), "--allow", "role:app")
+	far.run("route", "add", "a.B", "--backend", backend.Addr().String(), "--no-health-check")
+	near.knows("a.B", 1)
+
+	near.connectOnce("s far", nil, 4, "", "g2g roles set "+near.ready["id"]+" app")
+	near.connectOnce("s nobody", nil, 5, "", "no peer matches")
+	near.connectOnce("s role:db", nil, 5, "", "role:db")
+	near.connectOnce("s near", nil, 2, "", "the local node")
+	near.connectOnce("a.B", nil, 1, "", "over gRPC")
+
+	far.run("roles", "set", "near", "app")
+	large := strings.Repeat("x", 1<<20)
+	near.connectOnce("s", strings.NewReader("echo\n"+large), 0, large+"bye", "connected to far")
+	near.connectOnce("s far", strings.NewReader("reset\n"), 1, "", "reset")
+	if near.connectOnce("s far", strings.NewReader("sink\n"+large), 0, "", ""); !t.Failed() && <-sunk != int64(len(large)) {
+		t.Error("the input after the service's half-close was lost")
+	}
+	in, open, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.Close()
+	defer open.Close()
+	fmt.Fprintln(open, "close")
+	near.connectOnce("s far", in, 0, "closed", "")
+
+	c := near.connectOpen(t, "s", "far")
+	_ = c.Process.Signal(syscall.SIGHUP)
+	wantExit(t, "SIGHUP", c, 130)
+
+	// Without a peer, the lists of the forwards apply.
+	c = near.connectOpen(t, "s")
+	near.run("forward", "add", "s", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "role:db")
+	wantExit(t, "a new list", c, 4)
+	near.connectOnce("s", nil, 4, "", "excluded")
+
+	socket := checkUnixSockets(t, far, near)
+
+	c = near.connectOpen(t, "s", "far")
+	near.stop()
+	wantExit(t, "a stopped node", c, 3)
+	if _, err := os.Lstat(socket); err == nil {
+		t.Error("the stopped node left its socket behind")
+	}
+}
+
+// checkUnixSockets returns the socket of the forward that it adds.
+func checkUnixSockets(t *testing.T, far, near *site) string {
+	dir := clitest.ShortTempDir(t)
+	socket, target := filepath.Join(dir, "forward"), filepath.Join(dir, "backend")
+	backend, err := net.Listen("unix", target)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer backend.Close()
+	go serveModes(backend, nil)
+	far.run("route", "add", "u", "--protocol", "tcp", "--backend", "unix:"+target, "--allow", "near")
+	near.knows("u", 1)
+	for _, mode := range []os.FileMode{0o660, 0o600} {
+		near.run("forward", "add", "u", "--replace", "--protocol", "tcp", "--listen", "unix:"+socket, "--allow", "far",
+			"--socket-mode", map[os.FileMode]string{0o660: "0660"}[mode])
+		if info, err := os.Stat(socket); err != nil || info.Mode().Perm() != mode {
+			t.Fatalf("socket: %v, %v; want mode %o", info, err, mode)
+		}
+	}
+	conn, err := net.Dial("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprint(conn, "echo\nhello ")
+	_ = conn.(*net.UnixConn).CloseWrite()
+	if got, err := io.ReadAll(conn); err != nil || string(got) != "hello bye" {
+		t.Errorf("read %q, %v", got, err)
+	}
+
+	// A backend that has become a link to the admin socket is not dialed.
+	_ = backend.Close()
+	if err := os.Symlink(filepath.Join(far.dir, "admin.sock"), target); err != nil {
+		t.Fatal(err)
+	}
+	near.connectOnce("u far", nil, 3, "", "backend")
+	return socket
+}

@@ -1,0 +1,61 @@
+//go:build unix
+
+package admin
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+func TestForwardSocketReplacesOnlyAStaleOne(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0))
+	t.Chdir(t.TempDir())
+	testutil.NoError(t, os.WriteFile("empty", nil, 0o600))
+	testutil.NoError(t, os.Symlink("s", "link"))
+	l, err := ListenForward("unix:s", nil)
+	testutil.NoError(t, err)
+	wantMode(t, "s", 0o600)
+	refused := func(name string) {
+		t.Helper()
+		_, err := ListenForward("unix:"+name, nil)
+		if _, gone := os.Lstat(name); err == nil || gone != nil {
+			t.Errorf("%s was replaced: %v, %v", name, err, gone)
+		}
+	}
+	refused("s")
+	abandon(t, l)
+	refused("empty")
+	refused("link")
+	l, err = ListenForward("unix:s", nil)
+	testutil.NoError(t, err)
+
+	// A file that has taken the socket's place is neither changed nor removed.
+	testutil.NoError(t, os.Rename("empty", "s"))
+	if l.(*unixListener).Chmod("0666") == nil {
+		t.Error("Chmod reports success")
+	}
+	testutil.NoError(t, l.Close())
+	wantMode(t, "s", 0o600)
+}
+
+func TestAdminSocketIsNoBackend(t *testing.T) {
+	dir := t.TempDir()
+	check := func(path string) error { return CheckBackends(dir, config.Passage{Address: "unix:" + path}) }
+	if check(SocketPath(dir)) == nil {
+		t.Error("accepted the socket of a stopped node")
+	}
+	l, path, err := Listen(dir)
+	testutil.NoError(t, err)
+	defer l.Close()
+	link := filepath.Join(dir, "link")
+	testutil.NoError(t, check(link))
+	testutil.NoError(t, os.Symlink(path, link))
+	if check(link) == nil {
+		t.Error("accepted a link to the socket")
+	}
+}

@@ -1,0 +1,86 @@
+package proxy
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// A connFrom is a connection with a chosen remote address.
+type connFrom struct {
+	net.Conn
+	from net.Addr
+}
+
+func (c connFrom) RemoteAddr() net.Addr { return c.from }
+
+func TestGateMatchesSources(t *testing.T) {
+	g := newGate(slog.New(slog.DiscardHandler))
+	g.set(config.Passage{Sources: "172.17.0.0/16 10.0.0.1 fe80::/64"}.Networks())
+	for from, want := range map[string]bool{
+		"172.17.3.4": true, "::ffff:172.17.3.4": true, "10.0.0.1": true, "fe80::1%br0": true,
+		"172.18.0.1": false, "10.0.0.2": false, "127.0.0.1": false, "::ffff:127.0.0.1": false, "::1": false,
+	} {
+		conn, _ := net.Pipe()
+		addr := net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(from), 1))
+		if got := g.admit(connFrom{conn, addr}) != nil; got != want {
+			t.Errorf("%s: admitted = %v", from, got)
+		}
+	}
+	if conn, _ := net.Pipe(); g.admit(conn) != nil {
+		t.Error("admitted a connection without an IP address")
+	}
+}
+
+// A reload that narrows the sources ends open connections, and new ones get nothing.
+func TestForwardServesOnlyItsSources(t *testing.T) {
+	backend := listen(t)
+	go func() {
+		for conn, err := backend.Accept(); err == nil; conn, err = backend.Accept() {
+			_, _ = conn.Write([]byte("hello"))
+			defer conn.Close()
+		}
+	}()
+	peer, _, _ := tcpRoute(t, second, config.Passage{Address: backend.Addr().String()})
+	for _, protocol := range []string{config.ProtocolTCP, config.ProtocolGRPC} {
+		f := NewForwards(ForwardsConfig{
+			Listen: net.Listen, Network: &inTurn{peers: []fakePeer{peer}, flags: view.OfferTCP},
+			Calls: inflight.NewTracker(inflight.Config{}), Log: slog.New(slog.DiscardHandler),
+		})
+		t.Cleanup(f.Close)
+		// greeted applies sources and connects. A gRPC port greets with its HTTP/2 settings.
+		greeted := func(sources string) (net.Conn, error) {
+			change, err := f.Prepare([]config.Passage{{Service: "db", Address: "127.0.0.1:0", Protocol: protocol, Sources: sources}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			change.Commit(time.Minute)
+			conn, err := net.Dial("tcp", f.Status()[0].Bound)
+			if err == nil {
+				t.Cleanup(func() { _ = conn.Close() })
+				_ = conn.SetDeadline(time.Now().Add(5 * time.Second)) // less than a gRPC port waits for a handshake
+				_, err = conn.Read(make([]byte, 1))
+			}
+			return conn, err
+		}
+		open, err := greeted("127.0.0.0/8")
+		if err != nil {
+			t.Fatalf("%s: %v", protocol, err)
+		}
+		if _, err := greeted("127.0.0.2"); err == nil {
+			t.Errorf("%s: a connection from outside the sources was served", protocol)
+		}
+		if _, err := io.ReadAll(open); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s: the open connection was not reset: %v", protocol, err)
+		}
+	}
+}
