@@ -319,7 +319,41 @@ func sink(s interface{ RecvMsg(any) error }, received *atomic.Int64) (err error)
 	return err
 }
 
-// One edge uses the whole rate. Its transfers are so slow that keepalive pings wait for minutes.
+// While a transfer uses up the burst and then the default rate, calls on its connection stay quick.
+func TestCallsBesideARelayedTransfer(t *testing.T) {
+	var received atomic.Int64
+	inNAT(t, natWorld{changes: []func(*actor){serveBulk(&received)}}, 1, 2, func(n *natWorld) {
+		conn := n.edges[0].program(n.edges[1].name)
+		for _, method := range []string{"Down", "Up"} {
+			ctx, stop := context.WithCancel(n.t.Context())
+			s, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/"+method)
+			if err != nil {
+				n.t.Fatal(err)
+			}
+			if method == "Up" {
+				go func() { _ = pour(s) }()
+			}
+			go func() { _ = sink(s, &received) }()
+			var worst time.Duration
+			for began := time.Now(); time.Since(began) < 20*time.Second; n.pass(100 * time.Millisecond) {
+				start := time.Now()
+				if err := shout(conn, 0); err != nil {
+					n.t.Fatal(err)
+				}
+				worst = max(worst, time.Since(start))
+			}
+			stop()
+			if t.Logf("%s: a call took up to %s", method, worst); worst > 1500*time.Millisecond {
+				t.Fail()
+			}
+		}
+		if want := int64(64<<20 + 35*256<<10); received.Load() < want {
+			t.Errorf("%d bytes arrived, want %d", received.Load(), want)
+		}
+	})
+}
+
+// One edge uses the whole of a very low rate.
 func TestSaturatedRelay(t *testing.T) {
 	testenv.Long(t)
 	const rate = 32 << 10

@@ -132,6 +132,7 @@ func (g *Gate) accept(l net.Listener) (*gated, error) {
 		return nil, err
 	}
 	relaxKeepalive(c)
+	limitUnsent(c)
 	return g.enterFrom(c, hostOf(c.RemoteAddr())), nil
 }
 

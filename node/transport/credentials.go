@@ -151,8 +151,8 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		return nil, nil, err
 	}
 	counted.endHandshake()
-	if open.via != "" {
-		return acknowledge(conn, false), info, nil
+	if open.via != "" || c.calls != nil {
+		return pace(conn, false, open.via != ""), info, nil
 	}
 	return conn, info, nil
 }
@@ -236,8 +236,8 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 		return nil, nil, err
 	}
 	c.registry.dials.connected(c.expected, route.path, c.via)
-	if c.via != "" {
-		return acknowledge(conn, true), tlsInfo(conn), nil
+	if c.via != "" || c.programs && route.proxied {
+		return pace(conn, true, true), tlsInfo(conn), nil
 	}
 	return conn, tlsInfo(conn), nil
 }

@@ -110,9 +110,10 @@ func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error)
 	}
 	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
 	conn, err := p.connect(ctx, id, address)
-	if _, relayed := view.SplitPath(address); relayed && err == nil {
-		return routed{hook(conn), address}, nil
+	if _, relayed := view.SplitPath(address); err == nil && (relayed || proxied(conn)) {
+		return routed{hook(conn), address, proxied(conn)}, nil
 	}
+	limitUnsent(conn)
 	return conn, err // unwrapped, so that gRPC can set its TCP options
 }
 

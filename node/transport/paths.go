@@ -18,7 +18,14 @@ import (
 // A routed connection was dialed by one of view.Paths and has not completed its handshake yet.
 type routed struct {
 	raw
-	path string
+	path    string
+	proxied bool
+}
+
+// proxied reports whether a dialer made a connection through an outbound proxy.
+func proxied(conn net.Conn) bool {
+	_, ok := conn.(interface{ Proxied() })
+	return ok
 }
 
 // connect opens a raw connection by one of a peer's paths. It limits the time to connect, which in

@@ -265,13 +265,14 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *peerConn, address 
 		return nil, err
 	}
 	relaxKeepalive(conn)
+	limitUnsent(conn)
 	c := hook(conn)
 	if u == forGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some with its lock held,
 		// so the reader must not wait for that lock.
 		c = &watched{raw: c, broken: func() { go p.broken(id) }}
 	}
-	return routed{c, address}, nil
+	return routed{c, address, proxied(conn)}, nil
 }
 
 // broken reports that the remote host closed a connection, unless the pool no longer uses it.

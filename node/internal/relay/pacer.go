@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,6 +10,11 @@ import (
 const (
 	// Burst is how long a relay can save up its rate.
 	Burst = 256 * time.Second
+
+	// Of the saved tokens, heldShare is held back and released with the time constant taper. The rate
+	// then falls gradually when a burst ends, so that senders can slow down before a queue builds up.
+	heldShare = 0.95
+	taper     = 2 * time.Second
 
 	// maxTurn is the most that an edge sends in one turn. At low rates a turn is smaller, so that
 	// gossip never waits longer than a second divided by turnsPerSecond.
@@ -35,6 +41,7 @@ type pacer struct {
 
 	mu      sync.Mutex
 	tokens  float64
+	held    float64 // the tokens that cannot be spent yet
 	filled  time.Time
 	turns   [classes][]*share // the edges that wait, the next one first
 	favored int               // bytes of gossip that have passed since a waiting program's last turn
@@ -92,7 +99,9 @@ func (p *pacer) take(s *share, c class, size int, done <-chan struct{}) time.Dur
 
 func (p *pacer) refill() {
 	now, rate := time.Now(), float64(p.rate.Load())
-	p.tokens, p.filled = min(p.tokens+rate*now.Sub(p.filled).Seconds(), rate*Burst.Seconds()), now
+	passed := now.Sub(p.filled).Seconds()
+	p.tokens, p.filled = min(p.tokens+rate*passed, rate*Burst.Seconds()), now
+	p.held = max(min(p.held*math.Exp(-passed/taper.Seconds()), p.tokens), heldShare*p.tokens-largeBuffer)
 }
 
 // dispatch grants requests while there are tokens, and then sets the timer for the next one.
@@ -106,8 +115,8 @@ func (p *pacer) dispatch() {
 		s := p.turns[c][0]
 		r := s.waiting[c][0]
 		if rate := float64(p.rate.Load()); rate > 0 && !r.canceled.Load() {
-			if missing := float64(r.size) - p.tokens; missing > 0 {
-				p.wake(time.Duration(missing/rate*float64(time.Second)) + time.Microsecond)
+			if missing := float64(r.size) + p.held - p.tokens; missing > 0 {
+				p.wake(time.Duration(missing/(rate+p.held/taper.Seconds())*float64(time.Second)) + time.Microsecond)
 				return
 			}
 			p.tokens -= float64(r.size)

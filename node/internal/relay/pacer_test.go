@@ -18,7 +18,7 @@ func TestPacerSharesTheRate(t *testing.T) {
 			rate, greedy := int64(32<<10)<<random.IntN(5), seed%2 == 1
 			p, done := new(pacer), make(chan struct{})
 			p.setRate(rate)
-			p.take(new(share), programClass, int(float64(rate)*Burst.Seconds()), done)
+			p.tokens, p.held = 0, 0 // the burst is used up
 			var senders sync.WaitGroup
 			send := func(s *share, c class, sent *atomic.Int64) {
 				senders.Go(func() {

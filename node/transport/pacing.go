@@ -1,0 +1,176 @@
+package transport
+
+import (
+	"bytes"
+	"encoding/binary"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A receiver sends a receipt receiptDelay after it has read receiptBytes.
+	receiptBytes = 8 << 10
+	receiptDelay = time.Millisecond
+
+	pacingPoll = 50 * time.Millisecond // between attempts that no event would trigger
+)
+
+// receiptPrefix starts an HTTP/2 PING frame with the ACK flag, which gRPC ignores. A [receipt] follows.
+var receiptPrefix = []byte{0, 0, 8, pingFrame, ackFlag, 0, 0, 0, 0, 'g', '2'}
+
+// A paced connection keeps the queue short on a path through a relay or proxy, whose socket buffers
+// would otherwise hold megabytes of one stream ahead of all other streams and of keepalive pings.
+//
+// The receiver inserts receipts between gRPC's frames, and the sender's Write waits while its
+// [sendWindow] is full. The data then waits in gRPC, which takes turns among the streams.
+type paced struct {
+	net.Conn
+	began time.Time
+
+	// Owned by the reader.
+	in      frameScanner
+	active  bool   // this end sends receipts
+	covered uint32 // the value of received when a receipt last became due
+
+	received atomic.Uint32
+	reading  atomic.Bool
+	due      atomic.Bool   // a receipt
+	arrived  chan struct{} // has an element after a receipt has arrived
+
+	writing sync.Mutex // serializes the writes of gRPC and of receipts
+	out     frameScanner
+	gap     bool // a frame may be inserted now
+
+	mu     sync.Mutex
+	window sendWindow
+}
+
+// pace wraps one end of an HTTP/2 connection. Unless this end knows that the path is indirect, it does
+// nothing until the other end sends a receipt.
+func pace(conn net.Conn, client, indirect bool) *paced {
+	c := &paced{
+		Conn: conn, began: time.Now(), in: newFrameScanner(!client), out: newFrameScanner(client),
+		active: indirect, arrived: make(chan struct{}, 1),
+	}
+	c.due.Store(indirect)
+	return c
+}
+
+func (c *paced) Read(b []byte) (int, error) {
+	c.reading.Store(true)
+	n, err := c.Conn.Read(b)
+	c.reading.Store(false)
+	wasActive := c.active
+	for rest := b[:n]; len(rest) > 0; {
+		used, ended := c.in.next(rest)
+		if rest = rest[used:]; ended && c.in.start[4] == ackFlag {
+			c.acknowledged(c.in.start[:])
+		}
+	}
+	if total := c.received.Add(uint32(n)); c.active && (!wasActive || total-c.covered >= receiptBytes) { //nolint:gosec // offsets wrap
+		if c.covered = total; !c.due.Swap(true) {
+			time.AfterFunc(receiptDelay, c.sendReceipt)
+		}
+	}
+	return n, err
+}
+
+// acknowledged handles the start of a frame that may be a receipt, or the answer to gRPC's first frame.
+func (c *paced) acknowledged(frame []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	fields, ok := bytes.CutPrefix(frame, receiptPrefix)
+	if !ok {
+		if frame[3] == settingsFrame {
+			c.window.measured(time.Since(c.began))
+		}
+		return
+	}
+	c.active = true
+	c.window.deliver(time.Now(), receipt{binary.BigEndian.Uint32(fields), binary.BigEndian.Uint16(fields[4:])})
+	select {
+	case c.arrived <- struct{}{}:
+	default:
+	}
+}
+
+// sendReceipt sends the receipt that is due. If gRPC is in the middle of a frame, Write does that later.
+func (c *paced) sendReceipt() {
+	if c.writing.TryLock() {
+		defer c.writing.Unlock()
+		c.insertReceipt()
+	} else if c.due.Load() {
+		time.AfterFunc(pacingPoll, c.sendReceipt)
+	}
+}
+
+// insertReceipt writes a receipt if one is due and can be inserted. The caller holds c.writing.
+func (c *paced) insertReceipt() {
+	if c.gap && c.due.CompareAndSwap(true, false) {
+		frame := binary.BigEndian.AppendUint32(bytes.Clone(receiptPrefix), c.received.Load())
+		frame = binary.BigEndian.AppendUint16(frame, uint16(time.Since(c.began).Milliseconds())) //nolint:gosec // it wraps
+		_, _ = c.write(frame)                                                                    // gRPC notices a failure itself
+	}
+}
+
+func (c *paced) Write(b []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	var head int
+	if c.due.Load() || c.full() {
+		head = c.scan(b, true)
+		if n, err := c.write(b[:head]); err != nil {
+			return n, err
+		}
+		if c.insertReceipt(); c.gap && head < len(b) {
+			c.writing.Unlock() // the other end may be waiting for a receipt too
+			c.await()
+			c.writing.Lock()
+		}
+	}
+	c.scan(b[head:], false)
+	n, err := c.write(b[head:])
+	c.insertReceipt()
+	return head + n, err
+}
+
+// scan follows the outgoing frames in b, to its end or to the first gap, and returns how far that is.
+func (c *paced) scan(b []byte, toGap bool) (n int) {
+	for n < len(b) && (!toGap || !c.gap) {
+		used, ended := c.out.next(b[n:])
+		n, c.gap = n+used, ended && !c.out.inHeaders()
+	}
+	return n
+}
+
+func (c *paced) write(b []byte) (int, error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
+	c.mu.Lock()
+	c.window.send(time.Now(), len(b))
+	c.mu.Unlock()
+	return c.Conn.Write(b)
+}
+
+func (c *paced) full() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.window.full(time.Now())
+}
+
+// await returns when the window has room, or when gRPC is not reading and so cannot get a receipt.
+// gRPC stops reading when the connection ends, and while too many of its frames wait for this write.
+func (c *paced) await() {
+	for c.full() {
+		select {
+		case <-c.arrived:
+		case <-time.After(pacingPoll):
+			if !c.reading.Load() {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,245 @@
+package transport
+
+import (
+	"bytes"
+	"encoding/binary"
+	"io"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A tape is a connection that records what is written to it.
+type tape struct {
+	net.Conn
+	written *bytes.Buffer
+}
+
+func (t tape) Write(b []byte) (int, error) { return t.written.Write(b) }
+
+func appendFrame(b []byte, kind, flags byte, payload []byte) []byte {
+	b = append(b, binary.BigEndian.AppendUint32(nil, uint32(len(payload)))[1:]...) //nolint:gosec // small
+	return append(append(b, kind, flags, 0, 0, 0, 1), payload...)
+}
+
+// However gRPC splits its writes, a receipt goes only between frames, and not into a header block.
+func TestReceiptsKeepFramesIntact(t *testing.T) {
+	for seed := range uint64(50) {
+		random, client := rand.New(rand.NewPCG(seed, 0)), seed%2 == 0
+		var stream []byte
+		if client {
+			stream = make([]byte, clientPreface)
+		}
+		gaps := map[int]bool{}
+		frame := func(kind, flags byte) {
+			stream = appendFrame(stream, kind, flags, bytes.Repeat([]byte{headersFrame}, random.IntN(3)*random.IntN(40)))
+		}
+		for range 40 {
+			if random.IntN(3) > 0 {
+				frame(0, 0)
+			} else {
+				frame(headersFrame, 0)
+				frame(continuationFrame, 0)
+				frame(continuationFrame, endHeadersFlag)
+			}
+			gaps[len(stream)] = true
+		}
+		var out bytes.Buffer
+		conn := pace(tape{written: &out}, client, true)
+		for at := 0; at < len(stream); {
+			n, _ := conn.Write(stream[at:min(len(stream), at+1+random.IntN(30))])
+			at += n
+			if conn.due.Store(true); random.IntN(2) == 0 {
+				conn.sendReceipt()
+			}
+		}
+		parts := bytes.Split(out.Bytes(), receiptPrefix)
+		for i := 1; i < len(parts); i++ {
+			parts[i] = parts[i][len(conn.in.start)-len(receiptPrefix):]
+		}
+		if !bytes.Equal(bytes.Join(parts, nil), stream) || len(parts) < 20 {
+			t.Fatalf("seed %d: the stream has changed, or has only %d receipts", seed, len(parts)-1)
+		}
+		for at := 0; len(parts) > 1; parts = parts[1:] {
+			if at += len(parts[0]); !gaps[at] {
+				t.Fatalf("seed %d: a receipt is at offset %d", seed, at)
+			}
+		}
+	}
+}
+
+// A bottleneck is one direction of a path with a rate and a practically unlimited buffer.
+type bottleneck struct {
+	net.Conn
+	rate  float64 // bytes per second
+	delay time.Duration
+
+	free    time.Time    // when the buffer is empty
+	queued  atomic.Int64 // how long the latest write waits in the buffer
+	packets chan packet
+}
+
+type packet struct {
+	data []byte
+	due  time.Time
+}
+
+func (b *bottleneck) Write(data []byte) (int, error) {
+	wait := max(0, time.Until(b.free))
+	b.queued.Store(int64(wait))
+	b.free = time.Now().Add(wait + time.Duration(float64(len(data))/b.rate*float64(time.Second)))
+	b.packets <- packet{bytes.Clone(data), b.free.Add(b.delay)}
+	return len(data), nil
+}
+
+// A pacedPath connects two ends that write frames as fast as they may.
+type pacedPath struct {
+	links    [2]*bottleneck
+	ends     [2]*paced
+	received [2]atomic.Int64 // from each end
+	stopped  atomic.Bool
+	running  sync.WaitGroup
+}
+
+// newPacedPath starts a path of which only the client, end 0, knows that it is indirect.
+func newPacedPath(t *testing.T, rtt time.Duration, rates [2]float64) *pacedPath {
+	p, done := new(pacedPath), make(chan struct{})
+	a, b := net.Pipe()
+	for i, conn := range []net.Conn{a, b} {
+		link := &bottleneck{Conn: conn, rate: rates[i], delay: rtt / 2, packets: make(chan packet, 1<<14)}
+		p.links[i], p.ends[i] = link, pace(link, i == 0, i == 0)
+		go func() {
+			for {
+				select {
+				case next := <-link.packets:
+					select {
+					case <-time.After(time.Until(next.due)):
+						_, _ = conn.Write(next.data)
+					case <-done:
+					}
+				case <-done:
+					return
+				}
+			}
+		}()
+		_, _ = p.ends[i].Write(appendFrame(make([]byte, clientPreface*(1-i)), settingsFrame, 0, nil))
+	}
+	t.Cleanup(func() {
+		p.stopped.Store(true)
+		close(done)
+		_ = a.Close()
+		p.running.Wait()
+	})
+	return p
+}
+
+func (p *pacedPath) read(end int) {
+	p.running.Go(func() {
+		for buffer := make([]byte, 16<<10); ; {
+			n, err := p.ends[end].Read(buffer)
+			if p.received[1-end].Add(int64(n)); err != nil {
+				return
+			}
+		}
+	})
+}
+
+// pour writes as gRPC does, in blocks that do not end with a frame.
+func (p *pacedPath) pour(end int) {
+	frames := bytes.Repeat(appendFrame(nil, 0, 0, make([]byte, 16<<10)), 64)
+	p.running.Go(func() {
+		for buffer := make([]byte, programBuffer); !p.stopped.Load(); {
+			_, _ = io.CopyBuffer(p.ends[end], struct{ io.Reader }{bytes.NewReader(frames)}, buffer)
+		}
+	})
+}
+
+func TestPacingFillsThePathButNotItsBuffer(t *testing.T) {
+	for name, c := range map[string]struct {
+		rtt   time.Duration
+		rates [2]float64
+		both  bool
+		queue time.Duration
+	}{
+		"throttled relay":  {10 * time.Millisecond, [2]float64{256 << 10, 256 << 10}, false, 600 * time.Millisecond},
+		"distant and fast": {100 * time.Millisecond, [2]float64{60e6, 60e6}, false, 300 * time.Millisecond},
+		"satellite":        {600 * time.Millisecond, [2]float64{2e6, 2e6}, false, 500 * time.Millisecond},
+		"both ways":        {30 * time.Millisecond, [2]float64{500e3, 6e6}, true, time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPacedPath(t, c.rtt, c.rates)
+			p.read(0)
+			p.read(1)
+			<-time.After(time.Second)
+			senders, warmUp, period := []int{1}, 15*c.rtt, 500*time.Millisecond+5*c.rtt
+			if c.both {
+				p.pour(0)
+				senders, warmUp, period = []int{0, 1}, 5*time.Second, 10*time.Second
+				<-time.After(3 * time.Second)
+			}
+			p.pour(1)
+			<-time.After(warmUp)
+			before, worst := [2]int64{p.received[0].Load(), p.received[1].Load()}, time.Duration(0)
+			for range 50 {
+				<-time.After(period / 50)
+				worst = max(worst, time.Duration(p.links[0].queued.Load()), time.Duration(p.links[1].queued.Load()))
+			}
+			for _, i := range senders {
+				used := float64(p.received[i].Load()-before[i]) / period.Seconds() / c.rates[i]
+				t.Logf("%s: end %d uses %.2f of the rate, and data waits up to %s", name, i, used, worst)
+				if used < 0.85 && !c.both || used < 0.5 || worst > c.queue {
+					t.Fail()
+				}
+			}
+		})
+	}
+}
+
+// Other traffic keeps the path's buffer full, and the sender must not give way completely.
+func TestPacingBesideOtherTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rtt, period = 500 * time.Millisecond, 30 * time.Second
+		p := newPacedPath(t, rtt, [2]float64{2e6, 2e6})
+		p.ends[1].window.measured(10 * time.Millisecond)
+		p.read(0)
+		p.read(1)
+		<-time.After(time.Second)
+		p.pour(1)
+		<-time.After(period)
+		if window := p.received[1].Load() / int64(period/rtt); window < 2*minSendWindow {
+			t.Errorf("the average window is %d bytes", window)
+		}
+	})
+}
+
+// gRPC stops reading while many of its frames wait for the writer, so the writer must not wait for it.
+func TestPacedWriterDoesNotWaitForAStoppedReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedPath(t, time.Millisecond, [2]float64{1e6, 1e6})
+		p.ends[1].window.deliver(time.Now(), receipt{})
+		p.read(0)
+		p.pour(1)
+		<-time.After(time.Second)
+		if got := p.received[1].Load(); got < 4*minSendWindow {
+			t.Errorf("only %d bytes arrived", got)
+		}
+	})
+}
+
+func TestSendWindowIgnoresImpossibleReceipts(t *testing.T) {
+	now := time.Now()
+	w := sendWindow{sent: 1<<32 - 10, last: receipt{offset: 1<<32 - 10}}
+	if w.send(now, 2*minSendWindow); w.full(now) {
+		t.Error("the window limits a peer that sends no receipts")
+	}
+	w.deliver(now, receipt{offset: 0})
+	w.deliver(now, receipt{offset: w.sent + 1})
+	w.deliver(now, receipt{offset: 1<<32 - 5})
+	if !w.full(now) || w.inTransit() != 2*minSendWindow-10 {
+		t.Errorf("the window is %+v", w)
+	}
+}

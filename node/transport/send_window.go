@@ -1,0 +1,83 @@
+package transport
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	minSendWindow = 64 << 10
+	queueTarget   = 250 * time.Millisecond // how long data may wait on a path
+	maxPathDelay  = 750 * time.Millisecond
+	maxPause      = 30 * time.Second // between receipts whose times can be compared
+)
+
+// A receipt says how many bytes the peer has read, and when by its own clock, in milliseconds.
+// Both values wrap.
+type receipt struct {
+	offset uint32
+	time   uint16
+}
+
+// A sendWindow limits the bytes in transit to what the path delivers in one round trip plus queueTarget.
+type sendWindow struct {
+	sent      uint32
+	last      receipt
+	lastAt    time.Time // zero until the peer has sent a receipt
+	delivered float64   // bytes, as of last; see decayed
+
+	rtt     time.Duration // the shortest so far
+	foreign time.Duration // a further delay that other traffic may cause
+	timed   uint32        // the offset whose round trip is being measured
+	timedAt time.Time
+}
+
+func (w *sendWindow) inTransit() uint32 { return w.sent - w.last.offset }
+
+// decayed returns the size of the window after a time without deliveries.
+func (w *sendWindow) decayed(after time.Duration) float64 {
+	loop := min(w.rtt+w.foreign, maxPathDelay) + queueTarget
+	return w.delivered * math.Exp(-after.Seconds()/loop.Seconds())
+}
+
+// full reports whether the sender must wait. It never has to for a peer that sends no receipts.
+func (w *sendWindow) full(now time.Time) bool {
+	return !w.lastAt.IsZero() && w.inTransit() >= minSendWindow && float64(w.inTransit()) >= w.decayed(now.Sub(w.lastAt))
+}
+
+// send records a write of n bytes.
+func (w *sendWindow) send(now time.Time, n int) {
+	idle := w.inTransit() < receiptBytes                 // no receipt is due, so the last measurement would take too long
+	if w.sent += uint32(n); idle || w.timedAt.IsZero() { //nolint:gosec // offsets wrap
+		w.timed, w.timedAt = w.sent, now
+	}
+}
+
+// deliver records a receipt. It ignores one with an impossible offset.
+func (w *sendWindow) deliver(now time.Time, r receipt) {
+	n := r.offset - w.last.offset
+	if n > w.inTransit() {
+		return
+	}
+	pause := now.Sub(w.lastAt)
+	if pause < maxPause { // receipts can arrive in bunches, so the peer's clock is the better measure
+		pause = time.Duration(r.time-w.last.time) * time.Millisecond
+	}
+	w.delivered = w.decayed(pause) + float64(n)
+	if !w.timedAt.IsZero() && w.timed-w.last.offset <= n {
+		w.measured(now.Sub(w.timedAt))
+		w.timedAt = time.Time{}
+	}
+	w.last, w.lastAt = r, now
+}
+
+// measured records a round trip. A delay that remains at the smallest window can come from other
+// traffic, which would starve this connection, so it counts as part of the path for a while.
+func (w *sendWindow) measured(rtt time.Duration) {
+	if w.rtt == 0 || rtt < w.rtt {
+		w.rtt = rtt
+	}
+	if w.foreign -= w.foreign / 10; w.delivered < minSendWindow {
+		w.foreign = min(rtt-w.rtt, maxPathDelay)
+	}
+}
