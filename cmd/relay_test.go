@@ -21,6 +21,7 @@ func relayedPicture() *adminpb.Snapshot {
 		{Address: "192.0.2.2:7401", Error: "timed out", TimeMs: s.GetTimeMs() - 12_000},
 		{Address: "192.0.2.8:7401", Error: "connection refused", Relayed: true},
 	}
+	s.Self.HasRules, s.Peers[0].Offers = true, []*adminpb.Offer{{Service: "files", Protocol: "tcp", Health: "unchecked"}}
 	s.Peers[1].Relays = []*adminpb.Relay{vm}
 	return s
 }
@@ -38,6 +39,8 @@ func TestCommandsShowRelayedPeer(t *testing.T) {
 	for command, want := range map[string][]string{
 		"peers":              {" VIA ADDRESSES ", " vm 192.0.2.2:7401", " (vm) 192.0.2.3:7401", advice},
 		"peers -o jsonl":     {`"via":"vm"`, `{"id":"","name":"192.0.2.8:7401",`, `"via":"","relays":[]`},
+		"catalog files":      {"unchecked - (throttled)", advice},
+		"catalog --json":     {`"throttled": true`},
 		"status":             {"raise relay.rate on vm", advice},
 		"ping node-b":        {"1 of 1 answered through relay vm: min", advice},
 		"ping node-b --json": {`"via": "vm"`},

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,6 +24,12 @@ func TestRelayedPeer(t *testing.T) {
 		if !strings.Contains(m.View(), want) {
 			t.Errorf("no %q in\n%s", want, m.View())
 		}
+	}
+	s.Peers[0].State, s.Peers[0].Offers = "alive", []*adminpb.Offer{{Service: "files", Protocol: "tcp", Health: "unchecked"}}
+	services := servicesOf(s)
+	svc := services[slices.IndexFunc(services, func(svc *service) bool { return svc.name == "files" })]
+	if got := svc.status().text + ", " + providerRow(svc.providers[0]).cells[1].text; got != "▲ throttled, ▲ throttled by vm" {
+		t.Errorf("a service behind the relay shows %q", got)
 	}
 	if got := rtt(stripPeers(s).GetPeers()[0]); got != "~0.25ms" {
 		t.Errorf("a rewound snapshot shows %q", got)

@@ -28,6 +28,11 @@ type provider struct {
 	roles  []string
 }
 
+// throttled reports whether the provider is available, but behind a relay that is at its rate limit.
+func (p provider) throttled() bool {
+	return health.Available(p.health) && p.peer.GetVia().GetThrottled()
+}
+
 // serviceStats counts the calls that this node has forwarded or served.
 type serviceStats struct {
 	calls, errors, denied, running uint64
@@ -111,6 +116,8 @@ func (svc *service) status() word {
 		return word{bold | bad, "✗ excluded"}
 	case svc.available < len(svc.providers):
 		return word{bold | warn, "▲ degraded"}
+	case slices.ContainsFunc(svc.providers, provider.throttled):
+		return word{bold | warn, "▲ throttled"}
 	}
 	return word{good, "● up"}
 }
@@ -229,7 +236,9 @@ func drawService(a area, s *scene, svc *service) {
 
 func providerRow(p provider) listRow {
 	state := word{bold | bad, "✗ " + p.health}
-	if health.Available(p.health) {
+	if p.throttled() {
+		state = word{warn, "▲ throttled by " + health.RelayName(p.peer.GetVia())}
+	} else if health.Available(p.health) {
 		state = word{good, "● " + p.health}
 	}
 	trip := "-"

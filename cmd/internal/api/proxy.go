@@ -106,6 +106,7 @@ type ProviderView struct {
 	LastError *health.Check     `json:"last_error"` // why a failing forward of this node cannot use it; null if none
 	Roles     []string          `json:"roles"`      // null if the provider is outside this node's view
 	Excluded  bool              `json:"excluded"`   // this node has forwards for the service, and no entry of their lists matches
+	Throttled bool              `json:"throttled"`  // this node reaches it through a relay that is at its rate limit
 }
 
 // Available reports whether calls can go to the provider. This node's own rules do not count against it.
@@ -137,9 +138,9 @@ func (p Picture) excludes(service string, provider ProviderView) bool {
 // Catalog returns the services of this node and of the given peers, sorted by name. Within a service,
 // available providers come first, the nearest at the top. Members that left or were evicted are omitted.
 func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
-	byName, roles := map[string][]ProviderView{}, map[string][]string{p.Self.ID: p.Self.asPeer.Roles}
+	byName, inView := map[string][]ProviderView{}, map[string]PeerView{p.Self.ID: p.Self.asPeer}
 	for _, peer := range p.Peers {
-		roles[peer.ID] = peer.Roles
+		inView[peer.ID] = peer
 	}
 	for _, peer := range append(slices.Clone(peers), p.Self.asPeer) {
 		if peer.State == StateLeft || peer.State == StateEvicted {
@@ -149,7 +150,7 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 			v := ProviderView{
 				ID: peer.ID, Name: peer.Name, Self: peer.ID == p.Self.ID, Protocol: o.GetProtocol(),
 				Health: health.OfProvider(peer.State, peer.Unreachable, o), Tags: peer.Tags, LastError: p.lastError(o.GetService(), peer.ID),
-				Roles: roles[peer.ID],
+				Roles: inView[peer.ID].Roles, Throttled: inView[peer.ID].Throttled && peer.State != StateDead,
 			}
 			v.Excluded = p.excludes(o.GetService(), v)
 			if peer.State != StateDead {

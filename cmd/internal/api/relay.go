@@ -142,3 +142,17 @@ func (p Picture) RelayedOnlyBy(set map[string]bool) (names []string) {
 	}
 	return names
 }
+
+// WarnThrottled warns if this node reaches any of the peers through a relay that is at its rate limit.
+func WarnThrottled(a *cli.App, peers ...PeerView) {
+	var relays []string
+	for _, p := range peers {
+		live := p.State == StateAlive || p.State == StateLate
+		if live && p.Throttled && !slices.Contains(relays, p.Via) {
+			relays = append(relays, p.Via)
+		}
+	}
+	if len(relays) > 0 {
+		a.Warn("relayed traffic is throttled; %s", health.RateAdvice(relays...))
+	}
+}

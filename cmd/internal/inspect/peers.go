@@ -162,7 +162,7 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	if err := writePeers(a.Out, f, peers); err != nil {
 		return err
 	}
-	warnThrottled(a, peers...)
+	api.WarnThrottled(a, peers...)
 	if p.Self.PartialView {
 		a.Note("this node knows only part of the network; add --all to list all members")
 	}

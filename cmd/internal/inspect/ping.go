@@ -72,7 +72,7 @@ func ping(a *cli.App, c *cobra.Command, peer api.PeerView, times int, f string) 
 	if done.Answered > 0 {
 		peer = refreshPeer(c.Context(), a, peer) // the first ping may have opened the connection
 		done.Via = peer.Via
-		defer warnThrottled(a, peer)
+		defer api.WarnThrottled(a, peer)
 	}
 	if printErr := printPingSummary(a, done, f); printErr != nil {
 		return printErr

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,20 +25,6 @@ func viaText(p api.PeerView) string {
 		return "(" + cli.List(api.RelayNames(p.Relays)) + ")"
 	}
 	return p.Via
-}
-
-// warnThrottled warns if this node reaches any of the peers through a relay that is at its rate limit.
-func warnThrottled(a *cli.App, peers ...api.PeerView) {
-	var relays []string
-	for _, p := range peers {
-		live := p.State == api.StateAlive || p.State == api.StateLate
-		if live && p.Throttled && !slices.Contains(relays, p.Via) {
-			relays = append(relays, p.Via)
-		}
-	}
-	if len(relays) > 0 {
-		a.Warn("relayed traffic is throttled; %s", health.RateAdvice(relays...))
-	}
 }
 
 // relayFields returns a status line for each of the node's relay roles.

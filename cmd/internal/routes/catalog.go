@@ -30,6 +30,7 @@ and its round-trip time from this node. SERVICE may have tags, as in postgres?ro
 A backend's failure can take 15 seconds to show. The command tests nothing; "g2g why SERVICE" does.
 If roles are in use, ROLES shows those of each provider, and says "excluded" if this node's forwards for
 the service do not allow it. While a forward is failing, LAST ERROR says why it cannot use each provider.
+LATENCY says "throttled" if a relay's rate limit is slowing the connections to a provider.
 In a large network, the command queries every member, but knows only the roles of those in the view.
 
 With SERVICE, exits with status 5 if every provider is down, or has denied or failed such a forward.
@@ -71,6 +72,11 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	if err := writeCatalog(a, format, entries, usesRoles); err != nil {
 		return err
 	}
+	api.WarnThrottled(a, api.Matching(p.Peers, func(peer api.PeerView) bool {
+		return slices.ContainsFunc(entries, func(e api.ServiceEntry) bool {
+			return slices.ContainsFunc(e.Providers, func(p api.ProviderView) bool { return p.ID == peer.ID })
+		})
+	})...)
 	switch {
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
@@ -120,6 +126,9 @@ func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry, usesRol
 				latency = "this node"
 			} else if p.LatencyMS != nil {
 				latency = cli.Fractional(*p.LatencyMS)
+			}
+			if p.Throttled {
+				latency = cli.Cell(latency) + " (throttled)"
 			}
 			row := []string{e.Service, p.Protocol, p.Name, cli.ShortID(p.ID), p.Health, latency}
 			switch {
