@@ -98,9 +98,7 @@ type presenter interface {
 type explainer interface{ WhyNone(service string) error }
 
 // A standbyLister is a Node that knows the peers that have withdrawn a service, and may have recovered.
-type standbyLister interface {
-	Unhealthy(service string) []gossip.Place
-}
+type standbyLister interface{ Unhealthy(string) []gossip.Place }
 
 // A Loan is a lease on a slot in a node's connection pool, for one of the balancer's connections.
 // The balancer reports calls and state changes through it to keep the pool's statistics up to date.

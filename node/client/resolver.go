@@ -141,7 +141,9 @@ func (l *peerResolver) update(places []gossip.Place, none error) {
 	}
 	healthy := len(places)
 	if s, ok := l.node.(standbyLister); ok && !errors.Is(none, errStopped) {
-		places = slices.Concat(places, s.Unhealthy(l.service))
+		places = slices.Concat(places, slices.DeleteFunc(s.Unhealthy(l.service), func(p gossip.Place) bool {
+			return slices.ContainsFunc(places, func(q gossip.Place) bool { return q.ID == p.ID }) // the order has just changed
+		}))
 	}
 	name, _, _ := strings.Cut(l.service, "?")
 	for i, p := range places {

@@ -83,13 +83,13 @@ func (b *backend) acquire(ctx context.Context, limit time.Duration) (*backendCon
 	return c, nil
 }
 
-func (b *backend) take() (*backendConn, error) {
+func (b *backend) take() (c *backendConn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.conns = slices.DeleteFunc(b.conns, func(c *backendConn) bool {
 		unused := c.running.Load() == 0 && c.suspect()
 		if unused {
-			go c.Close()
+			go func() { _ = c.Close() }()
 		}
 		return unused
 	})
@@ -108,12 +108,10 @@ func (b *backend) take() (*backendConn, error) {
 		return nil, status.Errorf(codes.ResourceExhausted,
 			"the backend allows only %d streams on each of %d connections", limit, maxBackendConns)
 	}
-	c := new(backendConn)
-	conn, err := grpc.NewClient("passthrough:///"+b.address, b.options(c)...)
-	if err != nil {
+	c = new(backendConn)
+	if c.ClientConn, err = grpc.NewClient("passthrough:///"+b.address, b.options(c)...); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	c.ClientConn = conn
 	c.running.Add(1)
 	c.asked.Store(time.Now().UnixNano())
 	b.conns = append(b.conns, c)

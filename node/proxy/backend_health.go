@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"strings"
 	"time"
 
@@ -138,7 +139,7 @@ func (r *route) patience(ctx context.Context) time.Duration {
 
 func (r *route) checkTCP(ctx context.Context) error {
 	conn, err := r.backend.dial(ctx, r.Address)
-	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() || err != nil && ctx.Err() != nil {
+	if _, lookup := errors.AsType[*net.DNSError](err); err != nil && !lookup && (os.IsTimeout(err) || ctx.Err() != nil) {
 		return errConnectTimeout
 	} else if err != nil {
 		return err

@@ -366,7 +366,7 @@ type Attempt struct {
 	Forwarded bool     // the call came through a forward
 	Waits     bool     // the call waits for a healthy provider instead of trying unhealthy ones
 
-	Last atomic.Bool // set by the balancer: it added the header Last
+	Last atomic.Bool // set by the balancer: no other healthy provider is left
 	More atomic.Bool // set by the balancer: another attempt could have another result
 }
 

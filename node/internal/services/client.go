@@ -155,7 +155,7 @@ func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.Al
 	if err != nil {
 		return nil, err
 	}
-	return append(options, proxy.Again(s.countProviders)...), nil
+	return append(options, proxy.Again(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
 }
 
 // DialService is [proxy.Forwards.Dial] for a member of a network.
@@ -164,12 +164,6 @@ func (s *Services) DialService(ctx context.Context, service string, list config.
 		return nil, health.Check{}, err
 	}
 	return s.Forwards.Dial(ctx, service, list)
-}
-
-// countProviders returns how many peers serve a target.
-func (s *Services) countProviders(target string) int {
-	service, _ := client.ServiceOf(target)
-	return len(s.Self.Serving(service))
 }
 
 // dialOptions returns the options for a connection to the given providers.
