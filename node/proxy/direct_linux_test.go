@@ -27,29 +27,29 @@ import (
 // The pauses in these scenarios are the behavior of their servers. No outcome depends on speed.
 var scenarios = map[string]func(p *pair) []error{
 	"burst": func(p *pair) []error {
-		p.start(300*time.Millisecond, false)
-		return p.callers(10, 1)
+		p.start(300*time.Millisecond)
+		return p.callers(30, 1)
 	},
 	"slow accept": func(p *pair) []error {
-		p.start(6*time.Second, true)
+		p.start(6*time.Second)
 		return p.callers(2, 1)
 	},
 	"lost SYN": func(p *pair) []error {
-		p.start(700*time.Millisecond, true)
+		p.start(700*time.Millisecond)
 		return p.callers(1, 1)
 	},
 	"busy backend": func(p *pair) []error { // each request waits 3 s for a worker, and so does a health check
 		p.work = 500 * time.Millisecond
-		p.start(0, false)
+		p.start(0)
 		return p.callers(12, 3)
 	},
 	"restart": func(p *pair) []error {
-		p.start(0, false)
+		p.start(0)
 		before := p.call()
 		p.stop()
 		during := p.call()
 		p.awaitWithdrawal()
-		p.start(0, false)
+		p.start(0)
 		if during == nil {
 			return []error{errors.New("a stopped server answered")}
 		}
@@ -57,7 +57,7 @@ var scenarios = map[string]func(p *pair) []error{
 	},
 	"half-close": func(p *pair) []error {
 		p.halfClose = true
-		p.start(0, false)
+		p.start(0)
 		return p.callers(1, 1)
 	},
 }
@@ -76,7 +76,7 @@ func TestSameOutcomeAsDirect(t *testing.T) {
 		for _, protocol := range []string{config.ProtocolTCP, "grpc"} {
 			service := fmt.Sprint("test.S", len(trials))
 			c := trial{name + " over " + protocol, run, newPair(t, service, protocol), newPair(t, service, protocol)}
-			c.viaG2G.start(0, false)
+			c.viaG2G.start(0)
 			rule := config.Passage{Service: service, Address: c.viaG2G.address, Protocol: protocol, Allow: config.Allow("*")}
 			routes = append(routes, rule)
 			rule.Address = "127.0.0.1:0"
@@ -110,7 +110,7 @@ func TestSameOutcomeAsDirect(t *testing.T) {
 	all.Wait()
 }
 
-// A pair is an echo server with two workers and a short accept queue, and its client.
+// A pair is an echo server with two workers, and its client.
 type pair struct {
 	t               *testing.T
 	caller          *node.Node // nil for a direct connection
@@ -133,13 +133,14 @@ func newPair(t *testing.T, service, protocol string) *pair {
 	return &pair{t: t, service: service, tcp: protocol == config.ProtocolTCP, address: address, target: address, workers: make(chan struct{}, 2)}
 }
 
-// start listens at once, and accepts after a pause. If full is set, it fills the accept queue, so that
-// the kernel drops SYNs until then.
-func (p *pair) start(pause time.Duration, full bool) {
-	const backlog = 4
+// start listens at once, and accepts after a pause. Until then, its accept queue is full, so the kernel
+// drops SYNs. Afterward the queue is long, because an overflow during a handshake resets even direct clients.
+func (p *pair) start(pause time.Duration) {
 	l := testutil.Must(net.Listen("tcp", p.address)).(*net.TCPListener)
-	_ = testutil.Must(l.SyscallConn()).Control(func(fd uintptr) { _ = syscall.Listen(int(fd), backlog) })
-	for i := 0; full && i <= backlog; i++ {
+	raw := testutil.Must(l.SyscallConn())
+	setBacklog := func(n int) { _ = raw.Control(func(fd uintptr) { _ = syscall.Listen(int(fd), n) }) }
+	for i := 0; pause > 0 && i <= 4; i++ {
+		setBacklog(4)
 		if c, err := net.DialTimeout("tcp", p.address, 100*time.Millisecond); err == nil { // a route may have filled it
 			_ = c.Close()
 		}
@@ -162,7 +163,7 @@ func (p *pair) start(pause time.Duration, full bool) {
 		return in.SendMsg(m)
 	}))
 	time.AfterFunc(pause, func() {
-		if !p.tcp {
+		if setBacklog(128); !p.tcp {
 			_ = server.Serve(l)
 			return
 		}
