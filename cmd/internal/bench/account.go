@@ -46,11 +46,6 @@ func (b *fleet) tally(ctx context.Context) (tally, error) {
 	return t, nil
 }
 
-// each returns the mean per node of each nonzero counter.
-func (t tally) each(nodes int) map[string]float64 {
-	return t.since(tally{}, float64(nodes))
-}
-
 // since returns the increase of each counter after an earlier tally, divided by a number.
 func (t tally) since(before tally, by float64) map[string]float64 {
 	rates := map[string]float64{}

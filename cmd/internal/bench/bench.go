@@ -4,10 +4,9 @@
 package bench
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -66,7 +65,7 @@ press Ctrl-C.`,
 		if err := o.check(); err != nil {
 			return err
 		}
-		seen, err := run(c.Context(), a, o)
+		seen, err := withFleet(c.Context(), a, o.nodes, o.run)
 		if err != nil {
 			return err
 		}
@@ -81,16 +80,8 @@ type benchOptions struct {
 }
 
 func (o benchOptions) check() error {
-	switch {
-	case o.nodes < 2 || o.nodes > maxBenchNodes:
-		return cli.WrongUsage(fmt.Sprintf("invalid --nodes %d: must be between 2 and %d", o.nodes, maxBenchNodes), "")
-	case o.seconds < 1 || o.seconds > maxBenchTime:
-		return cli.WrongUsage(fmt.Sprintf("invalid --seconds %d: must be between 1 and %d", o.seconds, maxBenchTime), "")
-	case o.settle < 0 || o.settle > maxBenchTime*time.Second:
-		return cli.WrongUsage(
-			fmt.Sprintf("invalid --settle %s: must be between 0s and %s", o.settle, maxBenchTime*time.Second), "")
-	}
-	return nil
+	return cmp.Or(cli.CheckRange("--nodes", o.nodes, 2, maxBenchNodes), cli.CheckRange("--seconds", o.seconds, 1, maxBenchTime),
+		cli.CheckRange("--settle", o.settle, 0, maxBenchTime*time.Second))
 }
 
 // View is the result of g2g bench. Costs are means per node.
@@ -132,22 +123,8 @@ func Fields(b View) []cli.Field {
 	return slices.Concat(fields, accountFields(b), startFields(b))
 }
 
-// run runs the benchmark, and then removes its processes and files.
-func run(ctx context.Context, a *cli.App, o benchOptions) (view View, err error) {
-	if err := benchable(); err != nil {
-		return View{}, err
-	}
-	b := &fleet{a: a}
-	if b.dir, err = os.MkdirTemp("", "g2g-bench-"); err != nil {
-		return View{}, fmt.Errorf("create temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	defer b.stop()
-	p := a.Progress("creating the network")
-	defer p.End()
-	if err := b.found(ctx, o.nodes, p); err != nil {
-		return View{}, cli.PreferCause(ctx, err)
-	}
+// run runs the benchmark on a fleet whose nodes have not started yet.
+func (o benchOptions) run(ctx context.Context, b *fleet, p *cli.Progress) (view View, err error) {
 	view = View{Version: cli.BuildVersion().Version, Nodes: o.nodes}
 	p.Step("starting %d nodes", o.nodes)
 	if view.HalfMS, view.CompleteMS, err = b.complete(ctx); err != nil {
@@ -158,11 +135,11 @@ func run(ctx context.Context, a *cli.App, o benchOptions) (view View, err error)
 		return View{}, err
 	}
 	view.StartCPUMS = started.processor.Seconds() * 1000 / float64(o.nodes)
-	tally, err := b.tally(ctx)
+	counts, err := b.tally(ctx)
 	if err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
-	view.Start = tally.each(o.nodes)
+	view.Start = counts.since(tally{}, float64(o.nodes))
 	p.Step("waiting %s for the network to settle", o.settle)
 	if err := b.rest(ctx, o.settle); err != nil {
 		return View{}, cli.PreferCause(ctx, err)

@@ -1,10 +1,10 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -73,7 +73,7 @@ press Ctrl-C.`,
 		if err := o.check(); err != nil {
 			return err
 		}
-		rows, err := benchDetect(c.Context(), a, o)
+		rows, err := withFleet(c.Context(), a, o.nodes, o.run)
 		if err != nil {
 			return err
 		}
@@ -89,13 +89,9 @@ type detectOptions struct {
 }
 
 func (o detectOptions) check() error {
-	switch {
-	case o.nodes < 3 || o.nodes > maxBenchNodes:
-		return cli.WrongUsage(fmt.Sprintf("invalid --nodes %d: must be between 3 and %d", o.nodes, maxBenchNodes), "")
-	case o.rounds < 1 || o.rounds > maxBenchRounds:
-		return cli.WrongUsage(fmt.Sprintf("invalid --rounds %d: must be between 1 and %d", o.rounds, maxBenchRounds), "")
-	case o.seconds < 20 || o.seconds > maxBenchTime:
-		return cli.WrongUsage(fmt.Sprintf("invalid --seconds %d: must be between 20 and %d", o.seconds, maxBenchTime), "")
+	if err := cmp.Or(cli.CheckRange("--nodes", o.nodes, 3, maxBenchNodes), cli.CheckRange("--rounds", o.rounds, 1, maxBenchRounds),
+		cli.CheckRange("--seconds", o.seconds, 20, maxBenchTime)); err != nil {
+		return err
 	}
 	for _, name := range o.faults {
 		if !slices.Contains(faultNames(), name) {
@@ -177,22 +173,8 @@ func middle(values []int64) *int64 {
 	return new(slices.Sorted(slices.Values(values))[(len(values)-1)/2])
 }
 
-// benchDetect runs the benchmark, and then removes its processes and files.
-func benchDetect(ctx context.Context, a *cli.App, o detectOptions) (rows []detectView, err error) {
-	if err := benchable(); err != nil {
-		return nil, err
-	}
-	b := &fleet{a: a}
-	if b.dir, err = os.MkdirTemp("", "g2g-bench-"); err != nil {
-		return nil, fmt.Errorf("create temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	defer b.stop()
-	p := a.Progress("creating the network")
-	defer p.End()
-	if err := b.found(ctx, o.nodes, p); err != nil {
-		return nil, cli.PreferCause(ctx, err)
-	}
+// run runs the benchmark on a fleet whose nodes have not started yet.
+func (o detectOptions) run(ctx context.Context, b *fleet, p *cli.Progress) (rows []detectView, err error) {
 	t := newTrial(b, o.nodes)
 	defer t.end()
 	if o.events != "" {

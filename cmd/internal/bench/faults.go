@@ -108,8 +108,13 @@ func stopRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) 
 		return err
 	}
 	t.mark(nodes, false)
-	limit, cancel := context.WithTimeoutCause(ctx, listTime,
-		errors.New("timed out waiting for all peers to mark the resumed node alive"))
+	return t.awaitRecovery(ctx, nodes, at, again, row, "the resumed node alive")
+}
+
+// awaitRecovery waits until all peers list the victim of a fault, which lasted from at to again, as
+// alive, and records the result. what completes the message for a timeout.
+func (t *trial) awaitRecovery(ctx context.Context, nodes []int, at, again time.Time, row *detectView, what string) error {
+	limit, cancel := context.WithTimeoutCause(ctx, listTime, errors.New("timed out waiting for all peers to mark "+what))
 	defer cancel()
 	if err := t.until(limit, func() bool { return t.everywhere(nodes[0], api.StateAlive) }); err != nil {
 		return err

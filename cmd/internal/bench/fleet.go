@@ -331,3 +331,23 @@ func (b *fleet) rest(ctx context.Context, d time.Duration) error {
 	}
 	return context.Cause(ctx)
 }
+
+// withFleet creates a network of n nodes in a temporary directory and calls use, which starts them.
+// It then stops the nodes and removes the directory.
+func withFleet[T any](ctx context.Context, a *cli.App, n int, use func(context.Context, *fleet, *cli.Progress) (T, error)) (none T, err error) {
+	if err := benchable(); err != nil {
+		return none, err
+	}
+	b := &fleet{a: a}
+	if b.dir, err = os.MkdirTemp("", "g2g-bench-"); err != nil {
+		return none, fmt.Errorf("create temporary directory: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
+	defer b.stop()
+	p := a.Progress("creating the network")
+	defer p.End()
+	if err := b.found(ctx, n, p); err != nil {
+		return none, cli.PreferCause(ctx, err)
+	}
+	return use(ctx, b, p)
+}

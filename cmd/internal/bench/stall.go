@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -39,15 +38,7 @@ func stallRound(ctx context.Context, t *trial, _ detectOptions, row *detectView)
 	if err != nil {
 		return err
 	}
-	limit, cancel := context.WithTimeoutCause(ctx, listTime,
-		errors.New("timed out waiting for all peers to mark the node alive after its stall"))
-	defer cancel()
-	if err := t.until(limit, func() bool { return t.everywhere(app.node, api.StateAlive) }); err != nil {
-		return err
-	}
-	row.backs = append(row.backs, t.lastAlive(nodes, again).Sub(again).Milliseconds())
-	t.countFalseVerdicts(nodes, at, row)
-	return nil
+	return t.awaitRecovery(ctx, nodes, at, again, row, "the node alive after its stall")
 }
 
 // needApps gives each of the last few nodes an application if stalls are measured. It uses several,

@@ -74,7 +74,7 @@ func reportDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, n
 		}
 	}
 	if len(due) == 0 {
-		a.Note("checked %s, none expiring soon%s", countCerts(len(certs)-unknown), unseen(unknown))
+		a.Note("checked %s, none expiring soon%s", cli.Count(len(certs)-unknown, "certificate"), unseen(unknown))
 		return nil
 	}
 	n := len(due)
@@ -92,13 +92,6 @@ func reportDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, n
 		hints = append(hints, health.RenewAdvice)
 	}
 	return &cli.Failure{Why: errors.New(strings.Join(why, "; ")), Hint: strings.Join(hints, "; "), Code: cli.ExitUnhealthy}
-}
-
-func countCerts(n int) string {
-	if n == 1 {
-		return "1 certificate"
-	}
-	return fmt.Sprintf("%d certificates", n)
 }
 
 func unseen(n int) string {

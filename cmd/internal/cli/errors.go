@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,6 +71,14 @@ func (f *Failure) Unwrap() error { return f.Why }
 // WrongUsage returns a usage error.
 func WrongUsage(why string, hint string) error {
 	return &Failure{Why: errors.New(why), Hint: hint, Code: ExitUsage, Usage: true}
+}
+
+// CheckRange returns a usage error unless the value of a flag is between least and most.
+func CheckRange[T cmp.Ordered](flag string, value, least, most T) error {
+	if value < least || value > most {
+		return WrongUsage(fmt.Sprintf("invalid %s %v: must be between %v and %v", flag, value, least, most), "")
+	}
+	return nil
 }
 
 // Explain converts any error to a Failure. If err wraps one, the result has the text of err and the

@@ -43,7 +43,7 @@ func Span(d time.Duration) string {
 func Milliseconds(ms int64) string { return Span(time.Duration(ms) * time.Millisecond) }
 
 // Count formats a number with a noun, which it pluralizes.
-func Count(n int, thing string) string {
+func Count[N int | uint64](n N, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}

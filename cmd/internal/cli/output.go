@@ -109,6 +109,7 @@ func (l Listing[T]) Cells(rows []T) [][]string {
 type Field struct{ Label, Value string }
 
 // WriteObject prints one object in format f: its fields, its name or its JSON encoding.
+// Without fields, the table is empty.
 func WriteObject(w io.Writer, f string, object any, name string, fields []Field) error {
 	switch f {
 	case AsJSON:
@@ -118,6 +119,9 @@ func WriteObject(w io.Writer, f string, object any, name string, fields []Field)
 	case AsName:
 		return Table(w, nil, [][]string{{name}})
 	}
+	if len(fields) == 0 {
+		return nil
+	}
 	rows := make([][]string, len(fields))
 	for i, one := range fields {
 		rows[i] = []string{one.Label, one.Value}
@@ -126,25 +130,18 @@ func WriteObject(w io.Writer, f string, object any, name string, fields []Field)
 }
 
 // WriteJSON prints value as indented JSON.
-func WriteJSON(w io.Writer, value any) error {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	e.SetIndent("", "  ")
-	if err := e.Encode(value); err != nil {
-		return fmt.Errorf("write json: %w", err)
-	}
-	_, err := w.Write(b.Bytes())
-	return err
-}
+func WriteJSON(w io.Writer, value any) error { return writeJSON(w, "  ", value) }
 
 // WriteLines prints each row as one line of JSON.
-func WriteLines[T any](w io.Writer, rows []T) error {
+func WriteLines[T any](w io.Writer, rows []T) error { return writeJSON(w, "", rows...) }
+
+func writeJSON[T any](w io.Writer, indent string, values ...T) error {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	for _, row := range rows {
-		if err := e.Encode(row); err != nil {
+	e.SetIndent("", indent)
+	for _, value := range values {
+		if err := e.Encode(value); err != nil {
 			return fmt.Errorf("write json: %w", err)
 		}
 	}

@@ -75,10 +75,7 @@ func UnknownCommand(c *cobra.Command, before, typed string) error {
 func FlagError(c *cobra.Command, err error) error {
 	hint := "see " + c.CommandPath() + " --help"
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
-	if !ok {
-		return WrongUsage(err.Error(), hint)
-	}
-	if unknown.GetSpecifiedShortnames() != "" {
+	if !ok || unknown.GetSpecifiedShortnames() != "" {
 		return WrongUsage(err.Error(), hint)
 	}
 	var names []string

@@ -4,7 +4,6 @@ package complete
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -20,10 +19,7 @@ import (
 func Snapshot(ctx context.Context, a *cli.App) api.Picture {
 	ctx, cancel := context.WithTimeout(ctx, cli.CompletionTimeout)
 	defer cancel()
-	p, err := api.Fetch(ctx, a)
-	if err != nil {
-		return api.Picture{}
-	}
+	p, _ := api.Fetch(ctx, a) // empty after an error
 	return p
 }
 
@@ -96,11 +92,20 @@ func ServicesOfPeers(ctx context.Context, a *cli.App, of func(api.PeerView) []st
 
 // tagsOfPeers returns the sorted, distinct tags of the peers.
 func tagsOfPeers(ctx context.Context, a *cli.App) []string {
-	tags := map[string]bool{}
-	for _, p := range Snapshot(ctx, a).Peers {
-		for _, tag := range pki.TagList(p.Tags) {
-			tags[tag] = true
+	return ServicesOfPeers(ctx, a, func(p api.PeerView) []string { return pki.TagList(p.Tags) })
+}
+
+// FromNode completes a command's first argument with the words that list gets from the running node.
+func FromNode(a *cli.App, list func(context.Context, *api.Client) ([]cobra.Completion, error)) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, _ string) (words []cobra.Completion, _ cobra.ShellCompDirective) {
+		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
+		defer cancel()
+		if len(args) == 0 {
+			_ = api.Call(ctx, a, func(node *api.Client) (err error) {
+				words, err = list(ctx, node)
+				return err
+			})
 		}
+		return words, cobra.ShellCompDirectiveNoFileComp
 	}
-	return slices.Sorted(maps.Keys(tags))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/store"
 )
 
 const dataLong = `A node's data is a set of samples. Each sample is a vector of 1 to 4,096 numbers, and all samples
@@ -64,9 +65,7 @@ type sampleStore interface {
 	Stat(ctx context.Context) (dataView, error)
 	Draw(ctx context.Context, n int) ([][]float32, error)
 	// Begin starts a load, which must end with Commit or Abort. Its Add may retain the sample.
-	Begin(ctx context.Context, replace bool) (dataLoad, error)
-	// Preview is like Begin, but its Commit only returns the counts and changes nothing.
-	Preview(ctx context.Context, replace bool) (dataLoad, error)
+	Begin(ctx context.Context, opt store.LoadOptions) (dataLoad, error)
 	// Clear deletes the samples loaded on this node or, with received, those from peers.
 	Clear(ctx context.Context, received bool) (removed int, err error)
 }
@@ -158,9 +157,6 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 			case stopped:
 				a.Note(`peers keep their copies until this node runs again; if it never will, use "g2g data purge" on another node`)
 			}
-			if f.Value == cli.AsTable {
-				return nil
-			}
 			return cli.WriteObject(a.Out, f.Value, struct {
 				Removed int `json:"removed"`
 			}{removed}, "", nil)
@@ -184,8 +180,8 @@ func dataSampleCommand(a *cli.App) *cobra.Command {
 	n := c.Flags().IntP("number", "n", 10, fmt.Sprintf("number of samples to print (1 to %d)", maxDrawn))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if *n < 1 || *n > maxDrawn {
-			return cli.WrongUsage(fmt.Sprintf("invalid -n %d: must be between 1 and %d", *n, maxDrawn), "")
+		if err := cli.CheckRange("-n", *n, 1, maxDrawn); err != nil {
+			return err
 		}
 		return withData(c.Context(), a, func(d sampleStore) error {
 			samples, err := d.Draw(c.Context(), *n)

@@ -6,9 +6,8 @@ import (
 	"io"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -59,29 +58,23 @@ func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
 	return int(reply.GetRemoved()), err
 }
 
-func (c nodeData) Begin(ctx context.Context, replace bool) (dataLoad, error) {
-	return beginLoad(ctx, c.RPC.LoadData, replace)
-}
-
-func (c nodeData) Preview(ctx context.Context, replace bool) (dataLoad, error) {
-	return beginLoad(ctx, c.RPC.PreviewData, replace)
-}
-
-type loadStream = grpc.ClientStreamingClient[adminpb.LoadDataRequest, adminpb.LoadDataResponse]
-
-func beginLoad(ctx context.Context, open func(context.Context, ...grpc.CallOption) (loadStream, error), replace bool) (dataLoad, error) {
+func (c nodeData) Begin(ctx context.Context, opt store.LoadOptions) (dataLoad, error) {
+	open := c.RPC.LoadData
+	if opt.DryRun {
+		open = c.RPC.PreviewData
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	stream, err := open(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	return &nodeLoad{stream: stream, cancel: cancel, replace: replace}, nil
+	return &nodeLoad{stream: stream, cancel: cancel, replace: opt.Replace}, nil
 }
 
 // nodeLoad streams samples to the node in chunks.
 type nodeLoad struct {
-	stream  loadStream
+	stream  adminpb.Admin_LoadDataClient
 	cancel  context.CancelFunc
 	replace bool
 	chunk   []*adminpb.Sample

@@ -184,11 +184,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if adds || before.Received > 0 {
 		o.Order = store.ReadColumns(dir)
 	}
-	begin := d.Begin
-	if o.dryRun {
-		begin = d.Preview
-	}
-	load, err := begin(ctx, o.replace)
+	load, err := d.Begin(ctx, store.LoadOptions{Replace: o.replace, DryRun: o.dryRun})
 	if err != nil {
 		return err
 	}
@@ -319,9 +315,6 @@ func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
 	}
 	if len(r.LeftOut) > 0 {
 		a.Note("skipped: %s", strings.Join(r.LeftOut, ", "))
-	}
-	if o.output == cli.AsTable {
-		return nil
 	}
 	return cli.WriteObject(a.Out, o.output, r, "", nil)
 }

@@ -90,7 +90,7 @@ status 5 if the peer is not found.`,
 			}
 			return api.OrTooOld(err, "data purge")
 		})
-		if err != nil || f.Value == cli.AsTable {
+		if err != nil {
 			return err
 		}
 		return cli.WriteObject(a.Out, f.Value, purged, "", nil)

@@ -41,15 +41,7 @@ func (s stoppedData) Clear(_ context.Context, received bool) (int, error) {
 	return s.samples.Clear(time.Now(), received)
 }
 
-func (s stoppedData) Begin(_ context.Context, replace bool) (dataLoad, error) {
-	return s.begin(store.LoadOptions{Replace: replace})
-}
-
-func (s stoppedData) Preview(_ context.Context, replace bool) (dataLoad, error) {
-	return s.begin(store.LoadOptions{Replace: replace, DryRun: true})
-}
-
-func (s stoppedData) begin(opt store.LoadOptions) (dataLoad, error) {
+func (s stoppedData) Begin(_ context.Context, opt store.LoadOptions) (dataLoad, error) {
 	load, err := s.samples.Begin(time.Now(), opt)
 	if err != nil {
 		return nil, err

@@ -179,9 +179,6 @@ peers can detect when the application hangs.`,
 				}
 			}
 			a.Note("published data signature %d", reply.GetSequence())
-			if f.Value == cli.AsTable {
-				return nil
-			}
 			return cli.WriteObject(a.Out, f.Value, struct {
 				Sequence uint64 `json:"sequence"`
 			}{reply.GetSequence()}, "", nil)

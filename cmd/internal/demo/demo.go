@@ -4,6 +4,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,11 +71,8 @@ The caller needs the role frontend, and the providers the role greeter. To take 
 			return cli.WrongUsage("the dashboard requires a terminal",
 				"run g2g demo --headless, then run g2g peers --dir DIR --watch in another terminal")
 		}
-		if *nodes < 1 || *nodes > maxDemoNodes {
-			return cli.WrongUsage(fmt.Sprintf("invalid --nodes %d: must be between 1 and %d", *nodes, maxDemoNodes), "")
-		}
-		if *regions < 1 || *regions > maxRegions {
-			return cli.WrongUsage(fmt.Sprintf("invalid --regions %d: must be between 1 and %d", *regions, maxRegions), "")
+		if err := cmp.Or(cli.CheckRange("--nodes", *nodes, 1, maxDemoNodes), cli.CheckRange("--regions", *regions, 1, maxRegions)); err != nil {
+			return err
 		}
 		d := &demo{a: a, net: newDemoNet(*regions, *seed), size: *nodes, connect: connect}
 		return d.run(c.Context(), *headless)

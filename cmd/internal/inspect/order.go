@@ -151,8 +151,8 @@ func checkOrderFlags(pick string, limit int, service string) error {
 	if pick != config.PickOrder && pick != config.PickNear {
 		return cli.WrongUsage(fmt.Sprintf("invalid --pick %s: must be order or near", pick), "")
 	}
-	if limit < 0 || limit > maxLimit {
-		return cli.WrongUsage(fmt.Sprintf("invalid --limit %d: must be between 0 and %d", limit, maxLimit), "")
+	if err := cli.CheckRange("--limit", limit, 0, maxLimit); err != nil {
+		return err
 	}
 	if _, err := pki.ParseSelector(service); err != nil && strings.Contains(service, "?") {
 		return cli.WrongUsage(err.Error(), "try --service 'pkg.Search?zone=eu'")

@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
@@ -19,11 +16,8 @@ func printAdmitted(ctx context.Context, a *cli.App, f string) error {
 		list, err = node.Admissions(ctx, "")
 		return err
 	})
-	if status.Code(err) == codes.Unimplemented {
-		return api.TooOld("--admitted")
-	}
 	if err != nil {
-		return err
+		return api.OrTooOld(err, "--admitted")
 	}
 	if err := api.AdmissionListing(time.Now(), list.Members, false).Write(a.Out, f, list.Members); err != nil {
 		return err

@@ -8,9 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
@@ -38,11 +35,8 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		}
 		return err
 	})
-	if status.Code(err) == codes.Unimplemented {
-		return api.TooOld("--all")
-	}
 	if err != nil {
-		return err
+		return api.OrTooOld(err, "--all")
 	}
 	peers := choice.of(members.Peers)
 	switch err := writePeers(a.Out, f, peers); {

@@ -36,8 +36,8 @@ or 5 if it is not found.`,
 	times := c.Flags().IntP("count", "c", 4, fmt.Sprintf("number of pings to send (1 to %d)", maxPings))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if *times < 1 || *times > maxPings {
-			return cli.WrongUsage(fmt.Sprintf("invalid --count %d: must be between 1 and %d", *times, maxPings), "")
+		if err := cli.CheckRange("--count", *times, 1, maxPings); err != nil {
+			return err
 		}
 		p, err := api.FetchWith(c.Context(), a, args[0])
 		if err != nil {

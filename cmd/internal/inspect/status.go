@@ -139,16 +139,9 @@ func rateText(bytes uint64) string {
 }
 
 func signatureText(s api.SignatureView) string {
-	text := fmt.Sprintf("sequence %d, %s old, %s", s.Sequence, cli.Milliseconds(s.AgeMS), countOf(s.Count))
+	text := fmt.Sprintf("sequence %d, %s old, %s", s.Sequence, cli.Milliseconds(s.AgeMS), cli.Count(s.Count, "sample"))
 	if s.MeanDistance != nil {
 		text += ", mean divergence " + api.DistanceText(s.MeanDistance)
 	}
 	return text
-}
-
-func countOf(samples uint64) string {
-	if samples == 1 {
-		return "1 sample"
-	}
-	return fmt.Sprintf("%d samples", samples)
 }

@@ -105,10 +105,7 @@ func (c Actions) Vouch(ctx context.Context, peer string) (tui.Plan, error) {
 func (c Actions) RevokeToken(ctx context.Context, id string) (tui.Plan, error) {
 	plan, _, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
 		_, err := revoke(ctx, a, node, id, &o, nil, false)
-		if err != nil {
-			return withIssuerHint(err)
-		}
-		return nil
+		return withIssuerHint(err)
 	})
 	plan.Preview = "No more nodes can join with this token. Nodes that have joined with it remain members, unless the " +
 		"list says otherwise. If the token has leaked, run g2g evict --token instead.\n\n" + plan.Preview

@@ -102,9 +102,6 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		reportEvicted(a, result, e)
-		if e.format.Value == cli.AsTable {
-			return nil
-		}
 		return cli.WriteObject(a.Out, e.format.Value, result, "", nil)
 	}
 	return c

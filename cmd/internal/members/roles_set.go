@@ -87,9 +87,6 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		reportRolesSet(a, result, r)
-		if r.format.Value == cli.AsTable {
-			return nil
-		}
 		return cli.WriteObject(a.Out, r.format.Value, result, "", nil)
 	}
 	return c

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
 // NewTokenCommand returns the token command.
@@ -44,16 +45,14 @@ If any token gives roles, the ROLES column shows what a node gets if it joins wi
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		var all []api.NominationView
-		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
-			all, err = node.Nominations(c.Context())
-			return err
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			all, err := node.Nominations(c.Context())
+			if err != nil {
+				return err
+			}
+			roles := cli.Column[api.NominationView]{Title: "ROLES", Cell: api.NominationView.RolesText}
+			return api.WithColumn(NominationListing(time.Now()), all, "LABEL", roles).Write(a.Out, f.Value, all)
 		})
-		if err != nil {
-			return err
-		}
-		roles := cli.Column[api.NominationView]{Title: "ROLES", Cell: api.NominationView.RolesText}
-		return api.WithColumn(NominationListing(time.Now()), all, "LABEL", roles).Write(a.Out, f.Value, all)
 	}
 	return c
 }
@@ -103,20 +102,11 @@ func nominationUsers(n api.NominationView) string {
 
 // completeTokens completes the IDs of the tokens that the node knows.
 func completeTokens(a *cli.App) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+	return complete.FromNode(a, func(ctx context.Context, node *api.Client) (ids []cobra.Completion, err error) {
+		all, err := node.Nominations(ctx)
+		for _, n := range all {
+			ids = append(ids, cobra.CompletionWithDesc(n.TokenID, n.Mode+" "+n.Label))
 		}
-		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
-		defer cancel()
-		var ids []cobra.Completion
-		_ = api.Call(ctx, a, func(node *api.Client) error {
-			all, err := node.Nominations(ctx)
-			for _, n := range all {
-				ids = append(ids, cobra.CompletionWithDesc(n.TokenID, n.Mode+" "+n.Label))
-			}
-			return err
-		})
-		return ids, cobra.ShellCompDirectiveNoFileComp
-	}
+		return ids, err
+	})
 }

@@ -63,14 +63,11 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 			revoked, err = revoke(c.Context(), a, node, args[0], &o, founder, a.CanPrompt() && !*yes)
 			return err
 		})
-		if err != nil && *key == "" {
-			return withIssuerHint(err)
+		if *key == "" {
+			err = withIssuerHint(err)
 		}
 		if err != nil {
 			return err
-		}
-		if o.format.Value == cli.AsTable {
-			return nil
 		}
 		return cli.WriteObject(a.Out, o.format.Value, revoked, revoked.TokenID, nil)
 	}
@@ -145,7 +142,7 @@ func reportRevoked(a *cli.App, token api.NominationView, r api.MembershipChangeV
 // withIssuerHint adds a hint on where to revoke a token that this node did not issue.
 func withIssuerHint(err error) error {
 	f := cli.Explain(err)
-	if f.Code != cli.ExitNobody || f.Hint != "" {
+	if err == nil || f.Code != cli.ExitNobody || f.Hint != "" {
 		return err
 	}
 	f.Hint = "run this on the node that issued the token (see g2g token list), or pass --founder-key FILE"

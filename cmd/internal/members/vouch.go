@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -52,9 +53,6 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 			return err
 		}
 		reportVouched(a, result)
-		if o.format.Value == cli.AsTable {
-			return nil
-		}
 		return cli.WriteObject(a.Out, o.format.Value, result, "", nil)
 	}
 	return c
@@ -98,22 +96,13 @@ func reportVouched(a *cli.App, r api.MembershipChangeView) {
 
 // completeEvicted completes the names of evicted peers.
 func completeEvicted(a *cli.App) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
-		defer cancel()
-		var names []cobra.Completion
-		_ = api.Call(ctx, a, func(node *api.Client) error {
-			records, err := node.Revocations(ctx)
-			for _, r := range records {
-				if r.Evicts() && r.ID != "" {
-					names = append(names, cobra.CompletionWithDesc(r.Label(), r.Reason))
-				}
+	return complete.FromNode(a, func(ctx context.Context, node *api.Client) (names []cobra.Completion, err error) {
+		records, err := node.Revocations(ctx)
+		for _, r := range records {
+			if r.Evicts() && r.ID != "" {
+				names = append(names, cobra.CompletionWithDesc(r.Label(), r.Reason))
 			}
-			return err
-		})
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
+		}
+		return names, err
+	})
 }

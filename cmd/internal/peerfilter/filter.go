@@ -121,8 +121,7 @@ func (f Filter) fits(p api.PeerView) bool {
 		key, value, exact := strings.Cut(f.Value, "=")
 		have, ok := p.Tags[key]
 		return ok && (!exact || have == value)
-	}
-	if f.Key == "serves" {
+	case "serves":
 		return slices.ContainsFunc(p.Serves, f.matches)
 	}
 	return f.matches(p.Name)

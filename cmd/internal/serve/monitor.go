@@ -27,12 +27,6 @@ const (
 // healthy but not ready, so that it is not killed while it waits for its token.
 type monitored struct{ node atomic.Pointer[node.Node] }
 
-// set is for node.Options.Setup.
-func (m *monitored) set(n *node.Node) error {
-	m.node.Store(n)
-	return nil
-}
-
 // Picture implements monitor.Source.
 func (m *monitored) Picture(ctx context.Context) (admin.Picture, error) {
 	if n := m.node.Load(); n != nil {

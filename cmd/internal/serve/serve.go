@@ -162,7 +162,8 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 			if reload.node = on; token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
 			}
-			return shown.set(n)
+			shown.node.Store(n)
+			return nil
 		},
 	})
 	if endStandBy(); on != nil {

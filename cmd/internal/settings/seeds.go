@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -99,7 +100,7 @@ have up to 64 seed addresses.`,
 				}
 			}
 			a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
-			return printSeed(a, s, f.Value)
+			return cli.WriteObject(a.Out, f.Value, s, s.Address, nil)
 		})
 	}
 	return c
@@ -135,7 +136,7 @@ Exits with status 5 if the address is not found.`,
 				return err
 			}
 			a.Note("removed seed address %s", gone.Address)
-			return printSeed(a, gone, f.Value)
+			return cli.WriteObject(a.Out, f.Value, gone, gone.Address, nil)
 		})
 	}
 	return c
@@ -146,14 +147,6 @@ func checkSeed(address string) error {
 		return cli.WrongUsage(err.Error(), "use the form HOST:PORT, such as mesh.example:7401")
 	}
 	return nil
-}
-
-// printSeed prints the seed address that a command changed. In table format, the note suffices.
-func printSeed(a *cli.App, s api.ServiceView, f string) error {
-	if f == cli.AsTable {
-		return nil
-	}
-	return cli.WriteObject(a.Out, f, s, s.Address, nil)
 }
 
 // removable returns the seed address to remove, or an error that explains why it cannot be removed.
@@ -219,22 +212,13 @@ func ago(t *time.Time, now time.Time) string {
 
 // completeAdded completes the seed addresses that can be removed. It ignores errors and timeouts.
 func completeAdded(a *cli.App) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		var added []cobra.Completion
-		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
-		defer cancel()
-		_ = api.Call(ctx, a, func(node *api.Client) error {
-			services, err := node.Services(ctx)
-			for _, s := range services {
-				if s.Origin == api.OriginAdded {
-					added = append(added, cobra.CompletionWithDesc(s.Address, s.Origin))
-				}
+	return complete.FromNode(a, func(ctx context.Context, node *api.Client) (added []cobra.Completion, err error) {
+		services, err := node.Services(ctx)
+		for _, s := range services {
+			if s.Origin == api.OriginAdded {
+				added = append(added, cobra.CompletionWithDesc(s.Address, s.Origin))
 			}
-			return err
-		})
-		return added, cobra.ShellCompDirectiveNoFileComp
-	}
+		}
+		return added, err
+	})
 }
