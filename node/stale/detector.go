@@ -1,8 +1,6 @@
 package stale
 
 import (
-	"errors"
-	"fmt"
 	"math"
 	"time"
 
@@ -29,21 +27,6 @@ type Config struct {
 	// mistakes a busy machine or a dropped packet for a failure. It should be at least as long as
 	// the longest pause that the driver does not notice.
 	Least time.Duration
-}
-
-// DefaultConfig returns settings for a node that produces a heartbeat every second.
-func DefaultConfig() Config { return Config{Period: time.Second, Least: 500 * time.Millisecond} }
-
-// Validate returns an error that lists every invalid setting.
-func (c Config) Validate() error {
-	var errs []error
-	if c.Period <= 0 {
-		errs = append(errs, fmt.Errorf("period must be positive, got %s", c.Period))
-	}
-	if c.Least < 0 {
-		errs = append(errs, fmt.Errorf("minimum threshold must not be negative, got %s", c.Least))
-	}
-	return errors.Join(errs...)
 }
 
 // forever is a threshold that is never exceeded.

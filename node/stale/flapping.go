@@ -73,6 +73,3 @@ func (p *Past) Returns(now time.Time) bool {
 
 // Held reports whether the peer must stay dead, despite new heartbeats, because it is flapping.
 func (p *Past) Held(now time.Time) bool { return now.Before(p.until) }
-
-// Until returns when that wait ends, or the zero time if the peer has never had to wait.
-func (p *Past) Until() time.Time { return p.until }

@@ -49,7 +49,7 @@ func TestThirdFallWaits(t *testing.T) {
 			last = start.Add(seconds(f))
 			p.Fell(last, last, Silent, c.own)
 		}
-		wait := max(0, p.Until().Sub(last))
+		wait := max(0, p.until.Sub(last))
 		if got := math.Ceil(wait.Seconds()); got != c.waiting {
 			t.Errorf("falls at %v: it waits %s, want %vs", c.failures, wait, c.waiting)
 		}
@@ -74,7 +74,7 @@ func TestStoppedInTurnsIsNotShownAsWell(t *testing.T) {
 		}
 		now = now.Add(time.Second)
 	}
-	if wait := p.Until().Sub(now); wait > 4*minHalfLife {
+	if wait := p.until.Sub(now); wait > 4*minHalfLife {
 		t.Errorf("after it is well it waits another %s", wait)
 	}
 }

@@ -311,7 +311,7 @@ func (v *View) Settle(now time.Time, c *Contact) {
 	}
 }
 
-// A BeatVerdict is the result of [View.Advance].
+// A BeatVerdict is the result of [Entry.Advance].
 type BeatVerdict uint8
 
 // Values of BeatVerdict.
@@ -325,12 +325,7 @@ const (
 
 // Advance verifies a peer's heartbeat and stores it if it is newer. low holds the low bits of the
 // sequence number of the heartbeat's member record. A forged link costs at most LadderLength
-// hashes.
-func (v *View) Advance(now time.Time, id pki.ID, low uint16, b Beat) BeatVerdict {
-	return v.Get(id).Advance(now, low, b)
-}
-
-// Advance is like [View.Advance] for an entry that the caller already has. e may be nil.
+// hashes. e may be nil.
 func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 	switch {
 	case e == nil || e.listing.low&0xffff != uint32(low):
@@ -396,9 +391,6 @@ func (v *View) Evict(now time.Time, id pki.ID) {
 		v.trimFallen()
 	}
 }
-
-// Clients returns the number of client-mode members that have not fallen.
-func (v *View) Clients() int { return v.clients }
 
 // Full reports whether another server-mode peer would have to replace an existing one.
 func (v *View) Full() bool { return v.FreeSlots() <= 0 }

@@ -115,3 +115,8 @@ func invented(n int, chain pki.Chain, now time.Time) *Contact {
 }
 
 func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
+
+// Advance passes a heartbeat to the entry of a peer.
+func (v *View) Advance(now time.Time, id pki.ID, low uint16, b Beat) BeatVerdict {
+	return v.Get(id).Advance(now, low, b)
+}
