@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -106,11 +107,7 @@ func writePage(c *cobra.Command, section, path string) error {
 		return err
 	}
 	header := &doc.GenManHeader{Section: section, Source: "g2g " + cli.BuildVersion().Version, Manual: "g2g"}
-	err = doc.GenMan(c, header, file)
-	if closing := file.Close(); err == nil {
-		err = closing
-	}
-	return err
+	return cmp.Or(doc.GenMan(c, header, file), file.Close())
 }
 
 // asMarkdown converts a command's help from terminal text to the Markdown that pages are made from.

@@ -2,6 +2,7 @@ package tui
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -14,13 +15,7 @@ func alertsOf(p *snapshot) []*adminpb.Finding {
 		health.Unjoined: true, health.Evicted: true, health.Partitioned: p.lost.Majority,
 		health.Isolated: p.GetSelf().GetIsolated(), health.Outage: p.lost.Region(),
 	}
-	var alerts []*adminpb.Finding
-	for _, f := range health.Of(p.Snapshot) {
-		if !summarized[health.Kind(f.GetKind())] {
-			alerts = append(alerts, f)
-		}
-	}
-	return alerts
+	return slices.DeleteFunc(slices.Clone(health.Of(p.Snapshot)), func(f *adminpb.Finding) bool { return summarized[health.Kind(f.GetKind())] })
 }
 
 // bannerHeight returns 1 if there is a banner above the summary line, otherwise 0.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -73,10 +74,8 @@ func fresh(known, events []*adminpb.Event) []*adminpb.Event {
 		return events
 	}
 	last := known[len(known)-1].GetSeq()
-	for i, e := range events {
-		if e.GetSeq() > last {
-			return events[i:]
-		}
+	if i := slices.IndexFunc(events, func(e *adminpb.Event) bool { return e.GetSeq() > last }); i >= 0 {
+		return events[i:]
 	}
 	return nil
 }

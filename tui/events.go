@@ -1,7 +1,9 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -48,10 +50,8 @@ func (s *scene) visibleEvents(peer string) []*adminpb.Event {
 // kinds returns the distinct kinds of events, in order of first appearance.
 func kinds(events []*adminpb.Event) []string {
 	var out []string
-	seen := map[string]bool{}
 	for _, e := range events {
-		if !seen[e.GetKind()] {
-			seen[e.GetKind()] = true
+		if !slices.Contains(out, e.GetKind()) {
 			out = append(out, e.GetKind())
 		}
 	}
@@ -129,10 +129,7 @@ func drawEvent(a area, y int, s *scene, e *adminpb.Event, named bool) {
 	a.put(x, y, st, fit(e.GetKind(), kind))
 	x += kind + 1
 	if named {
-		who := e.GetName()
-		if who == "" { // a node's name is not yet known when it is admitted
-			who = s.snap.named(e.GetPeer())
-		}
+		who := cmp.Or(e.GetName(), s.snap.named(e.GetPeer())) // a node's name is not yet known when it is admitted
 		w := min(max(8, a.w/10), 14)
 		a.put(x, y, bold, fit(who, w))
 		x += w + 1

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -128,11 +129,7 @@ func (h *history) of(id string) *[metrics]series {
 
 // forget drops the peers that have been in no snapshot for historySize slots.
 func (h *history) forget(slot int64) {
-	for id, of := range h.peers {
-		if slot-of[ages].end >= historySize {
-			delete(h.peers, id)
-		}
-	}
+	maps.DeleteFunc(h.peers, func(_ string, of *[metrics]series) bool { return slot-of[ages].end >= historySize })
 }
 
 // load records the history that the node kept before the first snapshot.

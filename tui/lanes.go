@@ -37,12 +37,9 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 	for _, g := range groups {
 		lanes = append(lanes, lane{letter: g.GetLetter(), ms: g.GetLabelMs()})
 	}
-	var peers []*adminpb.Peer
-	for _, p := range s.GetPeers() {
-		if p.GetMode() != "client" && (p.GetPosition() > 0 || p.LatencyMs != nil) {
-			peers = append(peers, p)
-		}
-	}
+	peers := slices.DeleteFunc(slices.Clone(s.GetPeers()), func(p *adminpb.Peer) bool {
+		return p.GetMode() == "client" || p.GetPosition() == 0 && p.LatencyMs == nil
+	})
 	slices.SortStableFunc(peers, func(a, b *adminpb.Peer) int { return cmp.Compare(stateRank(a), stateRank(b)) })
 	at := map[string]int{}
 	for _, p := range peers {

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"slices"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
@@ -131,12 +132,9 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 // nextKind advances the event filter to the next kind, or to all kinds after the last.
 func (m *model) nextKind() {
 	all := append(kinds(m.events), "")
-	for i, kind := range all {
-		if kind == m.ui.kind {
-			m.ui.kind = all[(i+1)%len(all)]
-			m.ui.eventTop = 0
-			return
-		}
+	if i := slices.Index(all, m.ui.kind); i >= 0 {
+		m.ui.kind, m.ui.eventTop = all[(i+1)%len(all)], 0
+		return
 	}
 	m.ui.kind = ""
 }

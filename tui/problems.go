@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,17 +46,9 @@ func (p *snapshot) problems() []problem {
 // failing returns the peers that are dead, late or unreachable, sorted by state and then with the
 // most recent failure first.
 func (p *snapshot) failing() []*adminpb.Peer {
-	var out []*adminpb.Peer
-	for _, peer := range p.GetPeers() {
-		if peer.GetMode() != "client" && stateRank(peer) < 3 {
-			out = append(out, peer)
-		}
-	}
+	out := slices.DeleteFunc(slices.Clone(p.GetPeers()), func(p *adminpb.Peer) bool { return p.GetMode() == "client" || stateRank(p) >= 3 })
 	slices.SortStableFunc(out, func(a, b *adminpb.Peer) int {
-		if stateRank(a) != stateRank(b) {
-			return stateRank(a) - stateRank(b)
-		}
-		return int(min(max(a.GetAgeMs()-b.GetAgeMs(), -1), 1))
+		return cmp.Or(stateRank(a)-stateRank(b), cmp.Compare(a.GetAgeMs(), b.GetAgeMs()))
 	})
 	return out
 }

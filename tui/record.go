@@ -210,16 +210,14 @@ func (r *Recording) run(ctx context.Context, skip <-chan time.Duration, send fun
 	ahead := time.Duration(0)
 	r.play(send, func(pause time.Duration) bool {
 		for pause > ahead {
-			timer := time.NewTimer(pause - ahead)
 			select {
-			case <-timer.C:
+			case <-time.After(pause - ahead):
 				pause = ahead
 			case more := <-skip:
 				ahead += more
 			case <-ctx.Done():
 				return false
 			}
-			timer.Stop()
 		}
 		ahead -= pause
 		return ctx.Err() == nil

@@ -170,11 +170,6 @@ func scroll(top, cursor, n, total int) int {
 	if cursor < n { // keep the top rows, which have the worst peers, visible as long as possible
 		return 0
 	}
-	if cursor < top {
-		top = cursor
-	}
-	if cursor >= top+n {
-		top = cursor - n + 1
-	}
+	top = max(min(top, cursor), cursor-n+1)
 	return max(0, min(top, total-n))
 }

@@ -1,8 +1,8 @@
 package tui
 
 import (
+	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -157,11 +157,7 @@ func markOf(p *adminpb.Peer) mark {
 	case "late":
 		return mark{"▲", "late", "late", warn}
 	case "dead":
-		word := "dead"
-		if r := p.GetReason(); r != "" {
-			word = r
-		}
-		return mark{"✗", word, "dead", bad}
+		return mark{"✗", cmp.Or(p.GetReason(), "dead"), "dead", bad}
 	case "left":
 		return mark{"○", "left", "left", dim}
 	case "evicted":
@@ -201,12 +197,7 @@ func (p *snapshot) argument(peer *adminpb.Peer) string {
 }
 
 // name returns a peer's name, or its short ID if it has none.
-func name(p *adminpb.Peer) string {
-	if p.GetName() != "" {
-		return p.GetName()
-	}
-	return short(p.GetId())
-}
+func name(p *adminpb.Peer) string { return cmp.Or(p.GetName(), short(p.GetId())) }
 
 // named returns the name for an ID, or the short ID if the snapshot has no such node.
 func (p *snapshot) named(id string) string {
@@ -236,7 +227,7 @@ func (p *snapshot) farthest() *adminpb.Peer {
 // clock formats a time in Unix milliseconds in the display's time zone.
 func (s *scene) clock(ms int64, layout string) string {
 	if ms == 0 {
-		return strings.Repeat("-", min(len(layout), 1))
+		return "-"
 	}
 	return time.UnixMilli(ms).In(s.now.Location()).Format(layout)
 }

@@ -71,13 +71,10 @@ func (l *live) run(ctx context.Context, send func(any)) {
 		}
 		wait := backoff(try)
 		send(lostMsg{why: reason(err), try: try, next: time.Now().Add(wait)})
-		timer := time.NewTimer(wait)
 		select {
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-l.reconnect:
-			timer.Stop()
 		case <-ctx.Done():
-			timer.Stop()
 			return
 		}
 	}

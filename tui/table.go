@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -140,12 +141,7 @@ func rtt(p *adminpb.Peer) string {
 	return text
 }
 
-func orDash(text string) string {
-	if text == "" {
-		return "-"
-	}
-	return text
-}
+func orDash(text string) string { return cmp.Or(text, "-") }
 
 func ageStyle(p *adminpb.Peer) style {
 	switch m := markOf(p); m.s {

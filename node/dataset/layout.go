@@ -367,7 +367,7 @@ func (l *layout) name(c int) string {
 
 // title returns a column's number, and its name if it has one.
 func (l *layout) title(c int) string {
-	if c >= len(l.names) || l.names[c] == "" {
+	if l.name(c) == "" {
 		return strconv.Itoa(c + 1)
 	}
 	return fmt.Sprintf("%d (%s)", c+1, strings.Trim(quoted(l.names[c]), `"`))

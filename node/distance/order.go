@@ -1,6 +1,7 @@
 package distance
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -139,10 +140,7 @@ func (t *Tracker) arrange() {
 func (t *Tracker) stack(stacks [][]pki.ID) {
 	for _, s := range stacks {
 		slices.SortFunc(s, func(a, b pki.ID) int {
-			if c := t.cfg.View.Get(a).FirstSeen.Compare(t.cfg.View.Get(b).FirstSeen); c != 0 {
-				return c
-			}
-			return a.Compare(b)
+			return cmp.Or(t.cfg.View.Get(a).FirstSeen.Compare(t.cfg.View.Get(b).FirstSeen), a.Compare(b))
 		})
 	}
 }

@@ -18,6 +18,7 @@
 package fanout
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -152,15 +153,9 @@ func (q Query) normalize() (Query, error) {
 	case isLookup(q.Name) || q.Name == signed:
 		return q, fmt.Errorf("%w: the name %q is reserved", ErrQuery, q.Name)
 	}
-	if q.Name == "" {
-		q.Name = Who
-	}
-	if q.Fanout == 0 {
-		q.Fanout = DefaultFanout
-	}
-	if q.Budget == 0 {
-		q.Budget = DefaultBudget
-	}
+	q.Name = cmp.Or(q.Name, Who)
+	q.Fanout = cmp.Or(q.Fanout, DefaultFanout)
+	q.Budget = cmp.Or(q.Budget, DefaultBudget)
 	name, err := pki.EncodeMessageName(q.Name)
 	if err != nil {
 		return q, fmt.Errorf("%w: query %w", ErrQuery, err)

@@ -186,7 +186,7 @@ func (p *parser) readLine(line []word) (err error) {
 	}()
 	p.line = slices.Clone(line)
 	for i, w := range p.line {
-		if p.line[i].text = w.text; w.text == "$"+p.name && p.name != "" {
+		if w.text == "$"+p.name && p.name != "" {
 			p.line[i].text = p.value
 		}
 	}

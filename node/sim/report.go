@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -141,10 +142,7 @@ func (e *episode) detection() Detection {
 			first[h.subject] = h.dead
 		}
 	}
-	firsts := make([]int64, 0, len(first))
-	for _, at := range first { // sorted below
-		firsts = append(firsts, at)
-	}
+	firsts := slices.Collect(maps.Values(first)) // sorted below
 	d.First, d.Dropped, d.Late, d.Dead = e.spread(firsts), e.spread(dropped), e.spread(late), e.spread(dead)
 	return d
 }
@@ -167,8 +165,7 @@ func (e *episode) spread(at []int64) Spread {
 		if t == never {
 			return nil
 		}
-		seconds := time.Duration(t - e.at).Seconds()
-		return &seconds
+		return new(time.Duration(t - e.at).Seconds())
 	}
 	s.Median, s.P99, s.Max = part(1, 2), part(99, 100), part(1, 1)
 	return s

@@ -116,8 +116,7 @@ func (w *world) inspect() {
 	}
 	row := &s.rows[len(s.rows)-1]
 	if row.Still = w.unconverged(); row.Still == "" {
-		took := time.Duration(w.now - s.since).Seconds()
-		row.TookS, s.waiting = &took, false
+		row.TookS, s.waiting = new(time.Duration(w.now-s.since).Seconds()), false
 	}
 }
 

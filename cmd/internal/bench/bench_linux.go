@@ -1,8 +1,6 @@
 package bench
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"fmt"
 	"os"
@@ -163,9 +161,8 @@ func proportionalSize(proc string, nodes uint64) (uint64, error) {
 
 // parseKeyed finds "KEY NUMBER" at the beginning of a line.
 func parseKeyed(text []byte, key string) (uint64, error) {
-	lines := bufio.NewScanner(bytes.NewReader(text))
-	for lines.Scan() {
-		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == key {
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == key {
 			return strconv.ParseUint(fields[1], 10, 64)
 		}
 	}

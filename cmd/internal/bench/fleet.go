@@ -3,6 +3,7 @@ package bench
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,14 +166,12 @@ func idIn(line string) string {
 
 // await waits for the process to print its ready line.
 func (v *nodeProcess) await(ctx context.Context) error {
-	limit := time.NewTimer(readyTime)
-	defer limit.Stop()
 	select {
 	case <-v.ready:
 		return nil
 	case <-v.gone:
 		return v.lost()
-	case <-limit.C:
+	case <-time.After(readyTime):
 		return fmt.Errorf("%s was not ready within %s", v.name, readyTime)
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -193,11 +192,9 @@ func (v *nodeProcess) stop() {
 }
 
 func (v *nodeProcess) awaitExit() {
-	limit := time.NewTimer(stopTime)
-	defer limit.Stop()
 	select {
 	case <-v.gone:
-	case <-limit.C:
+	case <-time.After(stopTime):
 		_ = v.process.Process.Kill()
 		<-v.gone
 	}
@@ -301,9 +298,7 @@ func (v *nodeProcess) listed(ctx context.Context, node *api.Client, others int) 
 	if errors.Is(err, api.ErrMet) {
 		return at, nil
 	}
-	if err == nil {
-		err = errors.New("no such event")
-	}
+	err = cmp.Or(err, errors.New("no such event"))
 	return at, fmt.Errorf("%s: cannot determine from the event log when all %d peers were alive: %w", v.name, others, err)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -42,10 +43,7 @@ func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 
 func (f *NodeFlags) add(c *cobra.Command, key config.Key) {
 	f.Keys = append(f.Keys, key)
-	usage := flagUsage[key.Flag]
-	if usage == "" {
-		usage = "sets " + key.Path
-	}
+	usage := cmp.Or(flagUsage[key.Flag], "sets "+key.Path)
 	if key.Type == config.Addresses || key.Type == config.Tags {
 		f.set.StringSlice(key.Flag, nil, usage+" (repeatable)")
 	} else {
@@ -132,11 +130,4 @@ func MustComplete(c *cobra.Command, flag string, f cobra.CompletionFunc) {
 const CompletionTimeout = 300 * time.Millisecond
 
 // KeysOf returns the keys of m in sorted order.
-func KeysOf[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for key := range m {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
-	return keys
-}
+func KeysOf[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

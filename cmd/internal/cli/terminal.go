@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -172,8 +173,5 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 
 // Cell returns the text of a table cell. It is never empty, so that scripts can split the columns.
 func Cell(cell string) string {
-	if cell == "" {
-		return "-"
-	}
-	return Printable(cell)
+	return Printable(cmp.Or(cell, "-"))
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"regexp"
 	"runtime"
 	"runtime/debug"
@@ -45,14 +46,12 @@ type VersionView struct {
 
 // BuildVersion returns the version of this binary, from the linker or the build information.
 func BuildVersion() VersionView {
-	view := VersionView{Version: version, Go: runtime.Version(), ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion}
+	view := VersionView{Go: runtime.Version(), ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		info = &debug.BuildInfo{}
 	}
-	if view.Version == "" {
-		view.Version = versionOf(release, info.Main.Version)
-	}
+	view.Version = cmp.Or(version, versionOf(release, info.Main.Version))
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":

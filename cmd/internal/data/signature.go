@@ -214,8 +214,8 @@ func strictJSON(b []byte, p *publication) error {
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
-	var wrong *json.UnmarshalTypeError
-	if err := d.Decode(&q); errors.As(err, &wrong) {
+	err := d.Decode(&q)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		if wrong.Field == "hash" {
 			return fmt.Errorf("hash must be a string, got %s", wrong.Value)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -117,16 +118,13 @@ var errNoBackend = errors.New("the node does not provide " + demoService + "; g2
 // startTraffic runs generateTraffic in the background and returns a function that stops it.
 func (d *demo) startTraffic(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if d.size > 1 {
-			d.generateTraffic(ctx)
-		}
-	}()
+	var wg sync.WaitGroup
+	if d.size > 1 {
+		wg.Go(func() { d.generateTraffic(ctx) })
+	}
 	return func() {
 		cancel()
-		<-done
+		wg.Wait()
 	}
 }
 

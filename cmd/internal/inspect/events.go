@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,14 +89,7 @@ var EventListing = cli.Listing[api.EventView]{
 		{Title: "TIME", Cell: func(e api.EventView) string { return cli.Moment(e.Time) }},
 		{Title: "SEVERITY", Cell: func(e api.EventView) string { return e.Severity }},
 		{Title: "KIND", Cell: func(e api.EventView) string { return e.Kind }},
-		{Title: "PEER", Cell: eventPeer},
+		{Title: "PEER", Cell: func(e api.EventView) string { return cmp.Or(e.Name, cli.ShortID(e.Peer)) }},
 		{Title: "DETAIL", Cell: func(e api.EventView) string { return e.Detail }},
 	},
-}
-
-func eventPeer(e api.EventView) string {
-	if e.Name != "" {
-		return e.Name
-	}
-	return cli.ShortID(e.Peer)
 }

@@ -136,8 +136,7 @@ func summarize(p *api.PingView) {
 		return
 	}
 	slices.Sort(answered)
-	middle := median(answered)
-	p.MinMS, p.MedianMS, p.MaxMS = &answered[0], &middle, &answered[len(answered)-1]
+	p.MinMS, p.MedianMS, p.MaxMS = &answered[0], new(median(answered)), &answered[len(answered)-1]
 }
 
 // median returns the median of a sorted, nonempty slice.

@@ -278,15 +278,13 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	view.Why = fmt.Sprintf("%s is the mean RTT of %s, ranging from %s to %s",
 		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
 	if i > 0 {
-		far := p.Groups[i-1].Members[0].LatencyMS
-		view.FarMS = &far
-		view.Why += fmt.Sprintf("; group %s starts at %s", p.Groups[i-1].Letter, cli.Fractional(far))
+		view.FarMS = new(p.Groups[i-1].Members[0].LatencyMS)
+		view.Why += fmt.Sprintf("; group %s starts at %s", p.Groups[i-1].Letter, cli.Fractional(*view.FarMS))
 	}
 	if i < len(p.Groups)-1 {
 		members := p.Groups[i+1].Members
-		near := members[len(members)-1].LatencyMS
-		view.NearMS = &near
-		view.Why += fmt.Sprintf("; group %s ends at %s", p.Groups[i+1].Letter, cli.Fractional(near))
+		view.NearMS = new(members[len(members)-1].LatencyMS)
+		view.Why += fmt.Sprintf("; group %s ends at %s", p.Groups[i+1].Letter, cli.Fractional(*view.NearMS))
 	}
 	return view
 }

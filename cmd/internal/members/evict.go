@@ -182,10 +182,8 @@ func confirmEviction(ctx context.Context, a *cli.App, yes bool, names []string) 
 }
 
 func checkConfirmation(typed string, names []string) error {
-	for _, name := range names {
-		if typed == name && name != "" {
-			return nil
-		}
+	if typed != "" && slices.Contains(names, typed) {
+		return nil
 	}
 	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", typed, names[0]), "")
 }

@@ -4,6 +4,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -83,19 +84,13 @@ func nominationUses(n api.NominationView) string {
 }
 
 func nominatorName(n api.NominationView) string {
-	if n.NominatorName != "" {
-		return n.NominatorName
-	}
-	return cli.ShortID(n.Nominator)
+	return cmp.Or(n.NominatorName, cli.ShortID(n.Nominator))
 }
 
 func nominationUsers(n api.NominationView) string {
 	names := make([]string, len(n.Users))
 	for i, u := range n.Users {
-		names[i] = u.Name
-		if u.Name == "" {
-			names[i] = cli.ShortID(u.ID)
-		}
+		names[i] = cmp.Or(u.Name, cli.ShortID(u.ID))
 	}
 	return cli.List(names)
 }

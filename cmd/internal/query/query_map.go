@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
+	"maps"
 	"slices"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -42,10 +43,9 @@ func findComponents(v *api.QueryView, p parts) {
 	for i := range v.Answers {
 		members[p.of(i)] = append(members[p.of(i)], i)
 	}
-	groups := make([][]int, 0, len(members))
-	for _, group := range members { // sorted below
+	groups := slices.Collect(maps.Values(members)) // sorted below
+	for _, group := range groups {
 		slices.SortFunc(group, func(i, j int) int { return cmp.Compare(v.Answers[i].Name, v.Answers[j].Name) })
-		groups = append(groups, group)
 	}
 	slices.SortFunc(groups, func(a, b []int) int {
 		return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(v.Answers[a[0]].Name, v.Answers[b[0]].Name), cmp.Compare(a[0], b[0]))

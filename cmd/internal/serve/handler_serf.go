@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -86,10 +87,7 @@ func (s *serfMode) resolve(ctx context.Context, names []string) {
 		if s.hosts[name] != nil {
 			continue
 		}
-		host := previous[name]
-		if host == nil {
-			host = new(resolvedHost)
-		}
+		host := cmp.Or(previous[name], new(resolvedHost))
 		if s.hosts[name] = host; time.Now().Before(host.expires) || ctx.Err() != nil {
 			continue // after a timeout, the next reading continues with the remaining names
 		}

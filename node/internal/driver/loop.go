@@ -297,13 +297,12 @@ func (l *Loop) leave() {
 
 // awaitCalls runs jobs until the node's calls to peers have ended, for at most leaveTimeout.
 func (l *Loop) awaitCalls() {
-	limit := time.NewTimer(leaveTimeout)
-	defer limit.Stop()
+	limit := time.After(leaveTimeout)
 	for l.workers.inFlight() > 0 && l.fatal == nil {
 		select {
 		case j := <-l.inbox:
 			l.perform(j)
-		case <-limit.C:
+		case <-limit:
 			return
 		}
 	}

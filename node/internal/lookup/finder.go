@@ -105,13 +105,11 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 			}
 		}
 		ready()
-		timer := time.NewTimer(wait)
 		select {
 		case <-change:
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-ctx.Done():
 		}
-		timer.Stop()
 	}
 }
 

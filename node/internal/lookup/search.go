@@ -165,10 +165,8 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*
 
 // sleep reports false if ctx is done before d has passed.
 func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false
