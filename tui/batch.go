@@ -86,18 +86,11 @@ func (m *model) batchReplay(n int) error {
 		from = m.opt.Replay.tail
 	}
 	var failed error
-	err := m.opt.Replay.read(from, func(one any) bool {
-		switch one := one.(type) {
-		case *adminpb.Event:
-			m.Update(eventsMsg{[]*adminpb.Event{one}})
-		case *adminpb.TokensResponse:
-			m.Update(tokensMsg{list: one})
-		case *adminpb.Snapshot:
-			m.Update(snapshotMsg{one})
-			if n > 1 {
-				failed = m.print(shown)
-				shown++
-			}
+	err := m.opt.Replay.read(from, func(msg any) bool {
+		m.Update(msg)
+		if _, ok := msg.(snapshotMsg); ok && n > 1 {
+			failed = m.print(shown)
+			shown++
 		}
 		return failed == nil && (n == 1 || shown < n)
 	})

@@ -61,11 +61,9 @@ func kinds(events []*adminpb.Event) []string {
 // drawEvents lists events, newest first.
 func drawEvents(a area, s *scene, framed bool, title, peer string) {
 	events := s.visibleEvents(peer)
-	var right []word
+	right := []word{{dim, count(len(events), "event")}}
 	if peer == "" {
-		right = eventsRight(s, len(events))
-	} else {
-		right = []word{{dim, count(len(events), "event")}}
+		right = append(right, eventFilters(s)...)
 	}
 	in := panel(a, framed, title, right)
 	if len(events) == 0 {
@@ -101,8 +99,7 @@ func drawTallEvent(a area, s *scene, e *adminpb.Event, named bool) int {
 	return 1 + len(lines)
 }
 
-func eventsRight(s *scene, n int) []word {
-	words := []word{{dim, count(n, "event")}}
+func eventFilters(s *scene) (words []word) {
 	if s.ui.serious {
 		words = append(words, word{plain, "  ▲✗ only"})
 	}

@@ -207,19 +207,9 @@ func bounds(w []float32) (lo, hi float64) {
 	return lo, hi
 }
 
-func latencyOf(p *adminpb.Peer) float64 {
-	if p.LatencyMs == nil {
-		return math.NaN()
-	}
-	return p.GetLatencyMs()
-}
+func latencyOf(p *adminpb.Peer) float64 { return orNaN(p.LatencyMs) }
 
-func distanceOf(p *adminpb.Peer) float64 {
-	if p.Distance == nil {
-		return math.NaN()
-	}
-	return p.GetDistance()
-}
+func distanceOf(p *adminpb.Peer) float64 { return orNaN(p.Distance) }
 
 func meanDistance(s *adminpb.Snapshot) float64 {
 	if sig := s.GetSelf().GetSignature(); sig != nil && sig.MeanDistance != nil {

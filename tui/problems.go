@@ -69,11 +69,7 @@ func listed(peers []*adminpb.Peer, most int) string {
 	for _, p := range peers[:min(len(peers), most)] {
 		names = append(names, fit(name(p), 16))
 	}
-	text := strings.Join(names, ", ")
-	if more := len(peers) - most; more > 0 {
-		text += fmt.Sprintf(" +%d", more)
-	}
-	return text
+	return strings.Join(names, ", ") + andMore(len(peers)-most)
 }
 
 // hasSingleCause reports whether a partition or the failure of a region explains a loss.

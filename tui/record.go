@@ -59,7 +59,7 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 				bad = fmt.Errorf("%s: line %d: %w", name, n, err)
 				return nil
 			}
-			_, is = one.(*adminpb.Snapshot)
+			_, is = one.(snapshotMsg)
 		}
 		if rec.last = n; is {
 			snapshots = append(snapshots[max(0, len(snapshots)+1-tailSnapshots):], n)
@@ -104,7 +104,8 @@ func (r *Recording) lines(yield func(n int, line []byte) error) error {
 // errStopReading ends the scan of a recording early.
 var errStopReading = errors.New("enough")
 
-// read calls yield with each record until it returns false. It skips snapshots before line from.
+// read calls yield with the message of each record until it returns false. It skips snapshots
+// before line from.
 func (r *Recording) read(from int, yield func(one any) bool) error {
 	err := r.lines(func(n int, line []byte) error {
 		if n > r.last {
@@ -137,13 +138,13 @@ func readRecord(line []byte) (any, error) {
 	switch {
 	case r.Snapshot != nil:
 		s := &adminpb.Snapshot{}
-		return s, lenient.Unmarshal(r.Snapshot, s)
+		return snapshotMsg{s}, lenient.Unmarshal(r.Snapshot, s)
 	case r.Event != nil:
 		e := &adminpb.Event{}
-		return e, lenient.Unmarshal(r.Event, e)
+		return eventsMsg{[]*adminpb.Event{e}}, lenient.Unmarshal(r.Event, e)
 	case r.Tokens != nil:
 		t := &adminpb.TokensResponse{}
-		return t, lenient.Unmarshal(r.Tokens, t)
+		return tokensMsg{list: t}, lenient.Unmarshal(r.Tokens, t)
 	}
 	return nil, fmt.Errorf("expected a snapshot or an event")
 }
@@ -229,19 +230,15 @@ func (r *Recording) run(ctx context.Context, skip <-chan time.Duration, send fun
 func (r *Recording) play(send func(any), wait func(time.Duration) bool) {
 	before := int64(0)
 	on := true
-	err := r.read(1, func(one any) bool {
-		switch one := one.(type) {
-		case *adminpb.Event:
-			send(eventsMsg{[]*adminpb.Event{one}})
-		case *adminpb.TokensResponse:
-			send(tokensMsg{list: one})
-		case *adminpb.Snapshot:
-			if on = before == 0 || wait(min(max(millis(one.GetTimeMs()-before), 0), longestPause)); on {
-				before = one.GetTimeMs()
-				send(snapshotMsg{one})
+	err := r.read(1, func(msg any) bool {
+		if snapshot, ok := msg.(snapshotMsg); ok {
+			if on = before == 0 || wait(min(max(millis(snapshot.s.GetTimeMs()-before), 0), longestPause)); !on {
+				return false
 			}
+			before = snapshot.s.GetTimeMs()
 		}
-		return on
+		send(msg)
+		return true
 	})
 	if on {
 		send(endedMsg{err})

@@ -99,18 +99,13 @@ func (r row) compare(other row, backward bool) int {
 	if backward {
 		sign = -1
 	}
-	unknown := func(r row) int {
-		if math.IsNaN(r.key) {
-			return 1
-		}
-		return 0
-	}
+	unknown, otherUnknown := math.IsNaN(r.key), math.IsNaN(other.key)
 	switch {
 	case r.rank != other.rank:
 		return sign * cmp.Compare(r.rank, other.rank)
-	case unknown(r) != unknown(other):
-		return cmp.Compare(unknown(r), unknown(other))
-	case r.key != other.key && unknown(r) == 0:
+	case unknown != otherUnknown:
+		return compareBool(unknown, otherUnknown)
+	case r.key != other.key && !unknown:
 		return sign * cmp.Compare(other.key, r.key)
 	case r.key == 0 && other.key == 0: // by name only
 		return sign * natural(r.text, other.text)

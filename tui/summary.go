@@ -181,10 +181,7 @@ func dataVerdict(s *scene) phrase {
 		}
 	}
 	v := s.agreement(mean)
-	st := v.s
-	if st != plain {
-		st |= bold
-	}
+	st := bold | v.s
 	value := distance(mean)
 	brief := phrase{say(0, word{st, v.word + " " + value + v.arrow}), say(0, word{st, "data " + value + v.arrow})}
 	if v.arrow == "=" && !s.snap.lost.Majority {
@@ -207,13 +204,9 @@ func expiryVerdict(s *scene) phrase {
 		return phrase{say(8, word{dim, "cert expiry unknown"}), say(0, word{dim, "cert -"})}
 	}
 	st := bold | end.s
-	in := " in "
-	if end.left <= 0 || end.s != plain {
-		in = " "
-	}
-	who, rank := fit(end.name, 16), 9
+	who, in, rank := fit(end.name, 16), " in ", 9
 	if end.s != plain {
-		rank = 2
+		in, rank = " ", 2
 	}
 	return phrase{
 		say(10, word{plain, "next cert expiry "}, word{st, who + in + end.text()}), say(rank, word{plain, "cert "}, word{st, who + " " + end.text()}),
