@@ -35,6 +35,7 @@ var layers = map[string]int{
 	"node/liveness":             3,
 	"node/internal/summary":     3,
 	"node/internal/revocations": 3,
+	"node/internal/lists":       0,
 	"node/internal/records":     0,
 	"node/internal/admissions":  1,
 	"node/internal/roles":       1,

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // The checks in this file reject input that parses as a table but whose numeric columns are not
@@ -22,12 +24,7 @@ func (l *layout) checkErrorResponse(body []record) error {
 	if !l.json || l.names == nil || len(body) == 0 || l.vectors {
 		return nil
 	}
-	statuses := 0
-	for _, c := range l.columns {
-		if statusKey.MatchString(snakeCase(l.name(c))) {
-			statuses++
-		}
-	}
+	statuses := lists.Count(l.columns, func(c int) bool { return statusKey.MatchString(snakeCase(l.name(c))) })
 	single, onlyStatus := len(body) == 1, statuses > 0 && statuses == len(l.columns)
 	for c, cell := range body[0].cells {
 		if kindOf(cell) != words || slices.Contains([]string{"false", "[]", "{}"}, cell) {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/text"
 )
@@ -94,11 +95,7 @@ type Column struct {
 
 // ColumnRanges returns r.Columns in the syntax of [Options.Columns], such as "2-4,7".
 func (r Report) ColumnRanges() string {
-	columns := make([]int, len(r.Columns))
-	for i, c := range r.Columns {
-		columns[i] = c.Number - 1
-	}
-	return ranges(columns)
+	return ranges(lists.Map(r.Columns, func(c Column) int { return c.Number - 1 }))
 }
 
 // A Fault is an error in one record.

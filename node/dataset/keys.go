@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // maxKeyWarnings bounds the columns that are reported as IDs or timestamps.
@@ -44,12 +46,7 @@ func (l *layout) numbersIn(body []record) [][]float64 {
 // warnOfKeys adds a warning for each column of the sample that looks like an ID or a timestamp.
 // values holds the first values of each column.
 func (l *layout) warnOfKeys(values [][]float64) {
-	fractional := 0
-	for _, c := range l.columns {
-		if !allWhole(values[c]) {
-			fractional++
-		}
-	}
+	fractional := lists.Count(l.columns, func(c int) bool { return !allWhole(values[c]) })
 	var found []string
 	var others []int
 	for _, c := range l.columns {

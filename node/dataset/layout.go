@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // A layout describes how the records of a text map to samples.
@@ -143,7 +145,7 @@ func (l *layout) header(first []record, forced bool) {
 		if len(names) > 1 && len(names) == l.width-1 && !l.isEmpty(first[l.skip:], l.width-1) { // R does not name its column of row numbers
 			names = append([]string{""}, names...)
 		}
-		named := len(names) - len(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name != "" }))
+		named := lists.Count(names, func(name string) bool { return name != "" })
 		if len(names) == l.width && named > most {
 			l.names, most = names, named
 		}
@@ -230,10 +232,7 @@ func isComment(r record, width int) bool {
 
 // namesOf reads a record, which may be a comment, as column names.
 func namesOf(r record) []string {
-	names := make([]string, len(r.cells))
-	for i, cell := range r.cells {
-		names[i] = strings.TrimSpace(cell)
-	}
+	names := lists.Map(r.cells, strings.TrimSpace)
 	if len(names) > 0 && strings.HasPrefix(names[0], "#") {
 		if names[0] = strings.TrimSpace(names[0][1:]); names[0] == "" {
 			names = names[1:]
@@ -337,10 +336,7 @@ func (l *layout) isEmpty(body []record, c int) bool {
 // isIndex reports whether a column numbers the records. If no column has a name, the first is an
 // index if it counts up and the others hold fractions.
 func (l *layout) isIndex(body []record, c int) bool {
-	cells := make([]string, len(body))
-	for i, r := range body {
-		cells[i] = r.cells[c]
-	}
+	cells := lists.Map(body, func(r record) string { return r.cells[c] })
 	if l.names == nil {
 		return c == 0 && l.fractions && len(body) > 2 && (countsFrom(cells, 0) || countsFrom(cells, 1))
 	}

@@ -8,6 +8,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // separators lists the candidates, starting with the one that is rarest in ordinary text.
@@ -47,12 +49,8 @@ func findSeparator(head []byte, quoting Quoting) (found, rival rune) {
 // a cell that satisfies whole in at least half of the records.
 func keepingWhole(tables map[rune][]record, minWidth int, whole func(cell string) bool) (found rune, ok bool) {
 	for _, separator := range ",\t;" {
-		width, n := usualWidth(tables[separator]), 0
-		for _, r := range tables[separator] {
-			if len(r.cells) == width && slices.ContainsFunc(r.cells, whole) {
-				n++
-			}
-		}
+		width := usualWidth(tables[separator])
+		n := lists.Count(tables[separator], func(r record) bool { return len(r.cells) == width && slices.ContainsFunc(r.cells, whole) })
 		if width >= minWidth && 2*n >= len(tables[separator]) {
 			found, ok, minWidth = separator, true, width+1
 		}

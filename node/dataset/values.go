@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // values is the source for JSON. Its records are arrays or objects, either in sequence or within an
@@ -150,11 +152,7 @@ func array(text string) (cells []string, problem string) {
 	if err := json.Unmarshal([]byte(text), &list); err != nil {
 		return nil, notJSON(err)
 	}
-	cells = make([]string, len(list))
-	for i, element := range list {
-		cells[i] = scalar(element)
-	}
-	return cells, ""
+	return lists.Map(list, scalar), ""
 }
 
 // object converts a JSON object to cells, with each value in the column of its key.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/view"
@@ -95,13 +96,11 @@ func (t *Tracker) Moves() string {
 }
 
 // without returns the IDs in a that are not in b, which must be sorted.
-func without(a, b []pki.ID) (out []pki.ID) {
-	for _, id := range a {
-		if _, there := slices.BinarySearchFunc(b, id, pki.ID.Compare); !there {
-			out = append(out, id)
-		}
-	}
-	return out
+func without(a, b []pki.ID) []pki.ID {
+	return lists.Filter(a, func(id pki.ID) bool {
+		_, there := slices.BinarySearchFunc(b, id, pki.ID.Compare)
+		return !there
+	})
 }
 
 // eligible reports whether a peer belongs in the query order.

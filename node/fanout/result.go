@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // A Result holds the answers to a query and says whether they are complete.
@@ -47,10 +49,7 @@ func (r Result) gap() string {
 	const maxNamed = 5
 	switch {
 	case len(r.Missed) > 0:
-		names := make([]string, 0, maxNamed+1)
-		for _, m := range r.Missed[:min(len(r.Missed), maxNamed)] {
-			names = append(names, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
-		}
+		names := lists.Map(r.Missed[:min(len(r.Missed), maxNamed)], func(m Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
 		if more := len(r.Missed) - maxNamed; more > 0 {
 			names = append(names, fmt.Sprintf("and %d more", more))
 		}

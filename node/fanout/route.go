@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -173,10 +174,7 @@ func (w *work) fallBack() {
 // rotate returns the order starting at a random pair of latency groups, so that nodes that ask only
 // a few peers still use every group.
 func rotate(peers []Peer, random *rand.Rand) []Peer {
-	places := make([]order.Place[Peer], len(peers))
-	for i, p := range peers {
-		places[i] = order.Place[Peer]{Peer: p, Group: p.Rank}
-	}
+	places := lists.Map(peers, func(p Peer) order.Place[Peer] { return order.Place[Peer]{Peer: p, Group: p.Rank} })
 	out := make([]Peer, 0, len(peers))
 	for _, p := range order.Rotate(places, random) {
 		out = append(out, p.Peer)

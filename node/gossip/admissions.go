@@ -7,6 +7,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -63,10 +65,7 @@ func (m *Machine) EvictionHistory() *allow.History {
 		return nil
 	}
 	if m.admissions.history == nil {
-		var records []pki.Ruling
-		for _, s := range m.rulings.All() {
-			records = append(records, s.Ruling)
-		}
+		records := lists.Map(m.rulings.All(), func(s rulings.Sealed) pki.Ruling { return s.Ruling })
 		m.admissions.history = allow.NewHistory(records)
 		for _, r := range m.admissions.All().Records {
 			if r.Used() {

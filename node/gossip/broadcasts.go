@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -95,12 +96,7 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 	if m.left && from != m.ID() {
 		return false // handlers have stopped, and get these after a restart
 	}
-	var good []broadcasts.Sealed
-	for _, b := range list {
-		if m.checkChain(now, b.Chain) == nil {
-			good = append(good, b)
-		}
-	}
+	good := lists.Filter(list, func(b broadcasts.Sealed) bool { return m.checkChain(now, b.Chain) == nil })
 	news, changed := m.broadcasts.Take(now, good)
 	if len(news) == 0 {
 		m.saves[Broadcasts].dirty = m.saves[Broadcasts].dirty || changed
@@ -109,7 +105,7 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 	m.broadcastsChanged()
 	if from == m.id {
 		m.saveTable(now, Broadcasts, true)
-		m.effects.signed.add(Broadcasts, keys(news, broadcasts.Sealed.Hash))
+		m.effects.signed.add(Broadcasts, lists.Map(news, broadcasts.Sealed.Hash))
 	}
 	if from == m.ID() || m.CaughtUp(now) {
 		m.deliver(now, news)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -54,7 +55,7 @@ type Withheld struct {
 // Add withholds the records that an operation signed, given its effects. The driver must also defer
 // the operation's sends for which [Send.CarriesRecords] is true.
 func (w *Withheld) Add(e Effects) {
-	w.add(Nominations, keys(e.Save.Nominations, nominationKey))
+	w.add(Nominations, lists.Map(e.Save.Nominations, nominationKey))
 	for kind := range NumRecordKinds {
 		w.add(kind, e.signed.keys[kind])
 	}
@@ -88,13 +89,6 @@ func (w *Withheld) alter(h Hashes) Hashes {
 		h[kind] += uint64(len(w.keys[kind]))
 	}
 	return h
-}
-
-func keys[R any](list []R, key func(R) uint64) (out []uint64) {
-	for _, r := range list {
-		out = append(out, key(r))
-	}
-	return out
 }
 
 // omit returns list without the records that have the given keys. It does not modify list, which

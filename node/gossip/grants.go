@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/view"
@@ -89,7 +90,7 @@ func (m *Machine) takeGrants(now time.Time, from pki.ID, list []roles.Signed, wh
 	}
 	m.tableChanged(now, Grants, from)
 	if from == m.id {
-		m.effects.signed.add(Grants, keys(taken, roles.Signed.Hash))
+		m.effects.signed.add(Grants, lists.Map(taken, roles.Signed.Hash))
 	}
 	m.rolesChanged(old)
 	if len(taken) == 0 {

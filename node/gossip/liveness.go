@@ -1,9 +1,11 @@
 package gossip
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -154,10 +156,7 @@ func (m *Machine) timed(now time.Time, c *call) {
 
 // responseTimeout returns how long to wait for a peer's response.
 func (m *Machine) responseTimeout(id pki.ID) time.Duration {
-	slow := m.peerState(id).slow
-	if slow == 0 {
-		slow = unknownRoundTrip
-	}
+	slow := cmp.Or(m.peerState(id).slow, unknownRoundTrip)
 	timeout := ProbeTimeout + 2*slow
 	if len(m.Relays(id)) > 0 {
 		timeout += relayExtraTime
@@ -291,10 +290,7 @@ func (m *Machine) answeredHints(now time.Time, from pki.ID, hints []Hint, named 
 // hinted handles the response to this node's hints.
 func (m *Machine) hinted(now time.Time, c *call, req HintRequest, resp HintResponse) {
 	m.learnAll(now, c.to, resp.Contacts)
-	held := make([]*view.Entry, len(req.Hints))
-	for i, h := range req.Hints {
-		held[i] = m.view.Get(h.ID)
-	}
+	held := lists.Map(req.Hints, func(h Hint) *view.Entry { return m.view.Get(h.ID) })
 	m.applyHeartbeats(now, c.to, true, resp.Beats, held, resp.Contacts)
 	m.answeredHints(now, c.to, resp.Hints, false)
 }

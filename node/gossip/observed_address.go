@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -61,11 +62,8 @@ func (m *Machine) dropObservation() {
 	m.addresses.observed = slices.Delete(m.addresses.observed, least, least+1)
 }
 
-func (m *Machine) observedHosts() (hosts []string) {
-	for _, o := range m.addresses.observed {
-		hosts = append(hosts, o.host)
-	}
-	return hosts
+func (m *Machine) observedHosts() []string {
+	return lists.Map(m.addresses.observed, func(o observation) string { return o.host })
 }
 
 // verifyObserved asks peers to dial this node. It tests the advertised addresses if no peer calls,

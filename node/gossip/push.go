@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -106,10 +107,7 @@ func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
 // pushTo draws fanOut active peers. It prefers those with an open connection, because handshakes
 // are the main cost when a whole network starts at once.
 func (m *Machine) pushTo(now time.Time) []pki.ID {
-	drawn := make([]pki.ID, 0, len(m.active.ids))
-	for _, k := range m.cfg.Random.Perm(len(m.active.ids)) {
-		drawn = append(drawn, m.active.ids[k])
-	}
+	drawn := lists.Map(m.cfg.Random.Perm(len(m.active.ids)), func(k int) pki.ID { return m.active.ids[k] })
 	slices.SortStableFunc(drawn, func(a, b pki.ID) int { return coldness(m.peerState(a)) - coldness(m.peerState(b)) })
 	drawn = drawn[:min(fanOut, len(drawn))]
 	if m.detector.Busy(now) && len(drawn) > 0 && m.peerState(drawn[0]).warm {

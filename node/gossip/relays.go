@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -100,11 +101,8 @@ func (r *relays) working() []*relayLink {
 
 // WantedRelays returns the relays to which the driver should keep a stream open. Effects.Relays
 // reports a change.
-func (m *Machine) WantedRelays() (wanted []*view.Contact) {
-	for _, l := range m.relays.links {
-		wanted = append(wanted, l.record)
-	}
-	return wanted
+func (m *Machine) WantedRelays() []*view.Contact {
+	return lists.Map(m.relays.links, func(l *relayLink) *view.Contact { return l.record })
 }
 
 // RelayUp records that a relay has accepted this node, or that the state of its stream has changed.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/view"
@@ -92,15 +93,10 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	m.rulingsChanged()
 	m.tableChanged(now, Rulings, from)
 	if from == m.id {
-		m.effects.signed.add(Rulings, keys(taken, rulings.Sealed.Hash))
+		m.effects.signed.add(Rulings, lists.Map(taken, rulings.Sealed.Hash))
 	}
-	var batch Records
-	for _, r := range records.Batch(taken) {
-		if m.rulings.Spreads(now, r.Sealer) {
-			batch.Rulings = append(batch.Rulings, r)
-		}
-	}
-	m.spreadRecords(now, Rulings, from, batch)
+	batch := lists.Filter(records.Batch(taken), func(r rulings.Sealed) bool { return m.rulings.Spreads(now, r.Sealer) })
+	m.spreadRecords(now, Rulings, from, Records{Rulings: batch})
 	m.reportDiscarded(own)
 	m.enforceRulings(now)
 	return len(taken)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -57,21 +58,13 @@ func (m *Machine) peerSeeds(most int) (out []string) {
 
 // Seeds updates and returns the seeds: those that peers advertise now, then older ones that fit.
 func (m *Machine) Seeds() []Seed {
-	var now []Seed
-	for _, a := range m.peerSeeds(view.MaxServices) {
-		now = append(now, Seed{Address: a})
-	}
-	m.seeds.add(now)
+	m.seeds.add(lists.Map(m.peerSeeds(view.MaxServices), func(a string) Seed { return Seed{Address: a} }))
 	return m.seeds.list
 }
 
 // Remember adds a token's registration addresses to the seeds, ahead of those of older tokens.
 func (m *Machine) Remember(addresses []string) {
-	var list []Seed
-	for _, a := range addresses {
-		list = append(list, Seed{Address: a, Register: true})
-	}
-	m.seeds.add(list)
+	m.seeds.add(lists.Map(addresses, func(a string) Seed { return Seed{Address: a, Register: true} }))
 }
 
 // add prepends seeds, and drops the oldest of each kind beyond its limit.

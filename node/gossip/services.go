@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -72,11 +73,8 @@ func (s *services) add(e Service) bool {
 }
 
 // addresses returns the seed addresses for this node's member record.
-func (s *services) addresses() (out []string) {
-	for _, e := range s.entries {
-		out = append(out, e.Address)
-	}
-	return out
+func (s *services) addresses() []string {
+	return lists.Map(s.entries, func(e Service) string { return e.Address })
 }
 
 // added returns the addresses that an operator added, which are saved.
@@ -118,13 +116,8 @@ func (m *Machine) seedDial(now time.Time, address string) Visit {
 	return Visit{Address: address, Request: m.Greeting(now), Timeout: CallTimeout}
 }
 
-func (m *Machine) alivePeers() (n int) {
-	for _, e := range m.view.Entries() {
-		if e.State == view.Alive && e.Mode == pki.Server {
-			n++
-		}
-	}
-	return n
+func (m *Machine) alivePeers() int {
+	return lists.Count(m.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && e.Mode == pki.Server })
 }
 
 // recordSeedDial stores the result of a seed dial.

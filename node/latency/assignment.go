@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // An assignment gives the group number of each peer in a list that is sorted by distance.
@@ -35,10 +37,7 @@ func FloorOf(peers []Peer) float64 {
 
 // assign returns the best partition of peers.
 func (r *Scratch) assign(peers []Peer, floor float64) assignment {
-	logs := make([]float64, len(peers))
-	for i, p := range peers {
-		logs[i] = p.log()
-	}
+	logs := lists.Map(peers, Peer.log)
 	a := make(assignment, 0, len(peers))
 	for group, end := range r.partition(logs, floor) {
 		for len(a) < end {
@@ -120,11 +119,7 @@ func (a assignment) numbered(peers []Peer) assignment {
 	for n, group := range held {
 		number[group] = n
 	}
-	out := make(assignment, len(a))
-	for i, group := range a {
-		out[i] = number[group]
-	}
-	return out
+	return lists.Map(a, func(group int) int { return number[group] })
 }
 
 // uncertainties returns the mean standard error of the distances in each group.

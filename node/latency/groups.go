@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -50,10 +51,7 @@ func (p Peer) logOf(d time.Duration) float64 {
 // at most MaxWaiting. If delays take milliseconds, distances of a few milliseconds thus compare as
 // equal, but remain distinct from distances of hundreds.
 func WaitingOf(peers []Peer) time.Duration {
-	var spreads []time.Duration
-	for _, p := range peers[:min(len(peers), 3)] {
-		spreads = append(spreads, p.Spread)
-	}
+	spreads := lists.Map(peers[:min(len(peers), 3)], func(p Peer) time.Duration { return p.Spread })
 	if len(spreads) == 0 {
 		return 0
 	}

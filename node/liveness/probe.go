@@ -3,6 +3,7 @@ package liveness
 import (
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -78,11 +79,7 @@ func (j *Detector) sendControl(now time.Time, except pki.ID) {
 		}
 	}
 	if len(known) == 0 {
-		for _, e := range j.cfg.View.Entries() {
-			if fits(e) {
-				known = append(known, e)
-			}
-		}
+		known = lists.Filter(j.cfg.View.Entries(), fits)
 	}
 	if len(known) == 0 {
 		return

@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // startTimeout limits the start of one network, and allows for a machine busy with other tests.
@@ -135,11 +136,6 @@ func awaitPeers(ctx context.Context, n *node.Node, want int) error {
 
 func hasAlivePeers(ctx context.Context, n *node.Node, want int) (bool, error) {
 	peers, err := n.Peers(ctx)
-	alive := 0
-	for _, p := range peers {
-		if p.State == node.StateAlive {
-			alive++
-		}
-	}
+	alive := lists.Count(peers, func(p node.Peer) bool { return p.State == node.StateAlive })
 	return alive == want, err
 }

@@ -3,6 +3,8 @@ package sim
 import (
 	"math"
 	"slices"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // act applies one action of the plan.
@@ -60,12 +62,7 @@ func (w *world) each(nodes []*node, f func(*node)) {
 
 // choose applies a selection to the nodes that qualify, and returns the result in start order.
 func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
-	var all []*node
-	for _, n := range w.nodes {
-		if qualifies(n) && (s.Region < 0 || s.All || n.region == s.Region) {
-			all = append(all, n)
-		}
-	}
+	all := lists.Filter(w.nodes, func(n *node) bool { return qualifies(n) && (s.Region < 0 || s.All || n.region == s.Region) })
 	count := len(all)
 	switch {
 	case s.Share > 0:

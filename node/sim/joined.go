@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 )
 
@@ -20,12 +21,7 @@ const (
 // acquaint gives each running node a random view and some active peers. It uses the real messages,
 // but bypasses the network model.
 func (w *world) acquaint() {
-	others := make([]*node, 0, len(w.nodes))
-	for _, n := range w.nodes {
-		if n.up() {
-			others = append(others, n)
-		}
-	}
+	others := lists.Filter(w.nodes, (*node).up)
 	for _, n := range append([]*node(nil), others...) {
 		n.learns(w.some(others, heldAtFirst))
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -35,14 +36,7 @@ type Overlay struct {
 type graph [][]int32
 
 func (w *world) overlay() Overlay {
-	var up []*node
-	place := map[pki.ID]int32{}
-	for _, n := range w.nodes {
-		if n.up() {
-			place[n.id] = int32(len(up)) //nolint:gosec // at most MaxNodes
-			up = append(up, n)
-		}
-	}
+	up, place := w.upNodes()
 	o := Overlay{AtS: time.Duration(w.now).Seconds(), Nodes: len(up)}
 	if len(up) == 0 {
 		return o
@@ -176,4 +170,13 @@ func (g graph) flood(origin int) (reached, hops, deepest int) {
 		}
 	}
 	return len(order), hops, deepest
+}
+
+// upNodes returns the nodes that are up, and the index of each among them.
+func (w *world) upNodes() (up []*node, place map[pki.ID]int32) {
+	up, place = lists.Filter(w.nodes, (*node).up), map[pki.ID]int32{}
+	for i, n := range up {
+		place[n.id] = int32(i)
+	}
+	return up, place
 }

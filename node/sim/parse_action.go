@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // action parses the rest of an "at" line.
@@ -13,7 +15,7 @@ func (p *parser) action() {
 	if n := len(p.plan.Actions); n > 0 && a.At < p.plan.Actions[n-1].At {
 		p.fail(when[0], "actions must be in chronological order: %s is listed after %s", when[0].text, p.plan.Actions[n-1].At)
 	}
-	a.Text = joined(p.line)
+	a.Text = strings.Join(lists.Map(p.line, func(w word) string { return w.text }), " ")
 	verb := p.take("an action")
 	a.Verb = verb.text
 	read := p.verbs(&a)[verb.text]
@@ -22,14 +24,6 @@ func (p *parser) action() {
 	}
 	read()
 	p.plan.Actions = append(p.plan.Actions, a)
-}
-
-func joined(words []word) string {
-	texts := make([]string, len(words))
-	for i, w := range words {
-		texts[i] = w.text
-	}
-	return strings.Join(texts, " ")
 }
 
 // verbs maps each action to the parser of its arguments.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
-	"github.com/g2g-net/g2g/pki"
 )
 
 const (
@@ -40,17 +40,10 @@ func (s *settling) begins(now int64, what string) {
 // each working node lists exactly the working nodes, as far as its view allows, and the active
 // links connect all nodes.
 func (w *world) unconverged() string {
-	up := 0
-	for _, n := range w.nodes {
-		if n.working() {
-			up++
-		}
-	}
-	for _, n := range w.nodes {
-		if n.working() {
-			if what := n.viewProblem(up); what != "" {
-				return what
-			}
+	working := lists.Filter(w.nodes, (*node).working)
+	for _, n := range working {
+		if what := n.viewProblem(len(working)); what != "" {
+			return what
 		}
 	}
 	if components := w.activeComponents(); components > 1 {
@@ -85,14 +78,7 @@ func (n *node) viewProblem(up int) string {
 }
 
 func (w *world) activeComponents() int {
-	var up []*node
-	place := map[pki.ID]int32{}
-	for _, n := range w.nodes {
-		if n.up() {
-			place[n.id] = int32(len(up)) //nolint:gosec // at most MaxNodes
-			up = append(up, n)
-		}
-	}
+	up, place := w.upNodes()
 	g := make(graph, len(up))
 	for i, n := range up {
 		for _, id := range n.machine.ActivePeers() {

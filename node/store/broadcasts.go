@@ -5,6 +5,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -14,12 +15,7 @@ import (
 var broadcastsFile = tableFile{
 	recordFormat: recordFormat{name: BroadcastsFile, header: "g2g broadcasts 1\n", maxRecords: broadcasts.Max, maxBytes: 8 << 20},
 	kind:         gossip.Broadcasts, what: "broadcasts",
-	encode: func(t gossip.Tables) (records [][]byte) {
-		for _, s := range t.Broadcasts {
-			records = append(records, wire.EncodeBroadcast(s))
-		}
-		return records
-	},
+	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Broadcasts, wire.EncodeBroadcast) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
 		s, err := gate.ParseBroadcast(record)
 		if err == nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/revocations"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
@@ -38,12 +39,7 @@ var tableFiles = []tableFile{rulingsFile, revocationsFile, grantsFile}
 var rulingsFile = tableFile{
 	recordFormat: recordFormat{name: RulingsFile, header: "g2g rulings 1\n", maxRecords: rulings.Max, maxBytes: 2 * rulings.MaxBytes},
 	kind:         gossip.Rulings, what: "revocation records",
-	encode: func(t gossip.Tables) (records [][]byte) {
-		for _, s := range t.Rulings {
-			records = append(records, wire.EncodeRuling(s))
-		}
-		return records
-	},
+	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Rulings, wire.EncodeRuling) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
 		s, err := gate.ParseRuling(record)
 		if err == nil {
@@ -95,12 +91,7 @@ var revocationsFile = tableFile{
 var grantsFile = tableFile{
 	recordFormat: recordFormat{name: GrantsFile, header: "g2g grants 1\n", maxRecords: roles.Max + roles.MaxDropped, maxBytes: 64 << 20},
 	kind:         gossip.Grants, what: "grants",
-	encode: func(t gossip.Tables) (records [][]byte) {
-		for _, s := range t.Grants {
-			records = append(records, wire.EncodeGrant(s))
-		}
-		return records
-	},
+	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Grants, wire.EncodeGrant) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
 		s, err := gate.ParseGrant(record)
 		if err == nil {

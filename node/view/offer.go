@@ -1,5 +1,7 @@
 package view
 
+import "github.com/g2g-net/g2g/node/internal/lists"
+
 // An Offer describes a service that a member provides.
 type Offer struct {
 	Name  string
@@ -35,9 +37,5 @@ func (c *Contact) AllOffers() []Offer {
 	if len(c.Offers) > 0 {
 		return c.Offers
 	}
-	var offers []Offer
-	for _, name := range c.Serves {
-		offers = append(offers, Offer{Name: name})
-	}
-	return offers
+	return lists.Map(c.Serves, func(name string) Offer { return Offer{Name: name} })
 }

@@ -3,6 +3,7 @@ package view
 import (
 	"slices"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -64,12 +65,7 @@ func (v *View) dropOldestTombstone(q *[]pki.ID) {
 
 // trimFallen drops the entries that fell first until at most MaxFallen remain.
 func (v *View) trimFallen() {
-	var fallen []*Entry
-	for _, e := range v.entries {
-		if e.State.Fallen() {
-			fallen = append(fallen, e)
-		}
-	}
+	fallen := lists.Filter(v.entries, func(e *Entry) bool { return e.State.Fallen() })
 	if len(fallen) <= MaxFallen {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -38,7 +39,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PushRequest:
 		pb := pushRequestWith(m.Records)
 		pb.Contacts, pb.Beats, pb.Reached, pb.Parted = envelopes(m.Contacts), heartbeatBytes(m.Beats), m.Reached, m.Parted
-		pb.Absences = encodeAll(m.Absences, absenceMessage)
+		pb.Absences = lists.Map(m.Absences, absenceMessage)
 		return pb
 	case gossip.PushResponse:
 		return &gossippb.PushResponse{}
@@ -74,5 +75,5 @@ func Encode(m gossip.Message) proto.Message {
 }
 
 func envelopes(records []*view.Contact) []*gossippb.Envelope {
-	return encodeAll(records, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
+	return lists.Map(records, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/revocations"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
@@ -49,8 +50,8 @@ func exchangeResponseWith(h gossip.Hashes) *gossippb.ExchangeResponse {
 
 func pushRequestWith(r gossip.Records) *gossippb.PushRequest {
 	return &gossippb.PushRequest{
-		Rulings: encodeAll(r.Rulings, rulingMessage), Revocations: envelopes(r.Revocations),
-		Broadcasts: encodeAll(r.Broadcasts, broadcastMessage), Grants: encodeAll(r.Grants, grantMessage),
+		Rulings: lists.Map(r.Rulings, rulingMessage), Revocations: envelopes(r.Revocations),
+		Broadcasts: lists.Map(r.Broadcasts, broadcastMessage), Grants: lists.Map(r.Grants, grantMessage),
 	}
 }
 
@@ -72,7 +73,7 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 	held := hashBytes(m.Held)
 	switch m.Kind {
 	case gossip.Nominations:
-		return &gossippb.NominationsRequest{Versions: encodeAll(m.Versions, versionMessage)}
+		return &gossippb.NominationsRequest{Versions: lists.Map(m.Versions, versionMessage)}
 	case gossip.Rulings:
 		return &gossippb.RulingsRequest{Held: held}
 	case gossip.Revocations:
@@ -80,7 +81,7 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 	case gossip.Grants:
 		return &gossippb.GrantsRequest{Held: held}
 	case gossip.Broadcasts:
-		return &gossippb.BroadcastsRequest{Held: held, Told: encodeAll(m.Offered.Broadcasts, broadcastMessage)}
+		return &gossippb.BroadcastsRequest{Held: held, Told: lists.Map(m.Offered.Broadcasts, broadcastMessage)}
 	}
 	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
 }
@@ -88,15 +89,15 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 func encodePullResponse(m gossip.PullResponse) proto.Message {
 	switch m.Kind {
 	case gossip.Nominations:
-		return &gossippb.NominationsResponse{Nominations: encodeAll(m.Nominations, nominationMessage)}
+		return &gossippb.NominationsResponse{Nominations: lists.Map(m.Nominations, nominationMessage)}
 	case gossip.Rulings:
-		return &gossippb.RulingsResponse{Rulings: encodeAll(m.Rulings, rulingMessage)}
+		return &gossippb.RulingsResponse{Rulings: lists.Map(m.Rulings, rulingMessage)}
 	case gossip.Revocations:
 		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations)}
 	case gossip.Grants:
-		return &gossippb.GrantsResponse{Grants: encodeAll(m.Grants, grantMessage), More: m.More}
+		return &gossippb.GrantsResponse{Grants: lists.Map(m.Grants, grantMessage), More: m.More}
 	case gossip.Broadcasts:
-		return &gossippb.BroadcastsResponse{Broadcasts: encodeAll(m.Broadcasts, broadcastMessage)}
+		return &gossippb.BroadcastsResponse{Broadcasts: lists.Map(m.Broadcasts, broadcastMessage)}
 	}
 	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
 }
@@ -160,14 +161,6 @@ func parseAll[P proto.Message, V any](list []P, limit int, what string, parse fu
 		out = append(out, v)
 	}
 	return out, nil
-}
-
-func encodeAll[V any, P proto.Message](list []V, encode func(V) P) []P {
-	out := make([]P, len(list))
-	for i, v := range list {
-		out[i] = encode(v)
-	}
-	return out
 }
 
 func hashBytes(hashes []uint64) []byte {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -47,11 +48,8 @@ func (n *Network) unknownPins(pins []pki.ChainPin) []pki.ChainPin {
 	return pins
 }
 
-func pinsOf(links []*link) (pins []pki.ChainPin) {
-	for _, l := range links {
-		pins = append(pins, l.Chain.Pin())
-	}
-	return pins
+func pinsOf(links []*link) []pki.ChainPin {
+	return lists.Map(links, func(l *link) pki.ChainPin { return l.Chain.Pin() })
 }
 
 func (n *Network) isStanding(r pki.Ruling) bool {

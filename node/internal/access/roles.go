@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -217,11 +218,8 @@ func (p *planner) addGrant(g pki.Grant) {
 }
 
 // Unsigned returns the grants to sign.
-func (p Plan) Unsigned() (list []pki.Grant) {
-	for _, g := range p.Grants {
-		list = append(list, g.Grant)
-	}
-	return list
+func (p Plan) Unsigned() []pki.Grant {
+	return lists.Map(p.Grants, func(g Grant) pki.Grant { return g.Grant })
 }
 
 func (p *planner) checkGrants() (err error) {

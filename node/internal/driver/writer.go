@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -66,13 +67,8 @@ func (w *writer) next() *batch {
 }
 
 // pending returns the batches that are not saved yet, oldest first.
-func (w *writer) pending() (list []*batch) {
-	for _, b := range [...]*batch{w.writing, w.queued} {
-		if b != nil {
-			list = append(list, b)
-		}
-	}
-	return list
+func (w *writer) pending() []*batch {
+	return lists.Filter([]*batch{w.writing, w.queued}, func(b *batch) bool { return b != nil })
 }
 
 // last returns the newest batch that is not saved yet, or nil.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -115,10 +116,7 @@ func gap(s *overlay.Snapshot, result fanout.Result) string {
 	default:
 		return "some members run an older version of g2g"
 	}
-	var names []string
-	for _, m := range result.Missed {
-		names = append(names, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
-	}
+	names := lists.Map(result.Missed, func(m fanout.Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
 	return nameSome(names) + " did not answer"
 }
 

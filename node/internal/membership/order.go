@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -58,10 +59,9 @@ func onlyServing(places []gossip.Place, service string) (out []gossip.Place) {
 	if err != nil {
 		return nil
 	}
-	all := make([]order.Place[gossip.Place], len(places))
-	for i, p := range places {
-		all[i] = order.Place[gossip.Place]{Peer: p, Group: p.Rank}
-	}
+	all := lists.Map(places, func(p gossip.Place) order.Place[gossip.Place] {
+		return order.Place[gossip.Place]{Peer: p, Group: p.Rank}
+	})
 	serves := func(p gossip.Place) bool {
 		_, ok := slices.BinarySearch(p.Serves, want.Service)
 		return ok && pki.HasTags(p.Tags, want.Tags)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -70,9 +71,9 @@ func (q *Queries) find(ctx context.Context, text string) (Peer, error) {
 // peers share is ambiguous.
 func pick(peers []Peer, text string) (Peer, error) {
 	for _, found := range [][]Peer{
-		matching(peers, func(p Peer) bool { return p.ID.String() == text }),
-		holders(matching(peers, func(p Peer) bool { return p.Name == text })),
-		matching(peers, func(p Peer) bool { return p.ID.HasPrefix(text) }),
+		lists.Filter(peers, func(p Peer) bool { return p.ID.String() == text }),
+		holders(lists.Filter(peers, func(p Peer) bool { return p.Name == text })),
+		lists.Filter(peers, func(p Peer) bool { return p.ID.HasPrefix(text) }),
 	} {
 		switch len(found) {
 		case 0:
@@ -85,29 +86,17 @@ func pick(peers []Peer, text string) (Peer, error) {
 	return Peer{}, nodeerr.ErrNoPeer
 }
 
-func matching(peers []Peer, fits func(Peer) bool) (found []Peer) {
-	for _, p := range peers {
-		if fits(p) {
-			found = append(found, p)
-		}
-	}
-	return found
-}
-
 // holders narrows the peers that share a name to the live ones, or else to the one that made
 // progress last, because a replacement node often has the name of its predecessor.
 func holders(named []Peer) []Peer {
-	if living := matching(named, func(p Peer) bool { return !p.State.Fallen() }); len(living) > 0 || len(named) == 0 {
+	if living := lists.Filter(named, func(p Peer) bool { return !p.State.Fallen() }); len(living) > 0 || len(named) == 0 {
 		return living
 	}
 	return []Peer{slices.MinFunc(named, func(a, b Peer) int { return cmp.Compare(a.Age, b.Age) })}
 }
 
 func list(peers []Peer) string {
-	var texts []string
-	for _, p := range peers[:min(len(peers), maxNamed)] {
-		texts = append(texts, fmt.Sprintf("%s (%s)", p.ID, p.Name))
-	}
+	texts := lists.Map(peers[:min(len(peers), maxNamed)], func(p Peer) string { return fmt.Sprintf("%s (%s)", p.ID, p.Name) })
 	slices.Sort(texts)
 	if more := len(peers) - maxNamed; more > 0 {
 		texts = append(texts, fmt.Sprintf("%d more", more))

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // handovers makes it safe for a program to delete an item in Items.Accepted.
@@ -74,10 +75,7 @@ func (hs *handovers) end(h *handover) {
 // accept calls store once no Accepted call has any of the items. It returns admin.ErrBusy if ctx is done
 // first.
 func (hs *handovers) accept(ctx context.Context, items [][]byte, store func() error) error {
-	hashes := make([]uint64, len(items))
-	for i, item := range items {
-		hashes[i] = maphash.Bytes(hs.seed, item)
-	}
+	hashes := lists.Map(items, func(item []byte) uint64 { return maphash.Bytes(hs.seed, item) })
 	defer hs.setAccepting(nil)
 	for _, done := range hs.setAccepting(hashes) {
 		select {

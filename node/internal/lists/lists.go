@@ -1,0 +1,34 @@
+// Package lists has the operations on slices that the standard library lacks. A result never shares
+// memory with its input, and is nil if it is empty. The package must not know what a slice holds.
+package lists
+
+import "slices"
+
+// Map returns the result of f for each element of list.
+func Map[T, R any](list []T, f func(T) R) []R {
+	out := slices.Grow([]R(nil), len(list))
+	for _, v := range list {
+		out = append(out, f(v))
+	}
+	return out
+}
+
+// Filter returns the elements of list for which keep is true.
+func Filter[T any](list []T, keep func(T) bool) (kept []T) {
+	for _, v := range list {
+		if keep(v) {
+			kept = append(kept, v)
+		}
+	}
+	return kept
+}
+
+// Count returns the number of elements of list for which match is true.
+func Count[T any](list []T, match func(T) bool) (n int) {
+	for _, v := range list {
+		if match(v) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,31 @@
+package lists
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+)
+
+func odd(n int) bool { return n%2 == 1 }
+
+func TestOperationsKeepTheOrderAndTheInput(t *testing.T) {
+	list := []int{3, 2, 1}
+	if got := Map(list, strconv.Itoa); !slices.Equal(got, []string{"3", "2", "1"}) {
+		t.Errorf("Map returned %q", got)
+	}
+	if got := Filter(list, odd); !slices.Equal(got, []int{3, 1}) {
+		t.Errorf("Filter returned %v", got)
+	}
+	if got := Count(list, odd); got != 2 {
+		t.Errorf("Count returned %d", got)
+	}
+	if !slices.Equal(list, []int{3, 2, 1}) {
+		t.Errorf("the input changed to %v", list)
+	}
+}
+
+func TestEmptyResultsAreNil(t *testing.T) {
+	if Map([]int{}, strconv.Itoa) != nil || Filter([]int{2}, odd) != nil {
+		t.Error("an empty result is not nil")
+	}
+}
