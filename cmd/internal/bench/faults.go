@@ -29,11 +29,8 @@ func faults() []fault {
 	}
 }
 
-func faultNames() (names []string) {
-	for _, f := range faults() {
-		names = append(names, f.name)
-	}
-	return names
+func faultNames() []string {
+	return cli.Map(faults(), func(f fault) string { return f.name })
 }
 
 // inject runs all rounds of one kind of fault.

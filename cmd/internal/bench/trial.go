@@ -182,15 +182,10 @@ func (t *trial) settle(ctx context.Context) error {
 }
 
 // since returns the changes at or after the given time.
-func (t *trial) since(at time.Time) (out []stateChange) {
+func (t *trial) since(at time.Time) []stateChange {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, n := range t.heard {
-		if !n.at.Before(at) {
-			out = append(out, n)
-		}
-	}
-	return out
+	return api.Matching(t.heard, func(n stateChange) bool { return !n.at.Before(at) })
 }
 
 func (t *trial) mark(nodes []int, down bool) {

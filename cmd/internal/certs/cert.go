@@ -44,10 +44,7 @@ with each certificate rotation.`,
 		if err != nil {
 			return err
 		}
-		var certs []api.CertView
-		for _, cert := range api.CertsOf(p) {
-			certs = append(certs, cert.CertView)
-		}
+		certs := cli.Map(api.CertsOf(p), func(cert api.ChainView) api.CertView { return cert.CertView })
 		return certListing(p.Taken).Write(a.Out, f.Value, certs)
 	}
 	return c

@@ -67,12 +67,7 @@ func reportDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, n
 			return err
 		}
 	}
-	unknown := 0
-	for _, c := range certs {
-		if c.NotAfter == nil {
-			unknown++
-		}
-	}
+	unknown := len(api.Matching(certs, func(c api.ChainView) bool { return c.NotAfter == nil }))
 	if len(due) == 0 {
 		a.Note("checked %s, none expiring soon%s", cli.Count(len(certs)-unknown, "certificate"), unseen(unknown))
 		return nil

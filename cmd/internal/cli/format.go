@@ -107,3 +107,11 @@ func Fractional(ms float64) string {
 	}
 	return text + "ms"
 }
+
+// Map returns the result of f for each element of list.
+func Map[T, R any](list []T, f func(T) R) (out []R) {
+	for _, v := range list {
+		out = append(out, f(v))
+	}
+	return out
+}

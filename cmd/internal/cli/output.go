@@ -81,16 +81,9 @@ func (l Listing[T]) Write(w io.Writer, f string, rows []T) error {
 	case AsLines:
 		return WriteLines(w, rows)
 	case AsName:
-		names := make([][]string, len(rows))
-		for i, row := range rows {
-			names[i] = []string{l.Name(row)}
-		}
-		return Table(w, nil, names)
+		return Table(w, nil, Map(rows, func(row T) []string { return []string{l.Name(row)} }))
 	}
-	header := make([]string, len(l.Columns))
-	for i, c := range l.Columns {
-		header[i] = c.Title
-	}
+	header := Map(l.Columns, func(c Column[T]) string { return c.Title })
 	return Table(w, header, l.Cells(rows))
 }
 
@@ -122,11 +115,7 @@ func WriteObject(w io.Writer, f string, object any, name string, fields []Field)
 	if len(fields) == 0 {
 		return nil
 	}
-	rows := make([][]string, len(fields))
-	for i, one := range fields {
-		rows[i] = []string{one.Label, one.Value}
-	}
-	return Table(w, nil, rows)
+	return Table(w, nil, Map(fields, func(one Field) []string { return []string{one.Label, one.Value} }))
 }
 
 // WriteJSON prints value as indented JSON.

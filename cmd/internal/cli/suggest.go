@@ -31,11 +31,7 @@ func Nearest(typed string, words []string) []string {
 		}
 	}
 	slices.SortStableFunc(found, func(a, b near) int { return a.edits - b.edits })
-	best := make([]string, 0, 3)
-	for _, f := range found[:min(len(found), 3)] {
-		best = append(best, f.word)
-	}
-	return best
+	return Map(found[:min(len(found), 3)], func(f near) string { return f.word })
 }
 
 // DidYouMean returns a hint that suggests the words.
@@ -92,11 +88,7 @@ func FlagError(c *cobra.Command, err error) error {
 
 // WithPrefix returns the words with prefix prepended to each.
 func WithPrefix(prefix string, words []string) []string {
-	all := make([]string, len(words))
-	for i, word := range words {
-		all[i] = prefix + word
-	}
-	return all
+	return Map(words, func(word string) string { return prefix + word })
 }
 
 // Group makes c a command that holds subcommands. Without one, c runs its list subcommand, or
@@ -112,10 +104,7 @@ func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 		if list >= 0 {
 			return nil
 		}
-		names := make([]string, len(subs))
-		for i, sub := range subs {
-			names[i] = sub.Name()
-		}
+		names := Map(subs, (*cobra.Command).Name)
 		return WrongUsage("a subcommand is required: "+strings.Join(names, ", "), "see "+c.CommandPath()+" --help")
 	}
 	if list < 0 {
@@ -144,11 +133,7 @@ func ExactArgs(required int, names ...string) cobra.PositionalArgs {
 
 // WithSuffix returns the words with suffix appended to each.
 func WithSuffix(words []string, suffix string) []string {
-	all := make([]string, len(words))
-	for i, word := range words {
-		all[i] = word + suffix
-	}
-	return all
+	return Map(words, func(word string) string { return word + suffix })
 }
 
 // FirstArg returns the first argument, or "" if there is none.

@@ -117,11 +117,7 @@ func (t *Terminal) paint(color, text string) string {
 // sanitize escapes control characters, because the text can come from other nodes. It keeps line
 // breaks, and indents the lines after the first.
 func sanitize(text string) string {
-	lines := strings.Split(text, "\n")
-	for i, line := range lines {
-		lines[i] = Printable(line)
-	}
-	return strings.Join(lines, "\n  ")
+	return strings.Join(Map(strings.Split(text, "\n"), Printable), "\n  ")
 }
 
 // Printable escapes the characters that are not printable, including line breaks.

@@ -203,14 +203,13 @@ func printSamples(a *cli.App, f string, samples [][]float32) error {
 	}
 	var b strings.Builder
 	for _, sample := range samples {
-		for i, x := range sample {
-			if i > 0 {
-				b.WriteByte(',')
-			}
-			b.WriteString(strconv.FormatFloat(float64(x), 'g', -1, 32))
-		}
-		b.WriteByte('\n')
+		b.WriteString(strings.Join(formatValues(sample, -1), ",") + "\n")
 	}
 	_, err := io.WriteString(a.Out, b.String())
 	return err
+}
+
+// formatValues formats numbers with that many significant digits, or exactly if digits is -1.
+func formatValues(values []float32, digits int) []string {
+	return cli.Map(values, func(x float32) string { return strconv.FormatFloat(float64(x), 'g', digits, 32) })
 }

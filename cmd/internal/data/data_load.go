@@ -193,9 +193,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 		return errors.Join(readFailure(err, report, o.Dimension), load.Abort())
 	}
 	result := loadResultView{DryRun: o.dryRun, Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
-	for _, c := range report.Columns {
-		result.Columns = append(result.Columns, columnView(c))
-	}
+	result.Columns = cli.Map(report.Columns, func(c dataset.Column) columnView { return columnView(c) })
 	changesDimension := before.Count > 0 && before.Dimension != report.Dimension
 	if changesDimension {
 		result.Warnings = append(result.Warnings, dimensionWarning(before, report.Dimension))
@@ -320,7 +318,7 @@ func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
 }
 
 func printDryRun(a *cli.App, r loadResultView, report dataset.Report, output string) error {
-	var names, values []string
+	var names []string
 	for _, c := range r.Columns {
 		if c.Name != "" {
 			names = append(names, c.Name)
@@ -330,16 +328,13 @@ func printDryRun(a *cli.App, r loadResultView, report dataset.Report, output str
 	if len(names) > 0 {
 		columns += " (" + abbreviate(names) + ")"
 	}
-	for _, x := range r.FirstSample {
-		values = append(values, strconv.FormatFloat(float64(x), 'g', -1, 32))
-	}
 	a.Note("dry run, so nothing was changed")
 	return cli.WriteObject(a.Out, output, r, "", []cli.Field{
 		{Label: "format", Value: r.Format},
 		{Label: "columns", Value: columns},
 		{Label: "skipped", Value: strings.Join(r.LeftOut, ", ")},
 		{Label: "dimension", Value: strconv.Itoa(r.Dimension)},
-		{Label: "first sample", Value: abbreviate(values)},
+		{Label: "first sample", Value: abbreviate(formatValues(r.FirstSample, -1))},
 		{Label: "would add", Value: strconv.Itoa(r.Added)},
 		{Label: "already present", Value: strconv.Itoa(r.Duplicates)},
 		{Label: "would remove", Value: strconv.Itoa(r.Removed)},

@@ -12,6 +12,7 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -102,13 +103,7 @@ func signatureFields(s api.ShownSignature) []cli.Field {
 
 // firstNumbers formats the first few numbers.
 func firstNumbers(numbers []float32) string {
-	text := ""
-	for i, x := range numbers[:min(len(numbers), 4)] {
-		if i > 0 {
-			text += " "
-		}
-		text += strconv.FormatFloat(float64(x), 'g', 4, 32)
-	}
+	text := strings.Join(formatValues(numbers[:min(len(numbers), 4)], 4), " ")
 	if len(numbers) > 4 {
 		text += " ..."
 	}

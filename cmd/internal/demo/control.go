@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -101,12 +102,10 @@ func controlSocket(a *cli.App) (string, error) {
 	} else {
 		candidates, _ = filepath.Glob(filepath.Join(os.TempDir(), "g2g-demo-*", demoSocket)) // the pattern is valid
 	}
-	var found []string
-	for _, path := range candidates {
-		if _, err := os.Lstat(path); err == nil {
-			found = append(found, path)
-		}
-	}
+	found := slices.DeleteFunc(candidates, func(path string) bool {
+		_, err := os.Lstat(path)
+		return err != nil
+	})
 	switch {
 	case len(found) == 0:
 		return "", &cli.Failure{

@@ -55,9 +55,5 @@ func (d *demo) regionOf(name string) string {
 
 // demoKeys returns one help line for each key that acts on a single node.
 func demoKeys() string {
-	lines := make([]string, len(demoActs))
-	for i, act := range demoActs {
-		lines[i] = "  " + act.key + "  " + act.short
-	}
-	return strings.Join(lines, "\n")
+	return strings.Join(cli.Map(demoActs, func(act demoAct) string { return "  " + act.key + "  " + act.short }), "\n")
 }

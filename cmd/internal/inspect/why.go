@@ -385,16 +385,9 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 
 // samplesText formats the RTTs in ascending order, because the estimate is a percentile of them.
 func samplesText(samples []sampleView) string {
-	var rtts []float64
-	for _, s := range samples {
-		rtts = append(rtts, s.RTTMS)
-	}
+	rtts := cli.Map(samples, func(s sampleView) float64 { return s.RTTMS })
 	slices.Sort(rtts)
-	texts := make([]string, len(rtts))
-	for i, rtt := range rtts {
-		texts[i] = cli.Fractional(rtt)
-	}
-	return strings.Join(texts, " ")
+	return strings.Join(cli.Map(rtts, cli.Fractional), " ")
 }
 
 // Explainer implements the part of tui.Console that corresponds to g2g why.

@@ -88,11 +88,7 @@ func nominatorName(n api.NominationView) string {
 }
 
 func nominationUsers(n api.NominationView) string {
-	names := make([]string, len(n.Users))
-	for i, u := range n.Users {
-		names[i] = cmp.Or(u.Name, cli.ShortID(u.ID))
-	}
-	return cli.List(names)
+	return cli.List(cli.Map(n.Users, func(u api.UseView) string { return cmp.Or(u.Name, cli.ShortID(u.ID)) }))
 }
 
 // completeTokens completes the IDs of the tokens that the node knows.

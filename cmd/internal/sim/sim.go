@@ -52,11 +52,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func builtinNames() (names []cobra.Completion) {
-	for _, s := range sim.Builtin() {
-		names = append(names, cobra.CompletionWithDesc(s.Name, s.About))
-	}
-	return names
+func builtinNames() []cobra.Completion {
+	return cli.Map(sim.Builtin(), func(s sim.Scenario) string { return cobra.CompletionWithDesc(s.Name, s.About) })
 }
 
 // builtinHelp lists the built-in scenarios, each with the first sentence of its description.

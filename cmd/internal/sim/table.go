@@ -3,8 +3,10 @@ package sim
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/sim"
 )
 
@@ -66,18 +68,13 @@ func spreadCell(s sim.Spread) string {
 	if s.Cases == 0 {
 		return ""
 	}
-	cell := ""
-	for i, at := range []*float64{s.Median, s.P99, s.Max} {
-		if i > 0 {
-			cell += "/"
-		}
+	times := cli.Map([]*float64{s.Median, s.P99, s.Max}, func(at *float64) string {
 		if at == nil {
-			cell += "-"
-		} else {
-			cell += strconv.FormatFloat(*at, 'f', 1, 64)
+			return "-"
 		}
-	}
-	return cell + " s"
+		return strconv.FormatFloat(*at, 'f', 1, 64)
+	})
+	return strings.Join(times, "/") + " s"
 }
 
 func detectionRows(r *sim.Report) (rows [][]string) {
