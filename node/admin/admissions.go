@@ -38,8 +38,6 @@ func admissionOf(m access.Member) *adminpb.Admission {
 		Roles: m.Roles.Roles.Names(), MayGrant: m.Roles.MayGrant.Names(),
 		RolesAfter: m.RolesAfter.Roles.Names(), MayGrantAfter: m.RolesAfter.MayGrant.Names(),
 	}
-	if !m.Token.IsZero() {
-		pb.TokenId = m.Token.String()
-	}
+	pb.TokenId = textOf(m.Token)
 	return pb
 }

@@ -148,9 +148,7 @@ func (s *service) DataOrigins(_ *adminpb.DataOriginsRequest, stream grpc.ServerS
 	origins, err := s.node.DataOrigins(stream.Context())
 	for i := 0; err == nil && i < len(origins); i++ {
 		pb := &adminpb.DataOrigin{Count: count(origins[i].Count)}
-		if !origins[i].ID.IsZero() {
-			pb.Id = origins[i].ID.String()
-		}
+		pb.Id = textOf(origins[i].ID)
 		err = stream.Send(pb)
 	}
 	return err

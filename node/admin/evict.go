@@ -123,9 +123,7 @@ func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictRe
 	for _, warning := range r.Warnings {
 		out.Warnings = append(out.Warnings, utf8Of(warning))
 	}
-	if !r.Token.IsZero() {
-		out.TokenId = r.Token.String()
-	}
+	out.TokenId = textOf(r.Token)
 	out.Grants = grantsOf(r.Grants)
 	for _, g := range r.Grants {
 		if toSign {

@@ -64,9 +64,7 @@ func nominationOf(n pki.Nomination, known names) *adminpb.Nomination {
 		Uses: n.Uses, Used: n.Used, NotBefore: n.NotBefore, NotAfter: n.NotAfter, RevokedAt: n.RevokedAt, Label: n.Label,
 		MayNominate: n.MayNominate,
 	}
-	if !n.For.IsZero() {
-		out.For = n.For.String()
-	}
+	out.For = textOf(n.For)
 	for _, u := range n.Users {
 		out.Users = append(out.Users, &adminpb.TokenUse{Id: u.Joiner.String(), Name: known[u.Joiner], Time: u.At})
 	}

@@ -64,12 +64,8 @@ func grantsOf(list []access.Grant) (out []*adminpb.Grant) {
 			ByName: g.ByName, Name: g.Name, Roles: g.Roles.Names(), MayGrant: g.MayGrant.Names(), WhyLimited: string(g.Why),
 			TimeMs: int64(g.Version), //nolint:gosec // Unix milliseconds, unless the signer misbehaves
 		}
-		if !g.By.IsZero() {
-			pb.By = g.By.String()
-		}
-		if !g.Token.IsZero() {
-			pb.TokenId = g.Token.String()
-		}
+		pb.By = textOf(g.By)
+		pb.TokenId = textOf(g.Token)
 		out = append(out, pb)
 	}
 	return out

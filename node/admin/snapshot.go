@@ -200,9 +200,7 @@ func chainOf(c pki.Chain) []*adminpb.ChainLink {
 			Subject: a.Subject.ID().String(), Nominator: a.Nominator.ID().String(), Mode: a.Mode.String(),
 			Depth: uint32(a.Depth), IssuedAt: a.IssuedAt, MayNominate: a.MayNominate,
 		}
-		if !a.Token.IsZero() {
-			out[i].TokenId = a.Token.String()
-		}
+		out[i].TokenId = textOf(a.Token)
 	}
 	return out
 }

@@ -103,8 +103,6 @@ func eventOf(e Event) *adminpb.Event {
 		Seq: e.Seq, TimeMs: unixMillis(e.Time), Kind: string(e.Kind), Severity: string(e.Severity), Name: utf8Of(e.Name), Detail: e.Detail,
 		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Roles: e.Roles.Names(),
 	}
-	if !e.Peer.IsZero() {
-		out.Peer = e.Peer.String()
-	}
+	out.Peer = textOf(e.Peer)
 	return out
 }

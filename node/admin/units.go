@@ -25,3 +25,14 @@ func count(n int) uint32 { return uint32(n) } //nolint:gosec // bounded by the v
 // utf8Of replaces invalid UTF-8, which protobuf rejects. Only text that quotes external errors
 // needs it, because names and labels are validated.
 func utf8Of(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+
+// textOf returns an ID as text, or "" for the zero ID.
+func textOf[ID interface {
+	IsZero() bool
+	String() string
+}](id ID) string {
+	if id.IsZero() {
+		return ""
+	}
+	return id.String()
+}

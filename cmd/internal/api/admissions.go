@@ -3,9 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -90,15 +88,12 @@ func (l AdmissionList) ReportGaps(a *cli.App) error {
 func (c *Client) Admissions(ctx context.Context, peer string) (list AdmissionList, err error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	stream, err := c.RPC.Admissions(ctx, &adminpb.AdmissionsRequest{Peer: peer})
-	for err == nil {
-		var part *adminpb.AdmissionsResponse
-		if part, err = stream.Recv(); err == nil {
-			list.Members = append(list.Members, admissionsOf(part.GetMembers())...)
-			list.Gap, list.Incomplete = part.GetGap(), part.GetIncomplete()
-		}
-	}
-	if errors.Is(err, io.EOF) {
+	err = each(ctx, c.RPC.Admissions, &adminpb.AdmissionsRequest{Peer: peer}, func(part *adminpb.AdmissionsResponse) error {
+		list.Members = append(list.Members, admissionsOf(part.GetMembers())...)
+		list.Gap, list.Incomplete = part.GetGap(), part.GetIncomplete()
+		return nil
+	})
+	if err == nil {
 		return list, nil
 	}
 	return AdmissionList{}, err

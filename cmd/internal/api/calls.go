@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
-	"io"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -22,9 +20,7 @@ const (
 
 // Rotate renews the node's certificate. With revoke, all members reject the older ones.
 func (c *Client) Rotate(ctx context.Context, revoke bool) (RotatedView, error) {
-	ctx, cancel := context.WithTimeout(ctx, rotateTime)
-	defer cancel()
-	reply, err := c.RPC.Rotate(ctx, &adminpb.RotateRequest{Revoke: revoke})
+	reply, err := within(ctx, rotateTime, c.RPC.Rotate, &adminpb.RotateRequest{Revoke: revoke})
 	if err != nil {
 		return RotatedView{}, err
 	}
@@ -39,29 +35,12 @@ func (c *Client) Rotate(ctx context.Context, revoke bool) (RotatedView, error) {
 func (c *Client) Ping(ctx context.Context, id string, count uint32, see func(TripView) error) error {
 	ctx, cancel := context.WithTimeout(ctx, pingTime*time.Duration(count+1))
 	defer cancel()
-	stream, err := c.RPC.Ping(ctx, &adminpb.PingRequest{Peer: id, Count: count})
-	if err != nil {
-		return err
-	}
-	for {
-		trip, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if err := see(tripOf(trip)); err != nil {
-			return err
-		}
-	}
+	return each(ctx, c.RPC.Ping, &adminpb.PingRequest{Peer: id, Count: count}, func(trip *adminpb.PingResponse) error { return see(tripOf(trip)) })
 }
 
 // Counters returns the node's counters.
 func (c *Client) Counters(ctx context.Context) ([]CounterView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.Counters(ctx, &adminpb.CountersRequest{})
+	reply, err := within(ctx, CallTimeout, c.RPC.Counters, &adminpb.CountersRequest{})
 	views := make([]CounterView, 0, len(reply.GetCounters()))
 	for _, n := range reply.GetCounters() {
 		views = append(views, CounterView{Name: n.GetName(), Method: n.GetMethod(), Value: n.GetValue()})
@@ -82,9 +61,7 @@ func tripOf(p *adminpb.PingResponse) TripView {
 
 // Broadcast sends a small named message to all members.
 func (c *Client) Broadcast(ctx context.Context, name string, payload []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	_, err := c.RPC.Broadcast(ctx, &adminpb.BroadcastRequest{Name: name, Payload: payload})
+	_, err := within(ctx, CallTimeout, c.RPC.Broadcast, &adminpb.BroadcastRequest{Name: name, Payload: payload})
 	return err
 }
 

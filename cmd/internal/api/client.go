@@ -102,14 +102,38 @@ func TimeoutError(dir string) error {
 	}
 }
 
+// within makes a unary call with a time limit.
+func within[Request, Reply any](
+	ctx context.Context, limit time.Duration, call func(context.Context, Request, ...grpc.CallOption) (Reply, error), request Request,
+) (Reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return call(ctx, request)
+}
+
+// each makes a streaming call, and passes its replies to see until the stream ends or see fails.
+func each[Request, Reply any](
+	ctx context.Context, call func(context.Context, Request, ...grpc.CallOption) (grpc.ServerStreamingClient[Reply], error), request Request,
+	see func(*Reply) error,
+) error {
+	stream, err := call(ctx, request)
+	for err == nil {
+		var reply *Reply
+		if reply, err = stream.Recv(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err == nil {
+			err = see(reply)
+		}
+	}
+	return err
+}
+
 // Close closes the connection to the node.
 func (c *Client) Close() { _ = c.Conn.Close() }
 
 // Picture returns a snapshot of the node's state.
 func (c *Client) Picture(ctx context.Context) (Picture, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	s, err := c.RPC.Show(ctx, &adminpb.ShowRequest{})
+	s, err := within(ctx, CallTimeout, c.RPC.Show, &adminpb.ShowRequest{})
 	if err != nil {
 		return Picture{}, err
 	}

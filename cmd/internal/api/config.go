@@ -32,9 +32,7 @@ type ConfigView struct {
 
 // Config returns the settings that the node is using.
 func (c *Client) Config(ctx context.Context) (ConfigView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.Config(ctx, &adminpb.ConfigRequest{})
+	reply, err := within(ctx, CallTimeout, c.RPC.Config, &adminpb.ConfigRequest{})
 	v := ConfigView{Reloadable: reply.GetReloadable(), Error: reply.GetError()}
 	for _, s := range reply.GetSettings() {
 		v.Settings = append(v.Settings, SettingView{
@@ -64,9 +62,8 @@ type ChangeView struct {
 
 // Reload makes the node reload its configuration.
 func (c *Client) Reload(ctx context.Context) ([]ChangeView, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*CallTimeout) // longer than the node waits for its event loop
-	defer cancel()
-	reply, err := c.RPC.Reload(ctx, &adminpb.ReloadRequest{})
+	// longer than the node waits for its event loop
+	reply, err := within(ctx, 2*CallTimeout, c.RPC.Reload, &adminpb.ReloadRequest{})
 	var changes []ChangeView
 	for _, s := range reply.GetChanged() {
 		changes = append(changes, ChangeView{s.GetKey(), s.GetValue(), s.GetPending(), ChangeApplied, s.GetPendingOrigin()})

@@ -33,9 +33,7 @@ func (c *Client) Forget(ctx context.Context, text string) (ForgottenView, error)
 		return ForgottenView{}, cli.WrongUsage(
 			fmt.Sprintf("%q matches %d dead or left peers (limit %d)", text, len(ids), admin.MaxForget), "forget them by ID")
 	}
-	ctx, cancel := context.WithTimeout(ctx, findTime)
-	defer cancel()
-	reply, err := c.RPC.Forget(ctx, &adminpb.ForgetRequest{Peers: ids})
+	reply, err := within(ctx, findTime, c.RPC.Forget, &adminpb.ForgetRequest{Peers: ids})
 	return ForgottenView{
 		Peers: ids, Forgot: int(reply.GetForgot()), Unlisted: int(reply.GetUnlisted()), Failed: membersOf(reply.GetFailed()),
 		FailedCount: int(reply.GetFailedCount()), Coverage: reply.GetCoverage(), Clients: reply.GetClients(),

@@ -31,9 +31,7 @@ type FoundedView struct {
 
 // Found has the node create a network.
 func (c *Client) Found(ctx context.Context, network string) (FoundedView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	f, err := c.RPC.Found(ctx, &adminpb.FoundRequest{Network: network})
+	f, err := within(ctx, CallTimeout, c.RPC.Found, &adminpb.FoundRequest{Network: network})
 	if err != nil {
 		return FoundedView{}, err
 	}
@@ -61,9 +59,7 @@ type JoinedView struct {
 
 // Join has the node join a network with a token.
 func (c *Client) Join(ctx context.Context, token, at string) (JoinedView, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTime)
-	defer cancel()
-	reply, err := c.RPC.Join(ctx, &adminpb.JoinRequest{Token: token, At: at})
+	reply, err := within(ctx, joinTime, c.RPC.Join, &adminpb.JoinRequest{Token: token, At: at})
 	if err != nil {
 		return JoinedView{}, err
 	}
@@ -81,9 +77,7 @@ func (c *Client) JoinRetry(ctx context.Context) string {
 
 // Leave has the node leave gracefully and stop.
 func (c *Client) Leave(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	_, err := c.RPC.Leave(ctx, &adminpb.LeaveRequest{})
+	_, err := within(ctx, CallTimeout, c.RPC.Leave, &adminpb.LeaveRequest{})
 	return err
 }
 
@@ -111,9 +105,8 @@ type IssuedTokenView struct {
 
 // Nominate issues a token. The node does not store it, so it cannot be shown again.
 func (c *Client) Nominate(ctx context.Context, n Nomination) (IssuedTokenView, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*CallTimeout) // the node may first wait for a relay
-	defer cancel()
-	reply, err := c.RPC.Nominate(ctx, &adminpb.NominateRequest{
+	// the node may first wait for a relay
+	reply, err := within(ctx, 2*CallTimeout, c.RPC.Nominate, &adminpb.NominateRequest{
 		Mode: n.Mode, TtlS: int64(n.TTL / time.Second), Uses: n.Uses, For: n.ForID, Label: n.Label,
 		NoNominate: n.NoNominate, At: n.At, Standing: n.Standing, Roles: n.Roles, MayGrant: n.MayGrant,
 	})
@@ -125,9 +118,7 @@ func (c *Client) Nominate(ctx context.Context, n Nomination) (IssuedTokenView, e
 
 // Nominations lists the tokens that the node knows.
 func (c *Client) Nominations(ctx context.Context) ([]NominationView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.Tokens(ctx, &adminpb.TokensRequest{})
+	reply, err := within(ctx, CallTimeout, c.RPC.Tokens, &adminpb.TokensRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -140,9 +131,7 @@ func (c *Client) Nominations(ctx context.Context) ([]NominationView, error) {
 
 // Revoke revokes a token that this node issued and that is not a standing one.
 func (c *Client) Revoke(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	_, err := c.RPC.RevokeToken(ctx, &adminpb.RevokeTokenRequest{TokenId: id})
+	_, err := within(ctx, CallTimeout, c.RPC.RevokeToken, &adminpb.RevokeTokenRequest{TokenId: id})
 	return err
 }
 

@@ -2,9 +2,7 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -20,9 +18,7 @@ const findTime = 20 * time.Second
 
 // find has the node search beyond its view. It returns why the search was incomplete, if it was.
 func (c *Client) find(ctx context.Context, req *adminpb.FindRequest) (incomplete string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, findTime)
-	defer cancel()
-	reply, err := c.RPC.Find(ctx, req)
+	reply, err := within(ctx, findTime, c.RPC.Find, req)
 	if cannotLookUp(err) {
 		return "", nil
 	}
@@ -83,26 +79,20 @@ type MembersView struct {
 func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (MembersView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	stream, err := c.RPC.Members(ctx, req)
-	if err != nil {
-		return MembersView{}, err
-	}
 	var v MembersView
-	for {
-		part, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return v, nil
-		}
-		if err != nil {
-			return MembersView{}, err
-		}
+	err := each(ctx, c.RPC.Members, req, func(part *adminpb.MembersResponse) error {
 		for _, p := range part.GetPeers() {
 			v.Peers = append(v.Peers, PeerOf(p))
 		}
 		v.Missed, v.MissedCount = membersOf(part.GetMissed()), int(part.GetMissedCount())
 		v.Complete = part.GetCoverage() == Complete
 		v.Exhaustive = part.GetExhaustive()
+		return nil
+	})
+	if err != nil {
+		return MembersView{}, err
 	}
+	return v, nil
 }
 
 // Gap returns why the list is not complete.

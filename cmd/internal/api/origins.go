@@ -3,8 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -42,16 +40,13 @@ func (l OriginList) Unknown() OriginView {
 // Origins lists the origins of the node's samples.
 func (c *Client) Origins(ctx context.Context) (OriginList, error) {
 	var origins, members []OriginView
-	stream, err := c.RPC.DataOrigins(ctx, &adminpb.DataOriginsRequest{})
 	index := map[string]int{}
-	for err == nil {
-		var o *adminpb.DataOrigin
-		if o, err = stream.Recv(); err == nil {
-			index[o.GetId()] = len(origins)
-			origins = append(origins, OriginView{ID: o.GetId(), Samples: int(o.GetCount())})
-		}
-	}
-	if !errors.Is(err, io.EOF) {
+	err := each(ctx, c.RPC.DataOrigins, &adminpb.DataOriginsRequest{}, func(o *adminpb.DataOrigin) error {
+		index[o.GetId()] = len(origins)
+		origins = append(origins, OriginView{ID: o.GetId(), Samples: int(o.GetCount())})
+		return nil
+	})
+	if err != nil {
 		return OriginList{}, err
 	}
 	list, err := c.Admissions(ctx, "")

@@ -57,9 +57,7 @@ const checkTime = 90 * time.Second
 // CheckService has the node test the rules of a service, or all rules if service is empty. The routes
 // and forwards in the result are those that were tested.
 func (c *Client) CheckService(ctx context.Context, service string) (Picture, error) {
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
-	defer cancel()
-	s, err := c.RPC.CheckService(ctx, &adminpb.FindRequest{Service: service})
+	s, err := within(ctx, checkTime, c.RPC.CheckService, &adminpb.FindRequest{Service: service})
 	if err != nil {
 		return Picture{}, OrTooOld(err, "tests of services")
 	}

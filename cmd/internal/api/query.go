@@ -102,9 +102,7 @@ const (
 
 // Query runs a query across the network.
 func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(q.GetTimeoutMs())*time.Millisecond+queryGrace)
-	defer cancel()
-	reply, err := c.RPC.Query(ctx, q)
+	reply, err := within(ctx, time.Duration(q.GetTimeoutMs())*time.Millisecond+queryGrace, c.RPC.Query, q)
 	if err != nil {
 		return QueryView{}, err
 	}

@@ -74,9 +74,7 @@ func membershipChangeOf(reply *adminpb.EvictResponse) MembershipChangeView {
 
 // Preview returns what a request would do.
 func (c *Client) Preview(ctx context.Context, req *adminpb.PreviewRequest) (MembershipChangeView, error) {
-	ctx, cancel := context.WithTimeout(ctx, findTime)
-	defer cancel()
-	reply, err := c.RPC.Preview(ctx, req)
+	reply, err := within(ctx, findTime, c.RPC.Preview, req)
 	result := membershipChangeOf(reply)
 	result.DryRun = true
 	return result, err
@@ -204,9 +202,7 @@ func (c *Client) VerifiedRevocations(ctx context.Context) (RevocationList, error
 }
 
 func (c *Client) revocations(ctx context.Context, verify bool) (RevocationList, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: verify})
+	reply, err := within(ctx, CallTimeout, c.RPC.Rulings, &adminpb.RulingsRequest{Verify: verify})
 	views := make([]RevocationView, 0, len(reply.GetRulings()))
 	for _, r := range reply.GetRulings() {
 		views = append(views, RevocationView{

@@ -84,10 +84,8 @@ func (c *Client) PictureForRoles(ctx context.Context) (Picture, error) {
 
 // PreviewRoles returns what SetRoles would do.
 func (c *Client) PreviewRoles(ctx context.Context, req *adminpb.SetRolesRequest) (MembershipChangeView, error) {
-	ctx, cancel := context.WithTimeout(ctx, findTime)
-	defer cancel()
 	req.DryRun = true
-	reply, err := c.RPC.SetRoles(ctx, req)
+	reply, err := within(ctx, findTime, c.RPC.SetRoles, req)
 	result := membershipChangeOf(reply)
 	result.DryRun = true
 	return result, err

@@ -31,25 +31,19 @@ const (
 
 // Services lists the seed addresses that the node knows.
 func (c *Client) Services(ctx context.Context) ([]ServiceView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.Services(ctx, &adminpb.ServicesRequest{})
+	reply, err := within(ctx, CallTimeout, c.RPC.Services, &adminpb.ServicesRequest{})
 	return ServicesOf(reply), err
 }
 
 // AddService adds a seed address and returns the new list.
 func (c *Client) AddService(ctx context.Context, address string) ([]ServiceView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.AddService(ctx, &adminpb.AddServiceRequest{Address: address})
+	reply, err := within(ctx, CallTimeout, c.RPC.AddService, &adminpb.AddServiceRequest{Address: address})
 	return ServicesOf(reply), err
 }
 
 // RemoveService undoes AddService.
 func (c *Client) RemoveService(ctx context.Context, address string) ([]ServiceView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.RemoveService(ctx, &adminpb.RemoveServiceRequest{Address: address})
+	reply, err := within(ctx, CallTimeout, c.RPC.RemoveService, &adminpb.RemoveServiceRequest{Address: address})
 	return ServicesOf(reply), err
 }
 

@@ -25,9 +25,7 @@ type ShownSignature struct {
 
 // Signature returns the data signature of a peer, or the node's own if id is empty.
 func (c *Client) Signature(ctx context.Context, id string) (ShownSignature, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	s, err := c.RPC.ShowSignature(ctx, &adminpb.ShowSignatureRequest{Peer: id})
+	s, err := within(ctx, CallTimeout, c.RPC.ShowSignature, &adminpb.ShowSignatureRequest{Peer: id})
 	if err != nil {
 		return ShownSignature{}, err
 	}

@@ -15,9 +15,7 @@ type TagView struct {
 
 // ChangeTags sets and removes tags atomically, and returns all tags of the node.
 func (c *Client) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]TagView, error) {
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-	defer cancel()
-	reply, err := c.RPC.SetTags(ctx, &adminpb.SetTagsRequest{Set: set, Remove: remove})
+	reply, err := within(ctx, CallTimeout, c.RPC.SetTags, &adminpb.SetTagsRequest{Set: set, Remove: remove})
 	if err != nil {
 		return nil, err
 	}
