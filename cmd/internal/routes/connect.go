@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"os/signal"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -114,68 +117,51 @@ func connectFailure(c health.Check, service string, peer []string) error {
 // copyStreams copies between the standard streams and a connection until it ends. It does not wait for
 // a read or write that is blocked then.
 func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectClient) error {
-	closed, result := make(chan struct{}), make(chan error, 2)
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	input, feed := net.Pipe() // gives standard input a deadline
+	var closed atomic.Bool
 	go func() {
-		if err := sendInput(a, stream, closed); err != nil {
-			result <- fmt.Errorf("read standard input: %w", err)
+		if _, err := io.Copy(feed, a.In); err != nil {
+			end(fmt.Errorf("read standard input: %w", err))
+		} else {
+			_ = feed.Close()
 		}
 	}()
+	go sendInput(a, stream, input, &closed)
 	go func() {
-		for {
+		for ctx.Err() == nil {
 			r, err := stream.Recv()
-			if r.GetEof() {
-				close(closed)
-				if out, ok := a.Out.(io.Closer); ok { // its reader may end the input only then
-					err = out.Close()
-				}
+			if out, ok := a.Out.(io.Closer); ok && r.GetEof() { // its reader may end the input only then
+				err = out.Close()
 			} else if err == nil {
 				_, err = a.Out.Write(r.GetData())
 			}
 			if err != nil {
-				result <- err
-				return
+				end(err)
+			} else if r.GetEof() {
+				closed.Store(true)
+				_ = input.SetReadDeadline(time.Now().Add(closeTime))
 			}
 		}
 	}()
-	select {
-	case err := <-result:
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
+	if <-ctx.Done(); errors.Is(context.Cause(ctx), io.EOF) {
+		return nil
 	}
+	return context.Cause(ctx)
 }
 
-// sendInput sends standard input until it ends, or pauses after the service has closed its side.
-func sendInput(a *cli.App, stream adminpb.Admin_ConnectClient, closed <-chan struct{}) (err error) {
-	for buffer := make([]byte, 32<<10); err == nil; {
-		var n int
-		read := make(chan error, 1)
-		go func() {
-			var err error
-			n, err = a.In.Read(buffer)
-			read <- err
-		}()
-		select {
-		case err = <-read:
-		case <-closed:
-			select {
-			case err = <-read:
-			case <-time.After(closeTime):
-				if !cli.IsTerminal(a.In) {
-					a.Note("the service has closed the connection before the end of standard input")
-				}
-				return stream.CloseSend()
-			}
-		}
-		if stream.Send(&adminpb.ConnectRequest{Data: buffer[:n]}) != nil {
-			return nil //nolint:nilerr // Recv reports the cause
+// sendInput sends input until it ends, or pauses after the service has closed its side.
+func sendInput(a *cli.App, stream adminpb.Admin_ConnectClient, input net.Conn, closed *atomic.Bool) {
+	buffer := make([]byte, 32<<10)
+	n, err := input.Read(buffer)
+	for ; err == nil && stream.Send(&adminpb.ConnectRequest{Data: buffer[:n]}) == nil; n, err = input.Read(buffer) {
+		if closed.Load() {
+			_ = input.SetReadDeadline(time.Now().Add(closeTime))
 		}
 	}
-	if errors.Is(err, io.EOF) {
-		return stream.CloseSend()
+	if errors.Is(err, os.ErrDeadlineExceeded) && !cli.IsTerminal(a.In) {
+		a.Warn("the service has closed the connection before the end of standard input")
 	}
-	return err
+	_ = stream.CloseSend() // Recv reports why a send has failed
 }
