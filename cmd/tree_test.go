@@ -28,7 +28,7 @@ func testRoot() *cobra.Command {
 
 // dataless are the commands that print no data, or what other programs fix the form of.
 var dataless = []string{
-	"g2g serve", "g2g leave", "g2g broadcast", "g2g demo", "g2g top", "g2g help", "g2g config check",
+	"g2g serve", "g2g leave", "g2g broadcast", "g2g connect", "g2g demo", "g2g top", "g2g help", "g2g config check",
 	"g2g demo stop", "g2g demo stall", "g2g demo cut", "g2g demo heal", "g2g demo restart", "g2g demo rotate", "g2g demo fail",
 	"g2g docs man",
 	"g2g generate systemd", "g2g generate kubernetes", "g2g generate container", "g2g generate compose", "g2g generate alerts",

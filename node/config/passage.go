@@ -97,7 +97,7 @@ const (
 
 	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
 		`IP address and a port, such as 127.0.0.1:9100. Any address but loopback requires "sources", a list of IP addresses ` +
-		`and CIDR networks. "socket_mode" is a string such as "0660". Different gRPC services can share an address. Port 0 picks a ` +
+		`and CIDR networks. "socket_mode" is a string such as "0660". Several gRPC forwards can share an address. Port 0 picks a ` +
 		`free port. "pick" is "near" or "order", and "wait" is true or false`
 )
 
