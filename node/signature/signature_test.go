@@ -81,7 +81,12 @@ func TestSignatureIsMeanAndHistogram(t *testing.T) {
 		t.Errorf("got %+v, want the mean %v", s, want)
 	}
 	edge := func(k int) float64 { return math.Pow(2, float64(k)/2-8) }
-	for _, x := range []float32{0, 1e-9, 0.0039, 0.00390625, 0.0055, 0.0056, 0.5, 0.7, 0.71, 1, 1.5, 127.9, 128, 1e30} {
+	values := []float32{0, math.SmallestNonzeroFloat32, 1e-9, 0.0039, 0.0055, 0.0056, 0.7, 0.71, 1.5, 127.9, 1e30, math.MaxFloat32}
+	for k := -2; k <= Bins/2; k++ {
+		x := float32(edge(k))
+		values = append(values, math.Nextafter32(x, 0), x, math.Nextafter32(x, 2*x))
+	}
+	for _, x := range values {
 		want := Bins / 2
 		for k := range Bins/2 - 1 {
 			if float64(x) >= edge(k) {

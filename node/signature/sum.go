@@ -12,23 +12,17 @@ import (
 // two sums can be merged.
 const Bins = 64
 
-// edges holds the boundaries between the bins of one sign: 2^-8, 2^-7.5, and so on up to 2^7.
-var edges = func() (e [Bins/2 - 1]float64) {
-	for k := range e {
-		e[k] = math.Ldexp(1, k/2-8)
-		if k%2 == 1 {
-			e[k] = math.Ldexp(math.Sqrt2, k/2-8)
-		}
-	}
-	return e
-}()
-
-// bin returns the index of the bin for x. Zero counts as positive.
+// bin returns the index of the bin for x. Zero counts as positive. The boundaries between the bins
+// of one sign are 2^-8, 2^-7.5, and so on up to 2^7, and k counts those that x has reached.
 func bin(x float32) int {
-	k, exact := slices.BinarySearch(edges[:], math.Abs(float64(x)))
-	if exact {
+	const sqrt2Fraction = 0x3504f3 // of the largest float32 below the square root of 2
+	bits := math.Float32bits(x)
+	exponent, fraction := int(bits>>23&0xff)-127, bits&(1<<23-1)
+	k := 2*(exponent+8) + 1
+	if fraction > sqrt2Fraction {
 		k++
 	}
+	k = min(max(k, 0), Bins/2-1)
 	if x < 0 {
 		return Bins/2 - 1 - k
 	}
