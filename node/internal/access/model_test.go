@@ -154,21 +154,24 @@ func checkMember(m *member, had, has bool, req Request, plan Plan, succeeded boo
 
 // checkAudit checks that nobody who is listed as evicted has access.
 func (w *world) checkAudit() (problem string) {
+	admits := map[pki.TokenID]bool{}
+	for _, token := range w.tokens {
+		if _, ok := w.verify(w.newcomer(token)); ok {
+			admits[token.ID()] = true
+		}
+	}
+	current := w.verdicts(nil)
 	for _, v := range New(w.Facts).Audit().Verdicts {
 		if v.Status != Enforced && v.Status != Unverified {
 			continue
 		}
-		for _, m := range w.members {
-			if _, ok := w.verify(m.chain); ok && (m.ID() == v.Node || slices.Contains(v.Members, m.name)) {
+		for i, m := range w.members {
+			if current[i].ok && (m.ID() == v.Node || slices.Contains(v.Members, m.name)) {
 				return m.name + " is listed as evicted, but has access"
 			}
 		}
-		for _, token := range w.tokens {
-			if token.ID() == v.Token {
-				if _, ok := w.verify(w.newcomer(token)); ok {
-					return fmt.Sprintf("token %s is listed as evicted, but admits nodes", v.Token)
-				}
-			}
+		if admits[v.Token] {
+			return fmt.Sprintf("token %s is listed as evicted, but admits nodes", v.Token)
 		}
 	}
 	return ""
