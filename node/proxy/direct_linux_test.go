@@ -27,15 +27,15 @@ import (
 // The pauses in these scenarios are the behavior of their servers. No outcome depends on speed.
 var scenarios = map[string]func(p *pair) []error{
 	"burst": func(p *pair) []error {
-		p.start(300*time.Millisecond)
+		p.start(300 * time.Millisecond)
 		return p.callers(30, 1)
 	},
 	"slow accept": func(p *pair) []error {
-		p.start(6*time.Second)
+		p.start(6 * time.Second)
 		return p.callers(2, 1)
 	},
 	"lost SYN": func(p *pair) []error {
-		p.start(700*time.Millisecond)
+		p.start(700 * time.Millisecond)
 		return p.callers(1, 1)
 	},
 	"busy backend": func(p *pair) []error { // each request waits 3 s for a worker, and so does a health check
