@@ -38,8 +38,9 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 	if len(first.GetAllow()) > 0 {
 		list = config.Allow(first.GetAllow()...)
 	}
-	if _, invalid := pki.ParseSelector(first.GetService()); cmp.Or(err, invalid, list.Validate()) != nil {
-		return invalidf("connect: %w", cmp.Or(invalid, list.Validate(), err))
+	_, invalid := pki.ParseSelector(first.GetService())
+	if err := cmp.Or(invalid, list.Validate(), err); err != nil {
+		return invalidf("connect: %w", err)
 	}
 	t, check, err := node.DialService(stream.Context(), first.GetService(), list)
 	if check != (health.Check{}) {

@@ -20,7 +20,7 @@ func listenAt(path string) (net.Listener, error) {
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	syscall.CloseOnExec(fd)
 	syscall.ForkLock.RUnlock()
-	file, l := os.NewFile(uintptr(fd), path), &unixListener{path: path} //nolint:gosec // nil for -1
+	file, l := os.NewFile(uintptr(fd), path), &unixListener{path: path}
 	defer file.Close()
 	if err == nil {
 		err = syscall.Bind(fd, &syscall.SockaddrUnix{Name: path})

@@ -54,7 +54,7 @@ func (p Passage) checkLocal() error {
 	case len(socket) > maxSocketPath:
 		return fmt.Errorf("the socket's path is too long: %d bytes (limit %d)", len(socket), maxSocketPath)
 	case !socketPath.MatchString(socket):
-		return errors.New("the socket's path must be absolute, as in unix:/run/app.sock, and must not contain any of , = ? % # :")
+		return errors.New("the socket's path must be absolute, as in unix:/run/app.sock, and must not contain any of \",=?%#:\"")
 	}
 	return nil
 }

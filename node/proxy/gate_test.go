@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -47,7 +48,7 @@ func TestForwardServesOnlyItsSources(t *testing.T) {
 	go func() {
 		for conn, err := backend.Accept(); err == nil; conn, err = backend.Accept() {
 			_, _ = conn.Write([]byte("hello"))
-			defer conn.Close()
+			context.AfterFunc(t.Context(), func() { _ = conn.Close() })
 		}
 	}()
 	peer, _, _ := tcpRoute(t, second, config.Passage{Address: backend.Addr().String()})
