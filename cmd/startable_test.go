@@ -124,6 +124,7 @@ func (d draw) generators() map[string]func() string {
 		"order.rebuild":    oneOf("1s", "1.0005s", "1h"),
 		"leaf.life":        oneOf("1m", "60.5s", "720h"),
 		"stop.timeout":     oneOf("0s", "1ns", "1h"),
+		"outbound.proxy":   oneOf("", "env", "socks5://u:p@127.0.0.1:1"),
 		"log.format":       oneOf("text", "json"),
 		"log.level":        oneOf("debug", "info", "warn", "error"),
 		"stale.strict":     boolean, "order.strict": boolean, "handlers.serf": boolean, "relay.offer": boolean,

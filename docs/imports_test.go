@@ -16,6 +16,7 @@ var layers = map[string]int{
 	"proto/adminpb":             0,
 	"proto/health":              1,
 	"node/config":               1,
+	"node/internal/outbound":    0,
 	"node/internal/panics":      0,
 	"node/spelling":             0,
 	"node/testenv":              0,

@@ -41,6 +41,7 @@ import (
 //	Forwards   local ports that lead to services on other members
 //	Proxy      limits on the message size and memory of calls and tunnels
 //	Relay      whether the node uses and offers relays, and their rate limit
+//	Outbound   the HTTP or SOCKS5 proxy for connections to members
 //
 // The fields Monitor, Log, On and Handlers apply to "g2g serve" and have no effect on an embedded
 // node. Use [github.com/g2g-net/g2g/node/monitor], Options.Log and [Node.Events] instead. The node

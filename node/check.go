@@ -55,7 +55,10 @@ func checkListeners(cfg Config, mode pki.Mode) error {
 	type listener struct{ what, address string }
 	all := []listener{{"monitor.listen", cfg.Monitor.Listen}}
 	if mode == pki.Server {
-		all = append(all, listener{"gossip.listen", cfg.Gossip.Listen}, listener{"register.listen", cfg.Register.Listen})
+		all = append(all, listener{"gossip.listen", cfg.Gossip.Listen})
+		if cfg.Register.Listen != cfg.Gossip.Listen {
+			all = append(all, listener{"register.listen", cfg.Register.Listen})
+		}
 	}
 	for i, f := range cfg.Forwards {
 		if !slices.ContainsFunc(cfg.Forwards[:i], func(p config.Passage) bool { return p.Address == f.Address }) { // these share a listener

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -9,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -69,5 +73,51 @@ func TestOtherAddressIsTold(t *testing.T) {
 			t.Errorf("told %s", fmt.Sprint(told))
 		}
 		haltAll([]*actor{f, n})
+	})
+}
+
+// A laptop is a host that changes networks. Its connections from the old one vanish.
+type laptop struct{ moved atomic.Bool }
+
+func (l *laptop) configure(a *actor) {
+	var stays atomic.Bool
+	at := func() (ip string, gone *atomic.Bool) {
+		if l.moved.Load() {
+			return "198.18.2.2", &stays
+		}
+		return "198.18.1.2", &l.moved
+	}
+	a.hosts = func() []netip.Addr { ip, _ := at(); return ips(ip) }
+	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		ip, gone := at()
+		conn, err := a.w.net.Host(ip).Dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return vanishing{conn, gone}, nil
+	}
+}
+
+func TestLaptopChangesNetworks(t *testing.T) {
+	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+		var l laptop
+		relay, other, edge := n.public[0], n.edges[0], n.addEdge(l.configure)
+		n.settle(1)
+		client := n.client(50, relay, l.configure)
+		n.others = append(n.others, client)
+		n.pass(10 * time.Second)
+		paths := []grpc.ClientConnInterface{
+			edge.program(other.name), other.program(edge.name), relay.program(edge.name), client.program(relay.name),
+		}
+		for _, conn := range paths {
+			testutil.NoError(n.t, shout(conn, 0))
+		}
+		l.moved.Store(true)
+		n.until(6*time.Second, "calls work in all directions", func() bool {
+			ctx, cancel := context.WithTimeout(n.t.Context(), 500*time.Millisecond)
+			defer cancel()
+			return !slices.ContainsFunc(paths, func(conn grpc.ClientConnInterface) bool { return shoutAt(ctx, conn) != nil })
+		})
+		n.expectNoAlarm(gossip.KindDead)
 	})
 }

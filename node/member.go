@@ -11,7 +11,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/enroll"
 	"github.com/g2g-net/g2g/node/internal/membership"
-	"github.com/g2g-net/g2g/node/internal/ports"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
@@ -95,7 +94,7 @@ func (n *Node) startMember(
 		return nil, err
 	}
 	m.Pool = transport.NewPool(transport.PoolConfig{
-		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, Hub: &n.relays.Hub,
+		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, DialTimesOut: true, Hub: &n.relays.Hub,
 		Watch: proxy.Reach(), Limits: n.services.Limits, Grants: n.self.OwnGrants,
 		IsOwn: func(address string) bool { return slices.Contains(n.self.Contact().Addresses, address) },
 		// This must not block. If the report is dropped, the next exchange finds the broken connection.
@@ -156,7 +155,11 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
 	}
 	port, server := transport.NewPort(p.Gossip, gate, &n.relays.Hub), registration
-	n.relays.Port, n.relays.RegisterPort = port, ports.PortOf(p.Register)
+	n.relays.Port, n.relays.RegisterPort = port, n.dialer.TokenPort()
+	register := gate.Listen(p.Register)
+	if p.Shared {
+		register = port.Share()
+	}
 	n.services.Routes.Apply(cfg.Routes, cfg.Stop.Timeout)
 	if len(cfg.Routes) > 0 {
 		server.Routes = n.services.Routes
@@ -165,8 +168,7 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 		ID: n.ID(), Gate: m.Gate, Registry: m.Registry,
 		Handler: handler, Queries: n.queries.Engine, Giver: n.replicator, Relaying: n.relays.Service(),
 	})
-	n.ports.ServeRegistration(gate.Listen(p.Register), registration,
-		&transport.RegistrationService{Gate: m.Gate, Acceptor: n.enroller})
+	n.ports.ServeRegistration(register, registration, &transport.RegistrationService{Gate: m.Gate, Acceptor: n.enroller})
 }
 
 // A gossipHandler passes what arrives on the gossip port to the subsystem that handles it. It

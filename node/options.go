@@ -29,7 +29,8 @@ type Options struct {
 	// Listen opens the node's TCP listeners. The default is [net.Listen].
 	Listen func(network, address string) (net.Listener, error)
 
-	// Dial opens the node's outgoing connections. The default dials TCP.
+	// Dial opens the node's outgoing connections. The default dials TCP. If Config.Outbound.Proxy is
+	// set, Dial connects to the proxy instead of to peers.
 	Dial transport.Dialer
 
 	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names

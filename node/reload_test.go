@@ -36,6 +36,13 @@ var reloads = map[string]struct {
 			return slices.Equal(f.peer(n.ID()).Addresses, []string{"outer.example:7401"}) && strings.HasPrefix(token.Addresses[0], "outer.example:")
 		},
 	},
+	"outbound.proxy": {
+		func(c *config.Config) { c.Outbound.Proxy = "http://" + proxyAddress },
+		func(f, n *actor) bool {
+			_, err := n.dialer.Dial(context.Background(), f.Info().Gossip)
+			return err != nil && strings.Contains(err.Error(), "cannot connect to "+proxyAddress)
+		},
+	},
 	"gossip.interval": {
 		func(c *config.Config) { c.Gossip.Interval = 200 * time.Millisecond },
 		func(f, n *actor) bool { // five exchanges are begun where one was

@@ -80,7 +80,7 @@ func (s hostShell) startPostgres() {
 }
 
 // notRunOnHosts matches the blocks that name no host. Most need a package manager, systemd or Docker.
-var notRunOnHosts = regexp.MustCompile(`^(TARGETS=|install |useradd |sudo |ssh -o |# On a Docker host|mkdir -p image |nft add |g2g nominate \| g2g join - --dir )`)
+var notRunOnHosts = regexp.MustCompile(`^(TARGETS=|install |useradd |sudo |ssh -o |# On a Docker host|mkdir -p image |nft add |# On a public host|# In the office|g2g nominate \| g2g join - --dir )`)
 
 // TestDeploymentPages runs the commands of the deployment and services pages as printed, in the order
 // that a reader meets them, on two public hosts and two behind NAT.

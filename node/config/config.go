@@ -53,6 +53,12 @@ type Config struct {
 	Handlers  HandlerOptions
 	Proxy     Proxy
 	Relay     Relay
+	Outbound  Outbound
+}
+
+// Outbound configures the connections that the node opens to other members.
+type Outbound struct {
+	Proxy string // URL of an HTTP or SOCKS5 proxy, "env" for the one in the environment, or empty for none
 }
 
 // Relay configures relays, which pass connections on to members that have no open port.

@@ -75,8 +75,8 @@ The commands that change a route, forward or handler do so in place, and keep th
 ~g2g config check~, ~g2g doctor~, ~g2g init~, ~g2g join~ and the commands that edit the file also check that the node
 can start with its settings. A Go program can call ~node.CheckConfig~.
 
-- No two listeners may need the same port. On Linux, a wildcard address takes its port on every address. A client-mode
-  node opens only ~monitor.listen~ and the ports of its forwards.
+- No two listeners may need the same port, unless ~register.listen~ equals ~gossip.listen~. On Linux, a wildcard
+  address takes its port on every address. A client-mode node opens only ~monitor.listen~ and the ports of its forwards.
 - The node's member record must fit in 6 KiB. It holds the name, tags, advertised addresses, seed addresses (including
   those from ~g2g seeds add~) and the service names of routes. It also holds the admission chain, which takes 181 bytes
   per link. The check keeps about 10 bytes free, which the node needs to revoke its certificates and to leave. If no

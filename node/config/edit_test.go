@@ -49,7 +49,7 @@ func TestEditErrors(t *testing.T) {
 		{"", "name a b", "expected one value"},
 		{"", "route a.B=127.0.0.1:1", "with g2g route add"},
 		{"", "on dead=/a", "with g2g handler add"},
-		{"", "register.listen :7401", "port conflicts with gossip.listen"},
+		{"", "register.listen 0.0.0.0:7401", "port conflicts with gossip.listen"},
 		{"log = {level = 'warn'}\n", "log.level", "f:1: log is not a [log] table"},
 		{"[log]\nlevl = 1\n", "name a", `f:2:1: unknown key "log.levl"`},
 		{"[log\n", "name a", "f:1:"},

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -125,10 +126,11 @@ var table = []Key{
 	},
 	{
 		Path: "register.listen", Flag: "register", Type: Address,
-		Rule: "a host:port that does not conflict with gossip.listen. " + listenRule,
+		Rule: "exactly the value of gossip.listen, or a host:port that does not conflict with it. " + listenRule,
 		Doc: "The listen address of the registration port, where new nodes present a token to join. Unlike the " +
 			"gossip port, it serves non-members. Prefer a fixed port: tokens contain the port number, so " +
-			"existing tokens can stop working if the port changes.",
+			"existing tokens can stop working if the port changes. If the value equals gossip.listen and the port " +
+			"is not 0, gossip and registration share one port.",
 		field: func(c *Config) any { return &c.Register.Listen }, check: checkListen, cross: crossRegister,
 	},
 	{
@@ -281,6 +283,15 @@ var table = []Key{
 			"peer cannot connect to it. With names or IDs, it always uses up to two of those members. Set it to [] " +
 			"where a firewall is meant to keep members from calling this node.",
 		field: func(c *Config) any { return &c.Relay.Use }, check: checkRelay, cross: crossRelays,
+	},
+	{
+		Path: outbound.Setting, Flag: "outbound-proxy", Type: Text, Live: true,
+		Rule: "http://HOST:PORT or socks5://HOST:PORT, optionally with a percent-encoded USER:PASSWORD@ before the host; env; or empty",
+		Doc: "The HTTP CONNECT or SOCKS5 proxy through which this node joins and connects to other members. With " +
+			"\"env\", the node uses HTTPS_PROXY, ALL_PROXY or HTTP_PROXY, and honors NO_PROXY. Otherwise, it ignores " +
+			"those variables. Backends and loopback addresses are always dialed directly. Commands and logs never " +
+			"show the credentials.",
+		field: func(c *Config) any { return &c.Outbound.Proxy }, check: outbound.Check,
 	},
 	{
 		Path: "route", Type: Passages, Live: true, most: MaxRoutes, required: []string{serviceKey, "backend"}, optional: routeOptions, Rule: routeRule,

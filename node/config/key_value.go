@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -40,6 +41,14 @@ func (k Key) texts(c Config) []string {
 	default:
 		panic("config: key " + k.Path + " has an unsupported field type")
 	}
+}
+
+// show formats the setting's texts for display, without secrets.
+func (k Key) show(texts ...string) string {
+	if k.Path == outbound.Setting {
+		return outbound.Redact(texts[0])
+	}
+	return strings.Join(texts, ",")
 }
 
 // assign sets the setting's field in c from texts. If they have the wrong type, it fails without

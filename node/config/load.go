@@ -22,7 +22,7 @@ type Loaded struct {
 }
 
 // An Entry is a setting formatted for display. Value uses environment variable syntax: lists are
-// comma-separated, and durations include a unit.
+// comma-separated, and durations include a unit. The credentials of a proxy are replaced by xxxxx.
 type Entry struct {
 	Key    string
 	Value  string
@@ -132,14 +132,14 @@ func (l Loaded) Overridden(path string) (value string, ok bool) {
 	if slices.Equal(texts, k.texts(l.Config)) {
 		return "", false
 	}
-	return strings.Join(texts, ","), true
+	return k.show(texts...), true
 }
 
 // Entries returns every setting with its value and origin, in the same order as [Keys].
 func (l Loaded) Entries() []Entry {
 	entries := make([]Entry, 0, len(table))
 	for _, k := range table {
-		entries = append(entries, Entry{k.Path, strings.Join(k.texts(l.Config), ","), l.Origin(k.Path)})
+		entries = append(entries, Entry{k.Path, k.show(k.texts(l.Config)...), l.Origin(k.Path)})
 	}
 	return entries
 }

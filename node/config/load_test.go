@@ -52,6 +52,7 @@ func TestLoadPrecedence(t *testing.T) {
 		{"relay.offer", "true", "default"},
 		{"relay.rate", "256KiB", "default"},
 		{"relay.use", "auto", "default"},
+		{"outbound.proxy", "", "default"},
 		{"route", "", "default"},
 		{"forward", "", "default"},
 		{"on", "", "default"},
@@ -89,6 +90,8 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 				value = [3]string{"application", "application", "application"}
 			case k.Type == Choice:
 				value = [3]string{"debug", "warn", "error"}
+			case k.Path == "outbound.proxy":
+				value = [3]string{"http://u:p@a:1", "env", "socks5://b"}
 			case k.Path == "proxy.memory":
 				value = [3]string{"100MiB", "2GiB", "0"}
 			case k.Path == "leaf.life":

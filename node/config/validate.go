@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -88,7 +89,7 @@ func (k Key) violation(entry int, text, reason string) violation {
 	if k.Type == Handlers { // the value and the rule would bury the reason
 		return violation{k.Path, entry, name + ": " + reason}
 	}
-	return violation{k.Path, entry, fmt.Sprintf("%s = %s: %s; valid values: %s", name, quoted(text), reason, k.Rule)}
+	return violation{k.Path, entry, fmt.Sprintf("%s = %s: %s; valid values: %s", name, quoted(k.show(text)), reason, k.Rule)}
 }
 
 func checkName(text string) string {
@@ -137,9 +138,12 @@ func oneOf(words ...string) func(string) string {
 	}
 }
 
-// crossRegister rejects a registration port equal to the gossip port, which would otherwise fail at
-// startup with a system error.
+// crossRegister rejects a registration address that overlaps the gossip address without being equal to
+// it, because one socket cannot have both.
 func crossRegister(k Key, c Config) []violation {
+	if c.Register.Listen == c.Gossip.Listen {
+		return nil
+	}
 	return k.collides(c.Register.Listen, "gossip.listen", c.Gossip.Listen)
 }
 
@@ -162,15 +166,18 @@ func (k Key) collides(ours, path, theirs string) []violation {
 	return []violation{k.violation(0, ours, fmt.Sprintf("port conflicts with %s %q", path, theirs))}
 }
 
-// quoted quotes a value for an error, and truncates it if it is longer than any valid value.
+// quoted quotes a value for an error, and truncates it if it is longer than any valid value. It hides
+// the credentials of a URL that was given in the wrong place.
 func quoted(text string) string {
-	more := ""
+	text, more := urlCredentials.ReplaceAllLiteralString(text, "://xxxxx@"), ""
 	if len(text) > maxQuoted {
 		text, more = text[:maxQuoted], "..."
 	}
 	// A literal replacement character would look like damage to the message itself.
 	return strings.ReplaceAll(fmt.Sprintf("%q", text), "\ufffd", `\ufffd`) + more
 }
+
+var urlCredentials = regexp.MustCompile(`://.*@`)
 
 // maxQuoted is how many bytes of the user's text an error repeats.
 const maxQuoted = 300

@@ -9,7 +9,7 @@ import (
 
 const (
 	wantListen   = "; valid values: host:port. " + listenRule
-	wantRegister = "; valid values: a host:port that does not conflict with gossip.listen. " + listenRule
+	wantRegister = "; valid values: exactly the value of gossip.listen, or a host:port that does not conflict with it. " + listenRule
 	wantAddress  = " host:port addresses. " + addressRule
 	wantName     = "; valid values: 1 to 63 lowercase letters, digits, hyphens or dots, starting and ending with a letter or digit"
 )
@@ -36,7 +36,7 @@ func TestValidate(t *testing.T) {
 		{"same port", func(c *Config) { c.Register.Listen = "127.0.0.1:7401" },
 			`register.listen = "127.0.0.1:7401": port conflicts with gossip.listen ":7401"` + wantRegister},
 		{"same address", func(c *Config) { c.Gossip.Listen, c.Register.Listen = "a:1", "a:1" },
-			`register.listen = "a:1": port conflicts with gossip.listen "a:1"` + wantRegister},
+			""},
 		{"same port, other host", func(c *Config) { c.Gossip.Listen, c.Register.Listen = "127.0.0.1:1", "127.0.0.2:1" }, ""},
 		{"advertise", func(c *Config) { c.Gossip.Advertise = []string{"a:1", "b"} },
 			`gossip.advertise[1] = "b": not in host:port format; valid values: up to 16` + wantAddress},

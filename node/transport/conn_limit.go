@@ -159,9 +159,11 @@ type gated struct {
 	free   atomic.Bool  // the budget no longer applies
 	known  bool         // it came from a known address
 	unread []byte       // bytes that were read ahead, which Read returns first
+	shared *Port        // where it goes if it presents no certificate; nil unless the port is shared
 
 	// Set if it arrived through a relay.
 	via    string // the relay's address
+	ticket []byte
 	proved func() // called when it authenticates
 }
 

@@ -27,6 +27,7 @@ type portKind uint8
 const (
 	portGossip portKind = iota
 	portRegistration
+	portShared // the gossip port, until the client has or has not presented a certificate
 )
 
 // tlsConfig returns the base configuration of every connection: TLS 1.3 without session tickets.
@@ -131,11 +132,18 @@ func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 
 // ServerHandshake authenticates both ends on the gossip port, and only this end on the registration
 // port. A non-member completes the handshake and is refused at its first call. Its connection stays
-// unauthenticated in the gate.
+// unauthenticated in the gate. On a shared port, a client without a certificate is handed over to the
+// registration server.
 func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if conn, handedOver := accepted.(*tls.Conn); handedOver && c.port == portRegistration {
+		return conn, tlsInfo(conn), nil
+	}
 	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain, rolesOf: c.registry.RolesOf}
+	var registration *Port
 	if g, ok := accepted.(*gated); ok {
-		open.via = g.via
+		if open.via, registration = g.via, g.shared; registration != nil {
+			c.port = portShared
+		}
 	}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.accepted)
 	if c.calls != nil {
@@ -151,6 +159,10 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		return nil, nil, err
 	}
 	counted.endHandshake()
+	if c.port == portShared && open.claims.ID.IsZero() {
+		registration.deliver(arrival{conn: conn})
+		return nil, nil, credentials.ErrConnDispatched
+	}
 	if open.via != "" || c.calls != nil {
 		return pace(conn, false, open.via != ""), info, nil
 	}
@@ -179,8 +191,13 @@ func (c serverCredentials) config(open *connection) *tls.Config {
 		config.VerifyConnection = checkState
 		return config
 	}
-	config.ClientAuth = tls.RequireAnyClientCert
+	if config.ClientAuth = tls.RequireAnyClientCert; c.port == portShared {
+		config.ClientAuth = tls.RequestClientCert
+	}
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {
+		if c.port == portShared && len(s.PeerCertificates) == 0 {
+			return checkState(s)
+		}
 		open.claims, err = c.registry.verifyCert(s)
 		return err
 	}
@@ -189,7 +206,7 @@ func (c serverCredentials) config(open *connection) *tls.Config {
 
 // admitIfMember marks a member's connection as authenticated in the gate.
 func (c serverCredentials) admitIfMember(open *connection) error {
-	if c.port == portRegistration {
+	if open.claims.ID.IsZero() { // a registration
 		return nil
 	}
 	if _, err := open.verifyMember(c.source.Trust(), time.Now()); err != nil {

@@ -8,8 +8,9 @@
 // certificate completes the handshake and receives the reason on its first call. Its connection is
 // closed shortly afterward.
 //
-// The gossip port and the registration port each have their own gRPC server. They share one
-// [Registry], which tracks open connections, and one [Gate], which limits inbound connections.
+// The gossip port and the registration port each have their own gRPC server, even if they are the same
+// port. They share one [Registry], which tracks open connections, and one [Gate], which limits inbound
+// connections.
 // Application services are served on the gossip port. A [Pool] holds the outbound connections to
 // peers, with separate connections for gossip and for application calls.
 package transport

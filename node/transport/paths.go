@@ -37,7 +37,7 @@ func (p *Pool) connect(ctx context.Context, id pki.ID, path string) (net.Conn, e
 			return conn, err
 		}
 	}
-	if _, err := netip.ParseAddrPort(address); err == nil {
+	if _, err := netip.ParseAddrPort(address); err == nil && !p.config.DialTimesOut {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
 		defer cancel()

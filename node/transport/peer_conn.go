@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,6 +38,7 @@ type peerConn struct {
 
 	freshened time.Time
 
+	slowDial  atomic.Int64 // how long the latest dial through a proxy took
 	handshake handshakeResult
 	callStats
 }

@@ -59,6 +59,8 @@ type PoolConfig struct {
 	Source   Source
 	Registry *Registry
 	Dial     Dialer // nil means TCP; it must resolve host names itself, which may take long
+	// DialTimesOut says that Dial limits the time to connect. Otherwise, an IP address gets one second.
+	DialTimesOut bool
 	// Broken, if set, is called when the remote host closes a gossip connection that the pool still
 	// uses, as happens when the peer's process exits. It must not block.
 	Broken func(pki.ID)
@@ -267,7 +269,9 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *peerConn, address 
 	relaxKeepalive(conn)
 	limitUnsent(conn)
 	c := hook(conn)
-	if u == forGossip && p.config.Broken != nil {
+	if proxied(conn) { // a proxy that stops closes its connections too
+		l.slowDial.Store(int64(time.Since(began)))
+	} else if u == forGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some with its lock held,
 		// so the reader must not wait for that lock.
 		c = &watched{raw: c, broken: func() { go p.broken(id) }}
@@ -386,7 +390,7 @@ func (p *Pool) freshen(id pki.ID) (failed []*grpc.ClientConn) {
 			l.update(peer.addresses, true)
 		}
 	case connectivity.Connecting:
-		if l.hangs(time.Now(), hangTimeout) {
+		if l.hangs(time.Now(), hangTimeout+time.Duration(l.slowDial.Load())) {
 			l.update(peer.addresses, true)
 		}
 	case connectivity.Idle, connectivity.Shutdown: // the call will connect

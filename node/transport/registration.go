@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -46,12 +47,7 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 	if err != nil {
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w: %w", ErrUnreachable, err)
 	}
-	config, gossipPort := tlsConfig(), false
-	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		gossipPort = true // the registration port does not ask for a certificate
-		return &tls.Certificate{}, nil
-	}
-	conn, claims, err := registrationHandshake(ctx, raw, config, network)
+	conn, claims, err := registrationHandshake(ctx, raw, tlsConfig(), network)
 	if err != nil {
 		_ = raw.Close()
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
@@ -59,7 +55,8 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 	client, err := singleConnClient(ctx, conn)
 	if err != nil {
 		_ = raw.Close()
-		if gossipPort {
+		// A shared port asks for a certificate too, but does not insist. Read repeats the alert.
+		if _, alert := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(alert), "certificate required") {
 			err = fmt.Errorf("%w: this is a gossip port; use the registration port (default 7402)", ErrUnreachable)
 		}
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)

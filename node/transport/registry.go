@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -26,6 +27,7 @@ const (
 	// connection for each of its forwards, and replaced connections stay open until their last
 	// stream ends. The one that has been idle longest is closed first.
 	MaxServingPerPeer = 256
+	maxLost           = 1024 // connections that wait to be reported; their tickets fit into one message
 )
 
 // A Registry tracks all open connections of a node, in both directions, because gRPC cannot close
@@ -49,6 +51,7 @@ type Registry struct {
 	order  []pki.ID
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
 	counts Counts
+	lost   []*gated // relayed connections that CloseFrom has closed, until their relay is told
 
 	traffic *traffic
 	dials   dialLog
@@ -116,6 +119,32 @@ func (r *Registry) CloseDisallowed() int {
 // because a server stops sending its own pings when a connection reaches its maximum age.
 func (r *Registry) CloseSilent(count int32) int {
 	return r.end(func(c *connection) bool { return c.busy() && c.silent.Add(1) > count })
+}
+
+// CloseFrom closes the connections whose local address is one of the given ones, which this host has
+// lost. No packet can tell the other end, so each [RelayLink] reports its own to the relay.
+func (r *Registry) CloseFrom(lost []netip.Addr) int {
+	return r.end(func(c *connection) bool {
+		gone := slices.Contains(lost, hostOf(c.raw.LocalAddr()))
+		if g, ok := c.raw.(*gated); ok && gone && g.via != "" {
+			r.lost = append(r.lost[max(0, len(r.lost)-maxLost):], g)
+		}
+		return gone
+	})
+}
+
+// lostVia returns the tickets of the lost connections through a relay. If forget is set, it does so only once.
+func (r *Registry) lostVia(addresses []string, forget bool) (tickets [][]byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lost = slices.DeleteFunc(r.lost, func(c *gated) bool {
+		match := slices.Contains(addresses, c.via)
+		if match {
+			tickets = append(tickets, c.ticket)
+		}
+		return match && forget
+	})
+	return tickets
 }
 
 // lostMembership reports whether err means that a node was evicted or its membership expired.

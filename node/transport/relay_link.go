@@ -103,8 +103,8 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 			}
 		case <-ticker.C:
 			// The relay checks this node's membership by the stream's certificate. It ends the old
-			// stream.
-			if l.Config.Source.Leaf() != current.cert {
+			// stream. Only a new stream can report lost connections.
+			if l.Config.Source.Leaf() != current.cert || l.Config.Registry.lostVia(l.Relay.Load().Addresses, false) != nil {
 				current, err = l.open(ctx)
 			}
 		}
@@ -145,7 +145,8 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 	if err != nil {
 		return err
 	}
-	_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(l.Contact().Sealed)}) // Recv reports a failure
+	lost := l.Config.Registry.lostVia(l.Relay.Load().Addresses, true)
+	_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(l.Contact().Sealed), Lost: lost}) // Recv reports a failure
 	resp, err := stream.Recv()
 	if err != nil {
 		return err
@@ -286,8 +287,8 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 		return
 	}
 	conn := l.gate.enterFrom(relayedConn{raw, relayedAddr(p.dialed)}, p.Caller)
-	conn.unread, conn.via, conn.proved = first, p.dialed, func() { l.proofs.add(p.Ticket) }
-	l.Port.deliver(accepted{conn: conn})
+	conn.unread, conn.via, conn.ticket, conn.proved = first, p.dialed, p.Ticket[:], func() { l.proofs.add(p.Ticket) }
+	l.Port.deliver(arrival{conn: conn})
 }
 
 // A relayedConn is a connection that arrived through a relay. It has no remote IP address, because

@@ -15,20 +15,21 @@ type Port struct {
 	gate        *Gate
 	hub         *relay.Hub
 	unknownRate *limiter // rate limits relayed connections from unknown addresses, like registrations
+	shared      *Port    // the listener of the registration server, if that shares the port
 
-	accepted chan accepted
+	accepted chan arrival
 	closed   chan struct{}
 	close    func() error
 }
 
-type accepted struct {
+type arrival struct {
 	conn net.Conn
 	err  error
 }
 
 // NewPort starts accepting connections on l, behind the gate.
 func NewPort(l net.Listener, gate *Gate, hub *relay.Hub) *Port {
-	p := &Port{listener: l, gate: gate, hub: hub, unknownRate: newLimiter(), accepted: make(chan accepted), closed: make(chan struct{})}
+	p := &Port{listener: l, gate: gate, hub: hub, unknownRate: newLimiter(), accepted: make(chan arrival), closed: make(chan struct{})}
 	p.close = sync.OnceValue(func() error {
 		close(p.closed)
 		return l.Close()
@@ -37,16 +38,24 @@ func NewPort(l net.Listener, gate *Gate, hub *relay.Hub) *Port {
 	return p
 }
 
+// Share returns a listener for the registration server, which then receives the clients that present
+// no certificate. Call it before Accept. Closing the result leaves the socket open.
+func (p *Port) Share() net.Listener {
+	p.shared = &Port{listener: p.listener, accepted: make(chan arrival), closed: make(chan struct{})}
+	p.shared.close = sync.OnceValue(func() error { close(p.shared.closed); return nil })
+	return p.shared
+}
+
 func (p *Port) accept() {
 	for {
 		conn, err := p.gate.accept(p.listener)
 		switch {
 		case err != nil: // the server knows which errors are temporary, and how long to pause
-			if !p.deliver(accepted{err: err}) || errors.Is(err, net.ErrClosed) {
+			if !p.deliver(arrival{err: err}) || errors.Is(err, net.ErrClosed) {
 				return
 			}
 		case p.hub.Idle():
-			p.deliver(accepted{conn: conn})
+			p.deliver(arrival{conn: conn})
 		default:
 			go p.route(conn)
 		}
@@ -69,7 +78,7 @@ func (p *Port) route(conn *gated) {
 		p.pass(conn, opening)
 	default:
 		conn.unread = opening.Bytes
-		p.deliver(accepted{conn: conn})
+		p.deliver(arrival{conn: conn})
 	}
 }
 
@@ -86,7 +95,7 @@ func (p *Port) pass(conn *gated, opening relay.Opening) {
 }
 
 // deliver waits for the server to accept. It reports false if the port was closed first.
-func (p *Port) deliver(a accepted) bool {
+func (p *Port) deliver(a arrival) bool {
 	select {
 	case p.accepted <- a:
 		return true
@@ -102,6 +111,9 @@ func (p *Port) deliver(a accepted) bool {
 func (p *Port) Accept() (net.Conn, error) {
 	select {
 	case a := <-p.accepted:
+		if conn, ok := a.conn.(*gated); ok && conn.via == "" { // a relay hides the address that registration is limited by
+			conn.shared = p.shared
+		}
 		return a.conn, a.err
 	case <-p.closed:
 		return nil, net.ErrClosed

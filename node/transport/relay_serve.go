@@ -52,6 +52,13 @@ func (s *GossipService) Relay(stream relayServerStream) error {
 	if err != nil {
 		return relayError(err)
 	}
+	if session.Drop(first.GetLost()); len(first.GetLost()) > 0 {
+		// The hub does not track this node's own connections to the edge. They arrived at the same port.
+		port := open.raw.LocalAddr().String()
+		s.Registry.end(func(c *connection) bool {
+			return c.claims.ID == member.ID && !c.inbound && c.raw.LocalAddr().String() == port
+		})
+	}
 	s.Relaying.Attached(record)
 	defer func() {
 		if session.Close() {

@@ -2295,7 +2295,9 @@ type RelayRequest struct {
 	// Tickets of connections whose callers have authenticated as members.
 	Proven [][]byte `protobuf:"bytes,1,rep,name=proven,proto3" json:"proven,omitempty"`
 	// The caller's member record. Only the first message has it.
-	Contact       *Envelope `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"`
+	Contact *Envelope `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"`
+	// Tickets of connections that the caller lost together with its address. Only the first message has them.
+	Lost          [][]byte `protobuf:"bytes,3,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2340,6 +2342,13 @@ func (x *RelayRequest) GetProven() [][]byte {
 func (x *RelayRequest) GetContact() *Envelope {
 	if x != nil {
 		return x.Contact
+	}
+	return nil
+}
+
+func (x *RelayRequest) GetLost() [][]byte {
+	if x != nil {
+		return x.Lost
 	}
 	return nil
 }
@@ -4465,10 +4474,11 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"9\n" +
 	"\rReachResponse\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\x12\x12\n" +
-	"\x04slow\x18\x02 \x01(\bR\x04slow\"Y\n" +
+	"\x04slow\x18\x02 \x01(\bR\x04slow\"m\n" +
 	"\fRelayRequest\x12\x16\n" +
 	"\x06proven\x18\x01 \x03(\fR\x06proven\x121\n" +
-	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\"\x82\x01\n" +
+	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x12\n" +
+	"\x04lost\x18\x03 \x03(\fR\x04lost\"\x82\x01\n" +
 	"\rRelayResponse\x12#\n" +
 	"\rregister_port\x18\x01 \x01(\rR\fregisterPort\x12\x1c\n" +
 	"\tthrottled\x18\x02 \x01(\bR\tthrottled\x12\x16\n" +

@@ -62,6 +62,8 @@ var flagUsage = map[string]string{
 	"tag":        "tag to set on this node, as key=value",
 	"monitor":    "listen address for metrics and health checks over plain HTTP",
 	"log-format": "log format: text or json",
+
+	"outbound-proxy": "proxy for connections to members: http://HOST:PORT, socks5://HOST:PORT or env",
 }
 
 var flagChoices = map[string][]string{"log-format": {"text", "json"}}

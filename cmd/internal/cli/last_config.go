@@ -19,7 +19,7 @@ import (
 // restrictions are the settings whose defaults can share more data or allow more access than the
 // value that an operator chose.
 var restrictions = []string{
-	"gossip.listen", "register.listen", "signature.source", "data.rate", "leaf.life", "relay.offer", "relay.rate", "relay.use",
+	"gossip.listen", "register.listen", "outbound.proxy", "signature.source", "data.rate", "leaf.life", "relay.offer", "relay.rate", "relay.use",
 }
 
 // RememberConfig copies g2g.toml, which must be valid, so that [FindConfigLoss] can notice its loss.

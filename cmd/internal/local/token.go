@@ -114,6 +114,9 @@ func JoinFailure(err error) error {
 		return err
 	}
 	switch {
+	case f.Code == cli.ExitUnreachable && strings.Contains(err.Error(), "outbound.proxy"): // the admin socket keeps only the text
+		f.Hint = "check that the member is running; if this machine needs a proxy, check outbound.proxy " +
+			"(--outbound-proxy URL or env), and that the proxy allows that port"
 	case f.Code == cli.ExitUnreachable && admin.DNSFailure(err.Error()):
 		f.Hint = admin.DNSAdvice + ", or give a running member's IP address with --at HOST:PORT"
 	case f.Code == cli.ExitUnreachable:

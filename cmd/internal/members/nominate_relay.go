@@ -3,6 +3,7 @@ package members
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,7 +33,8 @@ func checkTokenRelays(ctx context.Context, a *cli.App, n api.Nomination) {
 	if len(r.Relays) == 0 || len(n.At) > 0 {
 		return
 	}
-	if addresses := r.RegisterAddresses(); len(addresses) > 0 && !anyAccepts(ctx, addresses) {
+	shared := func(r api.RelayView) bool { return slices.Contains(r.Addresses, r.RegisterAddress) } // the node's link uses it
+	if addresses := r.RegisterAddresses(); len(addresses) > 0 && !slices.ContainsFunc(r.Relays, shared) && !anyAccepts(ctx, addresses) {
 		a.Warn("cannot connect to the registration port of any of this node's relays (%s), so joining with this token "+
 			"may fail; open that port, or pass another member's registration address with --at", strings.Join(addresses, ", "))
 	}

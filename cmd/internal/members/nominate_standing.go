@@ -125,7 +125,9 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 // tokens: its first advertised host with its registration port, its relays, then its other hosts.
 func registerAddresses(s api.StatusView) (out []string) {
 	var own []string
-	if _, port, err := net.SplitHostPort(s.RegisterAddress); err == nil {
+	if s.RegisterAddress == s.GossipAddress {
+		own = slices.Clone(s.Advertised)
+	} else if _, port, err := net.SplitHostPort(s.RegisterAddress); err == nil {
 		for _, a := range s.Advertised {
 			if host, _, err := net.SplitHostPort(a); err == nil {
 				own = append(own, net.JoinHostPort(host, port))

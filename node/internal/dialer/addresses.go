@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,8 +25,9 @@ const (
 // ownAddresses tracks the gossip addresses in the node's member record.
 type ownAddresses struct {
 	advertised []string
-	checkAt    time.Time // when to list the host's addresses next
-	listed     time.Time // when they were last listed
+	hosts      []netip.Addr // the host's addresses at the last check
+	checkAt    time.Time    // when to list the host's addresses next
+	listed     time.Time    // when they were last listed
 }
 
 // callFailed brings the next check forward, because the call may have used an address that is gone.
@@ -53,14 +55,15 @@ func (d *Dialer) RecordAddresses(cfg *config.Config, m *membership.Member) []str
 // RegisterAddresses returns the addresses that a token should carry for listeners that are not
 // advertised yet.
 func (d *Dialer) RegisterAddresses(p membership.Listeners) []string {
-	return registerAddresses(d.GossipAddresses(d.Settings(), p.Gossip.Addr().String()), p.Register.Addr().String())
+	bound := p.Gossip.Addr().String()
+	return registerAddresses(d.GossipAddresses(d.Settings(), bound), bound, p.Register.Addr().String())
 }
 
 // SetAdvertised records the gossip addresses in the member record. It runs in the event loop.
 func (d *Dialer) SetAdvertised(m *membership.Member, addresses []string) {
 	d.addresses.advertised = addresses
 	if m.Listening() {
-		registration := registerAddresses(addresses, m.RegisterAddress)
+		registration := registerAddresses(addresses, m.GossipAddress, m.RegisterAddress)
 		d.registration.Store(&registration)
 	}
 }
@@ -73,26 +76,38 @@ func (d *Dialer) TokenAddresses() []string {
 	return nil
 }
 
-// checkAddresses advertises the host's addresses if they have changed. A host that has lost all of
-// its addresses keeps the old ones.
+// TokenPort returns the port in the first of the [Dialer.TokenAddresses], or 0 if there is none.
+func (d *Dialer) TokenPort() uint16 {
+	_, digits, _ := net.SplitHostPort(cmp.Or(d.TokenAddresses()...))
+	port, _ := strconv.ParseUint(digits, 10, 16)
+	return uint16(port)
+}
+
+// checkAddresses replaces the connections from an address that the host has lost, and advertises its
+// addresses if they have changed. A host that has lost all of them keeps the old ones, which may return.
 func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	own := &d.addresses
 	if now.Before(own.checkAt) {
 		return
 	}
 	own.checkAt, own.listed = now.Add(interfacesEvery), now
-	m, cfg := d.Self.Member(), d.Settings()
-	if !m.Listening() || len(cfg.Gossip.Advertise) > 0 || len(d.Hosts()) == 0 {
+	m, cfg, hosts := d.Self.Member(), d.Settings(), d.Hosts()
+	if len(hosts) == 0 {
+		return
+	}
+	lost := slices.DeleteFunc(own.hosts, func(a netip.Addr) bool { return slices.Contains(hosts, a) })
+	if own.hosts = slices.Clone(hosts); len(lost) > 0 { // TCP would take long to notice that a source is gone
+		m.Registry.CloseFrom(notWorking(lost))
+		for _, c := range m.Pool.Clients() {
+			m.Pool.Redial(c.ID)
+		}
+	}
+	if !m.Listening() || len(cfg.Gossip.Advertise) > 0 {
 		return
 	}
 	addresses := d.GossipAddresses(cfg, m.GossipAddress)
 	if slices.Equal(addresses, own.advertised) {
 		return
-	}
-	if slices.ContainsFunc(own.advertised, func(a string) bool { return !slices.Contains(addresses, a) }) {
-		for _, c := range m.Pool.Clients() { // TCP would take long to notice that their source is gone
-			m.Pool.Redial(c.ID)
-		}
 	}
 	own.advertised = addresses
 	if err := d.Advertise(now, machine); err != nil {
@@ -115,7 +130,7 @@ func PlannedAddresses(cfg config.Config) []string {
 	if bound[0] == ':' {
 		bound = "0.0.0.0" + bound
 	}
-	return registerAddresses(advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts()), cfg.Register.Listen)
+	return registerAddresses(advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts()), cfg.Gossip.Listen, cfg.Register.Listen)
 }
 
 // PlannedGossipAddresses returns the gossip addresses of a node that is not running. What is known
@@ -158,9 +173,13 @@ func withPort(hosts []netip.Addr, port uint16) (out []string) {
 	return out
 }
 
-// registerAddresses returns the advertised hosts with the port of the address bound.
-func registerAddresses(advertised []string, bound string) (out []string) {
-	_, port, err := net.SplitHostPort(bound)
+// registerAddresses returns the advertised hosts with the port of the registration listener. A shared
+// port is reached at the advertised addresses themselves, whose ports differ behind port forwarding.
+func registerAddresses(advertised []string, gossip, register string) (out []string) {
+	if gossip == register {
+		return slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses)])
+	}
+	_, port, err := net.SplitHostPort(register)
 	if err != nil {
 		return nil
 	}

@@ -1,18 +1,21 @@
 // Package dialer finds and reaches other hosts. It owns the DNS cache, the addresses that the node
 // advertises, the dials of seed addresses, the rules for addresses that others ask the node to dial,
 // and the advice for a node that reaches no peer. Connections to peers start here, and are opened by
-// Options.Dial, which also reaches the backends of routes.
+// Options.Dial, directly or to the proxy in outbound.proxy. Routes use Options.Dial without this package.
 //
 // It must not keep connections, which the pool in package transport does, must not decide when a
 // seed is dialed, which the state machine does, and must not import another subsystem.
 package dialer
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -23,12 +26,13 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Timeout limits a connection attempt to one address.
-const Timeout = time.Second
+// Timeout limits a direct connection attempt to one address. One through a proxy takes more round trips.
+const Timeout, proxyTimeout = time.Second, 5 * time.Second
 
 // maxReachTests limits the concurrent dials that test whether a member is reachable.
 const maxReachTests = 16
@@ -86,52 +90,99 @@ func (d *Dialer) Close() {
 
 // Dial connects to host:port.
 func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return d.dialIf(ctx, d.names, address, func(string) error { return nil })
-}
-
-// dialIf is like Dial, but skips the addresses for which refuse returns an error. Each address of a
-// host name has its own timeout.
-func (d *Dialer) dialIf(ctx context.Context, names *dnsCache, address string, refuse func(address string) error) (net.Conn, error) {
-	addresses, err := names.expand(ctx, address)
+	addresses, connect, err := d.route(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	try := func(ctx context.Context, address string) (net.Conn, error) {
-		if err := refuse(address); err != nil {
-			return nil, err
-		}
-		return d.connect(ctx, address)
-	}
-	if len(addresses) == 1 {
-		return try(ctx, addresses[0])
-	}
-	return transport.First(ctx, addresses, try, func(c net.Conn) { _ = c.Close() })
+	return dialFirst(ctx, addresses, connect)
 }
 
-// connect opens a connection to one address. It leaves the time limit to the caller if Connect has to
-// look up a name.
-func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
-	if _, err := netip.ParseAddrPort(address); err == nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, Timeout)
-		defer cancel()
+// route returns the addresses to try for host:port, and the dialer for them. A proxy receives a host
+// name unresolved, because it may be the only one that can resolve it.
+func (d *Dialer) route(ctx context.Context, address string) ([]string, transport.Dialer, error) {
+	connect, proxied, err := d.connector(address)
+	if proxied || err != nil {
+		return []string{address}, connect, err
 	}
-	return d.Connect(ctx, address)
+	addresses, err := d.names.expand(ctx, address)
+	return addresses, connect, err
+}
+
+// connector returns the dialer for host:port, and whether that uses a proxy. The proxy and the node
+// itself are dialed directly.
+func (d *Dialer) connector(address string) (_ transport.Dialer, proxied bool, err error) {
+	via, err := outbound.Select(d.Settings().Outbound.Proxy, address)
+	if own := d.Self.Contact(); via == nil || via.Host == address || own != nil && slices.Contains(own.Addresses, address) {
+		return d.connect, false, err
+	}
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
+		defer cancel()
+		return outbound.Dial(ctx, d.Dial, via, address)
+	}, true, nil
+}
+
+// dialFirst returns the first connection to any of the addresses.
+func dialFirst(ctx context.Context, addresses []string, dial transport.Dialer) (net.Conn, error) {
+	if len(addresses) == 1 {
+		return dial(ctx, addresses[0])
+	}
+	return transport.First(ctx, addresses, dial, func(c net.Conn) { _ = c.Close() })
+}
+
+// connect opens a direct connection to one address. The kernel repeats a lost SYN only after [Timeout],
+// so a second attempt joins one that hangs. If Connect has to look up a name, only ctx limits the time.
+func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
+	if _, err := netip.ParseAddrPort(address); err != nil {
+		return d.Connect(ctx, address)
+	}
+	deadline := time.Now().Add(Timeout)
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	conn, err := dialFirst(ctx, []string{address, address}, func(ctx context.Context, address string) (conn net.Conn, err error) {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		if err = ctx.Err(); err == nil {
+			conn, err = d.Connect(ctx, address)
+		}
+		if err != nil {
+			fail(err) // an answer holds for both attempts
+		}
+		return conn, err
+	})
+	if err != nil {
+		return nil, context.Cause(ctx)
+	}
+	return conn, nil
 }
 
 // DialFor returns a dialer for addresses chosen by a node that connected from the host observed. It
-// applies [Dialer.CheckAddress] to the addresses of a host name too, before it sends anything.
+// applies [Dialer.CheckAddress] to the addresses of a host name too, before it sends anything. It
+// therefore never lets a proxy resolve the name.
 func (d *Dialer) DialFor(observed string) transport.Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := d.dialIf(ctx, d.untrustedNames, address, func(a string) error { return d.CheckAddress(a, observed) })
+		addresses, err := d.untrustedNames.expand(ctx, address)
 		if err != nil {
 			return nil, err
 		}
-		if err := d.CheckAddress(conn.RemoteAddr().String(), observed); err != nil { // Connect may have resolved the name
-			_ = conn.Close()
-			return nil, err
-		}
-		return conn, nil
+		return dialFirst(ctx, addresses, func(ctx context.Context, resolved string) (net.Conn, error) {
+			connect, proxied, err := d.connector(address)
+			if _, notIP := netip.ParseAddrPort(resolved); proxied && notIP != nil {
+				err = &net.DNSError{Err: "Options.Resolve is not set", Name: address}
+			}
+			if err := cmp.Or(err, d.CheckAddress(resolved, observed)); err != nil {
+				return nil, err
+			}
+			conn, err := connect(ctx, resolved)
+			if err != nil {
+				return nil, err
+			}
+			if err := d.CheckAddress(conn.RemoteAddr().String(), observed); err != nil { // Connect may have resolved the name
+				_ = conn.Close()
+				return nil, err
+			}
+			return conn, nil
+		})
 	}
 }
 
@@ -166,16 +217,25 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	default:
 		return transport.ErrBusy
 	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	_, proxied, _ := d.connector(req.Address)
+	limit := Timeout
+	if proxied {
+		limit = gossip.CallTimeout // the member waits a second longer
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	m := d.Self.Member()
-	return transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
+	err := transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
+	if _, dns := errors.AsType[*net.DNSError](err); proxied && dns || errors.Is(err, outbound.ErrDown) {
+		return transport.ErrBusy // the failure says nothing about the member
+	}
+	return err
 }
 
 // DialRegistration connects to the registration port at an address. The DNS lookup has its own
 // timeout.
 func (d *Dialer) DialRegistration(ctx context.Context, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error) {
-	addresses, err := d.names.expand(ctx, address)
+	addresses, connect, err := d.route(ctx, address)
 	if err != nil {
 		return nil, pki.LeafClaims{}, fmt.Errorf("%w: %w", transport.ErrUnreachable, err)
 	}
@@ -184,7 +244,7 @@ func (d *Dialer) DialRegistration(ctx context.Context, address string, network p
 		leaf pki.LeafClaims
 	}
 	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (acceptor, error) {
-		conn, leaf, err := transport.DialRegistration(ctx, d.connect, address, network)
+		conn, leaf, err := transport.DialRegistration(ctx, connect, address, network)
 		return acceptor{conn, leaf}, err
 	}, func(a acceptor) { _ = a.conn.Close() })
 	return found.conn, found.leaf, err

@@ -54,6 +54,14 @@ func systemLinks() (links []link) {
 	return links
 }
 
+// notWorking removes the addresses that a working link still has, although hostsOf omits them.
+func notWorking(ips []netip.Addr) []netip.Addr {
+	for _, l := range systemLinks() {
+		ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool { return l.works && slices.Contains(l.ips, ip) })
+	}
+	return ips
+}
+
 func ipsOf(addresses []net.Addr) (ips []netip.Addr) {
 	for _, a := range addresses {
 		if p, err := netip.ParsePrefix(a.String()); err == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -26,6 +27,7 @@ const (
 	remedyExpired
 	remedyValidity
 	remedyTLSAlert
+	remedyProxy
 	remedyHandshake
 	remedyNetwork
 	remedyDNS
@@ -42,6 +44,7 @@ var advice = [remedyCount]string{
 	remedyExpired:  "restart this node with a newer standing token: g2g serve --join @FILE",
 	remedyValidity: clockAdvice,
 	remedyTLSAlert: clockAdvice, // peers check this node's certificate against their own clocks
+	remedyProxy:    "check outbound.proxy, and that the proxy allows connections to the gossip ports of peers",
 	remedyHandshake: "if the peers are running, check the path MTU with ping -M do -s 1472 HOST, " +
 		"and lower this machine's MTU if only smaller packets get through",
 	remedyNetwork: "check this machine's network connection",
@@ -107,6 +110,8 @@ func remedyFor(err error) remedy {
 		return remedyValidity
 	case strings.Contains(err.Error(), "remote error: tls:"):
 		return remedyTLSAlert
+	case strings.Contains(err.Error(), outbound.Setting):
+		return remedyProxy
 	case errors.Is(err, transport.ErrHandshakeTimeout):
 		return remedyHandshake
 	case admin.DNSFailure(err.Error()):

@@ -101,13 +101,13 @@ func (d *Dialer) acceptorAt(address string, limit time.Duration, network pki.Pin
 
 // greetSeed introduces this node to the member at a seed address, unless that is the node itself.
 func (d *Dialer) greetSeed(m *membership.Member, v gossip.Visit) (who pki.ID, resp gossip.JoinResponse, err error) {
-	addresses, err := d.names.expand(context.Background(), v.Address) // Close cancels the lookup
+	addresses, connect, err := d.route(context.Background(), v.Address) // Close cancels the lookup
 	if err != nil {
 		return pki.ID{}, resp, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), v.Timeout)
 	defer cancel()
-	conn, who, err := d.firstPeer(ctx, m, addresses)
+	conn, who, err := d.firstPeer(ctx, m, addresses, connect)
 	if onlySelf(err) {
 		return d.Self.ID(), resp, nil
 	}
@@ -139,12 +139,12 @@ func onlySelf(err error) bool {
 }
 
 // firstPeer connects to the first of the addresses at which another member answers.
-func (d *Dialer) firstPeer(ctx context.Context, m *membership.Member, addresses []string) (*grpc.ClientConn, pki.ID, error) {
+func (d *Dialer) firstPeer(ctx context.Context, m *membership.Member, addresses []string, connect transport.Dialer) (*grpc.ClientConn, pki.ID, error) {
 	type host struct {
 		conn *grpc.ClientConn
 		id   pki.ID
 	}
-	pool := transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.connect}
+	pool := transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: connect}
 	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (host, error) {
 		conn, who, err := transport.Visit(ctx, pool, address)
 		if err == nil && who == d.Self.ID() {

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -144,8 +145,11 @@ func (e *Enroller) remember(ctx context.Context, addresses []string) error {
 // joinAt tries the addresses until ctx ends, as long as the only obstacle is a crowded acceptor.
 func (e *Enroller) joinAt(ctx context.Context, token pki.Token, addresses []string, p membership.Listeners) (admin.Joined, error) {
 	defer e.joinRetry.Store(nil)
-	for {
+	for first := true; ; first = false {
 		joined, err := e.joinOnce(ctx, token, addresses, p)
+		if timeout, ok := errors.AsType[net.Error](err); first && ok && timeout.Timeout() && ctx.Err() == nil && !errors.Is(err, admin.ErrRefused) {
+			continue // each address had only a second, so that the next was tried soon
+		}
 		if !errors.Is(err, transport.ErrCrowded) || errors.Is(err, admin.ErrRefused) {
 			return joined, err
 		}
@@ -197,6 +201,9 @@ func (e *Enroller) joinOnce(ctx context.Context, token pki.Token, addresses []st
 		return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)
 	}
 	if errors.Is(err, transport.ErrUnreachable) {
+		if e.Settings().Outbound.Proxy == "" && outbound.Variable() != "" {
+			err = fmt.Errorf("%w (the proxy in the environment applies only if %s is env)", err, outbound.Setting)
+		}
 		return admin.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(err, admin.ErrUnreachable))
 	}
 	return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)

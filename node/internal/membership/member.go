@@ -16,14 +16,17 @@ import (
 
 // Listeners are a node's two ports, which are bound before they are advertised. Both are nil in
 // client mode.
-type Listeners struct{ Gossip, Register net.Listener }
+type Listeners struct {
+	Gossip, Register net.Listener
+	Shared           bool // the two are the same
+}
 
 // Close closes the listeners.
 func (p Listeners) Close() {
 	if p.Gossip != nil {
 		_ = p.Gossip.Close()
 	}
-	if p.Register != nil {
+	if p.Register != nil && !p.Shared {
 		_ = p.Register.Close()
 	}
 }

@@ -63,7 +63,9 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 	if p.Gossip, err = s.bind("gossip", cfg.Gossip.Listen, preferred); err != nil {
 		return membership.Listeners{}, err
 	}
-	if p.Register, err = s.bind("register", cfg.Register.Listen, lastRegister); err != nil {
+	if cfg.Register.Listen == cfg.Gossip.Listen && !strings.HasSuffix(cfg.Gossip.Listen, ":0") {
+		p.Register, p.Shared = p.Gossip, true
+	} else if p.Register, err = s.bind("register", cfg.Register.Listen, lastRegister); err != nil {
 		p.Close()
 		return membership.Listeners{}, err
 	}

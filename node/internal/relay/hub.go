@@ -228,6 +228,19 @@ func (s *Session) Prove(t Ticket) {
 	}
 }
 
+// Drop closes the connections with the given tickets. It ignores the tickets of other edges.
+func (s *Session) Drop(tickets [][]byte) {
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	for _, b := range tickets {
+		var t Ticket
+		copy(t[:], b)
+		if c := s.hub.calls[t]; c != nil && c.edge == s.edge {
+			c.cancel()
+		}
+	}
+}
+
 // Enforce ends the sessions and connections of edges that are no longer members, and those that were
 // opened with a certificate from before an edge's minimum epoch.
 func (h *Hub) Enforce(minEpoch map[pki.ID]uint64) {

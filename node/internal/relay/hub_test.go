@@ -117,6 +117,19 @@ func TestOnlyItsEdgeProvesACaller(t *testing.T) {
 	})
 }
 
+func TestOnlyItsEdgeDropsAConnection(t *testing.T) {
+	withHub(t, func(f fixture) {
+		own, other := f.attach(1), f.attach(2)
+		dropped, _, lost := f.join(own)
+		kept, _, alive := f.join(own)
+		own.Drop([][]byte{nil, lost[:]})
+		other.Drop([][]byte{alive[:]})
+		if !closedWithin(dropped, time.Second) || closedWithin(kept, time.Second) {
+			f.Error("the lost connection stayed open, or the other was closed")
+		}
+	})
+}
+
 func TestUnprovenCallerWaits(t *testing.T) {
 	withHub(t, func(f fixture) {
 		s := f.attach(1)

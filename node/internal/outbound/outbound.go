@@ -1,0 +1,181 @@
+// Package outbound interprets the setting outbound.proxy, and connects through an HTTP CONNECT or SOCKS5
+// proxy. No error of this package contains a proxy's credentials, or any text that a proxy sent.
+package outbound
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/net/http/httpproxy"
+	"golang.org/x/net/proxy"
+)
+
+const (
+	// Setting starts the text of the errors of [Select] and [Dial], because gRPC keeps only the text.
+	Setting         = "outbound.proxy"
+	fromEnvironment = "env"    // the setting's value that selects the proxy variables
+	maxReply        = 16 << 10 // bytes in the header of an HTTP proxy's response
+)
+
+// ErrDown means that the proxy itself could not be reached.
+var ErrDown = errors.New("cannot connect")
+
+var defaultPorts = map[string]string{"http": "80", "socks5": "1080", "socks5h": "1080"}
+
+// Check returns why text is not a valid setting, or "" if it is one.
+func Check(text string) string {
+	if _, err := parse(text); err != nil && text != "" && text != fromEnvironment {
+		return err.Error()
+	}
+	return ""
+}
+
+// Redact returns a setting without its credentials. In an invalid one, they could be anywhere.
+func Redact(text string) string {
+	switch u, _ := parse(text); {
+	case Check(text) != "":
+		return "(hidden)"
+	case u != nil && u.User != nil:
+		return u.Scheme + "://xxxxx@" + u.Host
+	}
+	return text
+}
+
+func parse(text string) (*url.URL, error) {
+	u, err := url.Parse(text)
+	switch {
+	case err != nil, strings.Trim(u.Path, "/")+u.RawQuery+u.Fragment != "":
+		return nil, errors.New("not a valid proxy URL")
+	case defaultPorts[u.Scheme] == "":
+		return nil, errors.New("the URL does not start with http:// or socks5://")
+	}
+	port := cmp.Or(u.Port(), defaultPorts[u.Scheme])
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || u.Hostname() == "" {
+		return nil, errors.New("the URL has no host, or an invalid port")
+	}
+	u.Host = net.JoinHostPort(u.Hostname(), port)
+	return u, nil
+}
+
+// Select returns the proxy for host:port under a setting, or nil to connect directly. Loopback and
+// link-local addresses never have a proxy, because they would mean another machine there.
+func Select(setting, address string) (*url.URL, error) {
+	rules := httpproxy.Config{HTTPSProxy: "any"} // it would ignore an invalid URL and go direct
+	if setting == fromEnvironment {
+		if setting, rules.NoProxy = Variable(), getenv("NO_PROXY"); setting != "" && !strings.Contains(setting, "://") {
+			setting = "http://" + setting
+		}
+	}
+	if to, _ := netip.ParseAddrPort(address); setting == "" || to.Addr().IsLinkLocalUnicast() {
+		return nil, nil
+	}
+	if applies, _ := rules.ProxyFunc()(&url.URL{Scheme: "https", Host: address}); applies == nil {
+		return nil, nil
+	}
+	u, err := parse(setting)
+	if err != nil {
+		return nil, fmt.Errorf("%s: invalid proxy variable: %w", Setting, err)
+	}
+	return u, nil
+}
+
+// Variable returns the proxy that the environment names, if any. It may contain credentials.
+func Variable() string { return getenv("HTTPS_PROXY", "ALL_PROXY", "HTTP_PROXY") }
+
+// getenv returns the first of the variables that is set, in upper or lower case.
+func getenv(names ...string) (value string) {
+	for _, name := range names {
+		value = cmp.Or(value, os.Getenv(name), os.Getenv(strings.ToLower(name)))
+	}
+	return value
+}
+
+// Dial connects to host:port through a proxy, which resolves the host. dial connects to the proxy. An
+// error does not wrap its cause: a connection that the proxy refuses says nothing about the peer.
+func Dial(ctx context.Context, dial func(context.Context, string) (net.Conn, error), via *url.URL, address string) (net.Conn, error) {
+	raw, err := dial(ctx, via.Host)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w to %s: %s", Setting, ErrDown, via.Host, err.Error())
+	}
+	request := requestSOCKS
+	if via.Scheme == "http" {
+		request = requestHTTP
+	}
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	if err = request(raw, via.User, address); !stop() {
+		err = errors.New("no response")
+	}
+	if err != nil {
+		_ = raw.Close()
+		return nil, fmt.Errorf("%s: %s did not connect to %s: %s", Setting, via.Host, address, err.Error())
+	}
+	return conn{raw, target(address)}, nil
+}
+
+// requestHTTP asks for a tunnel (RFC 9110, section 9.3.6). It reads one byte at a time, so that it
+// consumes nothing that follows the response.
+func requestHTTP(c net.Conn, user *url.Userinfo, address string) error {
+	request := "CONNECT " + address + " HTTP/1.1\r\nHost: " + address + "\r\n"
+	if password, _ := user.Password(); user != nil {
+		request += "Proxy-Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password)) + "\r\n"
+	}
+	_, err := io.WriteString(c, request+"\r\n")
+	var reply []byte
+	for err == nil && len(reply) < maxReply && !bytes.HasSuffix(reply, []byte("\n\r\n")) && !bytes.HasSuffix(reply, []byte("\n\n")) {
+		reply = append(reply, 0)
+		_, err = io.ReadFull(c, reply[len(reply)-1:])
+	}
+	var minor, code int
+	switch _, malformed := fmt.Sscanf(string(reply), "HTTP/1.%d %d", &minor, &code); {
+	case malformed == nil && code/100 != 2:
+		return fmt.Errorf("%d %s", code, http.StatusText(code))
+	case err == nil && (malformed != nil || len(reply) == maxReply):
+		return errors.New("invalid HTTP response")
+	}
+	return err
+}
+
+// requestSOCKS asks for a connection (RFC 1928 and RFC 1929).
+func requestSOCKS(c net.Conn, user *url.Userinfo, address string) error {
+	var auth *proxy.Auth
+	if password, _ := user.Password(); user != nil {
+		auth = &proxy.Auth{User: user.Username(), Password: password}
+	}
+	d, err := proxy.SOCKS5("tcp", "", auth, conn{Conn: c})
+	if err == nil {
+		_, err = d.Dial("tcp", address)
+	}
+	return cmp.Or(errors.Unwrap(err), err) // without the addresses
+}
+
+// A conn is a connection through a proxy.
+type conn struct {
+	net.Conn
+	to target
+}
+
+// Proxied tells package transport that the socket ends at a proxy, and not at the peer.
+func (conn) Proxied() {}
+
+// RemoteAddr returns the address that was dialed. The proxy's must not be taken for the peer's.
+func (c conn) RemoteAddr() net.Addr { return c.to }
+
+// Dial hands package proxy the connection that is already open.
+func (c conn) Dial(string, string) (net.Conn, error) { return c.Conn, nil }
+
+type target string
+
+func (target) Network() string  { return "tcp" }
+func (t target) String() string { return string(t) }

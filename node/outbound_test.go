@@ -1,0 +1,163 @@
+package node
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/transport"
+)
+
+const proxyAddress = "10.0.8.1:3128"
+
+// A connectProxy is an HTTP proxy, and the only host that resolves the name vm.example.
+type connectProxy struct {
+	stop context.CancelFunc // also closes its connections
+
+	mu    sync.Mutex
+	asked []string
+}
+
+func (w *world) connectProxy(delay time.Duration) *connectProxy {
+	host := w.net.Host("10.0.8.1")
+	l, err := host.Listen(proxyAddress)
+	testutil.NoError(w.t, err)
+	ctx, stop := context.WithCancel(w.t.Context())
+	context.AfterFunc(ctx, func() { _ = l.Close() })
+	p := &connectProxy{stop: stop}
+	serve := func(c net.Conn) {
+		context.AfterFunc(ctx, func() { _ = c.Close() })
+		req, err := http.ReadRequest(bufio.NewReader(c))
+		if err != nil {
+			return
+		}
+		p.mu.Lock()
+		p.asked = append(p.asked, req.Host)
+		p.mu.Unlock()
+		pipeTo(c, func(ctx context.Context, address string) (net.Conn, error) {
+			w.pass(delay)
+			to, err := host.Dial(ctx, address)
+			if err == nil {
+				_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\n")
+			}
+			return to, err
+		}, strings.Replace(req.Host, "vm.example", "10.0.0.1", 1))
+	}
+	go func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			go serve(c)
+		}
+	}()
+	return p
+}
+
+// behindProxy lets a node connect to nothing but the proxy, and resolve no name but localhost.example.
+func behindProxy(a *actor) {
+	dial := a.dial
+	a.cfg.Outbound.Proxy = "http://" + proxyAddress
+	a.resolve = func(_ context.Context, host string) ([]netip.Addr, error) {
+		if host == "localhost.example" {
+			return ips("127.0.0.1"), nil
+		}
+		return nil, errors.New("no name server")
+	}
+	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		if address != proxyAddress {
+			a.w.t.Errorf("%s dials %s directly", a.name, address)
+		}
+		return dial(ctx, address)
+	}
+}
+
+// The proxy takes longer to connect than a direct dial may.
+func TestMemberBehindASlowProxy(t *testing.T) {
+	named := func(a *actor) { a.cfg.Gossip.Advertise = []string{"vm.example:443"} }
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		proxy := w.connectProxy(1200 * time.Millisecond)
+		vm := w.founder(onePort, withEcho, named)
+		edge := w.joinerWith(1, vm, func(a *actor) {
+			behindProxy(a)
+			withEcho(a)
+			a.cfg.Gossip.Advertise, a.cfg.Services = []string{"192.168.1.2:7401"}, []string{"vm.example:443"}
+		})
+		edge.awaitRelayEvent(time.Minute, "now reachable through relay")
+		w.pass(5 * time.Second)
+		testutil.NoError(t, shout(edge.program(vm.name), 0))
+		testutil.NoError(t, shout(vm.program(edge.name), 0))
+		if seeds, _ := edge.dialer.Seeds(w.t.Context()); len(seeds) != 1 || seeds[0].Error != "" {
+			t.Errorf("the seeds are %+v", seeds)
+		}
+		haltAll([]*actor{edge, vm})
+		proxy.stop()
+		w.pass(time.Minute)
+	})
+}
+
+func TestProxyIsNoWitness(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		proxy := w.connectProxy(0)
+		vm := w.founder()
+		n := w.joinerWith(1, vm, behindProxy)
+		defer haltAll([]*actor{n, vm})
+		w.allAlive(10*time.Second, []*actor{n, vm}, 1)
+		reach := func(address string) error {
+			return n.dialer.Reach(w.t.Context(), vm.ID(), gossip.ReachRequest{Address: address, Observed: "10.0.0.1"})
+		}
+		testutil.NoError(t, reach(vm.Info().Gossip))
+		contains(t, reach("localhost.example:443"), "refusing to dial loopback address")
+		if err := reach("vm.example:443"); !errors.Is(err, transport.ErrBusy) {
+			t.Errorf("a name that only the proxy resolves: %v", err)
+		}
+		proxy.mu.Lock()
+		if slices.ContainsFunc(proxy.asked, func(a string) bool { return !strings.HasPrefix(a, "10.0.0.1:") }) {
+			t.Errorf("the proxy was asked for %v", proxy.asked)
+		}
+		proxy.mu.Unlock()
+
+		proxy.stop()
+		w.pass(30 * time.Second)
+		if err := reach(vm.Info().Gossip); !errors.Is(err, transport.ErrBusy) {
+			t.Errorf("while the proxy is down: %v", err)
+		}
+		if dead := n.notices(gossip.KindDead); len(dead) > 0 { // the peer's own calls still arrive
+			t.Errorf("the proxy's outage killed the peer: %v", dead)
+		}
+	})
+}
+
+// A lost SYN is repeated only after a second.
+func TestLostSYNFailsNothing(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		var lose atomic.Int32
+		lose.Store(3) // more than one attempt to join has
+		f := w.founder(withEcho)
+		n := w.joinerWith(1, f, func(a *actor) {
+			dial := a.dial
+			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if lose.Add(-1) >= 0 {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				return dial(ctx, address)
+			}
+		})
+		defer haltAll([]*actor{n, f})
+		w.pass(10 * time.Second)
+		lose.Store(1)
+		if err := shout(n.program(f.name), 0); err != nil || lose.Load() > 0 {
+			t.Errorf("a call whose first SYN is lost: %v", err)
+		}
+	})
+}

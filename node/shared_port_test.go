@@ -1,0 +1,99 @@
+package node
+
+import (
+	"crypto/tls"
+	"net"
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+func onePort(a *actor) {
+	host, _, _ := net.SplitHostPort(a.cfg.Gossip.Listen)
+	a.cfg.Gossip.Listen, a.cfg.Register.Listen = host+":443", host+":443"
+}
+
+func TestSharedPortKeepsItsServicesApart(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		f := w.founder(onePort, withEcho)
+		n1 := w.joiner(1, f)
+		defer haltAll([]*actor{f, n1})
+		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+		testutil.NoError(w.t, shout(n1.program(f.name), 0))
+		stranger, member := w.stranger("10.0.9.1", f), w.member("10.0.9.2", f, pki.Server)
+		const register, notMember = gossippb.Registration_Register_FullMethodName,
+			"not a member of this network: parse chain: truncated input: 0 bytes left, need 1"
+		member.denied(f, register, "not allowed in server mode")
+		stranger.denied(f, register, notMember)
+
+		anonymous, _, err := transport.DialRegistration(w.t.Context(), stranger.host.Dial, f.Info().Gossip, f.genesis().Network().Pin())
+		testutil.NoError(w.t, err)
+		defer anonymous.Close()
+		methods := append(gossipMethods(), gossippb.Gossip_Relay_FullMethodName, "/test.Echo/Shout")
+		for _, method := range methods {
+			if err := anonymous.Invoke(w.t.Context(), method, &emptypb.Empty{}, &emptypb.Empty{}); status.Code(err) != codes.Unimplemented {
+				t.Errorf("%s without a certificate: %v", method, err)
+			}
+		}
+		for _, method := range methods {
+			stranger.denied(f, method, notMember)
+		}
+	})
+}
+
+func TestSharedPortLimitsRegistrations(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		f := w.founder(onePort)
+		defer f.halt()
+		network := f.genesis().Network().Pin()
+		conn, leaf, err := transport.DialRegistration(w.t.Context(), w.net.Host("10.0.9.1").Dial, f.Info().Register, network)
+		testutil.NoError(w.t, err)
+		defer conn.Close()
+		for range transport.RegistrationBurst {
+			_, err = transport.Peek(w.t.Context(), conn, leaf, network)
+			testutil.NoError(w.t, err)
+		}
+		_, err = transport.Peek(w.t.Context(), conn, leaf, network)
+		contains(t, err, "too many registrations")
+		for range transport.UnprovenLife / time.Second { // calls keep it from idling, so only the gate can close it
+			w.pass(time.Second + time.Millisecond)
+			_, err = transport.Peek(w.t.Context(), conn, leaf, network)
+		}
+		if err == nil {
+			t.Error("the gate did not close an unauthenticated connection")
+		}
+	})
+}
+
+func TestRelayOnASharedPort(t *testing.T) {
+	inNAT(t, natWorld{changes: []func(*actor){onePort}}, 1, 1, func(n *natWorld) {
+		pub, edge := n.public[0], n.edges[0]
+		// The edge advertises another port than it listens on, as behind port forwarding.
+		want := []string{edge.cfg.Gossip.Advertise[0], pub.Info().Gossip}
+		if got := edge.token(gossip.NominateRequest{}).Addresses; !slices.Equal(got, want) {
+			t.Errorf("the token has the addresses %v, want %v", got, want)
+		}
+		caller := n.joinerWith(1, edge, n.configure)
+		n.others = append(n.others, caller)
+		n.until(10*time.Second, "a call through the relay", func() bool { return caller.alive() == 2 })
+		testutil.NoError(n.t, shout(caller.program(edge.name), 0))
+
+		raw, err := caller.host.Dial(n.t.Context(), pub.Info().Gossip)
+		testutil.NoError(n.t, err)
+		conn := tls.Client(raw, &tls.Config{ServerName: relay.ServerName(edge.ID(), false), NextProtos: []string{"h2"}, InsecureSkipVerify: true})
+		defer conn.Close()
+		_, err = conn.Read(make([]byte, 1))
+		contains(t, err, "certificate required") // registration is not offered through a relay
+	})
+}
