@@ -88,19 +88,25 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	near.connectOnce("s", strings.NewReader("echo\n"+large), 0, large+"bye", "connected to far")
 	near.connectOnce("s far", strings.NewReader("reset\n"), 1, "", "reset")
-	if near.connectOnce("s far", strings.NewReader("sink\n"+large), 0, "", ""); !t.Failed() && <-sunk != int64(len(large)) {
-		t.Error("the input after the service's half-close was lost")
-	}
-	in, open, err := os.Pipe()
-	if err != nil {
+	near.connectOnce("s far", strings.NewReader("close\n"), 0, "closed", "")
+
+	// Input still arrives after the service's half-close has ended the output.
+	c := near.command("g2g", "connect", "--dir", near.dir, "s", "far")
+	in, _ := c.StdinPipe()
+	out, _ := c.StdoutPipe()
+	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer in.Close()
-	defer open.Close()
-	fmt.Fprintln(open, "close")
-	near.connectOnce("s far", in, 0, "closed", "")
+	fmt.Fprintln(in, "sink")
+	_, _ = io.Copy(io.Discard, out)
+	<-time.After(time.Second) // a pause is not the end
+	fmt.Fprint(in, large)
+	_ = in.Close()
+	if wantExit(t, "the end of input", c, 0); <-sunk != int64(len(large)) {
+		t.Error("the input after the service's half-close was lost")
+	}
 
-	c := near.connectOpen(t, "s", "far")
+	c = near.connectOpen(t, "s", "far")
 	_ = c.Process.Signal(syscall.SIGHUP)
 	wantExit(t, "SIGHUP", c, 130)
 

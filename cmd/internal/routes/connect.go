@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"os"
 	"os/signal"
 	"slices"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -24,8 +21,8 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// closeTime is how long input may pause after the service has closed, and how long the command runs
-// after SIGHUP, which ssh sends without waiting for its last bytes to be delivered.
+// closeTime is how long the command runs after SIGHUP, which ssh sends without waiting for its last
+// bytes to be delivered.
 const closeTime = 500 * time.Millisecond
 
 // NewConnectCommand returns the connect command.
@@ -35,7 +32,8 @@ func NewConnectCommand(a *cli.App) *cobra.Command {
 		Short: "Join standard input and output to a member's TCP service",
 		Long: `Connects to a TCP service through the running node, without a forward. Standard input goes to the
 service, and standard output receives only what the service sends. The end of input is a half-close.
-The command exits when the service closes, with status 0 only if the connection ended normally.
+The command exits when both sides have closed, with status 0 only if the connection ended normally.
+If standard input is a terminal, it exits as soon as the service closes.
 
 PEER is a node ID, role:NAME, or a name or ID prefix that exactly one member has. Without PEER, the
 command uses the nearest provider that this node's forwards for the service allow. If there are none,
@@ -119,8 +117,7 @@ func connectFailure(c health.Check, service string, peer []string) error {
 func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectClient) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	input, feed := net.Pipe() // gives standard input a deadline
-	var closed atomic.Bool
+	input, feed := io.Pipe() // unlike standard input, it can be ended during a read
 	go func() {
 		if _, err := io.Copy(feed, a.In); err != nil {
 			end(fmt.Errorf("read standard input: %w", err))
@@ -128,10 +125,20 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 			_ = feed.Close()
 		}
 	}()
-	go sendInput(a, stream, input, &closed)
+	go func() {
+		buffer := make([]byte, 32<<10)
+		n, err := input.Read(buffer)
+		for err == nil && stream.Send(&adminpb.ConnectRequest{Data: buffer[:n]}) == nil {
+			n, err = input.Read(buffer)
+		}
+		_ = stream.CloseSend() // Recv reports why a send has failed
+	}()
 	go func() {
 		for ctx.Err() == nil {
 			r, err := stream.Recv()
+			if r.GetEof() && cli.IsTerminal(a.In) { // other input may be for a service that still reads
+				_ = feed.Close()
+			}
 			if out, ok := a.Out.(io.Closer); ok && r.GetEof() { // its reader may end the input only then
 				err = out.Close()
 			} else if err == nil {
@@ -139,9 +146,6 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 			}
 			if err != nil {
 				end(err)
-			} else if r.GetEof() {
-				closed.Store(true)
-				_ = input.SetReadDeadline(time.Now().Add(closeTime))
 			}
 		}
 	}()
@@ -149,19 +153,4 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 		return nil
 	}
 	return context.Cause(ctx)
-}
-
-// sendInput sends input until it ends, or pauses after the service has closed its side.
-func sendInput(a *cli.App, stream adminpb.Admin_ConnectClient, input net.Conn, closed *atomic.Bool) {
-	buffer := make([]byte, 32<<10)
-	n, err := input.Read(buffer)
-	for ; err == nil && stream.Send(&adminpb.ConnectRequest{Data: buffer[:n]}) == nil; n, err = input.Read(buffer) {
-		if closed.Load() {
-			_ = input.SetReadDeadline(time.Now().Add(closeTime))
-		}
-	}
-	if errors.Is(err, os.ErrDeadlineExceeded) && !cli.IsTerminal(a.In) {
-		a.Warn("the service has closed the connection before the end of standard input")
-	}
-	_ = stream.CloseSend() // Recv reports why a send has failed
 }
