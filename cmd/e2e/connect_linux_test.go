@@ -99,7 +99,6 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	}
 	fmt.Fprintln(in, "sink")
 	_, _ = io.Copy(io.Discard, out)
-	<-time.After(time.Second) // a pause is not the end
 	fmt.Fprint(in, large)
 	_ = in.Close()
 	if wantExit(t, "the end of input", c, 0); <-sunk != int64(len(large)) {

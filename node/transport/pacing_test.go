@@ -22,7 +22,7 @@ type tape struct {
 func (t tape) Write(b []byte) (int, error) { return t.written.Write(b) }
 
 func appendFrame(b []byte, kind, flags byte, payload []byte) []byte {
-	b = append(b, binary.BigEndian.AppendUint32(nil, uint32(len(payload)))[1:]...) //nolint:gosec // small
+	b = append(b, binary.BigEndian.AppendUint32(nil, uint32(len(payload)))[1:]...)
 	return append(append(b, kind, flags, 0, 0, 0, 1), payload...)
 }
 
