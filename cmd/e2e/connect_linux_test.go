@@ -111,9 +111,12 @@ func TestConnectAndUnixSockets(t *testing.T) {
 
 	// Without a peer, the lists of the forwards apply.
 	c = near.connectOpen(t, "s")
-	near.run("forward", "add", "s", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "role:db")
+	near.run("forward", "add", "s", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "role:db", "--source", "127.0.0.5")
 	wantExit(t, "a new list", c, 4)
 	near.connectOnce("s", nil, 4, "", "excluded")
+
+	near.run("forward", "add", "s", "--replace", "--listen", "127.0.0.2:0")
+	clitest.WantContains(t, near.run("forward", "list"), "(from 127.0.0.5)")
 
 	socket := checkUnixSockets(t, far, near)
 
@@ -144,6 +147,11 @@ func checkUnixSockets(t *testing.T, far, near *site) string {
 			t.Fatalf("socket: %v, %v; want mode %o", info, err, mode)
 		}
 	}
+	_ = os.Remove(socket)
+	if out, err := near.command("g2g", "why", "--service", "u", "--dir", near.dir).CombinedOutput(); err == nil || !strings.Contains(string(out), "g2g reload") {
+		t.Errorf("why with a deleted socket: %v: %s", err, out)
+	}
+	near.run("reload")
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		t.Fatal(err)

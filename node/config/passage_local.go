@@ -44,6 +44,9 @@ func (p Passage) checkLocal() error {
 			return fmt.Errorf("source %s is not an IP address or a network such as 172.17.0.0/16; zones and IPv4-mapped addresses are not allowed",
 				quoted(strings.Fields(p.Sources)[i]))
 		}
+		if network != network.Masked() {
+			return fmt.Errorf("source %s is ambiguous; write %s for one host, or %s for the whole network", network, network.Addr(), network.Masked())
+		}
 	}
 	switch socket := p.Socket(); {
 	case p.SocketMode != "" && (socket == "" || !socketMode.MatchString(p.SocketMode)):

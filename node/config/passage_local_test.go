@@ -25,6 +25,7 @@ func TestLocalEndsOfRules(t *testing.T) {
 		forward("a.B", "172.17.0.1:1", ""):                                     "--source",
 		forward("a.B", "127.0.0.1:1", "sources = []"):                          "must not be empty",
 		forward("a.B", ":1", `sources = [" "]`):                                "must not be empty",
+		forward("a.B", ":1", `sources = ["10.0.0.2/8"]`):                       "10.0.0.2 for one host, or 10.0.0.0/8 for",
 		forward("a.B", ":1", `sources = ["docker0"]`):                          "not an IP address",
 		forward("a.B", ":1", `sources = ["::ffff:10.0.0.0/104"]`):              "IPv4-mapped",
 		forward("a.B", ":1", `sources = ["fe80::1%br0"]`):                      "zones",
@@ -47,6 +48,9 @@ func TestLocalEndsOfRules(t *testing.T) {
 		if got, _, _ := strings.Cut(fmt.Sprint(err), "; valid values"); (err == nil) != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%sgot %s, want %q", text, got, want)
 		}
+	}
+	if got := (Config{Forwards: []Passage{{SocketMode: "0664"}, {SocketMode: "666"}}}).Warnings(); len(got) != 1 {
+		t.Errorf("warnings about modes: %q", got)
 	}
 	for sources, want := range map[string]int{"10.0.0.0/8 ::/0": 1, "10.0.0.0/8": 0} {
 		if got := (Config{Forwards: []Passage{{Sources: sources}}}).Warnings(); len(got) != want {

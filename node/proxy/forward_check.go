@@ -32,6 +32,9 @@ const (
 func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Check {
 	for _, e := range *f.entries.Load() {
 		if up := e.upstreams.current(); up.Passage == rule {
+			if failure := e.port.failure(); failure != nil {
+				return *failure
+			}
 			return up.check(ctx)
 		}
 	}

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -98,7 +99,7 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 	c := &Change{forwards: f, rules: rules}
 	free := map[string][]*port{}
 	for _, e := range *f.entries.Load() {
-		if e.port.file == nil || e.port.file.Exists() { // a deleted socket is created again
+		if e.port.failure() == nil { // a deleted socket is created again
 			free[e.port.key] = append(free[e.port.key], e.port)
 		}
 	}
@@ -251,7 +252,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		}
 		list = append(list, ForwardStatus{
 			Passage: up.Passage, Bound: bound, Providers: len(up.providers()), Running: e.rule.Running(),
-			Failure: up.failure.Load(),
+			Failure: cmp.Or(e.port.failure(), up.failure.Load()),
 		})
 	}
 	return list

@@ -19,6 +19,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A port is a local listening socket. Its clients are not authenticated: they call as this node.
@@ -36,6 +37,14 @@ type port struct {
 type socketFile interface {
 	Exists() bool
 	Chmod(mode string) error
+}
+
+// failure returns why no client can connect to the port, or nil.
+func (p *port) failure() *[]health.Check {
+	if p.file == nil || p.file.Exists() {
+		return nil
+	}
+	return &[]health.Check{{Time: time.Now(), Cause: health.CauseSocket, Message: p.key + " was deleted or replaced"}}
 }
 
 // A forwardTable holds the forwards of a port, by service.

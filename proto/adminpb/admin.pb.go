@@ -1287,7 +1287,7 @@ func (x *ProxyRule) GetSocketMode() string {
 type PathCheck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Of the last call or requested test, in Unix milliseconds.
-	// "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the path works.
+	// "socket", "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the path works.
 	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	ProviderId    string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
 	ProviderName  string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`

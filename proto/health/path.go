@@ -14,6 +14,7 @@ type Cause string
 
 // The causes. The empty Cause means that the path works.
 const (
+	CauseSocket      Cause = "socket" // the forward's Unix socket was deleted
 	CauseNoProvider  Cause = "no_provider"
 	CauseExcluded    Cause = "excluded" // by the forward's allow list
 	CauseProtocol    Cause = "protocol"
@@ -24,7 +25,7 @@ const (
 )
 
 // Causes lists the causes in the order in which a call meets them.
-var Causes = []Cause{CauseNoProvider, CauseExcluded, CauseProtocol, CauseUnreachable, CauseRelay, CauseDenied, CauseBackend}
+var Causes = []Cause{CauseSocket, CauseNoProvider, CauseExcluded, CauseProtocol, CauseUnreachable, CauseRelay, CauseDenied, CauseBackend}
 
 // A Check is the outcome of a call or a test on the path to one provider. See PathCheck in admin.proto.
 type Check struct {
@@ -73,6 +74,8 @@ func (c Check) advice(self, service, protocol string) string {
 		return "on an ancestor of this node that may grant the role, run " + c.RolesCommand
 	}
 	switch c.Cause {
+	case CauseSocket:
+		return "run g2g reload to create it again"
 	case CauseNoProvider:
 		return "start the provider's node if it is stopped, or compare the name and tags with g2g catalog; " +
 			"to provide the service, run g2g route add on the node next to its backend"

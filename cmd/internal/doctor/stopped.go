@@ -123,6 +123,8 @@ func (d *doctor) free(key, address string) {
 	hint := fmt.Sprintf("set %s to a different address; see g2g help config", key)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		hint = "stop the process that is using the port, or choose a different port for " + key
+	} else if errors.Is(err, syscall.ENOENT) {
+		hint = "create the socket's directory, or " + hint
 	}
 	d.problem("ports", hint, "%s: %v", key, err)
 }

@@ -76,8 +76,9 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 func (r ruleRequest) merge(old config.Passage) config.Passage {
 	p := r.given
 	p.Address, p.Allow = cmp.Or(p.Address, old.Address), replaceList(old.Allow, p.Allow)
-	if at, _ := cleanAddress(r.kind, p.Address); p.Address != old.Address && at.Sources == "" {
-		old.Sources = "" // they would lock out the clients of a loopback port
+	from, _ := cleanAddress(r.kind, old.Address)
+	if to, _ := cleanAddress(r.kind, p.Address); p.Socket() != "" || from.Sources != "" && to.Sources == "" {
+		old.Sources = "" // the networks of other hosts would lock out the clients of a loopback port
 	}
 	if p.Socket() == "" {
 		old.SocketMode = ""
