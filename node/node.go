@@ -31,6 +31,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -50,6 +51,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/linked"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/internal/ports"
 	"github.com/g2g-net/g2g/node/internal/queries"
@@ -141,7 +143,7 @@ func Open(dir string, cfg config.Config, log *slog.Logger) (*Node, error) {
 
 // OpenWith is like [Open] but accepts [Options].
 func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
-	if err := cfg.Validate(); err != nil {
+	if err := cmp.Or(cfg.Validate(), outbound.CheckEnvironment(cfg.Outbound.Proxy)); err != nil {
 		return nil, fmt.Errorf("open node: %w", nodeerr.Also(err, ErrInvalid))
 	}
 	opt, caught := opt.guarded()

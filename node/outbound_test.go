@@ -137,6 +137,20 @@ func TestProxyIsNoWitness(t *testing.T) {
 	})
 }
 
+func TestWrongProxyShowsAtOnce(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		vm := w.founder()
+		n := w.joinerWith(1, vm, func(*actor) {})
+		defer haltAll([]*actor{n, vm})
+		w.allAlive(10*time.Second, []*actor{n, vm}, 1)
+		n.cfg.Outbound.Proxy = "http://" + proxyAddress
+		n.reload(n.cfg)
+		w.until(30*time.Second, "a finding blames the proxy", func() bool {
+			return strings.Contains(strings.Join(n.findings(), "\n"), "check the proxy and the setting outbound.proxy: cannot connect")
+		})
+	})
+}
+
 // A lost SYN is repeated only after a second.
 func TestLostSYNFailsNothing(t *testing.T) {
 	inWorld(t, 5*time.Millisecond, func(w *world) {

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/relaying"
 	"github.com/g2g-net/g2g/node/internal/services"
 	"github.com/g2g-net/g2g/node/view"
@@ -21,7 +22,7 @@ import (
 // [config.Key]). Changing any other setting requires a restart. If Reload returns an error, the
 // configuration is unchanged.
 func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
-	if err := cfg.Validate(); err != nil {
+	if err := cmp.Or(cfg.Validate(), outbound.CheckEnvironment(cfg.Outbound.Proxy)); err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
 	var err error
@@ -56,7 +57,9 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		return err
 	}
 	n.replicator.SetRate(next.Data.Rate)
-	n.cfg.Store(&next)
+	if old := n.cfg.Swap(&next); old.Outbound != next.Outbound {
+		n.dialer.RedialAll() // so that a wrong proxy shows now, and not at the next restart
+	}
 	n.relays.Reload(now)
 	n.evictor.ListsChanged()
 	n.services.Calls.SetMemory(int64(next.Proxy.WithDefaults().Memory))

@@ -235,7 +235,7 @@ func (d *diagnosis) peers() {
 		if alive > 0 {
 			hint += "; peers behind NAT need a reachable member with relay.offer enabled"
 		}
-		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive), hint)
+		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive), d.orProxy(hint))
 	case loss.Majority:
 		d.add(Partitioned, loss.text(), advice)
 	case loss.Outage():

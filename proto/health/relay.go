@@ -41,6 +41,22 @@ func listRelays(names []string) string {
 	return strings.Join(names, "")
 }
 
+// orProxy returns advice, unless the node's latest failed connection failed at its outbound proxy.
+func (d *diagnosis) orProxy(advice string) string {
+	var latest *adminpb.DialFailure
+	for _, p := range d.snapshot.GetPeers() {
+		for _, f := range p.GetDialFailures() {
+			if f.GetTimeMs() >= latest.GetTimeMs() {
+				latest = f
+			}
+		}
+	}
+	if strings.HasPrefix(latest.GetError(), "outbound.proxy") {
+		return "check the proxy and the setting " + latest.GetError()
+	}
+	return advice
+}
+
 // inbound reports a node that peers can reach neither directly nor through a relay. The node's own
 // addresses are expected to fail while it has a relay.
 func (d *diagnosis) inbound() {
@@ -67,7 +83,7 @@ func (d *diagnosis) inbound() {
 		if cause != "" {
 			detail += "; no relay: " + cause
 		}
-		d.add(Unreachable, detail, direct+"; "+relayed)
+		d.add(Unreachable, detail, d.orProxy(direct+"; "+relayed))
 	case !enabled: // the operator may mean to keep some peers out
 	case r.GetNeeded():
 		detail := cmp.Or(r.GetWitnessName(), "a peer") + " cannot connect to it"
@@ -77,7 +93,7 @@ func (d *diagnosis) inbound() {
 		if cause != "" {
 			detail += "; " + cause
 		}
-		d.add(NoRelay, detail, direct+"; "+relayed)
+		d.add(NoRelay, detail, d.orProxy(direct+"; "+relayed))
 	case !auto && cause != "":
 		d.add(NoRelay, cause, relayed)
 	}

@@ -61,6 +61,9 @@ it uses the nearest provider, which can be any member.`,
 // connect runs a connection to a service of one peer, or of any if peer is empty.
 func connect(ctx context.Context, a *cli.App, node *api.Client, service string, peer []string) error {
 	p, err := node.Picture(ctx)
+	if evicted := p.Self.Status.Evicted; evicted != "" {
+		return &cli.Failure{Why: errors.New("this node is no longer a member: " + evicted), Hint: "run g2g status", Code: cli.ExitRefused}
+	}
 	request := &adminpb.ConnectRequest{Service: service, Allow: slices.Clone(peer)}
 	if err == nil && len(peer) > 0 {
 		request.Allow[0], err = identify(ctx, a, peer[0], api.ToGrant)
@@ -81,6 +84,11 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		return api.OrTooOld(err, "g2g connect")
 	}
 	c := health.ChecksOf(p.Self.ID, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{first.GetPath()}})[0]
+	isolated := slices.IndexFunc(p.Self.Status.Findings, func(f api.FindingView) bool { return f.Kind == health.Isolated })
+	if isolated >= 0 && slices.Contains([]health.Cause{health.CauseNoProvider, health.CauseUnreachable, health.CauseRelay}, c.Cause) {
+		f := p.Self.Status.Findings[isolated]
+		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, f.Message), Hint: f.Advice, Code: cli.ExitUnreachable}
+	}
 	if c.Cause != "" {
 		return connectFailure(c, service, peer)
 	}
@@ -88,7 +96,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		a.Note("connected to %s (%s)", c.Name, c.Provider)
 	}
 	if err = copyStreams(ctx, a, stream); status.Code(err) == codes.Unavailable {
-		return fmt.Errorf("lost the connection to %s or to the local node: %w", c.Name, err)
+		return fmt.Errorf("lost the connection to %s, to its relay or to the local node: %w", c.Name, err)
 	}
 	return err
 }

@@ -83,6 +83,15 @@ func (d *Dialer) TokenPort() uint16 {
 	return uint16(port)
 }
 
+// RedialAll replaces the connections to all peers. Calls in flight finish on the old ones.
+func (d *Dialer) RedialAll() {
+	if m := d.Self.Member(); m != nil {
+		for _, c := range m.Pool.Clients() {
+			m.Pool.Redial(c.ID)
+		}
+	}
+}
+
 // checkAddresses replaces the connections from an address that the host has lost, and advertises its
 // addresses if they have changed. A host that has lost all of them keeps the old ones, which may return.
 func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
@@ -98,9 +107,7 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	lost := slices.DeleteFunc(own.hosts, func(a netip.Addr) bool { return slices.Contains(hosts, a) })
 	if own.hosts = slices.Clone(hosts); len(lost) > 0 { // TCP would take long to notice that a source is gone
 		m.Registry.CloseFrom(notWorking(lost))
-		for _, c := range m.Pool.Clients() {
-			m.Pool.Redial(c.ID)
-		}
+		d.RedialAll()
 	}
 	if !m.Listening() || len(cfg.Gossip.Advertise) > 0 {
 		return

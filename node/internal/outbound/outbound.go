@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// Setting starts the text of the errors of [Select] and [Dial], because gRPC keeps only the text.
+	// Setting starts the text of the errors of [Dial], because gRPC keeps only the text.
 	Setting         = "outbound.proxy"
 	fromEnvironment = "env"    // the setting's value that selects the proxy variables
 	maxReply        = 16 << 10 // bytes in the header of an HTTP proxy's response
@@ -74,9 +74,7 @@ func parse(text string) (*url.URL, error) {
 func Select(setting, address string) (*url.URL, error) {
 	rules := httpproxy.Config{HTTPSProxy: "any"} // it would ignore an invalid URL and go direct
 	if setting == fromEnvironment {
-		if setting, rules.NoProxy = Variable(), getenv("NO_PROXY"); setting != "" && !strings.Contains(setting, "://") {
-			setting = "http://" + setting
-		}
+		setting, rules.NoProxy = Variable(), getenv("NO_PROXY")
 	}
 	if to, _ := netip.ParseAddrPort(address); setting == "" || to.Addr().IsLinkLocalUnicast() {
 		return nil, nil
@@ -84,15 +82,25 @@ func Select(setting, address string) (*url.URL, error) {
 	if applies, _ := rules.ProxyFunc()(&url.URL{Scheme: "https", Host: address}); applies == nil {
 		return nil, nil
 	}
-	u, err := parse(setting)
-	if err != nil {
-		return nil, fmt.Errorf("%s: invalid proxy variable: %w", Setting, err)
-	}
-	return u, nil
+	return parse(setting) // see CheckEnvironment
 }
 
-// Variable returns the proxy that the environment names, if any. It may contain credentials.
-func Variable() string { return getenv("HTTPS_PROXY", "ALL_PROXY", "HTTP_PROXY") }
+// CheckEnvironment returns an error if a setting selects a proxy variable that is not valid.
+func CheckEnvironment(setting string) error {
+	if _, err := parse(Variable()); err != nil && setting == fromEnvironment && Variable() != "" {
+		return fmt.Errorf("%s is env, but HTTPS_PROXY, ALL_PROXY or HTTP_PROXY is invalid: %w", Setting, err)
+	}
+	return nil
+}
+
+// Variable returns the URL of the proxy that the environment names, if any. It may contain credentials.
+func Variable() string {
+	value := getenv("HTTPS_PROXY", "ALL_PROXY", "HTTP_PROXY")
+	if value != "" && !strings.Contains(value, "://") {
+		return "http://" + value
+	}
+	return value
+}
 
 // getenv returns the first of the variables that is set, in upper or lower case.
 func getenv(names ...string) (value string) {

@@ -44,10 +44,10 @@ func TestInvalidProxyIsRefusedAndHidden(t *testing.T) {
 	} {
 		t.Setenv("HTTPS_PROXY", text)
 		_, err := Select("env", "192.0.2.1:443")
-		if shown := fmt.Sprint(Check(text), Redact(text), err); Check(text) == "" || strings.Contains(shown, "secret") {
+		if shown := fmt.Sprint(Check(text), Redact(text), err, CheckEnvironment("env")); Check(text) == "" || strings.Contains(shown, "secret") {
 			t.Errorf("%s: %s", text, shown)
 		}
-		if err == nil && strings.Contains(text, "://") {
+		if (err == nil || CheckEnvironment("env") == nil) && strings.Contains(text, "://") || CheckEnvironment("") != nil {
 			t.Errorf("%s in the environment is accepted", text)
 		}
 	}
