@@ -206,7 +206,11 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 		if e.Broadcast != "" { // the list is also checked here, so that a member that it refuses cannot fill the queue
 			err = h.node.AuthorizeBroadcast(e, entry.AllowList())
 		}
-		if err == nil || errors.Is(err, node.ErrStopped) { // if it stopped before it had the grants, its next start decides
+		if errors.Is(err, node.ErrStopped) { // it stopped before it had the grants, so the job must wait for its next start
+			h.cancel()
+			err = nil
+		}
+		if err == nil {
 			h.push(&job{entry: entry, event: e, senderChain: e.SenderChain(), subject: subject})
 		}
 	}
