@@ -24,7 +24,7 @@ var scriptTools = strings.Fields(`g2g awk base64 cat chmod cp cut diff env find 
 
 // rareTools are further programs that scripts may run. A script that runs the manual's commands gets
 // one only if it names it, if only in a comment, so that the others run on a machine without it.
-var rareTools = strings.Fields(`cmp df haproxy jq`)
+var rareTools = strings.Fields(`cmp df haproxy jq nice`)
 
 // programLine matches the lines of a script that run a program, and the files at its end.
 var programLine = regexp.MustCompile(`(?m)^(\[\S+\] )?(! )?(exec|exits|until) .*|^-- (?s:.*)`)
