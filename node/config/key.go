@@ -308,7 +308,7 @@ var table = []Key{
 	{
 		Path: "forward", Type: Passages, Live: true, most: MaxForwards, required: []string{serviceKey, "listen"}, optional: forwardOptions, Rule: forwardRule,
 		Doc: "Opens a local plaintext port through which programs on this host can reach a gRPC or TCP service on " +
-			"other members. Whoever can connect to it makes calls with this node's identity: any user on this host for " +
+			"other members. Any client that can connect makes calls with this node's identity: any user on this host for " +
 			"a loopback port, the networks in sources if it is set, and the node's user for a Unix socket without socket_mode. " +
 			"Calls go only to peers that offer the service, match any tags you specify and are in allow, if it is " +
 			"present. By default, the node balances calls across the nearest of those peers and fails over to more " +

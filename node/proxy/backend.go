@@ -119,6 +119,10 @@ func (b *backend) take() (c *backendConn, err error) {
 }
 
 func (b *backend) options(c *backendConn) []grpc.DialOption {
+	var authority string // by default, the address
+	if strings.HasPrefix(b.address, "unix:/") {
+		authority = "localhost" // servers reject a path
+	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
@@ -129,7 +133,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 			return &settingsReader{Conn: conn, streams: &b.streams, asked: &c.asked}, nil
 		}),
 		grpc.WithNoProxy(),
-		grpc.WithAuthority(map[bool]string{true: "localhost"}[strings.HasPrefix(b.address, "unix:/")]), // servers reject a path
+		grpc.WithAuthority(authority),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(time.Minute),
 		grpc.WithMaxHeaderListSize(decodeHeaders),

@@ -124,7 +124,7 @@ func (f *Forwards) acquire(rule config.Passage, named bool) (d *dialed, release 
 	if d = s.forwards[key]; d == nil {
 		up := newUpstream(f.config, rule, nil)
 		up.named = named
-		up.retesting.Do(func() {}) // nobody would see the results
+		up.retesting.Do(func() {}) // the results would not be shown
 		d = &dialed{forward: f.newForward(rule)}
 		d.upstreams.set(up)
 		s.forwards[key] = d

@@ -106,10 +106,13 @@ func (g grant) covers(subject string) bool {
 
 // ListenText returns the address of a forward with the option that says who may connect, if it has one.
 func ListenText(address, sources, mode string) string {
-	if sources+mode == "" {
-		return address
+	switch {
+	case sources != "":
+		return address + " (from " + strings.ReplaceAll(sources, " ", ", ") + ")"
+	case mode != "":
+		return address + " (mode " + mode + ")"
 	}
-	return address + " (" + map[bool]string{true: "from ", false: "mode "}[mode == ""] + strings.ReplaceAll(sources, " ", ", ") + mode + ")"
+	return address
 }
 
 // grantsOf returns the grants of c by a description of their rule. That includes where the rule leads,

@@ -19,7 +19,7 @@ func NewForwardCommand(a *cli.App) *cobra.Command {
 		Use:   "forward",
 		Short: "Reach another member's gRPC or TCP service on a local port",
 		Long: `A forward listens on a local port or Unix socket and passes calls or connections to members that
-provide a service; see "g2g catalog". Whoever can connect to it acts as this node.
+provide a service; see "g2g catalog". Any client that can connect acts as this node.
 Forwards are stored as [[forward]] tables in g2g.toml.
 
 Without a command, lists the forwards.`,
