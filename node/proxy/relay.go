@@ -102,8 +102,12 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 		}
 		var m any = &f
 		if seen.gzip.Load() && seen.plain.Load() { // the backend may have left it uncompressed to protect a secret
-			m = new(grpc.PreparedMsg)
-			_ = m.(*grpc.PreparedMsg).Encode(plainStream(), &f) // cannot fail for a frame
+			prepared := new(grpc.PreparedMsg)
+			if err := prepared.Encode(plainStream(), &f); err != nil { // possible only with another version of gRPC
+				f.free()
+				return nil, err
+			}
+			m = prepared
 		}
 		err := call.Respond(in, m, f.data.Len())
 		if f.free(); err != nil {
