@@ -121,3 +121,42 @@ func TestLaptopChangesNetworks(t *testing.T) {
 		n.expectNoAlarm(gossip.KindDead)
 	})
 }
+
+// A host with two networks loses the address that a stream uses. As with TCP, the stream survives if the
+// address returns soon.
+func TestStreamSurvivesABriefLossOfItsAddress(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		var gone atomic.Bool
+		var missed atomic.Int32
+		var received atomic.Int64
+		server := w.founder(withEcho, serveBulk(&received))
+		n := w.joinerWith(1, server, func(a *actor) {
+			a.hosts = func() []netip.Addr {
+				if gone.Load() {
+					missed.Add(1)
+					return ips("10.9.9.9")
+				}
+				return ips("10.0.0.2", "10.9.9.9")
+			}
+		})
+		defer haltAll([]*actor{n, server})
+		w.pass(10 * time.Second)
+		s, err := n.program(server.name).NewStream(w.t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/Up")
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		var ended atomic.Bool
+		go func() {
+			_ = sink(s, &received)
+			ended.Store(true)
+		}()
+		gone.Store(true)
+		w.until(10*time.Second, "the node misses the address", func() bool { return missed.Load() > 0 })
+		gone.Store(false)
+		if w.pass(10 * time.Second); ended.Load() {
+			t.Error("a brief loss ended the stream")
+		}
+		gone.Store(true)
+		w.until(7*time.Second, "a lasting loss ends the stream", ended.Load)
+	})
+}

@@ -25,7 +25,8 @@ const (
 // ownAddresses tracks the gossip addresses in the node's member record.
 type ownAddresses struct {
 	advertised []string
-	hosts      []netip.Addr // the host's addresses at the last check
+	hosts      []netip.Addr // the host's addresses, including those that may still return
+	missed     time.Time    // since when some of those are missing; zero if none is
 	checkAt    time.Time    // when to list the host's addresses next
 	listed     time.Time    // when they were last listed
 }
@@ -104,11 +105,7 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	if len(hosts) == 0 {
 		return
 	}
-	lost := slices.DeleteFunc(own.hosts, func(a netip.Addr) bool { return slices.Contains(hosts, a) })
-	if own.hosts = slices.Clone(hosts); len(lost) > 0 { // TCP would take long to notice that a source is gone
-		m.Registry.CloseFrom(notWorking(lost))
-		d.RedialAll()
-	}
+	d.dropLost(now, m, hosts)
 	if !m.Listening() || len(cfg.Gossip.Advertise) > 0 {
 		return
 	}
@@ -123,6 +120,22 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	}
 	d.Events.Emit(gossip.Notice{Kind: gossip.KindAddress, Severity: gossip.Info,
 		Detail: "advertised addresses changed to " + strings.Join(addresses, ", ")})
+}
+
+// dropLost replaces the connections from the addresses that are no longer in hosts, because TCP would
+// take long to notice. Unless the host has a new address, open calls get one more check to see theirs return.
+func (d *Dialer) dropLost(now time.Time, m *membership.Member, hosts []netip.Addr) {
+	own := &d.addresses
+	lost := slices.DeleteFunc(slices.Clone(own.hosts), func(a netip.Addr) bool { return slices.Contains(hosts, a) })
+	if len(lost) > 0 {
+		own.missed = cmp.Or(own.missed, now)
+		defer d.RedialAll()
+		if gained := len(hosts) > len(own.hosts)-len(lost); !gained && now.Sub(own.missed) < interfacesEvery {
+			return
+		}
+		m.Registry.CloseFrom(notWorking(lost))
+	}
+	own.hosts, own.missed = slices.Clone(hosts), time.Time{}
 }
 
 // PlannedAddresses returns the registration addresses of a node that is not running, or nil if a
