@@ -18,35 +18,26 @@ import (
 	"github.com/g2g-net/g2g/node/transport"
 )
 
-// Options connects a node to the program that embeds it. All fields are optional. By default, a
-// node uses the system's network and source of randomness, and does not log.
-//
-// Token, At, Found, Unjoined and Setup apply only to [Start]. [OpenWith] ignores them.
+// Options connects a node to the program that embeds it. All fields are optional, and most programs
+// need only the first few. Token, Found, Setup, At and Unjoined apply only to [Start].
 type Options struct {
+	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet
+	// belong to a network. A different standing token replaces the one that the node joined with.
+	// Token and Found are mutually exclusive.
+	Token string
+
+	// Found is the name of a network to create if the node does not yet belong to one.
+	Found string
+
 	// Log receives the node's log output. If it is nil, the output is discarded.
 	Log *slog.Logger
 
-	// Listen opens the node's TCP listeners. The default is [net.Listen].
-	Listen func(network, address string) (net.Listener, error)
-
-	// Dial opens the node's outgoing connections. The default dials TCP. If Config.Outbound.Proxy is
-	// set, Dial connects to the proxy instead of to peers.
-	Dial transport.Dialer
-
-	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
-	// are passed to Dial unresolved. If both are nil, the system resolver is used.
-	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
-	hosts   func() []netip.Addr // lets tests replace the host's addresses
-
-	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
-	Random io.Reader
-
-	// NoAdmin disables the admin socket, which g2g commands need to control the running node.
-	NoAdmin bool
-
-	// Stalled simulates a hung node in tests and demos. If set, it is called before each automatic
-	// heartbeat. When it returns true, the node skips the heartbeat but still responds to peers.
-	Stalled func() bool
+	// Setup is called before the node starts serving. Use it to pass the node to your service
+	// implementations and to call [Node.HandleQuery] or [Node.SetTags]. Methods that need the
+	// network, such as [Node.Peers] and [Node.Publish], fail with [ErrNoNetwork] until
+	// [Node.Entered] is closed. The node does not run until Setup returns, so wait for that channel
+	// or for events only in another goroutine. If Setup returns an error, Start fails.
+	Setup func(*Node) error
 
 	// Services registers the program's gRPC services. It is called before the gossip port opens.
 	// Unless Allow restricts them, any member can call these services; use [CallerFrom] to identify the caller.
@@ -63,11 +54,6 @@ type Options struct {
 	// names. Other members get PermissionDenied. See also [Node.SetAllow].
 	Allow map[string]AllowList
 
-	// Standalone says that the process does nothing but run this node, so proxy.memory can be
-	// compared with the whole heap. Otherwise, the node counts only the calls whose receivers do not
-	// keep up, each as one proxy.window.
-	Standalone bool
-
 	// UnaryInterceptors and StreamInterceptors wrap the methods registered by Services. The first
 	// interceptor is the outermost. They run after the caller has been authenticated, so they can
 	// use [CallerFrom]. They do not apply to g2g's own methods. Nor do they apply to calls that the
@@ -81,47 +67,62 @@ type Options struct {
 	// "application", the node ignores Items and logs a warning.
 	Items Items
 
-	// Version is the program version that "g2g status" shows. It defaults to the package variable
-	// [Version].
-	Version string
-
-	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command
-	// fails, and "g2g config view" shows the node's settings without their origins.
-	Reloader admin.Reloader
-
-	// JoinOnly is for a program that calls [Node.Join] and then closes the node. The node sends no
-	// heartbeats and does not gossip, so its peers list it only once it is started without this option.
-	JoinOnly bool
-
-	// Only Start uses the following options. Open and OpenWith ignore them.
-
-	// Token is a token as printed by "g2g nominate". Start uses it to join if the node does not yet
-	// belong to a network. A different standing token replaces the one that the node joined with.
-	// Token and Found are mutually exclusive.
-	Token string
+	// At is the registration address (host:port) of the member to join through. It overrides the
+	// addresses in Token.
+	At string
 
 	// Renew returns the latest standing (reusable) token. A node that joined with a standing token
 	// calls Renew about every 15 seconds. If the result is a different valid token, the node switches
 	// its membership to that token.
 	Renew func() (string, error)
 
-	// At is the registration address (host:port) of the member to join through. It overrides the
-	// addresses in Token.
-	At string
-
-	// Found is the name of a network to create if the node does not yet belong to one.
-	Found string
-
 	// Unjoined lets Start succeed even if the node does not belong to a network. The node then
 	// waits for "g2g join" or a call to [Node.Join].
 	Unjoined bool
 
-	// Setup is called before the node starts serving. Use it to pass the node to your service
-	// implementations and to call [Node.HandleQuery] or [Node.SetTags]. Methods that need the
-	// network, such as [Node.Peers] and [Node.Publish], fail with [ErrNoNetwork] until
-	// [Node.Entered] is closed. The node does not run until Setup returns, so wait for that channel
-	// or for events only in another goroutine. If Setup returns an error, Start fails.
-	Setup func(*Node) error
+	// NoAdmin disables the admin socket, which g2g commands need to control the running node.
+	NoAdmin bool
+
+	// Version is the program version that "g2g status" shows. It defaults to the package variable
+	// [Version].
+	Version string
+
+	// The following fields replace the system's network and randomness, mainly in tests.
+
+	// Listen opens the node's own TCP ports. The default is [net.Listen]. To accept connections from
+	// members, use [Node.Listen] instead.
+	Listen func(network, address string) (net.Listener, error)
+
+	// Dial opens the connections that carry the node's TLS traffic. The default dials TCP. If
+	// Config.Outbound.Proxy is set, Dial connects to the proxy instead of to peers.
+	Dial transport.Dialer
+
+	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
+	// are passed to Dial unresolved. If both are nil, the system resolver is used.
+	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
+	hosts   func() []netip.Addr // lets tests replace the host's addresses
+
+	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
+	Random io.Reader
+
+	// The remaining fields serve the g2g command.
+
+	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command
+	// fails, and "g2g config view" shows the node's settings without their origins.
+	Reloader admin.Reloader
+
+	// Standalone says that the process does nothing but run this node, so proxy.memory can be
+	// compared with the whole heap. Otherwise, the node counts only the calls whose receivers do not
+	// keep up, each as one proxy.window.
+	Standalone bool
+
+	// JoinOnly is for a program that calls [Node.Join] and then closes the node. The node sends no
+	// heartbeats and does not gossip, so its peers list it only once it is started without this option.
+	JoinOnly bool
+
+	// Stalled simulates a hung node in tests and demos. If set, it is called before each automatic
+	// heartbeat. When it returns true, the node skips the heartbeat but still responds to peers.
+	Stalled func() bool
 }
 
 func (o Options) withDefaults() Options {
