@@ -75,6 +75,7 @@ var layers = map[string]int{
 	"node/internal/tags":        subsystem,
 	"node":                      api,
 	"node/monitor":              api,
+	"node/preflight":            api,
 	"node/nodetest":             api + 1,
 	"node/example":              api + 1,
 	"tui":                       api,

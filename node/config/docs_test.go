@@ -73,7 +73,7 @@ The commands that change a route, forward or handler do so in place, and keep th
 ### Whether a node can start
 
 ~g2g config check~, ~g2g doctor~, ~g2g init~, ~g2g join~ and the commands that edit the file also check that the node
-can start with its settings. A Go program can call ~node.CheckConfig~.
+can start with its settings.
 
 - No two listeners may need the same port, unless ~register.listen~ equals ~gossip.listen~. On Linux, a wildcard
   address takes its port on every address. A client-mode node opens only ~monitor.listen~ and the ports of its forwards.

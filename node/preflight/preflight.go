@@ -1,4 +1,6 @@
-package node
+// Package preflight tells the g2g command whether a node could start with given settings. It must not
+// open a port. Its API is not stable.
+package preflight
 
 import (
 	"errors"
@@ -9,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/dialer"
 	"github.com/g2g-net/g2g/node/internal/services"
@@ -17,13 +20,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// CheckConfig returns an error if a member could not start with cfg on this host. The member has the
+// Check returns an error if a member could not start with cfg on this host. The member has the
 // given mode, and an admission chain of depth links. In addition to [config.Config.Validate], it
 // checks that the member record can hold the settings and that no two listeners need the same port.
-// It opens no port, and does not count the services of Options.Services.
-func CheckConfig(cfg Config, mode pki.Mode, depth int) error {
+func Check(cfg config.Config, mode pki.Mode, depth int) error {
 	if depth < 1 || depth > pki.MaxDepth {
-		return fmt.Errorf("%w: depth %d is not between 1 and %d", ErrInvalid, depth, pki.MaxDepth)
+		return fmt.Errorf("%w: depth %d is not between 1 and %d", admin.ErrInvalid, depth, pki.MaxDepth)
 	}
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -33,7 +35,7 @@ func CheckConfig(cfg Config, mode pki.Mode, depth int) error {
 
 // checkRecord encodes the record that the node would sign at startup, with the fields that it later
 // needs to revoke its certificates and to leave.
-func checkRecord(cfg Config, mode pki.Mode, depth int) error {
+func checkRecord(cfg config.Config, mode pki.Mode, depth int) error {
 	const seconds, milliseconds = math.MaxUint32, 1000 * math.MaxUint32 // as long on the wire as any time of this century
 	c := view.Contact{
 		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Services: cfg.Services, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
@@ -51,7 +53,7 @@ func checkRecord(cfg Config, mode pki.Mode, depth int) error {
 }
 
 // checkListeners returns an error for the first two listeners that need the same port.
-func checkListeners(cfg Config, mode pki.Mode) error {
+func checkListeners(cfg config.Config, mode pki.Mode) error {
 	type listener struct{ what, address string }
 	all := []listener{{"monitor.listen", cfg.Monitor.Listen}}
 	if mode == pki.Server {
