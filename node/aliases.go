@@ -11,8 +11,8 @@ import (
 )
 
 // These aliases let a program use a Node without importing other g2g packages. go doc does not
-// expand aliases, so each comment repeats the fields or methods of its target. TestAliasDocs checks
-// that none is missing.
+// expand aliases, so the comment of a type that most programs use repeats the fields or methods of
+// its target. TestAliasDocs checks that none is missing.
 
 // Config holds a node's settings. Start from [DefaultConfig] and change what you need:
 //
@@ -83,26 +83,8 @@ type Mode = pki.Mode
 //	Standing() bool  // whether this is a standing token
 type Token = pki.Token
 
-// A Nomination is the public record of a token, as returned by [Node.Nominate] and [Node.Revoke].
-// It does not contain the secret. Its TokenID method returns the token's ID.
-//
-// Nomination is an alias for [pki.Nomination] and has these fields, with times in Unix seconds
-// according to the issuer's clock:
-//
-//	Network     pki.NetworkID  // the network that the token is for
-//	Nominator   pki.Key        // public key of the issuer
-//	TokenKey    pki.Key        // public key of the token
-//	Mode        Mode           // the mode that the token grants
-//	MayNominate bool           // whether nodes that join with it can issue tokens
-//	NotBefore   int64          // start of the validity period
-//	NotAfter    int64          // end of the validity period
-//	Uses        uint32         // how many nodes can join with it
-//	For         ID             // the only node that can use it; zero for any node
-//	Label       string         // description set by the issuer
-//	Version     uint64         // increases whenever the record changes
-//	RevokedAt   int64          // when the token was revoked; 0 if it was not
-//	Used        uint32         // how many nodes have joined with it
-//	Users       []pki.TokenUse // the most recent uses, newest last
+// A Nomination is the public record of a token, as returned by [Node.Nominate] and [Node.Revoke]. It
+// holds the token's terms and uses, but not the secret. It is an alias for [pki.Nomination].
 type Nomination = pki.Nomination
 
 // A NominateRequest holds the options for [Node.Nominate]. It is an alias for
@@ -133,18 +115,7 @@ type NominateRequest = gossip.NominateRequest
 
 // A Service describes a seed address, as returned by [Node.Services]. A seed address is a DNS name,
 // load balancer or Kubernetes Service that nodes dial periodically to discover each other. It is
-// unrelated to gRPC services.
-//
-// Service is an alias for [gossip.Service] and has these fields:
-//
-//	Address string    // host:port
-//	Origin  string    // "config", "added" (by Node.AddService) or "peers" (only peers advertise it)
-//	At      time.Time // when the address was last dialed; zero if never
-//	Last    ID        // the node that answered the last attempt
-//	Self    bool      // whether the last attempt reached this node itself
-//	Error   string    // why the last attempt failed; empty on success
-//	Visits  int       // number of attempts
-//	ToldBy  []ID      // peers that advertise the address
+// unrelated to the services that members call. Service is an alias for [gossip.Service].
 type Service = gossip.Service
 
 // A Query is a named request that [Node.Query] fans out across the network. It is an alias for
@@ -225,44 +196,10 @@ type Answer = fanout.Answer
 //	}
 type Answers = fanout.Result
 
-// A Picture is a snapshot of a node's state, as returned by [Node.Picture]. Callers must not modify
-// it. It is an alias for [admin.Picture] and has these fields:
-//
-//	Gossip          *gossip.Snapshot          // peers and gossip state; nil before joining
-//	ID              ID                        // this node's ID
-//	Name            string                    // this node's name
-//	Genesis         pki.Genesis               // the network's genesis record
-//	Chain           pki.Chain                 // this node's admission chain
-//	Version         string                    // version of the program
-//	Started         time.Time                 // when the node was opened
-//	Now             time.Time                 // when the snapshot was taken
-//	GossipAddress   string                    // bound gossip address; empty if not listening
-//	RegisterAddress string                    // bound registration address, if any
-//	AdminAddress    string                    // path of the admin socket, if any
-//	Leaf            pki.LeafClaims            // this node's current certificate
-//	Leaves          map[pki.ID]pki.LeafClaims // peer certificates seen in TLS handshakes
-//	TakeRate        uint64                    // recent inbound replication, in bytes per second
-//	GiveRate        uint64                    // recent outbound replication, in bytes per second
-//	DataReceived    int                       // number of samples received from peers
-//	Tags            []admin.Tag               // this node's tags, sorted by key
-//	DiskError       string                    // why the disk is not writable; empty if it is
-//	DataError       string                    // why the samples cannot be read; empty if they can
-//	DiskDelay       time.Duration             // how long a recent or pending write of the node's state took
-//	AwaitsRoles     bool                      // whether an allow list names a role, and the grants are not synchronized yet
-//	Leaving         bool                      // whether the node is shutting down
-//	Routes          []admin.Rule              // routes in effect, sorted by service
-//	Forwards        []admin.Rule              // forwards in effect
-//	ServiceStats    []admin.ServiceStats      // calls, errors and latency per service
-//	Relaying        admin.Relaying            // what this node relays for other members
-//	Dials           map[pki.ID]admin.Dials    // the latest connection attempts to peers
+// A Picture is the result of [Node.Picture]. It is an alias for [admin.Picture].
 type Picture = admin.Picture
 
-// A Counter is a cumulative count of a node's activity, as returned by [Node.Counters]. It is an
-// alias for [admin.Counter] and has these fields:
-//
-//	Name   string // for example, "handshakes_failed"
-//	Method string // the gRPC method; empty if the counter is not per method
-//	Value  uint64 // never decreases while the node runs
+// A Counter is one of the results of [Node.Counters]. It is an alias for [admin.Counter].
 type Counter = admin.Counter
 
 // A DataOrigin is a node that loaded some of the stored samples, as returned by [Node.DataOrigins].
@@ -290,44 +227,22 @@ type DataStat = admin.DataStat
 //	Removed    int      // number of samples that ReplaceData deleted
 type Loaded = admin.Loaded
 
-// Rotated is the result of [Node.Rotate]. It is an alias for [admin.Rotated] and has these fields:
-//
-//	Leaf      pki.LeafClaims // the new certificate
-//	MinEpoch  uint64         // lowest certificate epoch that peers accept; set only when revoking
-//	Redialled int            // number of peers that the node reconnected to before revoking
+// Rotated is the result of [Node.Rotate]. It is an alias for [admin.Rotated].
 type Rotated = admin.Rotated
 
 // A Signature is a data signature, as returned by [Node.ShowSignature]. It is a statistical summary
-// of a node's data, not a cryptographic signature. Signature is an alias for [admin.Signature] and
-// has these fields:
-//
-//	signature.Signature               // embeds Dimension, Mean, Histogram and Count
-//	ID                  ID            // the node that published the data signature
-//	Name                string        // that node's name
-//	Sequence            uint64        // sequence number of that node's latest heartbeat
-//	Age                 time.Duration // age of that heartbeat
-//	Published           bool          // false if no data signature is known
-//	Distance            float64       // divergence from the local data, from 0 to 1
-//	Comparable          bool          // whether Distance is valid
+// of a node's data, not a cryptographic signature. It is an alias for [admin.Signature].
 type Signature = admin.Signature
 
-// A Dialer opens a raw connection to a host:port address. The node adds TLS for connections to
-// peers. Dialer is an alias for [transport.Dialer]:
+// A Dialer is the type of Options.Dial. It opens a raw connection to a host:port address, is called
+// concurrently, and must return when ctx is done. It is an alias for [transport.Dialer]:
 //
 //	func(ctx context.Context, address string) (net.Conn, error)
-//
-// It is called concurrently and must return when ctx is done. Set Options.Dial to customize how the
-// node connects:
-//
-//	d := net.Dialer{Timeout: time.Second}
-//	opt.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-//		return d.DialContext(ctx, "tcp4", address)
-//	}
 type Dialer = transport.Dialer
 
 // Values of [Mode].
 const (
-	// ServerMode nodes accept connections, take part in gossip and can serve gRPC services.
+	// ServerMode nodes accept connections, take part in gossip and can provide services.
 	ServerMode = pki.Server
 
 	// ClientMode nodes open no ports. They can call other members, but they do not serve calls,

@@ -8,12 +8,13 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// go doc does not expand aliases, so the comment of each alias must link to its target and name
-// the target's exported fields or interface methods.
+// go doc does not expand aliases, so the comment of each alias must link to its target. Unless
+// few programs use it, it must also name the target's exported fields or interface methods.
 func TestAliasDocs(t *testing.T) {
 	targets := map[string]any{
 		"Answer": new(Answer), "Answers": new(Answers), "Client": new(Client), "Config": new(Config),
@@ -24,6 +25,7 @@ func TestAliasDocs(t *testing.T) {
 		"Service": new(Service), "Signature": new(Signature), "Token": new(Token), "DataOrigin": new(DataOrigin),
 		"AllowList": new(AllowList),
 	}
+	rare := []string{"Counter", "Joined", "Nomination", "Picture", "Rotated", "Service", "Signature"}
 	for _, typ := range packageDoc(t).Types {
 		spec := typ.Decl.Specs[0].(*ast.TypeSpec)
 		if !spec.Assign.IsValid() {
@@ -38,6 +40,9 @@ func TestAliasDocs(t *testing.T) {
 		sel := spec.Type.(*ast.SelectorExpr)
 		if link := "[" + sel.X.(*ast.Ident).Name + "." + sel.Sel.Name + "]"; !strings.Contains(typ.Doc, link) {
 			t.Errorf("the comment of %s does not link to %s", typ.Name, link)
+		}
+		if slices.Contains(rare, typ.Name) {
+			continue
 		}
 		for _, pattern := range docPatterns(reflect.TypeOf(target).Elem()) {
 			if !regexp.MustCompile(pattern).MatchString(typ.Doc) {

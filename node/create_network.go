@@ -28,10 +28,8 @@ type Founded struct {
 	TokenLife   time.Duration // lifetime of both tokens
 }
 
-// Found creates a network and initializes dir as the data directory of its first node, like "g2g
-// init". It writes the node's identity key, configuration and admission (its proof of membership),
-// as well as the network's founder key and genesis record. If network is empty, the network is
-// named after the node.
+// Found serves the g2g command ("g2g init"); programs set Options.Found. It creates a network and
+// writes the files of its first node to dir. An empty network name defaults to the node's name.
 //
 // Found returns [ErrHasNetwork] if dir already belongs to a network. If an earlier attempt was
 // interrupted, Found completes it with the existing keys.

@@ -39,8 +39,8 @@ type Event struct {
 	sender *pki.Chain // of a broadcast; see Node.CheckSender
 }
 
-// SenderChain returns the encoded admission chain of a broadcast's sender, or nil for other events.
-// Store it with an event that is to be handled after a restart; see [Node.RestoreEvent].
+// SenderChain serves the g2g command, which saves it for [Node.RestoreEvent]. It returns the encoded
+// admission chain of a broadcast's sender, or nil for other events.
 func (e Event) SenderChain() []byte {
 	if e.sender == nil {
 		return nil
@@ -79,7 +79,7 @@ const (
 	// EventRoles means that the roles of a peer or of this node changed.
 	EventRoles = string(gossip.KindRoles)
 
-	// EventHandler means that an event handler failed. See [Node.HandlerFailed].
+	// EventHandler means that an event handler of "g2g serve" failed.
 	EventHandler = string(gossip.KindHandler)
 )
 
@@ -128,10 +128,9 @@ func (n *Node) SenderRoles(e Event) pki.Roles {
 	return n.self.CurrentRoles(*e.sender)
 }
 
-// RestoreEvent returns a broadcast event that was stored together with its [Event.SenderChain], in
-// a form that [Node.CheckSender] can check. It blocks until the node has joined a network and
-// fetched the evictions that it missed. It returns [ErrInvalid] unless the chain admits e.Peer to
-// this network.
+// RestoreEvent serves the g2g command, whose handlers resume after a restart. It attaches a saved
+// [Event.SenderChain] to its broadcast, or returns [ErrInvalid] if the chain does not admit e.Peer.
+// It blocks until the node has joined a network and fetched the evictions that it missed.
 func (n *Node) RestoreEvent(ctx context.Context, e Event, senderChain []byte) (Event, error) {
 	select {
 	case <-n.Entered():
@@ -158,11 +157,8 @@ func (n *Node) RestoreEvent(ctx context.Context, e Event, senderChain []byte) (E
 // catchUpPoll is how often RestoreEvent checks on a node that may stay isolated for a long time.
 const catchUpPoll = 100 * time.Millisecond
 
-// HandlerFailed reports that an event handler failed. It emits and logs a warning event of kind
-// [EventHandler]. The more argument holds additional key-value pairs for the log entry, as in
-// [slog.Logger.Log].
-//
-// Reports are rate limited. If some are suppressed, the next report says how many.
+// HandlerFailed serves the g2g command, which reports failed handlers with it. It emits and logs a
+// rate-limited warning of kind [EventHandler], with more as the log entry's key-value pairs.
 func (n *Node) HandlerFailed(detail string, more ...any) {
 	n.events.Emit(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
 }

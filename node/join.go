@@ -9,17 +9,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Joined is the result of a successful [Node.Join]. It is an alias for [admin.Joined] and has these
-// fields:
-//
-//	Network   pki.NetworkID // the network that the node joined
-//	Acceptor  ID            // the member that handled the registration
-//	Nominator ID            // the issuer of the token
-//	Mode      Mode          // the mode that the token granted
-//	Depth     int           // length of this node's admission chain
-//	Warning   string        // why the acceptor could not connect back; empty on success
-//	Observed  string        // this node's address as seen by the acceptor
-//	Advice    string        // what else may keep this node from connecting; usually empty
+// Joined is the result of a successful [Node.Join]. It is an alias for [admin.Joined].
 type Joined = admin.Joined
 
 // JoinTimeout is the time limit of 90 seconds for one call to [Node.Join], across all of the token's
@@ -36,9 +26,9 @@ func (n *Node) Join(ctx context.Context, token pki.Token, at string) (Joined, er
 	return n.enroller.Join(ctx, token, at)
 }
 
-// JoinUntil is like [Node.Join] but keeps trying if no member is reachable, or if the member that
-// issued the token is not. It retries with exponential backoff and jitter until ctx is done.
-// It returns nil if the node is already a member.
+// JoinUntil serves the g2g command; programs set Options.Token. It repeats [Node.Join] with backoff
+// until ctx is done, as long as the members or the token's issuer are unreachable. It returns nil if
+// the node is already a member.
 func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 	return n.enroller.JoinUntil(ctx, token, at)
 }

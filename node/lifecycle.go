@@ -25,15 +25,10 @@ var (
 	ErrRunning = errors.New("the node is already running")
 )
 
-// Run runs the node and blocks until it stops. The node stops when ctx is done, when [Node.Close]
-// or [Node.Leave] is called, or when a fatal error occurs. On a graceful shutdown, the node
-// notifies its peers and waits up to stop.timeout for in-flight gRPC calls to finish. Run returns
-// after the node's goroutines have exited and the data directory is closed.
+// Run runs a node from [OpenWith] until ctx is done or the node stops, and returns what [Node.Close]
+// would. A node can run only once. Further calls return [ErrRunning] or [ErrStopped].
 //
-// If the disk does not finish the node's last writes within 30 seconds, Run returns an error. The
-// data directory then stays locked until the write in progress ends.
-//
-// A node can run only once. Further calls return [ErrRunning] or [ErrStopped].
+// Deprecated: Use [Start], and wait for [Node.Done].
 func (n *Node) Run(ctx context.Context) error {
 	if !n.life.Begin() {
 		select {
@@ -125,9 +120,8 @@ func (n *Node) Stopping() <-chan struct{} { return n.life.Stopping }
 // to get the error that stopped it, if any.
 func (n *Node) Done() <-chan struct{} { return n.life.Done }
 
-// HoldDir keeps the data directory locked until release is called, so that a program can finish
-// writing its own files there before another process takes over. A node that shuts down ends its
-// event streams and then waits for release, so do not wait for [Node.Close] or [Node.Done] first.
+// HoldDir serves the g2g command, which saves its handlers' state in the data directory. A node that
+// shuts down ends its event streams, and then keeps the directory locked until release is called.
 // HoldDir returns [ErrStopped] if the node has stopped, and [ErrNoNetwork] if it is not running yet.
 func (n *Node) HoldDir() (release func(), err error) {
 	if release, err = n.life.Hold(); err != nil {
@@ -136,17 +130,19 @@ func (n *Node) HoldDir() (release func(), err error) {
 	return release, nil
 }
 
-// Close shuts the node down gracefully, waits for it to stop and closes the data directory. It is
-// safe to call Close more than once, or on a node that never ran. If the node already failed, Close
-// returns that error.
+// Close shuts the node down gracefully. It notifies the peers, waits up to stop.timeout for calls in
+// flight, and closes the data directory. The node remains a member, so it can start again without a
+// token. It is safe to call Close more than once. If the node already failed, Close returns that error.
+//
+// If the disk does not finish the node's last writes within 30 seconds, Close returns an error. The
+// data directory then stays locked until the write in progress ends.
 func (n *Node) Close() error {
 	n.quit()
 	return n.life.Wait()
 }
 
-// Leave starts a graceful shutdown and returns once the node has notified its peers. Unlike
-// [Node.Close], it does not wait for in-flight calls to finish. The node's credentials remain
-// valid, so it can be started again without a new token.
+// Leave serves the g2g command; programs use [Node.Close]. It starts the same shutdown, but returns
+// once the node has notified its peers. The node remains a member.
 func (n *Node) Leave(ctx context.Context) error {
 	n.quit()
 	select {

@@ -72,8 +72,8 @@ var (
 // the release of g2g, which has the suffix -dev until that release is made.
 var Version = "v0.4.0-dev"
 
-// A Node is one instance of g2g, backed by a data directory. Create one with [Start], or with
-// [Open] followed by [Node.Run]. Its methods are safe for concurrent use.
+// A Node is one instance of g2g, backed by a data directory. Create one with [Start]. Its methods are
+// safe for concurrent use. The package comment lists the few that most programs need.
 type Node struct {
 	dir       *store.Dir
 	cfg       atomic.Pointer[config.Config] // Reload replaces it
@@ -104,14 +104,18 @@ type Node struct {
 	tags       *tags.Tags
 }
 
-// Open opens and locks the data directory dir, creating the directory and the node's identity if
-// necessary. It does not start the node. The lock is held until [Node.Close] is called or
-// [Node.Run] returns. A nil log discards log output. Most programs should use [Start] instead.
+// Open is [OpenWith] with only Options.Log set.
+//
+// Deprecated: Use [Start].
 func Open(dir string, cfg config.Config, log *slog.Logger) (*Node, error) {
 	return OpenWith(dir, cfg, Options{Log: log})
 }
 
-// OpenWith is like [Open] but accepts [Options].
+// OpenWith opens the data directory dir, creating it and the node's identity if necessary, and locks
+// it until [Node.Close] is called or [Node.Run] returns. It does not start the node.
+//
+// Deprecated: Use [Start]. Options.Setup gets the node before it runs, and Options.Unjoined starts
+// it without a network.
 func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	if err := cmp.Or(cfg.Validate(), outbound.CheckEnvironment(cfg.Outbound.Proxy)); err != nil {
 		return nil, fmt.Errorf("open node: %w", nodeerr.Also(err, ErrInvalid))
@@ -157,7 +161,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 // warnIgnored logs the options and settings that are set but have no effect.
 func (n *Node) warnIgnored(cfg config.Config) {
 	if n.opt.Items != nil && cfg.Signature.Source != config.SourceApplication {
-		n.log.Warn(`ignoring Options.Items; set Config.Signature.Source to "application" and call Node.Publish`,
+		n.log.Warn(`ignoring Options.Items; set Config.Signature.Source to "application" and call Node.PublishSummary`,
 			"source", cfg.Signature.Source)
 	}
 	if cfg.Monitor.Listen != "" && !linked.Monitor {
@@ -169,8 +173,8 @@ func (n *Node) warnIgnored(cfg config.Config) {
 // ID returns the node's ID.
 func (n *Node) ID() pki.ID { return n.self.ID() }
 
-// Ready returns a channel that is closed once the node is running. At that point, the admin socket
-// is open. If the node is a member of a network, its ports are open too.
+// Ready returns a channel that is closed once the node is running, which is before [Start] returns.
+// The admin socket is then open, and so are the ports of a node that is a member of a network.
 func (n *Node) Ready() <-chan struct{} { return n.life.Ready }
 
 // Entered returns a channel that is closed once the node is a member of a network and has opened

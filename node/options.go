@@ -34,7 +34,7 @@ type Options struct {
 
 	// Setup is called before the node starts serving. Use it to pass the node to your service
 	// implementations and to call [Node.HandleQuery] or [Node.SetTags]. Methods that need the
-	// network, such as [Node.Peers] and [Node.Publish], fail with [ErrNoNetwork] until
+	// network, such as [Node.Peers] and [Node.Query], fail with [ErrNoNetwork] until
 	// [Node.Entered] is closed. The node does not run until Setup returns, so wait for that channel
 	// or for events only in another goroutine. If Setup returns an error, Start fails.
 	Setup func(*Node) error
@@ -116,12 +116,12 @@ type Options struct {
 	// keep up, each as one proxy.window.
 	Standalone bool
 
-	// JoinOnly is for a program that calls [Node.Join] and then closes the node. The node sends no
-	// heartbeats and does not gossip, so its peers list it only once it is started without this option.
+	// JoinOnly keeps the node of "g2g join" from gossiping, so that peers list it only once it is
+	// started without this option.
 	JoinOnly bool
 
-	// Stalled simulates a hung node in tests and demos. If set, it is called before each automatic
-	// heartbeat. When it returns true, the node skips the heartbeat but still responds to peers.
+	// Stalled simulates a hung node in "g2g demo". While it returns true, the node skips its automatic
+	// heartbeats but still responds to peers.
 	Stalled func() bool
 }
 

@@ -8,30 +8,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// ErrSource is returned by [Node.Publish] if signature.source is not "application". Such a node
-// computes its data signature from its own samples.
+// ErrSource is returned by [Node.PublishSummary] if signature.source is not "application". Such a
+// node computes its data signature from its own samples.
 var ErrSource = nodeerr.ErrSource
 
-// Publish sets the node's data signature and produces a heartbeat. The data signature is a summary
-// of the application's data that consists of a mean, a histogram and a sample count. Publish
-// returns the heartbeat's sequence number. It fails with [ErrSource] unless signature.source is
-// "application".
+// Publish is [Node.PublishSummary] without a content hash.
 //
-// Call Publish once every signature.period, even if the data has not changed. Call it from the code
-// that does the application's work rather than from a separate timer, so that peers can detect when
-// that code hangs. A call fails if it comes less than 50 ms after the previous one.
-//
-// Unless count is 0, mean must not be empty and histogram must have a nonzero bin. For data that is
-// not numeric, derive the mean and histogram from hashes of the items, so that different data has
-// different signatures. If the data can change while its signature stays the same, use
-// [Node.PublishSummary] to publish a content hash as well.
+// Deprecated: Use [Node.PublishSummary].
 func (n *Node) Publish(ctx context.Context, mean, histogram []float64, count uint64) (sequence uint64, err error) {
 	return n.PublishSummary(ctx, Summary{Mean: mean, Histogram: histogram, Count: count})
 }
 
 // A Summary describes an application's data for [Node.PublishSummary].
 type Summary struct {
-	// Mean, Histogram and Count form the data signature. See [Node.Publish].
+	// Mean, Histogram and Count form the data signature; [Summarize] computes them for vectors. Unless
+	// Count is 0, Mean must not be empty and Histogram must have a nonzero bin. For data that is not
+	// numeric, derive them from hashes of the items, so that different data has different signatures.
 	Mean, Histogram []float64
 	Count           uint64
 
@@ -42,8 +34,12 @@ type Summary struct {
 	Hash uint64
 }
 
-// PublishSummary is like [Node.Publish] but also publishes a content hash. Each call to either
-// method replaces the previous hash.
+// PublishSummary sets the node's data signature and content hash, produces a heartbeat, and returns
+// the heartbeat's sequence number. It fails with [ErrSource] unless signature.source is "application".
+//
+// Call it once every signature.period, even if the data has not changed. Call it from the code that
+// does the application's work rather than from a separate timer, so that peers can detect when that
+// code hangs. A call fails if it comes less than 50 ms after the previous one.
 func (n *Node) PublishSummary(ctx context.Context, summary Summary) (sequence uint64, err error) {
 	return n.heartbeat.Publish(ctx, summary.Mean, summary.Histogram, summary.Count, summary.Hash)
 }

@@ -33,10 +33,9 @@ func (n *Node) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) 
 	return n.queries.HandleSigned(name, h, from)
 }
 
-// SetQueryHandlers makes h the handler for each name in allow, and removes the handlers that the
-// previous call set, in one step. [fanout.NameFrom] tells h the name. It runs only for the queries
-// that pass [Node.AuthorizeQuery] with the name's list. SetQueryHandlers fails like
-// [Node.HandleQuery], and then changes nothing.
+// SetQueryHandlers serves the g2g command, which reloads its handlers with it. It atomically replaces
+// the handlers of the previous call with h, for each name in allow and behind [Node.AuthorizeQuery].
+// It fails like [Node.HandleQuery], and then changes nothing.
 func (n *Node) SetQueryHandlers(allow map[string]config.AllowList, h fanout.Handler) error {
 	return n.queries.SetHandlers(allow, h)
 }

@@ -19,7 +19,7 @@ func (n *Node) Services(ctx context.Context) (list []gossip.Service, err error) 
 }
 
 // AddService adds a seed address (host:port), which persists across restarts. Adding an address
-// that is already present has no effect.
+// that is already present has no effect. To offer a service to members, use [Node.Listen].
 func (n *Node) AddService(ctx context.Context, address string) error {
 	return n.dialer.AddSeed(ctx, address)
 }

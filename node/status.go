@@ -12,7 +12,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Picture returns a snapshot of the node's state.
+// Picture serves the g2g command and package monitor. It returns a snapshot of the node's state.
+// Programs use [Node.Info] and [Node.Peers].
 func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	p := admin.Picture{
 		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
@@ -47,8 +48,8 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	return p, nil
 }
 
-// Counters returns cumulative counts of the node's activity since it started, such as events,
-// handshakes and bytes sent. The order of the counters is stable.
+// Counters serves the g2g command and package monitor. It returns cumulative counts of the node's
+// activity, such as events, handshakes and bytes sent, in a stable order.
 func (n *Node) Counters() []admin.Counter {
 	work := n.loop.Counts()
 	out := []admin.Counter{

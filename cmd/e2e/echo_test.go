@@ -53,21 +53,18 @@ func echoRun(dir string) error {
 	cfg.Leaf.Life = time.Minute // the least: a connection lives for 10 s
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	l := &echoLoad{leaves: map[string]bool{}, connections: map[string]bool{}}
-	n, err := node.OpenWith(dir, cfg, node.Options{Log: log, Services: l.register})
+	setup := func(n *node.Node) error { l.node = n; return nil }
+	n, err := node.Start(ctx, dir, cfg, node.Options{Log: log, Services: l.register, Setup: setup, Unjoined: true})
 	if err != nil {
-		return err
-	}
-	l.node = n
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	select {
-	case <-n.Ready():
-	case err := <-done:
 		return err
 	}
 	fmt.Printf("ready name=%s gossip=%s\n", cfg.Name, n.Info().Gossip)
 	go l.obey()
-	return <-done
+	select {
+	case <-ctx.Done():
+	case <-n.Done():
+	}
+	return n.Close()
 }
 
 // echoLoad serves echo and calls it.

@@ -17,7 +17,7 @@ import (
 // startTimeout limits the start of one network, and allows for a machine busy with other tests.
 const startTimeout = time.Minute
 
-// publishSpacing is the minimum time between two calls to [node.Node.Publish].
+// publishSpacing is the minimum time between two calls to [node.Node.PublishSummary].
 const publishSpacing = 50 * time.Millisecond
 
 // Start creates a network of count nodes, named node-0, node-1 and so on, and blocks until every
@@ -29,7 +29,7 @@ const publishSpacing = 50 * time.Millisecond
 // A node whose signature.source is "application" produces a heartbeat only when it publishes. If
 // such a node has published nothing after one and a half signature.period, Start publishes an empty
 // data signature for it until the network is complete. After Start returns, the test must call
-// [node.Node.Publish] regularly, or the node's peers will consider it failed.
+// [node.Node.PublishSummary] regularly, or the node's peers will consider it failed.
 //
 // The nodes are closed when the test ends. It is safe to close a node earlier.
 func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt *node.Options)) []*node.Node {
@@ -91,9 +91,9 @@ func publishPlaceholder(ctx context.Context, n *node.Node, period time.Duration)
 		if own.Published && own.Sequence != sequence {
 			return
 		}
-		if next, err := n.Publish(ctx, nil, nil, 0); err == nil {
+		if next, err := n.PublishSummary(ctx, node.Summary{}); err == nil {
 			sequence = next
-			time.Sleep(publishSpacing) // so that the test's first Publish is not refused as too soon
+			time.Sleep(publishSpacing) // so that the test's first call is not refused as too soon
 		}
 	}
 }

@@ -36,7 +36,7 @@ func TestFiveNodes(t *testing.T) {
 func TestApplicationNodes(t *testing.T) {
 	nodes := nodetest.Start(t, 3, func(_ int, cfg *node.Config, _ *node.Options) { cfg.Signature.Source = "application" })
 	for _, n := range nodes {
-		if _, err := n.Publish(t.Context(), []float64{1}, []float64{1}, 1); err != nil {
+		if _, err := n.PublishSummary(t.Context(), node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -53,7 +53,7 @@ func TestApplicationNodeWithItsOwnPublisher(t *testing.T) {
 		opt.Setup = func(n *node.Node) error {
 			go func() {
 				<-n.Entered()
-				_, err := n.Publish(t.Context(), []float64{1}, []float64{1}, 7)
+				_, err := n.PublishSummary(t.Context(), node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 7})
 				published <- err
 			}()
 			return nil

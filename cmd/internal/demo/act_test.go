@@ -21,7 +21,7 @@ func pretended(t *testing.T, nodes, regions int) *demo {
 	t.Helper()
 	d := &demo{net: newDemoNet(regions, 1), dir: "d"}
 	for i := range nodes {
-		n, err := node.OpenWith(t.TempDir(), config.Default(), node.Options{})
+		n, err := node.Start(t.Context(), t.TempDir(), config.Default(), node.Options{Unjoined: true, NoAdmin: true})
 		if err == nil {
 			err = n.Close()
 		}
