@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -68,7 +69,7 @@ func (n adminBackend) CheckService(ctx context.Context, service string) (routes,
 }
 
 func (n adminBackend) DialService(ctx context.Context, service string, list config.AllowList) (admin.Tunnel, health.Check, error) {
-	return n.services.DialService(ctx, service, list)
+	return n.services.Tunnel(ctx, proxy.Target{Service: service, Allow: list})
 }
 
 // Members lists the members of the whole network that match a name or ID, if one is given, and the

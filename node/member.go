@@ -145,6 +145,7 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 		if offers := n.services.Offers(cfg.Routes); len(offers) > 0 {
 			n.log.Warn("gRPC services and routes are not served in client mode", "services", view.Available(offers))
 		}
+		n.services.FailListeners()
 		return
 	}
 	handler := gossipHandler{n.loop, n.self, n.dialer, n.enroller}
@@ -161,7 +162,7 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 		register = port.Share()
 	}
 	n.services.Routes.Apply(cfg.Routes, cfg.Stop.Timeout)
-	if len(cfg.Routes) > 0 {
+	if len(cfg.Routes) > 0 || n.services.HasListeners() {
 		server.Routes = n.services.Routes
 	}
 	n.ports.ServeGossip(port, server, transport.GossipService{

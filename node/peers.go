@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
@@ -12,8 +13,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/queries"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -30,7 +31,7 @@ var (
 
 	// ErrNoPort means that the target cannot be called because it is a client-mode member or this
 	// node itself.
-	ErrNoPort = errors.New("member cannot be called")
+	ErrNoPort = nodeerr.ErrNoPort
 )
 
 // A Caller identifies the member that made a gRPC call. See [CallerFrom].
@@ -45,13 +46,14 @@ type Caller struct {
 
 // CallerFrom returns the member that made a gRPC call, given the context of a handler or
 // interceptor. The caller is authenticated by mTLS, and its membership is checked for every call.
-// CallerFrom reports false if ctx does not belong to a call on the gossip port.
+// It also works in an HTTP handler whose server has [ConnContext]. For any other context, it reports false.
 //
 // In a query handler, the caller is the previous hop. [SenderFrom] returns who started the query.
 func CallerFrom(ctx context.Context) (Caller, bool) {
 	m, ok := transport.MemberFrom(ctx)
 	if !ok {
-		return Caller{}, false
+		conn, _ := ctx.Value(connKey{}).(net.Conn)
+		return CallerOf(conn)
 	}
 	return Caller{ID: m.ID, Mode: m.Mode(), Roles: transport.RolesFrom(ctx)}, true
 }
@@ -82,22 +84,51 @@ type Peer struct {
 // listed only by the nodes that it is connected to. To list a whole network that is larger than the
 // view, use [Node.AllPeers].
 func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
-	if _, err := n.self.Require(); err != nil {
-		return nil, fmt.Errorf("peers: %w", err)
-	}
-	s, err := n.self.Snapshot(ctx)
+	s, err := n.snapshot(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("peers: %w", err)
 	}
-	peers := make([]Peer, len(s.Peers))
-	for i, p := range s.Peers {
-		peers[i] = Peer{
-			ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
-			Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
-			Roles: p.Roles,
+	return lists.Map(s.Peers, peerOf), nil
+}
+
+func (n *Node) snapshot(ctx context.Context) (gossip.Snapshot, error) {
+	if _, err := n.self.Require(); err != nil {
+		return gossip.Snapshot{}, err
+	}
+	return n.self.Snapshot(ctx)
+}
+
+func peerOf(p gossip.Peer) Peer {
+	return Peer{
+		ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
+		Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
+		Roles: p.Roles,
+	}
+}
+
+// Members returns this node and its server-mode peers that are alive or late, sorted by ID. It uses only
+// what the node already knows, and returns [ErrRefused] if the node is no longer a member.
+//
+// Complete is false if the list may lack members: the network is larger than the view (see
+// [Node.AllPeers]), the node cannot reach any of its peers, or it has just started and has not yet compared
+// its list with theirs.
+func (n *Node) Members(ctx context.Context) (members []Peer, complete bool, err error) {
+	s, err := n.snapshot(ctx)
+	if err == nil && s.Evicted != "" {
+		err = nodeerr.NotMember(s.Evicted)
+	}
+	if err != nil {
+		return nil, false, fmt.Errorf("members: %w", err)
+	}
+	self := gossip.Peer{Entry: view.Entry{Contact: s.Contact, State: view.Alive}, Age: s.Age, Roles: s.Roles}
+	for _, p := range s.Peers {
+		if p.Mode == pki.Server && !p.State.Fallen() {
+			members = append(members, peerOf(p))
 		}
 	}
-	return peers, nil
+	members = append(members, peerOf(self))
+	slices.SortFunc(members, func(a, b Peer) int { return a.ID.Compare(b.ID) })
+	return members, !s.PartialView && !s.Isolated && (s.Converged || n.life.Settled.Reached()), nil
 }
 
 // A PeerList is the result of [Node.AllPeers].
@@ -173,27 +204,20 @@ func (n *Node) Clients() []Client {
 // The node manages one connection per peer and shares it among all callers of Dial. For that reason
 // the result is not a [grpc.ClientConn], and does not need to be closed.
 func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface, error) {
-	p, err := n.resolveServer(ctx, peer)
+	id, err := n.resolveServer(ctx, peer)
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
 	}
-	newest := func(ctx context.Context) []string { return n.queries.AddressesOf(ctx, p.ID) }
-	paths := p.Addresses
-	_ = n.loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { paths = view.Paths(paths, m.Relays(p.ID)) })
-	return n.self.Member().Pool.Channel(p.ID, paths, newest), nil
+	return n.services.Channel(id, n.queries.AddressesOf(ctx, id)), nil
 }
 
-// resolveServer returns the peer with the given name, ID or ID prefix, if it can be called.
-func (n *Node) resolveServer(ctx context.Context, peer string) (queries.Peer, error) {
-	p, err := n.queries.Resolve(ctx, peer)
-	switch {
-	case err != nil:
-	case p.ID == n.ID():
+// resolveServer returns the other member with the given name, ID or ID prefix, if it can be called.
+func (n *Node) resolveServer(ctx context.Context, peer string) (pki.ID, error) {
+	p, err := n.queries.ResolveServer(ctx, peer)
+	if err == nil && p.ID == n.ID() {
 		err = fmt.Errorf("%w: a node cannot dial itself", ErrNoPort)
-	case p.Mode != pki.Server:
-		err = fmt.Errorf("%w: %s-mode members do not accept connections", ErrNoPort, p.Mode)
 	}
-	return p, err
+	return p.ID, err
 }
 
 // Ping measures the round-trip time (RTT) to a peer, making count attempts. After each attempt, it

@@ -38,7 +38,7 @@ func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 // configure applies cfg, or changes nothing. It runs in the event loop, or before the node runs.
 func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Config, running bool) error {
 	next := n.cfg.Load().WithLive(cfg) // old and new settings may conflict
-	if err := cmp.Or(next.Validate(), services.CheckRoutes(next.Routes, n.services.Registered), admin.CheckBackends(n.dir.Path(), next.Routes...)); err != nil {
+	if err := cmp.Or(next.Validate(), services.CheckRoutes(next.Routes, n.services.Own()), admin.CheckBackends(n.dir.Path(), next.Routes...)); err != nil {
 		return err
 	}
 	if running && n.life.StopRequested.Reached() {

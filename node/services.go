@@ -20,8 +20,8 @@ type AllowList = config.AllowList
 // no entries, it allows no one.
 func Allow(entries ...string) AllowList { return config.Allow(entries...) }
 
-// SetAllow replaces the allow list of a service in Options.Services, and ends the calls in flight
-// that the new list does not allow. It returns [ErrInvalid] if the service or the list is invalid.
+// SetAllow replaces the allow list of a service in Options.Services or of a listener, and ends the calls
+// and connections that the new list does not allow. It returns [ErrInvalid] if the service or the list is invalid.
 // To change the allow list of a route or forward, use [Node.Reload].
 func (n *Node) SetAllow(service string, allow AllowList) error {
 	return n.services.SetAllow(service, allow)
@@ -60,14 +60,14 @@ func (n *Node) NewClientAllowing(target string, allow AllowList, options ...grpc
 // allows it, as with [Node.NewClientAllowing]. Any member can claim a name, but not a role. The caller
 // must close the connection.
 func (n *Node) DialAllowing(ctx context.Context, peer string, allow AllowList) (*grpc.ClientConn, error) {
-	p, err := n.resolveServer(ctx, peer)
+	id, err := n.resolveServer(ctx, peer)
 	if err == nil && len(allow.Roles()) > 0 {
 		err = n.self.AwaitRoles(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("dial %q: %w", peer, err)
 	}
-	return n.newClient(client.Scheme+":///peer", p.ID, allow, nil)
+	return n.newClient(client.Scheme+":///peer", id, allow, nil)
 }
 
 func (n *Node) newClient(target string, peer pki.ID, allow AllowList, options []grpc.DialOption) (*grpc.ClientConn, error) {

@@ -1,19 +1,26 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
-	"io"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -22,84 +29,117 @@ const dialIdleTime = time.Minute
 
 var errStopping = status.Error(codes.Unavailable, "this node is stopping")
 
-// A pipe is one end of an in-memory connection. Closing it without CloseWrite is like a reset.
-type pipe struct {
-	*io.PipeReader
-	*io.PipeWriter
-}
-
-func (p pipe) CloseWrite() error { return p.PipeWriter.Close() }
-
-func (p pipe) Close() error {
-	return cmp.Or(p.PipeWriter.CloseWithError(errTruncated), p.PipeReader.Close())
-}
-
-func (pipe) SetWriteDeadline(time.Time) error { return nil }
-
 // A Tunnel is a connection to a TCP service. Read returns io.EOF only after all that the service sent.
 type Tunnel struct {
-	pipe
-	wait func() error
+	*pipe
+	wait   func() error
+	closed atomic.Bool
+	leave  func()
 }
 
 // Wait returns the status of the tunnel once both directions have ended.
 func (t *Tunnel) Wait() error { return t.wait() }
+
+// Read adds the reason to the error of a broken tunnel.
+func (t *Tunnel) Read(b []byte) (int, error) {
+	n, err := t.pipe.Read(b)
+	if errors.Is(err, syscall.ECONNRESET) {
+		err = t.failure("read", fmt.Errorf("%w: %s", syscall.ECONNRESET, dialError(t.Wait())))
+	}
+	return n, err
+}
+
+// Close does not block. The tunnel ends once it has delivered what was written.
+func (t *Tunnel) Close() error {
+	if !t.closed.Swap(true) {
+		time.AfterFunc(lastRead, t.leave) // a service that closes its end in time sees no reset
+	}
+	return t.pipe.Close()
+}
+
+// A Target is what [Forwards.Dial] connects to.
+type Target struct {
+	Service string
+	Allow   config.AllowList // the providers; by default, those of the service's forwards
+
+	// If Via is set, it leads to Peer, which is then the only provider.
+	Peer pki.ID
+	Via  grpc.ClientConnInterface
+
+	// From is set for a program in this process, and is then this node. Its tunnels do not keep a
+	// stopping node from closing if they are idle.
+	From pki.ID
+}
 
 // A dialer holds the forwards without a port that [Forwards.Dial] creates.
 type dialer struct {
 	*tunnelServer
 
 	mu       sync.Mutex
-	closed   bool
+	closing  context.Context //nolint:containedctx // ends when no more tunnels are opened
+	close    context.CancelFunc
 	forwards map[dialKey]*dialed
 }
 
 type dialKey struct {
 	rule  config.Passage
 	named bool
+	peer  pki.ID
 }
 
 type dialed struct {
 	*forward
-	users int
+	users  int
+	expiry *time.Timer
 }
 
-// Dial opens a tunnel to the nearest provider of a TCP service that list allows. Without a list, it
-// uses those of the service's forwards. The check names the provider or, after an error, the cause if it
-// is known. The tunnel is reset when ctx ends, and the caller must close it.
-func (f *Forwards) Dial(ctx context.Context, service string, list config.AllowList) (*Tunnel, health.Check, error) {
-	rule := config.Passage{Service: service, Protocol: config.ProtocolTCP, Allow: list}
-	if !list.IsSet() {
-		rule.Allow = f.listOf(rule.Name())
-	}
-	d, release := f.acquire(rule, list.IsSet())
+// Dial opens a tunnel to the nearest provider of a TCP service that the target allows. The check names
+// the provider or, after an error, the cause if it is known. The tunnel is reset when ctx ends, and the
+// caller must close it.
+func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, error) {
+	d, release := f.acquire(to)
 	if d == nil {
 		return nil, health.Check{}, errStopping
 	}
-	fromCaller, toNode := io.Pipe()
-	fromNode, toCaller := io.Pipe()
-	connected, ended := make(chan *reach, 1), make(chan error, 1)
+	if to.Via != nil {
+		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Last, "true")
+	}
+	ours, theirs := newPipe(nil, Addr{ID: to.From})
+	s, connected, ended := newSocket(ours), make(chan *reach, 1), make(chan error, 1)
+	s.connected = connected
+	t := &Tunnel{pipe: theirs, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
 	var last *reach
 	var lastErr error
 	go func() {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(f.dialer.ctx, cancel)()
-		s := newSocket(pipe{fromCaller, toCaller})
-		s.connected = connected
-		err := d.tunnel(ctx, s, f.config.Calls, func(seen *reach, err error) { last, lastErr = seen, err })
-		if err != nil && f.dialer.ctx.Err() != nil {
+		kind := inflight.Local
+		if !to.From.IsZero() {
+			kind = inflight.Embedded
+			defer endWhenIdle(ctx, f.dialer.closing, func() time.Duration { return t.idle(ours) }, cancel)()
+		}
+		err := d.tunnel(ctx, s, f.config.Calls, kind, func(seen *reach, err error) { last, lastErr = seen, err })
+		if status.Code(err) == codes.Canceled && f.dialer.closing.Err() != nil {
 			last, err = nil, errStopping
 		}
-		release(err == nil)
+		release(err == nil || s.established)
 		ended <- err
 		close(connected)
 	}()
-	t := &Tunnel{pipe{fromNode, toNode}, sync.OnceValue(func() error { return <-ended })}
 	if seen := <-connected; seen != nil {
+		theirs.remote = Addr{ID: *seen.peer.Load(), Service: d.service}
 		return t, seen.provider(), nil
 	}
 	return nil, last.explain(ctx, lastErr), t.Wait()
+}
+
+// idle is like [pipe.idle], but a closed tunnel stays busy until the provider confirms its delivery.
+func (t *Tunnel) idle(other *pipe) time.Duration {
+	if t.closed.Load() {
+		return 0
+	}
+	return other.idle()
 }
 
 // listOf returns the union of the allow lists of a service's forwards, or no list if there are none.
@@ -112,40 +152,49 @@ func (f *Forwards) listOf(service string) (list config.AllowList) {
 	return list
 }
 
-// acquire returns the forward for a rule, or nil if the node is stopping. After its last release, the
+// acquire returns the forward for a target, or nil if the node is stopping. After its last release, the
 // forward is closed unless keep is set, so that a failed connection does not delay the next attempt.
-func (f *Forwards) acquire(rule config.Passage, named bool) (d *dialed, release func(keep bool)) {
-	s, key := &f.dialer, dialKey{rule, named}
+func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
+	rule := config.Passage{Service: to.Service, Protocol: config.ProtocolTCP, Allow: to.Allow}
+	if !to.Allow.IsSet() {
+		rule.Allow = f.listOf(rule.Name())
+	}
+	s, key := &f.dialer, dialKey{rule, to.Allow.IsSet(), to.Peer}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.closing.Err() != nil {
 		return nil, nil
 	}
 	if d = s.forwards[key]; d == nil {
 		up := newUpstream(f.config, rule, nil)
-		up.named = named
+		up.named, up.peer, up.via = key.named, to.Peer, to.Via
 		up.retesting.Do(func() {}) // the results would not be shown
-		d = &dialed{forward: f.newForward(rule)}
+		d = &dialed{forward: f.newForward(rule), expiry: time.AfterFunc(dialIdleTime, func() { s.expire(key) })}
 		d.upstreams.set(up)
 		s.forwards[key] = d
 	}
 	d.users++
 	s.running.Add(1)
-	leave := func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if d.users--; d.users == 0 {
-			delete(s.forwards, key)
-			d.rule.Retire(0, func() { go d.upstreams.current().close() })
-		}
-	}
 	return d, func(keep bool) {
 		defer s.running.Done()
-		if keep {
-			time.AfterFunc(dialIdleTime, leave)
-		} else {
-			leave()
+		s.mu.Lock()
+		d.users--
+		d.expiry.Reset(dialIdleTime)
+		s.mu.Unlock()
+		if !keep {
+			s.expire(key)
 		}
+	}
+}
+
+// expire closes a forward unless it is in use.
+func (s *dialer) expire(key dialKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d := s.forwards[key]; d != nil && d.users == 0 {
+		delete(s.forwards, key)
+		d.expiry.Stop()
+		d.rule.Retire(0, func() { go d.upstreams.current().close() })
 	}
 }
 
@@ -162,24 +211,25 @@ func (f *Forwards) restrictDialed() {
 func (s *dialer) list(closing bool) []*dialed {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closed = s.closed || closing
+	if closing {
+		s.close()
+	}
 	return slices.Collect(maps.Values(s.forwards))
 }
 
 // provider describes the peer that has accepted a tunnel.
 func (r *reach) provider() health.Check {
-	c := health.Check{Provider: r.peer.Load().String()}
-	for _, p := range r.up.network.Order() {
-		if p.ID == *r.peer.Load() {
-			c.Name = p.Name
-		}
+	id := *r.peer.Load()
+	c, order := health.Check{Provider: id.String()}, r.up.network.Order()
+	if i := slices.IndexFunc(order, func(p gossip.Place) bool { return p.ID == id }); i >= 0 {
+		c.Name = order[i].Name
 	}
 	return c
 }
 
 // explain returns why a tunnel's last attempt failed, or the zero check if the path is not to blame.
 func (r *reach) explain(ctx context.Context, err error) health.Check {
-	if r != nil && r.cause(err) != "" {
+	if r != nil && r.up.via == nil && r.cause(err) != "" {
 		if checks := r.up.failures(r, err, r.up.peers(ctx)); len(checks) > 0 {
 			return r.up.remember(checks)[0]
 		}

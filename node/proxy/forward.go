@@ -70,6 +70,15 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		up.remember(checks)
 		return false, f.rule.Deny(pki.ID{})
 	}
+	if up.via != nil {
+		seen := &reach{call: call, up: up}
+		seen.picked(up.peer)
+		seen.Last.Store(true)
+		if err = seen.allowed(); err == nil {
+			_, err = try(up, up.via, seen)
+		}
+		return false, err
+	}
 	conn, err := up.conn()
 	if err != nil {
 		return true, status.Errorf(codes.Unavailable, "forward %s: %v", f.service, err)

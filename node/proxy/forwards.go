@@ -74,6 +74,7 @@ func NewForwards(c ForwardsConfig) *Forwards {
 		c.RolesCommand = func(pki.Chain, string) string { return "" }
 	}
 	f := &Forwards{config: c, dialer: dialer{tunnelServer: newTunnelServer(new(port), c), forwards: map[dialKey]*dialed{}}}
+	f.dialer.closing, f.dialer.close = context.WithCancel(context.Background())
 	f.entries.Store(new([]entry))
 	return f
 }

@@ -34,13 +34,19 @@ type RoutesConfig struct {
 	Changed func(RouteStatus)
 }
 
-// Routes passes the calls and tunnels of members to local backends. Apply and Close must not run
-// concurrently with each other; the other methods are safe for concurrent use.
+// Routes passes the calls and tunnels of members to local backends. Apply, Listen, Unlisten and Close
+// must not run concurrently with each other; the other methods are safe for concurrent use.
 type Routes struct {
 	config   RoutesConfig
 	table    atomic.Pointer[map[string]*route] // by service; replaced, never changed
 	draining []*route
 	watchers sync.WaitGroup
+	self     loopback
+
+	// The table is made from these.
+	rules     []config.Passage
+	grace     time.Duration
+	listeners map[string]listening
 }
 
 // A route is one backend. Its embedded Passage has no allow list, because that can change; see the
@@ -50,6 +56,7 @@ type route struct {
 	allow      atomic.Pointer[config.AllowList]
 	rule       *inflight.Rule
 	backend    *backend
+	listener   *Listener                   // replaces the backend if it is set
 	checked    atomic.Pointer[checkResult] // nil if there is no current result
 	served     atomic.Uint64               // gRPC calls that the backend has completed, or connections that it has accepted
 	dialFailed chan error
@@ -68,7 +75,7 @@ type RouteStatus struct {
 
 // NewRoutes returns an empty table.
 func NewRoutes(c RoutesConfig) *Routes {
-	r := &Routes{config: c}
+	r := &Routes{config: c, listeners: map[string]listening{}}
 	r.table.Store(&map[string]*route{})
 	return r
 }
@@ -76,6 +83,10 @@ func NewRoutes(c RoutesConfig) *Routes {
 // Apply replaces the routes. Calls that are no longer allowed end at once. Calls to a backend that
 // was removed or replaced can continue for grace.
 func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
+	r.rules, r.grace, rules = rules, grace, slices.Clip(rules)
+	for service, l := range r.listeners {
+		rules = append(rules, config.Passage{Service: service, Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: l.list})
+	}
 	old, next := *r.table.Load(), make(map[string]*route, len(rules))
 	for _, rule := range rules {
 		list := rule.Allow
@@ -92,6 +103,10 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	for service, rt := range old {
 		if next[service] != rt {
 			rt.stopWatch()
+			grace := grace
+			if rt.listener != nil { // as with TCP, its connections outlive it
+				grace = forever
+			}
 			rt.rule.Retire(grace, func() { go rt.backend.close() })
 			r.draining = append(r.draining, rt)
 		}
@@ -109,18 +124,23 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
 		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
+		listener: r.listeners[rule.Service].Listener,
 	}
 	if !rule.NoHealthCheck {
 		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })
 	}
-	r.config.Log.Info("routing service to backend", "service", rule.Service, "backend", rule.Address)
+	if rt.listener == nil {
+		r.config.Log.Info("routing service to backend", "service", rule.Service, "backend", rule.Address)
+	}
 	return rt
 }
 
-// Status returns the routes, sorted by service.
+// Status returns the routes, except those to listeners, sorted by service.
 func (r *Routes) Status() (list []RouteStatus) {
 	for _, rt := range *r.table.Load() {
-		list = append(list, rt.status())
+		if rt.listener == nil {
+			list = append(list, rt.status())
+		}
 	}
 	slices.SortFunc(list, func(a, b RouteStatus) int { return strings.Compare(a.Service, b.Service) })
 	return list
@@ -151,13 +171,14 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if tunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0 {
 		return r.answerCheck(rt, in, caller)
 	}
-	call, err := rt.rule.Begin(ctx, conn, caller, conn.Aborter(ctx))
+	abort := conn.Aborter(ctx)
+	call, err := rt.rule.Begin(ctx, conn, caller, abort)
 	if err != nil {
 		return unsent(in, err)
 	}
 	switch {
 	case tunnel && rt.TCP():
-		err = r.tunnel(rt, in, call, caller)
+		err = r.tunnel(rt, in, call, caller, abort)
 	case tunnel:
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries gRPC, not TCP", service))
 	case rt.TCP():
@@ -208,6 +229,8 @@ func (r *Routes) unreachable(rt *route, in grpc.ServerStream, cause error) error
 	state := "cannot be reached"
 	if cause == errNotServing { //nolint:errorlint // never wrapped
 		state = "is not serving"
+	} else if rt.listener != nil {
+		state = "is not accepting connections"
 	}
 	return unsent(in, status.Errorf(codes.Unavailable, "route %s: the backend behind this node %s", rt.Service, state))
 }
@@ -223,7 +246,9 @@ func (r *Routes) Codec() encoding.CodecV2 { return Codec() }
 
 // Close removes all routes and ends their calls.
 func (r *Routes) Close() {
+	clear(r.listeners)
 	r.Apply(nil, 0)
+	r.self.close()
 	for _, rt := range r.draining {
 		rt.rule.Retire(0, nil)
 		rt.backend.close()

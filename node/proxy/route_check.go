@@ -36,6 +36,9 @@ func (r *Routes) Check(ctx context.Context, service string) string {
 
 // checkNow tests the backend. A failure starts the health checks of a TCP route.
 func (r *route) checkNow(ctx context.Context) error {
+	if r.listener != nil {
+		return r.listener.ctx.Err()
+	}
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	select {

@@ -43,28 +43,32 @@ var errTruncated = errors.New("the stream ended before the other side closed its
 // Its peer sees a normal end only after it has been sent all data. Until then, closing the socket
 // resets the connection, and so does the kernel if this process is killed.
 type socket struct {
-	conn      localConn
-	call      *inflight.Call
-	connected chan<- *reach // if not nil, receives the attempt that succeeds; must have room
+	conn        net.Conn
+	call        *inflight.Call
+	connected   chan<- *reach // if not nil, receives the attempt that succeeds; must have room
+	established bool          // an attempt has succeeded
+	left        chan struct{} // has an element once the client no longer reads
 
 	writing  sync.Mutex
 	writeErr error
 }
 
-// A localConn is a net.Conn or a pipe.
-type localConn interface {
-	io.ReadWriteCloser
-	SetWriteDeadline(time.Time) error
-}
-
-func newSocket(conn localConn) *socket {
-	s := &socket{conn: conn}
+func newSocket(conn net.Conn) *socket {
+	s := &socket{conn: conn, left: make(chan struct{}, 1)}
 	s.linger(0)
 	return s
 }
 
+// leave records that the client has closed both directions.
+func (s *socket) leave() {
+	select {
+	case s.left <- struct{}{}:
+	default:
+	}
+}
+
 // underlying returns the connection beneath a wrapper that hides its optional methods.
-func (s *socket) underlying() localConn {
+func (s *socket) underlying() net.Conn {
 	if wrapper, ok := s.conn.(interface{ Unwrap() net.Conn }); ok {
 		return wrapper.Unwrap()
 	}
@@ -79,21 +83,30 @@ func (s *socket) linger(seconds int) {
 
 func (s *socket) close() { _ = s.conn.Close() }
 
+// read returns the next bytes in a buffer from the pool.
+func (s *socket) read() (*[]byte, error) {
+	if p, ok := s.conn.(*pipe); ok {
+		return p.take()
+	}
+	buffer := mem.DefaultBufferPool().Get(chunkSize)
+	n, err := s.conn.Read(*buffer)
+	*buffer = (*buffer)[:n]
+	return buffer, err
+}
+
 // send copies from the socket to the stream. It returns nil after passing on a half-close.
 func (s *socket) send(to messageStream) error {
 	pool := mem.DefaultBufferPool()
-	buffer := pool.Get(chunkSize)
-	defer func() { pool.Put(buffer) }()
 	for {
-		n, err := s.conn.Read(*buffer)
-		if n > 0 {
-			var f frame
-			if n < copyBelow {
-				f.data = mem.BufferSlice{mem.Copy((*buffer)[:n], pool)}
-			} else {
-				*buffer = (*buffer)[:n]
-				f.data, buffer = mem.BufferSlice{mem.NewBuffer(buffer, pool)}, pool.Get(chunkSize)
-			}
+		buffer, err := s.read()
+		var f frame
+		if buffer != nil && len(*buffer) >= copyBelow {
+			f.data = mem.BufferSlice{mem.NewBuffer(buffer, pool)}
+		} else if buffer != nil {
+			f.data = mem.BufferSlice{mem.Copy(*buffer, pool)}
+			pool.Put(buffer)
+		}
+		if f.data.Len() > 0 {
 			err := to.SendMsg(&f)
 			if f.free(); err != nil {
 				return err

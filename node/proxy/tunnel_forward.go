@@ -64,7 +64,7 @@ func (s *tunnelServer) Serve(l net.Listener) {
 			} else if leave := s.gate.admit(conn); leave != nil {
 				s.running.Go(func() {
 					defer leave()
-					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls, func(*reach, error) {})
+					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls, inflight.Local, func(*reach, error) {})
 					if code := status.Code(err); code != codes.OK && code != codes.Canceled {
 						f.logFailure(err)
 					}
@@ -92,12 +92,12 @@ func (f *forward) logFailure(err error) {
 
 // tunnel carries one client connection to a provider, until both sides have closed it or ctx ends.
 // It reports the outcome of each attempt to tried.
-func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker, tried func(*reach, error)) error {
+func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker, kind inflight.Kind, tried func(*reach, error)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
-	load := calls.Open(inflight.Local, cancel)
+	load := calls.Open(kind, cancel)
 	defer load.Closed()
 	var err error
 	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err == nil {
@@ -141,21 +141,29 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 	if err != nil {
 		return true, err
 	}
-	if s.call.Connected(); s.connected != nil {
+	s.call.Connected()
+	if s.established = true; s.connected != nil {
 		s.connected <- seen
 	}
-	return false, splice(s, out, cancel)
+	return false, splice(ctx, s, out, cancel)
 }
 
 // splice copies both ways between a client and its stream, and returns the status of the tunnel.
-func splice(s *socket, out grpc.ClientStream, cancel context.CancelFunc) error {
+func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel context.CancelFunc) error {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		if err := s.send(out); isSocketError(err) {
+		switch err := s.send(out); {
+		case isSocketError(err):
 			cancel()
-		} else if err != nil { // the client may be unable to read until its write fails
+		case err != nil: // the client may be unable to read until its write fails
 			time.AfterFunc(lastRead, s.close)
+		default:
+			select {
+			case <-s.left:
+				_ = out.CloseSend()
+			case <-ctx.Done():
+			}
 		}
 	}()
 	defer func() {
@@ -166,10 +174,7 @@ func splice(s *socket, out grpc.ClientStream, cancel context.CancelFunc) error {
 	err := s.receive(out, inflight.Response)
 	gone := isSocketError(err)
 	if gone { // the backend should still get what the client sent before it left
-		go func() {
-			<-sent
-			_ = out.CloseSend()
-		}()
+		s.leave()
 		err = nil
 	}
 	for f := new(frame); err == nil; f.free() {

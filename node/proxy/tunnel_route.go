@@ -22,11 +22,11 @@ func tunnelMethod(service string) string { return "/" + service + "/g2g.Tunnel" 
 
 // tunnel connects a member's stream to the backend. The response headers signal to the caller that
 // the backend is connected.
-func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) error {
+func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, abort func(*status.Status)) error {
 	ctx := in.Context()
 	dialing, cancel := context.WithTimeout(ctx, rt.patience(ctx))
 	slow := time.AfterFunc(failoverTime, func() { rt.noteDial(ctx, errConnectTimeout) })
-	conn, err := rt.backend.dial(dialing, rt.Address)
+	conn, err := rt.connect(dialing, caller)
 	slow.Stop()
 	if cancel(); err != nil {
 		rt.noteDial(ctx, err)
@@ -37,6 +37,9 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	s.call = call
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
+	if p, ok := conn.(*pipe); ok {
+		defer endWhenIdle(ctx, rt.listener.stopping, p.idle, func() { abort(errProviderStopping) })()
+	}
 	if rt.ProxyProtocol {
 		p, _ := peer.FromContext(ctx)
 		if _, err := conn.Write(proxyHeader(p.Addr, p.LocalAddr, caller, call.Roles)); err != nil {
@@ -70,6 +73,13 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		return status.Errorf(codes.Aborted, "route %s: the connection was reset", rt.Service)
 	}
 	return nil
+}
+
+func (r *route) connect(ctx context.Context, caller pki.Member) (net.Conn, error) {
+	if r.listener != nil {
+		return r.listener.connect(ctx, caller)
+	}
+	return r.backend.dial(ctx, r.Address)
 }
 
 // The PROXY protocol, version 2: https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt.

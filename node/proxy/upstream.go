@@ -79,6 +79,10 @@ type upstream struct {
 	list    allow.List
 	named   bool // the caller has chosen the list, so the providers outside it are of no interest
 
+	// If via is set, it leads to peer, and replaces the load-balanced connection.
+	peer pki.ID
+	via  grpc.ClientConnInterface
+
 	rolesCommand func(pki.Chain, string) string
 
 	// siblings are the other services on the port, if this one is reflection or health. Many

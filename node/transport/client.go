@@ -123,7 +123,7 @@ type Channel struct {
 // addresses in the peer's latest member record, if any. It is called only while there is no
 // connection.
 func (p *Pool) Channel(id pki.ID, known []string, newest func(context.Context) []string) *Channel {
-	return &Channel{pool: p, id: id, newest: newest, known: slices.Clone(known), lookup: time.Now()}
+	return &Channel{pool: p, id: id, newest: newest, known: slices.Clone(known)}
 }
 
 // Invoke performs a unary call.

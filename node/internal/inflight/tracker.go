@@ -92,10 +92,10 @@ func (t *Tracker) Running(side Side) int {
 func (t *Tracker) LocalUse() (last time.Time, connected bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.running[Client] > 0 {
-		return time.Now(), true
-	}
 	for c := range t.conns {
+		if c.kind == Local && len(c.tracked) > 0 {
+			return time.Now(), true
+		}
 		connected = connected || c.kind == Local
 	}
 	return t.lastUsed, connected
@@ -131,8 +131,9 @@ type Kind int
 
 // The kinds of connections.
 const (
-	Local  Kind = iota // one program
-	Member             // a node, whose connection carries the calls of many programs
+	Local    Kind = iota // one program
+	Member               // a node, whose connection carries the calls of many programs
+	Embedded             // the program that embeds the node, for one tunnel
 )
 
 // A Conn is a connection on which calls arrive, from a member or from a local client.
@@ -305,7 +306,7 @@ func (c *Call) End(err error) error {
 		if t.byMember[c.peer]--; t.byMember[c.peer] == 0 {
 			delete(t.byMember, c.peer)
 		}
-	} else {
+	} else if c.conn.kind == Local {
 		t.lastUsed = time.Now()
 	}
 	r.stats.Running--

@@ -22,6 +22,7 @@ var (
 	ErrStopped    = errors.New("the node is stopped")
 	ErrNoPeer     = errors.New("no such peer")
 	ErrAmbiguous  = errors.New("more than one peer matches")
+	ErrNoPort     = errors.New("member cannot be called")
 	ErrEvictedID  = allow.ErrEvictedID
 	ErrConfigured = errors.New("the tag is set in the configuration and must be removed there")
 	ErrNoService  = errors.New("not a seed address that was added to this node at run time")

@@ -47,6 +47,24 @@ func (q *Queries) Resolve(ctx context.Context, text string) (Peer, error) {
 	return q.find(ctx, text)
 }
 
+// ResolveServer is like Resolve, but fails for a peer that cannot be called.
+func (q *Queries) ResolveServer(ctx context.Context, text string) (Peer, error) {
+	p, err := q.Resolve(ctx, text)
+	if err == nil && p.ID != q.Self.ID() && p.Mode != pki.Server {
+		err = fmt.Errorf("%w: %s-mode members do not accept connections", nodeerr.ErrNoPort, p.Mode)
+	}
+	return p, err
+}
+
+// ResolveOrSelf is like ResolveServer, but this node has the same claim to its name as a peer.
+func (q *Queries) ResolveOrSelf(ctx context.Context, text string) (pki.ID, error) {
+	p, err := q.ResolveServer(ctx, text)
+	if self := (Peer{ID: q.Self.ID(), Name: q.Settings().Name}); text == self.Name && !p.ID.IsZero() && p.ID != self.ID {
+		p, err = pick([]Peer{p, self}, text)
+	}
+	return p.ID, err
+}
+
 // find returns the peer in the view, or the node itself, that has the given name, ID or ID prefix.
 func (q *Queries) find(ctx context.Context, text string) (Peer, error) {
 	if _, err := q.Self.Require(); err != nil {

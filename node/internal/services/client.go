@@ -18,7 +18,6 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/health"
 )
 
 // providers implements [client.Node] and [proxy.Network].
@@ -156,14 +155,6 @@ func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.Al
 		return nil, err
 	}
 	return append(options, proxy.Again(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
-}
-
-// DialService is [proxy.Forwards.Dial] for a member of a network.
-func (s *Services) DialService(ctx context.Context, service string, list config.AllowList) (*proxy.Tunnel, health.Check, error) {
-	if _, err := s.Self.Require(); err != nil {
-		return nil, health.Check{}, err
-	}
-	return s.Forwards.Dial(ctx, service, list)
 }
 
 // dialOptions returns the options for a connection to the given providers.

@@ -67,6 +67,14 @@ type Config struct {
 	// ListsChanged is called when the allow list of a registered service changes. It must not block.
 	ListsChanged func()
 
+	// EnableRoutes makes the gossip port of a server-mode member carry routes. It runs in the event loop.
+	EnableRoutes func(transport.Routes)
+
+	// Resolve returns the ID of the server-mode member, possibly this node, that has a name or ID prefix.
+	// AddressesOf returns the latest paths to a peer.
+	Resolve     func(ctx context.Context, peer string) (pki.ID, error)
+	AddressesOf func(context.Context, pki.ID) []string
+
 	// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
 	// found one or given up for now.
 	Maintain func(ctx context.Context, l wire.Lookup, ready func())
@@ -82,9 +90,10 @@ type Services struct {
 	Forwards *proxy.Forwards
 
 	mu    sync.Mutex
-	lists map[string]config.AllowList // of the registered services
+	lists map[string]config.AllowList // of the registered services and the listeners
 
 	// Owned by the event loop.
+	listeners map[string]*proxy.Listener
 	withdrawn map[string]bool // routes that the member record lists as unhealthy
 	changedAt time.Time       // of withdrawn
 	recheck   *time.Timer
@@ -93,7 +102,7 @@ type Services struct {
 // New prepares the services of a node. It starts no goroutines.
 func New(cfg Config) *Services {
 	s, limits := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}, cfg.Settings().Proxy.WithDefaults()
-	s.lists = maps.Collect(maps.All(cfg.Allow))
+	s.lists, s.listeners = maps.Collect(maps.All(cfg.Allow)), map[string]*proxy.Listener{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone,
@@ -113,19 +122,23 @@ func New(cfg Config) *Services {
 	return s
 }
 
-// CheckRoutes reports routes that conflict with the program's own services.
-func CheckRoutes(routes []config.Passage, registered transport.Services) error {
+// CheckRoutes reports routes that conflict with the names of the program's own services.
+func CheckRoutes(routes []config.Passage, names []string) error {
 	var errs []error
-	names := registered.Names()
 	for _, r := range routes {
 		if slices.Contains(names, r.Service) {
-			errs = append(errs, fmt.Errorf("route %q: the service is already registered in Options.Services", r.Service))
+			errs = append(errs, fmt.Errorf("route %q: the program already serves it through Options.Services or Node.Listen", r.Service))
 		}
 	}
 	if all := len(names) + len(routes); all > view.MaxServes {
-		errs = append(errs, fmt.Errorf("too many gRPC services, including routes: %d (limit %d)", all, view.MaxServes))
+		errs = append(errs, fmt.Errorf("too many services, including routes: %d (limit %d)", all, view.MaxServes))
 	}
 	return errors.Join(errs...)
+}
+
+// Own returns the names of the registered services and the listeners. It runs in the event loop.
+func (s *Services) Own() []string {
+	return slices.AppendSeq(s.Registered.Names(), maps.Keys(s.listeners))
 }
 
 // CheckAllow rejects a list for a service that does not exist, since a typo would leave the intended
@@ -143,17 +156,27 @@ func CheckAllow(lists map[string]config.AllowList, registered transport.Services
 	return nil
 }
 
-// SetAllow replaces the allow list of a registered service.
+// SetAllow replaces the allow list of a registered service or a listener.
 func (s *Services) SetAllow(service string, list config.AllowList) error {
+	if s.Rules[service] == nil {
+		return s.setListenerAllow(proxy.ServiceName(service), list)
+	}
 	if err := CheckAllow(map[string]config.AllowList{service: list}, s.Registered); err != nil {
 		return err
 	}
-	s.mu.Lock()
-	s.lists[service] = list
-	s.mu.Unlock()
 	s.Rules[service].SetAllow(allow.Of(list))
-	s.ListsChanged()
+	s.setList(service, list)
 	return nil
+}
+
+// setList records the allow list of one of the program's services. The zero list removes the record.
+func (s *Services) setList(service string, list config.AllowList) {
+	s.mu.Lock()
+	if s.lists[service] = list; !list.IsSet() {
+		delete(s.lists, service)
+	}
+	s.mu.Unlock()
+	s.ListsChanged()
 }
 
 // allLists returns the allow lists of all routes, forwards, handlers and registered services.
@@ -194,6 +217,10 @@ func (s *Services) Recheck() {
 
 // Offers returns the services that the node advertises with the given routes, sorted by name.
 func (s *Services) Offers(routes []config.Passage) []view.Offer {
+	routes = slices.Clip(routes)
+	for service := range s.listeners {
+		routes = append(routes, config.Passage{Service: service, Protocol: config.ProtocolTCP})
+	}
 	return OffersOf(s.Registered.Names(), routes, s.withdrawn)
 }
 

@@ -1,0 +1,152 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/proxy"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// providerWait is how long a dial waits for a first provider, whose record may still be spreading.
+const providerWait = 2 * time.Second
+
+// Tunnel is [proxy.Forwards.Dial] for a member of a network.
+func (s *Services) Tunnel(ctx context.Context, to proxy.Target) (*proxy.Tunnel, health.Check, error) {
+	if _, err := s.Self.Require(); err != nil {
+		return nil, health.Check{}, err
+	}
+	return s.Forwards.Dial(ctx, to)
+}
+
+// Channel returns the shared connection to a peer of a member. Known are the peer's addresses, if any.
+func (s *Services) Channel(id pki.ID, known []string) grpc.ClientConnInterface {
+	return s.Self.Member().Pool.Channel(id, known, func(ctx context.Context) []string { return s.AddressesOf(ctx, id) })
+}
+
+// DialContext connects the program to PEER:SERVICE. The connection outlives ctx.
+func (s *Services) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	to, err := s.target(ctx, network, address)
+	if err == nil {
+		life, cancel := context.WithCancel(context.Background())
+		keep := context.AfterFunc(ctx, cancel)
+		t, check, failure := s.Tunnel(life, to)
+		if keep() && failure == nil {
+			return t, nil
+		}
+		cancel()
+		err = s.dialFailure(to, check, failure)
+	}
+	return nil, &net.OpError{Op: "dial", Net: "g2g", Addr: dialed(address), Err: cmp.Or(ctx.Err(), err)}
+}
+
+// dialed is an address as the program gave it.
+type dialed string
+
+func (dialed) Network() string  { return "g2g" }
+func (d dialed) String() string { return fmt.Sprintf("%.200s", string(d)) }
+
+// target parses an address, and finds its peer or waits briefly for a provider.
+func (s *Services) target(ctx context.Context, network, address string) (to proxy.Target, err error) {
+	head, tags, tagged := strings.Cut(address, "?")
+	colon := strings.LastIndexByte(head, ':')
+	if colon <= 0 {
+		return to, fmt.Errorf("%w: the address must be PEER:SERVICE, where PEER is a name, an ID, role:NAME or *", admin.ErrInvalid)
+	}
+	peer := strings.Trim(head[:colon], "[]") // as net.JoinHostPort adds them
+	anyPeer := peer == "*" || strings.HasPrefix(peer, "role:")
+	to = proxy.Target{From: s.Self.ID(), Service: proxy.ServiceName(head[colon+1:]), Allow: config.Allow("*")}
+	if tagged {
+		to.Service += "?" + tags
+	}
+	if anyPeer {
+		to.Allow = config.Allow(peer)
+	}
+	_, err = pki.ParseSelector(to.Service)
+	switch {
+	case !slices.Contains([]string{"tcp", "tcp4", "tcp6", "g2g", ""}, network):
+		err = net.UnknownNetworkError(network)
+	case tagged && !anyPeer:
+		err = errors.New("tags select among providers, so they need role:NAME or * as the peer")
+	}
+	if err = cmp.Or(err, to.Allow.Validate()); err != nil {
+		return to, nodeerr.Also(err, admin.ErrInvalid)
+	}
+	if _, err = s.Self.Require(); err != nil || s.Life.Stopped.Reached() {
+		return to, cmp.Or(err, nodeerr.ErrStopped)
+	}
+	if anyPeer {
+		s.awaitProvider(ctx, to.Service)
+		return to, nil
+	}
+	return to, s.aim(ctx, &to, peer)
+}
+
+// aim points a target at the member that has a name, an ID or an ID prefix.
+func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err error) {
+	id, _ := pki.ParseID(peer)
+	if id != to.From && !slices.ContainsFunc(s.Self.Order(), func(p gossip.Place) bool { return p.ID == id }) {
+		if id, err = s.Resolve(ctx, peer); err != nil {
+			return err
+		}
+	}
+	if to.Peer = id; id.HasPrefix(peer) { // an ID that was evicted does not regain trust by joining again
+		to.Allow = config.Allow(id.String())
+	}
+	if id != to.From {
+		to.Via = s.Channel(id, nil)
+		return nil
+	}
+	to.Via, err = s.Routes.Loopback(func() pki.Member { return pki.Member{ID: id, Chain: s.Self.Member().Chain()} })
+	return err
+}
+
+// awaitProvider returns once the view has a provider, or after providerWait. In a network larger than
+// the view, it returns at once, because the dial searches.
+func (s *Services) awaitProvider(ctx context.Context, service string) {
+	if len(s.Self.Serving(service)) > 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, providerWait)
+	defer cancel()
+	_ = s.Self.Await(ctx, providerWait/40, func(now time.Time, m *gossip.Machine) bool { // the dial reports any failure
+		return !m.Whole(now) || len(s.Self.Serving(service)) > 0
+	})
+}
+
+// dialFailure turns the status of a tunnel into one of the errors that package node documents.
+func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) error {
+	text := nodeerr.Plain(err)
+	if check.Message != "" && check.Provider != "" {
+		text = fmt.Sprintf("provider %s: %s", cmp.Or(check.Name, check.Provider), check.Message)
+	}
+	switch code := status.Code(err); {
+	case s.Life.Stopping.Reached():
+		return nodeerr.ErrStopped
+	case code == codes.PermissionDenied:
+		return nodeerr.Also(errors.New(text), admin.ErrRefused)
+	case code == codes.ResourceExhausted:
+		return nodeerr.Also(errors.New(text), admin.ErrBusy)
+	case code == codes.Unimplemented && strings.HasPrefix(text, "no method"):
+		return nodeerr.Also(fmt.Errorf("%w: the member has no listener or TCP route named %s", syscall.ECONNREFUSED, to.Service), admin.ErrUnreachable)
+	case check.Cause == health.CauseNoProvider:
+		text = fmt.Sprintf("no other member that matches provides %s", to.Service)
+	}
+	return nodeerr.Also(errors.New(text), admin.ErrUnreachable)
+}

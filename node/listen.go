@@ -1,0 +1,76 @@
+package node
+
+import (
+	"context"
+	"net"
+
+	"github.com/g2g-net/g2g/node/proxy"
+)
+
+// An Addr is the [net.Addr] of a listener from [Node.Listen], and of both ends of its connections and of
+// those from [Node.DialContext]. Its String method returns an address that DialContext accepts, unless
+// Service is empty. Addr is an alias for [proxy.Addr] and has these fields:
+//
+//	ID      ID     // the member, authenticated by the TLS handshake
+//	Service string // empty at the end that dialed
+type Addr = proxy.Addr
+
+// Listen advertises a TCP service and returns a listener for its connections. Members connect with
+// [Node.DialContext], a TCP forward or "g2g connect". No port is opened on the host. A number stands for
+// a service name, so "80" listens on the service port_80, which an http URL without a port reaches.
+//
+// The allow list is required. Allow("*") accepts every member, and Allow("role:web") only the holders
+// of a role. The list also applies to this node. A connection ends when its caller is evicted or no longer
+// allowed; see [Node.SetAllow]. [CallerOf] identifies the caller.
+//
+// Listen works at any time from Options.Setup on. It returns [ErrInvalid] for an invalid argument,
+// [ErrNoPort] in client mode, and [syscall.EADDRINUSE] if the node already provides the service. When
+// the node stops, Accept returns [net.ErrClosed].
+func (n *Node) Listen(service string, allow AllowList) (net.Listener, error) {
+	return n.services.ListenFor(service, allow)
+}
+
+// DialContext connects to a listener or TCP route of a member. It has the signature that [net/http.Transport]
+// and most other libraries accept. The network must be "tcp", and the address has the form PEER:SERVICE:
+//
+//	birch:80          the member with a name, an ID or an ID prefix, which can be this node
+//	role:db:postgres  the nearest other provider that holds the role db
+//	*:cache?zone=eu   the nearest other provider, here with the tag zone=eu
+//
+// Any member can claim a name or a service, so dial an ID or a role if the connection carries secrets.
+//
+// The context applies only to the dial. The connection supports deadlines and CloseWrite, and outlives
+// certificate rotations. Its Close method does not block, and what was written is still delivered. If the
+// connection breaks, Read returns an error other than [io.EOF].
+//
+// The error is a [net.OpError] that wraps the context's error, or one of these:
+//
+//   - [ErrInvalid] if the address is malformed;
+//   - [ErrNoPeer], [ErrAmbiguous] or [ErrNoPort] if PEER does not name one server-mode member;
+//   - [ErrRefused] if an allow list refuses the connection;
+//   - [ErrUnreachable] if no provider responds, or the member does not provide the service;
+//   - [ErrBusy] if there are too many connections.
+func (n *Node) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	return n.services.DialContext(ctx, network, address)
+}
+
+// CallerOf returns the member that dialed a connection from [Node.Listen], with its present roles. It
+// reports false for any other connection.
+func CallerOf(conn net.Conn) (Caller, bool) {
+	switch c := conn.(type) {
+	case *proxy.Accepted:
+		m, roles := c.Caller()
+		return Caller{ID: m.ID, Mode: m.Mode(), Roles: roles}, true
+	case interface{ NetConn() net.Conn }: // such as *tls.Conn
+		return CallerOf(c.NetConn())
+	}
+	return Caller{}, false
+}
+
+type connKey struct{}
+
+// ConnContext returns a context from which [CallerFrom] reads the caller of conn. Set it as the
+// ConnContext field of a [net/http.Server], and pass the context of a request to CallerFrom.
+func ConnContext(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, conn)
+}

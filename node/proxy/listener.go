@@ -1,0 +1,175 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	network = "g2g"
+
+	// portPrefix turns a port number into a service name, which cannot start with a digit.
+	portPrefix = "port_"
+
+	backlog = 1024 // connections that a listener has not accepted yet
+
+	// idleTime is how long a program's connection must be unused before a stopping node resets it.
+	idleTime = time.Second
+
+	forever = 100 * 365 * 24 * time.Hour
+)
+
+// An Addr is the address of one end of a connection between programs.
+type Addr struct {
+	ID      pki.ID // authenticated by the TLS handshake
+	Service string // empty at the end that dialed
+}
+
+// Network returns "g2g".
+func (Addr) Network() string { return network }
+
+// String returns ID:SERVICE. It shows the service port_80 as 80, and no service as 0.
+func (a Addr) String() string {
+	service := a.Service
+	if port, ok := strings.CutPrefix(service, portPrefix); ok && isPort(port) {
+		service = port
+	} else if service == "" {
+		service = "0"
+	}
+	return a.ID.String() + ":" + service
+}
+
+func isPort(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
+
+// ServiceName returns the service that a port number stands for. It returns any other text unchanged.
+func ServiceName(text string) string {
+	if isPort(text) {
+		return portPrefix + text
+	}
+	return text
+}
+
+// An Accepted is a connection from a [Listener].
+type Accepted struct {
+	*pipe
+	caller pki.Member
+	roles  func(pki.Chain) pki.Roles
+}
+
+// Caller returns the member that dialed, and its present roles.
+func (c *Accepted) Caller() (pki.Member, pki.Roles) { return c.caller, c.roles(c.caller.Chain) }
+
+// A Listener is the backend of a TCP route that a program in this process serves.
+type Listener struct {
+	addr   Addr
+	roles  func(pki.Chain) pki.Roles
+	queue  chan net.Conn
+	remove func()
+	closed sync.Once
+
+	stopping context.Context //nolint:containedctx // ends when the node begins to stop
+	ctx      context.Context //nolint:containedctx // its cause is the error of Accept
+	cancel   context.CancelCauseFunc
+}
+
+// NewListener returns a listener that accepts connections until ctx ends. Its first Close calls remove.
+func NewListener(ctx context.Context, addr Addr, roles func(pki.Chain) pki.Roles, remove func()) *Listener {
+	l := &Listener{addr: addr, roles: roles, queue: make(chan net.Conn, backlog), remove: remove, stopping: ctx}
+	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { l.Fail(net.ErrClosed) })
+	context.AfterFunc(l.ctx, func() { stop() })
+	return l
+}
+
+// Addr returns the listener's [Addr].
+func (l *Listener) Addr() net.Addr { return l.addr }
+
+// Accept returns the next connection.
+func (l *Listener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.queue:
+		return c, nil
+	case <-l.ctx.Done():
+		return nil, &net.OpError{Op: "accept", Net: network, Addr: l.addr, Err: context.Cause(l.ctx)}
+	}
+}
+
+// Close withdraws the service. Accepted connections stay open, and the others are reset.
+func (l *Listener) Close() error {
+	err := error(&net.OpError{Op: "close", Net: network, Addr: l.addr, Err: net.ErrClosed})
+	l.closed.Do(func() {
+		l.Fail(net.ErrClosed)
+		l.remove()
+		err = nil
+	})
+	return err
+}
+
+// Fail makes Accept return err, unless it has failed already, and resets the waiting connections.
+func (l *Listener) Fail(err error) {
+	for l.cancel(err); ; {
+		select {
+		case c := <-l.queue:
+			newSocket(c).close()
+		default:
+			return
+		}
+	}
+}
+
+// connect queues a connection for Accept, and returns its other end.
+func (l *Listener) connect(ctx context.Context, caller pki.Member) (net.Conn, error) {
+	ours, theirs := newPipe(Addr{ID: caller.ID}, l.addr)
+	select {
+	case l.queue <- &Accepted{theirs, caller, l.roles}:
+	case <-l.ctx.Done():
+	case <-ctx.Done():
+		return nil, errConnectTimeout
+	}
+	if l.ctx.Err() != nil {
+		l.Fail(nil)
+		return nil, net.ErrClosed
+	}
+	return ours, nil
+}
+
+// Listen adds a route to l, or changes its allow list.
+func (r *Routes) Listen(l *Listener, list config.AllowList) {
+	r.listeners[l.addr.Service] = listening{l, list}
+	r.Apply(r.rules, r.grace)
+}
+
+// Unlisten removes the route to a listener. The allow list still applies to its connections.
+func (r *Routes) Unlisten(service string) {
+	delete(r.listeners, service)
+	r.Apply(r.rules, r.grace)
+}
+
+type listening struct {
+	*Listener
+	list config.AllowList
+}
+
+var errProviderStopping = status.New(codes.Unavailable, "the provider is stopping")
+
+// endWhenIdle calls end once stopping has ended and a connection is idle, unless ctx ends first. A node cannot
+// know when a program has finished with a connection, and many libraries keep idle ones.
+func endWhenIdle(ctx, stopping context.Context, idle func() time.Duration, end func()) (stop func() bool) {
+	return context.AfterFunc(stopping, func() {
+		for d := idle(); d < idleTime && ctx.Err() == nil; d = idle() {
+			sleep(ctx, idleTime-d)
+		}
+		if ctx.Err() == nil {
+			end()
+		}
+	})
+}

@@ -1,0 +1,58 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A loopback connects a node to its own routes through gRPC in memory, so that its own connections
+// meet the same allow lists and limits as those of other members.
+type loopback struct {
+	once   sync.Once
+	conn   *grpc.ClientConn
+	server *grpc.Server
+}
+
+// Loopback returns a connection to these routes for the member that self returns.
+func (r *Routes) Loopback(self func() pki.Member) (grpc.ClientConnInterface, error) {
+	r.self.once.Do(func() {
+		var current atomic.Pointer[net.Conn]
+		l := NewListener(context.Background(), Addr{}, nil, func() {})
+		load := r.config.Calls.Open(inflight.Member, func() { _ = (*current.Load()).Close() })
+		r.self.server = grpc.NewServer(
+			grpc.ForceServerCodecV2(Codec()), grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(connWindow),
+			grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error { return r.Handle(in, load, self()) }),
+		)
+		go func() { _ = r.self.server.Serve(l) }()             // it ends with Close
+		r.self.conn, _ = grpc.NewClient("passthrough:///self", // fails only for invalid options
+			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()),
+			grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(connWindow),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+				conn, err := l.connect(ctx, pki.Member{})
+				if err == nil {
+					current.Store(&conn)
+				}
+				return conn, err
+			}),
+		)
+	})
+	if r.self.conn == nil {
+		return nil, errStopping
+	}
+	return r.self.conn, nil
+}
+
+func (l *loopback) close() {
+	if l.once.Do(func() {}); l.conn != nil {
+		_ = l.conn.Close()
+		l.server.Stop()
+	}
+}

@@ -1,0 +1,236 @@
+package proxy
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc/mem"
+)
+
+// pipeChunks is how many chunks one direction of a pipe holds before Write blocks.
+const pipeChunks = 4
+
+// A pipe is one end of a buffered in-memory connection. It behaves like a TCP connection, so that a
+// tunnel can treat a program in this process like any other.
+type pipe struct {
+	in, out       *flow
+	local, remote net.Addr
+	abortive      atomic.Bool // Close resets the connection; see SetLinger
+}
+
+// A flow is one direction of a pipe.
+type flow struct {
+	mu      sync.Mutex
+	changed sync.Cond
+	chunks  []*[]byte // from the buffer pool
+	offset  int       // of the first unread byte in chunks[0]
+	end     error     // what Read returns after the chunks; nil until the writer has ended
+	moved   time.Time // of the last write, read or end
+
+	readerClosed, writerClosed bool
+	writing                    bool // a Write is in progress, with which no other may interleave
+	drained                    bool // the reader waits for more, or has seen the end
+	readBy, writeBy            deadline
+}
+
+type deadline struct {
+	timer  *time.Timer
+	passed bool
+}
+
+func newPipe(a, b net.Addr) (atA, atB *pipe) {
+	there, back := new(flow), new(flow)
+	there.changed.L, back.changed.L = &there.mu, &back.mu
+	there.moved = time.Now()
+	return &pipe{in: back, out: there, local: a, remote: b}, &pipe{in: there, out: back, local: b, remote: a}
+}
+
+// update changes f with its lock held, and wakes the reader and the writers.
+func (f *flow) update(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change()
+	f.changed.Broadcast()
+}
+
+// await blocks until there is data to read, or returns why there will be none. The caller holds the lock.
+func (f *flow) await() error {
+	for ; ; f.changed.Wait() {
+		f.drained = len(f.chunks) == 0
+		switch {
+		case f.readerClosed:
+			return net.ErrClosed
+		case f.readBy.passed:
+			return os.ErrDeadlineExceeded
+		case len(f.chunks) > 0:
+			f.moved = time.Now()
+			f.changed.Broadcast() // the writer may be waiting for space
+			return nil
+		case f.end != nil:
+			return f.end
+		}
+	}
+}
+
+func (p *pipe) Read(b []byte) (n int, err error) {
+	f := p.in
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(b) > 0 {
+		err = f.await()
+	}
+	for err == nil && n < len(b) && len(f.chunks) > 0 {
+		copied := copy(b[n:], (*f.chunks[0])[f.offset:])
+		if n, f.offset = n+copied, f.offset+copied; f.offset == len(*f.chunks[0]) {
+			mem.DefaultBufferPool().Put(f.pop())
+		}
+	}
+	return n, p.failure("read", err)
+}
+
+// take is like Read, but hands over a buffer from the pool instead of copying. The two must not be mixed.
+func (p *pipe) take() (*[]byte, error) {
+	p.in.mu.Lock()
+	defer p.in.mu.Unlock()
+	if err := p.in.await(); err != nil {
+		return nil, err
+	}
+	return p.in.pop(), nil
+}
+
+func (f *flow) pop() *[]byte {
+	first := f.chunks[0]
+	f.chunks, f.offset = append(f.chunks[:0], f.chunks[1:]...), 0
+	return first
+}
+
+func (p *pipe) Write(b []byte) (n int, err error) {
+	f, mine := p.out, false
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for err == nil && (n < len(b) || !mine) {
+		switch last := len(f.chunks) - 1; {
+		case f.writerClosed:
+			err = net.ErrClosed
+		case f.writeBy.passed:
+			err = os.ErrDeadlineExceeded
+		case f.end != nil || f.readerClosed:
+			err = syscall.EPIPE
+		case !f.writing:
+			f.writing, mine = true, true
+		case mine && last >= 0 && len(*f.chunks[last]) < chunkSize:
+			chunk := *f.chunks[last]
+			copied := copy(chunk[len(chunk):chunkSize], b[n:])
+			*f.chunks[last], n = chunk[:len(chunk)+copied], n+copied
+			f.moved, f.drained = time.Now(), false
+		case mine && len(f.chunks) < pipeChunks:
+			chunk := mem.DefaultBufferPool().Get(chunkSize)
+			*chunk, f.chunks = (*chunk)[:0], append(f.chunks, chunk)
+		default:
+			if mine {
+				f.changed.Broadcast()
+			}
+			f.changed.Wait()
+		}
+	}
+	if mine {
+		f.writing = false
+		f.changed.Broadcast()
+	}
+	return n, p.failure("write", err)
+}
+
+// failure wraps an error as package net does.
+func (p *pipe) failure(op string, err error) error {
+	if err == nil || errors.Is(err, io.EOF) {
+		return err
+	}
+	return &net.OpError{Op: op, Net: network, Source: p.local, Addr: p.remote, Err: err}
+}
+
+// CloseWrite makes the other end read io.EOF after what has been written.
+func (p *pipe) CloseWrite() (err error) {
+	p.out.update(func() {
+		if p.out.writerClosed {
+			err = net.ErrClosed
+		}
+		p.out.end, p.out.moved = cmp.Or(p.out.end, io.EOF), time.Now()
+	})
+	return p.failure("close", err)
+}
+
+// Close discards unread data. The other end can still read what has been written, but its writes fail.
+func (p *pipe) Close() (err error) {
+	p.out.update(func() {
+		end := io.EOF
+		if p.out.writerClosed {
+			err = net.ErrClosed
+		} else if p.abortive.Load() {
+			end = syscall.ECONNRESET
+		}
+		p.out.end, p.out.moved, p.out.writerClosed = cmp.Or(p.out.end, end), time.Now(), true
+		p.out.set(&p.out.writeBy, time.Time{})
+	})
+	p.in.update(func() {
+		for p.in.readerClosed = true; len(p.in.chunks) > 0; {
+			mem.DefaultBufferPool().Put(p.in.pop())
+		}
+		p.in.set(&p.in.readBy, time.Time{})
+	})
+	return p.failure("close", err)
+}
+
+// SetLinger with zero seconds makes the other end read an error after Close, instead of io.EOF.
+func (p *pipe) SetLinger(seconds int) error {
+	p.abortive.Store(seconds == 0)
+	return nil
+}
+
+func (p *pipe) LocalAddr() net.Addr  { return p.local }
+func (p *pipe) RemoteAddr() net.Addr { return p.remote }
+
+func (p *pipe) SetDeadline(t time.Time) error {
+	return cmp.Or(p.SetReadDeadline(t), p.SetWriteDeadline(t))
+}
+
+func (p *pipe) SetReadDeadline(t time.Time) error {
+	p.in.update(func() { p.in.set(&p.in.readBy, t) })
+	return nil
+}
+
+func (p *pipe) SetWriteDeadline(t time.Time) error {
+	p.out.update(func() { p.out.set(&p.out.writeBy, t) })
+	return nil
+}
+
+// set replaces one of f's deadlines. The caller holds the lock.
+func (f *flow) set(d *deadline, at time.Time) {
+	if d.timer != nil {
+		d.timer.Stop()
+	}
+	*d = deadline{passed: !at.IsZero() && time.Until(at) <= 0}
+	if !at.IsZero() && !d.passed {
+		var timer *time.Timer
+		timer = time.AfterFunc(time.Until(at), func() { f.update(func() { d.passed = d.passed || d.timer == timer }) })
+		d.timer = timer
+	}
+}
+
+// idle returns how long no data has moved, or zero if this end has yet to pass on what it was sent.
+func (p *pipe) idle() (d time.Duration) {
+	p.in.mu.Lock()
+	if p.in.drained {
+		d = time.Since(p.in.moved)
+	}
+	p.in.mu.Unlock()
+	p.out.mu.Lock()
+	defer p.out.mu.Unlock()
+	return min(d, time.Since(p.out.moved))
+}
