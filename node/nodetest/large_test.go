@@ -58,6 +58,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		f.calls(stock)
 		f.forward(stock)
 		f.tunnel(stock[2])
+		f.listen(stock[1])
 		f.listings(stock[0])
 		f.tokenRevocation(other)
 		f.roles()
@@ -309,6 +310,30 @@ func (f *fleet) tunnel(provider *node.Node) {
 	defer conn.Close()
 	if got, err := io.ReadAll(io.LimitReader(conn, 5)); string(got) != "hello" {
 		f.Errorf("read %q through a tunnel: %v", got, err)
+	}
+}
+
+// listen reaches a listener from nodes that do not list its member, by each form of address.
+func (f *fleet) listen(provider *node.Node) {
+	l, err := provider.Listen("ledger", node.Allow("*"))
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer l.Close()
+	peers := []string{provider.ID().String(), provider.Info().Name, "*"}
+	for i, n := range f.strangers(len(peers), provider) {
+		if _, complete, err := n.Members(f.Context()); complete || err != nil {
+			f.Errorf("the members are complete: %t, %v", complete, err)
+		}
+		conn, err := n.DialContext(f.Context(), "tcp", peers[i]+":ledger")
+		if err != nil {
+			f.Fatal(err)
+		}
+		accepted, err := l.Accept()
+		if err != nil || accepted.RemoteAddr() != conn.LocalAddr() || conn.RemoteAddr() != l.Addr() {
+			f.Fatalf("%s is connected to %s: %v", peers[i], conn.RemoteAddr(), err)
+		}
+		_, _ = conn.Close(), accepted.Close()
 	}
 }
 

@@ -1,0 +1,444 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// connect returns both ends of a new connection to l. It cancels the dial's context at once.
+func (a *actor) connect(address string, l net.Listener) (dialed, accepted net.Conn) {
+	a.w.t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	dialed, err := a.DialContext(ctx, "tcp", address)
+	testutil.NoError(a.w.t, err)
+	return dialed, testutil.Must(l.Accept())
+}
+
+func (a *actor) expectDial(address string, want error, text string) {
+	a.w.t.Helper()
+	conn, err := a.DialContext(context.Background(), "tcp", address)
+	if !errors.Is(err, want) || conn != nil {
+		a.w.t.Errorf("dial %s: got %v, want %v", address, err, want)
+	}
+	wantText(a.w.t, "dial "+address, fmt.Sprint(err), text)
+}
+
+// expectExchange sends a byte each way.
+func (w *world) expectExchange(what string, a, b net.Conn) {
+	w.t.Helper()
+	for _, ends := range [][2]net.Conn{{a, b}, {b, a}} {
+		_, sent := ends[0].Write([]byte{1})
+		_, received := ends[1].Read(make([]byte, 1))
+		if err := errors.Join(sent, received); err != nil {
+			w.t.Fatalf("%s: %v", what, err)
+		}
+	}
+}
+
+// expectReset waits for each connection to break, and closes it.
+func (w *world) expectReset(what string, conns ...net.Conn) {
+	w.t.Helper()
+	for _, c := range conns {
+		_ = c.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := io.ReadAll(c); !errors.Is(err, syscall.ECONNRESET) {
+			w.t.Errorf("%s: %s read %v, want a reset", what, c.LocalAddr(), err)
+		}
+		_ = c.Close()
+	}
+}
+
+// Whatever either end writes before Close arrives, even if the reader is slow, sends data of its own,
+// or the writer's node stops at once.
+func TestCloseDeliversWrittenData(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes, random := w.network(2), rand.New(rand.NewPCG(57, 1))
+		defer haltAll(nodes)
+		l := testutil.Must(nodes[0].Listen("sink", Allow("*")))
+		source := make([]byte, 256<<10)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(source)
+		for round := range 106 {
+			from := nodes[1]
+			if round%5 == 0 && round < 100 {
+				from = nodes[0]
+			}
+			writer, reader := from.connect(l.Addr().String(), l)
+			if round%2 == 1 {
+				writer, reader, from = reader, writer, nodes[0]
+			}
+			pause, talks := time.Duration(random.IntN(4)/3)*3*time.Second, random.IntN(3) == 0
+			var reading sync.WaitGroup
+			reading.Go(func() {
+				defer reader.Close()
+				if talks {
+					_, _ = reader.Write([]byte("never read"))
+				}
+				w.pass(pause)
+				if got, err := io.ReadAll(reader); err != nil || !bytes.Equal(got, source) {
+					t.Errorf("round %d (pause %s, talks %t): read %d bytes, %v", round, pause, talks, len(got), err)
+				}
+			})
+			testutil.Must(writer.Write(source))
+			testutil.NoError(t, writer.Close())
+			if round >= 100 {
+				from.halt()
+				from.start()
+				if w.allAlive(time.Minute, nodes, 1); from == nodes[0] {
+					l = testutil.Must(from.Listen("sink", Allow("*")))
+				}
+			}
+			reading.Wait()
+		}
+	})
+}
+
+func TestBrokenConnectionIsNotEOF(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(3)
+		defer haltAll(nodes[:1])
+		for i, victim := range nodes[1:] {
+			from, to := nodes[0], victim
+			if i == 1 {
+				from, to = to, from
+			}
+			l := testutil.Must(to.Listen("pipe", Allow("*")))
+			dialed, accepted := from.connect(to.name+":pipe", l)
+			w.expectExchange("before the crash", dialed, accepted)
+			victim.kill()
+			w.expectReset("after the crash", dialed, accepted)
+		}
+	})
+}
+
+func TestHTTPThroughRotations(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		short := func(a *actor) { a.cfg.Leaf.Life = time.Minute }
+		server := w.founder(short)
+		client := w.joinerWith(1, server, short)
+		defer haltAll([]*actor{client, server})
+		server.grants(client.ID(), "web")
+		web := &http.Server{ConnContext: ConnContext, Handler: http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+			caller, _ := CallerFrom(r.Context())
+			fmt.Fprint(out, r.RemoteAddr, " ", caller.ID, " ", caller.Roles)
+		})}
+		defer web.Close()
+		go func() { _ = web.Serve(testutil.Must(server.Listen("80", Allow("*")))) }()
+		l := testutil.Must(server.Listen("pipe", Allow("*")))
+		dialed, accepted := client.connect("n0:pipe", l)
+		defer func() { _, _ = dialed.Close(), accepted.Close() }()
+		transport, roles := &http.Transport{DialContext: client.DialContext}, "web"
+		defer transport.CloseIdleConnections()
+		for i := range 400 {
+			if i%20 == 0 {
+				go func() { _, _ = []*actor{server, client}[i/20%2].Rotate(w.t.Context(), false) }()
+			}
+			if i == 201 { // the connection stays open
+				roles = "ops"
+				server.grants(client.ID(), roles)
+			}
+			request := testutil.Must(http.NewRequestWithContext(w.t.Context(), http.MethodPost, "http://n0/", nil)) // never retried
+			request.Close = i%3 == 0
+			response, err := transport.RoundTrip(request)
+			testutil.NoError(t, err)
+			got, want := testutil.Must(io.ReadAll(response.Body)), fmt.Sprintf("%[1]s:0 %[1]s %s", client.ID(), roles)
+			if _ = response.Body.Close(); string(got) != want {
+				t.Fatalf("request %d: got %q, want %q", i, got, want)
+			}
+			w.pass(400 * time.Millisecond)
+		}
+		w.expectExchange("after its certificates expired", dialed, accepted)
+	})
+}
+
+func TestLosingAccessEndsConnections(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(4)
+		defer haltAll(nodes)
+		root, server, client, other := nodes[0], nodes[1], nodes[2], nodes[3]
+		l := testutil.Must(server.Listen("db", Allow(client.ID().String())))
+		other.expectDial("n1:db", ErrRefused, "is not in the provider's allow list")
+		other.expectDial("*:db", ErrRefused, "is not in the provider's allow list")
+		server.expectDial("n1:db", ErrRefused, "is not in the provider's allow list")
+
+		dialed, accepted := client.connect("n1:db", l)
+		caller, ok := CallerOf(accepted)
+		if want := (Addr{ID: server.ID(), Service: "db"}); dialed.RemoteAddr() != want || accepted.LocalAddr() != want ||
+			accepted.RemoteAddr() != (Addr{ID: client.ID()}) || dialed.LocalAddr() != accepted.RemoteAddr() || !ok || caller.ID != client.ID() {
+			t.Errorf("%s connected to %s, and the caller is %v", accepted.RemoteAddr(), dialed.RemoteAddr(), caller)
+		}
+		if _, ok := CallerOf(dialed); ok {
+			t.Error("a dialed connection has a caller")
+		}
+		testutil.NoError(t, server.SetAllow("db", Allow("role:web")))
+		_, err := dialed.Read(make([]byte, 1))
+		wantText(t, "the reason for the reset", fmt.Sprint(err), "which accepts role:web")
+		w.expectReset("after SetAllow", dialed, accepted)
+		if err := server.SetAllow("db", AllowList{}); !errors.Is(err, ErrInvalid) {
+			t.Errorf("SetAllow without a list: %v", err)
+		}
+
+		root.grants(client.ID(), "web")
+		root.grants(other.ID(), "web")
+		client.expectDial("role:db:db", ErrUnreachable, "no other member that matches provides db")
+		root.grants(server.ID(), "db")
+		dialed, accepted = client.connect("[role:db]:db", l)
+		root.grants(server.ID())
+		w.expectReset("after the provider lost its role", dialed, accepted)
+
+		dialed, accepted = client.connect("*:db", l)
+		evicted, fromEvicted := other.connect("n1:db", l)
+		testutil.NoError(t, l.Close())
+		w.pass(time.Hour / 30)
+		w.expectExchange("after the listener was closed", dialed, accepted)
+		root.grants(client.ID())
+		w.expectReset("after the caller lost its role", dialed, accepted)
+		testutil.NoError(t, root.Evict(w.t.Context(), other.ID(), "stolen"))
+		w.expectReset("after the caller was evicted", evicted, fromEvicted)
+
+		l = testutil.Must(server.Listen("db", Allow("*")))
+		dialed, accepted = client.connect("n1:db", l)
+		testutil.NoError(t, root.Evict(w.t.Context(), server.ID(), "stolen"))
+		w.expectReset("after the provider was evicted", dialed, accepted)
+		client.expectDial(l.Addr().String(), ErrUnreachable, "evicted")
+	})
+}
+
+func TestDialingAnIDThatJoinedAgain(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		root := w.founder()
+		ops := w.joiner(1, root)
+		stolen := w.joiner(2, ops)
+		defer haltAll([]*actor{stolen, ops, root})
+		id := stolen.ID()
+		stolen.halt()
+		testutil.NoError(t, ops.Evict(w.t.Context(), id, "stolen"))
+		w.pass(15 * time.Minute)
+		stolen.loseState()
+		stolen.start()
+		testutil.NoError(t, stolen.joins(root.token(gossip.NominateRequest{}).Reveal(), root))
+		testutil.Must(stolen.Listen("db", Allow("*")))
+		w.pass(10 * time.Second)
+		root.expectDial(id.String()+":db", ErrRefused, "its ID is evicted")
+	})
+}
+
+// The bubble fails the test if a goroutine remains.
+func TestIdleConnectionsDoNotDelayClose(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		defer haltAll(nodes[1:])
+		var conns []net.Conn
+		listeners := []net.Listener{testutil.Must(nodes[0].Listen("a", Allow("*"))), testutil.Must(nodes[1].Listen("a", Allow("*")))}
+		for _, path := range [][2]int{{0, 0}, {0, 1}, {1, 0}} {
+			dialed, accepted := nodes[path[0]].connect(listeners[path[1]].Addr().String(), listeners[path[1]])
+			w.expectExchange("before the stop", dialed, accepted)
+			conns = append(conns, dialed, accepted)
+		}
+		forgotten, closed := nodes[1].connect("n0:a", listeners[0])
+		defer forgotten.Close()
+		conns = append(conns, testutil.Must(nodes[1].DialContext(w.t.Context(), "tcp", "n0:a"))) // never accepted
+		testutil.NoError(t, closed.Close())
+		w.pass(2 * time.Second)
+		stopped, began := nodes[0].Node, time.Now()
+		nodes[0].halt()
+		if took := time.Since(began); took > time.Second/2 {
+			t.Errorf("the node took %s to stop", took)
+		}
+		w.expectReset("after the stop", conns...)
+		if _, err := listeners[0].Accept(); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("Accept: %v", err)
+		}
+		_, listened := stopped.Listen("b", Allow("*"))
+		_, dialed := stopped.DialContext(w.t.Context(), "tcp", listeners[1].Addr().String())
+		if !errors.Is(listened, ErrStopped) || !errors.Is(dialed, ErrStopped) {
+			t.Errorf("on a stopped node: %v; %v", listened, dialed)
+		}
+	})
+}
+
+func TestTransferFinishesBeforeClose(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		defer haltAll(nodes[1:])
+		l := testutil.Must(nodes[0].Listen("a", Allow("*")))
+		dialed, accepted := nodes[1].connect("n0:a", l)
+		go func() {
+			defer accepted.Close()
+			for range 10 {
+				_, _ = accepted.Write([]byte{1})
+				w.pass(time.Second / 2)
+			}
+		}()
+		nodes[0].halt()
+		if got, err := io.ReadAll(dialed); len(got) != 10 || err != nil {
+			t.Errorf("read %d bytes, %v", len(got), err)
+		}
+		_ = dialed.Close()
+	})
+}
+
+func TestListenAndDialReportMistakes(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		root := w.founder(withEcho)
+		twin := w.joinerWith(1, root, func(a *actor) { a.cfg.Name = "twin" })
+		other := w.joinerWith(2, root, func(a *actor) { a.cfg.Name = "twin" })
+		laptop := w.actor(3)
+		laptop.start()
+		early := testutil.Must(laptop.Listen("early", Allow("*")))
+		laptop.expectDial("n0:80", ErrNoNetwork, "")
+		testutil.Must(laptop.Join(w.t.Context(), root.token(gossip.NominateRequest{Mode: pki.Client}), ""))
+		defer haltAll([]*actor{laptop, other, root})
+		_, accepted := early.Accept()
+		if _, listened := laptop.Listen("late", Allow("*")); !errors.Is(listened, ErrNoPort) || !errors.Is(accepted, ErrNoPort) {
+			t.Errorf("in client mode: %v; %v", accepted, listened)
+		}
+		l := testutil.Must(root.Listen(":80", Allow("*")))
+		for service, want := range map[string]error{
+			"": ErrInvalid, "a b": ErrInvalid, "g2g.a": ErrInvalid, "a?b=c": ErrInvalid, "port_80": syscall.EADDRINUSE, "test.Echo": syscall.EADDRINUSE,
+		} {
+			if l, err := root.Listen(service, Allow("*")); !errors.Is(err, want) || l != nil {
+				t.Errorf("listen on %q: got %v, want %v", service, err, want)
+			}
+		}
+		for _, list := range []AllowList{{}, Allow("n1")} {
+			if _, err := root.Listen("open", list); !errors.Is(err, ErrInvalid) {
+				t.Errorf("listen with %v: %v", list, err)
+			}
+		}
+		cfg := root.cfg
+		cfg.Routes = []config.Passage{{Service: "port_80", Address: "127.0.0.1:80", Protocol: config.ProtocolTCP, Allow: Allow("*")}}
+		wantText(t, "a route with the listener's name", fmt.Sprint(root.Reload(w.t.Context(), cfg)), "already serves it")
+		testutil.NoError(t, root.Reload(w.t.Context(), root.cfg))
+		dialed, end := laptop.connect("*:80", l)
+		w.expectExchange("after a reload", dialed, end)
+		_, _ = dialed.Close(), end.Close()
+
+		w.pass(5 * time.Second)
+		for _, address := range []string{"", "n0", ":80", "n0:", "n0:a b", "role:A:80", "n0:80?a=b"} {
+			twin.expectDial(address, ErrInvalid, "")
+		}
+		twin.expectDial("nobody:80", ErrNoPeer, "dial g2g nobody:80")
+		twin.expectDial("twin:80", ErrAmbiguous, "")
+		root.expectDial("n3:80", ErrNoPort, "client-mode")
+		twin.expectDial("n0:81", syscall.ECONNREFUSED, "no listener or TCP route named port_81")
+		root.expectDial(twin.ID().String()+":80", syscall.ECONNREFUSED, "")
+		twin.expectDial("*:81", ErrUnreachable, "provides port_81")
+		twin.expectDial("*:80?zone=eu", ErrUnreachable, "provides port_80?zone=eu")
+		twin.expectDial("n0:test.Echo", ErrUnreachable, "")
+		id := twin.ID()
+		twin.halt()
+		root.expectDial(id.String()+":80", ErrUnreachable, "")
+
+		var err error
+		for i := 0; err == nil; i++ {
+			if _, err = root.Listen(fmt.Sprint("s", i), Allow("*")); i > view.MaxServes {
+				t.Fatal("there is no limit")
+			}
+		}
+		testutil.NoError(t, l.Close())
+		w.until(10*time.Second, "the service is withdrawn", func() bool { return len(other.Serving("port_80")) == 0 })
+		other.expectDial("n0:80", syscall.ECONNREFUSED, "")
+	})
+}
+
+func TestListenerThatDoesNotAccept(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		root := w.founder()
+		peer := w.joiner(1, root)
+		defer haltAll([]*actor{peer, root})
+		l := testutil.Must(root.Listen("a", Allow("*")))
+		var conns []net.Conn
+		for range 1024 {
+			conns = append(conns, testutil.Must(peer.DialContext(w.t.Context(), "tcp", l.Addr().String())))
+		}
+		peer.expectDial("n0:a", ErrUnreachable, "is not accepting connections")
+		peer.expectDial(l.Addr().String(), ErrBusy, "maximum 1024")
+		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
+		defer cancel()
+		_, err := peer.DialContext(ctx, "tcp", "n0:a")
+		if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a dial with a deadline: %v", err)
+		}
+		testutil.NoError(t, l.Close())
+		w.expectReset("after the listener was closed", conns...)
+	})
+}
+
+// A member that returns at another address is reached under the same ID, with a listener from Setup.
+func TestDialFollowsAMember(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		defer haltAll(nodes)
+		dialed, accepted := nodes[0].connect("n1:a", testutil.Must(nodes[1].Listen("a", Allow("*"))))
+		nodes[1].halt()
+		w.expectReset("after the stop", dialed, accepted)
+		moved := w.actor(7)
+		var l net.Listener
+		moved.Node = testutil.Must(Start(w.t.Context(), nodes[1].dir, moved.cfg, Options{
+			Listen: moved.listen, Dial: moved.dial, hosts: moved.hosts, NoAdmin: true,
+			Setup: func(n *Node) (err error) {
+				l, err = n.Listen("a", Allow("*"))
+				return err
+			},
+		}))
+		moved.stop, moved.done, nodes[1] = func() { moved.done <- moved.Close() }, make(chan error, 1), moved
+		w.allAlive(time.Minute, nodes, 1)
+		dialed, accepted = nodes[0].connect(l.Addr().String(), l)
+		w.expectExchange("at the new address", dialed, accepted)
+	})
+}
+
+func TestMembers(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		expect := func(a *actor, wantComplete bool, want ...string) {
+			t.Helper()
+			members, complete, err := a.Members(w.t.Context())
+			var names []string
+			for _, m := range members {
+				names = append(names, m.Name)
+			}
+			if slices.Sort(names); err != nil || complete != wantComplete || !slices.Equal(names, want) {
+				t.Errorf("%s lists %q, complete %t, %v; want %q, %t", a.name, names, complete, err, want, wantComplete)
+			}
+		}
+		root := w.founder()
+		expect(root, true, "n0")
+		nodes := []*actor{root, w.joiner(1, root), w.joiner(2, root), w.joiner(3, root)}
+		for began := time.Now(); time.Since(began) < 6*time.Second; w.pass(5 * time.Millisecond) {
+			if members, complete, _ := nodes[3].Members(w.t.Context()); complete && len(members) != 4 {
+				t.Fatalf("a new member lists %d members as complete", len(members))
+			}
+		}
+		laptop := testutil.Must(w.pod(4, root.token(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
+		nodes[3].halt()
+		w.pass(10 * time.Second)
+		expect(root, true, "n0", "n1", "n2")
+		expect(laptop, true, "n0", "n1", "n2", "n4")
+		testutil.NoError(t, root.Evict(w.t.Context(), nodes[2].ID(), "stolen"))
+		w.pass(30 * time.Second)
+		if _, _, err := nodes[2].Members(w.t.Context()); !errors.Is(err, ErrRefused) {
+			t.Errorf("on an evicted node: %v", err)
+		}
+		haltAll([]*actor{laptop, nodes[2], nodes[1]})
+		w.pass(10 * time.Second)
+		expect(root, false, "n0")
+		root.halt()
+	})
+}
