@@ -23,7 +23,7 @@ func TestAliasDocs(t *testing.T) {
 		"NominateRequest": new(NominateRequest), "Nomination": new(Nomination), "Picture": new(Picture),
 		"Place": new(Place), "Query": new(Query), "QueryHandler": new(QueryHandler), "Rotated": new(Rotated),
 		"Service": new(Service), "Signature": new(Signature), "Token": new(Token), "DataOrigin": new(DataOrigin),
-		"AllowList": new(AllowList),
+		"AllowList": new(AllowList), "Addr": new(Addr),
 	}
 	rare := []string{"Counter", "Joined", "Nomination", "Picture", "Rotated", "Service", "Signature"}
 	for _, typ := range packageDoc(t).Types {

@@ -4,141 +4,255 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/pki"
 )
 
-// health is the example's gRPC service. Any generated service works the same way.
-type health struct {
-	healthpb.UnimplementedHealthServer
+// The first node creates a network. Its data directory keeps its identity and membership, so a
+// later start needs no options.
+func ExampleStart() {
+	ctx := context.Background()
+	dir, remove := tempDir()
+	defer remove()
+	cfg := node.DefaultConfig()
+	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
+
+	first, err := node.Start(ctx, dir, cfg, node.Options{Found: "forest"})
+	check(err)
+	check(first.Close())
+
+	again, err := node.Start(ctx, dir, cfg, node.Options{})
+	check(err)
+	defer again.Close()
+	fmt.Println("same member:", again.ID() == first.ID())
+	// Output: same member: true
 }
 
-// Check handles a call from a member, which mTLS has already authenticated.
-func (health) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
-	caller, _ := node.CallerFrom(ctx)
-	fmt.Printf("a %s-mode member asks about %s\n", caller.Mode, req.GetService())
-	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
+func ExampleNode_Close() {
+	alder, _, stop := pair(node.Options{})
+	defer stop()
+
+	check(alder.Close())
+	_, err := alder.Peers(context.Background())
+	fmt.Println("stopped:", errors.Is(err, node.ErrStopped))
+	// Output: stopped: true
 }
 
-// serving registers the service on the node's gossip port.
-var serving = node.Options{Services: func(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, health{}) }}
-
-// loopback returns the configuration of a node that listens only on the loopback interface.
-func loopback(name string) config.Config {
-	c := config.Default()
-	c.Name, c.Gossip.Listen, c.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
-	return c
-}
-
-// folders creates a temporary data directory for each name, and returns the directories and a
-// function that removes them.
-func folders(names ...string) (dirs []string, remove func()) {
-	for _, name := range names {
-		dir, err := os.MkdirTemp("", name)
-		if err != nil {
-			panic(err)
-		}
-		dirs = append(dirs, dir)
-	}
-	return dirs, func() {
-		for _, dir := range dirs {
-			_ = os.RemoveAll(dir)
-		}
-	}
-}
-
-// run starts a node with the data directory dir. Calling stop shuts the node down gracefully.
-func run(dir string, c config.Config, opt node.Options) (n *node.Node, stop func()) {
-	n, err := node.OpenWith(dir, c, opt)
-	if err != nil {
-		panic(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- n.Run(ctx) }()
-	select {
-	case <-n.Ready():
-	case err := <-ended:
-		panic(err)
-	}
-	return n, func() {
-		cancel()
-		if err := <-ended; err != nil {
-			panic(err)
-		}
-	}
-}
-
-// dial connects to a peer, retrying until n has discovered it. A node that has just joined needs a
-// moment to learn about the other members.
-func dial(ctx context.Context, n *node.Node, peer string) (grpc.ClientConnInterface, error) {
-	for {
-		conn, err := n.Dial(ctx, peer)
-		if !errors.Is(err, node.ErrNoPeer) {
-			return conn, err
-		}
-		select {
-		case <-ctx.Done():
-			return nil, err
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-}
-
-// In this example, one node creates a network and serves a gRPC service on its gossip port. A
-// second node joins with a token, dials the first by name and calls the service.
-func Example() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	dirs, remove := folders("alder", "birch")
+// A program that only makes calls can join in client mode, in which it opens no ports.
+func ExampleNode_Nominate() {
+	ctx := context.Background()
+	alder, _, stop := pair(node.Options{})
+	defer stop()
+	dir, remove := tempDir()
 	defer remove()
 
-	if _, err := node.Found(dirs[0], loopback("alder"), "forest"); err != nil {
-		panic(err)
+	token, _, err := alder.Nominate(ctx, node.NominateRequest{Mode: node.ClientMode, Life: time.Hour})
+	check(err)
+	cherry, err := node.Start(ctx, dir, loopback("cherry"), node.Options{Token: token.Reveal()})
+	check(err)
+	defer cherry.Close()
+	fmt.Printf("member: %v, listens on: %q\n", cherry.Info().Member, cherry.Info().Gossip)
+	// Output: member: true, listens on: ""
+}
+
+// Only birch may connect to this listener.
+func ExampleNode_Listen() {
+	ctx := context.Background()
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+
+	l, err := alder.Listen("greeting", node.Allow(birch.ID().String()))
+	check(err)
+	defer l.Close()
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			fmt.Fprintln(conn, "hello")
+			conn.Close()
+		}
+	}()
+
+	conn, err := birch.DialContext(ctx, "tcp", "alder:greeting")
+	check(err)
+	defer conn.Close()
+	_, err = io.Copy(os.Stdout, conn)
+	check(err)
+	_, err = alder.DialContext(ctx, "tcp", "alder:greeting")
+	fmt.Println("alder is refused:", errors.Is(err, node.ErrRefused))
+	// Output:
+	// hello
+	// alder is refused: true
+}
+
+// The host of a URL names a member, and the port names a service.
+func ExampleNode_DialContext() {
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+	l, err := alder.Listen("80", node.Allow("*"))
+	check(err)
+	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "hello") })}
+	go server.Serve(l)
+	defer server.Close()
+
+	client := http.Client{Transport: &http.Transport{DialContext: birch.DialContext}}
+	resp, err := client.Get("http://alder/")
+	check(err)
+	defer resp.Body.Close()
+	_, err = io.Copy(os.Stdout, resp.Body)
+	check(err)
+	// Output: hello
+}
+
+// An HTTP server needs ConnContext for CallerFrom to work. A gRPC handler needs nothing.
+func ExampleCallerFrom() {
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+
+	whoami := func(w http.ResponseWriter, r *http.Request) {
+		caller, _ := node.CallerFrom(r.Context())
+		fmt.Fprintf(w, "birch: %v, admin: %v\n", caller.ID == birch.ID(), caller.Roles.Has("admin"))
 	}
-	alder, stopAlder := run(dirs[0], loopback("alder"), serving)
-	defer stopAlder()
-	token, _, err := alder.Nominate(ctx, gossip.NominateRequest{Mode: pki.Server, Life: 10 * time.Minute, Uses: 1})
-	if err != nil {
-		panic(err)
+	server := http.Server{Handler: http.HandlerFunc(whoami), ConnContext: node.ConnContext}
+	l, err := alder.Listen("80", node.Allow("*"))
+	check(err)
+	go server.Serve(l)
+	defer server.Close()
+
+	client := http.Client{Transport: &http.Transport{DialContext: birch.DialContext}}
+	resp, err := client.Get("http://alder/")
+	check(err)
+	defer resp.Body.Close()
+	_, err = io.Copy(os.Stdout, resp.Body)
+	check(err)
+	// Output: birch: true, admin: false
+}
+
+// Each call goes to a nearby peer that provides the gRPC service.
+func ExampleNode_NewClient() {
+	_, birch, stop := pair(node.Options{
+		Services: func(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, health.NewServer()) },
+	})
+	defer stop()
+
+	conn, err := birch.NewClient("g2g:///grpc.health.v1.Health")
+	check(err)
+	defer conn.Close()
+	reply, err := healthpb.NewHealthClient(conn).Check(context.Background(), &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true))
+	check(err)
+	fmt.Println(reply.GetStatus())
+	// Output: SERVING
+}
+
+func ExampleNode_Members() {
+	alder, _, stop := pair(node.Options{})
+	defer stop()
+
+	members, _, err := alder.Members(context.Background())
+	check(err)
+	var names []string
+	for _, m := range members {
+		names = append(names, m.Name)
+	}
+	slices.Sort(names)
+	fmt.Println(names)
+	// Output: [alder birch]
+}
+
+func ExampleNode_Events() {
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+
+	events := alder.Events(context.Background())
+	check(birch.Close())
+	for e := range events {
+		if e.Kind == node.EventLeft {
+			fmt.Println(e.Name, "has left")
+			break
+		}
+	}
+	// Output: birch has left
+}
+
+func ExampleNode_SetTags() {
+	ctx := context.Background()
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+
+	events := alder.Events(ctx)
+	check(birch.SetTags(ctx, map[string]string{"zone": "eu"}))
+	for e := range events {
+		if e.Kind == node.EventTags {
+			break
+		}
+	}
+	peers, err := alder.Peers(ctx)
+	check(err)
+	fmt.Println(peers[0].Name, peers[0].Tags)
+	// Output: birch map[zone:eu]
+}
+
+// Each node knows only its own stock. One query collects all answers, the sender's own first.
+func ExampleNode_Query() {
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+	for n, count := range map[*node.Node]int{alder: 3, birch: 12} {
+		check(n.HandleQuery("stock", func(_ context.Context, question []byte) ([]byte, error) {
+			return fmt.Appendf(nil, "%d %s", count, question), nil
+		}))
 	}
 
-	birch, stopBirch := run(dirs[1], loopback("birch"), node.Options{})
-	defer stopBirch()
-	if _, err := birch.Join(ctx, token, ""); err != nil {
-		panic(err)
-	}
-	conn, err := dial(ctx, birch, "alder")
-	if err != nil {
-		panic(err)
-	}
-	answer, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{Service: "the forest"})
-	if err != nil {
-		panic(err)
-	}
-	fmt.Println("alder answers", answer.GetStatus())
-
-	peers, err := birch.Peers(ctx)
-	if err != nil {
-		panic(err)
-	}
-	for _, p := range peers {
-		fmt.Println("birch sees", p.Name, "as", p.State)
-	}
-	for _, c := range birch.Clients() {
-		fmt.Println("connection:", c.State, "addresses:", len(c.Addresses), "failures:", c.Failures)
+	query := node.Query{Name: "stock", Question: []byte("apples"), Budget: 20 * time.Second}
+	result, err := alder.Query(context.Background(), query)
+	check(err)
+	for _, a := range result.Answers {
+		fmt.Printf("%s has %s\n", a.Name, a.Body)
 	}
 	// Output:
-	// a server-mode member asks about the forest
-	// alder answers SERVING
-	// birch sees alder as alive
-	// connection: READY addresses: 1 failures: 0
+	// alder has 3 apples
+	// birch has 12 apples
+}
+
+// Only the nodes that have a handler for a query answer it.
+func ExampleNode_HandleQuery() {
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+
+	check(birch.HandleQuery("greet", func(_ context.Context, name []byte) ([]byte, error) {
+		return fmt.Appendf(nil, "hello, %s", name), nil
+	}))
+	query := node.Query{Name: "greet", Question: []byte("alder"), Budget: 20 * time.Second}
+	result, err := alder.Query(context.Background(), query)
+	check(err)
+	for _, a := range result.Answers {
+		fmt.Printf("%s says %s\n", a.Name, a.Body)
+	}
+	// Output: birch says hello, alder
+}
+
+func ExampleNode_Broadcast() {
+	ctx := context.Background()
+	alder, birch, stop := pair(node.Options{})
+	defer stop()
+
+	events := birch.Events(ctx)
+	check(alder.Broadcast(ctx, "deploy", []byte("v2")))
+	for e := range events {
+		if e.Kind == node.EventBroadcast {
+			fmt.Printf("%s %s, from %s\n", e.Broadcast, e.Payload, e.Name)
+			break
+		}
+	}
+	// Output: deploy v2, from alder
 }
