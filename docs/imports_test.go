@@ -17,6 +17,7 @@ var layers = map[string]int{
 	"proto/health":              1,
 	"node/config":               1,
 	"node/internal/outbound":    0,
+	"node/internal/codec":       0,
 	"node/internal/panics":      0,
 	"node/spelling":             0,
 	"node/testenv":              0,
@@ -101,7 +102,7 @@ const (
 // stands for all packages below it.
 var importers = map[string][]string{
 	// Protobuf types stop at input validation and at the admin socket, whose clients are tui and cmd.
-	protobuf:         {"proto/", "node/wire", "node/transport", "node/admin", "node/example/admin", "node/example/hello", "tui", "tui/", "cmd", "cmd/"},
+	protobuf:         {"proto/", "node/wire", "node/transport", "node/internal/codec", "node/admin", "node/example/admin", "node/example/hello", "tui", "tui/", "cmd", "cmd/"},
 	"proto/gossippb": {"node/wire", "node/transport"},
 	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// The simulator is not part of a node.

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -27,7 +28,7 @@ const MaxMessage = 4 << 20
 func NewServer(node Node, ring *Ring, past *History, log *slog.Logger) *grpc.Server {
 	recoverer := panics.New(log)
 	server := grpc.NewServer(
-		grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage),
+		grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.ForceServerCodecV2(codec.Codec{}),
 		grpc.UnaryInterceptor(guardCall(recoverer)), grpc.StreamInterceptor(guardStream(recoverer)),
 	)
 	adminpb.RegisterAdminServer(server, &service{node: node, ring: ring, past: past})

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/codec"
 )
 
 // watchEvery is how often Watch polls for a change.
@@ -21,7 +23,7 @@ type healthService struct {
 }
 
 func healthServer(cache *reportCache) http.Handler {
-	s := grpc.NewServer()
+	s := grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{}))
 	grpc_health_v1.RegisterHealthServer(s, healthService{reportCache: cache})
 	return s
 }

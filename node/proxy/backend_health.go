@@ -177,9 +177,9 @@ func (r *route) checkGRPC(ctx context.Context) error {
 	}
 	defer conn.release()
 	client := grpc_health_v1.NewHealthClient(conn)
-	reply, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: r.Service})
+	reply, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: r.Service}, rawCodec)
 	if status.Code(err) == codes.NotFound || reply.GetStatus() == grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN {
-		reply, err = client.Check(ctx, &grpc_health_v1.HealthCheckRequest{})
+		reply, err = client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}, rawCodec)
 	}
 	switch s := status.Convert(err); {
 	case s.Code() == codes.Unavailable:

@@ -7,9 +7,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // what Codec falls back to
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/stats"
+
+	"github.com/g2g-net/g2g/node/internal/codec"
 )
 
 // A frame is one encoded message.
@@ -21,33 +22,20 @@ func (f *frame) free() {
 	f.data = nil
 }
 
-// Codec returns a codec that passes frames through unchanged and encodes everything else as
-// protobuf. A server with routes must use it for all services, because gRPC has one codec per
-// server.
-func Codec() encoding.CodecV2 { return codec{encoding.GetCodecV2("proto")} }
+// Codec returns the codec that passes frames through unchanged.
+func Codec() encoding.CodecV2 { return codec.Codec{} }
 
-type codec struct{ other encoding.CodecV2 }
-
-// Name returns "", so that calls use gRPC's default content type.
-func (codec) Name() string { return "" }
-
-// Marshal returns a new reference to a frame's bytes, which gRPC frees after sending them.
-func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	if f, ok := v.(*frame); ok {
-		f.data.Ref()
-		return f.data, nil
-	}
-	return c.other.Marshal(v)
+// Encode returns a new reference to the frame's bytes, which gRPC frees after sending them.
+func (f *frame) Encode() (mem.BufferSlice, error) {
+	f.data.Ref()
+	return f.data, nil
 }
 
-// Unmarshal takes a reference to the bytes for a frame, because gRPC frees its own.
-func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if f, ok := v.(*frame); ok {
-		data.Ref()
-		f.data = data
-		return nil
-	}
-	return c.other.Unmarshal(data, v)
+// Decode takes a reference to data, because gRPC frees its own.
+func (f *frame) Decode(data mem.BufferSlice) error {
+	data.Ref()
+	f.data = data
+	return nil
 }
 
 // plainStream returns a stream without compression, which never starts. gRPC cannot turn compression

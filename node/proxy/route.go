@@ -13,7 +13,6 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -240,9 +239,6 @@ func unsent(in grpc.ServerStream, err error) error {
 	in.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 	return err
 }
-
-// Codec returns the codec that the server of Handle must use.
-func (r *Routes) Codec() encoding.CodecV2 { return Codec() }
 
 // Close removes all routes and ends their calls.
 func (r *Routes) Close() {

@@ -3,12 +3,14 @@ package transport
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -33,14 +35,21 @@ func (c checks) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 		desc.Streams[i].Handler = c.stream(prefix+m.StreamName, m)
 	}
 	for _, m := range methods {
-		desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: m.MethodName, Handler: c.unary(prefix+m.MethodName, m)})
+		handle := func(impl any, stream grpc.ServerStream) error {
+			reply, err := m.Handler(impl, stream.Context(), stream.RecvMsg, c.ownUnary)
+			if err != nil {
+				return err
+			}
+			return stream.SendMsg(reply)
+		}
+		desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: m.MethodName, Handler: c.unary(prefix+m.MethodName, handle)})
 	}
 	return &desc
 }
 
 // unary serves a unary method as a stream with one message each way, so that a panic while encoding
 // the response is also recovered.
-func (c checks) unary(name string, m grpc.MethodDesc) grpc.StreamHandler {
+func (c checks) unary(name string, handle grpc.StreamHandler) grpc.StreamHandler {
 	calls := &c.traffic.method(name).answered
 	return func(impl any, stream grpc.ServerStream) (err error) {
 		defer c.recoverer.Catch(name, &err)
@@ -49,28 +58,14 @@ func (c checks) unary(name string, m grpc.MethodDesc) grpc.StreamHandler {
 		if err != nil {
 			return err
 		}
-		decode := func(message any) error {
-			err := stream.RecvMsg(message)
-			if err == nil {
-				calls.received.Add(sizeOf(message))
-			}
-			return err
-		}
-		return c.track(streamWith{stream, ctx}, func(stream grpc.ServerStream) error {
-			reply, err := m.Handler(impl, stream.Context(), decode, c.ownUnary)
-			if err != nil {
-				return err
-			}
-			calls.sent.Add(sizeOf(reply))
-			return stream.SendMsg(reply)
-		})
+		return c.track(streamWith{stream, ctx}, calls, func(stream grpc.ServerStream) error { return handle(impl, stream) })
 	}
 }
 
 func (c checks) stream(name string, m grpc.StreamDesc) grpc.StreamHandler {
 	info := &grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}
 	handle := func(impl any, stream grpc.ServerStream) error {
-		return c.track(stream, func(stream grpc.ServerStream) error { return c.ownStream(impl, stream, info, m.Handler) })
+		return c.track(stream, nil, func(stream grpc.ServerStream) error { return c.ownStream(impl, stream, info, m.Handler) })
 	}
 	return func(impl any, stream grpc.ServerStream) error {
 		if _, authorized := MemberFrom(stream.Context()); authorized {
@@ -85,8 +80,8 @@ func (c checks) stream(name string, m grpc.StreamDesc) grpc.StreamHandler {
 // errPanicked is what the statistics record for a handler that panics.
 var errPanicked = status.Error(codes.Internal, "the handler panicked")
 
-// track runs handle if the service's rule admits the authorized call.
-func (c checks) track(stream grpc.ServerStream, handle func(grpc.ServerStream) error) error {
+// track runs handle if the service's rule admits the authorized call. calls is nil for a stream.
+func (c checks) track(stream grpc.ServerStream, calls *calls, handle func(grpc.ServerStream) error) error {
 	ctx := stream.Context()
 	caller, _ := MemberFrom(ctx)
 	conn := connectionFrom(ctx).load
@@ -100,20 +95,39 @@ func (c checks) track(stream grpc.ServerStream, handle func(grpc.ServerStream) e
 		delete(md, inflight.Grants)
 		stream = streamWith{stream, metadata.NewIncomingContext(ctx, md)}
 	}
+	contentType := strings.Join(metadata.ValueFromIncomingContext(ctx, "content-type"), "")
+	subtype := strings.TrimLeft(strings.TrimPrefix(contentType, "application/grpc"), "+;")
 	err = errPanicked
 	defer func() { _ = call.End(err) }() // an aborted call has its status already
-	err = toStatus(handle(trackedStream{stream, call}))
+	err = toStatus(handle(trackedStream{stream, call, calls, subtype}))
 	return err
 }
 
-// A trackedStream reports its sends to the tracker.
+// A trackedStream reports its sends to the tracker, and encodes messages with the program's codec.
 type trackedStream struct {
 	grpc.ServerStream
-	call *inflight.Call
+	call    *inflight.Call
+	calls   *calls // counts the bytes of a unary call
+	subtype string
+}
+
+func (s trackedStream) RecvMsg(m any) error {
+	err := s.ServerStream.RecvMsg(codec.Program{Message: m, Subtype: s.subtype})
+	if err == nil && s.calls != nil {
+		s.calls.received.Add(sizeOf(m))
+	}
+	return err
 }
 
 func (s trackedStream) SendMsg(m any) error {
-	return s.call.Respond(s.ServerStream, m, int(sizeOf(m))) //nolint:gosec // a size
+	size := sizeOf(m)
+	if s.calls != nil {
+		s.calls.sent.Add(size)
+	}
+	if _, encoded := m.(*grpc.PreparedMsg); !encoded && m != nil { // gRPC sends nil as an empty message
+		m = codec.Program{Message: m, Subtype: s.subtype}
+	}
+	return s.call.Respond(s.ServerStream, m, int(size)) //nolint:gosec // a size
 }
 
 // chainUnary combines interceptors, with the first outermost. It never returns nil, because a

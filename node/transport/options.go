@@ -6,7 +6,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/g2g-net/g2g/node/internal/codec"
 )
+
+// ownCodec is the option that every call of g2g's own methods needs.
+var ownCodec = grpc.ForceCodecV2(codec.Codec{})
 
 // dialOptions returns the base options for outbound connections.
 func dialOptions() []grpc.DialOption {

@@ -22,9 +22,6 @@ import (
 // message is first decoded as unknown fields, which only copies its bytes, and is fully decoded
 // only if it is small enough. A member can still make the node buffer the server's limit once per
 // call, as it can through the application's services.
-//
-// The caller chooses the codec from those that the program has registered. A codec other than
-// protobuf leaves no unknown fields, so the handler gets an empty message and rejects it.
 func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 	desc.Methods = slices.Clone(desc.Methods)
 	for i, m := range desc.Methods {

@@ -236,7 +236,7 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	l.resolver.InitialState(l.state(peer.addresses))
 	creds := peerCredentials{source: p.config.Source, registry: p.config.Registry, expected: id, programs: u != forGossip}
 	creds.result = &l.handshake
-	options := dialOptions()
+	options := append(dialOptions(), grpc.WithDefaultCallOptions(ownCodec))
 	if u == forPrograms {
 		options = p.programDialOptions()
 	}

@@ -112,7 +112,7 @@ func askQuery(ctx context.Context, conn *grpc.ClientConn, r fanout.Request, acce
 	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
 	raw, err := conn.NewStream(ctx, queryStream, gossippb.Gossip_Query_FullMethodName,
-		append(options, grpc.StaticMethod(), grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(maxQuery))...)
+		append(options, ownCodec, grpc.StaticMethod(), grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(maxQuery))...)
 	if err != nil {
 		return fanout.Response{}, err
 	}

@@ -77,6 +77,7 @@ func singleConnClient(ctx context.Context, conn net.Conn, options ...grpc.DialOp
 	client, err := grpc.NewClient("passthrough:///"+authority, append(append(dialOptions(), options...),
 		grpc.WithTransportCredentials(handshakeDone{}),
 		grpc.WithContextDialer(once(conn)),
+		grpc.WithDefaultCallOptions(ownCodec),
 	)...)
 	if err != nil {
 		return nil, err

@@ -8,11 +8,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/pki"
@@ -101,9 +101,6 @@ func (l Limits) connWindow() int32 { return 4 * l.Window }
 type Routes interface {
 	// Handle serves a call of a method that the server does not know, which arrived on conn.
 	Handle(stream grpc.ServerStream, conn *inflight.Conn, caller pki.Member) error
-	// Codec returns the codec for all services on the port. It passes the messages of routes
-	// through unchanged.
-	Codec() encoding.CodecV2
 }
 
 func (c ServerConfig) withDefaults() ServerConfig {
@@ -180,11 +177,7 @@ func gossipOptions(c ServerConfig) []grpc.ServerOption {
 	if !c.servesPrograms() {
 		return append(commonOptions(), grpc.MaxConcurrentStreams(MaxStreams), grpc.MaxRecvMsgSize(maxQuery))
 	}
-	options := commonOptions()
-	if c.Routes != nil {
-		options = append(options, grpc.ForceServerCodecV2(c.Routes.Codec()))
-	}
-	return append(options,
+	return append(commonOptions(),
 		grpc.MaxConcurrentStreams(programStreams),
 		grpc.MaxRecvMsgSize(max(int(c.Limits.MaxMessage), maxQuery)),
 		grpc.MaxSendMsgSize(int(c.Limits.MaxMessage)),
@@ -198,6 +191,7 @@ func gossipOptions(c ServerConfig) []grpc.ServerOption {
 
 func commonOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
+		grpc.ForceServerCodecV2(codec.Codec{}),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxSendMsgSize(MaxMessage),
 		grpc.MaxHeaderListSize(maxHeaders),

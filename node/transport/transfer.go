@@ -117,7 +117,7 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 	defer cancel()
 	deadline := time.AfterFunc(responseTime(len(have)+limit), cancel)
 	defer deadline.Stop()
-	stream, err := gossippb.NewGossipClient(conn).Transfer(ctx, grpc.MaxCallRecvMsgSize(MaxMessage))
+	stream, err := gossippb.NewGossipClient(conn).Transfer(ctx, ownCodec, grpc.MaxCallRecvMsgSize(MaxMessage))
 	if err != nil {
 		return transferError(err, deadline)
 	}

@@ -1,0 +1,76 @@
+// Package codec encodes the gRPC messages of a node. The program that embeds the node may have replaced
+// gRPC's "proto" codec with one that handles only its own types, so g2g's messages must never reach it.
+package codec
+
+import (
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/proto"
+)
+
+// A Custom message encodes itself. gRPC frees the result of Encode and the argument of Decode.
+type Custom interface {
+	Encode() (mem.BufferSlice, error)
+	Decode(mem.BufferSlice) error
+}
+
+// Codec encodes protobuf and [Custom] messages. Every server and every call of g2g's own must force it.
+type Codec struct{}
+
+// Name returns "", so that calls use gRPC's default content type.
+func (Codec) Name() string { return "" }
+
+// Marshal encodes v.
+func (Codec) Marshal(v any) (mem.BufferSlice, error) {
+	switch v := v.(type) {
+	case Custom:
+		return v.Encode()
+	case proto.Message:
+		b, err := proto.Marshal(v)
+		return mem.BufferSlice{mem.SliceBuffer(b)}, err
+	}
+	return Program{Message: v}.Encode() // from a program's grpc.PreparedMsg
+}
+
+// Unmarshal decodes data into v, which must be a protobuf or Custom message.
+func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
+	if v, ok := v.(Custom); ok {
+		return v.Decode(data)
+	}
+	b := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer b.Free()
+	return proto.Unmarshal(b.ReadOnlyData(), v.(proto.Message))
+}
+
+// Program is a program's message. It uses the codec that an ordinary gRPC server would choose.
+type Program struct {
+	Message any
+	Subtype string // of the call's content type
+}
+
+// registered returns the codec for the subtype, or else the "proto" codec. One result is nil.
+func (p Program) registered() (encoding.Codec, encoding.CodecV2) {
+	if v1, v2 := encoding.GetCodec(p.Subtype), encoding.GetCodecV2(p.Subtype); v1 != nil || v2 != nil {
+		return v1, v2
+	}
+	return encoding.GetCodec("proto"), encoding.GetCodecV2("proto")
+}
+
+// Encode implements Custom.
+func (p Program) Encode() (mem.BufferSlice, error) {
+	v1, v2 := p.registered()
+	if v1 == nil {
+		return v2.Marshal(p.Message)
+	}
+	b, err := v1.Marshal(p.Message)
+	return mem.BufferSlice{mem.SliceBuffer(b)}, err
+}
+
+// Decode implements Custom.
+func (p Program) Decode(data mem.BufferSlice) error {
+	v1, v2 := p.registered()
+	if v1 == nil {
+		return v2.Unmarshal(data, p.Message)
+	}
+	return v1.Unmarshal(data.Materialize(), p.Message)
+}
