@@ -67,10 +67,9 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 // collect returns the services that the program registers.
 func (o Options) collect(caught *panics.Recoverer) (s transport.Services, err error) {
 	defer caught.Catch("Options.Services", &err)
-	if s, err = transport.CollectServices(o.Services); err != nil {
-		return transport.Services{}, err
-	}
-	return s.Intercept(o.UnaryInterceptors, o.StreamInterceptors)
+	return transport.CollectServices(transport.Program{
+		Register: o.Services, Server: o.GRPCServer, Unary: o.UnaryInterceptors, Streams: o.StreamInterceptors, Stats: o.StatsHandler,
+	})
 }
 
 // items recovers from panics in a program's Items.

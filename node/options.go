@@ -12,6 +12,7 @@ import (
 	"net/netip"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/dialer"
@@ -47,8 +48,13 @@ type Options struct {
 	// Streams have no maximum lifetime. They outlive certificate rotations, and end when either node
 	// is evicted, revokes its certificates or stops.
 	//
-	// Messages are limited by proxy.max_message, and a call's headers to 32 KiB.
+	// Messages are limited by proxy.max_message, and a call's headers to 32 KiB. To serve
+	// reflection, call reflection.Register(r.(reflection.GRPCServer)) on the argument r.
 	Services func(grpc.ServiceRegistrar)
+
+	// GRPCServer is like Services, for older generated code that needs a *grpc.Server. Everything that
+	// applies to Services applies to it too. The server only collects services and cannot be started.
+	GRPCServer func(*grpc.Server)
 
 	// Allow restricts who can call the services that Services registers. Its keys are full service
 	// names. Other members get PermissionDenied. See also [Node.SetAllow].
@@ -61,6 +67,10 @@ type Options struct {
 	// backend must check them itself.
 	UnaryInterceptors  []grpc.UnaryServerInterceptor
 	StreamInterceptors []grpc.StreamServerInterceptor
+
+	// StatsHandler, such as otelgrpc.NewServerHandler(), observes the calls of the methods that Services
+	// registers, including refused ones. It sees no other calls, and no connection events.
+	StatsHandler stats.Handler
 
 	// Items gives the node access to the application's data for replication. The node exchanges
 	// items with peers whose data signatures differ from its own. Unless signature.source is

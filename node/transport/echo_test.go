@@ -67,7 +67,7 @@ func echoDesc(name string) *grpc.ServiceDesc {
 // serves starts a Gossip server with the node's own service and an echo.
 func (n *node) serves(e *echo, change ...func(*ServerConfig)) *node {
 	n.world.t.Helper()
-	services, err := CollectServices(func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), e) })
+	services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), e) }})
 	if err != nil {
 		n.world.t.Fatal(err)
 	}

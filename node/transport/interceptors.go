@@ -27,14 +27,21 @@ type checks struct {
 	ownStream  grpc.StreamServerInterceptor
 }
 
-// wrap returns a copy of desc whose methods run only after the caller is authorized.
-func (c checks) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
-	methods, prefix := desc.Methods, "/"+desc.ServiceName+"/"
-	desc.Methods, desc.Streams = nil, slices.Clone(desc.Streams)
-	for i, m := range desc.Streams {
-		desc.Streams[i].Handler = c.stream(prefix+m.StreamName, m)
+// wrap returns a copy of the service's descriptor whose methods run only after the caller is authorized.
+// Unary methods become streams with one message each way, so that a panic while encoding the response
+// is also recovered.
+func (c checks) wrap(s service) *grpc.ServiceDesc {
+	prefix := "/" + s.desc.ServiceName + "/"
+	desc := &grpc.ServiceDesc{ServiceName: s.desc.ServiceName, HandlerType: (*any)(nil), Streams: slices.Clone(s.desc.Streams)}
+	for i, m := range s.desc.Streams {
+		info := &grpc.StreamServerInfo{FullMethod: prefix + m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}
+		unary, handle := s.adopted && !m.ClientStreams && !m.ServerStreams, m.Handler
+		if !unary {
+			handle = func(impl any, stream grpc.ServerStream) error { return c.ownStream(impl, stream, info, m.Handler) }
+		}
+		desc.Streams[i].Handler = c.guard(info.FullMethod, unary, handle)
 	}
-	for _, m := range methods {
+	for _, m := range s.desc.Methods {
 		handle := func(impl any, stream grpc.ServerStream) error {
 			reply, err := m.Handler(impl, stream.Context(), stream.RecvMsg, c.ownUnary)
 			if err != nil {
@@ -42,66 +49,45 @@ func (c checks) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 			}
 			return stream.SendMsg(reply)
 		}
-		desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: m.MethodName, Handler: c.unary(prefix+m.MethodName, handle)})
+		desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: m.MethodName, Handler: c.guard(prefix+m.MethodName, true, handle)})
 	}
-	return &desc
+	return desc
 }
 
-// unary serves a unary method as a stream with one message each way, so that a panic while encoding
-// the response is also recovered.
-func (c checks) unary(name string, handle grpc.StreamHandler) grpc.StreamHandler {
-	calls := &c.traffic.method(name).answered
+// guard returns a handler that runs handle if the caller is authorized and the service's rule admits the call.
+func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.StreamHandler {
 	return func(impl any, stream grpc.ServerStream) (err error) {
 		defer c.recoverer.Catch(name, &err)
-		calls.count.Add(1)
+		tracked := trackedStream{}
+		if unary {
+			tracked.calls = &c.traffic.method(name).answered
+			tracked.calls.count.Add(1)
+		}
 		ctx, err := c.authorizer.authorize(stream.Context(), name)
 		if err != nil {
 			return err
 		}
-		return c.track(streamWith{stream, ctx}, calls, func(stream grpc.ServerStream) error { return handle(impl, stream) })
-	}
-}
-
-func (c checks) stream(name string, m grpc.StreamDesc) grpc.StreamHandler {
-	info := &grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}
-	handle := func(impl any, stream grpc.ServerStream) error {
-		return c.track(stream, nil, func(stream grpc.ServerStream) error { return c.ownStream(impl, stream, info, m.Handler) })
-	}
-	return func(impl any, stream grpc.ServerStream) error {
-		if _, authorized := MemberFrom(stream.Context()); authorized {
-			return handle(impl, stream)
+		caller, _ := MemberFrom(ctx)
+		conn := connectionFrom(ctx).load
+		if tracked.call, err = c.rule.Begin(ctx, conn, caller, conn.Aborter(ctx)); err != nil {
+			stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
+			return err
 		}
-		return c.recoverer.stream(impl, stream, info, func(impl any, stream grpc.ServerStream) error {
-			return c.authorizer.stream(impl, stream, info, handle)
-		})
+		if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
+			md, _ := metadata.FromIncomingContext(ctx)
+			delete(md, inflight.Grants)
+			ctx = metadata.NewIncomingContext(ctx, md)
+		}
+		contentType := strings.Join(metadata.ValueFromIncomingContext(ctx, "content-type"), "")
+		tracked.subtype = strings.TrimLeft(strings.TrimPrefix(contentType, "application/grpc"), "+;")
+		tracked.ServerStream, err = streamWith{stream, ctx}, errPanicked
+		defer func() { _ = tracked.call.End(err) }() // an aborted call has its status already
+		return toStatus(handle(impl, tracked))
 	}
 }
 
 // errPanicked is what the statistics record for a handler that panics.
 var errPanicked = status.Error(codes.Internal, "the handler panicked")
-
-// track runs handle if the service's rule admits the authorized call. calls is nil for a stream.
-func (c checks) track(stream grpc.ServerStream, calls *calls, handle func(grpc.ServerStream) error) error {
-	ctx := stream.Context()
-	caller, _ := MemberFrom(ctx)
-	conn := connectionFrom(ctx).load
-	call, err := c.rule.Begin(ctx, conn, caller, conn.Aborter(ctx))
-	if err != nil {
-		stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
-		return err
-	}
-	if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
-		md, _ := metadata.FromIncomingContext(ctx)
-		delete(md, inflight.Grants)
-		stream = streamWith{stream, metadata.NewIncomingContext(ctx, md)}
-	}
-	contentType := strings.Join(metadata.ValueFromIncomingContext(ctx, "content-type"), "")
-	subtype := strings.TrimLeft(strings.TrimPrefix(contentType, "application/grpc"), "+;")
-	err = errPanicked
-	defer func() { _ = call.End(err) }() // an aborted call has its status already
-	err = toStatus(handle(trackedStream{stream, call, calls, subtype}))
-	return err
-}
 
 // A trackedStream reports its sends to the tracker, and encodes messages with the program's codec.
 type trackedStream struct {

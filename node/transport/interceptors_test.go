@@ -58,6 +58,21 @@ func (w wrapped) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	w.ServiceRegistrar.RegisterService(desc, impl)
 }
 
+// A way turns a function that registers services into a program's options.
+type way func(register func(grpc.ServiceRegistrar)) Program
+
+// eachWay runs a test with Program.Register and with Program.Server.
+func eachWay(t *testing.T, name string, test func(*testing.T, way)) {
+	t.Run(name+" with a registrar", func(t *testing.T) {
+		test(t, func(register func(grpc.ServiceRegistrar)) Program { return Program{Register: register} })
+	})
+	t.Run(name+" with a server", func(t *testing.T) {
+		test(t, func(register func(grpc.ServiceRegistrar)) Program {
+			return Program{Server: func(s *grpc.Server) { register(s) }}
+		})
+	})
+}
+
 // Whatever a program's description does with the interceptor that it is given, no method of it begins for a stranger, and none is without
 // its caller for a member.
 func TestDescriptorsLetNoStrangerIn(t *testing.T) {
@@ -66,7 +81,7 @@ func TestDescriptorsLetNoStrangerIn(t *testing.T) {
 		"no interceptor":      func(r grpc.ServiceRegistrar, e any) { r.RegisterService(alone("test.Echo"), e) },
 		"a wrapped registrar": func(r grpc.ServiceRegistrar, e any) { wrapped{r}.RegisterService(echoDesc("test.Echo"), e) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		eachWay(t, name, func(t *testing.T, program way) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				var callers []pki.ID
@@ -75,7 +90,7 @@ func TestDescriptorsLetNoStrangerIn(t *testing.T) {
 					callers = append(callers, caller.ID)
 					return nil
 				}}
-				services, err := CollectServices(func(r grpc.ServiceRegistrar) { register(r, e) })
+				services, err := CollectServices(program(func(r grpc.ServiceRegistrar) { register(r, e) }))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -95,7 +110,9 @@ func TestDescriptorsLetNoStrangerIn(t *testing.T) {
 }
 
 // A program's interceptors run once the caller was judged, in order, and before its own services only.
-func TestInterceptorsOfPrograms(t *testing.T) {
+func TestInterceptorsOfPrograms(t *testing.T) { eachWay(t, "echo", testInterceptors) }
+
+func testInterceptors(t *testing.T, program way) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		var seen []string
@@ -118,8 +135,10 @@ func TestInterceptorsOfPrograms(t *testing.T) {
 			})
 		}
 		w.root.serves(&echo{}, func(c *ServerConfig) {
+			p := program(c.Services.Register)
+			p.Unary, p.Streams = unary, streams
 			var err error
-			if c.Services, err = c.Services.Intercept(unary, streams); err != nil {
+			if c.Services, err = CollectServices(p); err != nil {
 				t.Error(err)
 			}
 		})
@@ -133,10 +152,10 @@ func TestInterceptorsOfPrograms(t *testing.T) {
 			t.Errorf("got %q, want %q", seen, want)
 		}
 	})
-	if _, err := (Services{}).Intercept([]grpc.UnaryServerInterceptor{nil}, nil); err == nil {
+	if _, err := CollectServices(Program{Unary: []grpc.UnaryServerInterceptor{nil}}); err == nil {
 		t.Error("an interceptor that is nil was taken")
 	}
-	if _, err := (Services{}).Intercept(nil, []grpc.StreamServerInterceptor{nil}); err == nil {
+	if _, err := CollectServices(Program{Streams: []grpc.StreamServerInterceptor{nil}}); err == nil {
 		t.Error("an interceptor of streams that is nil was taken")
 	}
 }
@@ -159,7 +178,9 @@ type noText struct{ text string }
 func (e *noText) Error() string { return e.text }
 
 // What a program's method does wrong costs the call: also where gRPC would meet it only after the method has returned.
-func TestPanicsOfProgramsEndTheCallOnly(t *testing.T) {
+func TestPanicsOfProgramsEndTheCallOnly(t *testing.T) { eachWay(t, "panics", testPanics) }
+
+func testPanics(t *testing.T, program way) {
 	var none *noText
 	looks := 0
 	bad := map[string]func() (any, error){
@@ -182,7 +203,7 @@ func TestPanicsOfProgramsEndTheCallOnly(t *testing.T) {
 				return errors.Join(err, s.SendMsg(out))
 			}})
 		}
-		services, err := CollectServices(func(r grpc.ServiceRegistrar) { r.RegisterService(desc, nil) })
+		services, err := CollectServices(program(func(r grpc.ServiceRegistrar) { r.RegisterService(desc, nil) }))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -123,7 +123,11 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 	if c.servesPrograms() {
 		creds.calls = c.Calls
 	}
-	server := grpc.NewServer(append(gossipOptions(c),
+	options := gossipOptions(c)
+	if c.Services.Stats != nil {
+		options = append(options, grpc.StatsHandler(programStats{c.Services, recoverer}))
+	}
+	server := grpc.NewServer(append(options,
 		grpc.Creds(creds),
 		grpc.UnknownServiceHandler(c.unknown),
 		grpc.KeepaliveParams(keepalive.ServerParameters{

@@ -3,11 +3,13 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"net"
 	"reflect"
 	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -15,48 +17,58 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Program holds an application's gRPC options, which node.Options describes. All are optional.
+type Program struct {
+	Register func(grpc.ServiceRegistrar)
+	Server   func(*grpc.Server)
+	Unary    []grpc.UnaryServerInterceptor
+	Streams  []grpc.StreamServerInterceptor
+	Stats    stats.Handler
+}
+
 // Services is the set of services that an application serves on the gossip port.
 //
 // Their names are distinct and outside the reserved packages. Each implementation has the type that
 // its descriptor requires.
 type Services struct {
+	Program
 	list    []service
-	unary   []grpc.UnaryServerInterceptor
-	streams []grpc.StreamServerInterceptor
+	methods map[string]bool // by full name
 }
 
 type service struct {
-	desc grpc.ServiceDesc // a copy from when it was validated
-	impl any
+	desc    grpc.ServiceDesc // a copy from when it was validated
+	impl    any
+	adopted bool // its unary methods are in desc.Streams, and run the interceptors themselves
 }
 
-// CollectServices calls register to collect an application's services, and returns all errors in
-// them. gRPC's own server would exit the process instead. register may be nil.
-func CollectServices(register func(grpc.ServiceRegistrar)) (Services, error) {
-	if register == nil {
-		return Services{}, nil
+// CollectServices calls p.Server and p.Register to collect an application's services, and returns
+// all errors in them. gRPC's own server would exit the process instead.
+func CollectServices(p Program) (Services, error) {
+	p.Unary, p.Streams = slices.Clone(p.Unary), slices.Clone(p.Streams)
+	if i := slices.IndexFunc(p.Unary, func(f grpc.UnaryServerInterceptor) bool { return f == nil }); i >= 0 {
+		return Services{}, fmt.Errorf("unary interceptor %d is nil", i)
 	}
-	var c collector
-	register(&c)
+	if i := slices.IndexFunc(p.Streams, func(f grpc.StreamServerInterceptor) bool { return f == nil }); i >= 0 {
+		return Services{}, fmt.Errorf("stream interceptor %d is nil", i)
+	}
+	c := collector{Services: Services{Program: p, methods: map[string]bool{}}, server: stoppedServer(p.Unary)}
+	if p.Server != nil {
+		p.Server(c.server)
+		list, err := adopt(c.server)
+		if err != nil {
+			return Services{}, err
+		}
+		for _, s := range list {
+			c.add(s)
+		}
+	}
+	if p.Register != nil {
+		p.Register(&c)
+	}
 	c.ended = true
-	return Services{list: c.list}, errors.Join(c.errs...)
-}
-
-// Intercept returns a copy of s whose methods run the application's interceptors, in order, after
-// the caller is authorized.
-func (s Services) Intercept(unary []grpc.UnaryServerInterceptor, streams []grpc.StreamServerInterceptor) (Services, error) {
-	for i, f := range unary {
-		if f == nil {
-			return Services{}, fmt.Errorf("unary interceptor %d is nil", i)
-		}
-	}
-	for i, f := range streams {
-		if f == nil {
-			return Services{}, fmt.Errorf("stream interceptor %d is nil", i)
-		}
-	}
-	s.unary, s.streams = slices.Clone(unary), slices.Clone(streams)
-	return s, nil
+	_ = c.server.Serve(new(net.TCPListener)) // fails at once, and makes gRPC refuse later registrations
+	return c.Services, errors.Join(c.errs...)
 }
 
 // None reports whether s is empty.
@@ -74,21 +86,25 @@ func (s Services) Names() []string {
 
 // addTo registers the services behind the node's checks.
 func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
-	c.ownUnary, c.ownStream = chainUnary(s.unary), chainStream(s.streams)
+	c.ownUnary, c.ownStream = chainUnary(s.Unary), chainStream(s.Streams)
 	for _, service := range s.list {
 		if c.rule = config.Rules[service.desc.ServiceName]; c.rule == nil {
 			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, allow.All)
 		}
-		server.RegisterService(c.wrap(service.desc), service.impl)
+		server.RegisterService(c.wrap(service), service.impl)
 	}
 }
 
 // collector is the grpc.ServiceRegistrar that an application's register function receives.
 type collector struct {
-	list  []service
-	errs  []error
-	ended bool
+	Services
+	server *grpc.Server // lists all services, for reflection
+	errs   []error
+	ended  bool
 }
+
+// GetServiceInfo makes the collector a reflection.GRPCServer.
+func (c *collector) GetServiceInfo() map[string]grpc.ServiceInfo { return c.server.GetServiceInfo() }
 
 // RegisterService adds a service. It panics after CollectServices has returned, because the service
 // would never be served. gRPC's own server also treats that as fatal.
@@ -96,13 +112,23 @@ func (c *collector) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	if c.ended {
 		panic(fmt.Sprintf("service %q: registered after the node was opened", desc.ServiceName))
 	}
-	if err := c.check(desc, impl); err != nil {
-		c.errs = append(c.errs, fmt.Errorf("service %q: %w", desc.ServiceName, err))
-		return
-	}
 	held := *desc
 	held.Methods, held.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
-	c.list = append(c.list, service{held, impl})
+	c.add(service{desc: held, impl: impl})
+}
+
+func (c *collector) add(s service) {
+	name := s.desc.ServiceName
+	if err := c.check(&s.desc, s.impl); err != nil {
+		c.errs = append(c.errs, fmt.Errorf("service %q: %w", name, err))
+		return
+	}
+	if c.list = append(c.list, s); !s.adopted {
+		c.server.RegisterService(&s.desc, nil)
+	}
+	for _, m := range c.GetServiceInfo()[name].Methods {
+		c.methods["/"+name+"/"+m.Name] = true
+	}
 }
 
 func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -29,10 +30,10 @@ func TestServicesAreChecked(t *testing.T) {
 		{"test.First", `service "test.First": registered twice`},
 		{"g2gether.Echo", ""},
 	} {
-		services, err := CollectServices(func(r grpc.ServiceRegistrar) {
+		services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) {
 			r.RegisterService(echoDesc("test.First"), &echo{})
 			r.RegisterService(echoDesc(c.name), &echo{})
-		})
+		}})
 		switch {
 		case err != nil && err.Error() != c.want:
 			t.Errorf("%q: got %s, want %s", c.name, err, c.want)
@@ -40,22 +41,55 @@ func TestServicesAreChecked(t *testing.T) {
 			t.Errorf("%q: accepted", c.name)
 		}
 	}
-	_, err := CollectServices(func(r grpc.ServiceRegistrar) {
+	_, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) {
 		r.RegisterService(echoDesc("test.A"), time.Now())
 		r.RegisterService(echoDesc("g2g.B"), &echo{})
-	})
+	}})
 	want := "service \"test.A\": time.Time does not implement transport.echoServer\nservice \"g2g.B\": the packages g2g and g2g.* are reserved"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	if services, err := CollectServices(nil); err != nil || !services.None() {
+	if services, err := CollectServices(Program{}); err != nil || !services.None() {
 		t.Errorf("without services: %v", err)
 	}
 }
 
+func TestServicesOfAServerAreChecked(t *testing.T) {
+	_, err := CollectServices(Program{
+		Server: func(s *grpc.Server) {
+			s.RegisterService(echoDesc("g2g.gossip.v1.Gossip"), &echo{})
+			s.RegisterService(echoDesc("test.Echo"), &echo{})
+			if err := s.Serve(new(net.TCPListener)); !errors.Is(err, grpc.ErrServerStopped) {
+				t.Errorf("Serve returned %v", err)
+			}
+		},
+		Register: func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), &echo{}) },
+	})
+	want := `service "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved` + "\n" + `service "test.Echo": registered twice`
+	if err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+	if list, err := adopt(nil); err == nil || !strings.Contains(err.Error(), "does not support grpc-go") {
+		t.Errorf("a server whose fields cannot be read: %v, %v", list, err)
+	}
+}
+
+func TestServiceWithoutHandlerType(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, desc := newWorld(t), echoDesc("test.Echo")
+		desc.HandlerType = nil
+		services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(desc, &echo{}) }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.root.gossip(gossipServer{}, func(c *ServerConfig) { c.Services = services })
+		expect(t, shout(w.member("10.0.0.2", pki.Client).channel(w.root), 1), codes.OK, "")
+	})
+}
+
 func TestLateServiceIsRefused(t *testing.T) {
 	var kept grpc.ServiceRegistrar
-	if _, err := CollectServices(func(r grpc.ServiceRegistrar) { kept = r }); err != nil {
+	if _, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { kept = r }}); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
@@ -141,7 +175,6 @@ func TestOwnAnswersAreBounded(t *testing.T) {
 	expect(t, answer(MaxMessage), codes.ResourceExhausted, "trying to send message larger than max (65540 vs. 65536)")
 }
 
-// What a caller's codec makes of a message of the node's own is nothing, if it is not protobuf.
 func TestOwnMessagesAreProtobuf(t *testing.T) {
 	m := &gossippb.JoinRequest{}
 	if err := decodeBounded(func(v any) error { return nil }, m, MaxMessage); err != nil || m.GetContact() != nil {

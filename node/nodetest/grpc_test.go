@@ -1,0 +1,237 @@
+package nodetest_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/reflection"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+	"google.golang.org/grpc/stats"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/nodetest"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// textCodec encodes strings as JSON, after its name. It panics on every other type.
+type textCodec string
+
+func (c textCodec) Name() string { return string(c) }
+
+func (c textCodec) Marshal(v any) ([]byte, error) {
+	return json.Marshal(map[textCodec]string{c: *v.(*string)})
+}
+
+func (c textCodec) Unmarshal(b []byte, v any) error {
+	var m map[textCodec]string
+	err := json.Unmarshal(b, &m)
+	*v.(*string) = m[c]
+	return err
+}
+
+type textCodecV2 struct{ textCodec }
+
+func (c textCodecV2) Marshal(v any) (mem.BufferSlice, error) {
+	b, err := c.textCodec.Marshal(v)
+	return mem.BufferSlice{mem.SliceBuffer(b)}, err
+}
+
+func (c textCodecV2) Unmarshal(b mem.BufferSlice, v any) error {
+	return c.textCodec.Unmarshal(b.Materialize(), v)
+}
+
+var echoText = &grpc.ServiceDesc{ServiceName: "test.Echo", Methods: []grpc.MethodDesc{{
+	MethodName: "Say",
+	Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		text := new(string)
+		return text, decode(text)
+	},
+}}}
+
+func dialPlain(t *testing.T, target string) *grpc.ClientConn {
+	conn := testutil.Must(grpc.NewClient(target, grpc.WithTransportCredentials(insecure.NewCredentials())))
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// gRPC's codecs are global, so each kind is registered in a process of its own.
+func TestProgramWithItsOwnCodecs(t *testing.T) {
+	switch os.Getenv("TEST_CODEC") {
+	case "v1":
+		encoding.RegisterCodec(textCodec("proto"))
+		encoding.RegisterCodec(textCodec("json"))
+	case "v2":
+		encoding.RegisterCodecV2(textCodecV2{"proto"})
+		encoding.RegisterCodecV2(textCodecV2{"json"})
+	default:
+		for _, kind := range []string{"v1", "v2"} {
+			child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
+			child.Env = append(os.Environ(), "TEST_CODEC="+kind)
+			if out, err := child.CombinedOutput(); err != nil {
+				t.Errorf("%s: %v\n%s", kind, err, out)
+			}
+		}
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	protobuf, wait := grpc.ForceCodecV2(codec.Codec{}), grpc.WaitForReady(true)
+	backend, l := grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{})), testutil.Must(net.Listen("tcp", anyLoopback))
+	healthpb.RegisterHealthServer(backend, health.NewServer())
+	go func() { _ = backend.Serve(l) }()
+	defer backend.Stop()
+	nodes := nodetest.Start(t, 2, func(i int, cfg *node.Config, opt *node.Options) {
+		opt.Services = func(r grpc.ServiceRegistrar) { r.RegisterService(echoText, nil) }
+		if i == 0 {
+			cfg.Routes = []config.Passage{{Service: "test.Backend", Address: l.Addr().String()}}
+			opt.Setup = func(n *node.Node) error {
+				return n.HandleQuery("echo", func(_ context.Context, question []byte) ([]byte, error) { return question, nil })
+			}
+		} else {
+			cfg.Forwards, opt.NoAdmin = []config.Passage{{Service: "test.Echo", Address: anyLoopback}}, false
+		}
+	})
+	forward := dialPlain(t, nodes[1].Info().Forwards[0])
+	for name, conn := range map[string]grpc.ClientConnInterface{
+		"with a route":      testutil.Must(nodes[1].Dial(ctx, "node-0")),
+		"without a route":   testutil.Must(nodes[0].Dial(ctx, "node-1")),
+		"through a forward": forward,
+	} {
+		for _, subtype := range []string{"", "json"} {
+			var answer string
+			if err := conn.Invoke(ctx, "/test.Echo/Say", &name, &answer, grpc.CallContentSubtype(subtype), wait); err != nil || answer != name {
+				t.Errorf("%s, subtype %q: %q, %v", name, subtype, answer, err)
+			}
+		}
+	}
+	if _, err := healthpb.NewHealthClient(forward).Check(ctx, &healthpb.HealthCheckRequest{}, protobuf); err != nil {
+		t.Errorf("health of the forward: %v", err)
+	}
+	if _, err := adminpb.NewAdminClient(dialPlain(t, "unix:"+nodes[1].Info().Admin)).Show(ctx, &adminpb.ShowRequest{}, protobuf); err != nil {
+		t.Errorf("admin socket: %v", err)
+	}
+	if result, err := nodes[1].Query(ctx, node.Query{Name: "echo", Question: []byte("x")}); err != nil || len(result.Answers) != 1 {
+		t.Errorf("query: %v, %v", result, err)
+	}
+}
+
+// tracer is a stats handler that copies the header "trace" into the context, and reports the end of each call.
+type tracer struct {
+	stats.Handler // nil, because connections are not reported
+	ended         chan string
+}
+
+type span struct {
+	trace, method string
+	payloads      []string
+}
+
+type spanKey struct{}
+
+func (tracer) TagRPC(ctx context.Context, info *stats.RPCTagInfo) context.Context {
+	trace := fmt.Sprint(metadata.ValueFromIncomingContext(ctx, "trace"))
+	if trace == "[panic in TagRPC]" {
+		panic(trace)
+	}
+	return context.WithValue(ctx, spanKey{}, &span{trace: trace, method: info.FullMethodName})
+}
+
+func (h tracer) HandleRPC(ctx context.Context, event stats.RPCStats) {
+	s := ctx.Value(spanKey{}).(*span)
+	if s.trace == "[panic in HandleRPC]" {
+		panic(s.trace)
+	}
+	switch event := event.(type) {
+	case *stats.InPayload:
+		s.payloads = append(s.payloads, fmt.Sprintf("%T", event.Payload))
+	case *stats.OutPayload:
+		s.payloads = append(s.payloads, fmt.Sprintf("%T", event.Payload))
+	case *stats.End:
+		h.ended <- fmt.Sprint(s.trace, " ", s.method, " ", s.payloads, " ", status.Code(event.Error))
+	}
+}
+
+func TestServerOptionWithReflectionAndStats(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	handler, registrations := tracer{ended: make(chan string, 1000)}, 0
+	intercept := func(ctx context.Context, in any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		caller, _ := node.CallerFrom(ctx)
+		_, traced := ctx.Value(spanKey{}).(*span)
+		_ = grpc.SetHeader(ctx, metadata.Pairs("seen", fmt.Sprint(caller.ID, " ", traced)))
+		return handle(ctx, in)
+	}
+	nodes := nodetest.Start(t, 2, func(i int, _ *node.Config, opt *node.Options) {
+		if i == 0 {
+			opt.GRPCServer = func(s *grpc.Server) { registrations++; healthpb.RegisterHealthServer(s, health.NewServer()) }
+			opt.Services = func(r grpc.ServiceRegistrar) { reflection.Register(r.(reflection.GRPCServer)) }
+			opt.Allow = map[string]node.AllowList{"grpc.health.v1.Health": node.Allow()}
+			opt.StatsHandler, opt.UnaryInterceptors = handler, []grpc.UnaryServerInterceptor{intercept}
+		}
+	})
+	conn := testutil.Must(nodes[1].NewClient("g2g:///grpc.health.v1.Health"))
+	defer conn.Close()
+	check := func(trace string, code codes.Code) (seen string) {
+		t.Helper()
+		var header metadata.MD
+		ctx := metadata.AppendToOutgoingContext(ctx, "trace", trace)
+		if _, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true), grpc.Header(&header)); status.Code(err) != code {
+			t.Errorf("%s: %v", trace, err)
+		}
+		return fmt.Sprint(header["seen"])
+	}
+	ended := func(want string) {
+		t.Helper()
+		select {
+		case got := <-handler.ended:
+			if got != want {
+				t.Errorf("the stats handler saw %s, want %s", got, want)
+			}
+		case <-ctx.Done():
+			t.Fatalf("the stats handler did not see %s", want)
+		}
+	}
+	check("refused", codes.PermissionDenied)
+	ended("[refused] /grpc.health.v1.Health/Check [] PermissionDenied")
+	testutil.NoError(t, nodes[0].SetAllow("grpc.health.v1.Health", node.Allow(nodes[1].ID().String())))
+	check("panic in TagRPC", codes.OK)
+	check("panic in HandleRPC", codes.OK)
+	if seen, want := check("allowed", codes.OK), fmt.Sprintf("[%s true]", nodes[1].ID()); seen != want || registrations != 1 {
+		t.Errorf("the interceptor saw %s, want %s; %d registrations", seen, want, registrations)
+	}
+	ended("[allowed] /grpc.health.v1.Health/Check [*grpc_health_v1.HealthCheckRequest *grpc_health_v1.HealthCheckResponse] OK")
+
+	want := []string{"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"}
+	for _, service := range want[1:] { // both versions have the same messages
+		stream := testutil.Must(conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+service+"/ServerReflectionInfo"))
+		var answer reflectionpb.ServerReflectionResponse
+		testutil.NoError(t, stream.SendMsg(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}}))
+		testutil.NoError(t, stream.RecvMsg(&answer))
+		var names []string
+		for _, s := range answer.GetListServicesResponse().GetService() {
+			names = append(names, s.GetName())
+		}
+		if slices.Sort(names); !slices.Equal(names, want) {
+			t.Errorf("%s lists %q", service, names)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package transport
+
+import (
+	"context"
+
+	"google.golang.org/grpc/stats"
+
+	"github.com/g2g-net/g2g/node/internal/codec"
+)
+
+// programStats passes only the calls of an application's methods to its stats handler, and recovers
+// from the handler's panics. It reports no connections, because they may carry gossip or routes.
+type programStats struct {
+	services  Services
+	recoverer recoverer
+}
+
+type observedKey struct{}
+
+func (p programStats) TagRPC(ctx context.Context, info *stats.RPCTagInfo) (tagged context.Context) {
+	if tagged = ctx; !p.services.methods[info.FullMethodName] {
+		return ctx
+	}
+	defer p.recoverer.Catch("Options.StatsHandler", new(error))
+	return context.WithValue(p.services.Stats.TagRPC(ctx, info), observedKey{}, true)
+}
+
+func (p programStats) HandleRPC(ctx context.Context, event stats.RPCStats) {
+	if ctx.Value(observedKey{}) == nil {
+		return
+	}
+	defer p.recoverer.Catch("Options.StatsHandler", new(error))
+	if in, ok := event.(*stats.InPayload); ok {
+		in.Payload = in.Payload.(codec.Program).Message
+	} else if out, ok := event.(*stats.OutPayload); ok {
+		if m, ok := out.Payload.(codec.Program); ok {
+			out.Payload = m.Message
+		}
+	}
+	p.services.Stats.HandleRPC(ctx, event)
+}
+
+func (programStats) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+
+func (programStats) HandleConn(context.Context, stats.ConnStats) {}
