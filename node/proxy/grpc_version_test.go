@@ -1,0 +1,66 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+// The tests in this file fail if a version of gRPC changes something undocumented that g2g relies on.
+
+func TestUndocumentedStreamMethods(t *testing.T) {
+	peer := answering(t, first, new(atomic.Int32), func(_ any, in grpc.ServerStream) error {
+		ctx := in.Context()
+		if s, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ SendCompress() string }); !ok || s.SendCompress() != gzip.Name {
+			t.Error("SendCompress does not name the compressor")
+		}
+		if inflight.Compression(ctx) != gzip.Name {
+			t.Error("RecvCompress does not name the compressor")
+		}
+		conn := inflight.NewTracker(inflight.Config{}).Open(inflight.Local, func() { t.Error("WriteStatus is missing or failed") })
+		defer conn.Closed()
+		conn.Aborter(ctx)(status.New(codes.Aborted, "aborted"))
+		return nil
+	})
+	if err := peer.conn.Invoke(t.Context(), "/a.B/Say", wrapperspb.String("x"), new(wrapperspb.StringValue), grpc.UseCompressor(gzip.Name)); status.Code(err) != codes.Aborted {
+		t.Errorf("WriteStatus did not end the call: %v", err)
+	}
+}
+
+func TestErrorTextsOfGRPC(t *testing.T) {
+	peer := answering(t, first, new(atomic.Int32), echoAll)
+	err := peer.conn.Invoke(t.Context(), "/a.B/Say", wrapperspb.String("long"), new(wrapperspb.StringValue), grpc.MaxCallRecvMsgSize(1))
+	if err == nil || !strings.Contains(explainSize(err).Error(), "proxy.max_message") {
+		t.Errorf("explainSize does not recognize %v", err)
+	}
+	conn := testutil.Must(grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed })))
+	defer conn.Close()
+	if _, _, err := say(conn); dialError(err) != net.ErrClosed.Error() {
+		t.Errorf("dialError does not recognize %v", err)
+	}
+
+	// TestForwardGoesOn provokes the first two refusals. The last needs a race inside gRPC, so look for it in the source.
+	dir := testutil.Must(exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "google.golang.org/grpc").Output())
+	source := testutil.Must(os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "internal", "transport", "transport.go")))
+	for _, text := range refusals[1:] {
+		if !strings.Contains(string(source), `codes.Unavailable, "`+text+`"`) {
+			t.Errorf("gRPC no longer has the error %q", text)
+		}
+	}
+}
