@@ -294,6 +294,46 @@ func TestTransferFinishesBeforeClose(t *testing.T) {
 	})
 }
 
+// What is still on its way through a slow relay arrives although the writer's node stops.
+func TestCloseWaitsForASlowLink(t *testing.T) {
+	slow := func(a *actor) { a.cfg.Relay.Rate = 32 << 10 }
+	inNAT(t, natWorld{changes: []func(*actor){slow}}, 1, 1, func(n *natWorld) {
+		caller := n.joiner(1, n.public[0])
+		defer caller.halt()
+		l := testutil.Must(n.edges[0].Listen("a", Allow("*")))
+		dialed, accepted := caller.connect(l.Addr().String(), l)
+		var written int64
+		var reading sync.WaitGroup
+		reading.Go(func() {
+			defer dialed.Close()
+			if read, err := io.Copy(io.Discard, dialed); err != nil {
+				t.Errorf("read %d bytes: %v", read, err)
+			}
+		})
+		for began := time.Now(); time.Since(began) < 20*time.Second; {
+			written += int64(testutil.Must(accepted.Write(make([]byte, 32<<10))))
+		}
+		if testutil.NoError(t, accepted.Close()); written > 32<<20 {
+			t.Errorf("the relay did not limit %d bytes", written)
+		}
+		n.edges[0].halt()
+		reading.Wait()
+	})
+}
+
+func TestDialWaitsForTheRolesOfAProvider(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		a := nodes[1]
+		defer a.halt()
+		nodes[0].grants(a.ID(), "web")
+		haltAll(nodes)
+		a.start() // with no peer to fetch grants from
+		l := testutil.Must(a.Listen("a", Allow("role:web")))
+		a.connect(l.Addr().String(), l)
+	})
+}
+
 func TestListenAndDialReportMistakes(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		root := w.founder(withEcho)
@@ -309,7 +349,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		if _, listened := laptop.Listen("late", Allow("*")); !errors.Is(listened, ErrNoPort) || !errors.Is(accepted, ErrNoPort) {
 			t.Errorf("in client mode: %v; %v", accepted, listened)
 		}
-		l := testutil.Must(root.Listen(":80", Allow("*")))
+		l := testutil.Must(root.Listen(net.JoinHostPort("", "80"), Allow("*")))
 		for service, want := range map[string]error{
 			"": ErrInvalid, "a b": ErrInvalid, "g2g.a": ErrInvalid, "a?b=c": ErrInvalid, "port_80": syscall.EADDRINUSE, "test.Echo": syscall.EADDRINUSE,
 		} {

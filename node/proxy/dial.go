@@ -121,7 +121,9 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		}
 		err := d.tunnel(ctx, s, f.config.Calls, kind, func(seen *reach, err error) { last, lastErr = seen, err })
 		if status.Code(err) == codes.Canceled && f.dialer.closing.Err() != nil {
-			last, err = nil, errStopping
+			if last, err = nil, errStopping; t.closed.Load() && kind == inflight.Embedded {
+				f.config.Log.Warn("stopped before a provider had read all that was written to it", "service", d.service)
+			}
 		}
 		release(err == nil || s.established)
 		ended <- err

@@ -14,8 +14,14 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// pipeChunks is how many chunks one direction of a pipe holds before Write blocks.
-const pipeChunks = 4
+const (
+	pipeChunks = 4 // in one direction of a pipe, before Write blocks
+
+	// A provider does not learn when its data has arrived. It assumes that a chunk takes at most
+	// chunkTime, as through the slowest relay, and that eight can be on their way.
+	chunkTime  = time.Second
+	maxTransit = 8 * chunkTime
+)
 
 // A pipe is one end of a buffered in-memory connection. It behaves like a TCP connection, so that a
 // tunnel can treat a program in this process like any other.
@@ -33,6 +39,7 @@ type flow struct {
 	offset  int       // of the first unread byte in chunks[0]
 	end     error     // what Read returns after the chunks; nil until the writer has ended
 	moved   time.Time // of the last write, read or end
+	arrived time.Time // by when the chunks that were taken should have arrived
 
 	readerClosed, writerClosed bool
 	writing                    bool // a Write is in progress, with which no other may interleave
@@ -97,12 +104,16 @@ func (p *pipe) Read(b []byte) (n int, err error) {
 
 // take is like Read, but hands over a buffer from the pool instead of copying. The two must not be mixed.
 func (p *pipe) take() (*[]byte, error) {
-	p.in.mu.Lock()
-	defer p.in.mu.Unlock()
-	if err := p.in.await(); err != nil {
+	f := p.in
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.await(); err != nil {
 		return nil, err
 	}
-	return p.in.pop(), nil
+	chunk := f.pop()
+	transit := max(0, f.arrived.Sub(f.moved)) + chunkTime*time.Duration(len(*chunk))/chunkSize
+	f.arrived = f.moved.Add(min(transit, maxTransit))
+	return chunk, nil
 }
 
 func (f *flow) pop() *[]byte {
@@ -223,10 +234,11 @@ func (f *flow) set(d *deadline, at time.Time) {
 	}
 }
 
-// idle returns how long no data has moved, or zero if this end has yet to pass on what it was sent.
+// idle returns how long no data has moved. It returns zero if this end has yet to pass on what it was
+// sent, or if the other end has closed and its last data may still be on its way.
 func (p *pipe) idle() (d time.Duration) {
 	p.in.mu.Lock()
-	if p.in.drained {
+	if p.in.drained && (!p.in.writerClosed || time.Now().After(p.in.arrived)) {
 		d = time.Since(p.in.moved)
 	}
 	p.in.mu.Unlock()

@@ -18,14 +18,21 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// providerWait is how long a dial waits for a first provider, whose record may still be spreading.
-const providerWait = 2 * time.Second
+const (
+	// providerWait is how long a dial waits for a first provider, whose record may still be spreading.
+	providerWait = 2 * time.Second
+
+	// The pauses between the attempts at a provider that fetches its grants add up to the 10 s that this can take.
+	firstPause = 50 * time.Millisecond
+	maxPause   = 5 * time.Second
+)
 
 // Tunnel is [proxy.Forwards.Dial] for a member of a network.
 func (s *Services) Tunnel(ctx context.Context, to proxy.Target) (*proxy.Tunnel, health.Check, error) {
@@ -44,16 +51,31 @@ func (s *Services) Channel(id pki.ID, known []string) grpc.ClientConnInterface {
 func (s *Services) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	to, err := s.target(ctx, network, address)
 	if err == nil {
-		life, cancel := context.WithCancel(context.Background())
-		keep := context.AfterFunc(ctx, cancel)
-		t, check, failure := s.Tunnel(life, to)
-		if keep() && failure == nil {
+		var t *proxy.Tunnel
+		if t, err = s.connect(ctx, to); err == nil {
 			return t, nil
 		}
-		cancel()
-		err = s.dialFailure(to, check, failure)
 	}
 	return nil, &net.OpError{Op: "dial", Net: "g2g", Addr: dialed(address), Err: cmp.Or(ctx.Err(), err)}
+}
+
+// connect opens a tunnel. It waits for a provider that has just started and cannot check roles yet.
+func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel, error) {
+	life, cancel := context.WithCancel(context.Background())
+	keep := context.AfterFunc(ctx, cancel)
+	t, check, err := s.Tunnel(life, to)
+	for pause := firstPause; pause < maxPause && status.Code(err) == codes.Unavailable && inflight.RequiredRole(err) != ""; pause += pause / 2 {
+		select {
+		case <-time.After(pause):
+		case <-life.Done():
+		}
+		t, check, err = s.Tunnel(life, to)
+	}
+	if keep() && err == nil {
+		return t, nil
+	}
+	cancel()
+	return nil, s.dialFailure(to, check, err)
 }
 
 // dialed is an address as the program gave it.
