@@ -18,9 +18,10 @@ type programStats struct {
 type observedKey struct{}
 
 func (p programStats) TagRPC(ctx context.Context, info *stats.RPCTagInfo) (tagged context.Context) {
-	if tagged = ctx; !p.services.methods[info.FullMethodName] {
+	if !p.services.methods[info.FullMethodName] {
 		return ctx
 	}
+	tagged = ctx //nolint:wastedassign // the result after a panic
 	defer p.recoverer.Catch("Options.StatsHandler", new(error))
 	return context.WithValue(p.services.Stats.TagRPC(ctx, info), observedKey{}, true)
 }
