@@ -128,8 +128,9 @@ type Service = gossip.Service
 //	Links    bool              // include each node's connections in its answer
 //	Tags     map[string]string // tags that a node must have in order to answer
 //
-//	RequireAll bool // fail with ErrIncomplete unless every member is reached and no handler fails
-//	Signed     bool // keep the signature through older nodes, which then do not answer
+//	RequireAll     bool // fail with ErrIncomplete unless every member is reached and no handler fails
+//	RequireAnswers bool // fail with ErrIncomplete unless every member that matches Tags answers
+//	Signed         bool // keep the signature through older nodes, which then do not answer
 //
 // For example, to run the "stock" handler on the nodes in one zone:
 //
@@ -185,6 +186,8 @@ type Answer = fanout.Answer
 //	Coverage fanout.Coverage // fanout.Complete, fanout.Partial or fanout.Unknown
 //	Reached  []fanout.Member // members that processed the query, with or without a handler
 //	Missed   []fanout.Member // members that did not, each with its ID, Name and Reason
+//
+//	Unanswered []fanout.Member // with RequireAnswers, the matching members without a successful answer
 //
 // The peer counts cover only this node's direct requests. Use Coverage to check whether every member
 // was reached. Combine the answers with [fanout.Merge], or read each [Answer] in turn:

@@ -27,11 +27,17 @@ func (n *Node) Join(ctx context.Context, token pki.Token, at string) (Joined, er
 }
 
 // JoinUntil serves the g2g command; programs set Options.Token. It repeats [Node.Join] with backoff
-// until ctx is done, as long as the members or the token's issuer are unreachable. It returns nil if
+// until ctx or the token expires, while the members or the token's issuer are unreachable. It returns nil if
 // the node is already a member.
 func (n *Node) JoinUntil(ctx context.Context, token Token, at string) error {
 	return n.enroller.JoinUntil(ctx, token, at)
 }
+
+// Membership returns nil while the node is a member of a network, as far as it knows. Otherwise, it
+// returns [ErrNoNetwork], [ErrStopped], or [ErrRefused] with the reason if the node or a sponsor was
+// evicted, or its membership has expired. Such a node keeps running, so call Membership after each
+// [EventEvicted]. Right after a start, it waits up to two seconds to hear from a peer.
+func (n *Node) Membership() error { return n.queries.Membership() }
 
 // Nominate issues a token with which other nodes can join the network. It returns the secret token
 // and its public record. The defaults match "g2g nominate": the token admits one node in server

@@ -120,7 +120,7 @@ func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Save
 	}
 	cfg := n.cfg.Load()
 	s := n.settings(m, *cfg)
-	n.dialer.SetAdvertised(m, s.Addresses)
+	n.dialer.SetAdvertised(cfg, m, s.Addresses)
 	return gossip.New(gossip.Config{
 		Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
 		Name: s.Name, Addresses: s.Addresses, Services: s.Services, Serves: s.Serves,
@@ -143,7 +143,7 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 	cfg := n.cfg.Load()
 	if !m.Listening() {
 		if offers := n.services.Offers(cfg.Routes); len(offers) > 0 {
-			n.log.Warn("gRPC services and routes are not served in client mode", "services", view.Available(offers))
+			n.opt.alerts.Warn("gRPC services and routes are not served in client mode", "services", view.Available(offers))
 		}
 		n.services.FailListeners()
 		return

@@ -122,6 +122,7 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 	}
 	opt, caught := opt.guarded()
 	opt = opt.withDefaults()
+	opt.alerts = cmp.Or(opt.alerts, opt.Log)
 	registered, err := opt.collect(caught)
 	if err == nil {
 		err = errors.Join(services.CheckRoutes(cfg.Routes, registered.Names()), services.CheckAllow(opt.Allow, registered), admin.CheckBackends(dir, cfg.Routes...))
@@ -161,11 +162,11 @@ func OpenWith(dir string, cfg config.Config, opt Options) (*Node, error) {
 // warnIgnored logs the options and settings that are set but have no effect.
 func (n *Node) warnIgnored(cfg config.Config) {
 	if n.opt.Items != nil && cfg.Signature.Source != config.SourceApplication {
-		n.log.Warn(`ignoring Options.Items; set Config.Signature.Source to "application" and call Node.PublishSummary`,
+		n.opt.alerts.Warn(`ignoring Options.Items; set Config.Signature.Source to "application" and call Node.PublishSummary`,
 			"source", cfg.Signature.Source)
 	}
 	if cfg.Monitor.Listen != "" && !linked.Monitor {
-		n.log.Warn("ignoring Config.Monitor.Listen; serve monitor.Handler from package node/monitor on that address",
+		n.opt.alerts.Warn("ignoring Config.Monitor.Listen; serve monitor.Handler from package node/monitor on that address",
 			"address", cfg.Monitor.Listen)
 	}
 }

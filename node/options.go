@@ -30,8 +30,10 @@ type Options struct {
 	// Found is the name of a network to create if the node does not yet belong to one.
 	Found string
 
-	// Log receives the node's log output. If it is nil, the output is discarded.
-	Log *slog.Logger
+	// Log receives the node's log output. If it is nil, the output is discarded, except that a node
+	// from [Start] warns through [slog.Default] if it cannot join, is evicted or ignores an option.
+	Log    *slog.Logger
+	alerts *slog.Logger // for those warnings
 
 	// Setup is called before the node starts serving. Use it to pass the node to your service
 	// implementations and to call [Node.HandleQuery] or [Node.SetTags]. Methods that need the

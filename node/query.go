@@ -9,8 +9,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// ErrIncomplete is returned by [Node.Query] if the query set RequireAll, and its result is not
-// complete or a handler failed.
+// ErrIncomplete is returned by [Node.Query] if the result does not meet the query's RequireAll or
+// RequireAnswers.
 var ErrIncomplete = fanout.ErrIncomplete
 
 // HandleQuery registers h as the handler for queries with the given name. Any member can send such
@@ -53,12 +53,12 @@ func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error
 // to three quarters of the budget to wait for a first peer.
 //
 // The result's Coverage says whether every member was reached, and Missed names the others. A
-// partial result is not an error unless q.RequireAll is set. Query returns these errors:
+// partial result is not an error by default. Query returns these errors:
 //
 //   - [ErrInvalid] if q is invalid;
 //   - [ErrRefused] if this node is no longer a member;
 //   - [ErrBusy], with the partial result, if overload kept the query from finishing in time;
-//   - [ErrIncomplete], with the result, if q.RequireAll is set and not met.
+//   - [ErrIncomplete], with the result, if q.RequireAll or q.RequireAnswers is set and not met.
 func (n *Node) Query(ctx context.Context, q fanout.Query) (r fanout.Result, err error) {
 	return n.queries.Query(ctx, q)
 }

@@ -89,7 +89,7 @@ func (n *Node) configureMachine(now time.Time, machine *gossip.Machine, cfg conf
 	if err := machine.Configure(now, s); err != nil {
 		return err
 	}
-	n.dialer.SetAdvertised(m, s.Addresses)
+	n.dialer.SetAdvertised(&cfg, m, s.Addresses)
 	return nil
 }
 

@@ -261,6 +261,9 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 			t.Errorf("after its end the pod is %v", states([]*actor{f, renewed}, forgotten))
 		}
 		forgotten.refusedBy("its membership ended at ", f, renewed)
+		if err := forgotten.Membership(); !errors.Is(err, ErrRefused) || renewed.Membership() != nil {
+			t.Errorf("Membership after its end: %v; after a renewal: %v", err, renewed.Membership())
+		}
 		if renewed.ID() != id || !listed(f, renewed) || !listed(renewed, f) {
 			t.Error("the pod with the newer token is lost")
 		}
@@ -272,6 +275,7 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 		if err := forgotten.begin(context.Background(), Options{Token: secret}); err != nil {
 			t.Fatal(err)
 		}
+		testutil.NoError(t, forgotten.Membership())
 		w.allAlive(20*time.Second, append(nodes, late), 3)
 		if forgotten.ID() != id {
 			t.Error("with the newer token it is another node")

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // Start opens the data directory dir and runs a node in the background. It returns once the node is
@@ -11,15 +14,19 @@ import (
 //
 //   - If dir already belongs to a network, the node resumes its membership.
 //   - Otherwise, if opt.Token is set, the node joins with that token. While no member is reachable,
-//     it retries until ctx is done.
+//     it warns and retries until ctx is done or the token has expired.
 //   - Otherwise, if opt.Found is set, the node creates a network with that name.
 //   - Otherwise, Start fails with [ErrNoNetwork], unless opt.Unjoined is set.
 //
+// Start does not apply g2g.toml (see [config.Load]), and succeeds on an evicted node (see [Node.Membership]).
 // The context applies only to startup. Call [Node.Close] to stop the node, and use [Node.Done] to
 // detect that it has stopped on its own.
 func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, error) {
 	if opt.Token != "" && opt.Found != "" {
 		return nil, fmt.Errorf("start node: %w: Options.Token and Options.Found are mutually exclusive", ErrInvalid)
+	}
+	if opt.Log == nil {
+		opt.alerts = slog.Default()
 	}
 	if opt.Found != "" {
 		if _, err := Found(dir, cfg, opt.Found); err != nil && !errors.Is(err, ErrHasNetwork) {
@@ -30,6 +37,7 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	if err != nil {
 		return nil, err
 	}
+	n.warnIgnoredFile(cfg)
 	if err := n.setUp(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start node: %w", err), n.Close())
 	}
@@ -41,6 +49,22 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 		return nil, fmt.Errorf("start node: %w", err)
 	}
 	return n, nil
+}
+
+// warnIgnoredFile names the settings in g2g.toml that the program has neither loaded nor overridden.
+// The name does not count, because its default changes with the host.
+func (n *Node) warnIgnoredFile(cfg Config) {
+	file, err := config.Load(n.dir.Path(), func(string) string { return "" }, nil)
+	used, defaults := config.Loaded{Config: cfg}.Entries(), config.Loaded{Config: config.Default()}.Entries()
+	var ignored []string
+	for i, e := range file.Entries() {
+		if err == nil && e.Key != "name" && e.Value != used[i].Value && used[i].Value == defaults[i].Value {
+			ignored = append(ignored, e.Key)
+		}
+	}
+	if len(ignored) > 0 && n.opt.Reloader == nil {
+		n.opt.alerts.Warn("ignoring settings in g2g.toml; read the file with config.Load, or remove them", "settings", ignored)
+	}
 }
 
 func (n *Node) setUp() (err error) {
@@ -60,11 +84,13 @@ func (n *Node) enter(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	switch {
+	switch m := n.self.Member(); {
 	case n.opt.Token != "":
 		return n.enroller.UseToken(ctx, n.opt.Token, n.opt.At)
-	case n.self.Member() == nil && !n.opt.Unjoined:
+	case m == nil && !n.opt.Unjoined:
 		return fmt.Errorf("%w; set Options.Token to join one or Options.Found to create one", ErrNoNetwork)
+	case m != nil && n.opt.Found != "" && n.opt.Found != m.Genesis.Name:
+		n.opt.alerts.Warn("ignoring Options.Found because the data directory belongs to another network", "network", m.Genesis.Name)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	})
 	n.dialer = dialer.New(dialer.Config{
 		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
-		Connect: opt.Dial, Resolve: opt.Resolve, Hosts: opt.hosts, Advertise: n.advertise,
+		Connect: opt.Dial, Resolve: opt.Resolve, Hosts: opt.hosts, Advertise: n.advertise, Alerts: opt.alerts,
 	})
 	n.heartbeat = heartbeat.New(heartbeat.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
@@ -76,7 +76,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	n.enroller = enroll.New(enroll.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
 		Random: opt.Random, Dialer: n.dialer, Renew: opt.Renew, Listen: n.ports.Bind, BecomeMember: n.becomeMember,
-		Rotate: n.certs.NextEpoch, TokenAddresses: func(ctx context.Context) []string {
+		Alerts: opt.alerts, Rotate: n.certs.NextEpoch, TokenAddresses: func(ctx context.Context) []string {
 			return n.relays.TokenAddresses(ctx, n.dialer.TokenAddresses())
 		},
 	})

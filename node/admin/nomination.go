@@ -3,6 +3,9 @@ package admin
 import (
 	"cmp"
 	"maps"
+	"net"
+	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -67,6 +70,35 @@ func nominationOf(n pki.Nomination, known names) *adminpb.Nomination {
 	out.For = textOf(n.For)
 	for _, u := range n.Users {
 		out.Users = append(out.Users, &adminpb.TokenUse{Id: u.Joiner.String(), Name: known[u.Joiner], Time: u.At})
+	}
+	return out
+}
+
+// RegisterAddresses returns the addresses for the tokens of a node whose ports are bound to gossip and
+// register: its advertised hosts with the registration port. A shared port is reached at the advertised
+// addresses themselves, whose ports differ behind port forwarding. A port that is bound to a host of its
+// own is reached there, and at the advertised hosts only if those are configured, as they are behind NAT.
+func RegisterAddresses(advertised []string, configured bool, gossip, register string) (out []string) {
+	if gossip == register {
+		return slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses)])
+	}
+	own, port, err := net.SplitHostPort(register)
+	if err != nil {
+		return nil
+	}
+	if host, _, _ := net.SplitHostPort(gossip); own != host && own != "" && !net.ParseIP(own).IsUnspecified() {
+		if !configured {
+			advertised = nil
+		}
+		advertised = append(slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses-1)]), register)
+	}
+	for _, a := range advertised {
+		host, _, err := net.SplitHostPort(a)
+		host, _, _ = strings.Cut(host, "%") // a zone means nothing on another machine
+		at := net.JoinHostPort(host, port)
+		if err == nil && !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
+			out = append(out, at)
+		}
 	}
 	return out
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"log/slog"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -35,6 +36,7 @@ func run(dir string) error {
 	n, err := node.Start(ctx, dir, cfg, node.Options{
 		Token: os.Getenv("TOKEN"), Found: os.Getenv("FOUND"), // used only on the first start
 		Services: func(r grpc.ServiceRegistrar) { pb.RegisterHealthServer(r, health.NewServer()) },
+		Log:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {
 		return err

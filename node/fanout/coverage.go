@@ -46,21 +46,24 @@ type Reason uint8
 // The values of [Reason]. If nodes report different reasons for one member, the last in this list
 // applies.
 const (
-	NotRelayed  Reason = iota + 1 // no node could forward the query to it within the time and hop limits
-	Lost                          // it received the query, but a relay did not return its answer
-	Late                          // its heartbeat is late, so it was not queried
-	Unreachable                   // the call to it failed
-	Timeout                       // it or its handler did not respond within the budget
-	TooLarge                      // the payload or its answer exceeded a size limit
-	Busy                          // it was processing too many other queries
+	NotRelayed    Reason = iota + 1 // no node could forward the query to it within the time and hop limits
+	Lost                            // it received the query, but a relay did not return its answer
+	Late                            // its heartbeat is late, so it was not queried
+	Unreachable                     // the call to it failed
+	Timeout                         // it or its handler did not respond within the budget
+	TooLarge                        // the payload or its answer exceeded a size limit
+	Busy                            // it was processing too many other queries
+	NoHandler                       // it has no handler for the query; only in Result.Unanswered
+	HandlerFailed                   // its answer is an error; only in Result.Unanswered
+	Dead                            // it is dead, so it was not queried; only in Result.Unanswered
 )
 
 // String returns a lowercase word or two, such as "timeout" or "too large".
 func (r Reason) String() string {
-	if r > Busy {
+	if r > Dead {
 		return fmt.Sprintf("reason %d", uint8(r))
 	}
-	return [...]string{"", "not relayed", "lost", "late", "unreachable", "timeout", "too large", "busy"}[r]
+	return [...]string{"", "not relayed", "lost", "late", "unreachable", "timeout", "too large", "busy", "no handler", "handler failed", "dead"}[r]
 }
 
 // MarshalText returns the same text as String.

@@ -119,8 +119,7 @@ var (
 	// ErrBusy means that this node or a member had too many other queries in progress.
 	ErrBusy = errors.New("too many queries are under way")
 
-	// ErrIncomplete means that Query.RequireAll was set, and that the result is not complete or a
-	// handler failed.
+	// ErrIncomplete means that the result does not meet Query.RequireAll or Query.RequireAnswers.
 	ErrIncomplete = errors.New("the result is incomplete")
 )
 
@@ -140,6 +139,10 @@ type Query struct {
 	// handler failed. It cannot be combined with Fanout.
 	RequireAll bool
 
+	// RequireAnswers makes Node.Query fail with ErrIncomplete if nobody answers, or if a server-mode
+	// member that matches Tags is missed, is dead, has no handler or fails. It cannot be combined with Fanout.
+	RequireAnswers bool
+
 	// Signed keeps the sender's signature when older nodes relay the query. Those nodes then do not
 	// answer it. Every query is signed, but by default older nodes receive it without the signature.
 	Signed bool
@@ -150,6 +153,8 @@ func (q Query) normalize() (Query, error) {
 	switch {
 	case q.RequireAll && q.Fanout != 0:
 		return q, fmt.Errorf("%w: a query with a fan-out samples the network, so it cannot require all answers", ErrQuery)
+	case q.RequireAnswers: // Node.Query clears it
+		return q, fmt.Errorf("%w: RequireAnswers needs Node.Query, and no fan-out", ErrQuery)
 	case isLookup(q.Name) || q.Name == signed:
 		return q, fmt.Errorf("%w: the name %q is reserved", ErrQuery, q.Name)
 	}

@@ -21,6 +21,9 @@ type Result struct {
 	Coverage Coverage // Complete, Partial or Unknown
 	Reached  []Member // members that processed the query, with or without a handler; sorted by name
 	Missed   []Member // members that did not, each with the reason; sorted by name
+
+	// Unanswered lists the matching members without a successful answer if Query.RequireAnswers is set; sorted by name.
+	Unanswered []Member
 }
 
 // err returns the error for a result that is incomplete because of overload, or that does not meet

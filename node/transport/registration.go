@@ -29,6 +29,8 @@ var (
 	// ErrOtherNetwork means that the remote node is not in the token's network. Nothing was
 	// changed.
 	ErrOtherNetwork = errors.New("is a member of another network")
+	// ErrGossipPort is the ErrUnreachable of an address that takes no registrations.
+	ErrGossipPort = fmt.Errorf("%w: this is a gossip port; use the registration port (default 7402)", ErrUnreachable)
 
 	errOnce = errors.New("the registration connection is closed")
 )
@@ -57,7 +59,7 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 		_ = raw.Close()
 		// A shared port asks for a certificate too, but does not insist. Read repeats the alert.
 		if _, alert := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(alert), "certificate required") {
-			err = fmt.Errorf("%w: this is a gossip port; use the registration port (default 7402)", ErrUnreachable)
+			err = ErrGossipPort
 		}
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)
 	}

@@ -4,6 +4,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -29,7 +30,7 @@ func StartForJoin(ctx context.Context, dir string, c config.Config) (*Running, e
 // StartWith opens the data directory and runs its node until Stop is called or the node fails. It
 // returns once the ports are open; ctx limits only that wait.
 func StartWith(ctx context.Context, dir string, c config.Config, o node.Options) (*Running, error) {
-	o.Unjoined = true
+	o.Unjoined, o.Log = true, cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	n, err := node.Start(ctx, dir, c, o)
 	if err != nil {
 		return nil, PortHint(BusyHint(err), dir, c)

@@ -6,12 +6,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -62,7 +62,11 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 		return fail(err)
 	}
 	if len(n.At) == 0 {
-		n.At = registerAddresses(p.Self.Status)
+		running, err := c.Config(ctx)
+		if err != nil {
+			return fail(err)
+		}
+		n.At = registerAddresses(p.Self.Status, running.Settings)
 	}
 	if len(n.At) == 0 {
 		return fail(cli.WrongUsage("this node has no registration address to include in the token",
@@ -123,17 +127,9 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 
 // registerAddresses returns the addresses for a token, in the order that the node uses for its own
 // tokens: its first advertised host with its registration port, its relays, then its other hosts.
-func registerAddresses(s api.StatusView) (out []string) {
-	var own []string
-	if s.RegisterAddress == s.GossipAddress {
-		own = slices.Clone(s.Advertised)
-	} else if _, port, err := net.SplitHostPort(s.RegisterAddress); err == nil {
-		for _, a := range s.Advertised {
-			if host, _, err := net.SplitHostPort(a); err == nil {
-				own = append(own, net.JoinHostPort(host, port))
-			}
-		}
-	}
+func registerAddresses(s api.StatusView, settings []api.SettingView) (out []string) {
+	configured := slices.ContainsFunc(settings, func(s api.SettingView) bool { return s.Key == "gossip.advertise" && s.Value != "" })
+	own := admin.RegisterAddresses(s.Advertised, configured, s.GossipAddress, s.RegisterAddress)
 	for _, at := range slices.Insert(own, min(1, len(own)), s.Relay.RegisterAddresses()...) {
 		if !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
 			out = append(out, at)

@@ -12,14 +12,41 @@ import (
 func TestRegisterAddressesIncludeRelays(t *testing.T) {
 	s := api.StatusView{RegisterAddress: "[::]:7402"}
 	s.Relay.Relays = []api.RelayView{{RegisterAddress: "a:1"}, {RegisterAddress: "b:1"}}
-	if got := registerAddresses(s); !slices.Equal(got, []string{"a:1", "b:1"}) {
+	if got := registerAddresses(s, nil); !slices.Equal(got, []string{"a:1", "b:1"}) {
 		t.Errorf("without own addresses: %v", got)
 	}
 	for i := range pki.MaxTokenAddresses {
 		s.Advertised = append(s.Advertised, fmt.Sprintf("10.0.0.%d:7401", i+1))
 	}
-	got := registerAddresses(s)
+	got := registerAddresses(s, nil)
 	if len(got) != pki.MaxTokenAddresses || !slices.Equal(got[:4], []string{"10.0.0.1:7402", "a:1", "b:1", "10.0.0.2:7402"}) {
 		t.Errorf("got %v", got)
+	}
+}
+
+func TestRegisterAddressesNameTheBoundHost(t *testing.T) {
+	for _, c := range []struct {
+		gossip, register, advertised string
+		configured                   bool
+		want                         string
+	}{
+		{"10.0.0.1:1", "10.0.0.2:2", "10.0.0.1:1", false, "[10.0.0.2:2]"},
+		{"[::]:1", "[fd00::2]:2", "10.0.0.1:1", false, "[[fd00::2]:2]"},
+		{"[::]:1", "[fe80::2%eth0]:2", "10.0.0.1:1", false, "[[fe80::2]:2]"},
+		{"10.0.0.1:1", "[::]:2", "10.0.0.1:1", false, "[10.0.0.1:2]"},
+		{"10.0.0.1:1", ":2", "10.0.0.1:1", false, "[10.0.0.1:2]"},
+		{"10.0.0.1:1", "10.0.0.1:2", "nat.example:9", true, "[nat.example:2]"},
+		{"[::]:1", "10.0.0.2:2", "nat.example:9", true, "[nat.example:2 10.0.0.2:2]"},
+		{"[::]:1", "10.0.0.2:2", "10.0.0.2:1", true, "[10.0.0.2:2]"},
+		{"10.0.0.1:1", "10.0.0.1:1", "nat.example:9", true, "[nat.example:9]"},
+	} {
+		s := api.StatusView{GossipAddress: c.gossip, RegisterAddress: c.register, Advertised: []string{c.advertised}}
+		advertise := api.SettingView{Key: "gossip.advertise"}
+		if c.configured {
+			advertise.Value = c.advertised
+		}
+		if got := fmt.Sprint(registerAddresses(s, []api.SettingView{advertise})); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
 	}
 }

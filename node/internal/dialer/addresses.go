@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/membership"
-	"github.com/g2g-net/g2g/pki"
 )
 
 // Intervals at which this host's addresses are listed. Losing an address makes calls fail, so only
@@ -56,15 +56,15 @@ func (d *Dialer) RecordAddresses(cfg *config.Config, m *membership.Member) []str
 // RegisterAddresses returns the addresses that a token should carry for listeners that are not
 // advertised yet.
 func (d *Dialer) RegisterAddresses(p membership.Listeners) []string {
-	bound := p.Gossip.Addr().String()
-	return registerAddresses(d.GossipAddresses(d.Settings(), bound), bound, p.Register.Addr().String())
+	cfg, bound := d.Settings(), p.Gossip.Addr().String()
+	return admin.RegisterAddresses(d.GossipAddresses(cfg, bound), len(cfg.Gossip.Advertise) > 0, bound, p.Register.Addr().String())
 }
 
 // SetAdvertised records the gossip addresses in the member record. It runs in the event loop.
-func (d *Dialer) SetAdvertised(m *membership.Member, addresses []string) {
+func (d *Dialer) SetAdvertised(cfg *config.Config, m *membership.Member, addresses []string) {
 	d.addresses.advertised = addresses
 	if m.Listening() {
-		registration := registerAddresses(addresses, m.GossipAddress, m.RegisterAddress)
+		registration := admin.RegisterAddresses(addresses, len(cfg.Gossip.Advertise) > 0, m.GossipAddress, m.RegisterAddress)
 		d.registration.Store(&registration)
 	}
 }
@@ -77,9 +77,13 @@ func (d *Dialer) TokenAddresses() []string {
 	return nil
 }
 
-// TokenPort returns the port in the first of the [Dialer.TokenAddresses], or 0 if there is none.
+// TokenPort returns the port in the first of the [Dialer.TokenAddresses], or 0 if its host is not
+// advertised: relayed members combine the port with an advertised host. It runs in the event loop.
 func (d *Dialer) TokenPort() uint16 {
-	_, digits, _ := net.SplitHostPort(cmp.Or(d.TokenAddresses()...))
+	host, digits, _ := net.SplitHostPort(cmp.Or(d.TokenAddresses()...))
+	if !slices.ContainsFunc(d.addresses.advertised, func(a string) bool { return strings.HasPrefix(a, net.JoinHostPort(host, "")) }) {
+		return 0
+	}
 	port, _ := strconv.ParseUint(digits, 10, 16)
 	return uint16(port)
 }
@@ -150,7 +154,8 @@ func PlannedAddresses(cfg config.Config) []string {
 	if bound[0] == ':' {
 		bound = "0.0.0.0" + bound
 	}
-	return registerAddresses(advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts()), cfg.Gossip.Listen, cfg.Register.Listen)
+	advertised := advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts())
+	return admin.RegisterAddresses(advertised, len(cfg.Gossip.Advertise) > 0, cfg.Gossip.Listen, cfg.Register.Listen)
 }
 
 // PlannedGossipAddresses returns the gossip addresses of a node that is not running. What is known
@@ -189,26 +194,6 @@ func advertisedAddresses(configured []string, bound string, hosts func() []netip
 func withPort(hosts []netip.Addr, port uint16) (out []string) {
 	for _, h := range hosts {
 		out = append(out, netip.AddrPortFrom(h, port).String())
-	}
-	return out
-}
-
-// registerAddresses returns the advertised hosts with the port of the registration listener. A shared
-// port is reached at the advertised addresses themselves, whose ports differ behind port forwarding.
-func registerAddresses(advertised []string, gossip, register string) (out []string) {
-	if gossip == register {
-		return slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses)])
-	}
-	_, port, err := net.SplitHostPort(register)
-	if err != nil {
-		return nil
-	}
-	for _, a := range advertised {
-		host, _, err := net.SplitHostPort(a)
-		at := net.JoinHostPort(host, port)
-		if err == nil && !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
-			out = append(out, at)
-		}
 	}
 	return out
 }

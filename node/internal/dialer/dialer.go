@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/config"
@@ -43,6 +44,7 @@ type Config struct {
 	Self     *membership.Self
 	Events   *eventlog.Log
 	Log      *slog.Logger
+	Alerts   *slog.Logger // Log, or the default logger if the program has set none
 	Settings func() *config.Config
 
 	// Connect opens a connection. If Resolve is nil, it receives host names unresolved.
@@ -63,6 +65,7 @@ type Dialer struct {
 	untrustedNames *dnsCache     // names from joining nodes, so that they cannot displace the others
 	reachTests     chan struct{} // one value per test in flight
 	registration   atomic.Pointer[[]string]
+	foreignSeed    rate.Sometimes // limits the warnings about seed addresses
 
 	// Owned by the event loop.
 	addresses ownAddresses
@@ -73,7 +76,7 @@ type Dialer struct {
 func New(cfg Config) *Dialer {
 	return &Dialer{
 		Config: cfg, names: newDNSCache(cfg.Resolve), untrustedNames: newDNSCache(cfg.Resolve),
-		reachTests: make(chan struct{}, maxReachTests),
+		reachTests: make(chan struct{}, maxReachTests), foreignSeed: rate.Sometimes{Interval: 10 * time.Minute},
 	}
 }
 

@@ -147,6 +147,9 @@ func (d *Dialer) firstPeer(ctx context.Context, m *membership.Member, addresses 
 	pool := transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: connect}
 	found, err := transport.First(ctx, addresses, func(ctx context.Context, address string) (host, error) {
 		conn, who, err := transport.Visit(ctx, pool, address)
+		if errors.Is(err, pki.ErrStranger) {
+			d.foreignSeed.Do(func() { d.Alerts.Warn("a seed address leads to a node outside this network", "error", err) })
+		}
 		if err == nil && who == d.Self.ID() {
 			_ = conn.Close()
 			err = errSelf

@@ -46,7 +46,7 @@ func (e *Enroller) Accept(ctx context.Context, reg wire.Registration, observed s
 		err = transport.Proven(ctx) // asking may outlast the limit for unauthenticated clients
 	}
 	if err == nil {
-		chain, err = e.askNominator(ctx, reg, nominator)
+		chain, err = e.askNominator(ctx, reg, nominator, proven)
 	}
 	if err != nil {
 		e.refused(reg, proven, err)
@@ -145,7 +145,7 @@ func (e *Enroller) peekAt(ctx context.Context, address, observed string, network
 	return welcome.Contact, nil
 }
 
-func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nominator *view.Contact) (pki.Chain, error) {
+func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nominator *view.Contact, proven bool) (pki.Chain, error) {
 	ctx, cancel := context.WithTimeout(ctx, nominatorTimeout)
 	defer cancel()
 	m := e.Self.Member()
@@ -156,6 +156,9 @@ func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nomi
 	chain, err := transport.AskClaim(ctx, conn, m.Gate, nominator.ID, reg)
 	if refusal, ok := errors.AsType[*pki.Refusal](err); ok {
 		return pki.Chain{}, refusal
+	}
+	if _, evicted := e.Self.Trust().Rulings.Judge(nominator.Chain); err != nil && evicted != nil {
+		return pki.Chain{}, &pki.Refusal{Reason: "the token's issuer is no longer a member: " + evicted.Error(), Proven: proven}
 	}
 	if err != nil {
 		return pki.Chain{}, fmt.Errorf("its nominator %s (%s) cannot be reached: %w", nominator.Name, nominator.ID.Short(), err)

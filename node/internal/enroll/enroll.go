@@ -53,6 +53,7 @@ type Config struct {
 	Self     *membership.Self
 	Events   *eventlog.Log
 	Log      *slog.Logger
+	Alerts   *slog.Logger // Log, or the default logger if the program has set none
 	Settings func() *config.Config
 	Random   io.Reader
 	Dialer   Dialer
@@ -86,8 +87,19 @@ type Enroller struct {
 // New returns an Enroller. It starts no goroutines.
 func New(cfg Config) *Enroller { return &Enroller{Config: cfg, joining: make(chan struct{}, 1)} }
 
-// Hooks watches for a newer standing token.
-func (e *Enroller) Hooks() driver.Hooks { return driver.Hooks{Periodic: e.watchMembership} }
+// Hooks watches for a newer standing token, and for the loss of the membership.
+func (e *Enroller) Hooks() driver.Hooks {
+	return driver.Hooks{Periodic: e.watchMembership, Observe: e.alertEvicted}
+}
+
+// alertEvicted reports this node's own eviction to a program that discards the log of events.
+func (e *Enroller) alertEvicted(effects gossip.Effects) {
+	for _, event := range effects.Notices {
+		if event.Kind == gossip.KindEvicted && event.Severity == gossip.Error && e.Alerts != e.Log {
+			e.Alerts.Error(string(event.Kind), "detail", event.Detail)
+		}
+	}
+}
 
 // Nominate issues a token, and returns it together with its public record.
 func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,29 +81,37 @@ func (e *Enroller) Join(ctx context.Context, token pki.Token, at string) (admin.
 	return joined, err
 }
 
-// JoinUntil is like Join, but retries while no member is reachable, until ctx is done.
+// JoinUntil is like Join, but retries while no member is reachable, until ctx or the token expires.
 func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) error {
+	var last error // says more than an attempt that ctx has cut short
 	for pause := joinAgain; ; pause = min(2*pause, joinAgainMax) {
 		joined, err := e.Join(ctx, token, at)
 		if err != nil && e.Life.StopRequested.Reached() {
 			return nodeerr.ErrStopped
 		}
 		if joined.Advice != "" {
-			e.Log.Warn("joined, but the network may be unreachable", "detail", joined.Advice)
+			e.Alerts.Warn("joined, but the network may be unreachable", "detail", joined.Advice)
 		}
 		switch {
 		case err == nil && joined.Warning != "":
-			e.Log.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",
+			e.Alerts.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",
 				"error", joined.Warning)
 			return nil
 		case errors.Is(err, admin.ErrHasNetwork) || err == nil: // by g2g join, while this was waiting
 			return nil
 		case errors.Is(err, transport.ErrUndecided):
-		case !errors.Is(err, admin.ErrUnreachable) || errors.Is(err, admin.ErrRefused):
+		case !errors.Is(err, admin.ErrUnreachable) || errors.Is(err, admin.ErrRefused),
+			errors.Is(err, transport.ErrGossipPort) && (at != "" || len(token.Addresses) == 1):
 			return err
 		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: %w", context.Cause(ctx), cmp.Or(last, err))
+		}
+		if last = err; time.Since(time.Unix(token.NotAfter, 0)) > pki.Tolerance {
+			return nodeerr.Also(fmt.Errorf("%w; the token expired by this machine's clock, so issue a new one", err), admin.ErrRefused)
+		}
 		wait := (pause/2 + rand.N(pause/2)).Round(time.Millisecond) // so that a fleet does not retry in step
-		e.Log.Warn("cannot reach any member to join, retrying", "error", err, "after", wait.String())
+		e.Alerts.Warn("cannot reach any member to join, retrying", "error", err, "after", wait.String())
 		select {
 		case <-time.After(wait):
 		case <-e.Life.StopRequested:
@@ -150,6 +159,9 @@ func (e *Enroller) joinAt(ctx context.Context, token pki.Token, addresses []stri
 		if timeout, ok := errors.AsType[net.Error](err); first && ok && timeout.Timeout() && ctx.Err() == nil && !errors.Is(err, admin.ErrRefused) {
 			continue // each address had only a second, so that the next was tried soon
 		}
+		if ctx.Err() != nil && errors.Is(err, admin.ErrUnreachable) {
+			return joined, cmp.Or(e.JoinRetry(), err)
+		}
 		if !errors.Is(err, transport.ErrCrowded) || errors.Is(err, admin.ErrRefused) {
 			return joined, err
 		}
@@ -165,7 +177,7 @@ func (e *Enroller) joinAt(ctx context.Context, token pki.Token, addresses []stri
 // noteJoinRetry records why a join is being retried, and logs the reason when it changes.
 func (e *Enroller) noteJoinRetry(err error) {
 	if last := e.joinRetry.Swap(&err); last == nil || (*last).Error() != err.Error() {
-		e.Log.Warn("registration failed, retrying", "error", err)
+		e.Alerts.Warn("registration failed, retrying", "error", err)
 	}
 }
 
@@ -200,7 +212,7 @@ func (e *Enroller) joinOnce(ctx context.Context, token pki.Token, addresses []st
 	if errors.Is(err, transport.ErrOtherNetwork) {
 		return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)
 	}
-	if errors.Is(err, transport.ErrUnreachable) {
+	if errors.Is(err, transport.ErrUnreachable) || ctx.Err() != nil {
 		if e.Settings().Outbound.Proxy == "" && outbound.Variable() != "" {
 			err = fmt.Errorf("%w (the proxy in the environment applies only if %s is env)", err, outbound.Setting)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -114,10 +113,10 @@ func (e *Enroller) UseToken(ctx context.Context, text, at string) error {
 	case err == nil && token.Network != m.Genesis.Network().Pin():
 		return fmt.Errorf("%w, and the token is for a different network", admin.ErrHasNetwork)
 	case err != nil:
-		e.logUnusedToken(err)
+		e.logUnusedToken(token, err)
 		return nil
 	}
-	e.logUnusedToken(e.renewBy(ctx, token))
+	e.logUnusedToken(token, e.renewBy(ctx, token))
 	return e.remember(ctx, token.Addresses)
 }
 
@@ -180,16 +179,16 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 }
 
 // logUnusedToken logs why the node did not switch to a token, unless it logged the same last time.
-func (e *Enroller) logUnusedToken(err error) {
+func (e *Enroller) logUnusedToken(token pki.Token, err error) {
 	why := fmt.Sprint(err)
 	if last := e.standing.logged.Swap(&why); err == nil || e.Life.Stopped.Reached() || last != nil && *last == why {
 		return
 	}
-	level := slog.LevelWarn
-	if _, standing := e.Self.Member().Chain().StandingToken(); !standing {
-		level = slog.LevelInfo // it has no membership to renew
+	log := e.Alerts.Warn
+	if _, standing := e.Self.Member().Chain().StandingToken(); !standing && token.Standing() {
+		log = e.Log.Info // a fleet shares the token, and this node has no membership to renew
 	}
-	e.Log.Log(context.Background(), level, "keeping the current membership instead of using the token", "reason", why)
+	log("keeping the current membership instead of using the token", "reason", why)
 }
 
 // watchMembership reads the token of a node that joined with a standing token. In the last third of
@@ -229,7 +228,7 @@ func (e *Enroller) renewNow() (remedy string) {
 		defer cancel()
 		err = e.renewBy(ctx, token)
 	}
-	if e.logUnusedToken(err); err != nil {
+	if e.logUnusedToken(token, err); err != nil {
 		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
 	}
 	return "replace the standing token with a newer one, which this node will load automatically"

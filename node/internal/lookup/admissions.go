@@ -116,8 +116,11 @@ func gap(s *overlay.Snapshot, result fanout.Result) string {
 	default:
 		return "some members run an older version of g2g"
 	}
-	names := lists.Map(result.Missed, func(m fanout.Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
-	return nameSome(names) + " did not answer"
+	return nameMissed(result.Missed) + " did not answer"
+}
+
+func nameMissed(missed []fanout.Member) string {
+	return nameSome(lists.Map(missed, func(m fanout.Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) }))
 }
 
 // listAdmissions returns this node's part of a list of admissions: its own record, and those of the

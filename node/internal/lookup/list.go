@@ -3,6 +3,7 @@ package lookup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -99,4 +101,65 @@ func exhaustive(s *overlay.Snapshot, result fanout.Result) bool {
 		}
 	}
 	return s.Whole && !s.Isolated && result.LeftOut == 0 && silent < gossip.ClientServers
+}
+
+// Query runs a query, and implements its RequireAnswers. A query's result does not say which members
+// match or are dead, so Query lists the matching members at the same time.
+func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
+	if !q.RequireAnswers || q.Fanout != 0 {
+		return f.engine.Query(ctx, q)
+	}
+	s, err := f.directory.peers.Get(ctx)
+	if err != nil {
+		return fanout.Result{}, err
+	}
+	listCtx, cancel := context.WithTimeout(ctx, cmp.Or(q.Budget, fanout.DefaultBudget))
+	defer cancel()
+	l, listed, listing := wire.Lookup{Tags: pki.TagList(q.Tags)}, make(chan error, 1), Listing{}
+	list := func() (err error) { listing, err = f.List(listCtx, l); return err }
+	go func() { listed <- list() }()
+	q.RequireAnswers = false
+	r, err := f.engine.Query(ctx, q)
+	if errors.Is(err, fanout.ErrQuery) {
+		return r, err
+	}
+	why := <-listed
+	switch r.Unanswered = unanswered(s, l, listing, r); {
+	case len(r.Unanswered) > 0:
+		why = errors.New("no answer from " + nameMissed(r.Unanswered))
+	case why != nil:
+	case !listing.Exhaustive || listing.Coverage == fanout.Unknown:
+		why = errors.New("cannot tell which members match: " + gap(s, fanout.Result{Coverage: listing.Coverage, Missed: listing.Missed}))
+	case !slices.ContainsFunc(r.Answers, func(a fanout.Answer) bool { return !a.Unknown }):
+		why = errors.New("no member matches")
+	default:
+		return r, err
+	}
+	return r, errors.Join(fmt.Errorf("%w: %w", fanout.ErrIncomplete, why), err)
+}
+
+// unanswered returns the members that match l and have no successful answer in r, sorted by name.
+func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
+	due := map[pki.ID]fanout.Member{}
+	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead}
+	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
+		if m.Mode == pki.Server && m.State != view.Left && m.State != view.Evicted && matches(l, m.Contact) {
+			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
+		}
+	}
+	for _, m := range slices.Concat(r.Reached, r.Missed) {
+		e, known := s.Get(m.ID)
+		if _, listed := due[m.ID]; listed || m.Reason != 0 && (len(l.Tags) == 0 || known && matches(l, e.Contact)) {
+			m.Reason = cmp.Or(m.Reason, fanout.NoHandler)
+			due[m.ID] = m
+		}
+	}
+	for _, a := range r.Answers {
+		if a.Error != "" {
+			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.HandlerFailed}
+		} else if !a.Unknown {
+			delete(due, a.ID)
+		}
+	}
+	return slices.SortedFunc(maps.Values(due), func(a, b fanout.Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
 }

@@ -118,13 +118,18 @@ func (q *Queries) Query(ctx context.Context, query fanout.Query) (r fanout.Resul
 		if waited := time.Since(began); waited >= membership.PeerPoll && budget > 0 {
 			query.Budget = max(budget-waited, budget/4)
 		}
-		r, err = q.Engine.Query(ctx, query)
+		r, err = q.finder.Query(ctx, query)
 		return len(r.Reached), r.Missed, err
 	})
 	if err != nil {
 		return r, fmt.Errorf("query: %w", err)
 	}
 	return r, nil
+}
+
+// Membership returns the error with which a query would fail because the node is not a member.
+func (q *Queries) Membership() error {
+	return q.asMember(context.Background(), lookupPatience, func(context.Context) (int, []fanout.Member, error) { return 0, nil, nil })
 }
 
 // A queryFunc sends a query, and returns how many members it reached and which it missed.

@@ -1,0 +1,180 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport/memnet"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A defaultLog collects what the default logger prints.
+type defaultLog struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *defaultLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+// expect checks that the lines since the last call contain the given texts, one each.
+func (l *defaultLog) expect(t *testing.T, texts ...string) {
+	t.Helper()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	got := l.text.String()
+	l.text.Reset()
+	if strings.Count(got, "\n") != len(texts) {
+		t.Errorf("want %d warnings, got %q", len(texts), got)
+	}
+	for _, text := range texts {
+		if !strings.Contains(got, text) {
+			t.Errorf("no warning with %q in %q", text, got)
+		}
+	}
+}
+
+// A program without a logger learns of what Start ignores. The test replaces the default logger's
+// output, so it does not run in parallel.
+func TestStartWarnsWithoutALogger(t *testing.T) {
+	var logged defaultLog
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t, net: memnet.New(func(netip.Addr, netip.Addr) time.Duration { return 40 * time.Millisecond })}
+		ctx, a, b, c := context.Background(), w.actor(0), w.actor(1), w.actor(2)
+		restart := func(a *actor, opt Options) {
+			t.Helper()
+			testutil.NoError(t, a.Close())
+			testutil.NoError(t, a.begin(ctx, opt))
+		}
+		testutil.NoError(t, a.begin(ctx, Options{Found: "forest"}))
+		token := a.token(NominateRequest{}).Reveal()
+		testutil.NoError(t, b.begin(ctx, Options{Token: token}))
+		restart(b, Options{Token: token})
+		restart(b, Options{Found: "forest"})
+		testutil.NoError(t, b.Membership())
+		logged.expect(t)
+		restart(b, Options{Found: "meadow"})
+		logged.expect(t, "ignoring Options.Found")
+
+		w.allAlive(10*time.Second, []*actor{a, b}, 1)
+		testutil.NoError(t, a.Evict(ctx, b.ID(), "stolen"))
+		w.until(10*time.Second, "the node knows of its eviction", func() bool { return errors.Is(b.Membership(), ErrRefused) })
+		logged.expect(t, "stolen")
+		restart(b, Options{Token: a.token(NominateRequest{}).Reveal()})
+		if err := b.Membership(); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "stolen") {
+			t.Errorf("right after the start of an evicted node: %v", err)
+		}
+		logged.expect(t, "instead of using the token", "stolen")
+		testutil.NoError(t, b.Close())
+		if err := b.Membership(); !errors.Is(err, ErrStopped) {
+			t.Errorf("after Close: %v", err)
+		}
+
+		testutil.NoError(t, c.begin(ctx, Options{Unjoined: true}))
+		if err := c.Membership(); !errors.Is(err, ErrNoNetwork) {
+			t.Errorf("before a join: %v", err)
+		}
+		c.cfg.Services = []string{a.Info().Gossip}
+		restart(c, Options{Found: "forest"})
+		w.pass(time.Minute)
+		logged.expect(t, "a seed address leads to a node outside this network")
+
+		testutil.NoError(t, os.WriteFile(filepath.Join(a.dir, store.ConfigFile), []byte("name = 'old'\ntags = ['a=b']\n"), 0o600))
+		restart(a, Options{})
+		logged.expect(t, "settings=[tags]")
+		loaded, err := config.Load(a.dir, func(string) string { return "" }, nil)
+		testutil.NoError(t, err)
+		a.cfg.Tags = loaded.Config.Tags
+		restart(a, Options{})
+		logged.expect(t)
+
+		token = a.token(NominateRequest{}).Reveal()
+		testutil.NoError(t, errors.Join(a.Close(), c.Close()))
+		short, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
+		defer cancel()
+		if err := w.actor(3).begin(short, Options{Token: token}); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("with no member up: %v", err)
+		}
+		logged.expect(t, "cannot reach any member to join")
+	})
+}
+
+// Start gives up on a join that cannot succeed, and otherwise ends with the last real cause.
+func TestStartExplainsAFailedJoin(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes, joiner := w.network(2), w.actor(2)
+		fails := func(limit time.Duration, token pki.Token, at string, kind error, text string) error {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(context.Background(), limit)
+			defer cancel()
+			err := joiner.begin(ctx, Options{Token: token.Reveal(), At: at, Log: slog.New(slog.DiscardHandler)})
+			if !errors.Is(err, kind) || !strings.Contains(err.Error(), text) || errors.Is(err, context.DeadlineExceeded) != (limit < time.Hour) {
+				t.Errorf("got %v, want %v with %q", err, kind, text)
+			}
+			return err
+		}
+		token, orphan := nodes[0].token(NominateRequest{Life: time.Minute}), nodes[1].token(NominateRequest{})
+		fails(time.Hour, token, nodes[0].Info().Gossip, ErrUnreachable, "this is a gossip port")
+		w.pass(5 * time.Second)
+		testutil.NoError(t, nodes[0].Evict(context.Background(), nodes[1].ID(), "stolen"))
+		fails(time.Hour, orphan, nodes[0].Info().Register, ErrRefused, "issuer is no longer a member")
+		haltAll(nodes)
+
+		dial, hangAt := joiner.dial, time.Now().Add(100*time.Millisecond)
+		joiner.dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if time.Now().Before(hangAt) {
+				return nil, errors.New("the cable is unplugged")
+			}
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		fails(1200*time.Millisecond, token, "", ErrUnreachable, "the cable is unplugged")
+		if err := fails(500*time.Millisecond, token, "", ErrUnreachable, token.Addresses[0]); errors.Is(err, ErrRefused) {
+			t.Errorf("an address that does not respond: %v", err)
+		}
+		joiner.dial = dial
+		fails(time.Hour, token, "", ErrRefused, "the token expired")
+	})
+}
+
+// A token names the host that registration is bound to, if that is not the gossip port's.
+func TestJoinWithPortsOnDifferentHosts(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		founder := w.founder(func(a *actor) {
+			second := w.net.Host("10.9.9.9")
+			a.cfg.Register.Listen = "10.9.9.9:0"
+			a.bind = func(address string) (net.Listener, error) {
+				if address == a.cfg.Register.Listen {
+					return second.Listen(address)
+				}
+				return a.host.Listen(address)
+			}
+		})
+		nodes := []*actor{founder, w.joiner(1, founder)}
+		w.allAlive(10*time.Second, nodes, 1)
+		if port := founder.Node.relays.RegisterPort; port != 0 {
+			t.Errorf("relayed members would name port %d at the gossip host", port)
+		}
+		haltAll(nodes)
+	})
+}

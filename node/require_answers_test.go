@@ -1,0 +1,70 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+// wantUnanswered checks the members that a query with RequireAnswers names, and the text of its error.
+func (a *actor) wantUnanswered(q Query, members, text string) {
+	a.w.t.Helper()
+	q.RequireAnswers = true
+	r, err := a.Query(context.Background(), q)
+	var got []string
+	for _, m := range r.Unanswered {
+		got = append(got, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
+	}
+	text = cmp.Or(text, members)
+	if strings.Join(got, ", ") != members || text == "" && err != nil ||
+		text != "" && (!errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), text)) {
+		a.w.t.Errorf("query %q for %v: unanswered %q, want %q: %v", q.Name, q.Tags, got, members, err)
+	}
+}
+
+func emptyAnswer(context.Context, []byte) ([]byte, error) { return nil, nil }
+
+func TestRequireAnswers(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		ctx, nodes, web := context.Background(), w.network(5), map[string]string{"role": "web"}
+		a, disk := nodes[0], Query{Name: "disk", Tags: web}
+		a.wantUnanswered(Query{}, "", "")
+		a.wantUnanswered(disk, "", "no member matches")
+		if _, err := a.Query(ctx, Query{RequireAnswers: true, Fanout: 2}); !errors.Is(err, ErrInvalid) {
+			t.Errorf("with a fan-out: %v", err)
+		}
+		testutil.NoError(t, errors.Join(nodes[1].SetTags(ctx, web), nodes[2].SetTags(ctx, web), nodes[1].HandleQuery("disk", emptyAnswer)))
+		a.wantUnanswered(disk, "n2 (no handler)", "") // before gossip has spread the tags
+		a.wantUnanswered(Query{Name: "disk", Tags: web, Links: true}, "n2 (no handler)", "")
+		nodes[2].wantUnanswered(disk, "n2 (no handler)", "")
+		a.wantUnanswered(Query{Name: "disk"}, "n0 (no handler), n2 (no handler), n3 (no handler), n4 (no handler)", "")
+		testutil.NoError(t, errors.Join(
+			nodes[2].HandleQuery("disk", emptyAnswer),
+			nodes[1].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("full") }),
+			nodes[2].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { w.pass(3 * time.Second); return nil, nil }),
+		))
+		a.wantUnanswered(Query{Name: "bad", Tags: web}, "n1 (handler failed), n2 (timeout)", "")
+		w.pass(5 * time.Second)
+		nodes[4].kill()
+		a.wantUnanswered(disk, "", "") // it does not match
+		nodes[2].kill()
+		a.wantUnanswered(disk, "n2 (unreachable)", "")
+		w.pass(time.Minute)
+		a.wantUnanswered(disk, "n2 (dead)", "")
+		nodes[2].start()
+		w.allAlive(30*time.Second, nodes[:4], 3)
+		nodes[2].halt()
+		w.pass(5 * time.Second)
+		a.wantUnanswered(disk, "", "") // it has left
+		haltAll([]*actor{a, nodes[1], nodes[3]})
+		a.start()
+		a.wantUnanswered(Query{}, "", "cannot tell which members match")
+		a.halt()
+	})
+}
