@@ -62,10 +62,7 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 		return fail(err)
 	}
 	if len(n.At) == 0 {
-		running, err := c.Config(ctx)
-		if err != nil {
-			return fail(err)
-		}
+		running, _ := c.Config(ctx) // without it, a port that has a host of its own is named by that host alone
 		n.At = registerAddresses(p.Self.Status, running.Settings)
 	}
 	if len(n.At) == 0 {
