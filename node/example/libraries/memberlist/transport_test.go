@@ -1,0 +1,224 @@
+package memberlist_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+	"github.com/hashicorp/serf/serf"
+
+	"github.com/g2g-net/g2g/node"
+	g2gmemberlist "github.com/g2g-net/g2g/node/example/libraries/memberlist"
+	"github.com/g2g-net/g2g/node/nodetest"
+)
+
+const timeout = 2 * time.Minute
+
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for tick, deadline := time.Tick(20*time.Millisecond), time.After(timeout); !done(); {
+		select {
+		case <-tick:
+		case <-deadline:
+			t.Fatal("timed out waiting for " + what)
+		}
+	}
+}
+
+func newTransport(t *testing.T, n *node.Node, allow ...string) *g2gmemberlist.Transport {
+	t.Helper()
+	transport, err := g2gmemberlist.NewTransport(n, node.Allow(allow...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { transport.Shutdown() })
+	return transport
+}
+
+// A witness counts what the instances of memberlist report.
+type witness struct{ leaves, pings atomic.Int64 }
+
+func (*witness) NotifyJoin(*memberlist.Node)    {}
+func (*witness) NotifyUpdate(*memberlist.Node)  {}
+func (w *witness) NotifyLeave(*memberlist.Node) { w.leaves.Add(1) }
+func (*witness) AckPayload() []byte             { return nil }
+
+func (w *witness) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) { w.pings.Add(1) }
+
+func TestMemberlistSurvivesRotationsAndDropsEvicted(t *testing.T) {
+	t.Parallel()
+	nodes, w := nodetest.Start(t, 4), new(witness)
+	var lists []*memberlist.Memberlist
+	for _, n := range nodes {
+		cfg := memberlist.DefaultLANConfig()
+		cfg.Events, cfg.Ping, cfg.LogOutput = w, w, io.Discard
+		cfg.PushPullInterval = 2 * time.Second // repairs a join that gossip missed
+		list, err := create(n, cfg, nodes[0].ID())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { list.Shutdown() })
+		lists = append(lists, list)
+	}
+	see := func(count int) {
+		t.Helper()
+		for _, list := range lists[:count] {
+			await(t, fmt.Sprint(count, " members"), func() bool { return list.NumMembers() == count })
+		}
+	}
+	see(4)
+
+	// The rounds outlast memberlist's suspicion timeout. Only an answer by packet counts as a ping.
+	for _, revoke := range []bool{false, true, false, true} {
+		for _, n := range nodes {
+			if _, err := n.Rotate(t.Context(), revoke); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want := w.pings.Load() + 8
+		await(t, "pings", func() bool { return w.pings.Load() >= want })
+	}
+	if leaves := w.leaves.Load(); leaves != 0 {
+		t.Fatalf("%d leave events during the rotations", leaves)
+	}
+
+	if err := nodes[0].Evict(t.Context(), nodes[3].ID(), "test"); err != nil {
+		t.Fatal(err)
+	}
+	see(3)
+	for _, list := range lists[:3] {
+		if slices.ContainsFunc(list.Members(), func(m *memberlist.Node) bool { return m.Name == nodes[3].ID().String() }) {
+			t.Error("the evicted node is still listed")
+		}
+	}
+	if _, err := lists[3].Join([]string{g2gmemberlist.Address(nodes[1].ID())}); err == nil {
+		t.Error("the evicted node joined again")
+	}
+}
+
+func TestSerfQueryReachesEveryNode(t *testing.T) {
+	t.Parallel()
+	nodes := nodetest.Start(t, 4)
+	var agents []*serf.Serf
+	for _, n := range nodes {
+		cfg, events := serf.DefaultConfig(), make(chan serf.Event, 64)
+		cfg.NodeName, cfg.EventCh, cfg.LogOutput = n.Info().Name, events, io.Discard
+		cfg.MemberlistConfig.Transport, cfg.MemberlistConfig.LogOutput = newTransport(t, n, "*"), io.Discard
+		cfg.MemberlistConfig.RetransmitMult = 20 // or gossip would miss a node now and then
+		agent, err := serf.Create(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { agent.Shutdown() })
+		go answer(t, events)
+		for _, earlier := range nodes[:len(agents)] {
+			if _, err := agent.Join([]string{g2gmemberlist.Address(earlier.ID())}, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		agents = append(agents, agent)
+	}
+	for _, agent := range agents {
+		await(t, "four members", func() bool { return agent.NumNodes() == len(nodes) })
+	}
+	for i, agent := range agents {
+		query, err := agent.Query("who", nil, &serf.QueryParam{Timeout: timeout})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var names []string
+		for response := range query.ResponseCh() { // Serf removes duplicates
+			if names = append(names, response.From); len(names) == len(nodes) {
+				break
+			}
+		}
+		if len(names) != len(nodes) {
+			t.Fatalf("node-%d got answers only from %v", i, names)
+		}
+	}
+}
+
+func answer(t *testing.T, events <-chan serf.Event) {
+	for {
+		select {
+		case event := <-events:
+			if query, ok := event.(*serf.Query); ok {
+				query.Respond([]byte("here"))
+			}
+		case <-t.Context().Done():
+			return
+		}
+	}
+}
+
+func TestTransportAuthenticatesAndRestarts(t *testing.T) {
+	t.Parallel()
+	nodes := nodetest.Start(t, 3)
+	to, largest := g2gmemberlist.Address(nodes[0].ID()), bytes.Repeat([]byte{7}, 65535)
+	newTransport(t, nodes[0], "*").Shutdown() // frees the services
+	receiver := newTransport(t, nodes[0], nodes[1].ID().String())
+	sender, stranger := newTransport(t, nodes[1], "*"), newTransport(t, nodes[2], "*")
+
+	if _, err := stranger.DialTimeout(to, timeout); !errors.Is(err, node.ErrRefused) {
+		t.Errorf("a stream from a member that is not allowed: %v", err)
+	}
+	stranger.WriteTo([]byte("refused"), to)
+	await(t, "the refused queue to go", func() bool { _, queues := stranger.Queued(to); return queues == 0 })
+	if _, err := sender.WriteTo(largest, to); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case p := <-receiver.PacketCh():
+		if !bytes.Equal(p.Buf, largest) || p.From.String() != g2gmemberlist.Address(nodes[1].ID()) {
+			t.Errorf("received %d bytes from %s", len(p.Buf), p.From)
+		}
+	case <-time.After(timeout):
+		t.Fatal("no packet arrived")
+	}
+
+	if _, err := g2gmemberlist.NewTransport(nodes[0], node.Allow("*")); err == nil {
+		t.Error("a node got a second transport")
+	}
+	for _, address := range []string{"", "node-0", "127.0.0.1:7946", to + "0", "[fc" + to[len("[fd"):], to[:len(to)-1]} {
+		if _, err := sender.DialTimeout(address, timeout); err == nil || errors.Is(err, node.ErrNoPeer) {
+			t.Errorf("dial %q: %v", address, err)
+		}
+	}
+}
+
+func TestWriteToIsBounded(t *testing.T) {
+	t.Parallel()
+	nodes := nodetest.Start(t, 2)
+	transport, to := newTransport(t, nodes[0], "*"), g2gmemberlist.Address(nodes[1].ID())
+	if _, err := transport.WriteTo(make([]byte, 65536), to); err == nil {
+		t.Error("an oversized packet was accepted")
+	}
+
+	transport.Occupy(to)
+	for range 2 * g2gmemberlist.MaxQueued {
+		if _, err := transport.WriteTo([]byte("ping"), to); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if packets, _ := transport.Queued(to); packets != g2gmemberlist.MaxQueued {
+		t.Errorf("%d packets are queued", packets)
+	}
+
+	for i := range g2gmemberlist.MaxQueues - 1 {
+		transport.Occupy(fmt.Sprint(i))
+	}
+	if _, err := transport.WriteTo(nil, g2gmemberlist.Address(nodes[0].ID())); err == nil {
+		t.Error("a queue beyond the limit was created")
+	}
+	transport.Shutdown()
+	if _, err := transport.WriteTo(nil, to); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("after Shutdown: %v", err)
+	}
+}
