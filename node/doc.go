@@ -27,7 +27,6 @@
 //		"fmt"
 //		"io"
 //		"log"
-//		"log/slog"
 //		"net/http"
 //		"os"
 //
@@ -38,7 +37,7 @@
 //		ctx, cfg := context.Background(), node.DefaultConfig()
 //		cfg.Name = os.Args[1]
 //		cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
-//		opt := node.Options{Found: os.Getenv("FOUND"), Token: os.Getenv("TOKEN"), Log: slog.Default()}
+//		opt := node.Options{Found: os.Getenv("FOUND"), Token: os.Getenv("TOKEN")}
 //		n, err := node.Start(ctx, cfg.Name+".data", cfg, opt)
 //		check(err)
 //		defer n.Close()

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/enroll"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -45,6 +44,6 @@ func (n *Node) Membership() error { return n.queries.Membership() }
 //
 // A standing (reusable) token cannot be limited to one node or to a number of uses. If req.Standing
 // is set, req.For and req.Uses must keep their default values, or Nominate returns [ErrInvalid].
-func (n *Node) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {
+func (n *Node) Nominate(ctx context.Context, req NominateRequest) (token Token, nomination Nomination, err error) {
 	return n.enroller.Nominate(ctx, req)
 }

@@ -46,14 +46,13 @@ var (
 	// ErrHasNetwork means that the node already belongs to a network.
 	ErrHasNetwork = admin.ErrHasNetwork
 
-	// ErrRefused means that a request to join, to issue a token, or to evict or reinstate a member
-	// was rejected, or that a query failed because this node is no longer a member. A join can be
-	// rejected by the member that the node connected to, or by the member that issued the token.
+	// ErrRefused means that a request was rejected, such as one to join, to issue a token or to evict
+	// a member. It also means that an allow list refused a connection, or that this node is no longer
+	// a member.
 	ErrRefused = admin.ErrRefused
 
-	// ErrUnreachable means that the node could not reach another node. [Node.Join] returns it if
-	// none of the registration addresses responds, and [Node.Ping] returns it if the peer does not
-	// respond.
+	// ErrUnreachable means that the node could not reach another node or a service, for example in
+	// [Node.Join], [Node.DialContext] or [Node.Ping].
 	ErrUnreachable = admin.ErrUnreachable
 
 	// ErrInvalid means that the caller passed an invalid argument.

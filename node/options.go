@@ -99,8 +99,8 @@ type Options struct {
 	// [Version].
 	Version string
 
-	// The following fields replace the system's network and randomness, mainly in tests.
-
+	// This and the next three fields replace the system's network and randomness, mainly in tests.
+	//
 	// Listen opens the node's own TCP ports. The default is [net.Listen]. To accept connections from
 	// members, use [Node.Listen] instead.
 	Listen func(network, address string) (net.Listener, error)
@@ -117,8 +117,8 @@ type Options struct {
 	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
 	Random io.Reader
 
-	// The remaining fields serve the g2g command.
-
+	// This and the remaining fields serve the g2g command.
+	//
 	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command
 	// fails, and "g2g config view" shows the node's settings without their origins.
 	Reloader admin.Reloader

@@ -21,7 +21,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Errors returned by [Node.Dial].
+// Errors returned by [Node.Dial] and [Node.DialContext].
 var (
 	// ErrNoPeer means that no peer matches the name or ID.
 	ErrNoPeer = nodeerr.ErrNoPeer
@@ -29,12 +29,12 @@ var (
 	// ErrAmbiguous means that the name or ID prefix matches more than one peer.
 	ErrAmbiguous = nodeerr.ErrAmbiguous
 
-	// ErrNoPort means that the target cannot be called because it is a client-mode member or this
-	// node itself.
+	// ErrNoPort means that the target cannot be called because it is a client-mode member or, for
+	// [Node.Dial], this node itself.
 	ErrNoPort = nodeerr.ErrNoPort
 )
 
-// A Caller identifies the member that made a gRPC call. See [CallerFrom].
+// A Caller identifies the member behind a call or a connection. See [CallerFrom] and [CallerOf].
 type Caller struct {
 	ID   pki.ID
 	Mode pki.Mode

@@ -21,7 +21,7 @@ var ErrIncomplete = fanout.ErrIncomplete
 // [Node.HandleSignedQuery], which also rejects replays.
 //
 // A node forwards queries to its peers even if it has no handler for them.
-func (n *Node) HandleQuery(name string, h fanout.Handler) error { return n.queries.Handle(name, h) }
+func (n *Node) HandleQuery(name string, h QueryHandler) error { return n.queries.Handle(name, h) }
 
 // HandleSignedQuery is like [Node.HandleQuery], but runs h only for queries whose sender is proven.
 // If any IDs are given, the sender must be one of them. [SenderFrom] returns the sender.
@@ -59,7 +59,7 @@ func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error
 //   - [ErrRefused] if this node is no longer a member;
 //   - [ErrBusy], with the partial result, if overload kept the query from finishing in time;
 //   - [ErrIncomplete], with the result, if q.RequireAll or q.RequireAnswers is set and not met.
-func (n *Node) Query(ctx context.Context, q fanout.Query) (r fanout.Result, err error) {
+func (n *Node) Query(ctx context.Context, q Query) (r Answers, err error) {
 	return n.queries.Query(ctx, q)
 }
 
