@@ -511,7 +511,7 @@ func TestRoutesThatDoNotGoWithTheProgram(t *testing.T) {
 		a := w.actor(1)
 		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9"}}
 		_, err := OpenWith(a.dir, a.cfg, Options{Services: new(echo).register})
-		if want := `open node: route "test.Echo": the service is already registered in Options.Services`; err == nil || err.Error() != want {
+		if want := `open node: route "test.Echo": the program already serves it through Options.Services or Node.Listen`; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})
