@@ -76,7 +76,8 @@
 //
 // Each node keeps its private keys and its membership in its own data directory, here NAME.data, so
 // it needs a token only once. To run the nodes on different hosts, delete the line that selects
-// loopback ports, and open TCP ports 7401 and 7402.
+// loopback ports, and open TCP ports 7401 and 7402. The guide docs/libraries.md in g2g's repository
+// does the same for Raft, memberlist and a database driver.
 //
 // # Other tasks
 //

@@ -196,7 +196,6 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 
 		root.grants(client.ID(), "web")
 		root.grants(other.ID(), "web")
-		client.expectDial("role:db:db", ErrUnreachable, "no other member that matches provides db")
 		root.grants(server.ID(), "db")
 		dialed, accepted = client.connect("[role:db]:db", l)
 		root.grants(server.ID())
@@ -220,7 +219,7 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 	})
 }
 
-func TestDialingAnIDThatJoinedAgain(t *testing.T) {
+func TestDialReachesOnlyWhomItNames(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		root := w.founder()
 		ops := w.joiner(1, root)
@@ -236,6 +235,8 @@ func TestDialingAnIDThatJoinedAgain(t *testing.T) {
 		testutil.Must(stolen.Listen("db", Allow("*")))
 		w.pass(10 * time.Second)
 		root.expectDial(id.String()+":db", ErrRefused, "its ID is evicted")
+		root.expectDial("role:db:db", ErrUnreachable, "no other member that matches provides db")
+		root.expectDial(ops.ID().String()+":db", syscall.ECONNREFUSED, "")
 	})
 }
 

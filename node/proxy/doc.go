@@ -3,7 +3,8 @@
 // tunneled through one gRPC stream.
 //
 // [Routes] passes inbound calls from members to local backends. [Forwards] passes outbound calls
-// from local programs to peers that serve the requested service.
+// from local programs to peers that serve the requested service. A [Listener] and [Forwards.Dial]
+// do the same for a program in this process, through pipes in memory.
 //
 // A forward retries a call on another peer only if the previous peer cannot have processed it.
 // Existing proxies (mwitkow/grpc-proxy, siderolabs/grpc-proxy) do not support this, because they

@@ -117,7 +117,8 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 		s.awaitProvider(ctx, to.Service)
 		return to, nil
 	}
-	return to, s.aim(ctx, &to, peer)
+	err = s.aim(ctx, &to, peer)
+	return to, err
 }
 
 // aim points a target at the member that has a name, an ID or an ID prefix.
