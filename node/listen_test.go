@@ -332,6 +332,7 @@ func TestDialWaitsForTheRolesOfAProvider(t *testing.T) {
 		a.start() // with no peer to fetch grants from
 		l := testutil.Must(a.Listen("a", Allow("role:web")))
 		a.connect(l.Addr().String(), l)
+		a.expectDial("n0:a", ErrNoPeer, "has not found any running peer")
 	})
 }
 

@@ -125,7 +125,9 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err error) {
 	id, _ := pki.ParseID(peer)
 	if id != to.From && !slices.ContainsFunc(s.Self.Order(), func(p gossip.Place) bool { return p.ID == id }) {
-		if id, err = s.Resolve(ctx, peer); err != nil {
+		if id, err = s.Resolve(ctx, peer); errors.Is(err, nodeerr.ErrNoPeer) && len(s.Self.Order()) == 0 {
+			return fmt.Errorf("%w; this node has not found any running peer", err)
+		} else if err != nil {
 			return err
 		}
 	}
