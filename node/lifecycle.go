@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -71,20 +72,27 @@ func (n *Node) serveUntil(ctx context.Context) error {
 		n.loop.Run(ctx)
 	}
 	n.life.MarkStopping()
-	n.loop.RunJobsDuring(n.drain) // the handlers of the remaining calls may need the loop
+	var drained error
+	n.loop.RunJobsDuring(func() { drained = n.drain() }) // the handlers of the remaining calls may need the loop
 	flushed := n.loop.FinalFlush()
 	n.life.MarkStopped()
 	n.shutdown(adminServer)
-	return errors.Join(cmp.Or(err, n.loop.Err()), flushed)
+	return errors.Join(cmp.Or(err, n.loop.Err()), drained, flushed)
 }
 
 // drain waits up to stop.timeout for the calls of programs to end. It stops the forwards last,
-// because the handler of a member's call may use them.
-func (n *Node) drain() {
+// because the handler of a member's call may use them. It fails if it had to cut off a connection that the
+// program had closed, since the program has no other way to learn that.
+func (n *Node) drain() error {
 	timeout := n.cfg.Load().Stop.Timeout
 	lastCall := time.Now().Add(timeout - timeout/10) // leaves it time to finish
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	var undelivered atomic.Int64
+	defer time.AfterFunc(timeout, func() {
+		undelivered.Store(int64(n.services.Calls.Undelivered())) // before they are ended
+		cancel()
+	}).Stop()
 	if m := n.self.Member(); m != nil && m.Listening() {
 		var hub sync.WaitGroup
 		hub.Go(func() { n.relays.Drain(ctx) })
@@ -94,6 +102,10 @@ func (n *Node) drain() {
 	n.replicator.Close(ctx)
 	ports.Linger(lastCall, n.services.Calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, func() int { return n.services.Calls.Running(inflight.Client) })
+	if count := undelivered.Load(); count > 0 {
+		return fmt.Errorf("stop.timeout (%s) passed before all data was delivered; closed connections affected: %d", timeout, count)
+	}
+	return nil
 }
 
 // shutdown closes what is left open.
@@ -134,8 +146,9 @@ func (n *Node) HoldDir() (release func(), err error) {
 // flight, and closes the data directory. The node remains a member, so it can start again without a
 // token. It is safe to call Close more than once. If the node already failed, Close returns that error.
 //
-// If the disk does not finish the node's last writes within 30 seconds, Close returns an error. The
-// data directory then stays locked until the write in progress ends.
+// Close also returns an error if stop.timeout cuts off what the program wrote to a connection that it has
+// closed, or if the disk does not finish the node's last writes within 30 seconds. In the second case,
+// the data directory stays locked until the write in progress ends.
 func (n *Node) Close() error {
 	n.quit()
 	return n.life.Wait()

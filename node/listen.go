@@ -40,14 +40,14 @@ func (n *Node) Listen(service string, allow AllowList) (net.Listener, error) {
 // Any member can claim a name or a service, so dial an ID or a role if the connection carries secrets.
 //
 // The context applies only to the dial. The connection supports deadlines and CloseWrite, and outlives
-// certificate rotations. Its Close method does not block, and what was written is still delivered. If the
-// connection breaks, Read returns an error other than [io.EOF].
+// certificate rotations. Its Close method does not block, and the node goes on sending what was written;
+// [Node.Close] waits for that. If the connection breaks, Read returns an error other than [io.EOF].
 //
 // The error is a [net.OpError] that wraps the context's error, or one of these:
 //
 //   - [ErrInvalid] if the address is malformed;
 //   - [ErrNoPeer], [ErrAmbiguous] or [ErrNoPort] if PEER does not name one server-mode member;
-//   - [ErrRefused] if an allow list refuses the connection;
+//   - [ErrRefused] if an allow list refuses the connection, or this node is no longer a member;
 //   - [ErrUnreachable] if no provider responds, or the member does not provide the service;
 //   - [ErrBusy] if there are too many connections.
 func (n *Node) DialContext(ctx context.Context, network, address string) (net.Conn, error) {

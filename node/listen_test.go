@@ -219,6 +219,54 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 	})
 }
 
+// A program that lags behind must not act on what a member sent before it lost access.
+func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(4)
+		defer haltAll(nodes)
+		root, unlisted, evicted, kept := nodes[0], nodes[1], nodes[2], nodes[3]
+		l := testutil.Must(root.Listen("db", Allow("*")))
+		var accepted []net.Conn
+		for i, caller := range []*actor{unlisted, evicted, unlisted, evicted, kept} {
+			conn := testutil.Must(caller.DialContext(w.t.Context(), "tcp", "n0:db"))
+			testutil.Must(io.WriteString(conn, caller.name))
+			if testutil.NoError(t, conn.Close()); i < 2 {
+				accepted = append(accepted, testutil.Must(l.Accept()))
+			}
+		}
+		w.pass(5 * time.Second)
+		testutil.NoError(t, root.SetAllow("db", Allow(kept.ID().String(), evicted.ID().String())))
+		testutil.NoError(t, root.Evict(w.t.Context(), evicted.ID(), "stolen"))
+		for _, conn := range accepted {
+			if got, err := io.ReadAll(conn); len(got) > 0 || !errors.Is(err, syscall.ECONNRESET) {
+				t.Errorf("read %q, %v", got, err)
+			}
+		}
+		if got, err := io.ReadAll(testutil.Must(l.Accept())); string(got) != kept.name || err != nil {
+			t.Errorf("accepted a connection with %q, %v", got, err)
+		}
+		w.pass(30 * time.Second)
+		evicted.expectDial("n0:db", ErrRefused, "evicted by")
+		evicted.expectDial("n2:db", ErrRefused, "evicted by")
+	})
+}
+
+func TestCloseReportsUndeliveredData(t *testing.T) {
+	inWorld(t, 5*time.Millisecond, func(w *world) {
+		nodes := w.network(2)
+		defer haltAll(nodes[1:])
+		dialed, reader := nodes[0].connect("n1:a", testutil.Must(nodes[1].Listen("a", Allow("*"))))
+		other, accepted := nodes[1].connect("n0:a", testutil.Must(nodes[0].Listen("a", Allow("*"))))
+		for _, writer := range []net.Conn{dialed, accepted} {
+			_ = writer.SetWriteDeadline(time.Now().Add(time.Second))
+			_, _ = writer.Write(make([]byte, 16<<20)) // more than the window
+			testutil.NoError(t, writer.Close())
+		}
+		wantText(t, "Close", fmt.Sprint(nodes[0].Close()), "before all data was delivered; closed connections affected: 2")
+		w.expectReset("after the stop", reader, other)
+	})
+}
+
 func TestDialReachesOnlyWhomItNames(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		root := w.founder()
@@ -341,6 +389,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		root := w.founder(withEcho)
 		twin := w.joinerWith(1, root, func(a *actor) { a.cfg.Name = "twin" })
 		other := w.joinerWith(2, root, func(a *actor) { a.cfg.Name = "twin" })
+		other.expectDial("twin:80", ErrAmbiguous, "")
 		laptop := w.actor(3)
 		laptop.start()
 		early := testutil.Must(laptop.Listen("early", Allow("*")))
@@ -377,7 +426,6 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 			twin.expectDial(address, ErrInvalid, "")
 		}
 		twin.expectDial("nobody:80", ErrNoPeer, "dial g2g nobody:80")
-		twin.expectDial("twin:80", ErrAmbiguous, "")
 		root.expectDial("n3:80", ErrNoPort, "client-mode")
 		twin.expectDial("n0:81", syscall.ECONNREFUSED, "no listener or TCP route named port_81")
 		root.expectDial(twin.ID().String()+":80", syscall.ECONNREFUSED, "")

@@ -28,6 +28,9 @@ func checkService(name string, tcp bool) error {
 	if name == "" || len(name) > MaxServiceName {
 		return fmt.Errorf("service name has %d characters, must have 1 to %d", len(name), MaxServiceName)
 	}
+	if tcp && strings.Trim(name, "0123456789") == "" {
+		return fmt.Errorf("service name %q must not start with a digit; a Go listener on that number is named port_%s", name, name)
+	}
 	parts := strings.Split(name, ".")
 	if parts[0] == "g2g" {
 		return fmt.Errorf("service name %q: the packages g2g and g2g.* are reserved", name)

@@ -121,15 +121,16 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		}
 		err := d.tunnel(ctx, s, f.config.Calls, kind, func(seen *reach, err error) { last, lastErr = seen, err })
 		if status.Code(err) == codes.Canceled && f.dialer.closing.Err() != nil {
-			if last, err = nil, errStopping; t.closed.Load() && kind == inflight.Embedded {
-				f.config.Log.Warn("stopped before a provider had read all that was written to it", "service", d.service)
-			}
+			last, err = nil, errStopping
 		}
 		release(err == nil || s.established)
 		ended <- err
 		close(connected)
 	}()
 	if seen := <-connected; seen != nil {
+		if !to.From.IsZero() {
+			seen.call.WatchDelivery(t.closed.Load)
+		}
 		theirs.remote = Addr{ID: *seen.peer.Load(), Service: d.service}
 		return t, seen.provider(), nil
 	}

@@ -2,8 +2,11 @@ package proxy
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -22,23 +25,45 @@ const (
 	forever = 100 * 365 * 24 * time.Hour
 )
 
+// Members is what a [Listener] needs to know about callers. Neither method may block.
+type Members interface {
+	CurrentRoles(pki.Chain) pki.Roles
+	Authorize(config.AllowList, pki.Chain) error
+}
+
 // An Accepted is a connection from a [Listener].
 type Accepted struct {
 	*pipe
-	caller pki.Member
-	roles  func(pki.Chain) pki.Roles
+	caller   pki.Member
+	listener *Listener
 }
 
 // Caller returns the member that dialed, and its present roles.
-func (c *Accepted) Caller() (pki.Member, pki.Roles) { return c.caller, c.roles(c.caller.Chain) }
+func (c *Accepted) Caller() (pki.Member, pki.Roles) {
+	return c.caller, c.listener.members.CurrentRoles(c.caller.Chain)
+}
+
+// Read withholds what is left of the data of a caller that has since lost access.
+func (c *Accepted) Read(b []byte) (int, error) {
+	if c.ended() && !c.allowed() { // until its end, the route's rule watches the connection
+		return 0, c.failure("read", fmt.Errorf("%w: the caller has lost access", syscall.ECONNRESET))
+	}
+	return c.pipe.Read(b)
+}
+
+func (c *Accepted) allowed() bool {
+	l := c.listener
+	return l.members == nil || l.members.Authorize(*l.list.Load(), c.caller.Chain) == nil
+}
 
 // A Listener is the backend of a TCP route that a program in this process serves.
 type Listener struct {
-	addr   Addr
-	roles  func(pki.Chain) pki.Roles
-	queue  chan net.Conn
-	remove func()
-	closed sync.Once
+	addr    Addr
+	members Members // nil if there are no callers to check
+	list    atomic.Pointer[config.AllowList]
+	queue   chan *Accepted
+	remove  func()
+	closed  sync.Once
 
 	stopping context.Context //nolint:containedctx // ends when the node begins to stop
 	ctx      context.Context //nolint:containedctx // its cause is the error of Accept
@@ -46,8 +71,8 @@ type Listener struct {
 }
 
 // NewListener returns a listener that accepts connections until ctx ends. Its first Close calls remove.
-func NewListener(ctx context.Context, addr Addr, roles func(pki.Chain) pki.Roles, remove func()) *Listener {
-	l := &Listener{addr: addr, roles: roles, queue: make(chan net.Conn, backlog), remove: remove, stopping: ctx}
+func NewListener(ctx context.Context, addr Addr, members Members, remove func()) *Listener {
+	l := &Listener{addr: addr, members: members, queue: make(chan *Accepted, backlog), remove: remove, stopping: ctx}
 	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { l.Fail(net.ErrClosed) })
 	context.AfterFunc(l.ctx, func() { stop() })
@@ -57,13 +82,18 @@ func NewListener(ctx context.Context, addr Addr, roles func(pki.Chain) pki.Roles
 // Addr returns the listener's [Addr].
 func (l *Listener) Addr() net.Addr { return l.addr }
 
-// Accept returns the next connection.
+// Accept returns the next connection whose caller still has access.
 func (l *Listener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.queue:
-		return c, nil
-	case <-l.ctx.Done():
-		return nil, &net.OpError{Op: "accept", Net: network, Addr: l.addr, Err: context.Cause(l.ctx)}
+	for {
+		select {
+		case c := <-l.queue:
+			if c.allowed() {
+				return c, nil
+			}
+			newSocket(c).close()
+		case <-l.ctx.Done():
+			return nil, &net.OpError{Op: "accept", Net: network, Addr: l.addr, Err: context.Cause(l.ctx)}
+		}
 	}
 }
 
@@ -94,7 +124,7 @@ func (l *Listener) Fail(err error) {
 func (l *Listener) connect(ctx context.Context, caller pki.Member) (net.Conn, error) {
 	ours, theirs := newPipe(Addr{ID: caller.ID}, l.addr)
 	select {
-	case l.queue <- &Accepted{theirs, caller, l.roles}:
+	case l.queue <- &Accepted{theirs, caller, l}:
 	case <-l.ctx.Done():
 	case <-ctx.Done():
 		return nil, errConnectTimeout
@@ -108,7 +138,8 @@ func (l *Listener) connect(ctx context.Context, caller pki.Member) (net.Conn, er
 
 // Listen adds a route to l, or changes its allow list.
 func (r *Routes) Listen(l *Listener, list config.AllowList) {
-	r.listeners[l.addr.Service] = listening{l, list}
+	l.list.Store(&list)
+	r.listeners[l.addr.Service] = l
 	r.Apply(r.rules, r.grace)
 }
 
@@ -116,11 +147,6 @@ func (r *Routes) Listen(l *Listener, list config.AllowList) {
 func (r *Routes) Unlisten(service string) {
 	delete(r.listeners, service)
 	r.Apply(r.rules, r.grace)
-}
-
-type listening struct {
-	*Listener
-	list config.AllowList
 }
 
 var errProviderStopping = status.New(codes.Unavailable, "the provider is stopping")

@@ -234,11 +234,28 @@ func (f *flow) set(d *deadline, at time.Time) {
 	}
 }
 
-// idle returns how long no data has moved. It returns zero if this end has yet to pass on what it was
-// sent, or if the other end has closed and its last data may still be on its way.
-func (p *pipe) idle() (d time.Duration) {
+// ended reports whether the other end has stopped writing.
+func (p *pipe) ended() bool {
 	p.in.mu.Lock()
-	if p.in.drained && (!p.in.writerClosed || time.Now().After(p.in.arrived)) {
+	defer p.in.mu.Unlock()
+	return p.in.end != nil && !p.in.readerClosed
+}
+
+// undelivered reports whether the other end has closed, and its last data may not have arrived.
+func (p *pipe) undelivered() bool {
+	p.in.mu.Lock()
+	defer p.in.mu.Unlock()
+	return p.in.writerClosed && (!p.in.drained || time.Now().Before(p.in.arrived))
+}
+
+// idle returns how long no data has moved. It returns zero if this end has yet to pass on what it was
+// sent, or if that is undelivered.
+func (p *pipe) idle() (d time.Duration) {
+	if p.undelivered() {
+		return 0
+	}
+	p.in.mu.Lock()
+	if p.in.drained {
 		d = time.Since(p.in.moved)
 	}
 	p.in.mu.Unlock()

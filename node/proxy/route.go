@@ -45,7 +45,7 @@ type Routes struct {
 	// The table is made from these.
 	rules     []config.Passage
 	grace     time.Duration
-	listeners map[string]listening
+	listeners map[string]*Listener
 }
 
 // A route is one backend. Its embedded Passage has no allow list, because that can change; see the
@@ -74,7 +74,7 @@ type RouteStatus struct {
 
 // NewRoutes returns an empty table.
 func NewRoutes(c RoutesConfig) *Routes {
-	r := &Routes{config: c, listeners: map[string]listening{}}
+	r := &Routes{config: c, listeners: map[string]*Listener{}}
 	r.table.Store(&map[string]*route{})
 	return r
 }
@@ -84,7 +84,7 @@ func NewRoutes(c RoutesConfig) *Routes {
 func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	r.rules, r.grace, rules = rules, grace, slices.Clip(rules)
 	for service, l := range r.listeners {
-		rules = append(rules, config.Passage{Service: service, Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: l.list})
+		rules = append(rules, config.Passage{Service: service, Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: *l.list.Load()})
 	}
 	old, next := *r.table.Load(), make(map[string]*route, len(rules))
 	for _, rule := range rules {
@@ -123,7 +123,7 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
 		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
-		listener: r.listeners[rule.Service].Listener,
+		listener: r.listeners[rule.Service],
 	}
 	if !rule.NoHealthCheck {
 		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })

@@ -38,6 +38,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
 	if p, ok := conn.(*pipe); ok {
+		call.WatchDelivery(p.undelivered)
 		defer endWhenIdle(ctx, rt.listener.stopping, p.idle, func() { abort(errProviderStopping) })()
 	}
 	if rt.ProxyProtocol {

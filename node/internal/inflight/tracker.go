@@ -219,6 +219,8 @@ type Call struct {
 	chain   pki.Chain // of the peer; kept, because a provider can leave the query order or renew its chain
 	aborted *status.Status
 	timed   bool
+
+	undelivered func() bool // see WatchDelivery
 }
 
 // Sending marks the call as passing on a message of the given size, until [Call.Sent]. A call that
@@ -260,6 +262,28 @@ func (c *Call) Connected() {
 	defer t.mu.Unlock()
 	c.timed = true
 	c.rule.stats.observe(time.Since(c.began))
+}
+
+// WatchDelivery sets a function that reports whether the program has closed the call's connection, and
+// its data may not have arrived. The function must not block.
+func (c *Call) WatchDelivery(undelivered func() bool) {
+	c.rule.tracker.mu.Lock()
+	defer c.rule.tracker.mu.Unlock()
+	c.undelivered = undelivered
+}
+
+// Undelivered counts the calls for which the function from [Call.WatchDelivery] reports true.
+func (t *Tracker) Undelivered() (n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for conn := range t.conns {
+		for c := range conn.tracked {
+			if c.undelivered != nil && c.undelivered() {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // SetPeer records the provider of a forwarded call. If the rule does not allow that peer, it ends the

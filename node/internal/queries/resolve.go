@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -58,6 +60,11 @@ func (q *Queries) ResolveServer(ctx context.Context, text string) (Peer, error) 
 
 // ResolveOrSelf is like ResolveServer, but this node has the same claim to its name as a peer.
 func (q *Queries) ResolveOrSelf(ctx context.Context, text string) (pki.ID, error) {
+	if text == q.Settings().Name && !q.Life.Settled.Reached() { // it may not have heard of that peer yet
+		limited, cancel := context.WithTimeout(ctx, lookupPatience)
+		defer cancel()
+		_ = q.Self.Await(limited, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool { return m.Snapshot(now).Converged })
+	}
 	p, err := q.ResolveServer(ctx, text)
 	if self := (Peer{ID: q.Self.ID(), Name: q.Settings().Name}); text == self.Name && !p.ID.IsZero() && p.ID != self.ID {
 		p, err = pick([]Peer{p, self}, text)

@@ -56,7 +56,20 @@ func (s *Services) DialContext(ctx context.Context, network, address string) (ne
 			return t, nil
 		}
 	}
+	if errors.Is(err, nodeerr.ErrNoPeer) || errors.Is(err, admin.ErrUnreachable) {
+		err = cmp.Or(s.lostMembership(ctx), err)
+	}
 	return nil, &net.OpError{Op: "dial", Net: "g2g", Addr: dialed(address), Err: cmp.Or(ctx.Err(), err)}
+}
+
+// lostMembership returns an error if the node knows that it is no longer a member.
+func (s *Services) lostMembership(ctx context.Context) (err error) {
+	_ = s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { // if that fails, the node does not know
+		if why := m.Evicted(now); why != "" {
+			err = nodeerr.NotMember(why)
+		}
+	})
+	return err
 }
 
 // connect opens a tunnel. It waits for a provider that has just started and cannot check roles yet.
@@ -138,6 +151,9 @@ func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err 
 		to.Via = s.Channel(id, nil)
 		return nil
 	}
+	if err := s.lostMembership(ctx); err != nil {
+		return err
+	}
 	to.Via, err = s.Routes.Loopback(func() pki.Member { return pki.Member{ID: id, Chain: s.Self.Member().Chain()} })
 	return err
 }
@@ -157,7 +173,7 @@ func (s *Services) awaitProvider(ctx context.Context, service string) {
 
 // dialFailure turns the status of a tunnel into one of the errors that package node documents.
 func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) error {
-	text := nodeerr.Plain(err)
+	text := strings.TrimPrefix(nodeerr.Plain(err), "forward ") // the program has none
 	if check.Message != "" && check.Provider != "" {
 		text = fmt.Sprintf("provider %s: %s", cmp.Or(check.Name, check.Provider), check.Message)
 	}

@@ -69,7 +69,7 @@ func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr prox
 	case slices.Contains(s.Own(), addr.Service) || slices.ContainsFunc(routes, func(r config.Passage) bool { return r.Service == addr.Service }):
 		return nil, nodeerr.Also(errors.New("the node already provides this service"), syscall.EADDRINUSE)
 	}
-	l := proxy.NewListener(s.Life.Context(), addr, s.Self.CurrentRoles, func() { s.removeListener(addr.Service) })
+	l := proxy.NewListener(s.Life.Context(), addr, s.Self, func() { s.removeListener(addr.Service) })
 	s.listeners[addr.Service] = l
 	err := CheckRoutes(routes, s.Own())
 	if err == nil {
