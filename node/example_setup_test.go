@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 )
 
-// check stands in for a program's error handling.
+// check replaces a program's error handling.
 func check(err error) {
 	if err != nil {
 		panic(err)

@@ -90,13 +90,16 @@ func (n *Node) drain() error {
 	defer cancel()
 	var undelivered atomic.Int64
 	defer time.AfterFunc(timeout, func() {
-		undelivered.Store(int64(n.services.Calls.Undelivered())) // before they are ended
+		conns, calls := n.services.Calls.Undelivered() // before they are ended
+		undelivered.Store(int64(conns + calls))
 		cancel()
 	}).Stop()
 	if m := n.self.Member(); m != nil && m.Listening() {
 		var hub sync.WaitGroup
 		hub.Go(func() { n.relays.Drain(ctx) })
-		n.ports.Drain(ctx, func() int { return n.services.Calls.Running(inflight.Server) })
+		unconfirmed := func() int { conns, _ := n.services.Calls.Undelivered(); return conns }
+		n.ports.Drain(ctx, func() int { return n.services.Calls.Running(inflight.Server) + unconfirmed() })
+		ports.AwaitNone(ctx, unconfirmed)
 		hub.Wait()
 	}
 	n.replicator.Close(ctx)

@@ -343,30 +343,58 @@ func TestTransferFinishesBeforeClose(t *testing.T) {
 	})
 }
 
-// What is still on its way through a slow relay arrives although the writer's node stops.
+// What is still on its way through a slow relay arrives although the writer's node stops, also if the
+// caller has finished writing, and if several connections share the link.
 func TestCloseWaitsForASlowLink(t *testing.T) {
-	slow := func(a *actor) { a.cfg.Relay.Rate = 32 << 10 }
-	inNAT(t, natWorld{changes: []func(*actor){slow}}, 1, 1, func(n *natWorld) {
-		caller := n.joiner(1, n.public[0])
-		defer caller.halt()
-		l := testutil.Must(n.edges[0].Listen("a", Allow("*")))
-		dialed, accepted := caller.connect(l.Addr().String(), l)
-		var written int64
-		var reading sync.WaitGroup
-		reading.Go(func() {
-			defer dialed.Close()
-			if read, err := io.Copy(io.Discard, dialed); err != nil {
-				t.Errorf("read %d bytes: %v", read, err)
-			}
+	slow := func(a *actor) { a.cfg.Relay.Rate, a.cfg.Stop.Timeout = 32<<10, 2*time.Minute }
+	for _, c := range []struct {
+		conns      int
+		halfClosed bool
+	}{{1, false}, {1, true}, {4, false}, {4, true}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			inNAT(t, natWorld{changes: []func(*actor){slow}}, 1, 1, func(n *natWorld) {
+				caller := n.joiner(1, n.public[0])
+				defer caller.halt()
+				l := testutil.Must(n.edges[0].Listen("a", Allow("*")))
+				var reading, writing sync.WaitGroup
+				for range c.conns {
+					dialed, accepted := caller.connect(l.Addr().String(), l)
+					if c.halfClosed {
+						testutil.NoError(t, dialed.(interface{ CloseWrite() error }).CloseWrite())
+					}
+					reading.Go(func() {
+						defer dialed.Close()
+						if read, err := io.Copy(io.Discard, dialed); err != nil || read > 32<<20 {
+							t.Errorf("read %d bytes, which the relay must limit: %v", read, err)
+						}
+					})
+					writing.Go(func() {
+						defer accepted.Close()
+						for began := time.Now(); time.Since(began) < 20*time.Second; {
+							testutil.Must(accepted.Write(make([]byte, 32<<10)))
+						}
+					})
+				}
+				writing.Wait()
+				n.edges[0].halt()
+				reading.Wait()
+			})
 		})
-		for began := time.Now(); time.Since(began) < 20*time.Second; {
-			written += int64(testutil.Must(accepted.Write(make([]byte, 32<<10))))
-		}
-		if testutil.NoError(t, accepted.Close()); written > 32<<20 {
-			t.Errorf("the relay did not limit %d bytes", written)
-		}
-		n.edges[0].halt()
-		reading.Wait()
+	}
+}
+
+// A caller that does not confirm the last data of a connection makes Close fail.
+func TestCloseReportsUnconfirmedData(t *testing.T) {
+	inNAT(t, natWorld{}, 2, 0, func(n *natWorld) {
+		server, caller := n.public[0], n.public[1]
+		dialed, accepted := caller.connect("n0:a", testutil.Must(server.Listen("a", Allow("*"))))
+		n.frozen[server].Store(true)
+		n.frozen[caller].Store(true)
+		testutil.Must(accepted.Write(make([]byte, 128<<10)))
+		testutil.NoError(t, accepted.Close())
+		wantText(t, "Close", fmt.Sprint(server.Close()), "before all data was delivered")
+		server.Node = nil
+		n.expectReset("after the stop", dialed)
 	})
 }
 

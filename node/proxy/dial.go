@@ -117,7 +117,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		kind := inflight.Local
 		if !to.From.IsZero() {
 			kind = inflight.Embedded
-			defer endWhenIdle(ctx, f.dialer.closing, func() time.Duration { return t.idle(ours) }, cancel)()
+			defer endWhenIdle(ctx, f.dialer.closing, ours, t.closed.Load, cancel)()
 		}
 		err := d.tunnel(ctx, s, f.config.Calls, kind, func(seen *reach, err error) { last, lastErr = seen, err })
 		if status.Code(err) == codes.Canceled && f.dialer.closing.Err() != nil {
@@ -135,14 +135,6 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		return t, seen.provider(), nil
 	}
 	return nil, last.explain(ctx, lastErr), t.Wait()
-}
-
-// idle is like [pipe.idle], but a closed tunnel stays busy until the provider confirms its delivery.
-func (t *Tunnel) idle(other *pipe) time.Duration {
-	if t.closed.Load() {
-		return 0
-	}
-	return other.idle()
 }
 
 // listOf returns the union of the allow lists of a service's forwards, or no list if there are none.

@@ -151,12 +151,12 @@ func (r *Routes) Unlisten(service string) {
 
 var errProviderStopping = status.New(codes.Unavailable, "the provider is stopping")
 
-// endWhenIdle calls end once stopping has ended and a connection is idle, unless ctx ends first. A node cannot
-// know when a program has finished with a connection, and many libraries keep idle ones.
-func endWhenIdle(ctx, stopping context.Context, idle func() time.Duration, end func()) (stop func() bool) {
+// endWhenIdle calls end once stopping has ended, p is idle and nothing is undelivered, unless ctx ends first.
+// A node cannot know when a program has finished with a connection, and many libraries keep idle ones.
+func endWhenIdle(ctx, stopping context.Context, p *pipe, undelivered func() bool, end func()) (stop func() bool) {
 	return context.AfterFunc(stopping, func() {
-		for d := idle(); d < idleTime && ctx.Err() == nil; d = idle() {
-			sleep(ctx, idleTime-d)
+		for d := p.idle(); (d < idleTime || undelivered()) && ctx.Err() == nil; d = p.idle() {
+			sleep(ctx, idleTime-d%idleTime)
 		}
 		if ctx.Err() == nil {
 			end()

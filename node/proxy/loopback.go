@@ -26,7 +26,7 @@ func (r *Routes) Loopback(self func() pki.Member) (grpc.ClientConnInterface, err
 	r.self.once.Do(func() {
 		var current atomic.Pointer[net.Conn]
 		l := NewListener(context.Background(), Addr{}, nil, func() {})
-		load := r.config.Calls.Open(inflight.Member, func() { _ = (*current.Load()).Close() })
+		load := r.config.Calls.Open(inflight.Embedded, func() { _ = (*current.Load()).Close() })
 		r.self.server = grpc.NewServer(
 			grpc.ForceServerCodecV2(Codec()), grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(connWindow),
 			grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error { return r.Handle(in, load, self()) }),

@@ -14,14 +14,8 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-const (
-	pipeChunks = 4 // in one direction of a pipe, before Write blocks
-
-	// A provider does not learn when its data has arrived. It assumes that a chunk takes at most
-	// chunkTime, as through the slowest relay, and that eight can be on their way.
-	chunkTime  = time.Second
-	maxTransit = 8 * chunkTime
-)
+// pipeChunks is how many chunks one direction of a pipe holds before Write blocks.
+const pipeChunks = 4
 
 // A pipe is one end of a buffered in-memory connection. It behaves like a TCP connection, so that a
 // tunnel can treat a program in this process like any other.
@@ -29,6 +23,7 @@ type pipe struct {
 	in, out       *flow
 	local, remote net.Addr
 	abortive      atomic.Bool // Close resets the connection; see SetLinger
+	taken         int         // bytes; owned by the caller of take
 }
 
 // A flow is one direction of a pipe.
@@ -39,7 +34,6 @@ type flow struct {
 	offset  int       // of the first unread byte in chunks[0]
 	end     error     // what Read returns after the chunks; nil until the writer has ended
 	moved   time.Time // of the last write, read or end
-	arrived time.Time // by when the chunks that were taken should have arrived
 
 	readerClosed, writerClosed bool
 	writing                    bool // a Write is in progress, with which no other may interleave
@@ -110,10 +104,8 @@ func (p *pipe) take() (*[]byte, error) {
 	if err := f.await(); err != nil {
 		return nil, err
 	}
-	chunk := f.pop()
-	transit := max(0, f.arrived.Sub(f.moved)) + chunkTime*time.Duration(len(*chunk))/chunkSize
-	f.arrived = f.moved.Add(min(transit, maxTransit))
-	return chunk, nil
+	p.taken += len(*f.chunks[0])
+	return f.pop(), nil
 }
 
 func (f *flow) pop() *[]byte {
@@ -241,19 +233,8 @@ func (p *pipe) ended() bool {
 	return p.in.end != nil && !p.in.readerClosed
 }
 
-// undelivered reports whether the other end has closed, and its last data may not have arrived.
-func (p *pipe) undelivered() bool {
-	p.in.mu.Lock()
-	defer p.in.mu.Unlock()
-	return p.in.writerClosed && (!p.in.drained || time.Now().Before(p.in.arrived))
-}
-
-// idle returns how long no data has moved. It returns zero if this end has yet to pass on what it was
-// sent, or if that is undelivered.
+// idle returns how long no data has moved, or zero if this end has yet to pass on what it was sent.
 func (p *pipe) idle() (d time.Duration) {
-	if p.undelivered() {
-		return 0
-	}
 	p.in.mu.Lock()
 	if p.in.drained {
 		d = time.Since(p.in.moved)

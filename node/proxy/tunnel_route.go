@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,9 +38,12 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	s.call = call
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
-	if p, ok := conn.(*pipe); ok {
-		call.WatchDelivery(p.undelivered)
-		defer endWhenIdle(ctx, rt.listener.stopping, p.idle, func() { abort(errProviderStopping) })()
+	var sent atomic.Bool
+	program, _ := conn.(*pipe)
+	if program != nil {
+		undelivered := func() bool { return program.ended() && !sent.Load() }
+		call.WatchDelivery(undelivered)
+		defer endWhenIdle(ctx, rt.listener.stopping, program, undelivered, func() { abort(errProviderStopping) })()
 	}
 	if rt.ProxyProtocol {
 		p, _ := peer.FromContext(ctx)
@@ -68,6 +72,10 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		}
 	}()
 	if err = s.send(in); err == nil {
+		if program != nil {
+			call.InTransit(program.taken)
+			sent.Store(true)
+		}
 		err = <-received
 	}
 	if err != nil {

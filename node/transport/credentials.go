@@ -146,11 +146,12 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		}
 	}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.accepted)
+	var below net.Conn = counted
 	if c.calls != nil {
 		open.load = c.calls.Open(inflight.Member, open.end)
-		counted.serving = open
+		counted.serving, below = open, &lingering{Conn: counted, open: open}
 	}
-	conn := tls.Server(counted, c.config(open))
+	conn := tls.Server(below, c.config(open))
 	info, err := c.runHandshake(conn, open)
 	if err != nil {
 		c.registry.traffic.failed.Add(1)

@@ -133,7 +133,7 @@ type Kind int
 const (
 	Local    Kind = iota // one program
 	Member               // a node, whose connection carries the calls of many programs
-	Embedded             // the program that embeds the node, for one tunnel
+	Embedded             // the program that embeds the node
 )
 
 // A Conn is a connection on which calls arrive, from a member or from a local client.
@@ -144,7 +144,9 @@ type Conn struct {
 	calls   atomic.Int64
 	backlog atomic.Int64 // bytes that gRPC has queued but not written
 
-	tracked map[*Call]struct{} // guarded by the tracker's lock
+	// Guarded by the tracker's lock.
+	tracked map[*Call]struct{}
+	arrival time.Time // see Call.InTransit
 }
 
 // Open registers a connection until [Conn.Closed] is called. The tracker calls end to close it.
@@ -262,28 +264,6 @@ func (c *Call) Connected() {
 	defer t.mu.Unlock()
 	c.timed = true
 	c.rule.stats.observe(time.Since(c.began))
-}
-
-// WatchDelivery sets a function that reports whether the program has closed the call's connection, and
-// its data may not have arrived. The function must not block.
-func (c *Call) WatchDelivery(undelivered func() bool) {
-	c.rule.tracker.mu.Lock()
-	defer c.rule.tracker.mu.Unlock()
-	c.undelivered = undelivered
-}
-
-// Undelivered counts the calls for which the function from [Call.WatchDelivery] reports true.
-func (t *Tracker) Undelivered() (n int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for conn := range t.conns {
-		for c := range conn.tracked {
-			if c.undelivered != nil && c.undelivered() {
-				n++
-			}
-		}
-	}
-	return n
 }
 
 // SetPeer records the provider of a forwarded call. If the rule does not allow that peer, it ends the

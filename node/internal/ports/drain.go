@@ -34,6 +34,13 @@ func Linger(deadline time.Time, use func() (last time.Time, connected bool)) {
 	}
 }
 
+// AwaitNone blocks until count returns zero or ctx ends.
+func AwaitNone(ctx context.Context, count func() int) {
+	for count() > 0 && ctx.Err() == nil {
+		time.Sleep(drainPoll)
+	}
+}
+
 // Drain makes s refuse new calls, and returns as soon as none is running. It ends the calls that
 // remain when ctx is done, and does not wait for their handlers.
 func Drain(ctx context.Context, s Server, running func() int) {

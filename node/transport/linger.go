@@ -1,0 +1,49 @@
+package transport
+
+import (
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// maxLinger limits how long a closed connection waits for the member to close it too.
+const maxLinger = 2 * time.Minute
+
+// A lingering connection is the layer below TLS on a server of programs. gRPC closes a connection a
+// second after its last write, which on a slow path would discard what is still on its way.
+type lingering struct {
+	net.Conn
+	open    *connection
+	closed  atomic.Bool
+	reading sync.Mutex
+}
+
+func (c *lingering) Read(b []byte) (int, error) {
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	if c.closed.Load() {
+		return 0, net.ErrClosed
+	}
+	return c.Conn.Read(b)
+}
+
+// Close interrupts reads and writes. If the connection is unconfirmed, it stays open in the background
+// until the member has read the end of TLS and closed it. [connection.end] closes it at once.
+func (c *lingering) Close() error {
+	if c.closed.Swap(true) {
+		return nil
+	}
+	if !c.open.load.Unconfirmed() || c.SetDeadline(time.Unix(1, 0)) != nil {
+		return c.Conn.Close()
+	}
+	go func() {
+		c.reading.Lock()
+		_ = c.SetReadDeadline(time.Now().Add(maxLinger)) // fails only if the read does too
+		c.reading.Unlock()
+		_, _ = io.Copy(io.Discard, c.Conn)
+		c.open.end()
+	}()
+	return nil
+}
