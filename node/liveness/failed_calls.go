@@ -13,7 +13,7 @@ import (
 type Call struct {
 	To      pki.ID
 	Begun   time.Time
-	Probe   bool // the failure detector requested it
+	Probe   bool // it was a probe, for any reason
 	Slow    bool // it needed a handshake, which is slow on a busy machine
 	Refused bool // the connection was refused at an address where the peer answered before
 
@@ -24,7 +24,9 @@ type Call struct {
 // Failed records a failed call.
 func (j *Detector) Failed(now time.Time, c Call) {
 	e, s := j.cfg.View.Get(c.To), j.suspicion(c.To)
-	if s != nil && c.Probe {
+	// Only a suspect's own probe has a control probe. During any other, such as a ring probe, a quiet
+	// network may send nothing, so silence does not show that this node is cut off.
+	if c.Probe = c.Probe && s != nil && c.Begun.Equal(s.probed); c.Probe {
 		s.probing = false
 	}
 	if !Monitored(e) || s == nil && OneWay(e) || !j.Counts(now, c) {

@@ -52,6 +52,7 @@ func TestNoVerdictWhileUnwell(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 6)
+			w.ring(w.peers[5])
 			story(w)
 			w.nobody()
 			w.run(20 * time.Second)
@@ -66,6 +67,31 @@ func TestNoVerdictWhileUnwell(t *testing.T) {
 			w.run(8 * time.Second)
 			w.wants(p, "dead silent")
 		})
+	}
+}
+
+// A probe that the detector did not request has no control probe. If it fails while the network
+// happens to be quiet, the node must keep its suspicions and go on trusting heartbeat ages.
+func TestQuietNetworkIsNoOutage(t *testing.T) {
+	for _, suspected := range []bool{false, true} {
+		w := newWorld(t, 6)
+		w.quiet = true
+		for _, o := range w.peers {
+			o.calls = false
+		}
+		w.run(time.Second)
+		p := w.peers[0]
+		p.stops()
+		w.begin(p, true, timeout)
+		w.run(timeout - controlDelay/2)
+		if suspected { // too late for its control probe to be answered in time
+			w.judge.Failed(w.now, Call{To: p.id, Begun: w.now.Add(-timeout)})
+		}
+		w.run(timeout / 2)
+		w.wants(p, "suspect")
+		if !w.judge.Sees(w.now) {
+			t.Errorf("already suspected (%t): the node assumes that it was cut off", suspected)
+		}
 	}
 }
 

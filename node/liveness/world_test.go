@@ -29,6 +29,7 @@ type world struct {
 	later    []event
 	gossip   time.Duration // how much older one beat is than the next when it comes
 	cut      bool          // nothing comes to the node or leaves it
+	quiet    bool          // the node makes no exchanges
 	noWay    bool          // and every call fails at once, as without a network
 	reported []string      // what the judge wanted done, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
 	probes   int
@@ -76,11 +77,19 @@ func startWorld(t *testing.T, peers int) *world {
 
 // exchange has the node call one peer a second, as exchanges do.
 func (w *world) exchange() {
-	if p := w.peers[w.turn%len(w.peers)]; !w.judge.Suspects(p.id) && p.answers {
+	if p := w.peers[w.turn%len(w.peers)]; !w.judge.Suspects(p.id) && p.answers && !w.quiet {
 		w.call(p)
 	}
 	w.turn++
 	w.after(500*time.Millisecond, w.exchange)
+}
+
+// ring probes a peer once a second while it is not suspected, as the ring probe does.
+func (w *world) ring(p *peer) {
+	if !w.judge.Suspects(p.id) {
+		w.begin(p, true, timeout)
+	}
+	w.after(time.Second, func() { w.ring(p) })
 }
 
 func (w *world) add(name string, mode pki.Mode) *view.Entry {
