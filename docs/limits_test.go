@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/sim"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -138,6 +139,7 @@ var userLimits = []limitGroup{
 	{"Data", []limit{
 		{"Samples per node", store.MaxSamples, ""},
 		{"Dimensions per sample", signature.MaxDimension, ""},
+		{"Size of a replication batch of samples", transfers.MaxBulk, "bytes"},
 		{"Size of one record in an input file, including labels", dataset.MaxRecord, "bytes"},
 		{"Input between two samples, or after an invalid record", dataset.MaxGap, "bytes"},
 		{"Lines between two samples, or after an invalid record", dataset.MaxGapLines, ""},
@@ -202,7 +204,8 @@ var protocolLimits = []limitGroup{
 		{"Size of a full data signature", signature.MaxStatement, "bytes"},
 		{"Size of a short data signature", signature.MaxShortStatement, "bytes"},
 		{"Size of the summary of existing data in a transfer request", transport.MaxHave, "bytes"},
-		{"Total size of the items in a transfer response", transport.MaxRoom, "bytes"},
+		{"Total size of the items in one message of a transfer response", transport.MaxRoom, "bytes"},
+		{"Items in a bulk response", transport.MaxBulkItems, ""},
 	}},
 }
 

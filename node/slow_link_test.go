@@ -19,11 +19,24 @@ const packetSize = 1400
 type slowConn struct {
 	net.Conn
 	link *rate.Limiter
+	open context.Context
+	end  func()
+}
+
+func newSlowConn(c net.Conn, link *rate.Limiter) slowConn {
+	open, end := context.WithCancel(context.Background())
+	return slowConn{c, link, open, end}
+}
+
+// Close interrupts Read, as that of a socket does.
+func (c slowConn) Close() error {
+	c.end()
+	return c.Conn.Close()
 }
 
 func (c slowConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), packetSize)])
-	_ = c.link.WaitN(context.Background(), n) // it fails only beyond the burst
+	_ = c.link.WaitN(c.open, n) // after Close, the next Read fails
 	return n, err
 }
 
@@ -34,7 +47,7 @@ type slowListener struct {
 
 func (l slowListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return slowConn{c, l.link}, err
+	return newSlowConn(c, l.link), err
 }
 
 // behind makes all of a node's connections receive through a link.
@@ -42,7 +55,7 @@ func (a *actor) behind(link *rate.Limiter) {
 	dial, bind := a.dial, a.bind
 	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := dial(ctx, address)
-		return slowConn{c, link}, err
+		return newSlowConn(c, link), err
 	}
 	a.bind = func(address string) (net.Listener, error) {
 		l, err := bind(address)

@@ -17,11 +17,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/replication"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -340,7 +340,7 @@ func TestHostileAsker(t *testing.T) {
 			members = append(members, w.member(ip, f, pki.Server))
 		}
 		a := members[0]
-		for _, c := range []struct{ have, room int }{{transport.MaxHave + 1, 100}, {0, transport.MaxRoom + 1}} {
+		for _, c := range []struct{ have, room int }{{transport.MaxHave + 1, 100}, {0, transfers.MaxBulk + 1}} {
 			if _, _, err := asks(a, c.have, c.room); status.Code(err) != codes.InvalidArgument {
 				t.Errorf("%+v: %v", c, err)
 			}
@@ -558,7 +558,6 @@ func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
 
 // dataRates returns how many bytes per second the node has recently fetched and sent.
 func (a *actor) dataRates() (in, out uint64) {
-	p := admin.Picture{Now: time.Now()}
-	a.replicator.Describe(&p)
+	p := a.replication()
 	return p.TakeRate, p.GiveRate
 }

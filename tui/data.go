@@ -132,7 +132,7 @@ func (p *snapshot) bands() []band {
 	return slices.DeleteFunc(out, func(c band) bool { return len(c.peers) == 0 })
 }
 
-// drawData shows which peers' data differ from this node's, and the replication rates.
+// drawData shows which peers' data differ from this node's, and the state of replication.
 func drawData(a area, s *scene, framed bool) {
 	mean := meanDistance(s.snap.Snapshot)
 	var right []word
@@ -141,18 +141,38 @@ func drawData(a area, s *scene, framed bool) {
 		right = []word{{v.s, "mean " + distance(mean) + " " + v.arrow}}
 	}
 	in := panel(a, framed, "Data divergence", right)
-	y := 0
-	for _, c := range s.snap.bands()[:min(len(s.snap.bands()), max(0, in.h-1))] {
+	y, progress := 0, progressText(s.snap.GetSelf())
+	rows := in.h - 1 - min(1, len(progress)) // for the bands
+	for _, c := range s.snap.bands()[:min(len(s.snap.bands()), max(0, rows))] {
 		x := in.put(0, y, c.s, pad(c.word, 9))
 		x = in.put(x, y, plain, distance(c.mean)+"  ")
 		in.put(x, y, plain, fitNames(c.peers, in.w-x))
 		y++
 	}
-	if y == 0 && in.h > 1 {
+	if y == 0 && rows > 0 {
 		in.put(0, 0, dim, "no data to compare")
 		y++
 	}
 	in.put(0, y, dim, fit(replicationText(s.snap.GetSelf()), in.w))
+	in.put(0, y+1, plain, fit(progress, in.w))
+}
+
+// progressText says how far replication has come and whether this node's data.rate limits it. It
+// returns "" if neither applies.
+func progressText(self *adminpb.Self) string {
+	var parts []string
+	if n, expected := self.GetSignature().GetCount(), self.GetDataExpected(); expected > n {
+		parts = append(parts, fmt.Sprintf("%.0f%% of %s samples", math.Floor(100*float64(n)/float64(expected)), thousands(expected)))
+	}
+	switch in, out := self.GetTakeLimited(), self.GetGiveLimited(); {
+	case in && out:
+		parts = append(parts, "data.rate limits both ways")
+	case in:
+		parts = append(parts, "data.rate limits receiving")
+	case out:
+		parts = append(parts, "data.rate limits sending")
+	}
+	return strings.Join(parts, "; ")
 }
 
 // replicationText formats the replication rates and the number of samples from peers.

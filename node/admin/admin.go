@@ -148,6 +148,9 @@ type Picture struct {
 	Leaves          map[pki.ID]pki.LeafClaims // peer certificates seen in TLS handshakes
 	TakeRate        uint64                    // recent inbound replication, in bytes per second
 	GiveRate        uint64                    // recent outbound replication, in bytes per second
+	TakeLimited     bool                      // whether this node's data.rate has recently limited inbound replication
+	GiveLimited     bool                      // whether this node's data.rate has recently limited outbound replication
+	DataExpected    uint64                    // while samples are arriving, the most that an active peer has; otherwise 0
 	DataReceived    int                       // number of samples received from peers
 	Tags            []Tag                     // this node's tags, sorted by key
 	DiskError       string                    // why the disk is not writable; empty if it is

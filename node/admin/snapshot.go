@@ -87,6 +87,7 @@ func selfOf(p Picture) *adminpb.Self {
 		Id: p.ID.String(), Name: p.Name, Version: p.Version, UptimeMs: millis(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
 		Pid:  count(os.Getpid()),
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
+		TakeLimited: p.TakeLimited, GiveLimited: p.GiveLimited, DataExpected: p.DataExpected,
 	}
 	self.HasRules, self.Routes, self.Forwards, self.ServiceStats = true, rulesOf(p.Routes), rulesOf(p.Forwards), statsOf(p.ServiceStats)
 	g := p.Gossip

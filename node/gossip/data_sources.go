@@ -40,6 +40,10 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 	}
 	held := m.peerState(e.ID).dataHash
 	c = transfers.Candidate{ID: e.ID, Distance: 1, Hash: held, Manifests: e.Features&view.FeatureManifests != 0, Relayed: len(e.Relays) > 0}
+	c.Bulk = e.Features&view.FeatureBulk != 0 && !c.Relayed
+	if own.Count == 0 || own.Dimension == e.Summary.Dimension {
+		c.Count = e.Summary.Count
+	}
 	switch {
 	case own.Count == 0 && e.Summary.Count == 0: // the peer may still know of deletions
 		c.Distance = 0

@@ -9,7 +9,8 @@ import (
 const (
 	MinBatch   = 2 << 10
 	firstBatch = 4 << 10
-	MaxBatch   = 56 << 10
+	MaxBatch   = 56 << 10 // fits in one message
+	MaxBulk    = 4 << 20  // a bulk batch exceeds MaxBatch, and takes several messages
 )
 
 const (
@@ -19,8 +20,15 @@ const (
 	slowTransfer = time.Second
 )
 
+// BulkLimit returns the largest batch for a rate limit in bytes per second. It is MaxBatch at the
+// default rate.
+func BulkLimit(rate float64) int { return min(max(int(rate*batchTime.Seconds()), MaxBatch), MaxBulk) }
+
 // A Link adapts the batch size to the path from one peer. The zero Link is ready to use.
 type Link struct {
+	// Limit is the largest batch, if it exceeds MaxBatch. It may change between two transfers.
+	Limit int
+
 	batch   int
 	extra   int           // a larger size for the next request only
 	slow    bool          // a batch has taken too long
@@ -28,7 +36,9 @@ type Link struct {
 }
 
 // Batch returns how many bytes to request.
-func (l *Link) Batch() int { return max(cmp.Or(l.batch, firstBatch), l.extra) }
+func (l *Link) Batch() int {
+	return min(max(cmp.Or(l.batch, firstBatch), l.extra), max(l.Limit, MaxBatch))
+}
 
 // Received records a response of size bytes that arrived elapsed after its request. The batch
 // stays at least as large as least. Received returns how long to leave the link idle.
@@ -44,20 +54,27 @@ func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Dura
 		l.slow = true
 		batch = min(batch, max(batch/4, int(float64(size)*float64(batchTime)/float64(busy))))
 	case busy >= batchTime/2 || elapsed >= slowTransfer || 2*size < batch:
-	case l.slow || elapsed >= batchTime/4:
+	case l.slow || elapsed >= batchTime/4 && l.Limit <= MaxBatch:
 		batch += batch / 4
 	default:
 		batch *= 2
 	}
-	l.batch = min(max(batch, least, MinBatch), MaxBatch)
-	if busy < batchTime/4 {
+	// A bulk batch is at most twice what the link has just carried, so it does not outlast a sync.
+	l.batch = min(max(batch, least, MinBatch), max(min(l.Limit, 2*size), MaxBatch))
+	if busy < batchTime/4 || size > MaxBatch && busy <= batchTime {
 		return 0
 	}
 	return min(busy, 2*slowTransfer)
 }
 
 // TimedOut records a transfer that did not finish in time.
-func (l *Link) TimedOut() { l.batch, l.extra, l.slow = max(l.Batch()/4, MinBatch), 0, true }
+func (l *Link) TimedOut() {
+	batch := l.Batch()
+	if batch > MaxBatch { // the link may have become slower by any factor
+		batch = firstBatch
+	}
+	l.batch, l.extra, l.slow = max(batch/4, MinBatch), 0, true
+}
 
 // Enlarge makes the next request larger than size, in which an item may not have fit. It reports
 // false if size was already the maximum.

@@ -64,3 +64,34 @@ func TestEnlargingIsTemporary(t *testing.T) {
 		t.Errorf("the batch is %d bytes after empty responses", link.Batch())
 	}
 }
+
+// With a raised rate, the batch grows as far as the link allows, and follows the link when it slows.
+func TestBulkBatches(t *testing.T) {
+	link := Link{Limit: BulkLimit(64 << 20)}
+	run := func(bytesPerSecond int) (paused time.Duration) {
+		for range 40 {
+			busy := time.Duration(link.Batch()) * time.Second / time.Duration(bytesPerSecond)
+			if link.Batch() > MaxBatch && busy > 2*time.Second {
+				link.TimedOut()
+			} else {
+				paused = link.Received(link.Batch(), 300, 100*time.Millisecond+busy)
+			}
+		}
+		return paused
+	}
+	for _, c := range []struct {
+		bytesPerSecond, least, most int
+		pauses                      bool
+	}{{100 << 20, MaxBulk, MaxBulk, false}, {4 << 20, 400 << 10, 900 << 10, false}, {16_000, MinBatch, 6 << 10, true}, {100 << 20, MaxBulk, MaxBulk, false}} {
+		if paused := run(c.bytesPerSecond); link.Batch() < c.least || link.Batch() > c.most || (paused > 0) != c.pauses {
+			t.Errorf("at %d B/s: the batch is %d bytes, with a pause of %s", c.bytesPerSecond, link.Batch(), paused)
+		}
+	}
+	if link.Limit = BulkLimit(256 << 10); link.Batch() != MaxBatch {
+		t.Errorf("the batch is %d bytes at the default rate", link.Batch())
+	}
+	link.Limit = MaxBulk
+	if link.Received(25, 100, 100*time.Millisecond); link.Batch() != MaxBatch {
+		t.Errorf("the batch is %d bytes after the sync has ended", link.Batch())
+	}
+}

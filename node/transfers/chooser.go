@@ -1,6 +1,6 @@
 // Package transfers schedules data replication: it decides which peer a node pulls from, when, and
 // in what batch size. It must not perform I/O or read a clock. The caller runs the transfers and
-// reports their results. A batch must fit the message limit in package transport.
+// reports their results. MaxBatch must fit the message limit in package transport.
 package transfers
 
 import (
@@ -20,6 +20,8 @@ const (
 	sameBackoff    = 10 * time.Minute // for a peer with the same data signature and content hash
 	busyBackoff    = 8 * time.Second  // limit for a peer that was busy
 	maxParts       = 200              // partial transfers after which an empty one starts a backoff
+	maxStreak      = 4                // consecutive transfers from the leader while another peer is due
+	maxTurn        = time.Second      // after which such a streak ends early
 	epsilon        = 0.000001         // a divergence below this may be rounding error
 	growthFactor   = 2                // growth in divergence, as a factor, that ends a backoff
 )
@@ -31,8 +33,10 @@ type Candidate struct {
 	Distance float64
 	Same     bool   // sample counts and distributions match, and content hashes do not differ
 	Hash     uint64 // the peer's content hash, or 0 for none
+	Count    uint64 // the peer's samples, or 0 if they have another dimension
 
 	Manifests bool // whether the peer supports sample manifests
+	Bulk      bool // whether the peer may be asked for more than MaxBatch
 	Relayed   bool // whether the peer has relays, whose bandwidth is scarce
 }
 
@@ -45,6 +49,13 @@ type Chooser struct {
 	random *rand.Rand
 	peers  map[pki.ID]*backoff
 	last   pki.ID
+	streak int       // consecutive transfers from last
+	began  time.Time // when the leader's streak began
+
+	// Among the peers that may send bulk batches, the leader is the one that sends the most new data.
+	// Any other with the same data would first have to skip all that the leader has sent.
+	leader pki.ID
+	lead   int // the new bytes in its last batch, or 0 if there is no leader
 }
 
 // A backoff records how long to wait before pulling from a peer again.
@@ -63,7 +74,7 @@ func NewChooser(random *rand.Rand) *Chooser {
 }
 
 // Next picks a peer that is due, at random and weighted by divergence. It prefers peers without
-// relays, and avoids the previous peer if another is due.
+// relays, and avoids the previous peer if another is due. Only the leader gets several turns in a row.
 func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, ok bool) {
 	due := make([]Candidate, 0, len(candidates))
 	for _, p := range candidates {
@@ -74,6 +85,14 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	}
 	if slices.ContainsFunc(due, func(p Candidate) bool { return !p.Relayed }) {
 		due = slices.DeleteFunc(due, func(p Candidate) bool { return p.Relayed })
+	}
+	if c.lead == 0 || c.last != c.leader {
+		c.began = now
+	}
+	if i := slices.IndexFunc(due, func(p Candidate) bool { return p.ID == c.leader }); i < 0 {
+		c.lead = 0
+	} else if c.lead > 0 && (c.last != c.leader || c.streak < maxStreak && now.Sub(c.began) < maxTurn) {
+		return due[i], true
 	}
 	if len(due) > 1 {
 		due = slices.DeleteFunc(due, func(p Candidate) bool { return p.ID == c.last })
@@ -110,7 +129,12 @@ func (r *backoff) over(now time.Time, p Candidate) bool {
 
 // record notes a transfer with a peer and returns the peer's backoff.
 func (c *Chooser) record(with Candidate) *backoff {
-	c.last = with.ID
+	if c.last != with.ID {
+		c.last, c.streak = with.ID, 0
+	}
+	if c.streak++; c.leader == with.ID {
+		c.lead = 0 // unless Part renews it
+	}
 	r := c.peers[with.ID]
 	if r == nil {
 		r = &backoff{}
@@ -133,6 +157,12 @@ func (c *Chooser) Part(now time.Time, with Candidate, bytes, fresh int) {
 	}
 	r.bytes, r.fresh = r.bytes+bytes, r.fresh+fresh
 	r.until = now
+	if fresh > 0 && with.Bulk {
+		r.length = 0 // if the peer's rate is the lower one, it is busy for only a second at a time
+		if fresh > c.lead {
+			c.leader, c.lead = with.ID, fresh
+		}
+	}
 }
 
 // Ended records a completed transfer of the given number of bytes in both directions, of which

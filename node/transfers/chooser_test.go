@@ -131,3 +131,27 @@ func TestDirectPeersComeFirst(t *testing.T) {
 		t.Error("the relayed peer was not chosen after that")
 	}
 }
+
+// A peer that never runs out of new data gets four requests of five if it may send bulk batches and
+// answers quickly, and otherwise every second one.
+func TestLeaderDoesNotStarveOthers(t *testing.T) {
+	for _, c := range []struct {
+		bulk  bool
+		takes time.Duration
+		want  int
+	}{{true, time.Millisecond, 80}, {true, maxTurn, 50}, {false, time.Millisecond, 50}} {
+		peers := []Candidate{{ID: pki.ID{1}, Distance: 1, Bulk: c.bulk}, {ID: pki.ID{2}, Distance: 0.01, Bulk: c.bulk}, {ID: pki.ID{3}, Distance: 0.01}}
+		chooser, now, asked := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0), 0
+		for range 100 {
+			next, _ := chooser.Next(now, peers)
+			fresh := 100
+			if next == peers[0] {
+				asked, fresh, now = asked+1, MaxBatch, now.Add(c.takes)
+			}
+			chooser.Part(now, next, fresh, fresh)
+		}
+		if asked > c.want || asked < c.want-5 {
+			t.Errorf("%+v: it got %d of 100 requests", c, asked)
+		}
+	}
+}

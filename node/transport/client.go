@@ -144,6 +144,16 @@ func (c *Channel) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 	return conn.NewStream(c.withGrants(ctx), desc, method, opts...)
 }
 
+// Reset replaces the connection to the peer. The old one closes when its calls have ended, which
+// discards what canceled calls have left in the sockets' buffers.
+func (c *Channel) Reset() {
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	if peer := c.pool.peers[c.id]; peer != nil {
+		peer.conns[forPrograms].update(peer.addresses, true)
+	}
+}
+
 func (c *Channel) withGrants(ctx context.Context) context.Context {
 	if own := c.pool.config.Grants; own != nil && len(own()) > 0 {
 		return metadata.AppendToOutgoingContext(ctx, inflight.Grants, string(own()))

@@ -18,11 +18,16 @@ import (
 // Limits on a transfer.
 const (
 	MaxHave = 4 << 10            // bytes in the requester's summary of its data
-	MaxRoom = transfers.MaxBatch // bytes of items
-	// TransferTime limits each step of a transfer: building the request, offering and accepting.
+	MaxRoom = transfers.MaxBatch // bytes of items in one message
+	// MaxBulkItems limits the items in a response of several messages. Small items would otherwise
+	// take many times their size in memory.
+	MaxBulkItems = 1 << 14
+	// TransferTime limits each step of a transfer: building the request, offering and accepting. It
+	// also limits the whole response to a bulk request, which would fill a link that has become slow.
 	TransferTime = 2 * time.Second
 
 	slowestLink = 8 << 10 // bytes per second
+	itemFrame   = 4       // bytes that an item adds to a message
 )
 
 // ErrOffer means that the peer was reached but could not provide its data.
@@ -43,8 +48,8 @@ func itemBytes(items [][]byte) (size int) {
 // A Giver serves a node's data to the members that pull it.
 type Giver interface {
 	// Give returns items that total at most limit bytes. If it succeeds, done must be called
-	// exactly once, with true if the requester accepted the items. ErrBusy means that the node is
-	// already serving too many transfers.
+	// exactly once, with true if the requester accepted the items, which is never known if they
+	// take several messages. ErrBusy means that the node is already serving too many transfers.
 	Give(ctx context.Context, from pki.ID, have []byte, limit int) (items [][]byte, done func(taken bool), err error)
 }
 
@@ -88,8 +93,8 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	if err != nil {
 		return err
 	}
-	if n, limit := len(req.GetHave()), int(req.GetRoom()); n > MaxHave || limit > MaxRoom {
-		return status.Errorf(codes.InvalidArgument, "read transfer: %d bytes and room for %d are over the bounds of %d and %d", n, limit, MaxHave, MaxRoom)
+	if n, limit := len(req.GetHave()), int(req.GetRoom()); n > MaxHave || limit > transfers.MaxBulk {
+		return status.Errorf(codes.InvalidArgument, "read transfer: %d bytes and room for %d are over the bounds of %d and %d", n, limit, MaxHave, transfers.MaxBulk)
 	}
 	items, done, err := s.Giver.Give(ctx, member.ID, req.GetHave(), int(req.GetRoom()))
 	if errors.Is(err, ErrBusy) {
@@ -100,6 +105,9 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	}
 	taken := false
 	defer func() { done(taken) }()
+	if firstMessage(items) < len(items) {
+		return sendBulk(stream, items)
+	}
 	if err := stream.Send(&gossippb.TransferResponse{Items: items}); err != nil {
 		return err
 	}
@@ -110,27 +118,71 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	return nil
 }
 
+// firstMessage returns how many of the items fit in one message.
+func firstMessage(items [][]byte) int {
+	size := -itemFrame
+	for i, item := range items {
+		if size += len(item) + itemFrame; size > MaxRoom && i > 0 {
+			return i
+		}
+	}
+	return len(items)
+}
+
+// sendBulk sends items in several messages, and fails if the caller does not read them in time. It
+// waits for no acknowledgment, which saves a round trip per batch.
+func sendBulk(stream gossippb.Gossip_TransferServer, items [][]byte) error {
+	sent := make(chan error, 1)
+	go func() { // it ends with the call
+		var err error
+		for err == nil && len(items) > 0 {
+			n := firstMessage(items)
+			err = stream.Send(&gossippb.TransferResponse{Items: items[:n], More: n < len(items)})
+			items = items[n:]
+		}
+		sent <- err
+	}()
+	select {
+	case err := <-sent:
+		return err
+	case <-time.After(TransferTime):
+		return status.FromContextError(context.DeadlineExceeded).Err()
+	}
+}
+
 // AskTransfer pulls up to limit bytes of items from the peer on conn, and passes them to take. If
-// take succeeds, it acknowledges the items to the peer.
+// take succeeds, it acknowledges the items to the peer. A limit above MaxRoom needs a peer with
+// view.FeatureBulk.
 func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte, limit int, take func(items [][]byte) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	deadline := time.AfterFunc(responseTime(len(have)+limit), cancel)
+	timeout := TransferTime
+	if limit <= MaxRoom {
+		timeout = responseTime(len(have) + limit)
+	}
+	deadline := time.AfterFunc(timeout, cancel)
 	defer deadline.Stop()
 	stream, err := gossippb.NewGossipClient(conn).Transfer(ctx, ownCodec, grpc.MaxCallRecvMsgSize(MaxMessage))
 	if err != nil {
 		return transferError(err, deadline)
 	}
-	_ = stream.Send(&gossippb.TransferRequest{Have: have, Room: uint32(limit)}) //nolint:gosec // at most MaxRoom; Recv reports any error
-	resp, err := stream.Recv()
-	if err != nil {
-		return transferError(err, deadline)
+	_ = stream.Send(&gossippb.TransferRequest{Have: have, Room: uint32(limit)}) //nolint:gosec // at most MaxBulk; Recv reports any error
+	var items [][]byte
+	for size, more := 0, true; more; {
+		resp, err := stream.Recv()
+		if err != nil {
+			return transferError(err, deadline)
+		}
+		items, more = append(items, resp.GetItems()...), resp.GetMore() && limit > MaxRoom
+		if size += itemBytes(resp.GetItems()); size > limit {
+			return fmt.Errorf("request data: the peer sent %d bytes, more than the requested maximum of %d", size, limit)
+		}
+		if limit > MaxRoom && len(items) > MaxBulkItems {
+			return fmt.Errorf("request data: the peer sent more than %d items", MaxBulkItems)
+		}
 	}
 	deadline.Stop()
-	if size := itemBytes(resp.GetItems()); size > limit {
-		return fmt.Errorf("request data: the peer sent %d bytes, more than the requested maximum of %d", size, limit)
-	}
-	if err := take(resp.GetItems()); err != nil {
+	if err := take(items); err != nil {
 		return err
 	}
 	deadline.Reset(TransferTime)

@@ -41,10 +41,12 @@ const (
 	FeatureManifests       = 1024 // sample labels and manifests in transfers
 	FeatureAbsences        = 2048 // reports of missing members in pushes
 	FeatureGrants          = 4096 // grants of roles
+	FeatureBulk            = 8192 // transfer responses of several messages
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
-		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants
+		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
+		FeatureBulk
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

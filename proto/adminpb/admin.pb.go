@@ -357,8 +357,12 @@ type Self struct {
 	DataReceived uint64 `protobuf:"varint,33,opt,name=data_received,json=dataReceived,proto3" json:"data_received,omitempty"` // How many of the samples in signature.count came from peers.
 	TakeRate     uint64 `protobuf:"varint,34,opt,name=take_rate,json=takeRate,proto3" json:"take_rate,omitempty"`             // Recent inbound replication rate, in bytes per second.
 	GiveRate     uint64 `protobuf:"varint,35,opt,name=give_rate,json=giveRate,proto3" json:"give_rate,omitempty"`             // Recent outbound replication rate, in bytes per second.
-	Evicted      string `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"`                                // Why this node lost its membership; empty while it is a member.
-	PartialView  bool   `protobuf:"varint,40,opt,name=partial_view,json=partialView,proto3" json:"partial_view,omitempty"`    // True if the network has more members than the node's view holds.
+	TakeLimited  bool   `protobuf:"varint,52,opt,name=take_limited,json=takeLimited,proto3" json:"take_limited,omitempty"`    // True if this node's data.rate has recently limited inbound replication.
+	GiveLimited  bool   `protobuf:"varint,53,opt,name=give_limited,json=giveLimited,proto3" json:"give_limited,omitempty"`    // True if this node's data.rate has recently limited outbound replication.
+	// While samples are arriving, the largest number of samples that an active peer has; otherwise 0.
+	DataExpected uint64 `protobuf:"varint,54,opt,name=data_expected,json=dataExpected,proto3" json:"data_expected,omitempty"`
+	Evicted      string `protobuf:"bytes,39,opt,name=evicted,proto3" json:"evicted,omitempty"`                             // Why this node lost its membership; empty while it is a member.
+	PartialView  bool   `protobuf:"varint,40,opt,name=partial_view,json=partialView,proto3" json:"partial_view,omitempty"` // True if the network has more members than the node's view holds.
 	// What is wrong with this node and its network, most serious first. See docs/reference/events.md.
 	Findings     []*Finding      `protobuf:"bytes,41,rep,name=findings,proto3" json:"findings,omitempty"`
 	Diagnosed    bool            `protobuf:"varint,42,opt,name=diagnosed,proto3" json:"diagnosed,omitempty"`                          // False if the node's g2g version does not report findings.
@@ -656,6 +660,27 @@ func (x *Self) GetTakeRate() uint64 {
 func (x *Self) GetGiveRate() uint64 {
 	if x != nil {
 		return x.GiveRate
+	}
+	return 0
+}
+
+func (x *Self) GetTakeLimited() bool {
+	if x != nil {
+		return x.TakeLimited
+	}
+	return false
+}
+
+func (x *Self) GetGiveLimited() bool {
+	if x != nil {
+		return x.GiveLimited
+	}
+	return false
+}
+
+func (x *Self) GetDataExpected() uint64 {
+	if x != nil {
+		return x.DataExpected
 	}
 	return 0
 }
@@ -8407,7 +8432,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\x85\r\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xf0\r\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -8449,7 +8474,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04tags\x18\x1f \x03(\v2\x11.g2g.admin.v1.TagR\x04tags\x12#\n" +
 	"\rdata_received\x18! \x01(\x04R\fdataReceived\x12\x1b\n" +
 	"\ttake_rate\x18\" \x01(\x04R\btakeRate\x12\x1b\n" +
-	"\tgive_rate\x18# \x01(\x04R\bgiveRate\x12\x18\n" +
+	"\tgive_rate\x18# \x01(\x04R\bgiveRate\x12!\n" +
+	"\ftake_limited\x184 \x01(\bR\vtakeLimited\x12!\n" +
+	"\fgive_limited\x185 \x01(\bR\vgiveLimited\x12#\n" +
+	"\rdata_expected\x186 \x01(\x04R\fdataExpected\x12\x18\n" +
 	"\aevicted\x18' \x01(\tR\aevicted\x12!\n" +
 	"\fpartial_view\x18( \x01(\bR\vpartialView\x121\n" +
 	"\bfindings\x18) \x03(\v2\x15.g2g.admin.v1.FindingR\bfindings\x12\x1c\n" +

@@ -3177,8 +3177,10 @@ func (x *TransferRequest) GetAccepted() bool {
 }
 
 type TransferResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Items         [][]byte               `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Items [][]byte               `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	// Set if the response continues in another message, which requires a room of more than 56 KiB.
+	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3218,6 +3220,13 @@ func (x *TransferResponse) GetItems() [][]byte {
 		return x.Items
 	}
 	return nil
+}
+
+func (x *TransferResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 // ClaimRequest forwards a joining node's claim from the acceptor to the nominator, which verifies
@@ -4523,9 +4532,10 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0fTransferRequest\x12\x12\n" +
 	"\x04have\x18\x01 \x01(\fR\x04have\x12\x12\n" +
 	"\x04room\x18\x02 \x01(\rR\x04room\x12\x1a\n" +
-	"\baccepted\x18\x03 \x01(\bR\baccepted\"(\n" +
+	"\baccepted\x18\x03 \x01(\bR\baccepted\"<\n" +
 	"\x10TransferResponse\x12\x14\n" +
-	"\x05items\x18\x01 \x03(\fR\x05items\"\xfd\x01\n" +
+	"\x05items\x18\x01 \x03(\fR\x05items\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xfd\x01\n" +
 	"\fClaimRequest\x12\x1b\n" +
 	"\ttoken_key\x18\x01 \x01(\fR\btokenKey\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.g2g.gossip.v1.ModeR\x04mode\x121\n" +

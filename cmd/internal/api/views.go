@@ -112,9 +112,8 @@ type PeerCounts struct {
 // TransferView holds a node's sample counts and replication rates.
 type TransferView struct {
 	Own      uint64 `json:"own"`
-	Received uint64 `json:"received"`  // from peers
-	TakeRate uint64 `json:"take_rate"` // recent bytes per second
-	GiveRate uint64 `json:"give_rate"`
+	Received uint64 `json:"received"` // from peers
+	ReplicationView
 }
 
 // SignatureView summarizes a node's data signature.
@@ -274,7 +273,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 			Signature: signatureOf(s.GetSignature()),
 			Data: TransferView{
 				Own: s.GetSignature().GetCount() - min(s.GetDataReceived(), s.GetSignature().GetCount()), Received: s.GetDataReceived(),
-				TakeRate: s.GetTakeRate(), GiveRate: s.GetGiveRate(),
+				ReplicationView: replicationOf(s),
 			},
 			Leaf: cert, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
 			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standing,

@@ -32,6 +32,7 @@ type dataView struct {
 	Dimension int   `json:"dimension"`
 	Bytes     int64 `json:"bytes"`
 	Received  int   `json:"received"` // samples that came from peers
+	api.ReplicationView
 }
 
 // A loadedView is the result of a load.
@@ -96,12 +97,15 @@ func withData(ctx context.Context, a *cli.App, use func(sampleStore) error) erro
 func dataStatCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stat",
-		Short: "Show the number and size of stored samples",
+		Short: "Show the stored samples and the progress of replication",
 		Long: `Shows how many samples this node stores and how many of them came from peers. It also shows the
 dimension of the samples and their total size in bytes.
 
 The size includes only the sample values. The database file is larger because it also contains
-partly filled and free pages.`,
+partly filled and free pages.
+
+If the node is running, the command also shows the rates of replication over the last ten seconds,
+its progress, and whether this node's data.rate is the limit.`,
 		Example: "  g2g data stat -o json",
 		Args:    cli.ExactArgs(0),
 	}
@@ -112,12 +116,22 @@ partly filled and free pages.`,
 			if err != nil {
 				return err
 			}
-			return cli.WriteObject(a.Out, f.Value, stat, "", []cli.Field{
+			fields := []cli.Field{
 				{Label: "samples", Value: strconv.Itoa(stat.Count)},
 				{Label: "received", Value: strconv.Itoa(stat.Received)},
 				{Label: "dimension", Value: strconv.Itoa(stat.Dimension)},
 				{Label: "bytes", Value: strconv.FormatInt(stat.Bytes, 10)},
-			})
+			}
+			if node, running := d.(nodeData); running {
+				if p, err := node.Picture(c.Context()); err != nil {
+					a.Warn("cannot show the progress of replication: %v", err)
+				} else {
+					stat.ReplicationView = p.Self.Status.Data.ReplicationView
+					fields = append(fields, cli.Field{Label: "rates", Value: stat.Rates()})
+					fields = append(fields, stat.Fields(uint64(max(0, stat.Count)))...)
+				}
+			}
+			return cli.WriteObject(a.Out, f.Value, stat, "", fields)
 		})
 	}
 	return c
@@ -142,7 +156,7 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 		var local []string
 		var stopped bool
 		if !*received {
-			local, stopped = whyDataStaysLocal(c.Context(), a)
+			local, _, stopped = whyDataStaysLocal(c.Context(), a)
 		}
 		return withData(c.Context(), a, func(d sampleStore) error {
 			removed, err := d.Clear(c.Context(), *received)

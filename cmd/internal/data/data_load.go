@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -49,6 +50,7 @@ type loadOptions struct {
 	fromStdin    bool
 	output       string
 	local        []string // reasons why the node does not replicate
+	rate         uint64   // data.rate, or 0 if it is unknown
 }
 
 // A loadResultView is the JSON output of g2g data load.
@@ -122,16 +124,17 @@ func loadFile(ctx context.Context, a *cli.App, o loadOptions) error {
 	}
 	defer done()
 	o.fromStdin = o.Name == "-" || o.Name == "/dev/stdin"
-	o.local, _ = whyDataStaysLocal(ctx, a) // before withData locks the directory
+	o.local, o.rate, _ = whyDataStaysLocal(ctx, a) // before withData locks the directory
 	return withData(ctx, a, func(d sampleStore) error { return loadData(ctx, a, d, input, o) })
 }
 
-// whyDataStaysLocal returns the reasons why the node does not replicate its samples, and whether it
-// is a member that is not running. It ignores what it cannot read, because that need not prevent a load.
-func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, stopped bool) {
+// whyDataStaysLocal returns the reasons why the node does not replicate its samples, its
+// data.rate, and whether it is a member that is not running. It ignores what it cannot read, because
+// that need not prevent a load.
+func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, rate uint64, stopped bool) {
 	dir, err := a.Dir()
 	if err != nil {
-		return nil, false
+		return nil, 0, false
 	}
 	if m, running, err := local.CurrentMembership(ctx, dir); err == nil {
 		stopped = !running && m.ID != ""
@@ -149,7 +152,7 @@ func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, stopp
 	if source != "" && rate == 0 {
 		reasons = append(reasons, `data.rate is "0"`)
 	}
-	return reasons, stopped
+	return reasons, rate, stopped
 }
 
 // dataSettings returns signature.source and data.rate of the running node, or else of the
@@ -219,6 +222,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	}
 	result.Header, result.Labels, result.Faults = report.Header, report.Labels, []string{}
 	result.LeftOut = cli.NonNil(report.LeftOut)
+	defer noteDuration(a, result.loadedView, o)
 	if o.dryRun {
 		return printDryRun(a, result, report, o.output)
 	}
@@ -226,6 +230,19 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 		saveColumnNames(a, dir, names)
 	}
 	return printLoad(a, result, o)
+}
+
+// noteDuration says how long data.rate makes the added samples take to replicate, if that exceeds a minute.
+func noteDuration(a *cli.App, loaded loadedView, o loadOptions) {
+	const overhead = 43 // bytes of a sample's kind, version and label in a transfer
+	if len(o.local) > 0 || o.rate == 0 {
+		return
+	}
+	if seconds := float64(loaded.Added) * float64(4*loaded.Dimension+overhead) / float64(o.rate); seconds > 60 {
+		a.Note("at this node's data.rate of %s per second, each peer needs at least %s to fetch these samples",
+			config.Bytes(o.rate), cli.Span(time.Duration(min(seconds, 1e9))*time.Second)) //nolint:gosec // at most 64 MiB
+		a.Note(`to speed that up, raise the rate on every node, as in "g2g config set data.rate 64MiB"`)
+	}
 }
 
 // columnNames returns nil unless there are several columns and they have names.

@@ -93,7 +93,8 @@ func StatusFields(p api.Picture) []cli.Field {
 		{Label: "threshold", Value: fmt.Sprintf("%s (from %s)", cli.Milliseconds(s.LimitMS),
 			cli.Count(int(s.LimitN), "heartbeat age"))},
 		{Label: "signature", Value: signatureText(s.Signature)},
-		{Label: "data", Value: dataText(s.Data)},
+		{Label: "data", Value: fmt.Sprintf("%d local, %d received; %s", s.Data.Own, s.Data.Received, s.Data.Rates())},
+	}, s.Data.Fields(s.Data.Own+s.Data.Received), []cli.Field{
 		{Label: "certificate", Value: api.CertText(s.Leaf, now)},
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
@@ -124,18 +125,6 @@ func statusMode(s api.StatusView) string {
 func statusPeers(n api.PeerCounts) string {
 	return fmt.Sprintf("%d alive, %d late, %d dead, %d left, %d evicted, %d unreachable",
 		n.Alive, n.Late, n.Dead, n.Left, n.Evicted, n.Unreachable)
-}
-
-func dataText(d api.TransferView) string {
-	return fmt.Sprintf("%d local, %d received; receiving %s, sending %s", d.Own, d.Received, rateText(d.TakeRate),
-		rateText(d.GiveRate))
-}
-
-func rateText(bytes uint64) string {
-	if bytes < 1000 {
-		return fmt.Sprintf("%d B/s", bytes)
-	}
-	return fmt.Sprintf("%d KB/s", bytes/1000)
 }
 
 func signatureText(s api.SignatureView) string {

@@ -73,21 +73,28 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 	f.checkQuiet(time.Now())
 	source := f.currentSource()
 	if source == nil {
+		f.expected.Store(0)
 		return pollEvery
 	}
-	if wait := debt(f.inLimit); wait > 0 {
+	if wait := f.in.debt(); wait > 0 {
 		return wait
 	}
 	var candidates []transfers.Candidate
 	if f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = m.Givers() }) != nil {
 		return pollEvery
 	}
+	defer f.expect(source, candidates)
 	for range 2 { // try a second peer if the first is busy
 		next, ok := f.chooser.Next(time.Now(), candidates)
 		if !ok {
 			return pollEvery
 		}
-		switch fresh, pause, err := f.transfer(ctx, source, next, f.stateOf(next, candidates)); {
+		p := f.stateOf(next, candidates)
+		p.link.Limit = source.maxBatch(&f.in)
+		if next.Bulk = next.Bulk && p.link.Limit > transport.MaxRoom; !next.Bulk {
+			p.link.Limit = 0
+		}
+		switch fresh, pause, err := f.transfer(ctx, source, next, p); {
 		case err == nil:
 			f.recordProgress(time.Now(), fresh, candidates)
 			return pause
@@ -98,6 +105,17 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		}
 	}
 	return busyPause
+}
+
+// expect records how many samples the current sync will end with, as far as the peers' counts tell.
+func (f *fetcher) expect(source dataSource, candidates []transfers.Candidate) {
+	var most uint64
+	if _, samples := source.(sampleSource); samples && !f.began.IsZero() {
+		for _, c := range candidates {
+			most = max(most, c.Count)
+		}
+	}
+	f.expected.Store(min(most, store.MaxSamples))
 }
 
 // stateOf returns the state for a peer. If there are too many, it forgets the former candidates.
@@ -148,11 +166,14 @@ func (f *fetcher) transfer(
 		pause = p.link.Received(size, sizeForLargest(items), elapsed)
 		return err
 	})
-	f.in.Add(time.Now(), size)
+	f.in.meter.Add(time.Now(), size)
 	if !answered && !errors.Is(err, transport.ErrBusy) {
 		size = capacity // any part of it may have crossed the link
 	}
-	spend(f.inLimit, len(have)+size)
+	f.in.spend(len(have) + size)
+	if capacity > transport.MaxRoom && !answered && errors.Is(err, context.DeadlineExceeded) {
+		f.abandonBulk(conn, p)
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			pause = max(pause, f.failed(from, p, err, answered))
@@ -167,6 +188,17 @@ func (f *fetcher) transfer(
 		f.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)
 	}
 	return result.fresh, pause, nil
+}
+
+// abandonBulk handles a bulk batch that timed out. Megabytes may be queued for a link that has become
+// slow, and other peers may share that link.
+func (f *fetcher) abandonBulk(conn *transport.Channel, from *peerState) {
+	conn.Reset()
+	for _, p := range f.peers {
+		if p != from && p.link.Batch() > transport.MaxRoom {
+			p.link.TimedOut()
+		}
+	}
 }
 
 // sizeForLargest returns a batch size that holds the largest of the items and a cursor.

@@ -16,7 +16,7 @@ import (
 func (r *Replicator) begin(to pki.ID) (dataSource, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.rate == 0 || r.source == nil || r.sending[to] || len(r.sending) >= MaxSending || r.outLimit.Tokens() <= 0 {
+	if r.rate == 0 || r.source == nil || r.sending[to] || len(r.sending) >= MaxSending || r.out.limiter.Tokens() <= 0 {
 		return nil, false
 	}
 	r.sending[to] = true
@@ -35,6 +35,7 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	if !ok {
 		return nil, nil, transport.ErrBusy
 	}
+	capacity = min(capacity, source.maxBatch(&r.out))
 	ctx, cancel := context.WithTimeout(ctx, transport.TransferTime)
 	defer cancel()
 	warnLate := sync.OnceFunc(func() {
@@ -47,7 +48,7 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	}
 	offered = r.fit(offered, capacity)
 	size := bytesOf(offered)
-	spend(r.outLimit, max(size, transport.MaxHave)) // a search that finds nothing has a cost too
+	r.out.spend(max(size, transport.MaxHave)) // a search that finds nothing has a cost too
 	if err != nil {
 		r.end(to)
 		if errors.Is(err, admin.ErrBusy) {
@@ -58,7 +59,7 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 		}
 		return nil, nil, err
 	}
-	r.out.Add(time.Now(), size)
+	r.out.meter.Add(time.Now(), size)
 	return offered, func(acked bool) {
 		defer r.end(to)
 		if acked = acked && r.beginAccepted(); acked {

@@ -11,9 +11,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
@@ -22,11 +21,9 @@ import (
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/membership"
-	"github.com/g2g-net/g2g/node/internal/meter"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -62,10 +59,10 @@ type Config struct {
 // concurrent use.
 type Replicator struct {
 	Config
-	inLimit, outLimit *rate.Limiter // bytes per second
-	in, out           meter.Meter
-	accepted          sync.WaitGroup // the running calls to Items.Accepted
-	dimensions        dimensionWatch
+	in, out    budget
+	expected   atomic.Uint64  // see admin.Picture.DataExpected
+	accepted   sync.WaitGroup // the running calls to Items.Accepted
+	dimensions dimensionWatch
 
 	mu      sync.Mutex
 	source  dataSource // nil for none
@@ -77,10 +74,7 @@ type Replicator struct {
 
 // New returns a Replicator that offers data. Call [Replicator.Fetch] to fetch data as well.
 func New(cfg Config) *Replicator {
-	r := &Replicator{
-		Config: cfg, inLimit: rate.NewLimiter(0, 0), outLimit: rate.NewLimiter(0, 0),
-		sending: map[pki.ID]bool{}, warned: map[string]time.Time{},
-	}
+	r := &Replicator{Config: cfg, sending: map[pki.ID]bool{}, warned: map[string]time.Time{}}
 	settings := cfg.Settings()
 	if settings.Signature.Source == config.SourceData {
 		r.source = sampleSource{r}
@@ -94,24 +88,23 @@ func New(cfg Config) *Replicator {
 // Hooks watches for peers whose data is incompatible.
 func (r *Replicator) Hooks() driver.Hooks { return driver.Hooks{Periodic: r.checkDimensions} }
 
-// Describe adds the transfer rates and the number of received samples to a snapshot.
+// Describe adds the rates and the progress of replication to a snapshot.
 func (r *Replicator) Describe(p *admin.Picture) {
-	p.TakeRate, p.GiveRate = r.in.Rate(p.Now), r.out.Rate(p.Now)
-	p.DataReceived = r.Dir.Samples().Received()
+	p.TakeRate, p.TakeLimited = r.in.usage(p.Now)
+	p.GiveRate, p.GiveLimited = r.out.usage(p.Now)
+	p.DataReceived, p.DataExpected = r.Dir.Samples().Received(), r.expected.Load()
 }
 
 // InboundBudget returns how many bytes the node may fetch now. It is negative after an overdraft.
-func (r *Replicator) InboundBudget() float64 { return r.inLimit.Tokens() }
+func (r *Replicator) InboundBudget() float64 { return r.in.limiter.Tokens() }
 
 // SetRate sets the limit in bytes per second for each direction.
 func (r *Replicator) SetRate(limit config.Bytes) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rate = limit
-	for _, l := range []*rate.Limiter{r.inLimit, r.outLimit} {
-		l.SetLimit(rate.Limit(limit))
-		l.SetBurst(int(max(limit, transport.MaxMessage)))
-	}
+	r.in.setRate(limit)
+	r.out.setRate(limit)
 }
 
 // warn logs a warning unless it logged the same message within the last minute.
@@ -195,19 +188,6 @@ func (r *Replicator) Close(ctx context.Context) {
 	case <-idle:
 	case <-ctx.Done():
 	}
-}
-
-// spend takes bytes from a budget. It may overdraw it, because the size of a response is not known
-// in advance.
-func spend(l *rate.Limiter, bytes int) { l.ReserveN(time.Now(), min(bytes, l.Burst())) }
-
-// debt returns how long an overdrawn budget needs to recover. It returns at most a second, because
-// the rate can change.
-func debt(l *rate.Limiter) time.Duration {
-	if owed := -l.Tokens(); owed > 0 {
-		return time.Duration(float64(time.Second) * min(1, owed/float64(l.Limit())))
-	}
-	return 0
 }
 
 func bytesOf(items [][]byte) (n int) {

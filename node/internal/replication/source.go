@@ -22,6 +22,8 @@ type dataSource interface {
 	// offer returns items for a peer. Unless it fails, call done once with the items that the peer
 	// acknowledged, if it did.
 	offer(ctx context.Context, to pki.ID, have []byte, capacity int) (items [][]byte, done func(acked [][]byte, ok bool), err error)
+	// maxBatch returns the largest batch in the direction of a budget.
+	maxBatch(*budget) int
 }
 
 // A batchResult is what one response achieved.
@@ -43,6 +45,8 @@ type programSource struct {
 }
 
 func newProgramSource(items admin.Items) programSource { return programSource{items, newHandovers()} }
+
+func (programSource) maxBatch(*budget) int { return transport.MaxRoom }
 
 func (s programSource) request(ctx context.Context, p *peerState) ([]byte, error) {
 	have, err := s.items.Have(ctx, p.id)
@@ -86,6 +90,8 @@ func (s programSource) offer(ctx context.Context, to pki.ID, have []byte, capaci
 
 // A sampleSource exchanges the samples in the data directory.
 type sampleSource struct{ *Replicator }
+
+func (sampleSource) maxBatch(b *budget) int { return b.maxBatch() }
 
 func (s sampleSource) request(_ context.Context, p *peerState) ([]byte, error) {
 	have, err := s.Dir.Samples().Request(time.Now(), &p.samples, p.link.Batch())

@@ -1,0 +1,127 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// BenchmarkReplication copies samples of 768 values between nodes that are 100 ms apart, with
+// data.rate at its maximum. It reports the rate of one receiver from its first samples on, and the
+// largest anonymous memory of a sender and of a receiver. Run it with -benchtime 1x.
+func BenchmarkReplication(b *testing.B) {
+	for _, c := range []struct {
+		name                        string
+		senders, receivers, samples int
+		distinct                    bool // each sender has a part of the samples, instead of all
+	}{
+		{"pair", 1, 1, 20_000, false},
+		{"pair-full", 1, 1, 100_000, false},
+		{"seven-copies", 7, 1, 21_000, false},
+		{"seven-parts", 7, 1, 21_000, true},
+		{"seven-receivers", 1, 7, 20_000, false},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			sites := distantSites(b, c.senders+c.receivers)
+			for i, s := range sites[:c.senders] {
+				from, n := 0, c.samples
+				if c.distinct {
+					from, n = i*n/c.senders, n/c.senders
+				}
+				if _, err := loadSeries(s, from, n); err != nil {
+					b.Fatal(err)
+				}
+				s.stop() // to release the memory of the load
+				s.start()
+			}
+			await(b, sites, fmt.Sprintf("alive==%d", len(sites)-1))
+			for _, s := range sites {
+				s.run("config", "set", "data.rate", "64MiB")
+			}
+			b.ResetTimer()
+			took, peaks := awaitSamples(b, sites, c.senders, c.samples)
+			b.ReportMetric(float64(c.samples)*768*4/1e6/took.Seconds(), "MB/s")
+			b.ReportMetric(float64(peaks[0]), "sender-MiB")
+			b.ReportMetric(float64(peaks[1]), "receiver-MiB")
+			for _, s := range sites {
+				if log, _ := os.ReadFile(s.log); strings.Contains(string(log), "msg=dead") {
+					b.Errorf("%s reported a peer as dead", s.name)
+				}
+			}
+		})
+	}
+}
+
+// distantSites returns a network whose nodes are 100 ms apart, and do not replicate yet.
+func distantSites(b *testing.B, n int) (sites []*site) {
+	for i := range n {
+		s, link := newSite(b, fmt.Sprint("n", i)), listenLoopback(b)
+		s.env = []string{"G2G_GOSSIP_ADVERTISE=" + link.Addr().String()}
+		if i == 0 {
+			s.found()
+		} else {
+			s.join(sites[0])
+		}
+		s.run("config", "set", "data.rate", "0")
+		s.start()
+		s.flags[1] = s.ready["gossip"] // for a restart
+		go relayDelayed(link, s.ready["gossip"], 50*time.Millisecond)
+		sites = append(sites, s)
+	}
+	return sites
+}
+
+// awaitSamples waits until the sites after the senders have all samples. It returns how long that
+// took since the first arrived, and the largest anonymous memory of a sender and a receiver, in MiB.
+func awaitSamples(b *testing.B, sites []*site, senders, samples int) (took time.Duration, peaks [2]int) {
+	var began time.Time
+	done := make(chan struct{})
+	measured := make(chan [2]int, 1)
+	go func() {
+		var peaks [2]int
+		for tick := time.Tick(20 * time.Millisecond); ; {
+			for i, s := range sites {
+				role := min(1, i/senders)
+				peaks[role] = max(peaks[role], s.anonymousMemory())
+			}
+			select {
+			case <-tick:
+			case <-done:
+				measured <- peaks
+				return
+			}
+		}
+	}()
+	defer func() { close(done); peaks = <-measured }()
+	pollUntil(b, 2*time.Minute, func() (missing error) {
+		for _, s := range sites[senders:] {
+			s.ask(func(ctx context.Context, c *api.Client) error {
+				stat, err := c.RPC.DataStat(ctx, &adminpb.DataStatRequest{})
+				if began.IsZero() && stat.GetCount() > 0 {
+					began = time.Now()
+				}
+				if int(stat.GetCount()) < samples {
+					missing = fmt.Errorf("%s has %d samples", s.name, stat.GetCount())
+				}
+				return err
+			})
+		}
+		return missing
+	})
+	return time.Since(began), peaks
+}
+
+// anonymousMemory returns the node's resident memory without mapped files, in MiB.
+func (s *site) anonymousMemory() int {
+	var kib int
+	data, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.process.Process.Pid))
+	_, rest, _ := strings.Cut(string(data), "RssAnon:")
+	_, _ = fmt.Sscan(rest, &kib) // the wait reports a node that has ended
+	return kib >> 10
+}

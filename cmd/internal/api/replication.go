@@ -1,0 +1,54 @@
+package api
+
+import (
+	"fmt"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// ReplicationView holds the rates and the progress of a node's replication.
+type ReplicationView struct {
+	TakeRate    uint64 `json:"take_rate"` // recent bytes per second
+	GiveRate    uint64 `json:"give_rate"`
+	TakeLimited bool   `json:"take_limited"` // by this node's data.rate
+	GiveLimited bool   `json:"give_limited"`
+	Expected    uint64 `json:"expected"` // while samples are arriving, the most that an active peer has
+}
+
+func replicationOf(s *adminpb.Self) ReplicationView {
+	return ReplicationView{s.GetTakeRate(), s.GetGiveRate(), s.GetTakeLimited(), s.GetGiveLimited(), s.GetDataExpected()}
+}
+
+// Rates describes the traffic in both directions.
+func (r ReplicationView) Rates() string {
+	return fmt.Sprintf("receiving %s, sending %s", rateText(r.TakeRate), rateText(r.GiveRate))
+}
+
+// Fields returns the rows for the progress and the limit of a node that has count samples, if they apply.
+func (r ReplicationView) Fields(count uint64) (fields []cli.Field) {
+	if r.Expected > count {
+		fields = append(fields, cli.Field{Label: "progress",
+			Value: fmt.Sprintf("%d of at least %d samples (%d%%)", count, r.Expected, 100*count/r.Expected)})
+	}
+	limited := "receiving and sending"
+	switch {
+	case !r.TakeLimited && !r.GiveLimited:
+		return fields
+	case !r.GiveLimited:
+		limited = "receiving"
+	case !r.TakeLimited:
+		limited = "sending"
+	}
+	return append(fields, cli.Field{Label: "limit", Value: "this node's data.rate limits " + limited})
+}
+
+func rateText(bytes uint64) string {
+	switch {
+	case bytes < 1000:
+		return fmt.Sprintf("%d B/s", bytes)
+	case bytes < 1e6:
+		return fmt.Sprintf("%d KB/s", bytes/1000)
+	}
+	return fmt.Sprintf("%.1f MB/s", float64(bytes)/1e6)
+}

@@ -1,0 +1,63 @@
+package replication
+
+import (
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/meter"
+	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/transport"
+)
+
+// A budget applies data.rate to one direction, and measures its traffic. The zero budget allows
+// nothing. It is safe for concurrent use.
+type budget struct {
+	meter     meter.Meter
+	limiter   rate.Limiter
+	overdrawn atomic.Pointer[time.Time] // when it last was, at the current rate; nil for never
+}
+
+// setRate sets the limit in bytes per second.
+func (b *budget) setRate(limit config.Bytes) {
+	if b.limiter.Limit() == rate.Limit(limit) {
+		return
+	}
+	b.limiter.SetLimit(rate.Limit(limit))
+	b.limiter.SetBurst(int(max(limit, transport.MaxMessage)))
+	if excess := int(-b.limiter.Tokens()) - b.limiter.Burst(); excess > 0 {
+		b.limiter.ReserveN(time.Now(), -excess) // a low rate would take hours to pay for a bulk batch
+	}
+	b.overdrawn.Store(nil)
+}
+
+// spend takes bytes from the budget. It may overdraw it, because the size of a response is not known
+// in advance.
+func (b *budget) spend(bytes int) {
+	now := time.Now()
+	if b.limiter.ReserveN(now, min(bytes, b.limiter.Burst())); b.limiter.TokensAt(now) < 0 {
+		b.overdrawn.Store(&now)
+	}
+}
+
+// debt returns how long an overdrawn budget needs to recover. It returns at most a second, because
+// the rate can change.
+func (b *budget) debt() time.Duration {
+	if owed := -b.limiter.Tokens(); owed > 0 {
+		return time.Duration(float64(time.Second) * min(1, owed/float64(b.limiter.Limit())))
+	}
+	return 0
+}
+
+// maxBatch returns the largest batch of samples that the rate allows.
+func (b *budget) maxBatch() int { return transfers.BulkLimit(float64(b.limiter.Limit())) }
+
+// usage returns the recent bytes per second, and whether the limit holds them back. A rate close to
+// the limit counts too, because of two nodes with the same limit, only the receiver overdraws it.
+func (b *budget) usage(now time.Time) (recent uint64, limited bool) {
+	recent, at, limit := b.meter.Rate(now), b.overdrawn.Load(), float64(b.limiter.Limit())
+	overdrawn := at != nil && now.Sub(*at) < quietPeriod || b.limiter.TokensAt(now) < 0
+	return recent, limit > 0 && (overdrawn || float64(recent) >= 0.8*limit)
+}

@@ -1,0 +1,27 @@
+package replication
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/transport"
+)
+
+// The debt of a bulk batch does not stop replication for long after the rate is lowered.
+func TestLoweredRateLimitsTheDebt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b budget
+		b.setRate(64 << 20)
+		b.spend(transfers.MaxBulk)
+		b.setRate(1 << 10)
+		time.Sleep(time.Minute)
+		if _, limited := b.usage(time.Now()); !limited || b.debt() == 0 {
+			t.Error("the whole debt was forgiven, or the limit is not reported")
+		}
+		if time.Sleep(transport.MaxMessage>>10*time.Second - time.Minute + time.Second); b.debt() > 0 {
+			t.Errorf("%.0f bytes are still owed", -b.limiter.Tokens())
+		}
+	})
+}
