@@ -95,6 +95,7 @@ func (n *Node) drain() error {
 		cancel()
 	}).Stop()
 	if m := n.self.Member(); m != nil && m.Listening() {
+		n.services.Routes.Drain()
 		var hub sync.WaitGroup
 		hub.Go(func() { n.relays.Drain(ctx) })
 		unconfirmed := func() int { conns, _ := n.services.Calls.Undelivered(); return conns }

@@ -63,10 +63,10 @@ func haproxyPair(b *testing.B, mode, backend string) *proxyPair {
 	return p
 }
 
-func g2gPair(b *testing.B, protocol, backend string, baseline *proxyPair) *proxyPair {
+func g2gPair(b *testing.B, protocol, backend string, baseline *proxyPair, flags ...string) *proxyPair {
 	far, near := pair(b)
 	return &proxyPair{
-		name: "g2g, " + protocol, address: connect(far, near, protocol, loadService, backend), baseline: baseline,
+		name: strings.Join(append([]string{"g2g,", protocol}, flags...), " "), address: connect(far, near, protocol, loadService, backend, flags...), baseline: baseline,
 		pids: []int{far.process.Process.Pid, near.process.Process.Pid},
 	}
 }
@@ -131,24 +131,28 @@ func BenchmarkProxy(b *testing.B) {
 	backend := startLoadServer(b).address
 	perCall, perConn := haproxyPair(b, "http", backend), haproxyPair(b, "tcp", backend)
 	perCall.baseline, perConn.baseline = perCall, perConn
-	pairs := []*proxyPair{perCall, g2gPair(b, "grpc", backend, perCall), perConn, g2gPair(b, "tcp", backend, perConn)}
-	var table strings.Builder
+	pairs := []*proxyPair{
+		perCall, g2gPair(b, "grpc", backend, perCall), g2gPair(b, "grpc", backend, perCall, "--balance=connection"),
+		perConn, g2gPair(b, "tcp", backend, perConn),
+	}
 	for _, w := range []workload{{1, 1, 100}, {8, 8, 100}, {2, 1, 1 << 20}} {
-		rates, ratios, micros := map[*proxyPair][]float64{}, map[*proxyPair][]float64{}, map[*proxyPair][]float64{}
-		for round := range benchRounds {
-			for _, p := range pairs {
-				rate, cpu := p.measure(b, w)
-				rates[p], micros[p] = append(rates[p], rate), append(micros[p], cpu)
-				ratios[p] = append(ratios[p], rate/rates[p.baseline][round])
-			}
-		}
-		fmt.Fprintf(&table, "%d concurrent calls of %d bytes\n", w.conns*w.callsPerConn, w.bytes)
+		b.Run(fmt.Sprintf("calls=%d,bytes=%d", w.conns*w.callsPerConn, w.bytes), func(b *testing.B) { comparePairs(b, pairs, w) })
+	}
+}
+
+func comparePairs(b *testing.B, pairs []*proxyPair, w workload) {
+	rates, ratios, micros := map[*proxyPair][]float64{}, map[*proxyPair][]float64{}, map[*proxyPair][]float64{}
+	for round := range benchRounds {
 		for _, p := range pairs {
-			fmt.Fprintf(&table, "  %-14s %6.0f calls/s  %.2f of HAProxy (%.2f to %.2f)  %6.0f µs CPU per call\n",
-				p.name, median(rates[p]), median(ratios[p]), slices.Min(ratios[p]), slices.Max(ratios[p]), median(micros[p]))
+			rate, cpu := p.measure(b, w)
+			rates[p], micros[p] = append(rates[p], rate), append(micros[p], cpu)
+			ratios[p] = append(ratios[p], rate/rates[p.baseline][round])
 		}
 	}
-	fmt.Print(table.String())
+	for _, p := range pairs {
+		b.Logf("%-30s %6.0f calls/s  %.2f of HAProxy (%.2f to %.2f)  %6.0f µs CPU per call",
+			p.name, median(rates[p]), median(ratios[p]), slices.Min(ratios[p]), slices.Max(ratios[p]), median(micros[p]))
+	}
 }
 
 // relayDelayed passes the connections of l to target, with a delay in each direction.

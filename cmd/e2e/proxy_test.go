@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -99,7 +100,8 @@ func (s *site) knows(service string, peers int) {
 	})
 }
 
-// TestPassageBetweenPrograms has a server and a client in Python talk through two nodes, each beside one of them.
+// TestPassageBetweenPrograms has a server and a client in Python talk through two nodes, each beside one of them,
+// call by call and in connection mode.
 func TestPassageBetweenPrograms(t *testing.T) {
 	program := python(t)
 	backend := pythonServes(t, program, "testdata/python/program.py", "serve")
@@ -107,20 +109,29 @@ func TestPassageBetweenPrograms(t *testing.T) {
 	far.env = []string{"G2G_PROXY_MAX_MESSAGE=32MiB"}
 	near.env = far.env
 	far.found()
-	far.configure("[[route]]\nservice = \"lab.Raw\"\nbackend = \"" + backend + "\"\n")
+	far.configure("[[route]]\nservice = \"lab.Raw\"\nbackend = \"" + backend + "\"\nbalance = \"connection\"\n")
 	far.start()
 	near.join(far)
 	near.configure("[[forward]]\nservice = \"lab.Raw\"\nlisten = \"127.0.0.1:0\"\n")
 	near.start()
 	near.knows("lab.Raw", 1)
-	c := exec.Command(program, "testdata/python/program.py", "call", near.forwards("lab.Raw"), near.ready["id"], far.ready["id"])
-	bench.KillWithParent(c)
-	out, err := c.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v:\n%s", err, out)
+	perCall := near.forwards("lab.Raw")
+	perConnection := near.run("forward", "add", "lab.Raw", "--listen", "unix:"+filepath.Join(near.dir, "s"), "--balance", "connection", "-o", "name")
+	var both sync.WaitGroup
+	for _, address := range []string{perCall, perConnection} {
+		both.Go(func() {
+			c := exec.Command(program, "testdata/python/program.py", "call", address, near.ready["id"], far.ready["id"])
+			bench.KillWithParent(c)
+			if out, err := c.CombinedOutput(); err != nil {
+				t.Errorf("%s: %v:\n%s", address, err, out)
+			}
+		})
 	}
-	t.Logf("passed: %s", strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", ", "))
-	if got := far.run("config", "view", "-o", "jsonl"); !strings.Contains(got, `{"key":"route","value":"lab.Raw=`+backend+`"`) {
+	both.Wait()
+	if got := near.run("forward", "list"); !strings.Contains(got, "grpc/connection") {
+		t.Errorf("forward list: %s", got)
+	}
+	if got := far.run("config", "view", "-o", "jsonl"); !strings.Contains(got, `{"key":"route","value":"lab.Raw=`+backend+`?balance=connection"`) {
 		t.Errorf("config view: %s", got)
 	}
 }

@@ -32,11 +32,11 @@ func pair(t testing.TB) (far, near *site) {
 }
 
 // connect routes a service on far, forwards it on near, and returns the forward's address.
-func connect(far, near *site, protocol, service, backend string) string {
+func connect(far, near *site, protocol, service, backend string, flags ...string) string {
 	far.t.Helper()
-	far.run("route", "add", service, "--protocol", protocol, "--backend", backend, "--allow", near.name)
+	far.run("route", append([]string{"add", service, "--protocol", protocol, "--backend", backend, "--allow", near.name}, flags...)...)
 	near.knows(service, 1)
-	return near.run("forward", "add", service, "--protocol", protocol, "--listen", "127.0.0.1:0", "--allow", far.name, "-o", "name")
+	return near.run("forward", append([]string{"add", service, "--protocol", protocol, "--listen", "127.0.0.1:0", "--allow", far.name, "-o", "name"}, flags...)...)
 }
 
 func listenLoopback(t testing.TB) net.Listener {

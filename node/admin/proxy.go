@@ -30,6 +30,9 @@ type Rule struct {
 	// Checks says why a forward is failing, with the verdict first, and is nil otherwise. It is a
 	// pointer so that a Rule is comparable.
 	Checks *[]health.Check
+
+	// Fallback says why a forward in connection mode passes on single calls instead.
+	Fallback string
 }
 
 // ServiceStats counts the calls or tunnels of one service since its first rule was added.
@@ -56,7 +59,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			Service: r.Service, Protocol: cmp.Or(r.Protocol, config.ProtocolGRPC), Address: cmp.Or(r.Bound, r.Address),
 			Allow: r.Allow.Entries(), Running: count(r.Running), Health: r.Health, Error: utf8Of(r.Error),
 			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
-			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode,
+			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}

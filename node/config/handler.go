@@ -250,6 +250,9 @@ func (c Config) Warnings() (warnings []string) {
 		if checkDates(rule.Allow); strings.Contains(rule.Sources+" ", "/0 ") {
 			warnings = append(warnings, "every host that can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because sources has a /0 network")
 		}
+		if rule.Balance == BalanceConnection && c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage {
+			warnings = append(warnings, "proxy.max_message does not apply to whole connections of "+rule.Name()+"; set the limit in its clients and backend")
+		}
 		if strings.ContainsAny(rule.SocketMode[max(0, len(rule.SocketMode)-1):], "2367") {
 			warnings = append(warnings, "every user who can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because of socket_mode")
 		}

@@ -299,7 +299,8 @@ var table = []Key{
 			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
 			"so run the backend on the same host. Only the members in allow can use the route; without allow, " +
 			"every member can. With health_check = false, the node advertises the service even while the backend " +
-			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. The " +
+			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. With " +
+			"balance = \"connection\", a gRPC route also accepts whole connections from forwards. The " +
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
 			"postgres=127.0.0.1:5432?protocol=tcp&allow=role:web+ID.",
 		field: func(c *Config) any { return &c.Routes },
@@ -313,7 +314,8 @@ var table = []Key{
 			"Calls go only to peers that offer the service, match any tags you specify and are in allow, if it is " +
 			"present. By default, the node balances calls across the nearest of those peers and fails over to more " +
 			"distant ones. With pick = \"order\", it instead sends each call to the first matching peer in the query " +
-			"order. With wait = true, it holds calls while no provider is available. The environment variable " +
+			"order. With wait = true, it holds calls while no provider is available. With balance = \"connection\", it " +
+			"sends all calls of a client connection to one provider, which is faster. The environment variable " +
 			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
 			"postgres=127.0.0.1:15432?protocol=tcp&allow=role:db+ID.",
 		field: func(c *Config) any { return &c.Forwards },

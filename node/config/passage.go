@@ -32,6 +32,9 @@ const (
 	ProtocolTCP  = "tcp"  // tunnel each connection
 )
 
+// BalanceConnection is the value of [Passage.Balance] that selects connection mode.
+const BalanceConnection = "connection"
+
 // A Passage is a route or forward: a proxy rule that corresponds to one [[route]] or [[forward]]
 // table in g2g.toml. A route rule passes calls or connections from other members to a local
 // backend. A forward rule passes them from a local port to other members. In both cases, the local
@@ -75,6 +78,10 @@ type Passage struct {
 
 	// SocketMode is the permissions of a forward's Unix socket, in octal. The default is "0600".
 	SocketMode string
+
+	// Balance is "call" (the default) or [BalanceConnection], with which a gRPC forward passes on whole
+	// client connections, and a gRPC route accepts them as well as single calls.
+	Balance string
 }
 
 // TCP reports whether the rule tunnels TCP connections.
@@ -90,14 +97,15 @@ const (
 	passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service, or any name of that ` +
 		`form for a TCP service. A TCP service name of up to 60 characters can also contain hyphens. ` +
 		`The protobuf packages g2g and g2g.* are reserved. "protocol" is "grpc" (the default) ` +
-		`or "tcp". "allow" lists up to 256 entries, each role:NAME, a node ID or "*", and is required for TCP. `
+		`or "tcp". "allow" lists up to 256 entries, each role:NAME, a node ID or "*", and is required for TCP. ` +
+		`"balance" (gRPC only) is "call" (the default) or "connection". `
 
 	routeRule = passageRule + `Each service can have only one route. "proxy_protocol" (TCP only) and "health_check" ` +
 		`are true or false. "backend" is unix:/path or a host:port address. ` + addressRule
 
 	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
 		`IP address and a port, such as 127.0.0.1:9100. Any address but loopback requires "sources", a list of IP addresses ` +
-		`and CIDR networks. "socket_mode" is a string such as "0660". Several gRPC forwards can share an address. Port 0 picks a ` +
+		`and CIDR networks. "socket_mode" is a string such as "0660". Forwards that balance calls can share an address. Port 0 picks a ` +
 		`free port. "pick" is "near" or "order", and "wait" is true or false`
 )
 
@@ -163,6 +171,10 @@ func (p Passage) checkOptions(valid []string) error {
 		return errors.New(`a gRPC service name cannot contain hyphens; for a TCP service, use --protocol tcp or protocol = "tcp"`)
 	case p.TCP() && !p.Allow.IsSet():
 		return errors.New(`TCP requires allow, with role:NAME, node IDs, or "*" for every member`)
+	case p.Balance != "" && p.Balance != "call" && p.Balance != BalanceConnection:
+		return errors.New("balance must be call or connection, not " + quoted(p.Balance))
+	case p.Balance != "" && p.TCP():
+		return errors.New("balance requires gRPC; a TCP rule always carries whole connections")
 	case p.ProxyProtocol && !p.TCP():
 		return errors.New("proxy_protocol requires TCP; a gRPC backend receives the caller's ID as metadata")
 	}
@@ -213,6 +225,8 @@ func crossForwards(k Key, c Config) (violations []violation) {
 			case !samePort(f.Address, other.Address):
 			case f.TCP() || other.TCP():
 				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port, and a TCP forward cannot share one"))
+			case f.Balance == BalanceConnection || other.Balance == BalanceConnection:
+				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port, and one that balances connections cannot share it"))
 			case f.Name() == other.Name():
 				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port for the service"))
 			case f.Sources != other.Sources || f.SocketMode != other.SocketMode:

@@ -14,18 +14,21 @@ var someID, otherID = pki.ID{1}.String(), pki.ID{2}.String()
 func TestRuleErrors(t *testing.T) {
 	const route, forward = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1'\n", "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:2'\n"
 	for text, want := range map[string]string{
-		route + "protocol = 'tcp'":                "TCP requires allow",
-		forward + "protocol = 'tcp'":              "TCP requires allow",
-		route + "protocol = 'udp'":                `unsupported protocol "udp"`,
-		route + "allow = ['web-1']":               `allow entry "web-1" is not a full node ID, role:NAME or "*"`,
-		route + "allow = ['']":                    "not a full node ID",
-		route + "allow = ['* *']":                 "not a full node ID",
-		route + "allow = ['x+*']":                 "not a full node ID",
-		route + "allow = ['" + someID[:20] + "']": "not a full node ID",
-		route + "allow = '*'":                     "expected a list of strings",
-		route + "proxy_protocol = true":           "proxy_protocol requires TCP",
-		route + "health_check = 'false'":          "expected true or false",
-		route + "wait = true":                     `unknown key "route.wait"`,
+		route + "protocol = 'tcp'":                                       "TCP requires allow",
+		forward + "protocol = 'tcp'":                                     "TCP requires allow",
+		route + "protocol = 'udp'":                                       `unsupported protocol "udp"`,
+		route + "allow = ['web-1']":                                      `allow entry "web-1" is not a full node ID, role:NAME or "*"`,
+		route + "allow = ['']":                                           "not a full node ID",
+		route + "allow = ['* *']":                                        "not a full node ID",
+		route + "allow = ['x+*']":                                        "not a full node ID",
+		route + "allow = ['" + someID[:20] + "']":                        "not a full node ID",
+		route + "allow = '*'":                                            "expected a list of strings",
+		route + "balance = 'stream'":                                     "balance must be call or connection",
+		forward + "protocol = 'tcp'\nallow = []\nbalance = 'connection'": "balance requires gRPC",
+		forward + "balance = 'connection'\n" + strings.Replace(forward, "db", "other", 1): "one that balances connections cannot share",
+		route + "proxy_protocol = true":  "proxy_protocol requires TCP",
+		route + "health_check = 'false'": "expected true or false",
+		route + "wait = true":            `unknown key "route.wait"`,
 		forward + "protocol = 'tcp'\nallow = ['*']\n" + strings.Replace(forward, "db", "other", 1): "a TCP forward cannot share one",
 		strings.Replace(route, ":1", ":1?allow=*", 1):                                              "port is not a number",
 		"proxy.max_message = '256MiB'":                                                             "require at least 1056MiB",
@@ -79,6 +82,8 @@ func randomRule(random *rand.Rand, kind RuleKind, name string) Passage {
 	p.Allow = []AllowList{{}, Allow(), Allow("*"), Allow(someID, otherID)}[random.IntN(4)]
 	if p.Allow.IsSet() && random.IntN(2) == 0 {
 		p.Protocol = ProtocolTCP
+	} else if random.IntN(2) == 0 {
+		p.Balance = BalanceConnection
 	}
 	if kind == Route {
 		p.Address, p.ProxyProtocol, p.NoHealthCheck = "[::1]:9", p.TCP() && random.IntN(2) == 0, random.IntN(2) == 0

@@ -20,11 +20,12 @@ const (
 	waitKey          = "wait"
 	sourcesKey       = "sources"
 	socketModeKey    = "socket_mode"
+	balanceKey       = "balance"
 )
 
 var (
-	routeOptions   = []string{protocolKey, allowKey, proxyProtocolKey, healthCheckKey}
-	forwardOptions = []string{pickKey, protocolKey, allowKey, waitKey, sourcesKey, socketModeKey}
+	routeOptions   = []string{protocolKey, allowKey, proxyProtocolKey, healthCheckKey, balanceKey}
+	forwardOptions = []string{pickKey, protocolKey, allowKey, waitKey, sourcesKey, socketModeKey, balanceKey}
 
 	// switchKeys are the keys within tables whose value is true or false.
 	switchKeys = []string{proxyProtocolKey, healthCheckKey, waitKey}
@@ -51,6 +52,7 @@ func (p Passage) options() (set []option) {
 	add(p.Wait, waitKey, "true")
 	add(p.Sources != "", sourcesKey, strings.Fields(p.Sources)...)
 	add(p.SocketMode != "", socketModeKey, p.SocketMode)
+	add(p.Balance != "", balanceKey, p.Balance)
 	return set
 }
 
@@ -81,6 +83,8 @@ func (p *Passage) setOption(o option) error {
 		}
 	case socketModeKey:
 		p.SocketMode = value
+	case balanceKey:
+		p.Balance = value
 	default:
 		return errors.New("unknown option " + quoted(o.name) + suggestion(o.name, slices.Concat(routeOptions, forwardOptions)))
 	}

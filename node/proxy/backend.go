@@ -118,11 +118,14 @@ func (b *backend) take() (c *backendConn, err error) {
 	return c, nil
 }
 
-func (b *backend) options(c *backendConn) []grpc.DialOption {
-	var authority string // by default, the address
+func (b *backend) authority() string {
 	if strings.HasPrefix(b.address, "unix:/") {
-		authority = "localhost" // servers reject a path
+		return "localhost" // servers reject a path
 	}
+	return b.address
+}
+
+func (b *backend) options(c *backendConn) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
@@ -133,7 +136,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 			return &settingsReader{Conn: conn, streams: &b.streams, asked: &c.asked}, nil
 		}),
 		grpc.WithNoProxy(),
-		grpc.WithAuthority(authority),
+		grpc.WithAuthority(b.authority()),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(time.Minute),
 		grpc.WithMaxHeaderListSize(decodeHeaders),

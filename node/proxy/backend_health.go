@@ -70,7 +70,12 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 		} else if r.TCP() {
 			now = nil
 		}
-		r.checked.Store(now)
+		if r.checked.Store(now); now.health() == Unhealthy {
+			for responses := range r.whole.Range {
+				r.whole.Delete(responses)
+				go responses.(*filter).goAway()
+			}
+		}
 		if (before.health() == Unhealthy) != (now.health() == Unhealthy) {
 			changed(r.status())
 		}

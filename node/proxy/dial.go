@@ -106,7 +106,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 	}
 	ours, theirs := newPipe(nil, Addr{ID: to.From})
 	s, connected, ended := newSocket(ours), make(chan *reach, 1), make(chan error, 1)
-	s.connected = connected
+	s.connected = func(seen *reach) { connected <- seen }
 	t := &Tunnel{pipe: theirs, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
 	var last *reach
 	var lastErr error

@@ -63,6 +63,7 @@ type ForwardStatus struct {
 	Providers int    // available peers that may get its calls
 	Running   int
 	Failure   *[]health.Check // nil unless the path is failing; must not be modified
+	Fallback  string          // why it passes on single calls instead of connections
 }
 
 // NewForwards returns an empty table.
@@ -157,7 +158,7 @@ func (c *Change) Commit(grace time.Duration) {
 				f.config.Log.Error("failed to set the mode of a forward's socket", "error", err)
 			}
 		}
-		f.serve(p, table, byPort[p][0].TCP(), grace)
+		f.serve(p, table, modeOf(byPort[p][0]), grace)
 	}
 	f.entries.Store(&next)
 	for _, e := range old {
@@ -166,6 +167,7 @@ func (c *Change) Commit(grace time.Duration) {
 			f.retire(e.port, grace)
 		}
 		if !slices.Contains(next, e) {
+			e.upstreams.current().drain()
 			e.rule.Retire(grace, func() { go e.upstreams.current().close() })
 			f.draining = append(f.draining, e)
 		}
@@ -194,7 +196,7 @@ func (e entry) follow(remaining []entry) {
 
 // forwardFor returns the port's forward for a rule, which is new unless service and protocol match.
 func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
-	if p.server != nil && p.tcp == rule.TCP() {
+	if p.server != nil && p.mode.tcp == rule.TCP() {
 		if kept := (*p.table.Load())[rule.Name()]; kept != nil {
 			return kept
 		}
@@ -211,8 +213,8 @@ func (f *Forwards) newForward(rule config.Passage) *forward {
 }
 
 // serve makes a port serve the forwards in table.
-func (f *Forwards) serve(p *port, table map[string]*forward, tcp bool, grace time.Duration) {
-	if p.server != nil && p.tcp == tcp {
+func (f *Forwards) serve(p *port, table map[string]*forward, m mode, grace time.Duration) {
+	if p.server != nil && p.mode == m {
 		p.table.Store(&table)
 		return
 	}
@@ -220,9 +222,9 @@ func (f *Forwards) serve(p *port, table map[string]*forward, tcp bool, grace tim
 	if p.server != nil {
 		f.retire(p, grace)
 	}
-	p.table, p.tcp = new(forwardTable), tcp
+	p.table, p.mode = new(forwardTable), m
 	p.table.Store(&table)
-	if tcp {
+	if m.tcp {
 		tunnels := newTunnelServer(p, f.config)
 		tunnels.running.Add(1) // for Serve
 		p.server = tunnels
@@ -253,7 +255,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		}
 		list = append(list, ForwardStatus{
 			Passage: up.Passage, Bound: bound, Providers: len(up.providers()), Running: e.rule.Running(),
-			Failure: cmp.Or(e.port.failure(), up.failure.Load()),
+			Failure: cmp.Or(e.port.failure(), up.failure.Load()), Fallback: up.fallback(),
 		})
 	}
 	return list

@@ -96,8 +96,11 @@ func passes(key string) bool {
 		return false
 	case strings.HasPrefix(key, "grpc-"):
 		return slices.Contains(endToEnd, key)
-	case strings.HasPrefix(strings.ReplaceAll(key, "_", "-"), reservedPrefix): // some programs treat _ and - alike
-		return false
 	}
-	return !slices.Contains(hopByHop, key)
+	return !reserved(key) && !slices.Contains(hopByHop, key)
+}
+
+// reserved reports whether only nodes may set a key. Some programs treat _ and - alike.
+func reserved(key string) bool {
+	return len(key) > 3 && strings.EqualFold(key[:3], "g2g") && (key[3] == '-' || key[3] == '_')
 }

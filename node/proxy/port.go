@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"maps"
@@ -13,10 +14,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
@@ -28,9 +31,16 @@ type port struct {
 	socket *handoff.Socket
 	server server // nil until the port is first served, and after it is closed
 	table  *forwardTable
-	tcp    bool
+	mode   mode
 	gate   *gate
 	file   socketFile // nil for a TCP port
+}
+
+// A mode is how a port serves its clients. Changing it replaces the server, which drains them.
+type mode struct{ tcp, connections bool }
+
+func modeOf(rule config.Passage) mode {
+	return mode{rule.TCP(), rule.Balance == config.BalanceConnection}
 }
 
 // A socketFile is the listener of a Unix socket.
@@ -67,15 +77,20 @@ type grpcServer struct {
 	gate    *gate
 	calls   *inflight.Tracker
 	log     *slog.Logger
-	closing chan struct{} // ends health watches
+	closing context.Context //nolint:containedctx // ends health watches, and drains the tunnels
 	close   func()
+	tunnels sync.WaitGroup
+	ctx     context.Context //nolint:containedctx // ends the tunnels
+	stop    func()
 	stopped atomic.Bool
 }
 
 func newGRPCServer(p *port, c ForwardsConfig) *grpcServer {
-	s := &grpcServer{table: p.table, gate: p.gate, calls: c.Calls, log: c.Log, closing: make(chan struct{})}
-	s.close = sync.OnceFunc(func() { close(s.closing) })
+	s := &grpcServer{table: p.table, gate: p.gate, calls: c.Calls, log: c.Log}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.closing, s.close = context.WithCancel(s.ctx)
 	s.server = grpc.NewServer(
+		grpc.Creds(diverter{insecure.NewCredentials(), s}),
 		grpc.ForceServerCodecV2(Codec()),
 		grpc.UnknownServiceHandler(s.handle),
 		grpc.MaxRecvMsgSize(c.MaxMessage+messageSlack),
@@ -101,10 +116,14 @@ func (s *grpcServer) Serve(l net.Listener) {
 func (s *grpcServer) GracefulStop() {
 	s.close()
 	s.server.GracefulStop()
+	s.tunnels.Wait()
 	s.stopped.Store(true)
 }
 
-func (s *grpcServer) Stop() { s.server.Stop() }
+func (s *grpcServer) Stop() {
+	s.stop()
+	s.server.Stop()
+}
 
 func (s *grpcServer) Stopped() bool { return s.stopped.Load() }
 

@@ -42,7 +42,7 @@ func (s *grpcServer) health(in grpc.ServerStream, method string) error {
 		}
 		select {
 		case <-ticker.C:
-		case <-s.closing:
+		case <-s.closing.Done():
 			return status.Error(codes.Unavailable, "the forward is closing")
 		case <-in.Context().Done():
 			return status.FromContextError(in.Context().Err()).Err()

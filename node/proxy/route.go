@@ -41,6 +41,8 @@ type Routes struct {
 	draining []*route
 	watchers sync.WaitGroup
 	self     loopback
+	running  context.Context //nolint:containedctx // see Drain
+	stop     context.CancelFunc
 
 	// The table is made from these.
 	rules     []config.Passage
@@ -59,8 +61,10 @@ type route struct {
 	checked    atomic.Pointer[checkResult] // nil if there is no current result
 	served     atomic.Uint64               // gRPC calls that the backend has completed, or connections that it has accepted
 	dialFailed chan error
-	checking   chan struct{} // has an element for each test in progress
+	checking   chan struct{}   // has an element for each test in progress
+	active     context.Context //nolint:containedctx // ends when the route is replaced or the node stops
 	stopWatch  context.CancelFunc
+	whole      sync.Map // its keys are the response filters of whole gRPC connections
 	logged     rate.Sometimes
 }
 
@@ -75,9 +79,13 @@ type RouteStatus struct {
 // NewRoutes returns an empty table.
 func NewRoutes(c RoutesConfig) *Routes {
 	r := &Routes{config: c, listeners: map[string]*Listener{}}
+	r.running, r.stop = context.WithCancel(context.Background())
 	r.table.Store(&map[string]*route{})
 	return r
 }
+
+// Drain ends the health checks, and asks the clients of whole gRPC connections to move elsewhere.
+func (r *Routes) Drain() { r.stop() }
 
 // Apply replaces the routes. Calls that are no longer allowed end at once. Calls to a backend that
 // was removed or replaced can continue for grace.
@@ -118,12 +126,12 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 }
 
 func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(r.running)
 	rt := &route{
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
 		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
-		listener: r.listeners[rule.Service],
+		listener: r.listeners[rule.Service], active: ctx,
 	}
 	if !rule.NoHealthCheck {
 		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })
@@ -175,8 +183,10 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if err != nil {
 		return unsent(in, err)
 	}
-	switch {
-	case tunnel && rt.TCP():
+	switch whole := tunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0; {
+	case whole && rt.Balance == config.BalanceConnection:
+		err = r.connection(rt, in, call, caller)
+	case tunnel && rt.TCP() && !whole:
 		err = r.tunnel(rt, in, call, caller, abort)
 	case tunnel:
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries gRPC, not TCP", service))

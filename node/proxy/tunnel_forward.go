@@ -143,7 +143,7 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 	}
 	s.call.Connected()
 	if s.established = true; s.connected != nil {
-		s.connected <- seen
+		s.connected(seen)
 	}
 	return false, splice(ctx, s, out, cancel)
 }

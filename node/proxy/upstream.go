@@ -91,6 +91,8 @@ type upstream struct {
 
 	users    int // guarded by the lock of upstreams
 	replaced atomic.Bool
+	draining context.Context //nolint:containedctx // ends when the settings no longer apply to new calls
+	drain    context.CancelFunc
 
 	failure   atomic.Pointer[[]health.Check] // nil unless the path is failing
 	retesting sync.Once
@@ -109,6 +111,7 @@ func auxiliary(service string) bool {
 func newUpstream(c ForwardsConfig, rule config.Passage, port []config.Passage) *upstream {
 	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow), peers: c.Peers, rolesCommand: c.RolesCommand}
 	u.ctx, u.cancel = context.WithCancel(context.Background())
+	u.draining, u.drain = context.WithCancel(context.Background())
 	if auxiliary(rule.Name()) {
 		u.siblings = slices.DeleteFunc(slices.Clone(port), func(p config.Passage) bool { return auxiliary(p.Name()) })
 	}
@@ -259,6 +262,7 @@ func (s *upstreams) set(u *upstream) {
 	}
 	if old != nil {
 		old.replaced.Store(true)
+		old.drain()
 	}
 	if s.now = u; old != nil && old.users == 0 {
 		go old.close()

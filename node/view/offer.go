@@ -17,6 +17,8 @@ const (
 	OfferGzip                             // the member accepts calls compressed with gzip
 	OfferChecked                          // the member checks the backend's health regularly
 	OfferUnhealthy                        // the backend is failing, so the name is not in Contact.Serves
+
+	OfferConnections OfferFlags = 32 // the gRPC route also accepts whole connections; package wire uses 16
 )
 
 // Has reports whether o has the flag.

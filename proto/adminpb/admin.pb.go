@@ -1176,6 +1176,8 @@ type ProxyRule struct {
 	Checks        []*PathCheck `protobuf:"bytes,12,rep,name=checks,proto3" json:"checks,omitempty"`
 	Sources       []string     `protobuf:"bytes,13,rep,name=sources,proto3" json:"sources,omitempty"`                         // The networks that may connect to a forward; empty if any may.
 	SocketMode    string       `protobuf:"bytes,14,opt,name=socket_mode,json=socketMode,proto3" json:"socket_mode,omitempty"` // Of a forward's Unix socket, if it is configured.
+	Balance       string       `protobuf:"bytes,15,opt,name=balance,proto3" json:"balance,omitempty"`                         // "call" or "connection", if it is configured.
+	Fallback      string       `protobuf:"bytes,16,opt,name=fallback,proto3" json:"fallback,omitempty"`                       // Why a forward that balances connections passes on single calls instead.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1304,6 +1306,20 @@ func (x *ProxyRule) GetSources() []string {
 func (x *ProxyRule) GetSocketMode() string {
 	if x != nil {
 		return x.SocketMode
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetBalance() string {
+	if x != nil {
+		return x.Balance
+	}
+	return ""
+}
+
+func (x *ProxyRule) GetFallback() string {
+	if x != nil {
+		return x.Fallback
 	}
 	return ""
 }
@@ -8525,7 +8541,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\x92\x03\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xc8\x03\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -8542,7 +8558,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06checks\x18\f \x03(\v2\x17.g2g.admin.v1.PathCheckR\x06checks\x12\x18\n" +
 	"\asources\x18\r \x03(\tR\asources\x12\x1f\n" +
 	"\vsocket_mode\x18\x0e \x01(\tR\n" +
-	"socketMode\"\xbf\x01\n" +
+	"socketMode\x12\x18\n" +
+	"\abalance\x18\x0f \x01(\tR\abalance\x12\x1a\n" +
+	"\bfallback\x18\x10 \x01(\tR\bfallback\"\xbf\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +

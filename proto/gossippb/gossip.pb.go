@@ -246,8 +246,9 @@ type Contact struct {
 	// The routed services whose backends are failing, sorted. They are not in serves.
 	Unhealthy []string `protobuf:"bytes,24,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// One byte for each name in serves and unhealthy together, in sorted order: 1 for a TCP tunnel, 2
-	// if calls may use gzip, 4 if the backend's health is checked, and 16 if the name is the escaped
-	// form of a TCP service name with hyphens. May be empty if unhealthy is.
+	// if calls may use gzip, 4 if the backend's health is checked, 16 if the name is the escaped
+	// form of a TCP service name with hyphens, and 32 if a gRPC route accepts whole connections. May
+	// be empty if unhealthy is.
 	ServiceFlags []byte `protobuf:"bytes,25,opt,name=service_flags,json=serviceFlags,proto3" json:"service_flags,omitempty"`
 	// Bit i is set if the rate limit of the relay at relays[i] is delaying this node's connections.
 	ThrottledRelays uint32 `protobuf:"varint,26,opt,name=throttled_relays,json=throttledRelays,proto3" json:"throttled_relays,omitempty"`

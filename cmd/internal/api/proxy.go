@@ -23,6 +23,7 @@ type RouteView struct {
 	Health        string   `json:"health"`
 	Error         string   `json:"error"` // of the last health check
 	Running       uint32   `json:"running"`
+	Balance       string   `json:"balance,omitempty"`
 }
 
 // ForwardView is one row of g2g forward list.
@@ -37,6 +38,8 @@ type ForwardView struct {
 	Running    uint32   `json:"running"`
 	Sources    []string `json:"sources,omitempty"`
 	SocketMode string   `json:"socket_mode,omitempty"`
+	Balance    string   `json:"balance,omitempty"`
+	Fallback   string   `json:"fallback,omitempty"` // why it passes on single calls despite its balance
 
 	// Checks has an entry per provider, with the verdict first. Except in the result of
 	// [Client.CheckService], it is empty unless the forward is failing.
@@ -68,7 +71,7 @@ func routesOf(rules []*adminpb.ProxyRule) (routes []RouteView) {
 	for _, r := range rules {
 		routes = append(routes, RouteView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Backend: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
-			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(),
+			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(), Balance: r.GetBalance(),
 		})
 	}
 	return routes
@@ -80,6 +83,7 @@ func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
 			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
+			Balance: r.GetBalance(), Fallback: r.GetFallback(),
 		})
 	}
 	return forwards

@@ -75,6 +75,8 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 			a.Hint("%s", c.Advice)
 		} else if f.Providers == 0 {
 			a.Warn("no allowed member provides %s over %s at the moment; see g2g catalog", f.Service, f.Protocol)
+		} else if f.Fallback != "" {
+			a.Warn("the forward for %s balances single calls for now: %s", f.Service, f.Fallback)
 		}
 	}
 	return forwardListing.Write(a.Out, format, forwards)
@@ -86,7 +88,8 @@ func forwardListCommand(a *cli.App) *cobra.Command {
 		Short: "List the forwards of the running node",
 		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers that this node knows
 and a forward can use. ACTIVE counts the calls or connections in flight. While a forward is failing,
-LAST ERROR says why; "g2g why SERVICE" tests it again and says what to run.`,
+LAST ERROR says why; "g2g why SERVICE" tests it again and says what to run. PROTOCOL is
+grpc/fallback while a provider keeps a forward with --balance connection from using that mode.`,
 		Example: "  g2g forward list -o json | jq -r '.[].listen'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -118,7 +121,7 @@ var forwardListing = cli.Listing[api.ForwardView]{
 	Name: func(f api.ForwardView) string { return f.Listen },
 	Columns: []cli.Column[api.ForwardView]{
 		{Title: "SERVICE", Cell: func(f api.ForwardView) string { return f.Service }},
-		{Title: "PROTOCOL", Cell: func(f api.ForwardView) string { return f.Protocol }},
+		{Title: "PROTOCOL", Cell: func(f api.ForwardView) string { return protocolCell(f.Protocol, f.Balance, f.Fallback) }},
 		{Title: "LISTEN", Cell: func(f api.ForwardView) string {
 			return api.ListenText(f.Listen, strings.Join(f.Sources, " "), f.SocketMode)
 		}},

@@ -149,12 +149,21 @@ var routeListing = cli.Listing[api.RouteView]{
 	Name: func(r api.RouteView) string { return r.Service },
 	Columns: []cli.Column[api.RouteView]{
 		{Title: "SERVICE", Cell: func(r api.RouteView) string { return r.Service }},
-		{Title: "PROTOCOL", Cell: func(r api.RouteView) string { return r.Protocol }},
+		{Title: "PROTOCOL", Cell: func(r api.RouteView) string { return protocolCell(r.Protocol, r.Balance, "") }},
 		{Title: "BACKEND", Cell: func(r api.RouteView) string { return r.Backend }},
 		{Title: "HEALTH", Cell: func(r api.RouteView) string { return r.Health }},
 		{Title: "ACTIVE", Cell: func(r api.RouteView) string { return fmt.Sprint(r.Running) }},
 		{Title: "ALLOW", Cell: func(r api.RouteView) string { return allowCell(r.Allow) }},
 	},
+}
+
+func protocolCell(protocol, balance, fallback string) string {
+	if fallback != "" {
+		return protocol + "/fallback"
+	} else if balance == config.BalanceConnection {
+		return protocol + "/" + balance
+	}
+	return protocol
 }
 
 func allowCell(entries []string) string {

@@ -41,6 +41,7 @@ type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []
 // ruleAddCommand completes route add or forward add. The command's own flags fill in rule.
 func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *config.Passage, report ruleReport) *cobra.Command {
 	c.Flags().StringVar(&rule.Protocol, "protocol", "", "grpc (default) or tcp")
+	c.Flags().StringVar(&rule.Balance, "balance", "", "for gRPC: call (default), or connection, which is faster if both rules set it")
 	allow := c.Flags().StringSlice("allow", nil, allowUsage)
 	replace := c.Flags().Bool("replace", false, "change the existing "+string(kind)+" for each service")
 	f := cli.Output(c)
@@ -67,7 +68,9 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 				Why: errors.New("a client-mode node cannot provide services"), Hint: "rejoin with a server-mode token", Code: cli.ExitFailed,
 			}
 		}
+		var limits config.Proxy
 		_, applied, err := editRules(ctx, a, kind, func(file config.Config) (config.Edit, error) {
+			limits = file.Proxy
 			if added, err = r.rules(file.Rules(kind), services); err != nil {
 				return config.Edit{}, err
 			}
@@ -81,7 +84,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 		if err == nil && kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
 			a.Warn("without --allow, any member can provide the service and receive its calls")
 		}
-		for _, warning := range (config.Config{Forwards: added}).Warnings() {
+		for _, warning := range (config.Config{Forwards: added, Proxy: limits}).Warnings() {
 			a.Warn("%s", warning)
 		}
 		switch {

@@ -83,11 +83,15 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 	if p.Socket() == "" {
 		old.SocketMode = ""
 	}
+	if p.TCP() {
+		old.Balance = ""
+	}
 	for flag, keep := range map[string]func(){
 		"source":          func() { p.Sources = old.Sources },
 		"socket-mode":     func() { p.SocketMode = old.SocketMode },
 		"allow":           func() { p.Allow = old.Allow },
 		"protocol":        func() { p.Protocol = old.Protocol },
+		"balance":         func() { p.Balance = old.Balance },
 		"pick":            func() { p.Pick = old.Pick },
 		"wait":            func() { p.Wait = old.Wait },
 		"proxy-protocol":  func() { p.ProxyProtocol = old.ProxyProtocol },

@@ -93,8 +93,10 @@ func (t *Tracker) LocalUse() (last time.Time, connected bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.conns {
-		if c.kind == Local && len(c.tracked) > 0 {
-			return time.Now(), true
+		for call := range c.tracked {
+			if c.kind == Local && !call.multiplexed { // a whole connection may be idle
+				return time.Now(), true
+			}
 		}
 		connected = connected || c.kind == Local
 	}
@@ -222,6 +224,8 @@ type Call struct {
 	aborted *status.Status
 	timed   bool
 
+	multiplexed, used bool // see Multiplex
+
 	undelivered func() bool // see WatchDelivery
 }
 
@@ -262,8 +266,10 @@ func (c *Call) Connected() {
 	t := c.rule.tracker
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c.timed = true
-	c.rule.stats.observe(time.Since(c.began))
+	if !c.timed {
+		c.timed = true
+		c.rule.stats.observe(time.Since(c.began))
+	}
 }
 
 // SetPeer records the provider of a forwarded call. If the rule does not allow that peer, it ends the
@@ -314,7 +320,9 @@ func (c *Call) End(err error) error {
 		t.lastUsed = time.Now()
 	}
 	r.stats.Running--
-	r.stats.fail(status.Code(err))
+	if code := status.Code(err); !c.multiplexed || code != codes.Canceled && code != codes.Unknown { // as when a client disconnects
+		r.stats.fail(code)
+	}
 	if !c.timed {
 		r.stats.observe(time.Since(c.began))
 	}

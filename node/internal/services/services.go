@@ -241,6 +241,9 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 		case r.NoHealthCheck:
 			o.Flags = gzip
 		}
+		if r.Balance == config.BalanceConnection {
+			o.Flags |= view.OfferConnections
+		}
 		if unhealthy[r.Service] {
 			o.Flags |= view.OfferUnhealthy
 		}

@@ -14,7 +14,7 @@ func (s *Services) Describe(p *admin.Picture) {
 		p.Routes = append(p.Routes, admin.Rule{Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error})
 	}
 	for _, f := range s.Forwards.Status() {
-		p.Forwards = append(p.Forwards, admin.Rule{Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure})
+		p.Forwards = append(p.Forwards, admin.Rule{Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback})
 	}
 	for _, stats := range s.Calls.Stats() {
 		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))

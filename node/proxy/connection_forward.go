@@ -1,0 +1,122 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// upgradeEvery is how often a connection that has fallen back to single calls checks whether it still must.
+const upgradeEvery = 10 * time.Second
+
+// A diverter offers each new connection of a forward in connection mode to the providers. If none takes it,
+// the port's gRPC server does, so that its calls wait or fail with a reason as on any other port.
+type diverter struct {
+	credentials.TransportCredentials
+	server *grpcServer
+}
+
+func (d diverter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	for _, f := range *d.server.table.Load() {
+		if f.upstreams.current().Balance != config.BalanceConnection { // otherwise it is the only one
+			break
+		}
+		c, taken := conn.(*clientConn), make(chan bool, 2)
+		_ = c.SetDeadline(time.Time{})
+		d.server.tunnels.Go(func() { d.server.tunnel(f, c, taken); taken <- false })
+		if <-taken {
+			return nil, nil, credentials.ErrConnDispatched
+		}
+		_ = c.SetDeadline(time.Now().Add(handshakeTime))
+		conn = newFallbackConn(f, c)
+	}
+	return d.TransportCredentials.ServerHandshake(conn)
+}
+
+// tunnel carries a connection to its end. Unless it sends true to taken, it leaves the connection untouched.
+func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(s.ctx, connectionKey, "true"))
+	defer cancel()
+	timeout := time.AfterFunc(connectTime, cancel)
+	defer timeout.Stop()
+	up := f.upstreams.acquire()
+	defer f.upstreams.release(up)
+	if !f.connected(ctx) || up.fallback() != "" {
+		return
+	}
+	call, err := f.rule.Begin(ctx, c.load, pki.Member{}, func(*status.Status) { cancel() })
+	if err != nil {
+		return
+	}
+	call.Multiplex()
+	client := newSocket(c.Conn)
+	client.linger(-1) // HTTP/2 itself detects a truncation
+	client.call, client.connected = call, func(seen *reach) {
+		timeout.Stop()
+		taken <- true
+		context.AfterFunc(ctx, func() { _ = c.Close() })
+		responses := newResponseFilter(client.write, call.Observe, field(PeerID, seen.peer.Load().String()))
+		watch := sync.OnceFunc(func() { // the first message has the backend's SETTINGS
+			for _, draining := range []context.Context{up.draining, s.closing} {
+				stop := context.AfterFunc(draining, responses.goAway)
+				context.AfterFunc(ctx, func() { stop() })
+			}
+		})
+		client.deliver = func(data net.Buffers) error { defer watch(); return responses.pass(data) }
+	}
+	_, err = f.offer(ctx, up, call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
+		return f.connect(ctx, client, conn, seen)
+	})
+	if err = call.End(err); status.Code(err) > codes.Unknown { // a normal close can look like a truncation
+		f.logFailure(err)
+	}
+}
+
+// fallback returns why a forward in connection mode must pass on single calls, or "". One provider is enough
+// for that, because connections would otherwise gather at the others.
+func (u *upstream) fallback() string {
+	if u.Balance != config.BalanceConnection {
+		return ""
+	}
+	for _, p := range u.providers() {
+		if !offerOf(p, u.Name()).Has(view.OfferConnections) {
+			return "provider " + p.Name + ` has no route with balance = "connection"`
+		}
+	}
+	return ""
+}
+
+// A fallbackConn is served call by call, and asks its client to reconnect once a tunnel could work. gRPC
+// itself cannot send a GOAWAY on one connection.
+type fallbackConn struct {
+	net.Conn
+	responses *filter
+}
+
+func newFallbackConn(f *forward, conn *clientConn) net.Conn {
+	ctx, cancel := context.WithCancel(context.Background())
+	release := conn.release
+	conn.release = func() { cancel(); release() }
+	c := fallbackConn{conn, newFilter(func(data net.Buffers) error { _, err := data.WriteTo(conn); return err })}
+	go func() {
+		for sleep(ctx, upgradeEvery); ctx.Err() == nil; sleep(ctx, upgradeEvery) {
+			if up := f.upstreams.current(); len(up.providers()) > 0 && up.fallback() == "" && up.failure.Load() == nil {
+				c.responses.goAway()
+			}
+		}
+	}()
+	return c
+}
+
+func (c fallbackConn) Write(b []byte) (int, error) { return len(b), c.responses.pass(net.Buffers{b}) }

@@ -1,0 +1,117 @@
+package proxy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// connectionKey is the request header of a tunnel that carries a whole gRPC connection.
+const connectionKey = reservedPrefix + "connection"
+
+// connection passes a whole gRPC connection of a member to a backend connection of its own.
+func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) error {
+	ctx := in.Context()
+	call.Multiplex()
+	conn, settings, err := rt.greet(ctx)
+	if err != nil {
+		return r.unreachable(rt, in, err)
+	}
+	s := newSocket(conn)
+	defer s.close()
+	defer context.AfterFunc(ctx, s.close)()
+	out := filteredStream{messageStream: in}
+	out.filter = newResponseFilter(out.write, func(first bool, code codes.Code) {
+		if call.Observe(false, code); !first && code == codes.OK {
+			rt.served.Add(1)
+		}
+	})
+	requests := &requestFilter{
+		responses: out.filter, service: rt.Service, authority: rt.backend.authority(),
+		identity: []hpack.HeaderField{field(PeerID, caller.ID.String()), field(PeerMode, caller.Mode().String())},
+		judge:    func() (pki.Roles, *status.Status) { call.Observe(true, codes.OK); return call.Judge() },
+	}
+	// After a failed write, the client must still get what the backend has sent.
+	s.call, s.deliver = call, requests.start(func(data net.Buffers) error { _ = s.write(data); return nil })
+	if err := out.filter.pass(net.Buffers{settings}); err != nil { // also sends the response headers
+		return err
+	}
+	rt.whole.Store(out.filter, nil)
+	defer rt.whole.Delete(out.filter)
+	defer context.AfterFunc(rt.active, out.filter.goAway)()
+	received := make(chan error, 1)
+	go func() {
+		received <- s.receive(in, inflight.Request)
+		s.close()
+	}()
+	if err = s.send(out); err == nil || len(received) > 0 {
+		err = <-received
+	}
+	if errors.Is(err, errFrames) {
+		return err
+	}
+	return nil // HTTP/2 itself detects a truncation
+}
+
+// greet connects to the backend, and returns its SETTINGS frame. Waiting for that lets the caller try
+// another provider if the backend is stopping or hung.
+func (r *route) greet(ctx context.Context) (net.Conn, []byte, error) {
+	if err := cmp.Or(r.active.Err(), r.admit(ctx)); err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.patience(ctx))
+	defer cancel()
+	conn, err := r.backend.dial(ctx, r.Address)
+	if err != nil {
+		return nil, nil, err
+	}
+	var first bytes.Buffer
+	keep, framer := context.AfterFunc(ctx, func() { _ = conn.Close() }), http2.NewFramer(nil, io.TeeReader(conn, &first))
+	framer.SetMaxReadFrameSize(maxFrame)
+	_, _ = io.WriteString(conn, http2.ClientPreface) // the read reports any error
+	if f, err := framer.ReadFrame(); !keep() || err != nil || f.Header().Type != http2.FrameSettings {
+		_ = conn.Close()
+		return nil, nil, errors.New("the backend did not answer with HTTP/2 settings")
+	}
+	return conn, first.Bytes(), nil
+}
+
+// A filteredStream sends a backend's bytes through a filter.
+type filteredStream struct {
+	messageStream
+	filter *filter
+}
+
+func (s filteredStream) SendMsg(m any) error {
+	if data := m.(*frame).data; len(data) > 0 {
+		return s.filter.pass(net.Buffers{data[0].ReadOnlyData()}) // a socket sends one at a time
+	}
+	s.filter.mu.Lock()
+	defer s.filter.mu.Unlock()
+	return s.messageStream.SendMsg(m) // a half-close
+}
+
+func (s filteredStream) write(data net.Buffers) error {
+	for chunk := range slices.Chunk(data[0], chunkSize) {
+		f := frame{mem.BufferSlice{mem.Copy(chunk, mem.DefaultBufferPool())}}
+		err := s.messageStream.SendMsg(&f)
+		if f.free(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

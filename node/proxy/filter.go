@@ -1,0 +1,183 @@
+package proxy
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	frameHead = 9
+	maxFrame  = 16 << 10 // HTTP/2's initial limit
+	tableSize = 4 << 10  // HPACK's initial limit
+	maxBlock  = 1 << 20  // bytes of a header block, encoded or decoded
+)
+
+var errFrames = status.Error(codes.InvalidArgument, "the connection is not valid gRPC, or has headers of more than 1 MiB")
+
+// A block is a decoded header block.
+type block struct {
+	stream uint32
+	last   bool // it ends its direction of the stream
+	fields []hpack.HeaderField
+	size   uint32 // as HTTP/2 counts it
+}
+
+// A filter rewrites the header blocks in one direction of an HTTP/2 connection, and removes all extensions.
+// The two ends do their own flow control. It is safe for concurrent use.
+type filter struct {
+	write   func(net.Buffers) error
+	rewrite func(block) error            // calls emit to pass the block on
+	drop    func(http2.FrameHeader) bool // may be nil
+
+	// A receiver that asks for a small HPACK table gets none. The route's filters learn of that from each
+	// other, and a forward's from the size update that follows.
+	opposite *filter // may be nil
+	noTable  atomic.Bool
+
+	mu                sync.Mutex    // held while the functions above run
+	framer            *http2.Framer // from in to out
+	in, out, fragment bytes.Buffer
+	decoder           *hpack.Decoder
+	encoder           *hpack.Encoder // to fragment
+	block             block
+	encoded           []byte // of block
+	goneAway          bool   // the receiver has been sent a GOAWAY
+}
+
+func newFilter(write func(net.Buffers) error) *filter {
+	f := &filter{write: write}
+	f.encoder, f.framer, f.rewrite = hpack.NewEncoder(&f.fragment), http2.NewFramer(&f.out, &f.in), f.emit
+	f.framer.SetReuseFrames()
+	f.decoder = hpack.NewDecoder(tableSize, func(h hpack.HeaderField) {
+		if f.block.size <= maxBlock {
+			f.block.fields, f.block.size = append(f.block.fields, h), f.block.size+h.Size()
+		}
+	})
+	return f
+}
+
+// pass filters the next bytes of the connection. It must not be called again after an error.
+func (f *filter) pass(data net.Buffers) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, _ = data.WriteTo(&f.in); f.in.Len() >= frameHead; {
+		switch size := frameHead + int(binary.BigEndian.Uint32(f.in.Bytes())>>8); {
+		case size > f.in.Len() && size <= frameHead+maxFrame:
+			return f.flush()
+		case size > frameHead+maxFrame, f.next(f.in.Bytes()[:size]) != nil:
+			return errFrames
+		case f.out.Len() > 4*maxFrame: // HPACK can expand its input a thousandfold
+			if err := f.flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return f.flush()
+}
+
+// next filters one frame, whose bytes are raw.
+func (f *filter) next(raw []byte) error {
+	frame, err := f.framer.ReadFrame()
+	if err != nil {
+		return err
+	}
+	switch frame := frame.(type) {
+	case *http2.HeadersFrame:
+		f.block, f.encoded = block{stream: frame.StreamID, last: frame.StreamEnded(), fields: f.block.fields[:0]}, nil
+		return f.decode(frame.HeaderBlockFragment(), frame.HeadersEnded())
+	case *http2.ContinuationFrame:
+		return f.decode(frame.HeaderBlockFragment(), frame.HeadersEnded())
+	case *http2.SettingsFrame:
+		if !frame.IsAck() {
+			return f.settings(frame)
+		}
+	case *http2.GoAwayFrame:
+		f.goneAway = true
+	case *http2.PushPromiseFrame:
+		return errFrames
+	}
+	if h := frame.Header(); h.Type < http2.FrameContinuation && (f.drop == nil || !f.drop(h)) { // an extension could carry metadata
+		f.out.Write(raw)
+	}
+	return nil
+}
+
+// settings passes on only what does not change the encoding of the other direction, which is filtered too.
+func (f *filter) settings(frame *http2.SettingsFrame) error {
+	var kept []http2.Setting
+	for i := range frame.NumSettings() {
+		if s := frame.Setting(i); s.ID > http2.SettingHeaderTableSize && s.ID <= http2.SettingMaxHeaderListSize && s.ID != http2.SettingMaxFrameSize {
+			kept = append(kept, s)
+		} else if s.ID == http2.SettingHeaderTableSize && s.Val < tableSize && f.opposite != nil {
+			f.opposite.noTable.Store(true)
+		}
+	}
+	return f.framer.WriteSettings(kept...)
+}
+
+func (f *filter) decode(fragment []byte, last bool) error {
+	if f.encoded = append(f.encoded, fragment...); len(f.encoded) > maxBlock {
+		return errFrames
+	} else if !last {
+		return nil
+	}
+	if _, err := f.decoder.Write(f.encoded); err != nil || f.decoder.Close() != nil || f.block.size > maxBlock {
+		return errFrames
+	}
+	if len(f.encoded) > 0 && f.encoded[0]>>5 == 1 { // a size update (RFC 7541, section 6.3)
+		f.noTable.Store(true)
+	}
+	return f.rewrite(f.block)
+}
+
+// emit encodes a block. The caller holds the lock.
+func (f *filter) emit(b block) error {
+	if f.noTable.Load() {
+		f.encoder.SetMaxDynamicTableSizeLimit(0)
+	}
+	for _, h := range b.fields {
+		_ = f.encoder.WriteField(h) // a buffer does not fail
+	}
+	first := f.fragment.Next(maxFrame)
+	err := f.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: b.stream, BlockFragment: first, EndStream: b.last, EndHeaders: f.fragment.Len() == 0})
+	for err == nil && f.fragment.Len() > 0 {
+		next := f.fragment.Next(maxFrame)
+		err = f.framer.WriteContinuation(b.stream, f.fragment.Len() == 0, next)
+	}
+	return err
+}
+
+func (f *filter) flush() error {
+	if f.out.Len() == 0 {
+		return nil
+	}
+	return f.write(net.Buffers{f.out.Next(f.out.Len())})
+}
+
+// inject sends the frames that add writes. The sender's first SETTINGS must have been passed on.
+func (f *filter) inject(add func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	add()
+	_ = f.flush() // the next pass fails too
+}
+
+// goAway asks the client to finish its calls, and to make further ones on a new connection. It refuses
+// no stream, and so must not follow a GOAWAY that does.
+func (f *filter) goAway() {
+	f.inject(func() {
+		if !f.goneAway {
+			f.goneAway = true
+			_ = f.framer.WriteGoAway(math.MaxInt32, http2.ErrCodeNo, nil)
+		}
+	})
+}
