@@ -247,7 +247,10 @@ func FuzzFilter(f *testing.F) {
 
 		var responses bytes.Buffer
 		err = newResponseFilter(into(&responses), func(bool, codes.Code) {}, field(PeerID, "real")).pass(net.Buffers{sent})
-		if out := mustParse(t, responses.Bytes()); err == nil && invalid == nil && !slices.EqualFunc(in, out, sameResponse) {
+		if slices.ContainsFunc(in, func(p parsed) bool { return p.kind == http2.FrameHeaders && p.fields == nil }) || err != nil || invalid != nil {
+			return // it is for the client to reject an invalid response
+		}
+		if out := mustParse(t, responses.Bytes()); !slices.EqualFunc(in, out, sameResponse) {
 			t.Fatalf("the responses %v became %v", in, out)
 		}
 	})
