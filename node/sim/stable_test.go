@@ -3,62 +3,59 @@
 package sim
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// stableNetwork has been without faults for five minutes when the lines that follow it take effect.
-const stableNetwork = "nodes 32\njoined\nlength 330s\n"
+const (
+	stable = "nodes 32\njoined\nlength 315s\n" // faults begin after five minutes
+	brief  = "nodes 32\njoined\nlength 1m\n"
 
-// slowLinks have round trips that are longer than the delay of a control probe.
-const slowLinks = "region a 0.5\nregion b 0.5\nrtt a a 200ms\nrtt b b 200ms\nrtt a b 400ms\n"
+	// slowLinks have round trips that are longer than the delay of a control probe.
+	slowLinks = "region a 0.5\nregion b 0.5\nrtt a a 160ms\nrtt b b 160ms\nrtt a b 200ms\n"
+)
 
-// TestStableNetwork prints detection times, false deaths and idle cost after five stable minutes, over
-// STABLE_SEEDS seeds. It compares versions of the protocol; TestOutcomes asserts the bounds.
+// TestStableNetwork prints detection times, false deaths and idle cost over STABLE_SEEDS seeds. It
+// compares versions of the protocol; TestOutcomes asserts the bounds.
 func TestStableNetwork(t *testing.T) {
 	seeds := uint64(number("STABLE_SEEDS", 0))
 	if seeds == 0 {
 		t.Skip("set STABLE_SEEDS")
 	}
-	testenv.Long(t)
-	t.Log("| fault | until 99% know: median, mean, worst (s) | false deaths |")
+	t.Run("idle", func(t *testing.T) { logIdle(t, stable) })
 	for _, f := range [][2]string{
-		{"killed", "at 5m kill 1"},
-		{"one suspended", "at 5m stop 1"},
-		{"10% suspended", "at 5m stop 10%"},
-		{"stalled", "at 5m stall 1"},
-		{"one suspended, slow links", slowLinks + "at 5m stop 1"},
-		{"5% loss", "at 5m loss 5%"},
-		{"cut off for 10 s", "at 5m cut 10%\nat 310s heal"},
-		{"suspended for 2 s at a time", "at 5m stop 10% for 2s every 2100ms"},
-		{"blocked for 1 s at a time", "at 5m block 10% for 1s every 1100ms"},
-		{"port cut", "at 5m close 10%"},
+		{"killed", stable + "at 5m kill 1"},
+		{"suspended", stable + "at 5m stop 1"},
+		{"tenth suspended", stable + "at 5m stop 10%"},
+		{"stalled", stable + "at 5m stall 1"},
+		{"loss", brief + "at 30s loss 5%"},
+		{"cut off", brief + "at 30s cut 10%\nat 40s heal"},
+		{"paused repeatedly", brief + "at 30s stop 10% for 2s every 2100ms"},
+		{"blocked repeatedly", brief + "at 30s block 10% for 1s every 1100ms"},
+		{"port cut", brief + "at 30s close 10%"},
+		{"slow links", stable + slowLinks + "at 5m stop 1"},
 	} {
-		var known []float64
-		var sum float64
-		falseDeaths := 0
-		for seed := range seeds {
-			got := outcomeOf(play(t, plan(stableNetwork+f[1]), seed+1))
-			known, sum, falseDeaths = append(known, got.known), sum+got.known, falseDeaths+got.healthy+got.harmed
-		}
-		slices.Sort(known)
-		times := "-"
-		if median := known[seeds/2]; median > 0 && median < time.Hour.Seconds() {
-			times = fmt.Sprintf("%.2f, %.2f, %.2f", median, sum/float64(seeds), known[seeds-1])
-		}
-		t.Logf("| %s | %s | %d |", f[0], times, falseDeaths)
+		t.Run(f[0], func(t *testing.T) {
+			var known []float64
+			falseDeaths := 0
+			for seed := range seeds {
+				got := outcomeOf(play(t, plan(f[1]), seed+1))
+				known, falseDeaths = append(known, got.known), falseDeaths+got.healthy+got.harmed
+			}
+			slices.Sort(known)
+			if median := known[seeds/2]; median > 0 && median < time.Hour.Seconds() {
+				t.Logf("99%% know after %.2f s (median), %.2f s (worst)", median, known[seeds-1])
+			}
+			t.Logf("%d false deaths", falseDeaths)
+		})
 	}
-	logIdle(t, "default links", stableNetwork)
-	logIdle(t, "slow links", stableNetwork+slowLinks)
 }
 
 // logIdle prints the payload and the heartbeat ages in the last 30 s of a plan.
-func logIdle(t *testing.T, name, text string) {
+func logIdle(t *testing.T, text string) {
 	t.Helper()
 	w := testutil.Must(newWorld(plan(text), 1))
 	w.run(w.plan.Length - 30*time.Second)
@@ -73,6 +70,6 @@ func logIdle(t *testing.T, name, text string) {
 		}
 	}
 	slices.Sort(ages)
-	t.Logf("idle, %s: %d B/s of payload per node; heartbeat age: median %.1f s, p99 %.1f s",
-		name, w.count().bytes/(30*len(w.nodes)), ages[len(ages)/2].Seconds(), ages[len(ages)*99/100].Seconds())
+	t.Logf("%d B/s of payload per node; heartbeat age: median %.1f s, p99 %.1f s",
+		w.count().bytes/(30*len(w.nodes)), ages[len(ages)/2].Seconds(), ages[len(ages)*99/100].Seconds())
 }
