@@ -3,6 +3,8 @@ package transport
 import (
 	"net"
 	"sync"
+
+	"github.com/g2g-net/g2g/node/internal/rawconn"
 )
 
 // hooked is a raw connection with a close callback. If a connection breaks between the TLS
@@ -21,12 +23,13 @@ type raw interface {
 	whenClosed(then func())
 }
 
-// hook wraps c so that it supports a close callback, unless it already does.
+// hook wraps c so that it supports a close callback, unless it already does. The result hides the
+// socket, so set its options first.
 func hook(c net.Conn) raw {
 	if r, ok := c.(raw); ok {
 		return r
 	}
-	return &hooked{Conn: c}
+	return &hooked{Conn: rawconn.Wrap(c)}
 }
 
 // whenClosed sets the function to call once on Close. If h is already closed, it calls it
