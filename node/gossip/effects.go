@@ -208,6 +208,7 @@ func (m *Machine) Effects() Effects {
 	if m.admissions.due {
 		m.effects.Save.Admissions, m.admissions.due = m.admissions.Changes(m.left), false
 	}
+	m.extendTimeouts()
 	e := m.effects
 	e.Save.Nominations, e.Save.DropNominations, e.Save.Claims = m.tokens.Changes()
 	e.Order = m.distances.Changed()

@@ -62,7 +62,7 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 		}
 	}
 	m.scratch.free, m.scratch.warm = free, warm
-	if m.detector.Busy(now) && len(warm) > 0 {
+	if m.busy(now) && len(warm) > 0 {
 		free = warm
 	}
 	if len(free) == 0 {
@@ -264,7 +264,7 @@ func (m *Machine) runEarlyExchanges(now time.Time) {
 	soon := m.early.peers
 	m.early.peers = nil
 	for _, id := range soon {
-		if m.detector.Busy(now) && !m.peerState(id).warm && len(m.active.ids) >= fewActive {
+		if (m.Overloaded() || m.busy(now) && !m.peerState(id).warm) && len(m.active.ids) >= fewActive {
 			continue // the regular exchanges will do
 		}
 		if e := m.view.Get(id); e != nil && e.Mode == pki.Server && !e.State.Fallen() {

@@ -47,7 +47,7 @@ func (m *Machine) measure(now time.Time) {
 	if m.unreachable {
 		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && !now.Before(m.peerState(id).next) }
 	}
-	for _, p := range m.distances.Pings(now, m.active.ids, m.detector.Strained(), dialable) {
+	for _, p := range m.distances.Pings(now, m.active.ids, m.busy(now), dialable) {
 		m.send(now, p.To, PingRequest{Count: p.Count})
 		if p.Count > 1 {
 			m.effects.Sends[len(m.effects.Sends)-1].Timeout = measureTimeout

@@ -108,7 +108,9 @@ func (m *Machine) tick(now time.Time) {
 	if !m.nextHeartbeat.IsZero() && !now.Before(m.nextHeartbeat) {
 		m.timerHeartbeat(now)
 	}
-	m.queue(now, m.ID())
+	if !m.Overloaded() { // otherwise, nearly every turn would push
+		m.queue(now, m.ID())
+	}
 }
 
 // Overslept reports whether the process was paused. If so, the driver should publish before the
@@ -150,6 +152,7 @@ func (m *Machine) timed(now time.Time, c *call) {
 	}
 	a := m.peerState(c.to)
 	if a.failures == 0 {
+		m.noteAnswer(now, c)
 		a.slow = max(now.Sub(c.begun), time.Duration(slowDecay*float64(a.slow)))
 	}
 }

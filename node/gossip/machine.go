@@ -33,7 +33,7 @@ const (
 	MaxReserve            = 1000 // entries in the address cache
 	ReserveLife           = 30 * 24 * time.Hour
 	CallTimeout           = 2 * time.Second
-	busyJoinTimeout       = 8 * time.Second        // for joins at startup or under load, where an abandoned handshake must be repeated
+	busyTimeout           = 8 * time.Second        // for joins at startup, and all calls in an overload, where abandoned work must be repeated
 	fanOut                = 3                      // peers that a push goes to
 	pushDelay             = 50 * time.Millisecond  // how long a push waits for more updates
 	checkInterval         = time.Second            // between checks while no peer is late
@@ -157,6 +157,7 @@ type Machine struct {
 	ring       ring
 	halted     bool      // the process has been reported as halted
 	nextRefute time.Time // earliest time to refute a suspicion of this node again
+	dialRound  time.Time // the last maintenance round that could open connections
 	changedAt  time.Time // the last call of markChanged
 
 	records     [NumRecordKinds]recordTable

@@ -39,16 +39,18 @@ func (m *Machine) maintain(now time.Time) {
 	m.tendPins(now)
 	m.pruneLinks()
 	m.sweep()
-	m.seekActive(now)
-	m.askUnreachable(now)
+	if m.mayDial(now) {
+		m.seekActive(now)
+		m.askUnreachable(now)
+		m.dialCache(now)
+		m.dialServices(now)
+		m.verifyObserved(now)
+		m.testReach(now)
+		m.keepDirectPeers(now)
+		m.measure(now)
+	}
 	m.crossCheckRulings(now)
-	m.dialCache(now)
-	m.dialServices(now)
-	m.verifyObserved(now)
-	m.testReach(now)
 	m.tendRelays(now)
-	m.keepDirectPeers(now)
-	m.measure(now)
 	m.reportOrder()
 	if !now.Before(m.nextPrune) {
 		m.nextPrune = now.Add(time.Minute)
@@ -265,7 +267,7 @@ func (m *Machine) wantActive(now time.Time) int {
 	switch {
 	case m.mode() == pki.Client:
 		return ClientServers
-	case m.detector.Busy(now):
+	case m.busy(now):
 		return startActive
 	case len(m.active.ids) < soonActive:
 		return soonActive
@@ -284,8 +286,8 @@ func (m *Machine) join(now time.Time, id pki.ID) {
 	a := m.peerState(id)
 	a.joining, a.tried = true, now
 	m.send(now, id, m.Greeting(now))
-	if m.detector.Busy(now) {
-		m.effects.Sends[len(m.effects.Sends)-1].Timeout = busyJoinTimeout
+	if m.busy(now) {
+		m.effects.Sends[len(m.effects.Sends)-1].Timeout = busyTimeout
 	}
 }
 

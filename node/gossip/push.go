@@ -34,7 +34,7 @@ func (m *Machine) queue(now time.Time, id pki.ID) {
 	}
 	m.outbox.pending = append(m.outbox.pending, pending{id: id})
 	if m.outbox.next.IsZero() {
-		m.outbox.next = latest(now.Add(pushDelay), m.outbox.last.Add(pushSpacing))
+		m.outbox.next = m.nextPush(now)
 	}
 }
 
@@ -110,7 +110,7 @@ func (m *Machine) pushTo(now time.Time) []pki.ID {
 	drawn := lists.Map(m.cfg.Random.Perm(len(m.active.ids)), func(k int) pki.ID { return m.active.ids[k] })
 	slices.SortStableFunc(drawn, func(a, b pki.ID) int { return coldness(m.peerState(a)) - coldness(m.peerState(b)) })
 	drawn = drawn[:min(fanOut, len(drawn))]
-	if m.detector.Busy(now) && len(drawn) > 0 && m.peerState(drawn[0]).warm {
+	if m.busy(now) && len(drawn) > 0 && m.peerState(drawn[0]).warm {
 		drawn = slices.DeleteFunc(drawn, func(id pki.ID) bool { return !m.peerState(id).warm })
 	}
 	return drawn

@@ -21,7 +21,7 @@ type ring struct {
 // probeSuccessor sends the ring probe if it is due. A partial view sends none, because its
 // successor is not the true one: some nodes would be probed by many peers, and others by none.
 func (m *Machine) probeSuccessor(now time.Time) {
-	if now.Before(m.ring.next) || m.mode() != pki.Server || m.detector.Busy(now) {
+	if now.Before(m.ring.next) || m.mode() != pki.Server || m.busy(now) {
 		return
 	}
 	last := m.ring

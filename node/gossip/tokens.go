@@ -55,7 +55,7 @@ func (m *Machine) nominationTable() recordTable {
 
 		// Nominations can wait while the node is busy, and another peer may have them.
 		shouldPull: func(now time.Time, peer *view.Entry, _ uint64) (Records, bool) {
-			busy := m.gathering(now) || m.detector.Busy(now) && !m.peerState(peer.ID).warm
+			busy := m.gathering(now) || m.busy(now) && !m.peerState(peer.ID).warm
 			return Records{}, m.mode() == pki.Server && !busy
 		},
 	}

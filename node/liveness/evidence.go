@@ -46,6 +46,9 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, n
 		}
 		return
 	}
+	if j.Overloaded() && !exited {
+		return
+	}
 	if s == nil {
 		if !j.outbox.allowHint(now) {
 			return

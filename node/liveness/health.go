@@ -34,6 +34,7 @@ type Health struct {
 	strain       time.Duration // recent lateness of the driver
 	answers      [2]answer
 	pauses       pauses
+	overload     overload
 	failingSince time.Time // first failed probe since a peer was heard; zero if none
 }
 
@@ -73,6 +74,7 @@ func (h *Health) Strained() bool { return h.strain > strainAllowed }
 // Strains records how late the driver is. A delay long enough to count as a pause is ignored,
 // because a paused process recovers at once.
 func (h *Health) Strains(now time.Time, by time.Duration) {
+	h.overload.noteTurn(now, by)
 	h.strain = time.Duration(float64(h.strain) * math.Exp2(-now.Sub(h.ran).Seconds()/strainHalfLife.Seconds()))
 	if !Overslept(by) {
 		h.strain = max(h.strain, by)

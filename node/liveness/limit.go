@@ -82,7 +82,7 @@ func (j *Detector) Check(now, published time.Time) time.Duration {
 		j.nextTurn = now.Add(turnEvery)
 		j.probeNext(now)
 	}
-	if len(j.suspects) > 0 {
+	if len(j.suspects) > 0 && !j.Overloaded() {
 		return checkSoon
 	}
 	return 0
@@ -177,7 +177,7 @@ func (j *Detector) probeNext(now time.Time) {
 		}
 	}
 	switch {
-	case next == nil:
+	case next == nil, !j.takeProbeTurn(now):
 	case !next.Active && next.Age(now) > 2*farLimit:
 		j.cfg.Node.Drop(now, next)
 	default:

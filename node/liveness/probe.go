@@ -49,7 +49,7 @@ func (j *Detector) probe(now time.Time, s *suspicion) {
 			probing++
 		}
 	}
-	if s.probing || probing >= maxProbing {
+	if s.probing || probing >= maxProbing || !j.allowProbe(now, s) {
 		return
 	}
 	s.probing, s.probed = true, now
@@ -67,7 +67,11 @@ func (j *Detector) scheduleControl(at time.Time) {
 // node's own connectivity works. The probe names the suspects so that the peer can refute them,
 // because pushed refutations alone miss one node in twenty.
 func (j *Detector) sendControl(now time.Time, except pki.ID) {
-	if next := j.lastControl.Add(controlSpacing); now.Before(next) {
+	spacing := controlSpacing
+	if j.Overloaded() {
+		spacing = overloadSpacing
+	}
+	if next := j.lastControl.Add(spacing); now.Before(next) {
 		j.scheduleControl(next)
 		return
 	}

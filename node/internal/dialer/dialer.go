@@ -229,7 +229,7 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	defer cancel()
 	m := d.Self.Member()
 	err := transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
-	if _, dns := errors.AsType[*net.DNSError](err); proxied && dns || errors.Is(err, outbound.ErrDown) {
+	if _, dns := errors.AsType[*net.DNSError](err); proxied && dns || errors.Is(err, outbound.ErrDown) || err != nil && d.Loop.Overloaded() {
 		return transport.ErrBusy // the failure says nothing about the member
 	}
 	return err

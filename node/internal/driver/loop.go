@@ -71,6 +71,7 @@ type Loop struct {
 	disk    writer
 
 	turns, timers, jobs, saves atomic.Uint64
+	overloaded                 atomic.Bool
 
 	// Owned by the event loop.
 	machine    *gossip.Machine // nil without a network
@@ -212,11 +213,26 @@ func (l *Loop) advance() {
 	l.endTurn(now)
 }
 
+// Overloaded reports whether the machine was overloaded at the end of the last turn.
+func (l *Loop) Overloaded() bool { return l.overloaded.Load() }
+
+// trackOverload logs when an overload begins or ends.
+func (l *Loop) trackOverload() {
+	switch is := l.machine.Overloaded(); {
+	case is == l.overloaded.Swap(is):
+	case is:
+		l.Log.Info("overloaded: short of CPU time or bandwidth, so failure detection is slower")
+	default:
+		l.Log.Info("overload ended")
+	}
+}
+
 // endTurn does the housekeeping, which never gets a turn of its own.
 func (l *Loop) endTurn(now time.Time) {
 	if l.machine == nil {
 		return
 	}
+	l.trackOverload()
 	if !now.Before(l.disk.seedsAt) {
 		l.disk.seedsAt = now.Add(seedsEvery)
 		l.SaveSeeds()

@@ -1,0 +1,95 @@
+package liveness
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// The score of delays, in which a single pause or two slow answers do not reach overloadBegins.
+const (
+	overloadHalfLife = 10 * time.Second
+	overloadBegins   = time.Second
+	overloadEnds     = overloadBegins / 2
+	overloadAtMost   = 4 * overloadBegins // three half-lives above overloadEnds
+
+	slowAnswerAdds    = 400 * time.Millisecond
+	promptAnswerTakes = 100 * time.Millisecond
+)
+
+const (
+	// overloadPeers is the size of a view up to which a node never counts as overloaded. It is connected
+	// to all of those peers, so probing them costs little.
+	overloadPeers = 16
+
+	// overloadSpacing is the minimum interval between an overloaded node's probes, and also between its
+	// control probes.
+	overloadSpacing = 3 * time.Second
+)
+
+// overload detects that timers keep firing late or that many answers are slow, as on a machine without
+// spare CPU.
+//
+// Calls then time out although the peers are healthy, and each suspicion costs every member a probe,
+// which usually needs a handshake. If many members share the machine, that work causes more timeouts
+// than it resolves, and the overload outlasts its cause. Unanswered calls add nothing to the score, so
+// that a partition or a mass failure is detected at full speed.
+type overload struct {
+	score     time.Duration
+	scored    time.Time
+	active    bool
+	nextProbe time.Time
+}
+
+// add changes the score.
+func (o *overload) add(now time.Time, by time.Duration) {
+	if o.score > 0 {
+		o.score = time.Duration(float64(o.score) * math.Exp2(-now.Sub(o.scored).Seconds()/overloadHalfLife.Seconds()))
+	}
+	o.score, o.scored = min(max(o.score+by, 0), overloadAtMost), now
+	o.active = o.score > overloadBegins || o.active && o.score > overloadEnds
+}
+
+// noteTurn records how late the driver is.
+func (o *overload) noteTurn(now time.Time, late time.Duration) {
+	if late <= strainAllowed {
+		late = 0
+	}
+	o.add(now, min(late, overslept))
+}
+
+// Timed records whether an answer on an open connection took much longer than the path explains.
+func (j *Detector) Timed(now time.Time, slow bool) {
+	if slow {
+		j.overload.add(now, slowAnswerAdds)
+	} else {
+		j.overload.add(now, -promptAnswerTakes)
+	}
+}
+
+// Overloaded reports whether this node or most of its peers have been slow for some time. The node
+// then passes on no suspicions, and probes one peer at a time.
+func (j *Detector) Overloaded() bool {
+	return j.overload.active && len(j.cfg.View.Entries()) > overloadPeers
+}
+
+// takeProbeTurn reports whether a probe may be sent now, and counts it.
+func (j *Detector) takeProbeTurn(now time.Time) bool {
+	if !j.Overloaded() {
+		return true
+	}
+	if now.Before(j.overload.nextProbe) {
+		return false
+	}
+	j.overload.nextProbe = now.Add(overloadSpacing)
+	return true
+}
+
+// allowProbe is takeProbeTurn for a suspect. In an overload, the one that has waited longest is next.
+// One whose process has exited never waits, because a refused connection costs little.
+func (j *Detector) allowProbe(now time.Time, s *suspicion) bool {
+	waitedLonger := func(o *suspicion) bool {
+		return !o.probing && latest(o.probed, o.since).Before(latest(s.probed, s.since))
+	}
+	return s.exited || !(j.Overloaded() && slices.ContainsFunc(j.suspects, waitedLonger)) && j.takeProbeTurn(now)
+}

@@ -1,0 +1,105 @@
+package liveness
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// runLate plays some seconds in which the driver is late once a second.
+func (w *world) runLate(seconds int, by time.Duration) {
+	for range seconds {
+		w.run(time.Second)
+		w.judge.Strains(w.now, by)
+		w.judge.Advance(w.now)
+	}
+}
+
+func TestOverloadBeginsAndEnds(t *testing.T) {
+	answers := func(w *world, seconds, slowOneIn int) {
+		for i := range seconds {
+			w.run(time.Second)
+			w.judge.Timed(w.now, i%slowOneIn == 0)
+		}
+	}
+	for name, c := range map[string]struct {
+		peers int
+		story func(*world)
+		want  bool
+	}{
+		"tolerated delays and one pause": {20, func(w *world) { w.runLate(30, strainAllowed); w.runLate(1, time.Hour) }, false},
+		"a few slow answers":             {20, func(w *world) { answers(w, 30, 5) }, false},
+		"few peers":                      {overloadPeers, func(w *world) { w.runLate(30, time.Second) }, false},
+		"late timers":                    {20, func(w *world) { w.runLate(30, time.Second) }, true},
+		"many slow answers":              {20, func(w *world) { answers(w, 30, 2) }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := startWorld(t, c.peers)
+			if c.story(w); w.judge.Overloaded() != c.want {
+				t.Fatalf("overloaded: %t", !c.want)
+			}
+			if w.runLate(5, 0); w.judge.Overloaded() != c.want {
+				t.Error("the overload ended before queued work could drain")
+			}
+			if w.runLate(26, 0); w.judge.Overloaded() {
+				t.Error("the overload outlasts its cause")
+			}
+		})
+	}
+}
+
+// However many peers an overloaded node suspects or is told about, its calls stay few, and every
+// suspect gets its turn.
+func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
+	const stopped, seconds = 20, 90
+	w := newWorld(t, 2*stopped+1)
+	w.runLate(10, overslept)
+	for _, p := range w.peers[:stopped] {
+		p.stops()
+	}
+	w.reported, w.probes = nil, 0
+	for range seconds {
+		for _, p := range w.peers[1:] {
+			p.calls = false // which would refute the hint at once
+			w.tells(w.peers[0], p, false)
+		}
+		w.runLate(1, overslept)
+	}
+	if most := 2*int(seconds*time.Second/overloadSpacing) + 2; w.probes > most {
+		t.Errorf("%d probes, want at most %d", w.probes, most)
+	}
+	for _, p := range w.peers[:stopped] {
+		if !w.did("probe " + p.name) {
+			t.Errorf("%s was never probed", p.name)
+		}
+	}
+	for _, what := range w.reported {
+		if strings.HasPrefix(what, "suspect") {
+			t.Fatalf("the node did %q", what)
+		}
+	}
+
+	for _, p := range w.peers[stopped:] {
+		p.calls = true
+	}
+	w.runLate(40, 0)
+	for i, p := range w.peers {
+		if i < stopped {
+			w.wants(p, "dead silent")
+		} else {
+			w.wants(p, "alive")
+		}
+	}
+}
+
+func TestOverloadedNodeDetectsAnExitAtOnce(t *testing.T) {
+	w := newWorld(t, 20)
+	for _, p := range w.peers[2:8] { // which keep the node's turns for probes occupied
+		p.stops()
+	}
+	w.runLate(15, overslept)
+	w.kill(w.peers[0])
+	w.tellsExit(w.peers[1], w.peers[0])
+	w.runLate(1, overslept)
+	w.wants(w.peers[0], "dead silent")
+}
