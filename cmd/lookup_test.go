@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
@@ -125,5 +127,31 @@ func TestRevocationThatReachedNobodyFails(t *testing.T) {
 	got := run(t, "", nil, "cert", "rotate", "--revoke", "--dir", f.Dir)
 	if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no peer responded") || !strings.Contains(got.out, "older revoked") {
 		t.Errorf("exit %d: %s%s", got.code, got.out, got.err)
+	}
+}
+
+// slowSearch is a node of a large network that accepts new rules, but whose searches time out.
+type slowSearch struct{ largeNetwork }
+
+func (*slowSearch) Find(context.Context, *adminpb.FindRequest) (*adminpb.FindResponse, error) {
+	return nil, status.Error(codes.DeadlineExceeded, "too slow")
+}
+
+func (*slowSearch) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
+	return &adminpb.ConfigResponse{Reloadable: true}, nil
+}
+
+func (*slowSearch) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.ReloadResponse, error) {
+	return &adminpb.ReloadResponse{}, nil
+}
+
+func TestAddedForwardSucceedsIfItsSearchFails(t *testing.T) {
+	f := &slowSearch{}
+	f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
+	f.Shows[0].Self.PartialView, f.Shows[0].Self.HasRules = true, true
+	clitest.ServeAdmin(t, &f.FakeNode, f)
+	got := run(t, "", nil, "forward", "add", "hello.Greeter", "--listen", "127.0.0.1:0", "--dir", f.Dir)
+	if got.code != cli.ExitDone || !strings.Contains(got.err, "was added, but the search for a provider failed") {
+		t.Errorf("exit %d: %s", got.code, got.err)
 	}
 }

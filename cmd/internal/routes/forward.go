@@ -55,8 +55,9 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 	testing, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
 	for _, rule := range added {
-		if _, err := node.PictureServing(ctx, rule.Service); err != nil {
-			return err
+		if _, err := node.PictureServing(ctx, rule.Service); err != nil { // the forward is in effect regardless
+			a.Warn("the forward for %s was added, but the search for a provider failed: %v", rule.Service, err)
+			continue
 		}
 		_, _ = node.CheckService(testing, rule.Service) // the node remembers a failure, unless it is too old or in no network
 	}
