@@ -31,7 +31,10 @@ func TestOverloadAddsNoCalls(t *testing.T) {
 		t.Fatal("an idle node is overloaded")
 	}
 
-	w.latency = func(r *rand.Rand) time.Duration { return time.Duration((0.1 + r.ExpFloat64()*0.4) * float64(time.Second)) }
+	w.slow = true
+	w.latency = func(r *rand.Rand) time.Duration {
+		return time.Duration((0.1 + r.ExpFloat64()*0.4) * float64(time.Second))
+	}
 	w.run(20 * time.Second)
 	if calls := callsIn(30 * time.Second); calls > idle {
 		t.Errorf("%d calls in an overload, and %d when idle", calls, idle)

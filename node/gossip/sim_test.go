@@ -35,6 +35,7 @@ type world struct {
 	latency func(r *rand.Rand) time.Duration
 	rtt     func(a, b *actor) time.Duration // as a driver times it
 	loss    float64
+	slow    bool // latency can exceed a call's timeout
 	cut     func(a, b *actor) bool
 	trace   hash.Hash
 	beats   map[beatKey]time.Time // when each beat was made
@@ -313,6 +314,9 @@ func (w *world) carry(a *actor, s Send) {
 	if b == nil || lost() || len(s.Addresses) == 0 {
 		w.after(s.Timeout, fail)
 		return
+	}
+	if w.slow {
+		w.after(s.Timeout, fail) // the machine ignores the second result of a call
 	}
 	w.after(w.latency(w.r), func() {
 		if b.Machine == nil {
