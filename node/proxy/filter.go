@@ -92,7 +92,7 @@ func (f *filter) next(raw []byte) error {
 	}
 	switch frame := frame.(type) {
 	case *http2.HeadersFrame:
-		f.block, f.encoded = block{stream: frame.StreamID, last: frame.StreamEnded(), fields: f.block.fields[:0]}, nil
+		f.block, f.encoded = block{stream: frame.StreamID, last: frame.StreamEnded(), fields: f.block.fields[:0]}, f.encoded[:0]
 		return f.decode(frame.HeaderBlockFragment(), frame.HeadersEnded())
 	case *http2.ContinuationFrame:
 		return f.decode(frame.HeaderBlockFragment(), frame.HeadersEnded())

@@ -302,7 +302,8 @@ func TestWhatPasses(t *testing.T) {
 
 func TestServiceOf(t *testing.T) {
 	for method, want := range map[string]string{
-		"/a.B/C": "a.B", "/B/C": "B", "/a.B/..": "a.B",
+		"/a.B/C": "a.B", "/B/C": "B", "/a.B/get_v1.2-ü$": "a.B",
+		"/a.B/..": "", "/a.B/..%2fc.D%2fE": "", "/a.B/x%2f..%2f..%2fc.D%2fE": "", `/a.B/x\..\..\c.D\E`: "", "/a.B/C?x": "", "/a.B/C\r\n": "",
 		"": "", "/": "", "//": "", "//x": "", "/a.B": "", "/a.B/": "", "a.B/C": "", "//a.B/C": "", "/a.B//C": "", "/a.B/C/": "", "/a.B/../x": "", "/a.B/C/D": "",
 	} {
 		if got := serviceOf(method); got != want {

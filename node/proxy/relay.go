@@ -137,12 +137,14 @@ func explainSize(err error) error {
 }
 
 // serviceOf returns the service in a method name of the form /service/method, or "" if it has
-// another form.
+// another form. That includes a method that a backend could resolve to another service's path.
 func serviceOf(method string) string {
 	rest, slash := strings.CutPrefix(method, "/")
 	service, name, _ := strings.Cut(rest, "/")
-	if !slash || name == "" || strings.Contains(name, "/") {
+	if !slash || name == "" || name[0] == '.' || strings.ContainsFunc(name, specialInPath) {
 		return ""
 	}
 	return service
 }
+
+func specialInPath(r rune) bool { return r <= ' ' || r == 0x7f || strings.ContainsRune(`/\%?#;`, r) }
