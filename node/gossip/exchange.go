@@ -208,7 +208,9 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	newer := m.learnAll(now, c.to, resp.Contacts)
 	m.applyHeartbeats(now, c.to, true, resp.Beats, c.held, resp.Contacts)
 	m.cancelForwarding(now, pending)
-	m.metIn(now, c.to, resp.Beats, c.held)
+	if !m.detector.Outdated(now, c.begun) {
+		m.metIn(now, c.to, resp.Beats, c.held)
+	}
 	if m.mode() == pki.Server {
 		m.answeredHints(now, c.to, resp.Hints, true)
 	}

@@ -73,7 +73,9 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	m.learn(now, c.to, resp.Contact)
 	if resp.Beat.Sequence > 0 {
 		m.applyHeartbeat(now, c.to, true, c.to, IndexedBeat{Contact: uint16(resp.Contact.Sequence), Beat: resp.Beat}) //nolint:gosec // low bits are meant
-		m.met(now, c.to, resp.Beat)
+		if !m.detector.Outdated(now, c.begun) {
+			m.met(now, c.to, resp.Beat)
+		}
 	}
 	pending := len(m.outbox.pending)
 	m.learnAll(now, c.to, resp.Contacts)

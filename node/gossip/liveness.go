@@ -194,7 +194,7 @@ func (m *Machine) probed(now time.Time, c *call, resp ProbeResponse) {
 	case e == nil:
 	case m.detector.Suspects(c.to):
 		m.detector.Answered(now, e, c.begun, resp.Beat.Beat)
-	default:
+	case !m.detector.Outdated(now, c.begun):
 		m.detector.Met(now, e, resp.Beat.Beat)
 	}
 }

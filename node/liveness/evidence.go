@@ -110,7 +110,7 @@ func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, repor
 		for _, id := range s.members[:min(s.reporters, maxRefutedTo)] {
 			j.refute(now, id, e.ID)
 		}
-	case begun.After(j.outageEnd):
+	case begun.After(j.outageEnd) && !j.Outdated(now, begun):
 		j.noteStall(now, s, s.stalled && stuck > probeSoon)
 	}
 }

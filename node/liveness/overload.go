@@ -73,6 +73,12 @@ func (j *Detector) Overloaded() bool {
 	return j.overload.active && len(j.cfg.View.Entries()) > overloadPeers
 }
 
+// Outdated reports whether an answer is too old to show that its sender makes no progress. Only an
+// overloaded node waits that long.
+func (j *Detector) Outdated(now, begun time.Time) bool {
+	return j.Overloaded() && now.Sub(begun) > probeSoon
+}
+
 // takeProbeTurn reports whether a probe may be sent now, and counts it.
 func (j *Detector) takeProbeTurn(now time.Time) bool {
 	if !j.Overloaded() {
