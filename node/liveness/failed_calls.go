@@ -24,14 +24,16 @@ type Call struct {
 // Failed records a failed call.
 func (j *Detector) Failed(now time.Time, c Call) {
 	e, s := j.cfg.View.Get(c.To), j.suspicion(c.To)
-	// Only a suspect's own probe has a control probe. During any other, such as a ring probe, a quiet
-	// network may send nothing, so silence does not show that this node is cut off.
-	if c.Probe = c.Probe && s != nil && c.Begun.Equal(s.probed); c.Probe {
+	requested := c.Probe && s != nil && c.Begun.Equal(s.probed)
+	if requested {
 		s.probing = false
 	}
 	if !Monitored(e) || s == nil && OneWay(e) || !j.Counts(now, c) {
 		return
 	}
+	// Suspects cause control probes. Without those, a quiet network may send nothing during a routine
+	// probe, such as a ring probe, so silence does not show that this node is cut off.
+	c.Probe = requested || c.Probe && slices.ContainsFunc(j.suspects, func(o *suspicion) bool { return o != s })
 	s = j.suspect(now, e)
 	s.calls++
 	if !c.Closed.IsZero() && !e.Born().After(c.Closed.Add(refuteSlack)) {

@@ -28,7 +28,7 @@ type Health struct {
 	ran          time.Time     // last call of Advance
 	came         time.Time     // when the latest new peer was first heard
 	outageEnd    time.Time     // end of the latest pause or network outage
-	cutOff       bool          // a suspect's probe failed, and no peer was heard in the meantime
+	cutOff       bool          // a probe failed, and no peer was heard in the meantime
 	heard        time.Time     // latest incoming call or answer
 	called       time.Time     // latest incoming call
 	strain       time.Duration // recent lateness of the driver

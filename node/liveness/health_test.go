@@ -71,7 +71,7 @@ func TestNoVerdictWhileUnwell(t *testing.T) {
 }
 
 // A probe that the detector did not request has no control probe. If it fails while the network
-// happens to be quiet, the node must keep its suspicions and go on trusting heartbeat ages.
+// happens to be quiet, the node must keep that suspicion and go on trusting heartbeat ages.
 func TestQuietNetworkIsNoOutage(t *testing.T) {
 	for _, suspected := range []bool{false, true} {
 		w := newWorld(t, 6)
@@ -93,6 +93,16 @@ func TestQuietNetworkIsNoOutage(t *testing.T) {
 			t.Errorf("already suspected (%t): the node assumes that it was cut off", suspected)
 		}
 	}
+}
+
+// A node that has other suspects sends control probes, so silence during a routine probe shows an outage.
+func TestSilenceWithSuspectsIsAnOutage(t *testing.T) {
+	w := newWorld(t, 6)
+	earlier, later := w.peers[0], w.now.Add(timeout)
+	w.judge.suspect(w.now, w.view.Get(earlier.id))
+	w.judge.Failed(later, Call{To: w.peers[1].id, Begun: w.now, Probe: true})
+	w.judge.Heard(later, w.peers[2].id)
+	w.wants(earlier, "alive")
 }
 
 // A node that starts judges nobody yet: what fails may be its own start, or that of a whole network.
