@@ -94,8 +94,11 @@ func (j *Detector) takeProbeTurn(now time.Time) bool {
 // allowProbe is takeProbeTurn for a suspect. In an overload, the one that has waited longest is next.
 // One whose process has exited never waits, because a refused connection costs little.
 func (j *Detector) allowProbe(now time.Time, s *suspicion) bool {
+	if s.exited || !j.Overloaded() {
+		return true
+	}
 	waitedLonger := func(o *suspicion) bool {
 		return !o.probing && latest(o.probed, o.since).Before(latest(s.probed, s.since))
 	}
-	return s.exited || !(j.Overloaded() && slices.ContainsFunc(j.suspects, waitedLonger)) && j.takeProbeTurn(now)
+	return !slices.ContainsFunc(j.suspects, waitedLonger) && j.takeProbeTurn(now)
 }
