@@ -43,7 +43,7 @@ func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 	m.sendProbe(now, e)
 	if failed && len(e.Relays) == 0 { // it has already been silent for one full timeout
 		last := &m.effects.Sends[len(m.effects.Sends)-1]
-		last.Timeout = max(ProbeTimeout, last.Timeout/2)
+		last.Timeout = max(ProbeTimeout, last.Timeout/2, m.connectTime(now, e))
 	}
 }
 
@@ -140,7 +140,13 @@ func (m *Machine) Broken(now time.Time, id pki.ID) {
 
 func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 	m.send(now, e.ID, ProbeRequest{Contact: uint16(e.Sequence), Beat: m.ownIndexedHeartbeat(now)}) //nolint:gosec // low bits are meant
-	m.effects.Sends[len(m.effects.Sends)-1].Timeout = m.responseTimeout(e.ID)
+	m.effects.Sends[len(m.effects.Sends)-1].Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
+}
+
+// connectTime returns how long a probe needs if it has to connect first, which takes three round trips
+// in all. With less time, every probe of a distant peer would fail and make the next one connect again.
+func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
+	return min(m.distances.Estimate(now, e).Distance*7/2, CallTimeout)
 }
 
 // timed records a call's round-trip time, unless that may include a handshake.

@@ -24,7 +24,7 @@ type Call struct {
 // Failed records a failed call.
 func (j *Detector) Failed(now time.Time, c Call) {
 	e, s := j.cfg.View.Get(c.To), j.suspicion(c.To)
-	requested := c.Probe && s != nil && c.Begun.Equal(s.probed)
+	requested := c.Probe && s != nil && !c.Begun.Before(s.probed)
 	if requested {
 		s.probing = false
 	}
