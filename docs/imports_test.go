@@ -19,7 +19,6 @@ var layers = map[string]int{
 	"node/internal/outbound":    0,
 	"node/internal/codec":       0,
 	"node/internal/panics":      0,
-	"node/internal/rawconn":     0,
 	"node/spelling":             0,
 	"node/testenv":              0,
 	"node/text":                 0,

@@ -125,8 +125,7 @@ type Options struct {
 
 	// Standalone says that the process does nothing but run this node, so proxy.memory can be
 	// compared with the whole heap. Otherwise, the node counts only the calls whose receivers do not
-	// keep up, each as one proxy.window. On Linux, Standalone also selects cheaper socket calls for
-	// every node in the process, which can delay the preemption of long computations.
+	// keep up, each as one proxy.window.
 	Standalone bool
 
 	// JoinOnly keeps the node of "g2g join" from gossiping, so that peers list it only once it is

@@ -3,8 +3,6 @@ package transport
 import (
 	"net"
 	"sync"
-
-	"github.com/g2g-net/g2g/node/internal/rawconn"
 )
 
 // hooked is a raw connection with a close callback. If a connection breaks between the TLS
@@ -23,13 +21,12 @@ type raw interface {
 	whenClosed(then func())
 }
 
-// hook wraps c so that it supports a close callback, unless it already does. The result hides the
-// socket, so set its options first.
+// hook wraps c so that it supports a close callback, unless it already does.
 func hook(c net.Conn) raw {
 	if r, ok := c.(raw); ok {
 		return r
 	}
-	return &hooked{Conn: rawconn.Wrap(c)}
+	return &hooked{Conn: c}
 }
 
 // whenClosed sets the function to call once on Close. If h is already closed, it calls it

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/g2g-net/g2g/node/internal/rawconn"
 )
 
 // Limits on inbound connections. A connection is unproven, or unauthenticated, until the client has
@@ -188,7 +186,7 @@ func (c *gated) Read(b []byte) (int, error) {
 
 // enterFrom admits a connection from host, and drops another if the gate is full.
 func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
-	conn := &gated{hooked: &hooked{Conn: rawconn.Wrap(c)}, gate: g, host: host, source: sourceOf(host), state: stateUnknown}
+	conn := &gated{hooked: &hooked{Conn: c}, gate: g, host: host, source: sourceOf(host), state: stateUnknown}
 	known := g.isKnown(host)
 	conn.budget.Store(MaxUnprovenBytes)
 	g.mu.Lock()
