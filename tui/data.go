@@ -161,8 +161,8 @@ func drawData(a area, s *scene, framed bool) {
 // returns "" if neither applies.
 func progressText(self *adminpb.Self) string {
 	var parts []string
-	if n, expected := self.GetSignature().GetCount(), self.GetDataExpected(); expected > n {
-		parts = append(parts, fmt.Sprintf("%.0f%% of %s samples", math.Floor(100*float64(n)/float64(expected)), thousands(expected)))
+	if percent := percentReceived(self); percent != "" {
+		parts = append(parts, percent+" of "+thousands(self.GetDataExpected())+" samples")
 	}
 	switch in, out := self.GetTakeLimited(), self.GetGiveLimited(); {
 	case in && out:
@@ -226,4 +226,13 @@ func fitNames(peers []*adminpb.Peer, w int) string {
 		n += width(next)
 	}
 	return b.String()
+}
+
+// percentReceived returns the share of the expected samples that this node has, or "" unless it lacks some.
+func percentReceived(self *adminpb.Self) string {
+	n, expected := self.GetSignature().GetCount(), self.GetDataExpected()
+	if expected <= n {
+		return ""
+	}
+	return fmt.Sprintf("%.0f%%", math.Floor(100*float64(n)/float64(expected)))
 }

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -16,6 +17,17 @@ func TestProgressText(t *testing.T) {
 	} {
 		if got := progressText(self); got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestPartOfTheDataIsNotInSync(t *testing.T) {
+	self := &adminpb.Self{Signature: &adminpb.Signature{Count: 13}, DataExpected: 100}
+	peer := &adminpb.Peer{Mode: "server", State: "alive", Distance: new(0.0)}
+	s := &scene{snap: &snapshot{Snapshot: &adminpb.Snapshot{Self: self, Peers: []*adminpb.Peer{peer}}}}
+	for _, v := range dataVerdict(s) {
+		if got := v.words[len(v.words)-1].text; !strings.HasPrefix(got, "receiving 13%") {
+			t.Errorf("the summary says %q", got)
 		}
 	}
 }

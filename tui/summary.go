@@ -165,6 +165,10 @@ func orderVerdict(s *scene) phrase {
 
 func dataVerdict(s *scene) phrase {
 	mean := meanDistance(s.snap.Snapshot)
+	if self := s.snap.GetSelf(); percentReceived(self) != "" && (math.IsNaN(mean) || mean < driftThreshold) { // a part can look like the whole
+		brief := word{bold | warn, "receiving " + percentReceived(self)}
+		return phrase{say(8, word{bold | warn, "receiving " + progressText(self)}), say(3, word{plain, "data "}, brief), say(0, brief)}
+	}
 	if math.IsNaN(mean) {
 		return phrase{say(8, word{dim, "no data to compare"}), say(0, word{dim, "data -"})}
 	}
