@@ -81,9 +81,10 @@ func (h *Health) Strains(now time.Time, by time.Duration) {
 	}
 }
 
-// Sees reports whether heartbeat ages can be trusted.
+// Sees reports whether heartbeat ages can be trusted. They cannot just after this node was halted,
+// because peers on the same machine have suspended their heartbeats too.
 func (h *Health) Sees(now time.Time) bool {
-	return !h.Starting(now) && (h.outageEnd.IsZero() || now.Sub(h.outageEnd) >= settling)
+	return !h.Starting(now) && (h.outageEnd.IsZero() || now.Sub(h.outageEnd) >= settling && !h.pauses.excessive(now.Add(-settling)))
 }
 
 // Counts reports whether a failed call may count as evidence against the peer.

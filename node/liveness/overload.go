@@ -50,12 +50,13 @@ func (o *overload) add(now time.Time, by time.Duration) {
 	o.active = o.score > overloadBegins || o.active && o.score > overloadEnds
 }
 
-// noteTurn records how late the driver is.
+// noteTurn records how late the driver is. [Detector.Slept] records a pause, which a request may notice
+// before the timer does.
 func (o *overload) noteTurn(now time.Time, late time.Duration) {
-	if late <= strainAllowed {
+	if late <= strainAllowed || Overslept(late) {
 		late = 0
 	}
-	o.add(now, min(late, overslept))
+	o.add(now, late)
 }
 
 // Timed records whether an answer on an open connection took much longer than the path explains.

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +11,11 @@ import (
 func (w *world) runLate(seconds int, by time.Duration) {
 	for range seconds {
 		w.run(time.Second)
-		w.judge.Strains(w.now, by)
+		if w.judge.Strains(w.now, by); Overslept(by) {
+			for range 3 { // once for each request that has waited
+				w.judge.Slept(w.now.Add(-overslept-time.Millisecond), w.now)
+			}
+		}
 		w.judge.Advance(w.now)
 	}
 }
@@ -102,4 +107,26 @@ func TestOverloadedNodeDetectsAnExitAtOnce(t *testing.T) {
 	w.tellsExit(w.peers[1], w.peers[0])
 	w.runLate(1, overslept)
 	w.wants(w.peers[0], "dead silent")
+}
+
+// When a whole machine was halted, every node's heartbeats resume some seconds after the last pause.
+func TestHaltedNodeWaitsForHaltedPeers(t *testing.T) {
+	w := newWorld(t, 6)
+	for _, p := range w.peers {
+		p.works = false
+	}
+	for range 5 {
+		w.sleeps(4 * time.Second)
+		w.run(150 * time.Millisecond)
+	}
+	for w.judge.Halted(w.now) {
+		w.run(100 * time.Millisecond)
+	}
+	for _, p := range w.peers {
+		p.works = true
+	}
+	w.run(20 * time.Second)
+	if i := slices.IndexFunc(w.reported, func(what string) bool { return strings.HasPrefix(what, "dead") }); i >= 0 {
+		t.Errorf("the node did %q", w.reported[i])
+	}
 }

@@ -151,6 +151,9 @@ func (j *Detector) Decide(now time.Time) {
 // Slept records that the process was paused past the time when Advance was due, and discards all
 // suspicions. It returns the result of [Detector.Halted].
 func (j *Detector) Slept(due, now time.Time) (halted bool) {
+	if !due.Before(j.outageEnd) { // otherwise, this pause has been noticed before
+		j.overload.add(now, overslept)
+	}
 	j.pauses.note(due.Add(-due.Sub(j.ran)/2), now) // the pause began between the last turn and due
 	j.outageEnd, j.answers, j.suspects = now, [2]answer{}, nil
 	return j.Halted(now)

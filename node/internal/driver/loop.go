@@ -221,9 +221,9 @@ func (l *Loop) trackOverload() {
 	switch is := l.machine.Overloaded(); {
 	case is == l.overloaded.Swap(is):
 	case is:
-		l.Log.Info("overloaded: short of CPU time or bandwidth, so failure detection is slower")
+		l.Log.Info("gossip is overloaded for lack of CPU time or bandwidth; failure detection is slower")
 	default:
-		l.Log.Info("overload ended")
+		l.Log.Info("gossip has recovered from an overload")
 	}
 }
 
