@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,9 @@ import (
 
 	"github.com/g2g-net/g2g/pki"
 )
+
+// methodName excludes whatever a backend could resolve to another path, such as .., %2f or a query.
+var methodName = regexp.MustCompile(`^\w[\w.-]*$`)
 
 func field(name, value string) hpack.HeaderField { return hpack.HeaderField{Name: name, Value: value} }
 
@@ -97,7 +101,7 @@ func (r *requestFilter) rebuild(b block) *status.Status {
 	if base, _, _ := strings.Cut(strings.ReplaceAll(kind, ";", "+"), "+"); base != "application/grpc" || only(b.fields, ":method") != "POST" {
 		return status.New(codes.Internal, "the request is not a gRPC call")
 	}
-	if serviceOf(path) != r.service {
+	if serviceOf(path) != r.service || !methodName.MatchString(path[len(r.service)+2:]) {
 		return status.New(codes.Unimplemented, "unknown method: this connection only carries calls to "+r.service)
 	}
 	r.fields = append(r.fields[:0], field(":method", "POST"), field(":scheme", "http"), field(":path", path), field(":authority", r.authority), field("te", "trailers"))
