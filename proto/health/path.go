@@ -62,6 +62,9 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 	return checks
 }
 
+// granter says where a member's roles can be changed.
+const granter = "the network's first node, or another ancestor that may grant the role"
+
 func (c Check) advice(self, service, protocol string) string {
 	name, other, embedded := cmp.Or(c.Name, "the provider"), "grpc", ""
 	if protocol == other {
@@ -69,9 +72,9 @@ func (c Check) advice(self, service, protocol string) string {
 	}
 	switch {
 	case c.RolesCommand != "" && c.Cause == CauseExcluded:
-		return fmt.Sprintf("if you trust %s, run on one of its ancestors that may grant the role: %s", name, c.RolesCommand)
+		return fmt.Sprintf("if you trust %s, run on %s: %s", name, granter, c.RolesCommand)
 	case c.RolesCommand != "":
-		return "on an ancestor of this node that may grant the role, run " + c.RolesCommand
+		return "on " + granter + ", run " + c.RolesCommand
 	}
 	switch c.Cause {
 	case CauseSocket:
@@ -86,7 +89,8 @@ func (c Check) advice(self, service, protocol string) string {
 	case CauseUnreachable:
 		return fmt.Sprintf("on %s, run g2g doctor; on this node, run g2g why %s", name, c.Provider)
 	case CauseRelay:
-		return fmt.Sprintf("start a relay for %s; g2g doctor there says what it lacks, and on this node, g2g why %s shows what failed", name, c.Provider)
+		return fmt.Sprintf("start a relay for %s, or the node itself if it is stopped; g2g doctor there says what it lacks, "+
+			"and on this node, g2g why %s shows what failed", name, c.Provider)
 	case CauseDenied:
 		return fmt.Sprintf("on %s, run g2g route allow %s %s%s", name, service, self, embedded)
 	case CauseBackend:

@@ -20,7 +20,8 @@ func main() {
 		log.Fatal("usage: http DIRECTORY serve ALLOW | http DIRECTORY get URL")
 	}
 	cfg := node.DefaultConfig()
-	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = filepath.Base(os.Args[1]), "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Name = filepath.Base(os.Args[1])
+	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second) // Start retries until ctx ends
 	n, err := node.Start(ctx, os.Args[1], cfg, node.Options{Found: os.Getenv("FOUND"), Token: os.Getenv("TOKEN")})
 	cancel()
