@@ -39,8 +39,22 @@ A node reads its settings from ~g2g.toml~ in its data directory. ~g2g init~ and 
 the settings that you gave them. It also shows the most common settings as comments, with their default values.
 
 Flags override environment variables, which override the file, which overrides the defaults. Run
-~g2g config view --origin~ to see each value and its source, and ~g2g config set KEY VALUE~ to change one. See
-[Operations](../operations.md#change-settings) for when a change takes effect.
+~g2g config view --origin~ to see each value and its source, and ~g2g config set KEY VALUE~ to change one.
+
+## Changing a running node
+
+~g2g config set~ replaces the file atomically and keeps its comments, mode and owner. It fails if it cannot keep the
+owner. Like ~g2g reload~, it reports the status of each change:
+
+| Status | Meaning |
+| --- | --- |
+| ~applied~ | The new value is in effect. The [table of settings](#settings) marks these settings *reload*. |
+| ~restart~ | The new value takes effect when the node restarts. |
+| ~overridden~ | A flag or environment variable of ~g2g serve~ takes precedence over the file. |
+| ~saved~ | Only the file was changed, for example because the node is not running. |
+
+SIGHUP also reloads the file, but reports the result only in the node's log. ~g2g config view~ and ~g2g doctor~ point
+out the settings that are not in effect.
 
 ## Syntax and validation
 
