@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,6 +91,7 @@ func TestQueryRefusals(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: &adminpb.QueryResponse{Answers: []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Unknown: true}}}})
 	for line, want := range map[string]int{
 		"--fanout 0": cli.ExitUsage, "--fanout 17": cli.ExitUsage, "--timeout 0s": cli.ExitUsage, "--timeout -1s": cli.ExitUsage, "--timeout 31s": cli.ExitUsage,
+		"--require-answers --fanout 2": cli.ExitUsage, "--summary -o text": cli.ExitUsage,
 		"a b": cli.ExitUsage, "-o yaml": cli.ExitUsage, "nobody --map": cli.ExitNobody, "nobody": cli.ExitNobody,
 	} {
 		got := run(t, "", nil, append([]string{"query", "--dir", f.Dir}, strings.Fields(line)...)...)
@@ -131,5 +133,77 @@ func TestQueryCoverage(t *testing.T) {
 			v.Coverage != cmp.Or(c.reply.GetCoverage(), "unknown") || len(v.Missed) != len(c.reply.GetMissed()) {
 			t.Errorf("%v with --require-all: exit %d, %v, %s", c.reply, got.code, err, got.out)
 		}
+	}
+}
+
+// matchingReply has an answer from web1, and a matching member without one for each reason.
+func matchingReply(reasons ...string) *adminpb.QueryResponse {
+	r := &adminpb.QueryResponse{
+		Answers:  []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "web1"}},
+		Coverage: "complete", Matching: &adminpb.QueryMatching{Exhaustive: true},
+	}
+	for i, reason := range reasons {
+		m := &adminpb.QueryMember{Id: clitest.FakeID(byte(i + 2)), Name: fmt.Sprint("web", i+2), Reason: reason}
+		r.Matching.Unanswered = append(r.Matching.Unanswered, m)
+		r.Matching.UnansweredCount++
+		switch reason {
+		case "handler failed", "refused":
+			r.Answers = append(r.Answers, &adminpb.QueryAnswer{Id: m.GetId(), Name: m.GetName(), Error: reason})
+		case "timeout", "late":
+			r.Coverage, r.Missed, r.MissedCount = "partial", append(r.Missed, m), r.GetMissedCount()+1
+		}
+	}
+	return r
+}
+
+func TestQueryRequireAnswers(t *testing.T) {
+	withoutWeb1 := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = r.GetAnswers()[1:]; return r }
+	inexhaustive, bystander := matchingReply(), matchingReply()
+	inexhaustive.Matching.Exhaustive = false
+	bystander.Coverage, bystander.MissedCount = "partial", 1
+	bystander.Missed = []*adminpb.QueryMember{{Id: clitest.FakeID(9), Name: "db", Reason: "late"}}
+	for _, c := range []struct {
+		reply        *adminpb.QueryResponse
+		said         string
+		code, strict int // without and with --require-answers
+	}{
+		{matchingReply(), "1 of 1 matching member answered\n", 0, 0},
+		{bystander, "answered; partial: reached 0 members, missed 1: db (late)\n", 0, 0},
+		{matchingReply("no handler"), "1 of 2 matching members answered; web2 has no handler\n", 0, cli.ExitFailed},
+		{matchingReply("handler failed"), "1 of 2 matching members answered; the handler failed on web2\n", 0, cli.ExitFailed},
+		{matchingReply("timeout", "late"), "answered; no answer from web3 (late); web2 timed out\n", 0, cli.ExitUnreachable},
+		{matchingReply("dead", "no handler"), "answered; web2 is dead; web3 has no handler\n", 0, cli.ExitUnreachable},
+		{matchingReply(slices.Repeat([]string{"dead"}, 20)...), "web8, web9 and 12 more are dead\n", 0, cli.ExitUnreachable},
+		{withoutWeb1(matchingReply("refused")), "0 of 1 matching member answered; web2 refused the query\n", 0, cli.ExitFailed},
+		{withoutWeb1(matchingReply("no handler", "no handler")), "web2, web3 have no handler\ng2g: hint: check the spelling", cli.ExitNobody, cli.ExitNobody},
+		{withoutWeb1(matchingReply()), "no server-mode member matches the filter\n", cli.ExitNobody, cli.ExitNobody},
+		{inexhaustive, "1 of at least 1 matching member answered, but this node cannot tell", 0, cli.ExitUnreachable},
+		{&adminpb.QueryResponse{Answers: matchingReply().GetAnswers(), Coverage: "complete"}, "1 answer; complete", 0, cli.ExitUnreachable}, // from an older node
+	} {
+		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
+		if got := run(t, "", nil, "query", "disk", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.said) {
+			t.Errorf("want %q: exit %d, %s", c.said, got.code, got.err)
+		}
+		got := run(t, "", nil, "query", "disk", "--require-answers", "-q", "--summary", "-o", "json", "--dir", f.Dir)
+		var v api.QueryView
+		if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != c.strict || c.strict != 0 && !strings.Contains(got.err, c.said) ||
+			len(v.Unanswered) != len(c.reply.GetMatching().GetUnanswered()) || (v.MatchingCount != nil) != c.reply.GetMatching().GetExhaustive() {
+			t.Errorf("want %q with --require-answers: exit %d, %v, %s%s", c.said, got.code, err, got.out, got.err)
+		}
+	}
+}
+
+func TestQueryTextAndStandardInput(t *testing.T) {
+	reply := fakeAnswers()
+	reply.Answers[0].Body, reply.Answers[1].Error = []byte("red \x1b[31m\n\nlast\r\n"), "failed\nno apples"
+	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: reply})
+	got := run(t, "a\x00\xff\n", nil, "query", "-q", "-o", "text", "--question", "-", "--dir", f.Dir)
+	if got.out != "node-b: base64 /w==\nnode-c: red \\x1b[31m\nnode-c: \nnode-c: last\\r\n" ||
+		got.err != "node-a: error: failed\nnode-a: no apples\n" || string(f.LastQuery.GetQuestion()) != "a\x00\xff\n" {
+		t.Errorf("%+v, asked %v", got, f.LastQuery)
+	}
+	got = run(t, strings.Repeat("x", 100_000), nil, "query", "--question", "-", "--dir", f.Dir)
+	if got.code != cli.ExitUsage || !strings.Contains(got.err, "standard input has more than 65536 bytes") {
+		t.Errorf("%+v", got)
 	}
 }

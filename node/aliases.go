@@ -188,6 +188,7 @@ type Answer = fanout.Answer
 //	Missed   []fanout.Member // members that did not, each with its ID, Name and Reason
 //
 //	Unanswered []fanout.Member // with RequireAnswers, the matching members without a successful answer
+//	Exhaustive bool            // with RequireAnswers, whether the node could tell which members match
 //
 // The peer counts cover only this node's direct requests. Use Coverage to check whether every member
 // was reached. Combine the answers with [fanout.Merge], or read each [Answer] in turn:

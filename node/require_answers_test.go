@@ -21,6 +21,9 @@ func (a *actor) wantUnanswered(q Query, members, text string) {
 	for _, m := range r.Unanswered {
 		got = append(got, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
 	}
+	if r.Exhaustive == strings.HasPrefix(text, "cannot tell") {
+		a.w.t.Errorf("query %q for %v: Exhaustive is %t: %v", q.Name, q.Tags, r.Exhaustive, err)
+	}
 	text = cmp.Or(text, members)
 	if strings.Join(got, ", ") != members || text == "" && err != nil ||
 		text != "" && (!errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), text)) {
@@ -50,6 +53,8 @@ func TestRequireAnswers(t *testing.T) {
 			nodes[2].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { w.pass(3 * time.Second); return nil, nil }),
 		))
 		a.wantUnanswered(Query{Name: "bad", Tags: web}, "n1 (handler failed), n2 (timeout)", "")
+		testutil.NoError(t, errors.Join(nodes[1].HandleSignedQuery("own", emptyAnswer, nodes[1].ID()), nodes[2].HandleQuery("own", emptyAnswer)))
+		a.wantUnanswered(Query{Name: "own", Tags: web}, "n1 (refused)", "")
 		w.pass(5 * time.Second)
 		nodes[4].kill()
 		a.wantUnanswered(disk, "", "") // it does not match

@@ -22,14 +22,16 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 	}
 	r, err := s.node.Query(ctx, fanout.Query{
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
-		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, Signed: pb.GetSigned(),
+		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, Signed: pb.GetSigned(), RequireAnswers: pb.GetMatching(),
 	})
 	busy := errors.Is(err, fanout.ErrBusy) && r.Coverage == fanout.Partial
-	if err != nil && !busy {
+	if err != nil && !busy && !errors.Is(err, fanout.ErrIncomplete) {
 		return nil, err
 	}
 	out := resultOf(r)
-	out.Busy = busy
+	if out.Busy = busy; !pb.GetMatching() {
+		out.Matching = nil
+	}
 	return out, nil
 }
 
@@ -42,6 +44,8 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 	}
 	const header, frame = 128, 8
 	left, dropped := MaxMessage-header, map[pki.ID]bool{}
+	var reached []fanout.Member
+	missed, unanswered := slices.Clone(r.Missed), slices.Clone(r.Unanswered)
 	for _, a := range r.Answers {
 		one := answerOf(a)
 		if size := frame + proto.Size(one); size <= left {
@@ -50,10 +54,11 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 		} else {
 			out.LeftOut++
 			out.Coverage, dropped[a.ID] = fanout.Partial.String(), true
+			if a.Error == "" && !a.Unknown {
+				unanswered = append(unanswered, fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.TooLarge})
+			}
 		}
 	}
-	var reached []fanout.Member
-	missed := slices.Clone(r.Missed)
 	for _, m := range r.Reached {
 		if dropped[m.ID] {
 			m.Reason = fanout.TooLarge
@@ -62,16 +67,20 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 			reached = append(reached, m)
 		}
 	}
-	slices.SortStableFunc(missed, func(a, b fanout.Member) int { return strings.Compare(a.Name, b.Name) })
+	out.Matching = &adminpb.QueryMatching{
+		Unanswered: membersOf(unanswered, &left), UnansweredCount: count(len(unanswered)), Exhaustive: r.Exhaustive,
+	}
 	out.Missed, out.MissedCount = membersOf(missed, &left), count(len(missed))
 	out.Reached, out.ReachedCount = membersOf(reached, &left), count(len(reached))
 	return out
 }
 
-// membersOf converts as many members as fit into *remaining bytes, and deducts their size.
+// membersOf converts as many members as fit into *remaining bytes, in the order of their names, and
+// deducts their size.
 func membersOf(members []fanout.Member, remaining *int) (out []*adminpb.QueryMember) {
 	const frame = 4
-	for _, m := range members {
+	byName := func(a, b fanout.Member) int { return strings.Compare(a.Name, b.Name) }
+	for _, m := range slices.SortedStableFunc(slices.Values(members), byName) {
 		one := &adminpb.QueryMember{Id: m.ID.String(), Name: m.Name, Reason: m.Reason.String()}
 		size := frame + proto.Size(one)
 		if size > *remaining {

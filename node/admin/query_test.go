@@ -48,4 +48,7 @@ func TestLargeResults(t *testing.T) {
 	if n := proto.Size(r); n > MaxMessage || len(r.GetAnswers()) != 4 || len(r.GetAnswers()[3].GetBody()) != 1000 || r.GetLeftOut() != 5 {
 		t.Errorf("%d answers of %d bytes, %d left out", len(r.GetAnswers()), n, r.GetLeftOut())
 	}
+	if m := r.GetMatching(); m.GetUnansweredCount() != 4 || m.GetUnanswered()[0].GetReason() != "too large" {
+		t.Errorf("the dropped answers do not count as missing: %v", m)
+	}
 }

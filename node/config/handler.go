@@ -40,6 +40,10 @@ type Handler struct {
 	// Allow is like From, but takes the same entries as the list of a route, and allows no one if it
 	// is empty. A handler cannot have both.
 	Allow AllowList
+
+	// FailureOutput sends the end of the program's output to the sender of a query if the program
+	// fails. Otherwise the sender learns only the exit status, because output can hold secrets.
+	FailureOutput bool
 }
 
 // AllowList returns the members that can trigger h, whether Allow or From names them.
@@ -52,10 +56,11 @@ func (h Handler) AllowList() AllowList {
 
 // Keys of each [[on]].
 const (
-	eventKey   = "event"
-	runKey     = "run"
-	timeoutKey = "timeout"
-	fromKey    = "from"
+	eventKey         = "event"
+	runKey           = "run"
+	timeoutKey       = "timeout"
+	fromKey          = "from"
+	failureOutputKey = "failure_output"
 )
 
 // listKeys are keys within tables whose value is a list.
@@ -83,7 +88,8 @@ const onRule = `up to 64 tables. "event" lists what triggers the handler. Each e
 	`holds the program's absolute path, followed by its arguments. "timeout" is optional, ranges from 1s to 1h ` +
 	`and defaults to 30s. "allow" is an optional list of role:NAME entries and node IDs that limits the handler to events about those ` +
 	`members, and to broadcasts and queries from them. "*" stands for every member, and an empty list allows no one. ` +
-	`"from" is an older form of "allow" that takes only node IDs, and whose empty list allows every member`
+	`"from" is an older form of "allow" that takes only node IDs, and whose empty list allows every member. ` +
+	`With "failure_output" = true, a query handler that fails returns the end of its output to the sender`
 
 // kinds lists the event kinds that can trigger a handler.
 var kinds = []string{
@@ -100,14 +106,16 @@ type handlerText struct {
 	Timeout string   `json:"timeout,omitempty"`
 	From    []string `json:"from,omitzero"`
 	Allow   []string `json:"allow,omitzero"`
+
+	FailureOutput bool `json:"failure_output,omitempty"`
 }
 
 func (h Handler) text() string {
 	if len(h.Event) == 1 && len(h.Run) == 1 && h.Timeout == handlerTimeout && h.From == nil && !h.Allow.IsSet() &&
-		!strings.ContainsAny(h.Event[0], "={") {
+		!h.FailureOutput && !strings.ContainsAny(h.Event[0], "={") {
 		return h.Event[0] + "=" + h.Run[0]
 	}
-	long := handlerText{Event: h.Event, Run: h.Run, From: h.From}
+	long := handlerText{Event: h.Event, Run: h.Run, From: h.From, FailureOutput: h.FailureOutput}
 	if h.Allow.IsSet() {
 		long.Allow = append([]string{}, h.Allow.Entries()...)
 	}
@@ -142,7 +150,7 @@ func parseHandler(text string) (Handler, error) {
 	if err != nil {
 		return h, fmt.Errorf("on = %s: %w", quoted(text), err)
 	}
-	h.Event, h.Run, h.From = long.Event, long.Run, long.From
+	h.Event, h.Run, h.From, h.FailureOutput = long.Event, long.Run, long.From, long.FailureOutput
 	if long.Allow != nil {
 		h.Allow = Allow(long.Allow...)
 	}
@@ -173,6 +181,9 @@ func checkHandler(text string) string {
 	}
 	if h.Timeout < time.Second || h.Timeout > time.Hour {
 		return "timeout must be between 1s and 1h"
+	}
+	if h.FailureOutput && len(h.Queries()) == 0 {
+		return failureOutputKey + " applies only to query handlers"
 	}
 	return h.checkList()
 }

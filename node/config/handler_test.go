@@ -28,11 +28,11 @@ func TestHandlersKnowEveryKind(t *testing.T) {
 
 func TestHandlers(t *testing.T) {
 	id := pki.ID{1}.String()
-	file := "[[on]]\nevent = ['alive', 'dead']\nrun = ['/a b', '-c', 'x, \"$y\"']\ntimeout = '1m'\nfrom = ['" + id + "']\n[[on]]\nrun = ['/c']\nevent = ['query:load']\n"
-	inline := "on = [{event = ['alive', 'dead'], run = ['/a b', '-c', 'x, \"$y\"'], timeout = '1m', from = ['" + id + "']}, {run = ['/c'], event = ['query:load']}]"
+	file := "[[on]]\nevent = ['alive', 'dead']\nrun = ['/a b', '-c', 'x, \"$y\"']\ntimeout = '1m'\nfrom = ['" + id + "']\n[[on]]\nrun = ['/c']\nevent = ['query:load']\nfailure_output = true\n"
+	inline := "on = [{event = ['alive', 'dead'], run = ['/a b', '-c', 'x, \"$y\"'], timeout = '1m', from = ['" + id + "']}, {run = ['/c'], event = ['query:load'], failure_output = true}]"
 	want := []Handler{
 		{Event: []string{"alive", "dead"}, Run: []string{"/a b", "-c", `x, "$y"`}, Timeout: time.Minute, From: []string{id}},
-		{Event: []string{"query:load"}, Run: []string{"/c"}, Timeout: handlerTimeout},
+		{Event: []string{"query:load"}, Run: []string{"/c"}, Timeout: handlerTimeout, FailureOutput: true},
 	}
 	for _, text := range []string{file, inline} {
 		layer, err := Parse([]byte(text), "f")

@@ -323,7 +323,7 @@ var table = []Key{
 	},
 	{
 		Path: "on", Type: Handlers, Live: true, most: MaxHandlers, Rule: onRule,
-		required: []string{eventKey, runKey}, optional: []string{timeoutKey, allowKey, fromKey},
+		required: []string{eventKey, runKey}, optional: []string{timeoutKey, allowKey, fromKey, failureOutputKey},
 		Doc: "Defines handlers, which are programs that g2g serve runs in response to an event, a broadcast or a " +
 			"query. A handler runs without a shell, as the same user as the node. It receives the details of " +
 			"the event on standard input and in the SERF_* and G2G_EVENT* environment variables. Always quote " +

@@ -102,6 +102,7 @@ func (e *entry) text() (string, error) {
 		return p.text(), nil
 	}
 	h := Handler{Event: e.values[eventKey], Run: e.values[runKey], From: e.values[fromKey], Timeout: handlerTimeout}
+	h.FailureOutput = e.first(failureOutputKey) == "true"
 	if _, ok := e.values[fromKey]; ok && h.From == nil {
 		h.From = []string{}
 	}

@@ -28,7 +28,7 @@ var (
 	forwardOptions = []string{pickKey, protocolKey, allowKey, waitKey, sourcesKey, socketModeKey, balanceKey}
 
 	// switchKeys are the keys within tables whose value is true or false.
-	switchKeys = []string{proxyProtocolKey, healthCheckKey, waitKey}
+	switchKeys = []string{proxyProtocolKey, healthCheckKey, waitKey, failureOutputKey}
 )
 
 // An option is an optional key of a rule, with its value. Only lists can have several or none.

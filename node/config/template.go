@@ -114,6 +114,9 @@ func (h Handler) keys() []tableKey {
 	if h.Allow.IsSet() {
 		keys = append(keys, tableKey{allowKey, tomlList(h.Allow.Entries())})
 	}
+	if h.FailureOutput {
+		keys = append(keys, tableKey{failureOutputKey, "true"})
+	}
 	return keys
 }
 

@@ -56,14 +56,18 @@ const (
 	NoHandler                       // it has no handler for the query; only in Result.Unanswered
 	HandlerFailed                   // its answer is an error; only in Result.Unanswered
 	Dead                            // it is dead, so it was not queried; only in Result.Unanswered
+	Refused                         // its handler does not accept the sender; only in Result.Unanswered
 )
 
 // String returns a lowercase word or two, such as "timeout" or "too large".
 func (r Reason) String() string {
-	if r > Dead {
+	if r > Refused {
 		return fmt.Sprintf("reason %d", uint8(r))
 	}
-	return [...]string{"", "not relayed", "lost", "late", "unreachable", "timeout", "too large", "busy", "no handler", "handler failed", "dead"}[r]
+	return [...]string{
+		"", "not relayed", "lost", "late", "unreachable", "timeout", "too large", "busy",
+		"no handler", "handler failed", "dead", "refused",
+	}[r]
 }
 
 // MarshalText returns the same text as String.

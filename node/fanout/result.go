@@ -22,8 +22,9 @@ type Result struct {
 	Reached  []Member // members that processed the query, with or without a handler; sorted by name
 	Missed   []Member // members that did not, each with the reason; sorted by name
 
-	// Unanswered lists the matching members without a successful answer if Query.RequireAnswers is set; sorted by name.
-	Unanswered []Member
+	// These fields are set only with Query.RequireAnswers.
+	Unanswered []Member // matching members without a successful answer; sorted by name
+	Exhaustive bool     // whether the node could tell which members match, so Unanswered has them all
 }
 
 // err returns the error for a result that is incomplete because of overload, or that does not meet

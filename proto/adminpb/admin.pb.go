@@ -7748,7 +7748,10 @@ type QueryRequest struct {
 	Links     bool              `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // Asks each node to list the peers that it is connected to.
 	Tags      map[string]string `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only nodes that have all of these tags answer.
 	// Keeps the query signed when older nodes relay it. Those nodes then do not answer it.
-	Signed        bool `protobuf:"varint,7,opt,name=signed,proto3" json:"signed,omitempty"`
+	Signed bool `protobuf:"varint,7,opt,name=signed,proto3" json:"signed,omitempty"`
+	// Also finds the members that match the tags, and sets QueryResponse.matching. This costs a second
+	// query, and cannot be combined with fanout.
+	Matching      bool `protobuf:"varint,8,opt,name=matching,proto3" json:"matching,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7832,6 +7835,13 @@ func (x *QueryRequest) GetSigned() bool {
 	return false
 }
 
+func (x *QueryRequest) GetMatching() bool {
+	if x != nil {
+		return x.Matching
+	}
+	return false
+}
+
 type QueryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by hop count, then by elapsed time. The local node's answer comes first.
@@ -7851,9 +7861,10 @@ type QueryResponse struct {
 	Reached  []*QueryMember `protobuf:"bytes,9,rep,name=reached,proto3" json:"reached,omitempty"` // Members that processed the query, sorted by name.
 	Missed   []*QueryMember `protobuf:"bytes,10,rep,name=missed,proto3" json:"missed,omitempty"`  // Members that did not, sorted by name.
 	// Number of members that were reached and missed. The lists are cut short if they do not fit.
-	ReachedCount  uint32 `protobuf:"varint,11,opt,name=reached_count,json=reachedCount,proto3" json:"reached_count,omitempty"`
-	MissedCount   uint32 `protobuf:"varint,12,opt,name=missed_count,json=missedCount,proto3" json:"missed_count,omitempty"`
-	Busy          bool   `protobuf:"varint,13,opt,name=busy,proto3" json:"busy,omitempty"` // True if the result is partial because a node was overloaded.
+	ReachedCount  uint32         `protobuf:"varint,11,opt,name=reached_count,json=reachedCount,proto3" json:"reached_count,omitempty"`
+	MissedCount   uint32         `protobuf:"varint,12,opt,name=missed_count,json=missedCount,proto3" json:"missed_count,omitempty"`
+	Busy          bool           `protobuf:"varint,13,opt,name=busy,proto3" json:"busy,omitempty"`        // True if the result is partial because a node was overloaded.
+	Matching      *QueryMatching `protobuf:"bytes,14,opt,name=matching,proto3" json:"matching,omitempty"` // Set if the request asked for it, except by older nodes.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7979,6 +7990,75 @@ func (x *QueryResponse) GetBusy() bool {
 	return false
 }
 
+func (x *QueryResponse) GetMatching() *QueryMatching {
+	if x != nil {
+		return x.Matching
+	}
+	return nil
+}
+
+// QueryMatching accounts for the server-mode members that match a query's tags, including dead ones.
+// Each has either an answer without an error, or is counted here.
+type QueryMatching struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Unanswered      []*QueryMember         `protobuf:"bytes,1,rep,name=unanswered,proto3" json:"unanswered,omitempty"` // Sorted by name, and cut short if it does not fit.
+	UnansweredCount uint32                 `protobuf:"varint,2,opt,name=unanswered_count,json=unansweredCount,proto3" json:"unanswered_count,omitempty"`
+	Exhaustive      bool                   `protobuf:"varint,3,opt,name=exhaustive,proto3" json:"exhaustive,omitempty"` // False if more members may match.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *QueryMatching) Reset() {
+	*x = QueryMatching{}
+	mi := &file_adminpb_admin_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryMatching) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryMatching) ProtoMessage() {}
+
+func (x *QueryMatching) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryMatching.ProtoReflect.Descriptor instead.
+func (*QueryMatching) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *QueryMatching) GetUnanswered() []*QueryMember {
+	if x != nil {
+		return x.Unanswered
+	}
+	return nil
+}
+
+func (x *QueryMatching) GetUnansweredCount() uint32 {
+	if x != nil {
+		return x.UnansweredCount
+	}
+	return 0
+}
+
+func (x *QueryMatching) GetExhaustive() bool {
+	if x != nil {
+		return x.Exhaustive
+	}
+	return false
+}
+
 // QueryMember is a member that a query reached or missed.
 type QueryMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7991,7 +8071,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8003,7 +8083,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8016,7 +8096,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *QueryMember) GetId() string {
@@ -8050,7 +8130,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8062,7 +8142,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8075,7 +8155,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -8102,7 +8182,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8114,7 +8194,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8127,7 +8207,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -8147,7 +8227,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8159,7 +8239,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8172,7 +8252,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -8207,7 +8287,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8219,7 +8299,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8232,7 +8312,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -8286,7 +8366,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8298,7 +8378,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8311,7 +8391,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -8381,7 +8461,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8393,7 +8473,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8406,7 +8486,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -9090,7 +9170,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aCounter\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\x04R\x05value\"\x96\x02\n" +
+	"\x05value\x18\x03 \x01(\x04R\x05value\"\xb2\x02\n" +
 	"\fQueryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bquestion\x18\x02 \x01(\fR\bquestion\x12\x16\n" +
@@ -9099,10 +9179,11 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"timeout_ms\x18\x04 \x01(\x03R\ttimeoutMs\x12\x14\n" +
 	"\x05links\x18\x05 \x01(\bR\x05links\x128\n" +
 	"\x04tags\x18\x06 \x03(\v2$.g2g.admin.v1.QueryRequest.TagsEntryR\x04tags\x12\x16\n" +
-	"\x06signed\x18\a \x01(\bR\x06signed\x1a7\n" +
+	"\x06signed\x18\a \x01(\bR\x06signed\x12\x1a\n" +
+	"\bmatching\x18\b \x01(\bR\bmatching\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x03\n" +
 	"\rQueryResponse\x123\n" +
 	"\aanswers\x18\x01 \x03(\v2\x19.g2g.admin.v1.QueryAnswerR\aanswers\x12\x19\n" +
 	"\bleft_out\x18\x02 \x01(\rR\aleftOut\x12\x14\n" +
@@ -9117,7 +9198,16 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	" \x03(\v2\x19.g2g.admin.v1.QueryMemberR\x06missed\x12#\n" +
 	"\rreached_count\x18\v \x01(\rR\freachedCount\x12!\n" +
 	"\fmissed_count\x18\f \x01(\rR\vmissedCount\x12\x12\n" +
-	"\x04busy\x18\r \x01(\bR\x04busy\"I\n" +
+	"\x04busy\x18\r \x01(\bR\x04busy\x127\n" +
+	"\bmatching\x18\x0e \x01(\v2\x1b.g2g.admin.v1.QueryMatchingR\bmatching\"\x95\x01\n" +
+	"\rQueryMatching\x129\n" +
+	"\n" +
+	"unanswered\x18\x01 \x03(\v2\x19.g2g.admin.v1.QueryMemberR\n" +
+	"unanswered\x12)\n" +
+	"\x10unanswered_count\x18\x02 \x01(\rR\x0funansweredCount\x12\x1e\n" +
+	"\n" +
+	"exhaustive\x18\x03 \x01(\bR\n" +
+	"exhaustive\"I\n" +
 	"\vQueryMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -9218,7 +9308,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 116)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -9324,17 +9414,18 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*Counter)(nil),                  // 101: g2g.admin.v1.Counter
 	(*QueryRequest)(nil),             // 102: g2g.admin.v1.QueryRequest
 	(*QueryResponse)(nil),            // 103: g2g.admin.v1.QueryResponse
-	(*QueryMember)(nil),              // 104: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 105: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 106: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 107: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 108: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 109: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 110: g2g.admin.v1.QueryLink
-	nil,                              // 111: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 112: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 113: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 114: g2g.admin.v1.MembersRequest.TagsEntry
+	(*QueryMatching)(nil),            // 104: g2g.admin.v1.QueryMatching
+	(*QueryMember)(nil),              // 105: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 106: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 107: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 108: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 109: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 110: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 111: g2g.admin.v1.QueryLink
+	nil,                              // 112: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 113: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 114: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 115: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -9361,7 +9452,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	18,  // 21: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	20,  // 22: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	22,  // 23: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	111, // 24: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	112, // 24: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	14,  // 25: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	7,   // 26: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	7,   // 27: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -9381,7 +9472,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	56,  // 41: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	63,  // 42: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	73,  // 43: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	112, // 44: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	113, // 44: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
 	81,  // 45: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
 	85,  // 46: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
 	84,  // 47: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
@@ -9389,109 +9480,111 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	92,  // 49: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
 	92,  // 50: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
 	92,  // 51: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	104, // 52: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	105, // 52: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
 	101, // 53: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	113, // 54: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	109, // 55: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	104, // 56: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	104, // 57: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	114, // 58: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	23,  // 59: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	104, // 60: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	110, // 61: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,   // 62: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 63: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	24,  // 64: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	26,  // 65: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	28,  // 66: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	32,  // 67: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	34,  // 68: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	35,  // 69: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	37,  // 70: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	36,  // 71: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
-	38,  // 72: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	43,  // 73: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	46,  // 74: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	88,  // 75: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	48,  // 76: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	50,  // 77: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	52,  // 78: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	102, // 79: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	105, // 80: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	107, // 81: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	54,  // 82: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	57,  // 83: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	58,  // 84: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	99,  // 85: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	59,  // 86: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	61,  // 87: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	64,  // 88: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	66,  // 89: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	64,  // 90: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	68,  // 91: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	70,  // 92: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	72,  // 93: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	74,  // 94: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	77,  // 95: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	79,  // 96: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	76,  // 97: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	82,  // 98: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	105, // 99: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	12,  // 100: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	86,  // 101: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	90,  // 102: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	93,  // 103: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	95,  // 104: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	97,  // 105: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 106: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 107: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	25,  // 108: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	27,  // 109: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	29,  // 110: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	33,  // 111: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	42,  // 112: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 113: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 114: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 115: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	39,  // 116: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	44,  // 117: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	47,  // 118: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	89,  // 119: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	49,  // 120: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	51,  // 121: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	53,  // 122: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	103, // 123: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	106, // 124: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	108, // 125: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	55,  // 126: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	55,  // 127: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	55,  // 128: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	100, // 129: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	60,  // 130: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	62,  // 131: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	65,  // 132: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	67,  // 133: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	65,  // 134: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	69,  // 135: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	71,  // 136: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	73,  // 137: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	63,  // 138: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	78,  // 139: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	80,  // 140: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	75,  // 141: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	83,  // 142: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 143: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	13,  // 144: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	87,  // 145: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	91,  // 146: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	94,  // 147: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	96,  // 148: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	98,  // 149: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	106, // [106:150] is the sub-list for method output_type
-	62,  // [62:106] is the sub-list for method input_type
-	62,  // [62:62] is the sub-list for extension type_name
-	62,  // [62:62] is the sub-list for extension extendee
-	0,   // [0:62] is the sub-list for field type_name
+	114, // 54: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	110, // 55: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	105, // 56: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	105, // 57: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	104, // 58: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	105, // 59: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	115, // 60: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	23,  // 61: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	105, // 62: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	111, // 63: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,   // 64: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 65: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	24,  // 66: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	26,  // 67: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	28,  // 68: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	32,  // 69: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	34,  // 70: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	35,  // 71: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	37,  // 72: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	36,  // 73: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	38,  // 74: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	43,  // 75: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	46,  // 76: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	88,  // 77: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	48,  // 78: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	50,  // 79: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	52,  // 80: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	102, // 81: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	106, // 82: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	108, // 83: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	54,  // 84: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	57,  // 85: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	58,  // 86: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	99,  // 87: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	59,  // 88: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	61,  // 89: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	64,  // 90: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	66,  // 91: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	64,  // 92: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	68,  // 93: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	70,  // 94: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	72,  // 95: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	74,  // 96: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	77,  // 97: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	79,  // 98: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	76,  // 99: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	82,  // 100: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	106, // 101: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	12,  // 102: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	86,  // 103: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	90,  // 104: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	93,  // 105: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	95,  // 106: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	97,  // 107: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 108: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 109: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	25,  // 110: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	27,  // 111: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	29,  // 112: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	33,  // 113: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	42,  // 114: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 115: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 116: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 117: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	39,  // 118: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	44,  // 119: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	47,  // 120: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	89,  // 121: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	49,  // 122: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	51,  // 123: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	53,  // 124: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	103, // 125: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	107, // 126: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	109, // 127: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	55,  // 128: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	55,  // 129: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	55,  // 130: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	100, // 131: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	60,  // 132: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	62,  // 133: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	65,  // 134: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	67,  // 135: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	65,  // 136: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	69,  // 137: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	71,  // 138: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	73,  // 139: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	63,  // 140: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	78,  // 141: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	80,  // 142: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	75,  // 143: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	83,  // 144: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 145: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	13,  // 146: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	87,  // 147: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	91,  // 148: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	94,  // 149: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	96,  // 150: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	98,  // 151: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	108, // [108:152] is the sub-list for method output_type
+	64,  // [64:108] is the sub-list for method input_type
+	64,  // [64:64] is the sub-list for extension type_name
+	64,  // [64:64] is the sub-list for extension extendee
+	0,   // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -9514,7 +9607,7 @@ func file_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   115,
+			NumMessages:   116,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

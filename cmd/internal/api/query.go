@@ -35,10 +35,15 @@ type QueryView struct {
 	Coverage     string       `json:"coverage"`
 	ReachedCount int          `json:"reached_count"`
 	MissedCount  int          `json:"missed_count"`
-	Reached      []MemberView `json:"reached"` // both lists are cut short if the result exceeds the size limit
+	Reached      []MemberView `json:"reached"` // the lists are cut short if the result exceeds the size limit
 	Missed       []MemberView `json:"missed"`
 
-	Busy bool `json:"-"` // the result is partial because of overload
+	MatchingCount   *int         `json:"matching_count"` // null if the node cannot tell which members match
+	UnansweredCount int          `json:"unanswered_count"`
+	Unanswered      []MemberView `json:"unanswered"` // matching members without a successful answer
+
+	Counted bool `json:"-"` // the node looked for the matching members
+	Busy    bool `json:"-"` // the result is partial because of overload
 
 	Asked, Seen, Failed, Instead, Short uint32 `json:"-"`
 }
@@ -91,14 +96,8 @@ type ComponentView struct {
 	Members   []string `json:"members"` // names
 }
 
-const (
-	// MaxFanout is the largest fanout that a node accepts.
-	MaxFanout = 16
-	// MaxQueryTime is the longest timeout that a node accepts.
-	MaxQueryTime = 30 * time.Second
-	// queryGrace is how long the client waits beyond the query's timeout.
-	queryGrace = 5 * time.Second
-)
+// queryGrace is how long the client waits beyond the query's timeout.
+const queryGrace = 5 * time.Second
 
 // Query runs a query across the network.
 func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView, error) {
@@ -116,6 +115,11 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 	for _, a := range reply.GetAnswers() {
 		v.Answers = append(v.Answers, answerOf(a))
 	}
+	matching := reply.GetMatching()
+	v.Counted, v.Unanswered, v.UnansweredCount = matching != nil, membersOf(matching.GetUnanswered()), int(matching.GetUnansweredCount())
+	if matching.GetExhaustive() {
+		v.MatchingCount = new(v.Succeeded() + v.UnansweredCount)
+	}
 	return v, nil
 }
 
@@ -128,6 +132,9 @@ func (v QueryView) Answered() (n int) {
 	}
 	return n
 }
+
+// Succeeded returns the number of answers that are not errors.
+func (v QueryView) Succeeded() int { return v.Answered() - len(v.Errors()) }
 
 // Errors returns the names of the nodes whose handlers failed.
 func (v QueryView) Errors() (names []string) {

@@ -28,17 +28,11 @@ at most 32 broadcasts in ten minutes.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
-		b := pki.Broadcast{Name: args[0]}
-		if len(args) > 1 {
-			b.Payload = []byte(args[1])
+		payload, err := readPayload(c.Context(), a, cli.FirstArg(args[1:]), pki.MaxBroadcast)
+		if err != nil {
+			return err
 		}
-		if len(args) > 1 && args[1] == "-" {
-			text, err := cli.ReadAll(c.Context(), a.In, "payload", pki.MaxBroadcast)
-			if err != nil {
-				return err
-			}
-			b.Payload = []byte(text)
-		}
+		b := pki.Broadcast{Name: args[0], Payload: payload}
 		if err := b.Check(); err != nil {
 			return cli.WrongUsage(err.Error(), "")
 		}

@@ -4,6 +4,7 @@ package query
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -14,34 +15,31 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-const queryHelp = `Runs a query on every server-mode member, including this node. The command prints each answer with
-the responding node, the hop count and the elapsed time. Exits with status 5 if no node answers.
+const queryHelp = `Runs the handler NAME on every server-mode member, including this node, and prints the answers. With
+--filter tag:KEY=VALUE, only the members that have all the given tags run it. If you omit NAME,
+every node responds with its identity. With -o text, each line of each answer is printed as
+"name: line", and errors go to standard error.
 
-NAME selects the query handler. Nodes that have no handler for NAME do not answer. If you omit
-NAME, every node responds with its identity. With --filter tag:KEY=VALUE, only nodes that have all
-the given tags answer.
+A summary on standard error says how many of the matching members answered, and why the others did
+not. With --summary, -o json and -o jsonl print one object that holds the answers and these members,
+and the table is followed by a full list of them.
 
-The command reports the coverage of the result on standard error:
+By default, the exit status is 0 if any node answered, even with an error. It is 5 if none did, and
+1 if nodes were too busy to finish the query. Two flags are stricter. Both still print the answers.
 
-  complete  every member that is not dead processed the query
-  partial   some members were missed, and are named, or some answers were too large
-  unknown   members may be missing, for example because the query used --fanout or started on an
-            isolated node
-
-By default, the exit status is 0 even if the result is partial or a handler failed, unless nodes
-were too busy to finish the query (status 1). With --require-all, the command exits with status 3
-if the result is not complete, or 1 if a handler failed. It prints the answers in either case.
-
-With --summary, -o json and -o jsonl print one object that holds the answers, the coverage and the
-members that were reached and missed. The table is followed by a list of the missed members.
+  --require-answers  Every matching member must answer successfully. The status is 3 if one is dead
+                     or did not respond, and otherwise 1 if one has no handler, failed or refused.
+  --require-all      The query must reach every live member, matching or not (status 3), and no
+                     handler may fail (status 1). Dead members and missing handlers pass.
 
 With --fanout, the query samples the network: each node forwards it to that many peers.
 
-Every query is signed, so that a handler with a "from" list can check who sent it.
+Every query is signed, so that a handler with an "allow" list can check who sent it.
 
 Answers are limited to 1 MiB each and 4 MiB in total. Increase --timeout if you expect large
 answers.
@@ -50,10 +48,13 @@ With --map, each node also reports which peers it is connected to. The table the
 connected component that each responding node belongs to, and -o json prints the same object as
 with --summary, with the "links" and "components" keys filled in.`
 
+// asText is the format that prints each line of an answer after the member's name.
+const asText = "text"
+
 // queryOptions are the flags that control the output and the exit code.
 type queryOptions struct {
-	format                     string
-	links, summary, requireAll bool
+	format                                     string
+	links, summary, requireAll, requireAnswers bool
 }
 
 // NewQueryCommand returns the query command.
@@ -63,60 +64,72 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 		Short: "Send a query across the network and collect the answers",
 		Long:  queryHelp,
 		Example: `  g2g query
-  g2g query inventory --question apples --require-all --timeout 5s
-  g2g query load --filter tag:zone=eu
-  g2g query --summary -o json | jq -r '.missed[].name'
+  g2g query disk --filter tag:tier=web --require-answers -o text
+  g2g query inventory --question - --timeout 5s <order.txt
+  g2g query --summary -o json | jq -r '.unanswered[].name'
   g2g query --map -o json | jq '.components | length'`,
 		Args: cli.ExactArgs(0, "NAME"),
 	}
 	var q adminpb.QueryRequest
 	var o queryOptions
-	fanout := c.Flags().Int("fanout", 0,
-		fmt.Sprintf("sample the network: each node forwards the query to this many peers (1 to %d)", api.MaxFanout))
-	c.Flags().BoolVar(&o.requireAll, "require-all", false, "fail unless every member is reached and no handler fails")
-	c.Flags().BoolVar(&o.summary, "summary", false, "also print the coverage and the missed members on standard output")
+	sample := c.Flags().Int("fanout", 0,
+		fmt.Sprintf("sample the network: each node forwards the query to this many peers (1 to %d)", fanout.MaxFanout))
+	c.Flags().BoolVar(&o.requireAll, "require-all", false, "fail unless every live member is reached and no handler fails")
+	c.Flags().BoolVar(&o.requireAnswers, "require-answers", false, "fail unless every matching member answers successfully")
+	c.Flags().BoolVar(&o.summary, "summary", false, "also print the members that did not answer on standard output")
 	c.Flags().BoolVar(&q.Signed, "signed", false,
 		"keep the signature even through nodes that cannot check it; they do not answer")
 	var timeout time.Duration
-	cli.DurationFlag(c, &timeout, "timeout", 2*time.Second,
-		fmt.Sprintf("how long to wait for answers (at most %s)", api.MaxQueryTime))
-	question := c.Flags().String("question", "", "payload to pass to the query handler (at most 64 KiB)")
+	cli.DurationFlag(c, &timeout, "timeout", fanout.DefaultBudget,
+		fmt.Sprintf("how long to wait for answers (at most %s)", fanout.MaxBudget))
+	question := c.Flags().String("question", "", "payload for the query handler (at most 64 KiB), or - to read standard input")
 	c.Flags().BoolVar(&o.links, "map", false, "also report the connections between nodes and the connected components")
 	tags := c.Flags().StringArrayP("filter", "f", nil,
 		"request answers only from nodes that match tag:KEY=VALUE (repeatable)")
-	f := cli.Output(c)
+	f := cli.Output(c, cli.AsTable, asText, cli.AsJSON, cli.AsLines, cli.AsName)
 	cli.MustComplete(c, "filter", complete.TagFilter(a))
-	c.RunE = func(c *cobra.Command, args []string) error {
+	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		switch {
-		case o.requireAll && c.Flags().Changed("fanout"):
-			return cli.WrongUsage("--require-all cannot be used with --fanout", "omit --fanout to query every member")
-		case o.summary && f.Value == cli.AsName:
-			return cli.WrongUsage("--summary cannot be used with -o name", "")
-		case c.Flags().Changed("fanout") && (*fanout < 1 || *fanout > api.MaxFanout):
-			return cli.WrongUsage(fmt.Sprintf("invalid --fanout %d: must be between 1 and %d", *fanout, api.MaxFanout), "")
-		case timeout < time.Millisecond || timeout > api.MaxQueryTime:
-			return cli.WrongUsage(fmt.Sprintf("invalid --timeout %s: must be between 1ms and %s", timeout,
-				api.MaxQueryTime), "")
+		case (o.requireAll || o.requireAnswers) && c.Flags().Changed("fanout"):
+			return cli.WrongUsage("--require-all and --require-answers cannot be used with --fanout", "omit --fanout to query every member")
+		case o.summary && (f.Value == cli.AsName || f.Value == asText):
+			return cli.WrongUsage("--summary cannot be used with -o "+f.Value, "")
+		case c.Flags().Changed("fanout") && (*sample < 1 || *sample > fanout.MaxFanout):
+			return cli.WrongUsage(fmt.Sprintf("invalid --fanout %d: must be between 1 and %d", *sample, fanout.MaxFanout), "")
+		case timeout < time.Millisecond || timeout > fanout.MaxBudget:
+			return cli.WrongUsage(fmt.Sprintf("invalid --timeout %s: must be between 1ms and %s", timeout, fanout.MaxBudget), "")
 		}
-		filters, err := peerfilter.ParseTags(*tags)
-		if err != nil {
+		if q.Tags, err = exactTags(*tags); err != nil {
 			return err
 		}
-		if q.Tags, err = exactTags(filters); err != nil {
+		if q.Question, err = readPayload(c.Context(), a, *question, fanout.MaxQuestion); err != nil {
 			return err
 		}
-		if len(args) == 1 {
-			q.Name = args[0]
-		}
-		q.Question, q.Fanout, q.TimeoutMs = []byte(*question), uint32(*fanout), timeout.Milliseconds() //nolint:gosec // checked above
-		q.Links, o.format = o.links, f.Value
-		return query(c.Context(), a, &q, o)
+		q.Name, q.Fanout, q.TimeoutMs = cli.FirstArg(args), uint32(*sample), timeout.Milliseconds() //nolint:gosec // checked above
+		q.Links, q.Matching, o.format = o.links, *sample == 0, f.Value
+		return api.Call(c.Context(), a, func(node *api.Client) error { return query(c.Context(), a, node, &q, o) })
 	}
 	return c
 }
 
+// readPayload returns the argument, or standard input if the argument is "-".
+func readPayload(ctx context.Context, a *cli.App, argument string, limit int64) ([]byte, error) {
+	if argument != "-" {
+		return []byte(argument), nil
+	}
+	text, err := cli.ReadAll(ctx, a.In, "payload", limit)
+	if int64(len(text)) > limit {
+		return nil, cli.WrongUsage(fmt.Sprintf("payload is too large: standard input has more than %d bytes", limit), "")
+	}
+	return []byte(text), err
+}
+
 // exactTags returns the tags that a node must have to match the filters.
-func exactTags(filters []peerfilter.Filter) (map[string]string, error) {
+func exactTags(texts []string) (map[string]string, error) {
+	filters, err := peerfilter.ParseTags(texts)
+	if err != nil {
+		return nil, err
+	}
 	tags := map[string]string{}
 	for _, f := range filters {
 		if f.Key == peerfilter.RoleKey {
@@ -137,16 +150,27 @@ func exactTags(filters []peerfilter.Filter) (map[string]string, error) {
 	return tags, nil
 }
 
-func query(ctx context.Context, a *cli.App, q *adminpb.QueryRequest, o queryOptions) error {
-	var v api.QueryView
-	err := api.Call(ctx, a, func(node *api.Client) (err error) {
-		if v, err = node.Query(ctx, q); err == nil && o.requireAll {
-			warnOfLoss(ctx, a, node)
-		}
-		return err
-	})
+// query runs q, prints the result, and returns an error if it does not meet the options.
+func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRequest, o queryOptions) error {
+	var p api.Picture
+	if o.requireAll || o.requireAnswers {
+		p, _ = node.Picture(ctx) // the query reports any error
+	}
+	if o.requireAnswers && p.RequireRoles() != nil { // both came with the same release
+		return api.TooOld("--require-answers") // before any handler has run
+	}
+	v, err := awaitAnswers(ctx, a, node, q, o.format)
 	if err != nil {
 		return err
+	}
+	for _, f := range p.Self.Status.Findings {
+		switch {
+		case f.Kind != health.Partitioned && f.Kind != health.Outage:
+		case o.requireAnswers:
+			a.Warn("--require-answers covers dead members only until they are forgotten, and %s", f.Message)
+		default:
+			a.Warn("--require-all covers only live members, and %s", f.Message)
+		}
 	}
 	if o.links {
 		buildGraph(&v)
@@ -159,16 +183,17 @@ func query(ctx context.Context, a *cli.App, q *adminpb.QueryRequest, o queryOpti
 	if v.Answered() == 0 && !v.Busy && (!o.requireAll || v.Coverage == api.Complete) {
 		return noAnswers(v, q)
 	}
+	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
+		return &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
+	}
 	a.Note("%s", describeQuery(v, q))
 	return queryError(v, o.requireAll)
 }
 
-// warnOfLoss warns if the node has lost members, because a complete result does not include them.
-func warnOfLoss(ctx context.Context, a *cli.App, node *api.Client) {
-	p, _ := node.Picture(ctx) // only for the warning
-	for _, f := range p.Self.Status.Findings {
-		if f.Kind == health.Partitioned || f.Kind == health.Outage {
-			a.Warn("--require-all covers only live members, and %s", f.Message)
-		}
+// awaitAnswers sends q, and shows the elapsed time if a person is watching.
+func awaitAnswers(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRequest, format string) (api.QueryView, error) {
+	if a.Live && format != cli.AsJSON && format != cli.AsLines {
+		defer a.Progress("waiting up to " + cli.Milliseconds(q.GetTimeoutMs()) + " for answers").End()
 	}
+	return node.Query(ctx, q)
 }

@@ -1,36 +1,70 @@
 package query
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// printQuery prints the answers, and with summary the coverage too.
+// printQuery prints the answers, and with summary the members that did not answer too.
 func printQuery(a *cli.App, v api.QueryView, o queryOptions) error {
-	if o.format == cli.AsJSON && o.links || o.summary && o.format != cli.AsTable {
+	switch {
+	case o.format == asText:
+		return printText(a, v.Answers)
+	case o.format == cli.AsJSON && o.links || o.summary && o.format != cli.AsTable:
 		return cli.WriteObject(a.Out, o.format, v, "", nil)
 	}
-	if err := answerListing(o.links).Write(a.Out, o.format, v.Answers); err != nil || !o.summary || len(v.Missed) == 0 {
+	absent := slices.Concat(v.Unanswered, otherMissed(v))
+	if err := answerListing(o.links).Write(a.Out, o.format, v.Answers); err != nil || !o.summary || len(absent) == 0 {
 		return err
 	}
 	fmt.Fprintln(a.Out)
-	return missedListing.Write(a.Out, cli.AsTable, v.Missed)
+	return missedListing.Write(a.Out, cli.AsTable, absent)
+}
+
+// printText prints each line of each answer after the member's name, in the order of the names.
+// Errors go to standard error, so that a script cannot take one for an answer.
+func printText(a *cli.App, answers []api.AnswerView) error {
+	slices.SortStableFunc(answers, func(a, b api.AnswerView) int { return strings.Compare(a.Name, b.Name) })
+	for _, answer := range answers {
+		w := bufio.NewWriter(a.Out)
+		if answer.Error != "" || answer.Unknown {
+			w.Reset(a.Err)
+		}
+		for line := range strings.SplitSeq(answerText(answer), "\n") {
+			fmt.Fprintln(w, cli.Printable(answer.Name+": "+line))
+		}
+		if err := w.Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// otherMissed returns the missed members that are not known to match the query.
+func otherMissed(v api.QueryView) []api.MemberView {
+	matches := map[string]bool{}
+	for _, m := range v.Unanswered {
+		matches[m.ID] = true
+	}
+	return api.Matching(v.Missed, func(m api.MemberView) bool { return !matches[m.ID] })
 }
 
 // describeQuery summarizes a result in one line.
 func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
-	parts := []string{cli.Count(v.Answered(), "answer")}
-	if n := len(v.Errors()); n > 0 {
-		parts[0] += fmt.Sprintf(" (%s)", cli.Count(n, "error"))
+	parts := append([]string{describeCount(v)}, describeUnanswered(v)...)
+	if !v.Counted || v.Coverage == api.Unknown || len(otherMissed(v)) > 0 {
+		parts = append(parts, describeCoverage(v, q))
 	}
-	parts = append(parts, describeCoverage(v, q))
 	if v.LeftOut > 0 {
 		parts = append(parts, cli.Count(int(v.LeftOut), "answer")+" omitted because of the size limit")
 	}
@@ -45,6 +79,61 @@ func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
 		parts = append(parts, cli.Count(len(v.Links), "link")+", "+cli.Count(len(v.Components), "component"))
 	}
 	return strings.Join(parts, "; ")
+}
+
+func describeCount(v api.QueryView) string {
+	switch failed := len(v.Errors()); {
+	case v.MatchingCount != nil:
+		return fmt.Sprintf("%d of %s answered", v.Succeeded(), cli.Count(*v.MatchingCount, "matching member"))
+	case v.Counted:
+		return fmt.Sprintf("%d of at least %s answered, but this node cannot tell whether more match", v.Succeeded(),
+			cli.Count(v.Succeeded()+v.UnansweredCount, "matching member"))
+	case failed > 0:
+		return fmt.Sprintf("%s (%s)", cli.Count(v.Answered(), "answer"), cli.Count(failed, "error"))
+	}
+	return cli.Count(v.Answered(), "answer")
+}
+
+// reasonFormats describe one and several members that did not answer for a reason.
+var reasonFormats = map[string][2]string{
+	fanout.NoHandler.String():     {"%s has no handler", "%s have no handler"},
+	fanout.HandlerFailed.String(): {"the handler failed on %s", "the handler failed on %s"},
+	fanout.Refused.String():       {"%s refused the query", "%s refused the query"},
+	fanout.Timeout.String():       {"%s timed out", "%s timed out"},
+	fanout.Dead.String():          {"%s is dead", "%s are dead"},
+	fanout.Unreachable.String():   {"%s is unreachable", "%s are unreachable"},
+}
+
+// describeUnanswered returns a clause for each reason why matching members did not answer.
+func describeUnanswered(v api.QueryView) (clauses []string) {
+	names := map[string][]string{}
+	for _, m := range v.Unanswered {
+		names[m.Reason] = append(names[m.Reason], m.Name)
+	}
+	for _, reason := range cli.KeysOf(names) {
+		list := cli.ListFirst(names[reason])
+		if formats, ok := reasonFormats[reason]; ok {
+			clauses = append(clauses, fmt.Sprintf(formats[min(len(names[reason]), 2)-1], list))
+		} else {
+			clauses = append(clauses, fmt.Sprintf("no answer from %s (%s)", list, reason))
+		}
+	}
+	return clauses
+}
+
+// unansweredCode returns the exit status for --require-answers.
+func unansweredCode(v api.QueryView) int {
+	reached := []string{fanout.NoHandler.String(), fanout.HandlerFailed.String(), fanout.Refused.String()}
+	missed := func(m api.MemberView) bool { return !slices.Contains(reached, m.Reason) }
+	switch {
+	case v.Busy && v.UnansweredCount > 0:
+		return cli.ExitFailed
+	case v.MatchingCount == nil || v.UnansweredCount > len(v.Unanswered) || slices.ContainsFunc(v.Unanswered, missed):
+		return cli.ExitUnreachable
+	case v.UnansweredCount > 0:
+		return cli.ExitFailed
+	}
+	return cli.ExitDone
 }
 
 func describeCoverage(v api.QueryView, q *adminpb.QueryRequest) string {
@@ -85,25 +174,32 @@ func queryError(v api.QueryView, requireAll bool) error {
 
 // noAnswers returns the error for a query that no node answered.
 func noAnswers(v api.QueryView, q *adminpb.QueryRequest) error {
-	what, tags, hint := "the query", "", "run g2g peers to check the peers' states and tags"
+	what, tags, hint := "the query", "", "run g2g peers --all to check the members' states and tags"
 	if q.GetName() != "" {
 		what = fmt.Sprintf("query %q", q.GetName())
-		hint = "check that a node has a handler for this query; run g2g query without NAME to see which nodes respond"
 	}
 	if len(q.GetTags()) > 0 {
 		tags = " with " + cli.List(pki.TagList(q.GetTags()))
 	}
-	if v.Coverage == api.Partial {
-		hint = "the result is " + describeCoverage(v, q)
+	cause := fmt.Sprintf(" within %dms", q.GetTimeoutMs())
+	switch {
+	case v.UnansweredCount > 0:
+		cause = ": " + strings.Join(describeUnanswered(v), "; ")
+	case v.MatchingCount != nil:
+		cause = ": no server-mode member matches the filter"
 	}
-	return &cli.Failure{
-		Why: fmt.Errorf("no node%s answered %s within %dms", tags, what, q.GetTimeoutMs()), Hint: hint, Code: cli.ExitNobody,
+	switch noHandler := func(m api.MemberView) bool { return m.Reason == fanout.NoHandler.String() }; {
+	case slices.ContainsFunc(v.Unanswered, noHandler) || !v.Counted && q.GetName() != "" && v.Coverage != api.Partial:
+		hint = "check the spelling of the query's name; g2g handler lists a node's handlers"
+	case len(otherMissed(v)) > 0 || v.Counted && v.Coverage == api.Unknown:
+		hint = describeCoverage(v, q)
 	}
+	return &cli.Failure{Why: fmt.Errorf("no node%s answered %s%s", tags, what, cause), Hint: hint, Code: cli.ExitNobody}
 }
 
 var missedListing = cli.Listing[api.MemberView]{
 	Columns: []cli.Column[api.MemberView]{
-		{Title: "MISSED", Cell: func(m api.MemberView) string { return m.Name }},
+		{Title: "UNANSWERED", Cell: func(m api.MemberView) string { return m.Name }},
 		{Title: "REASON", Cell: func(m api.MemberView) string { return m.Reason }},
 		{Title: "ID", Cell: func(m api.MemberView) string { return cli.ShortID(m.ID) }},
 	},

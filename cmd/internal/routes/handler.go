@@ -48,6 +48,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 	}
 	var given config.Handler
 	cli.DurationFlag(c, &given.Timeout, "timeout", 30*time.Second, "time limit for each run; a query has its own deadline instead")
+	c.Flags().BoolVar(&given.FailureOutput, "failure-output", false, "if the program fails on a query, return the end of its output to the sender")
 	allow := c.Flags().StringSlice("allow", nil, allowUsage)
 	replace := c.Flags().Bool("replace", false, "change the existing handler for these events")
 	choose, f := handlerChooser(c), cli.Output(c)
@@ -81,7 +82,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 				}
 			}
 			if i >= 0 {
-				h = mergeHandler(file.On[i], given, c.Flags().Changed("timeout"))
+				h = mergeHandler(file.On[i], given, c.Flags().Changed)
 			}
 			if edit, err = config.EditHandler(i, &h); err != nil {
 				err = cli.WrongUsage("invalid handler: "+err.Error(), "see g2g handler add --help")
@@ -115,18 +116,22 @@ func eventsAndProgram(c *cobra.Command, args []string) (events, run []string, er
 	return strings.Split(strings.Join(args, ","), ","), run, err
 }
 
-// isRepeat reports whether old has the program, timeout and members of given.
+// isRepeat reports whether old has the program, options and members of given.
 func isRepeat(old, given config.Handler) bool {
-	return slices.Equal(old.Run, given.Run) && old.Timeout == given.Timeout && replaceList(old.AllowList(), given.Allow) == old.AllowList()
+	return slices.Equal(old.Run, given.Run) && old.Timeout == given.Timeout && old.FailureOutput == given.FailureOutput &&
+		replaceList(old.AllowList(), given.Allow) == old.AllowList()
 }
 
 // mergeHandler returns h with the settings that were given.
-func mergeHandler(h, given config.Handler, hasTimeout bool) config.Handler {
+func mergeHandler(h, given config.Handler, isGiven func(flag string) bool) config.Handler {
 	if given.Run != nil {
 		h.Run = given.Run
 	}
-	if hasTimeout {
+	if isGiven("timeout") {
 		h.Timeout = given.Timeout
+	}
+	if isGiven("failure-output") {
+		h.FailureOutput = given.FailureOutput
 	}
 	if given.Allow.IsSet() {
 		h.Allow, h.From = replaceList(h.AllowList(), given.Allow), nil
@@ -272,15 +277,19 @@ func listHandlers(ctx context.Context, a *cli.App, node *api.Client, format stri
 
 // handlerView is a handler in JSON output.
 type handlerView struct {
-	Event     []string `json:"event"`
-	Run       []string `json:"run"`
-	TimeoutMS int64    `json:"timeout_ms"`
-	Allow     []string `json:"allow"`            // ["*"] for every member
-	Status    string   `json:"status,omitempty"` // of a removal: applied, or saved if the node is not running
+	Event         []string `json:"event"`
+	Run           []string `json:"run"`
+	TimeoutMS     int64    `json:"timeout_ms"`
+	Allow         []string `json:"allow"` // ["*"] for every member
+	FailureOutput bool     `json:"failure_output,omitempty"`
+	Status        string   `json:"status,omitempty"` // of a removal: applied, or saved if the node is not running
 }
 
 func viewOfHandler(h config.Handler) handlerView {
-	return handlerView{Event: h.Event, Run: h.Run, TimeoutMS: h.Timeout.Milliseconds(), Allow: api.AllowEntries(h.AllowList())}
+	return handlerView{
+		Event: h.Event, Run: h.Run, TimeoutMS: h.Timeout.Milliseconds(), Allow: api.AllowEntries(h.AllowList()),
+		FailureOutput: h.FailureOutput,
+	}
 }
 
 var handlerListing = cli.Listing[handlerView]{

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node"
@@ -65,9 +66,28 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 		return p.answer.data, nil
 	}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return nil, fmt.Errorf("the handler failed: %s", exit.ProcessState)
+		text := "the handler failed: " + exit.String()
+		if entry.FailureOutput {
+			text += failureOutput(p, fanout.MaxError-len(text))
+		}
+		return nil, errors.New(text)
 	}
 	return nil, errors.New("the handler did not respond") // the cause is only for this node's operator
+}
+
+// failureOutput returns the end of a program's standard output and then its standard error, in at
+// most limit bytes. Unless both are empty, the text starts with a line break.
+func failureOutput(p *program, limit int) (text string) {
+	for _, stream := range []tailBuffer{p.stdout, p.output} {
+		if len(stream.data) > 0 {
+			text += "\n" + strings.ToValidUTF8(strings.TrimSuffix(string(stream.data), "\n"), "\uFFFD")
+		}
+	}
+	const cut = "\n[earlier output omitted]\n"
+	if len(text) > limit {
+		return cut + strings.ToValidUTF8(text[len(text)-limit+len(cut):], "")
+	}
+	return text
 }
 
 // busyError means that no slot for a query handler became free.

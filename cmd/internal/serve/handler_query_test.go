@@ -34,3 +34,16 @@ func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
 		}
 	})
 }
+
+func TestFailureOutput(t *testing.T) {
+	for _, c := range []struct{ stdout, stderr, want string }{
+		{"", "", ""},
+		{"out", "bad \xff\n", "\nout\nbad \uFFFD"},
+		{strings.Repeat("é", 100), "why?\n", "\n[earlier output omitted]\néé\nwhy?"},
+	} {
+		p := &program{stdout: tailBuffer{[]byte(c.stdout)}, output: tailBuffer{[]byte(c.stderr)}}
+		if got := failureOutput(p, 36); got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}

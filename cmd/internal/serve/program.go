@@ -25,6 +25,7 @@ type program struct {
 	answer       *headBuffer // receives standard output; nil if that is only logged
 	answerStderr bool        // whether answer also receives standard error
 	output       tailBuffer  // for the log
+	stdout       tailBuffer  // the standard output that output lacks
 }
 
 // executeProgram runs p until it exits. Processes that it leaves behind keep running. If ctx is
@@ -37,7 +38,7 @@ func executeProgram(ctx context.Context, p *program) error {
 		both := io.MultiWriter(p.answer, &p.output)
 		c.Stdout, c.Stderr = both, both
 	case p.answer != nil:
-		c.Stdout = p.answer
+		c.Stdout = io.MultiWriter(p.answer, &p.stdout)
 	}
 	var signaled time.Time
 	c.WaitDelay = programGrace

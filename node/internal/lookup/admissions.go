@@ -52,7 +52,7 @@ func (f *Finder) Admissions(ctx context.Context, peer string, subjects []uint64)
 	if err != nil {
 		return Admissions{}, err
 	}
-	s, result, err := f.askAll(ctx, l)
+	s, result, err := f.askAll(ctx, l, 0)
 	if err != nil {
 		return Admissions{}, err
 	}

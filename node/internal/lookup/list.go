@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
@@ -32,8 +33,8 @@ type Listing struct {
 	Exhaustive bool
 }
 
-// askAll sends a lookup to every member.
-func (f *Finder) askAll(ctx context.Context, l wire.Lookup) (*overlay.Snapshot, fanout.Result, error) {
+// askAll sends a lookup to every member. A zero budget selects one that suits the network's size.
+func (f *Finder) askAll(ctx context.Context, l wire.Lookup, budget time.Duration) (*overlay.Snapshot, fanout.Result, error) {
 	question, err := wire.EncodeLookup(l)
 	if err != nil {
 		return nil, fanout.Result{}, fmt.Errorf("%w: %w", fanout.ErrQuery, err)
@@ -42,11 +43,10 @@ func (f *Finder) askAll(ctx context.Context, l wire.Lookup) (*overlay.Snapshot, 
 	if err != nil {
 		return nil, fanout.Result{}, err
 	}
-	budget := largeListBudget
 	if s.Whole && !l.Admissions { // thousands of admissions take seconds to verify
-		budget = fanout.DefaultBudget
+		budget = cmp.Or(budget, fanout.DefaultBudget)
 	}
-	result, err := f.engine.List(ctx, question, budget)
+	result, err := f.engine.List(ctx, question, cmp.Or(budget, largeListBudget))
 	if len(result.Reached) > 0 { // the coverage says what is missing
 		err = nil
 	}
@@ -55,7 +55,11 @@ func (f *Finder) askAll(ctx context.Context, l wire.Lookup) (*overlay.Snapshot, 
 
 // List asks every member for the records that match l, and adds the matches in the local view.
 func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
-	s, result, err := f.askAll(ctx, l)
+	return f.list(ctx, l, 0)
+}
+
+func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) (Listing, error) {
+	s, result, err := f.askAll(ctx, l, budget)
 	if err != nil {
 		return Listing{}, err
 	}
@@ -113,51 +117,65 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	if err != nil {
 		return fanout.Result{}, err
 	}
-	listCtx, cancel := context.WithTimeout(ctx, cmp.Or(q.Budget, fanout.DefaultBudget))
+	listCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	l, listed, listing := wire.Lookup{Tags: pki.TagList(q.Tags)}, make(chan error, 1), Listing{}
-	list := func() (err error) { listing, err = f.List(listCtx, l); return err }
-	go func() { listed <- list() }()
+	var listing Listing
+	l, listed := wire.Lookup{Tags: pki.TagList(q.Tags)}, make(chan error, 1)
+	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
+	go func() {
+		var err error
+		listing, err = f.list(listCtx, l, budget)
+		listed <- err
+	}()
 	q.RequireAnswers = false
 	r, err := f.engine.Query(ctx, q)
-	if errors.Is(err, fanout.ErrQuery) {
+	if err != nil && len(r.Reached)+len(r.Missed) == 0 { // it was not sent
 		return r, err
 	}
 	why := <-listed
-	switch r.Unanswered = unanswered(s, l, listing, r); {
+	r.Unanswered, r.Exhaustive = unanswered(s, l, listing, r), listing.Exhaustive && listing.Coverage != fanout.Unknown
+	switch {
 	case len(r.Unanswered) > 0:
 		why = errors.New("no answer from " + nameMissed(r.Unanswered))
 	case why != nil:
-	case !listing.Exhaustive || listing.Coverage == fanout.Unknown:
+	case !r.Exhaustive:
 		why = errors.New("cannot tell which members match: " + gap(s, fanout.Result{Coverage: listing.Coverage, Missed: listing.Missed}))
 	case !slices.ContainsFunc(r.Answers, func(a fanout.Answer) bool { return !a.Unknown }):
 		why = errors.New("no member matches")
 	default:
 		return r, err
 	}
-	return r, errors.Join(fmt.Errorf("%w: %w", fanout.ErrIncomplete, why), err)
+	if err != nil {
+		why = fmt.Errorf("%w; %w", why, err)
+	}
+	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
 }
 
 // unanswered returns the members that match l and have no successful answer in r, sorted by name.
 func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
-	due := map[pki.ID]fanout.Member{}
+	due, gone := map[pki.ID]fanout.Member{}, map[pki.ID]bool{}
 	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead}
 	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
-		if m.Mode == pki.Server && m.State != view.Left && m.State != view.Evicted && matches(l, m.Contact) {
+		gone[m.ID] = m.State == view.Left || m.State == view.Evicted
+		if m.Mode == pki.Server && !gone[m.ID] && matches(l, m.Contact) {
 			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
 		}
 	}
 	for _, m := range slices.Concat(r.Reached, r.Missed) {
 		e, known := s.Get(m.ID)
-		if _, listed := due[m.ID]; listed || m.Reason != 0 && (len(l.Tags) == 0 || known && matches(l, e.Contact)) {
+		missed := m.Reason != 0 && !gone[m.ID] && (len(l.Tags) == 0 || known && matches(l, e.Contact))
+		if _, listed := due[m.ID]; listed || missed {
 			m.Reason = cmp.Or(m.Reason, fanout.NoHandler)
 			due[m.ID] = m
 		}
 	}
 	for _, a := range r.Answers {
-		if a.Error != "" {
+		switch {
+		case strings.HasPrefix(a.Error, "refused: "): // see fanout.Refusal
+			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.Refused}
+		case a.Error != "":
 			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.HandlerFailed}
-		} else if !a.Unknown {
+		case !a.Unknown:
 			delete(due, a.ID)
 		}
 	}
