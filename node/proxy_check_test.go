@@ -52,12 +52,22 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 		expect("after an error of the application", "")
 		p.backend.sick.Store(false)
 
+		if got := p.own.fullPicture().Forwards[0].InUse; got != p.far.ID().String() {
+			t.Errorf("the providers in use are %q", got)
+		}
+
 		deny()
+		if got := p.far.fullPicture().Routes[0].Denied; got != p.own.ID().String() {
+			t.Errorf("the denied callers are %q", got)
+		}
 		if findings := admin.Findings(p.own.fullPicture()); len(findings) != 1 || findings[0].GetKind() != "forward" || findings[0].GetUnready() {
 			t.Errorf("findings: %v", findings)
 		}
 		p.pass(10 * time.Minute)
 		expect("while the denial lasts", health.CauseDenied)
+		if ids := p.own.fullPicture().Forwards[0].InUse + p.far.fullPicture().Routes[0].Denied; ids != "" {
+			t.Errorf("after ten minutes without calls, the rules still report %q", ids)
+		}
 		if own, far := p.own.serviceStats(), p.far.serviceStats(); own.Refused != 1 || own.Denied != 0 || own.Calls != 2 || far.Denied != 1 || far.Calls != 2 {
 			t.Errorf("caller: %+v\nprovider: %+v", own, far)
 		}

@@ -33,6 +33,10 @@ type Rule struct {
 
 	// Fallback says why a forward in connection mode passes on single calls instead.
 	Fallback string
+
+	// InUse lists the providers that get a forward's calls, and Denied the callers that a route has
+	// recently denied. Both hold space-separated IDs.
+	InUse, Denied string
 }
 
 // ServiceStats counts the calls or tunnels of one service since its first rule was added.
@@ -60,6 +64,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			Allow: r.Allow.Entries(), Running: count(r.Running), Health: r.Health, Error: utf8Of(r.Error),
 			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
 			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
+			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied),
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}

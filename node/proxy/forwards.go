@@ -62,6 +62,7 @@ type ForwardStatus struct {
 	Bound     string // the address that it listens on
 	Providers int    // available peers that may get its calls
 	Running   int
+	InUse     string          // space-separated IDs of the providers that get its calls
 	Failure   *[]health.Check // nil unless the path is failing; must not be modified
 	Fallback  string          // why it passes on single calls instead of connections
 }
@@ -256,6 +257,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		list = append(list, ForwardStatus{
 			Passage: up.Passage, Bound: bound, Providers: len(up.providers()), Running: e.rule.Running(),
 			Failure: cmp.Or(e.port.failure(), up.failure.Load()), Fallback: up.fallback(),
+			InUse: strings.Join(e.rule.RecentPeers(), " "),
 		})
 	}
 	return list

@@ -74,6 +74,7 @@ type RouteStatus struct {
 	Health  Health
 	Error   string // of the last check, if it failed
 	Running int
+	Denied  string // space-separated IDs of the callers that it has recently denied
 }
 
 // NewRoutes returns an empty table.
@@ -155,7 +156,7 @@ func (r *Routes) Status() (list []RouteStatus) {
 
 func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
-	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running()}
+	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
 	if list := r.allow.Load(); list != nil {
 		s.Allow = *list
 	}

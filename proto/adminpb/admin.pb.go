@@ -1173,11 +1173,14 @@ type ProxyRule struct {
 	Wait          bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`
 	// The state of a forward's path, for up to 8 providers, with the one at which a call gets
 	// furthest first. Except in the result of CheckService, it is empty unless the forward is failing.
-	Checks        []*PathCheck `protobuf:"bytes,12,rep,name=checks,proto3" json:"checks,omitempty"`
-	Sources       []string     `protobuf:"bytes,13,rep,name=sources,proto3" json:"sources,omitempty"`                         // The networks that may connect to a forward; empty if any may.
-	SocketMode    string       `protobuf:"bytes,14,opt,name=socket_mode,json=socketMode,proto3" json:"socket_mode,omitempty"` // Of a forward's Unix socket, if it is configured.
-	Balance       string       `protobuf:"bytes,15,opt,name=balance,proto3" json:"balance,omitempty"`                         // "call" or "connection", if it is configured.
-	Fallback      string       `protobuf:"bytes,16,opt,name=fallback,proto3" json:"fallback,omitempty"`                       // Why a forward that balances connections passes on single calls instead.
+	Checks     []*PathCheck `protobuf:"bytes,12,rep,name=checks,proto3" json:"checks,omitempty"`
+	Sources    []string     `protobuf:"bytes,13,rep,name=sources,proto3" json:"sources,omitempty"`                         // The networks that may connect to a forward; empty if any may.
+	SocketMode string       `protobuf:"bytes,14,opt,name=socket_mode,json=socketMode,proto3" json:"socket_mode,omitempty"` // Of a forward's Unix socket, if it is configured.
+	Balance    string       `protobuf:"bytes,15,opt,name=balance,proto3" json:"balance,omitempty"`                         // "call" or "connection", if it is configured.
+	Fallback   string       `protobuf:"bytes,16,opt,name=fallback,proto3" json:"fallback,omitempty"`                       // Why a forward that balances connections passes on single calls instead.
+	// IDs of up to 64 providers that have a call of a forward in flight, or got one in the last 30 s.
+	InUse         []string `protobuf:"bytes,17,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
+	Denied        []string `protobuf:"bytes,18,rep,name=denied,proto3" json:"denied,omitempty"` // IDs of up to 64 callers that a route has denied in the last 30 s.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1322,6 +1325,20 @@ func (x *ProxyRule) GetFallback() string {
 		return x.Fallback
 	}
 	return ""
+}
+
+func (x *ProxyRule) GetInUse() []string {
+	if x != nil {
+		return x.InUse
+	}
+	return nil
+}
+
+func (x *ProxyRule) GetDenied() []string {
+	if x != nil {
+		return x.Denied
+	}
+	return nil
 }
 
 // PathCheck is the outcome of a call or a test on the path from a forward to one provider.
@@ -8621,7 +8638,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xc8\x03\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xf7\x03\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -8640,7 +8657,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vsocket_mode\x18\x0e \x01(\tR\n" +
 	"socketMode\x12\x18\n" +
 	"\abalance\x18\x0f \x01(\tR\abalance\x12\x1a\n" +
-	"\bfallback\x18\x10 \x01(\tR\bfallback\"\xbf\x01\n" +
+	"\bfallback\x18\x10 \x01(\tR\bfallback\x12\x15\n" +
+	"\x06in_use\x18\x11 \x03(\tR\x05inUse\x12\x16\n" +
+	"\x06denied\x18\x12 \x03(\tR\x06denied\"\xbf\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +

@@ -24,6 +24,7 @@ type RouteView struct {
 	Error         string   `json:"error"` // of the last health check
 	Running       uint32   `json:"running"`
 	Balance       string   `json:"balance,omitempty"`
+	Denied        []string `json:"denied,omitempty"` // IDs of the callers that it has recently denied
 }
 
 // ForwardView is one row of g2g forward list.
@@ -40,11 +41,15 @@ type ForwardView struct {
 	SocketMode string   `json:"socket_mode,omitempty"`
 	Balance    string   `json:"balance,omitempty"`
 	Fallback   string   `json:"fallback,omitempty"` // why it passes on single calls despite its balance
+	InUse      []string `json:"in_use,omitempty"`   // IDs of the providers that get its calls
 
 	// Checks has an entry per provider, with the verdict first. Except in the result of
 	// [Client.CheckService], it is empty unless the forward is failing.
 	Checks []health.Check `json:"checks"`
 }
+
+// isFor reports whether the forward calls a service, with or without tags.
+func (f ForwardView) isFor(service string) bool { return strings.HasPrefix(f.Service+"?", service+"?") }
 
 // Failure returns why the forward is failing, if it is.
 func (f ForwardView) Failure() (health.Check, bool) {
@@ -72,6 +77,7 @@ func routesOf(rules []*adminpb.ProxyRule) (routes []RouteView) {
 		routes = append(routes, RouteView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Backend: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(), Balance: r.GetBalance(),
+			Denied: r.GetDenied(),
 		})
 	}
 	return routes
@@ -83,7 +89,7 @@ func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
 			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
-			Balance: r.GetBalance(), Fallback: r.GetFallback(),
+			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(),
 		})
 	}
 	return forwards
@@ -109,6 +115,7 @@ type ProviderView struct {
 	Roles     []string          `json:"roles"`      // null if the provider is outside this node's view
 	Excluded  bool              `json:"excluded"`   // this node has forwards for the service, and no entry of their lists matches
 	Throttled bool              `json:"throttled"`  // this node reaches it through a relay that is at its rate limit
+	InUse     bool              `json:"in_use"`     // a forward of this node is sending it calls
 }
 
 // Available reports whether calls can go to the provider. This node's own rules do not count against it.
@@ -119,8 +126,7 @@ func (p ProviderView) Available() bool {
 // lastError returns why a failing forward for a service cannot use a provider, or nil.
 func (p Picture) lastError(service, provider string) *health.Check {
 	for _, f := range p.Self.Forwards {
-		name, _, _ := strings.Cut(f.Service, "?")
-		if i := slices.IndexFunc(f.Checks, func(c health.Check) bool { return c.Provider == provider }); i >= 0 && name == service {
+		if i := slices.IndexFunc(f.Checks, func(c health.Check) bool { return c.Provider == provider }); i >= 0 && f.isFor(service) {
 			return &f.Checks[i]
 		}
 	}
@@ -130,7 +136,7 @@ func (p Picture) lastError(service, provider string) *health.Check {
 // excludes reports whether the node has forwards for a service, none of which lists a provider. A role
 // can match any provider whose roles are not known.
 func (p Picture) excludes(service string, provider ProviderView) bool {
-	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") })
+	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool { return f.isFor(service) })
 	return len(forwards) > 0 && !provider.Self && !slices.ContainsFunc(forwards, func(f ForwardView) bool {
 		return grant{entries: f.Allow}.allows(provider.ID) ||
 			slices.ContainsFunc(f.Allow, func(entry string) bool { return holds(provider.Roles, entry) || IsRole(entry) && provider.Roles == nil })
@@ -155,6 +161,9 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 				Roles: inView[peer.ID].Roles, Throttled: inView[peer.ID].Throttled && peer.State != StateDead,
 			}
 			v.Excluded = p.excludes(o.GetService(), v)
+			v.InUse = v.Available() && !v.Excluded && slices.ContainsFunc(p.Self.Forwards, func(f ForwardView) bool {
+				return f.isFor(o.GetService()) && slices.Contains(f.InUse, v.ID)
+			})
 			if peer.State != StateDead {
 				v.LatencyMS = peer.LatencyMS
 			}

@@ -30,6 +30,7 @@ and its round-trip time from this node. SERVICE may have tags, as in postgres?ro
 A backend's failure can take 15 seconds to show. The command tests nothing; "g2g why SERVICE" does.
 If roles are in use, ROLES shows those of each provider, and says "excluded" if this node's forwards for
 the service do not allow it. While a forward is failing, LAST ERROR says why it cannot use each provider.
+HEALTH says "in use" if a forward of this node is sending calls to a provider.
 LATENCY says "throttled" if a relay's rate limit is slowing the connections to a provider.
 In a large network, the command queries every member, but knows only the roles of those in the view.
 
@@ -129,6 +130,9 @@ func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry, usesRol
 			}
 			if p.Throttled {
 				latency = cli.Cell(latency) + " (throttled)"
+			}
+			if p.InUse {
+				p.Health += " (in use)"
 			}
 			row := []string{e.Service, p.Protocol, p.Name, cli.ShortID(p.ID), p.Health, latency}
 			switch {

@@ -34,6 +34,7 @@ type Rule struct {
 	list    allow.List
 	others  []allow.List // see SetAllow
 	calls   map[*Call]struct{}
+	recent  recentPeers // see RecentPeers
 	retired bool
 	drained func() // set by Retire until it is called
 }
@@ -48,7 +49,7 @@ func (t *Tracker) NewRule(side Side, service string, list allow.List) *Rule {
 		t.stats[key] = &stats{Stats: Stats{Side: side, Service: service}}
 	}
 	t.stats[key].rules++
-	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], list: list, calls: map[*Call]struct{}{}}
+	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], list: list, calls: map[*Call]struct{}{}, recent: recentPeers{}}
 }
 
 // Begin admits a call that arrived on conn, or returns a status error. A forward passes the zero
@@ -118,6 +119,9 @@ func (r *Rule) deny(peer pki.ID, why *status.Status) error {
 	}
 	t.mu.Lock()
 	r.stats.Denied++
+	if r.side == Server {
+		r.recent.note(peer, time.Now())
+	}
 	t.mu.Unlock()
 	if t.config.Denied != nil {
 		t.config.Denied(r.side, r.service, peer)

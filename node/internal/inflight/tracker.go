@@ -319,6 +319,9 @@ func (c *Call) End(err error) error {
 	} else if c.conn.kind == Local {
 		t.lastUsed = time.Now()
 	}
+	if r.side == Client && status.Code(err) != codes.PermissionDenied {
+		r.recent.note(c.peer, c.began)
+	}
 	r.stats.Running--
 	if code := status.Code(err); !c.multiplexed || code != codes.Canceled && code != codes.Unknown { // as when a client disconnects
 		r.stats.fail(code)

@@ -11,10 +11,12 @@ import (
 func (s *Services) Describe(p *admin.Picture) {
 	p.AwaitsRoles = s.AwaitsRoles()
 	for _, r := range s.Routes.Status() {
-		p.Routes = append(p.Routes, admin.Rule{Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error})
+		p.Routes = append(p.Routes, admin.Rule{Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied})
 	}
 	for _, f := range s.Forwards.Status() {
-		p.Forwards = append(p.Forwards, admin.Rule{Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback})
+		p.Forwards = append(p.Forwards, admin.Rule{
+			Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback, InUse: f.InUse,
+		})
 	}
 	for _, stats := range s.Calls.Stats() {
 		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))
