@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -11,7 +12,8 @@ import (
 const SettlingTime = 2 * time.Minute
 
 // ProvisionalGroups reports whether the latency groups are likely to change as measurements arrive:
-// more than a quarter of the peers in the query order have no group or are newer than SettlingTime.
+// more than a quarter of the peers in the query order have no group or are newer than SettlingTime,
+// or noisy measurements have merged peers at clearly different distances into one group.
 func ProvisionalGroups(s *adminpb.Snapshot) bool {
 	queried, unsettled := 0, 0
 	for _, p := range s.GetPeers() {
@@ -24,5 +26,18 @@ func ProvisionalGroups(s *adminpb.Snapshot) bool {
 			unsettled++
 		}
 	}
-	return 4*unsettled > queried
+	return 4*unsettled > queried || slices.ContainsFunc(s.GetSelf().GetGroups(), func(g *adminpb.Group) bool { return blurred(g, s) })
+}
+
+// blurred reports whether a group spans more than a factor of two and 20 ms, and the measurements of
+// a member vary by more than a quarter of that span. An overloaded host causes this.
+func blurred(g *adminpb.Group, s *adminpb.Snapshot) bool {
+	members := g.GetMembers()
+	if len(members) == 0 {
+		return false
+	}
+	near, far := members[0].GetLatencyMs(), members[len(members)-1].GetLatencyMs()
+	return far-near > max(near, 20) && slices.ContainsFunc(s.GetPeers(), func(p *adminpb.Peer) bool {
+		return p.GetGroup() == g.GetLetter() && p.GetMedianMs()-p.GetLatencyMs() > (far-near)/4
+	})
 }

@@ -37,3 +37,23 @@ func TestProvisionalGroups(t *testing.T) {
 		t.Error("a node without peers has provisional groups")
 	}
 }
+
+func TestGroupsMergedByNoiseAreProvisional(t *testing.T) {
+	for name, c := range map[string]struct {
+		near, far, noise float64
+		want             bool
+	}{
+		"two regions on an overloaded host": {49, 145, 60, true},
+		"a wide group, measured precisely":  {49, 145, 2, false},
+		"one region on an overloaded host":  {140, 160, 60, false},
+		"one site on an overloaded host":    {0.3, 4, 60, false},
+	} {
+		s := with(network("alive", "alive"), func(s *adminpb.Self) {
+			s.Groups = []*adminpb.Group{{Letter: "A", Members: []*adminpb.Member{{LatencyMs: c.near}, {LatencyMs: c.far}}}}
+		})
+		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[0].MedianMs = "A", new(c.near), new(c.near+c.noise)
+		if got := ProvisionalGroups(s); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
