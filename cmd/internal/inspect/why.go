@@ -221,7 +221,7 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 		return view
 	}
 	view.AgeView = s.Peers[i]
-	limit, own := cli.Milliseconds(s.LimitMS), cli.Milliseconds(int64(s.Stretch*float64(view.OwnMS)))
+	limit := cmp.Or(peer.LimitMS, s.LimitMS)
 	switch {
 	case peer.State == api.StateDead || peer.State == api.StateLeft:
 		view.Why = "no longer monitored; a newer heartbeat or member record will mark the peer alive again"
@@ -232,17 +232,10 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 	case view.OwnMS == 0:
 		view.Why = "heartbeat age is not monitored: this node just started, " +
 			"or its view is full and the peer is not an active peer"
-	case view.AgeMS <= s.LimitMS:
-		view.Why = "within the failure threshold of " + limit
-		if view.DirectLimitMS > 0 {
-			view.Why += "; the direct threshold, for an age that the peer reports itself, is " + cli.Milliseconds(view.DirectLimitMS)
-		}
-	case view.Suspect:
-		view.Why = fmt.Sprintf("exceeds both the failure threshold of %s and the %s allowed for this peer's "+
-			"heartbeat interval; probing the peer", limit, own)
+	case view.AgeMS <= limit:
+		view.Why = "within the failure threshold of " + cli.Milliseconds(limit)
 	default:
-		view.Why = fmt.Sprintf("exceeds the failure threshold of %s, "+
-			"but not the %s allowed for this peer's heartbeat interval", limit, own)
+		view.Why = "exceeds the failure threshold of " + cli.Milliseconds(limit) + "; probing the peer"
 	}
 	return view
 }
