@@ -31,7 +31,6 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 		if err := json.Unmarshal([]byte(status.out), &told); err != nil || screen.code != cli.ExitDone {
 			t.Fatalf("%s: %v, exit %d %s", name, err, screen.code, screen.err)
 		}
-		want := []string{fmt.Sprintf("threshold %.1fs via gossip", float64(told.LimitMS)/1000)}
 		if !regexp.MustCompile(fmt.Sprintf(` %d (peers )?alive`, told.Peers.Alive)).MatchString(screen.out) {
 			t.Errorf("%s: the screen does not count %d live peers\n%s", name, told.Peers.Alive, screen.out)
 		}
@@ -40,7 +39,8 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 		if err := json.Unmarshal([]byte(peers.out), &views); err != nil {
 			t.Fatal(err)
 		}
-		want = append(want, fmt.Sprintf("of %d", len(views)))
+		stalest := slices.MaxFunc(views, func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) })
+		want := []string{fmt.Sprintf("of %d", len(views)), fmt.Sprintf("its threshold %.1fs", float64(stalest.LimitMS)/1000)}
 		for _, p := range views {
 			if p.State == "late" || p.State == "dead" {
 				want = append(want, p.Name, cmp.Or(p.Reason, p.State))

@@ -49,9 +49,7 @@ const (
 // connection and has a deadline.
 func newCaller(ctx context.Context, dial Dial) func(call) tea.Cmd {
 	return func(c call) tea.Cmd {
-		return func() tea.Msg {
-			ctx, cancel := context.WithTimeout(ctx, actionTimeout)
-			defer cancel()
+		return inBackground(ctx, actionTimeout, func(ctx context.Context) tea.Msg {
 			conn, err := dial(ctx)
 			if err != nil {
 				return doneMsg{c.command, "", err, c.secret}
@@ -59,7 +57,7 @@ func newCaller(ctx context.Context, dial Dial) func(call) tea.Cmd {
 			defer conn.Close()
 			text, err := c.do(ctx, conn)
 			return doneMsg{c.command, text, err, c.secret}
-		}
+		})
 	}
 }
 
@@ -281,9 +279,5 @@ func (m *model) control(c Control) tea.Cmd {
 	}
 	who := name(p)
 	m.note(c.Command(who) + " …")
-	return func() tea.Msg {
-		ctx, cancel := context.WithTimeout(context.Background(), actionTimeout)
-		defer cancel()
-		return doneMsg{command: c.Command(who), err: c.Do(ctx, who)}
-	}
+	return inBackground(m.ctx, actionTimeout, func(ctx context.Context) tea.Msg { return doneMsg{command: c.Command(who), err: c.Do(ctx, who)} })
 }

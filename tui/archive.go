@@ -69,8 +69,7 @@ func (a *archive) thin() {
 func stripPeers(s *adminpb.Snapshot) *adminpb.Snapshot {
 	out := proto.Clone(s).(*adminpb.Snapshot)
 	for _, p := range out.GetPeers() {
-		p.Addresses, p.Services, p.Chain = nil, nil, nil
-		p.Relays, p.DialFailures = nil, nil
+		p.Addresses, p.Services, p.Chain, p.DialFailures = nil, nil, nil, nil
 	}
 	return out
 }
@@ -84,7 +83,6 @@ func (f packedSnapshot) unpack(newer *snapshot) *adminpb.Snapshot {
 	for _, p := range s.GetPeers() {
 		if now := newer.byID[p.GetId()]; now != nil {
 			p.Addresses, p.Services, p.Chain = now.GetAddresses(), now.GetServices(), now.GetChain()
-			p.Relays = now.GetRelays()
 		}
 	}
 	return s

@@ -11,9 +11,11 @@ import (
 
 // alertsOf returns the findings that the summary line does not already show.
 func alertsOf(p *snapshot) []*adminpb.Finding {
+	failing := len(p.failingServices()) > 0
 	summarized := map[health.Kind]bool{
 		health.Unjoined: true, health.Evicted: true, health.Partitioned: p.lost.Majority,
 		health.Isolated: p.GetSelf().GetIsolated(), health.Outage: p.lost.Region(),
+		health.Backend: failing, health.Forward: failing,
 	}
 	return slices.DeleteFunc(slices.Clone(health.Of(p.Snapshot)), func(f *adminpb.Finding) bool { return summarized[health.Kind(f.GetKind())] })
 }

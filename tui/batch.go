@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -17,12 +16,8 @@ type Size struct{ Width, Height int }
 // Batch writes n screens to opt.Out as text, waiting opt.Interval between them. When replaying a
 // recording, it writes the first n screens without waiting, or the last screen if n is 1.
 func Batch(ctx context.Context, opt Options, size Size, n int) error {
-	renderer, err := newRenderer(opt, onAny)
+	m, err := checkedModel(opt, onAny)
 	if err != nil {
-		return err
-	}
-	m := newModel(opt, renderer)
-	if err := m.check(); err != nil {
 		return err
 	}
 	m.w, m.h = size.Width, size.Height
@@ -34,6 +29,7 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 		return err
 	}
 	defer conn.Close()
+	var seen SeenEvents
 	for i := range n {
 		if i > 0 {
 			select {
@@ -46,36 +42,21 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 		if err != nil {
 			return err
 		}
-		recorded := recordTo(opt.Record, eventsMsg{fresh(m.allEvents, events)})
-		tokens := fetchTokens(ctx, conn)
-		if tokens.err != nil && m.ui.page == tokensPage {
+		messages := []any{eventsMsg{seen.fresh(events)}}
+		if tokens := fetchTokens(ctx, conn); tokens.err != nil && m.ui.page == tokensPage {
 			return fmt.Errorf("list tokens: %w", tokens.err)
+		} else if !tokens.same(m.tokens) {
+			messages = append(messages, tokens)
 		}
-		if !tokens.same(m.tokens) {
-			recorded = errors.Join(recorded, recordTo(opt.Record, tokens))
-			m.Update(tokens)
+		for _, msg := range append(messages, snapshotMsg{s}) {
+			if err := recordTo(opt.Record, msg); err != nil {
+				return fmt.Errorf("write recording: %w", err)
+			}
+			m.Update(msg)
 		}
-		if err := errors.Join(recorded, recordTo(opt.Record, snapshotMsg{s})); err != nil {
-			return fmt.Errorf("write recording: %w", err)
-		}
-		m.allEvents = nil // fetch returned all events again
-		m.Update(eventsMsg{events})
-		m.Update(snapshotMsg{s})
 		if err := m.print(i); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// fresh returns the events that come after the known ones.
-func fresh(known, events []*adminpb.Event) []*adminpb.Event {
-	if len(known) == 0 {
-		return events
-	}
-	last := known[len(known)-1].GetSeq()
-	if i := slices.IndexFunc(events, func(e *adminpb.Event) bool { return e.GetSeq() > last }); i >= 0 {
-		return events[i:]
 	}
 	return nil
 }

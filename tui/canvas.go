@@ -68,19 +68,14 @@ func width(text string) int {
 }
 
 func runeWidth(r rune) int {
-	switch {
-	case r < 0x7f: // control characters are shown as a dot
+	if r < 0x7f || isDrawing(r) || printable(r) != r {
 		return 1
-	case isDrawing(r):
-		return 1
-	case !unicode.IsPrint(r) || isFlagHalf(r):
-		return 1 // shown as a dot
 	}
 	return widths.RuneWidth(r)
 }
 
-// isDrawing reports whether r is a box-drawing, block or braille character.
-func isDrawing(r rune) bool { return r >= 0x2500 && r < 0x25A0 || r >= 0x2800 && r < 0x2900 }
+// isDrawing reports whether r is a box-drawing or block character.
+func isDrawing(r rune) bool { return r >= 0x2500 && r < 0x25A0 }
 
 // printable returns r, or a dot if r could control the terminal or has no fixed width.
 func printable(r rune) rune {

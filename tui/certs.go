@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -9,29 +10,23 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// expiries returns the known certificate expiries, earliest first, of this node and of the peers
+// expiriesOf returns the known certificate expiries, earliest first, of this node and of the peers
 // that are not dead, left or evicted.
-func (p *snapshot) expiries() []certExpiry {
-	var out []certExpiry
-	add := func(end certExpiry) {
-		if end.ok {
-			out = append(out, end)
-		}
-	}
-	add(expiryOf(p.GetSelf().GetName(), p.GetSelf().GetLeaf(), p.GetTimeMs()))
+func expiriesOf(p *adminpb.Snapshot) []certExpiry {
+	out := []certExpiry{expiryOf(p.GetSelf().GetName(), p.GetSelf().GetLeaf(), p.GetTimeMs())}
 	for _, peer := range p.GetPeers() {
-		if state := peer.GetState(); state != "left" && state != "evicted" && state != "dead" {
-			add(expiryOf(name(peer), peer.GetLeaf(), p.GetTimeMs()))
+		if running(peer) {
+			out = append(out, expiryOf(name(peer), peer.GetLeaf(), p.GetTimeMs()))
 		}
 	}
-	slices.SortStableFunc(out, func(a, b certExpiry) int { return int(min(max(a.left-b.left, -1), 1)) })
-	return out
+	slices.SortStableFunc(out, func(a, b certExpiry) int { return cmp.Compare(a.left, b.left) })
+	return slices.DeleteFunc(out, func(end certExpiry) bool { return !end.ok })
 }
 
 // drawCerts shows certificate expiries on a timeline.
-func drawCerts(a area, s *scene, framed bool) {
-	expiries := s.snap.expiries()
-	in := panel(a, framed, "Certificate expiry", nil)
+func drawCerts(a area, s *scene) {
+	expiries := s.snap.expiries
+	in := panel(a, s.framed(), "Certificate expiry", nil)
 	if len(expiries) == 0 {
 		in.put(0, 0, dim, "no expiry times known")
 		return
@@ -53,12 +48,13 @@ func drawCerts(a area, s *scene, framed bool) {
 	in.put(from, 1, faint, "├")
 	in.fill(from+1, 1, cols-2, faint, '─')
 	in.put(from+cols-1, 1, faint, "┤"+label)
-	for _, end := range slices.Backward(expiries) {
-		at := int(float64(max(end.left, 0)) / float64(full) * float64(cols-1))
-		in.put(from+min(at, cols-1), 1, bold|max(end.s, good), "●")
+	column := func(end certExpiry) int {
+		return from + min(int(float64(max(end.left, 0))/float64(full)*float64(cols-1)), cols-1)
 	}
-	at := int(float64(max(next.left, 0)) / float64(full) * float64(cols-1))
-	in.put(min(from+at, in.w-width(next.text())), 2, next.s, next.text())
+	for _, end := range slices.Backward(expiries) {
+		in.put(column(end), 1, bold|max(end.s, good), "●")
+	}
+	in.put(min(column(next), in.w-width(next.text())), 2, next.s, next.text())
 }
 
 // A certExpiry describes when a node's certificate expires.
@@ -73,8 +69,7 @@ func expiryOf(name string, l *adminpb.Leaf, nowMs int64) certExpiry {
 	if l.GetNotAfter() == 0 {
 		return certExpiry{name: name}
 	}
-	left := millis(min(max(l.GetNotAfter(), -maxMillis/1000), maxMillis/1000)*1000 - nowMs)
-	life := lifeOf(l)
+	left, life := millis(secondsToMillis(l.GetNotAfter())-nowMs), lifeOf(l)
 	end := certExpiry{name: name, left: left, ok: true}
 	switch {
 	case left <= 0, left < life/12:
@@ -92,14 +87,6 @@ func lifeOf(l *adminpb.Leaf) time.Duration {
 		return 0
 	}
 	return millis(min(l.GetNotAfter()-begin, maxMillis/1000) * 1000)
-}
-
-// nextExpiry returns the certificate that expires first.
-func (p *snapshot) nextExpiry() certExpiry {
-	if expiries := p.expiries(); len(expiries) > 0 {
-		return expiries[0]
-	}
-	return certExpiry{}
 }
 
 // text formats the remaining time, followed by "!" if it is short.

@@ -66,10 +66,9 @@ type (
 const consoleTime = 2 * time.Minute
 
 // inBackground returns a command that calls f with a deadline.
-func (m *model) inBackground(f func(context.Context) tea.Msg) tea.Cmd {
-	ctx := m.ctx
+func inBackground(ctx context.Context, timeout time.Duration, f func(context.Context) tea.Msg) tea.Cmd {
 	return func() tea.Msg {
-		ctx, cancel := context.WithTimeout(ctx, consoleTime)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return f(ctx)
 	}
@@ -79,7 +78,7 @@ func (m *model) inBackground(f func(context.Context) tea.Msg) tea.Cmd {
 func (m *model) preview(title, target string, plan func(context.Context, string) (Plan, error)) tea.Cmd {
 	d := &dialog{title: title, phase: loading}
 	m.ui.dialog = d
-	return m.inBackground(func(ctx context.Context) tea.Msg {
+	return inBackground(m.ctx, consoleTime, func(ctx context.Context) tea.Msg {
 		p, err := plan(ctx, target)
 		return planMsg{d, p, err}
 	})
@@ -105,7 +104,7 @@ func (m *model) confirm(msg planMsg) {
 			return nil
 		}
 		d.phase = applying
-		return m.inBackground(func(ctx context.Context) tea.Msg {
+		return inBackground(m.ctx, consoleTime, func(ctx context.Context) tea.Msg {
 			text, err := plan.Apply(ctx)
 			return resultMsg{d, text, err}
 		})
@@ -180,10 +179,14 @@ func (m *model) editTags() {
 		return
 	}
 	title := "Edit the tags of this node, " + m.snap.GetSelf().GetName()
-	m.ui.dialog = &dialog{title: title, phase: confirming, text: tagsText(m.snap.GetSelf().GetTags())}
-	p := newPrompt("Changes: ", "")
+	m.edit(title, tagsText(m.snap.GetSelf().GetTags()), newPrompt("Changes: ", ""), m.opt.Console.EditTags)
+}
+
+// edit shows instructions, and previews the plan for what the user then types.
+func (m *model) edit(title, text string, p *prompt, plan func(context.Context, string) (Plan, error)) {
+	m.ui.dialog = &dialog{title: title, phase: confirming, text: text}
 	p.cancel = (*model).cancelDialog
-	p.done = func(m *model, typed string) tea.Cmd { return m.preview(title, typed, m.opt.Console.EditTags) }
+	p.done = func(m *model, typed string) tea.Cmd { return m.preview(title, typed, plan) }
 	m.ui.prompt = p
 }
 

@@ -173,7 +173,7 @@ func TestLongPreviewScrolls(t *testing.T) {
 	m, console := withConsole(t)
 	console.preview = strings.Repeat("a member\n", 50) + "the last member"
 	typeAndFinish(m, "F")
-	wantOnScreen(t, m, "lines 1-20 of 53")
+	wantOnScreen(t, m, "lines 1-19 of 53")
 	typeAndFinish(m, "pgdown pgdown")
 	wantOnScreen(t, m, "the last member", "Sure?")
 }
@@ -247,7 +247,7 @@ func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
 	typeAndFinish(m, "4")
 	wantOnScreen(t, m, "● up")
 	changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.Forwards[0].Providers = 0 })
-	wantOnScreen(t, m, "forward for demo.Greeter has no provider", "✗ excluded", "allow list")
+	wantOnScreen(t, m, "demo.Greeter: no usable provider", "✗ excluded", "allow list")
 }
 
 func TestDeniedForwardIsNotUp(t *testing.T) {
@@ -257,7 +257,7 @@ func TestDeniedForwardIsNotUp(t *testing.T) {
 		s.Self.Forwards[0].Checks = []*adminpb.PathCheck{{Cause: "denied", ProviderName: "db", Message: "not in the list"}}
 		s.Self.ServiceStats = []*adminpb.ServiceStats{{Service: "demo.Greeter", Side: "client", Refused: 30}}
 	})
-	wantOnScreen(t, m, "forward for demo.Greeter: denied", "✗ denied", "denied (db): not in the list", "g2g route allow", "30 denied")
+	wantOnScreen(t, m, "demo.Greeter: db denies this node", "✗ denied", "denied (db): not in the list", "g2g route allow", "30 denied")
 }
 
 func TestServicesOfAnOlderNodeAreUnknown(t *testing.T) {

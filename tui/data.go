@@ -17,16 +17,30 @@ const (
 	divergedThreshold = 0.2
 )
 
+// hasData reports whether this node has samples, expects some, or can compare any.
+func hasData(s *adminpb.Snapshot) bool {
+	return s.GetSelf().GetSignature().GetCount() > 0 || s.GetSelf().GetDataExpected() > 0 ||
+		slices.ContainsFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return p.Distance != nil })
+}
+
+// currentDistance returns a peer's divergence, or NaN if its data may have changed unnoticed.
+func (p *snapshot) currentDistance(peer *adminpb.Peer) float64 {
+	if !running(peer) || slices.Contains(p.lost.Peers, peer) {
+		return math.NaN()
+	}
+	return distanceOf(peer)
+}
+
 // diverged reports whether a running peer holds data of another kind than this node.
 func diverged(p *adminpb.Peer) bool {
-	return distanceOf(p) >= divergedThreshold && (p.GetState() == "alive" || p.GetState() == "late")
+	return distanceOf(p) >= divergedThreshold && running(p)
 }
 
 // outliers returns the diverged peers, the farthest first, unless they are the majority.
 func (p *snapshot) outliers() (outliers []*adminpb.Peer) {
 	compared := 0
 	for _, peer := range p.GetPeers() {
-		if peer.Distance != nil && stateRank(peer) > 0 && !gone(peer) {
+		if peer.Distance != nil && running(peer) {
 			compared++
 		}
 		if diverged(peer) {
@@ -40,39 +54,39 @@ func (p *snapshot) outliers() (outliers []*adminpb.Peer) {
 	return outliers
 }
 
-// An agreement describes how similar the data are, and the trend.
-type agreement struct {
-	word, direction, arrow string
-	s                      style
-}
-
-func (s *scene) agreement(mean float64) agreement {
-	a := agreement{word: "in sync", direction: "steady", arrow: "→", s: good}
+// levelOf names the range that a divergence is in.
+func levelOf(d float64) word {
 	switch {
-	case mean >= divergedThreshold:
-		a.word, a.s = "DIVERGED", bad
-	case mean >= driftThreshold:
-		a.word, a.s = "drift", warn
+	case math.IsNaN(d):
+		return word{dim, "unknown"}
+	case d >= divergedThreshold:
+		return word{bad, "DIVERGED"}
+	case d >= driftThreshold:
+		return word{warn, "drift"}
 	}
-	switch s.trend() {
-	case falling:
-		a.direction, a.arrow = "converging", "↓"
-	case rising:
-		a.direction, a.arrow = "diverging", "↑"
-	case steady:
-	}
-	if mean < driftThreshold && a.direction != "diverging" {
-		a.arrow = "="
-	}
-	return a
+	return word{good, "in sync"}
 }
 
-// trend returns the trend of divergence over ten seconds or, if that is steady, over a minute.
-func (s *scene) trend() trend {
-	if now := s.trendOf(10); now != steady {
-		return now
+// A trend is the direction in which divergence is moving.
+type trend struct{ word, arrow string }
+
+var (
+	steady  = trend{"steady", "→"}
+	settled = trend{"steady", "="}
+	falling = trend{"converging", "↓"}
+	rising  = trend{"diverging", "↑"}
+)
+
+// trend returns the trend of a mean divergence over ten seconds or, if that is steady, over a minute.
+func (s *scene) trend(mean float64) trend {
+	t := s.trendOf(10)
+	if t == steady {
+		t = s.trendOf(minute)
 	}
-	return s.trendOf(minute)
+	if mean < driftThreshold && t != rising {
+		return settled
+	}
+	return t
 }
 
 // trendOf compares the divergence of running peers in the first and last thirds of the given number
@@ -80,11 +94,11 @@ func (s *scene) trend() trend {
 func (s *scene) trendOf(slots int) trend {
 	before, after, n := 0.0, 0.0, 0
 	for _, p := range s.snap.GetPeers() {
-		if p.Distance == nil || p.GetMode() == "client" || p.GetState() != "alive" && p.GetState() != "late" {
+		if p.Distance == nil || p.GetMode() == "client" || !running(p) {
 			continue
 		}
-		from := s.slot() + 1 - int64(slots)
-		old, now := s.past.mean(p.GetId(), distances, from, slots/3), s.past.mean(p.GetId(), distances, from+int64(slots-slots/3), slots/3)
+		w := s.past.window(p.GetId(), distances, s.slot(), slots)
+		old, now := meanOf(w[:slots/3]), meanOf(w[slots-slots/3:])
 		if !math.IsNaN(old + now) {
 			before, after, n = before+old, after+now, n+1
 		}
@@ -101,51 +115,40 @@ func (s *scene) trendOf(slots int) trend {
 
 // A band holds the peers whose data are in the same range of divergence.
 type band struct {
-	word  string
-	s     style
-	mean  float64
+	level word
+	sum   float64
 	peers []*adminpb.Peer
 }
 
 // bands groups the peers by divergence, most divergent first.
-func (p *snapshot) bands() []band {
-	out := []band{{word: "diverged", s: bad}, {word: "drift", s: warn}, {word: "in sync", s: good}}
-	for _, peer := range p.GetPeers() {
-		d := distanceOf(peer)
-		if math.IsNaN(d) || gone(peer) {
-			continue
+func (p *snapshot) bands() (bands []band) {
+	for _, d := range []float64{divergedThreshold, driftThreshold, math.NaN(), 0} {
+		b := band{level: levelOf(d)}
+		for _, peer := range p.GetPeers() {
+			if d := p.currentDistance(peer); peer.Distance != nil && !gone(peer) && levelOf(d) == b.level {
+				b.peers, b.sum = append(b.peers, peer), b.sum+d
+			}
 		}
-		i := 2
-		switch {
-		case d >= divergedThreshold:
-			i = 0
-		case d >= driftThreshold:
-			i = 1
+		if slices.SortStableFunc(b.peers, func(a, b *adminpb.Peer) int { return natural(name(a), name(b)) }); len(b.peers) > 0 {
+			bands = append(bands, b)
 		}
-		out[i].peers = append(out[i].peers, peer)
-		out[i].mean += d
 	}
-	for i := range out {
-		out[i].mean /= float64(len(out[i].peers))
-		slices.SortStableFunc(out[i].peers, func(a, b *adminpb.Peer) int { return natural(name(a), name(b)) })
-	}
-	return slices.DeleteFunc(out, func(c band) bool { return len(c.peers) == 0 })
+	return bands
 }
 
 // drawData shows which peers' data differ from this node's, and the state of replication.
-func drawData(a area, s *scene, framed bool) {
+func drawData(a area, s *scene) {
 	mean := meanDistance(s.snap.Snapshot)
 	var right []word
 	if !math.IsNaN(mean) {
-		v := s.agreement(mean)
-		right = []word{{v.s, "mean " + distance(mean) + " " + v.arrow}}
+		right = []word{{levelOf(mean).s, "mean " + distance(mean) + " " + s.trend(mean).arrow}}
 	}
-	in := panel(a, framed, "Data divergence", right)
+	in := panel(a, s.framed(), "Data divergence", right)
 	y, progress := 0, progressText(s.snap.GetSelf())
-	rows := in.h - 1 - min(1, len(progress)) // for the bands
-	for _, c := range s.snap.bands()[:min(len(s.snap.bands()), max(0, rows))] {
-		x := in.put(0, y, c.s, pad(c.word, 9))
-		x = in.put(x, y, plain, distance(c.mean)+"  ")
+	bands, rows := s.snap.bands(), in.h-1-min(1, len(progress))
+	for _, c := range bands[:min(len(bands), max(0, rows))] {
+		x := in.put(0, y, c.level.s, pad(c.level.text, 9))
+		x = in.put(x, y, plain, pad(distance(c.sum/float64(len(c.peers))), 6))
 		in.put(x, y, plain, fitNames(c.peers, in.w-x))
 		y++
 	}
@@ -153,8 +156,17 @@ func drawData(a area, s *scene, framed bool) {
 		in.put(0, 0, dim, "no data to compare")
 		y++
 	}
-	in.put(0, y, dim, fit(replicationText(s.snap.GetSelf()), in.w))
-	in.put(0, y+1, plain, fit(progress, in.w))
+	if progress != "" {
+		in.put(0, y, plain, fit(progress, in.w))
+		y++
+	}
+	replication := []string{replicationText(s.snap.GetSelf())}
+	if width(replication[0]) > in.w {
+		replication = strings.Split(replication[0], "; ")
+	}
+	for i, line := range replication {
+		in.put(0, y+i, dim, fit(line, in.w))
+	}
 }
 
 // progressText says how far replication has come and whether this node's data.rate limits it. It
@@ -208,24 +220,11 @@ func thousands(n uint64) string {
 
 // fitNames lists as many peers as fit in width w, and counts the others.
 func fitNames(peers []*adminpb.Peer, w int) string {
-	var b strings.Builder
-	n := 0
-	for i, p := range peers {
-		next := name(p)
-		if i > 0 {
-			next = " " + next
-		}
-		avail := w - n - width(next)
-		if more := len(peers) - i - 1; more > 0 {
-			avail -= width(fmt.Sprintf(" +%d", more))
-		}
-		if avail < 0 {
-			return strings.TrimPrefix(b.String()+fmt.Sprintf(" +%d", len(peers)-i), " ")
-		}
-		b.WriteString(next)
-		n += width(next)
+	n := min(len(peers), max(1, w/3))
+	for n > 1 && width(listed(peers[:n], n)+andMore(len(peers)-n)) > w {
+		n--
 	}
-	return b.String()
+	return listed(peers, n)
 }
 
 // percentReceived returns the share of the expected samples that this node has, or "" unless it lacks some.

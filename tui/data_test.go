@@ -24,7 +24,10 @@ func TestProgressText(t *testing.T) {
 func TestPartOfTheDataIsNotInSync(t *testing.T) {
 	self := &adminpb.Self{Signature: &adminpb.Signature{Count: 13}, DataExpected: 100}
 	peer := &adminpb.Peer{Mode: "server", State: "alive", Distance: new(0.0)}
-	s := &scene{snap: &snapshot{Snapshot: &adminpb.Snapshot{Self: self, Peers: []*adminpb.Peer{peer}}}}
+	s := &scene{snap: newSnapshot(&adminpb.Snapshot{Self: self, Peers: []*adminpb.Peer{peer}})}
+	if dataVerdict(s) == nil {
+		t.Fatal("the summary does not mention the data")
+	}
 	for _, v := range dataVerdict(s) {
 		if got := v.words[len(v.words)-1].text; !strings.HasPrefix(got, "receiving 13%") {
 			t.Errorf("the summary says %q", got)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -33,13 +34,16 @@ var minor = map[string]bool{"order": true, "regrouped": true, "nominated": true}
 // that peer's events instead.
 func (s *scene) visibleEvents(peer string) []*adminpb.Event {
 	var out []*adminpb.Event
+	brief := s.ui.page == overviewPage && s.ui.zoom == noPanel
 	for _, e := range s.events {
 		switch {
 		case peer != "" && e.GetPeer() != peer,
-			peer == "" && s.ui.page == overviewPage && s.ui.zoom == noPanel && minor[e.GetKind()],
+			peer == "" && brief && minor[e.GetKind()],
 			s.ui.serious && peer == "" && e.GetSeverity() == "info",
 			s.ui.kind != "" && peer == "" && e.GetKind() != s.ui.kind,
 			peer == "" && s.ui.page == eventsPage && !textMatches(e.GetName()+" "+e.GetKind()+" "+e.GetDetail(), e.GetRoles(), s.ui.filter.text):
+		case peer == "" && brief && len(out) > 0 && e.GetKind() == "denied" && out[len(out)-1].GetKind() == "denied" && out[len(out)-1].GetPeer() == e.GetPeer():
+			out[len(out)-1] = e // a client that retries would hide all other events
 		default:
 			out = append(out, e)
 		}
@@ -89,7 +93,7 @@ func drawEvents(a area, s *scene, framed bool, title, peer string) {
 func drawTallEvent(a area, s *scene, e *adminpb.Event, named bool) int {
 	drawEvent(a, 0, s, &adminpb.Event{TimeMs: e.GetTimeMs(), Kind: e.GetKind(), Severity: e.GetSeverity(), Name: e.GetName(), Peer: e.GetPeer()}, named)
 	const left, most = 9, 3
-	lines := wrap(e.GetDetail(), a.w-left)
+	lines := wrap(detailOf(e), a.w-left)
 	if len(lines) > most {
 		lines = append(lines[:most-1], fit(lines[most-1]+" "+lines[most], a.w-left))
 	}
@@ -131,7 +135,16 @@ func drawEvent(a area, y int, s *scene, e *adminpb.Event, named bool) {
 		a.put(x, y, bold, fit(who, w))
 		x += w + 1
 	}
-	a.put(x, y, plain, fit(e.GetDetail(), a.w-x))
+	a.put(x, y, plain, fit(detailOf(e), a.w-x))
+}
+
+// detailOf returns the detail of an event. If it begins with the peer's ID, which would fill the
+// line, it begins with the name instead.
+func detailOf(e *adminpb.Event) string {
+	if rest, ok := strings.CutPrefix(e.GetDetail(), e.GetPeer()+" "); ok {
+		return cmp.Or(e.GetName(), short(e.GetPeer())) + " " + rest
+	}
+	return e.GetDetail()
 }
 
 // latest trims events to the newest keptEvents once there are twice as many.

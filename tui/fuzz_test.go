@@ -58,6 +58,7 @@ func (h hostile) peer() *adminpb.Peer {
 		p.Addresses, p.Services, p.Roles = append(p.Addresses, h.text()), append(p.Services, h.text()), append(p.Roles, h.text())
 		p.Chain = append(p.Chain, &adminpb.ChainLink{Subject: h.text(), Nominator: h.text(), IssuedAt: h.whole(), TokenId: h.text()})
 		p.Offers, p.Tags, p.DirectLimitMs = append(p.Offers, h.offer()), map[string]string{h.text(): h.text()}, h.whole()
+		p.Relays = append(p.Relays, &adminpb.Relay{Name: h.text(), Throttled: h.IntN(2) == 0})
 	}
 	return p
 }
@@ -84,6 +85,11 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 		LimitN: uint32(h.IntN(20)), MeanMs: h.number(), SdMs: h.number(), Isolated: h.IntN(9) == 0, Leaf: h.leaf(),
 		Signature: &adminpb.Signature{Count: uint64(h.whole()), MeanDistance: h.maybe()},
 		Roles:     []string{h.text()}, MayGrant: []string{h.text()}, RolesState: h.text(),
+		Routes: []*adminpb.ProxyRule{{Service: h.text(), Error: h.text(), Denied: []string{h.text()}}},
+		Forwards: []*adminpb.ProxyRule{{
+			Service: h.text(), Allow: []string{"role:" + h.text()}, InUse: []string{h.text()},
+			Checks: []*adminpb.PathCheck{{Cause: h.text(), ProviderId: h.text(), Message: h.text()}},
+		}},
 	}}
 	if h.IntN(9) == 0 {
 		s.Self = nil

@@ -1,7 +1,6 @@
 package tui
 
 import (
-	"cmp"
 	"math"
 	"strings"
 
@@ -66,26 +65,23 @@ func drawHeartbeats(a area, s *scene, p *adminpb.Peer) {
 	}
 }
 
+// downReasons holds a long and a short explanation for the word of each state without a bar.
+var downReasons = map[string][2]string{
+	"stalled": {"responds, but no heartbeat", "no heartbeat"}, "silent": {"not responding", "no response"},
+	"left": {"left gracefully", "shut down"}, "evicted": {"membership revoked", "revoked"},
+}
+
 // downReason explains in about w columns why a peer is dead, left or evicted. It returns "" for
 // other peers, which get a bar.
 func downReason(p *adminpb.Peer, w int) string {
-	why := [2]string{}
-	switch {
-	case p.GetReason() == "stalled" && p.GetState() == "dead":
-		why = [2]string{"responds, but no heartbeat", "no heartbeat"}
-	case p.GetReason() == "silent" && p.GetState() == "dead":
-		why = [2]string{"not responding", "no response"}
-	case p.GetState() == "dead":
-		why = [2]string{orDash(p.GetReason()), ""}
-	case p.GetState() == "left":
-		why = [2]string{"left gracefully", "shut down"}
-	case p.GetState() == "evicted":
-		why = [2]string{"membership revoked", "revoked"}
-	}
-	if width(why[0]) > w && why[1] != "" {
+	switch why, known := downReasons[markOf(p).word]; {
+	case !known && p.GetState() == "dead":
+		return orDash(p.GetReason())
+	case width(why[0]) > w:
 		return why[1]
+	default:
+		return why[0]
 	}
-	return why[0]
 }
 
 // limitWidth is the width reserved at the end of a bar for the threshold's mark and value.
@@ -94,7 +90,7 @@ const limitWidth = 5
 // drawBar compares a peer's heartbeat age with the threshold that applies to it now. For a peer that
 // is dead or gone, it gives the reason instead.
 func drawBar(a area, s *scene, p *adminpb.Peer) {
-	limit := cmp.Or(p.GetLimitMs(), s.snap.GetSelf().GetLimitMs())
+	limit := s.snap.limitOf(p)
 	at, st := a.w-limitWidth, markOf(p).s
 	if why := downReason(p, a.w); why != "" || limit <= 0 || at < 1 {
 		a.put(0, 0, st, fit(why, a.w))

@@ -6,104 +6,67 @@ import (
 	"github.com/charmbracelet/bubbles/key"
 )
 
-// helpWidth is the minimum width of a help column. A column can be a third wider.
-const helpWidth = 37
+// helpKeyWidth is the width of the keys in a column of the help.
+const helpKeyWidth = 7
 
-// drawHelp draws a card over the body that lists the key map in as many columns as it needs.
-func drawHelp(a area, s *scene) {
-	groups := s.ui.keys.groups()
-	columns, places, tallest := layoutHelp(groups, a)
-	if columns == 0 {
-		drawHelpPage(a, s)
-		return
-	}
-	in := card(a, columns*helpWidth*4/3+4, tallest+len(helpLegend)+3, "Help", "? or esc to close")
-	for i, g := range groups {
-		column := in.at(places[i].column*in.w/columns, places[i].y, in.w/columns-1, len(g.keys)+1)
-		column.put(0, 0, bold, fit(g.title, column.w))
-		for j, b := range g.keys {
-			helpLine(column.at(0, 1+j, column.w, 1), b)
+// A helpColumn holds lines of the help: the titles of groups, their keys, and gaps between them.
+type helpColumn [][]word
+
+// helpPages flows the key map into columns, and those into pages. It also returns the width of a column.
+func helpPages(s *scene) (pages [][]helpColumn, w int) {
+	a, columns := s.body(), []helpColumn{nil}
+	h, last := max(2, a.h-2), 0
+	add := func(room int, line ...word) {
+		if len(columns[last])+room > h {
+			columns, last = append(columns, nil), last+1
+		}
+		if len(columns[last]) > 0 || len(line) > 0 {
+			columns[last], w = append(columns[last], line), max(w, wordsWidth(line)+1)
 		}
 	}
-	for i, line := range helpLegend {
-		in.words(0, in.h-len(helpLegend)+i, line)
-	}
-}
-
-// A helpPlace is where a group of keys begins.
-type helpPlace struct{ column, y int }
-
-// layoutHelp puts each group into the shortest column, with a blank line between groups. It also
-// returns the height of the tallest column. columns is 0 if the groups do not fit.
-func layoutHelp(groups []keyGroup, a area) (columns int, places []helpPlace, tallest int) {
-	for columns := 2; columns*helpWidth+4 <= a.w; columns++ {
-		heights, places := make([]int, columns), []helpPlace(nil)
-		for _, g := range groups {
-			shortest := slices.Index(heights, slices.Min(heights))
-			places = append(places, helpPlace{shortest, heights[shortest]})
-			heights[shortest] += len(g.keys) + 2
-		}
-		if tallest := slices.Max(heights) - 1; tallest+len(helpLegend)+3 <= a.h {
-			return columns, places, tallest
-		}
-	}
-	return 0, nil, 0
-}
-
-// helpPages returns the keys on each help page, or one empty page if the grouped layout fits. Demo
-// controls use their footer labels.
-func helpPages(s *scene) [][]key.Binding {
-	a := s.body()
-	if columns, _, _ := layoutHelp(s.ui.keys.groups(), a); columns > 0 {
-		return make([][]key.Binding, 1)
-	}
-	var keys []key.Binding
 	for _, g := range s.ui.keys.groups() {
-		keys = append(keys, g.keys...)
-	}
-	for i, brief := range s.ui.briefs {
-		b := &keys[len(keys)-len(s.ui.briefs)+i]
-		*b = bind(b.Help().Key, brief)
-	}
-	return slices.Collect(slices.Chunk(keys, helpColumns(a)*max(1, a.h-2)))
-}
-
-// helpColumns returns the number of columns on an ungrouped help page.
-func helpColumns(a area) int { return max(1, (a.w-4)/24) }
-
-func drawHelpPage(a area, s *scene) {
-	pages, right := helpPages(s), "? or esc to close"
-	if s.ui.help < len(pages) {
-		right = "? for next page"
-	}
-	in := card(a, a.w, a.h, "Help", right)
-	for i, b := range pages[min(s.ui.help, len(pages))-1] {
-		if columns := helpColumns(a); in.h > 0 {
-			helpLine(in.at(i/in.h*in.w/columns, i%in.h, in.w/columns-1, 1), b)
+		add(3)
+		add(2, word{bold, g.title})
+		for _, b := range g.keys {
+			add(1, helpLine(b)...)
 		}
 	}
+	return slices.Collect(slices.Chunk(columns, max(1, (a.w-4)/w))), w
 }
 
-func helpLine(a area, b key.Binding) {
+func helpLine(b key.Binding) []word {
 	st := plain
 	if !b.Enabled() {
 		st = dim
 	}
-	a.put(0, 0, st|bold, b.Help().Key)
-	a.put(7, 0, st, fit(b.Help().Desc, a.w-7))
+	return []word{{st | bold, pad(b.Help().Key, helpKeyWidth)}, {st, b.Help().Desc}}
+}
+
+// drawHelp covers the body with a page of the key map, and with the legend if that fits beside it.
+func drawHelp(a area, s *scene) {
+	pages, w := helpPages(s)
+	right := "? or esc to close"
+	if s.ui.help < len(pages) {
+		right = "? for next page"
+	}
+	in, columns := card(a, a.w, a.h, "Help", right), pages[min(s.ui.help, len(pages))-1]
+	if (len(columns)+1)*w <= in.w {
+		columns = append(columns, helpLegend)
+	}
+	for i, column := range columns {
+		for y, line := range column {
+			in.words(i*min(in.w/len(columns), w+8), y, line)
+		}
+	}
 }
 
 // helpLegend explains the glyphs.
-var helpLegend = [][]word{
-	{
-		{good, "●"}, {plain, " alive  "}, {warn, "◐"}, {plain, " alive, unreachable  "}, {warn, "▲"}, {plain, " late  "},
-		{bad, "✗"}, {plain, " dead  "}, {dim, "○"}, {plain, " left  "}, {bad, "⊘"}, {plain, " evicted  "},
-		{bold, "~"}, {plain, " relayed"},
-	},
-	{
-		{good, "▮"}, {plain, " heartbeat  "}, {dim, "·"}, {plain, " no heartbeat  "}, {bold, "┃"}, {plain, " failure threshold  "},
-		{bold, "!"}, {plain, " needs attention  "}, {bold, "↓"}, {plain, " data converging"},
-	},
+var helpLegend = helpColumn{
+	{{bold, "Symbols"}},
+	{{good, "● "}, {plain, "alive"}}, {{warn, "◐ "}, {plain, "alive, unreachable"}}, {{warn, "▲ "}, {plain, "late"}},
+	{{bad, "✗ "}, {plain, "dead"}}, {{dim, "○ "}, {plain, "left"}}, {{bad, "⊘ "}, {plain, "evicted"}}, {{bold, "~ "}, {plain, "relayed"}},
+	{{good, "▮ "}, {plain, "heartbeat"}}, {{dim, "· "}, {plain, "no heartbeat"}}, {{bold, "┃ "}, {plain, "failure threshold"}},
+	{{bold, "! "}, {plain, "needs attention"}}, {{bold, "↓ "}, {plain, "data converging"}},
 }
 
 // card clears and frames a centered rectangle, and returns its inside.

@@ -78,20 +78,6 @@ func (s *series) push(v float32) {
 	s.values = append(s.values, v)
 }
 
-// window returns the last n samples up to and including slot.
-func (s *series) window(slot int64, n int) []float32 {
-	out := make([]float32, n)
-	first := s.end - int64(len(s.values))
-	for i := range out {
-		at := slot - int64(n-1-i)
-		out[i] = missing
-		if at >= first && at < s.end {
-			out[i] = s.values[at-first]
-		}
-	}
-	return out
-}
-
 // add records a snapshot's values and any history that it carries.
 func (h *history) add(s *adminpb.Snapshot) {
 	slot := slotOf(s.GetTimeMs())
@@ -101,11 +87,7 @@ func (h *history) add(s *adminpb.Snapshot) {
 		if of == nil {
 			continue
 		}
-		trip := latencyOf(p)
-		if p.GetUnreachable() { // the RTT is out of date
-			trip = math.NaN()
-		}
-		of[latencies].set(slot, trip)
+		of[latencies].set(slot, currentLatency(p))
 		of[ages].set(slot, float64(p.GetAgeMs()))
 		of[distances].set(slot, distanceOf(p))
 	}
@@ -155,65 +137,56 @@ func (h *history) load(past *adminpb.History, slot int64) {
 
 // window returns the last n samples of a peer up to and including slot.
 func (h *history) window(id string, m metric, slot int64, n int) []float32 {
-	of := h.peers[id]
-	if of == nil {
-		return slices.Repeat([]float32{missing}, n)
-	}
-	return of[m].window(slot, n)
-}
-
-// A trend is the direction in which divergence is moving.
-type trend int
-
-const (
-	steady trend = iota
-	falling
-	rising
-)
-
-// mean returns the mean of a peer's samples in n slots starting at from, or NaN if there are none.
-func (h *history) mean(id string, m metric, from int64, n int) float64 {
-	of := h.peers[id]
-	if of == nil {
-		return math.NaN()
-	}
-	s := &of[m]
-	first := s.end - int64(len(s.values))
-	sum, count := 0.0, 0
-	for at := max(from, first); at < min(from+int64(n), s.end); at++ {
-		if v := float64(s.values[at-first]); !math.IsNaN(v) {
-			sum += v
-			count++
+	out := slices.Repeat([]float32{missing}, n)
+	if of := h.peers[id]; of != nil {
+		s := &of[m]
+		first := s.end - int64(len(s.values))
+		for i := range out {
+			if at := slot - int64(n-1-i); at >= first && at < s.end {
+				out[i] = s.values[at-first]
+			}
 		}
 	}
-	return sum / float64(count)
+	return out
+}
+
+// finite returns the samples that are neither missing nor infinite.
+func finite(w []float32) []float32 {
+	return slices.DeleteFunc(slices.Clone(w), func(v float32) bool { return math.IsNaN(float64(v)) || math.IsInf(float64(v), 0) })
+}
+
+// meanOf returns the mean of the finite samples, or NaN if there are none.
+func meanOf(w []float32) (mean float64) {
+	w = finite(w)
+	for _, v := range w {
+		mean += float64(v)
+	}
+	return mean / float64(len(w))
 }
 
 // bounds returns the minimum and maximum of the finite samples, or NaN if there are none.
 func bounds(w []float32) (lo, hi float64) {
-	lo, hi = math.NaN(), math.NaN()
-	for _, v := range w {
-		f := float64(v)
-		if math.IsNaN(f) || math.IsInf(f, 0) {
-			continue
-		}
-		if math.IsNaN(lo) || f < lo {
-			lo = f
-		}
-		if math.IsNaN(hi) || f > hi {
-			hi = f
-		}
+	if w = finite(w); len(w) == 0 {
+		return math.NaN(), math.NaN()
 	}
-	return lo, hi
+	return float64(slices.Min(w)), float64(slices.Max(w))
 }
 
 func latencyOf(p *adminpb.Peer) float64 { return orNaN(p.LatencyMs) }
 
+// currentLatency returns a peer's RTT, or NaN if that is out of date.
+func currentLatency(p *adminpb.Peer) float64 {
+	if p.GetUnreachable() || !running(p) {
+		return math.NaN()
+	}
+	return latencyOf(p)
+}
+
 func distanceOf(p *adminpb.Peer) float64 { return orNaN(p.Distance) }
 
 func meanDistance(s *adminpb.Snapshot) float64 {
-	if sig := s.GetSelf().GetSignature(); sig != nil && sig.MeanDistance != nil {
-		return sig.GetMeanDistance()
+	if sig := s.GetSelf().GetSignature(); sig != nil {
+		return orNaN(sig.MeanDistance)
 	}
 	return math.NaN()
 }

@@ -3,6 +3,7 @@ package tui
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
@@ -13,8 +14,8 @@ type keyMap struct {
 	Up, Down, PageUp, PageDown, First, Last key.Binding
 	Open, Back, Previous, Next              key.Binding
 
-	Overview, Peer, Events, Services, Tokens, Why key.Binding
-	Pause, Now, Earlier, Later                    key.Binding
+	Pages                           []key.Binding // in the order of the tabs
+	Why, Pause, Now, Earlier, Later key.Binding
 
 	Filter, Sort, Reverse, Columns, Zoom, In, Out key.Binding
 	Serious, Kind                                 key.Binding
@@ -39,9 +40,7 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Open: bind("enter", "open peer details", "enter", "l", "right"), Back: bind("esc", "back", "esc", "h", "left"),
 		Previous: bind("[", "previous peer", "["), Next: bind("]", "next peer", "]"),
 
-		Overview: bind("1", "overview", "1"), Peer: bind("2", "peer details", "2"), Events: bind("3", "events", "3"),
-		Services: bind("4", "services", "4"), Tokens: bind("5", "tokens", "5"), Why: bind("w", "explain peer", "w"),
-		Pause: bind("space", "pause", " "), Now: bind("r", "reconnect now", "r"),
+		Why: bind("w", "explain peer", "w"), Pause: bind("space", "pause", " "), Now: bind("r", "reconnect now", "r"),
 
 		Earlier: bind("<", "rewind", "<"), Later: bind(">", "skip forward", ">"),
 
@@ -57,6 +56,9 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Nominate: bind("N", "issue a token", "N"), Evict: bind("e", "evict peer", "e"), Vouch: bind("V", "vouch for peer", "V"),
 		Forget: bind("F", "forget peer", "F"), Revoke: bind("D", "revoke token", "D"), Tags: bind("T", "edit own tags", "T"),
 		Roles: bind("o", "set roles", "o"),
+	}
+	for _, label := range tabs {
+		k.Pages = append(k.Pages, bind(label[:1], strings.ToLower(label[2:]), label[:1]))
 	}
 	for _, b := range k.actions() {
 		b.SetEnabled(actions)
@@ -102,7 +104,7 @@ type keyGroup struct {
 }
 
 func (k keyMap) groups() []keyGroup {
-	act := "Actions (require --allow-actions)"
+	act := "With --allow-actions"
 	if k.Ping.Enabled() {
 		act = "Actions"
 	}
@@ -112,9 +114,7 @@ func (k keyMap) groups() []keyGroup {
 	}
 	groups := []keyGroup{
 		{"Navigation", []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
-		{"Views", []key.Binding{
-			k.Overview, k.Peer, k.Events, k.Services, k.Tokens, k.Why, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind,
-		}},
+		{"Views", append(slices.Clip(k.Pages), k.Why, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind)},
 		{"General", []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Help, k.Quit}},
 		{act, actions},
 	}
@@ -131,7 +131,6 @@ const leadingControls = 6
 // shortHelp returns the keys for the footer, the most useful first.
 func (k keyMap) shortHelp(s *scene) []key.Binding {
 	move, detail := bind("↑↓", "select", "up"), bind("enter", "details", "enter")
-	views := []key.Binding{k.Events, k.Services, k.Tokens}
 	brief := func(b key.Binding, text string) key.Binding {
 		b.SetHelp(b.Help().Key, text)
 		return b
@@ -147,19 +146,19 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 	case s.ui.page == eventsPage:
 		out = append(out, k.Back, bind("t", "kind", "t"), bind("v", "severity", "v"), k.Filter)
 	case s.ui.page == servicesPage:
-		out = append(out, k.Back, move, k.Filter, k.Tokens)
+		out = append(out, k.Back, move, k.Filter)
 	case s.ui.page == tokensPage:
-		out = append(out, k.Back, move, k.Filter, brief(k.Revoke, "revoke"), brief(k.Nominate, "issue"), roles, k.Services)
+		out = append(out, k.Back, move, k.Filter, brief(k.Revoke, "revoke"), brief(k.Nominate, "issue"), roles)
 	case len(s.ui.briefs) > 0:
 		out = append(out, move)
 		for i, b := range k.Controls {
 			if i == leadingControls {
-				out = slices.Concat(out, views[1:], []key.Binding{detail, k.Filter})
+				out = append(out, detail, k.Filter)
 			}
 			out = append(out, brief(b, s.ui.briefs[i]))
 		}
 	default:
-		out = slices.Concat([]key.Binding{detail}, views, []key.Binding{k.Filter}, onPeer, []key.Binding{brief(k.Tags, "tags"), k.Sort})
+		out = slices.Concat([]key.Binding{detail, k.Filter}, onPeer, []key.Binding{brief(k.Tags, "tags"), k.Sort, brief(k.Columns, "columns")})
 	}
 	if s.ui.paused.IsZero() {
 		out = append(out, k.Pause)

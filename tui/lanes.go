@@ -14,7 +14,7 @@ import (
 type lane struct {
 	letter  string // of their latency group; empty for peers in no group
 	ms      float64
-	queried int             // number of peers in the query order
+	queried []*adminpb.Peer // the peers in the query order
 	skipped []*adminpb.Peer // the peers that are not in it
 }
 
@@ -31,8 +31,8 @@ func groupsOf(s *adminpb.Snapshot) []*adminpb.Group {
 	return groups
 }
 
-// lanesOf returns a lane per group, farthest first, and the lane index of each peer. A peer in no
-// group joins the lane that matches its RTT, or gets a new one.
+// lanesOf returns a lane per group, farthest first, and the lane index of each queried peer. A
+// peer in no group joins the lane that matches its RTT, or gets a new one.
 func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map[string]int) {
 	for _, g := range groups {
 		lanes = append(lanes, lane{letter: g.GetLetter(), ms: g.GetLabelMs()})
@@ -41,7 +41,6 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 		return p.GetMode() == "client" || p.GetPosition() == 0 && p.LatencyMs == nil
 	})
 	slices.SortStableFunc(peers, func(a, b *adminpb.Peer) int { return cmp.Compare(stateRank(a), stateRank(b)) })
-	at := map[string]int{}
 	for _, p := range peers {
 		i := slices.IndexFunc(lanes, func(l lane) bool { return l.letter != "" && l.letter == p.GetGroup() })
 		if i < 0 {
@@ -51,30 +50,20 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 			i = len(lanes)
 			lanes = append(lanes, lane{ms: latencyOf(p)})
 		}
-		if at[p.GetId()] = i; p.GetPosition() > 0 {
-			lanes[i].queried++
+		if p.GetPosition() > 0 {
+			lanes[i].queried = append(lanes[i].queried, p)
 		} else {
 			lanes[i].skipped = append(lanes[i].skipped, p)
 		}
 	}
-	return sorted(lanes, at)
-}
-
-// sorted puts the farthest lane first, and those without a measurement last.
-func sorted(lanes []lane, at map[string]int) ([]lane, map[string]int) {
-	order := make([]int, len(lanes))
-	for i := range order {
-		order[i] = i
+	slices.SortStableFunc(lanes, func(a, b lane) int { return cmp.Compare(b.ms, a.ms) }) // unmeasured ones come last
+	of = map[string]int{}
+	for i, l := range lanes {
+		for _, p := range l.queried {
+			of[p.GetId()] = i
+		}
 	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(lanes[b].ms, lanes[a].ms) })
-	out, now := make([]lane, len(lanes)), make([]int, len(lanes))
-	for i, was := range order {
-		out[i], now[was] = lanes[was], i
-	}
-	for id := range at {
-		at[id] = now[at[id]]
-	}
-	return out, at
+	return lanes, of
 }
 
 // nearest returns the index of the lane whose RTT is close to ms, or -1. Unmeasured peers share
@@ -94,8 +83,7 @@ func nearest(lanes []lane, ms float64) int {
 
 // down reports whether no peer of the lane is running.
 func (l lane) down() bool {
-	running := func(p *adminpb.Peer) bool { return p.GetState() == "alive" || p.GetState() == "late" }
-	return l.letter == "" && l.queried == 0 && !slices.ContainsFunc(l.skipped, running)
+	return l.letter == "" && len(l.queried) == 0 && !slices.ContainsFunc(l.skipped, running)
 }
 
 // laneWord labels the farthest and nearest lanes that are in use, and those that are not.

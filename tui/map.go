@@ -21,7 +21,7 @@ type chart struct {
 }
 
 // drawMap draws the peers on lanes by RTT, joined by a line in query order.
-func drawMap(a area, s *scene, framed bool) {
+func drawMap(a area, s *scene) {
 	order, lanes := s.snap.GetSelf().GetOrder(), s.snap.lanes
 	title := "Latency groups"
 	if s.snap.provisional {
@@ -33,7 +33,7 @@ func drawMap(a area, s *scene, framed bool) {
 			title += first
 		}
 	}
-	in := panel(a, framed, title, []word{{dim, "read left to right"}})
+	in := panel(a, s.framed(), title, []word{{dim, "read left to right"}})
 	if len(lanes) == 0 {
 		in.put(0, 0, dim, "no peers to query yet")
 		return

@@ -232,5 +232,6 @@ func (m *model) movePeer(by int) {
 func (m *model) follow() {
 	m.keepCursorInTable()
 	rows := m.rows()
-	m.ui.top = scroll(m.ui.top, peerIndex(rows, m.ui.cursor), tableHeight(&m.scene), len(rows))
+	_, visible := m.tableArea()
+	m.ui.top = scroll(m.ui.top, peerIndex(rows, m.ui.cursor), visible, len(rows))
 }

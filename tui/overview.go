@@ -2,6 +2,7 @@ package tui
 
 import (
 	"fmt"
+	"slices"
 )
 
 // The minimum size of the full dashboard. A smaller screen shows only a summary.
@@ -22,9 +23,7 @@ func view(s *scene) string {
 	top := 1 + s.bannerHeight()
 	drawBanner(a.at(0, 1, a.w, 1), s)
 	drawSummary(a.at(0, top, a.w, 1), s)
-	if s.ownRolesHeight() > 0 {
-		drawOwnRoles(a.at(0, top+1, a.w, 1), s.snap.GetSelf())
-	}
+	drawTabs(a.at(0, top+1, a.w, 1), s)
 	body := s.body()
 	body.c = c
 	drawBody(body, s)
@@ -45,31 +44,27 @@ func view(s *scene) string {
 
 // body returns the area between the header lines and the footer.
 func (s *scene) body() area {
-	top := 2 + s.bannerHeight() + s.ownRolesHeight()
+	top := 3 + s.bannerHeight()
 	return area{y: top, w: s.w, h: max(0, s.h-top-1)}
 }
 
 func drawBody(a area, s *scene) {
-	framed := s.framed()
 	switch {
 	case s.snap == nil:
 		drawWaiting(a, s)
 	case s.ui.page == peerPage && s.snap.byID[s.ui.cursor] != nil:
-		drawPeer(a, s, s.snap.byID[s.ui.cursor], framed)
+		drawPanel(a, s, peerPanel)
 	case s.ui.page == peerPage:
-		in := panel(a, framed, "Peer "+short(s.ui.cursor), nil)
-		in.put(0, 0, warn, "the node no longer tracks this peer")
+		panel(a, s.framed(), "Peer "+short(s.ui.cursor), nil).put(0, 0, warn, "the node no longer tracks this peer")
 	case s.ui.page == eventsPage:
-		drawEvents(a, s, framed, "Events", "")
+		drawEvents(a, s, s.framed(), "Events", "")
 	case s.ui.page == servicesPage:
 		drawServices(a, s)
 	case s.ui.page == tokensPage:
 		drawTokens(a, s)
-	case s.ui.zoom != noPanel:
-		drawPanel(a, s, s.ui.zoom, framed)
 	default:
 		for _, p := range overview(s, a) {
-			drawPanel(p.area, s, p.kind, framed)
+			drawPanel(p.area, s, p.kind)
 		}
 	}
 }
@@ -83,73 +78,95 @@ type placedPanel struct {
 	area area
 }
 
-// overview divides the screen among the panels. The map and the peers have priority, and the rest
-// goes to data, certificates and events.
-func overview(s *scene, a area) []placedPanel {
-	border := tableBorder(s.framed())
-	lanes := max(1, len(s.snap.lanes))
-	mapHeight := min(lanes, max(2, a.h/3)) + 1 + border
-	out := []placedPanel{{mapPanel, a.at(0, 0, a.w, mapHeight)}}
-	rest := a.at(0, mapHeight, a.w, a.h-mapHeight)
-	list := func(a area, peers int) []placedPanel {
-		return append(out, placedPanel{peersPanel, a.at(0, 0, a.w, peers)}, placedPanel{eventsPanel, a.at(0, peers, a.w, a.h)})
+// The heights of framed panels, and the number of rows that the peer table keeps in any case.
+const dataHeight, minEventsHeight, minPeerRows = 5, 4, 4
+
+// overview divides the screen among the panels. The map comes first. The peers, and the services,
+// relays and roles that are in use, share the rest. What they leave goes to the other panels.
+func overview(s *scene, a area) (out []placedPanel) {
+	if s.ui.zoom != noPanel {
+		return []placedPanel{{s.ui.zoom, a}}
 	}
-	peers := len(s.snap.GetPeers()) + border + tableHead
-	const panels, events = 5, 4
-	switch {
-	case !s.framed() && rest.h-peers < 3:
-		return list(rest, rest.h)
-	case !s.framed():
-		return list(rest, peers)
-	case a.w >= 150:
-		side := a.w * 2 / 5
-		right := rest.at(rest.w-side, 0, side, rest.h)
-		return append(list(rest.at(0, 0, rest.w-side, rest.h), min(peers, rest.h-8)), placedPanel{dataPanel, right.at(0, 0, side, panels)},
-			placedPanel{certsPanel, right.at(0, panels, side, panels)}, placedPanel{peerPanel, right.at(1, 2*panels, side-2, rest.h)})
-	case rest.h-peers < panels+events && rest.h < 24:
-		return list(rest, min(peers, rest.h-events))
+	take := func(from *area, h int, kind panelKind) {
+		out, *from = append(out, placedPanel{kind, from.at(0, 0, from.w, h)}), from.at(0, h, from.w, from.h)
 	}
-	peers = min(peers, rest.h-panels-events)
-	below, half := rest.at(0, peers, rest.w, panels), rest.w/2
-	return append(list(rest, peers)[:2], placedPanel{dataPanel, below.at(0, 0, half, panels)}, placedPanel{certsPanel, below.at(half, 0, rest.w, panels)},
-		placedPanel{eventsPanel, rest.at(0, peers+panels, rest.w, rest.h)})
+	framed := s.framed()
+	border := tableBorder(framed)
+	take(&a, min(max(1, len(s.snap.lanes)), max(2, a.h/3))+1+border, mapPanel)
+	side, events := []panelKind{certsPanel}, 0
+	if s.snap.hasData {
+		side = []panelKind{dataPanel, certsPanel}
+	}
+	if framed {
+		events = minEventsHeight
+	}
+	if framed && a.w >= 150 {
+		right := a.at(a.w-a.w*2/5, 0, a.w, a.h)
+		for _, kind := range side {
+			take(&right, dataHeight, kind)
+		}
+		out = append(out, placedPanel{peerPanel, right.at(1, 0, right.w-2, right.h)})
+		a.w, side = a.w-right.w, nil
+	}
+	peers := border + tableHead + max(1, len(s.snap.GetPeers()))
+	middle := min(usageHeight(s, a.w), max(a.h-events-peers, min(a.h/3, a.h-border-tableHead-minPeerRows)))
+	var row []panelKind
+	if middle > border {
+		row, side = []panelKind{usagePanel}, slices.DeleteFunc(side, func(kind panelKind) bool { return kind == certsPanel })
+	} else {
+		middle = 0
+	}
+	if framed && len(side) > 0 && (middle > 0 || a.h >= min(24, peers+dataHeight+events)) {
+		row, middle = append(row, side...), max(middle, dataHeight)
+	}
+	if !framed && a.h-middle-peers < 2 {
+		peers = a.h
+	}
+	take(&a, min(peers, a.h-middle-events), peersPanel)
+	if len(row) == 2 {
+		right := a.at(max(a.w/2, min(a.w-40, 80)), 0, a.w, middle)
+		out = append(out, placedPanel{row[0], a.at(0, 0, a.w-right.w, middle)}, placedPanel{row[1], right})
+		a = a.at(0, middle, a.w, a.h)
+	} else if len(row) == 1 {
+		take(&a, middle, row[0])
+	}
+	take(&a, a.h, eventsPanel)
+	return out
 }
 
-func drawPanel(a area, s *scene, kind panelKind, framed bool) {
+func drawPanel(a area, s *scene, kind panelKind) {
 	switch kind {
 	case mapPanel:
-		drawMap(a, s, framed)
+		drawMap(a, s)
 	case peersPanel:
-		drawPeers(a, s, framed)
+		drawPeers(a, s)
+	case usagePanel:
+		drawUsage(a, s)
 	case dataPanel:
-		drawData(a, s, framed)
+		drawData(a, s)
 	case certsPanel:
-		drawCerts(a, s, framed)
+		drawCerts(a, s)
 	case eventsPanel:
-		drawEvents(a, s, framed, "Recent events", "")
+		drawEvents(a, s, s.framed(), "Recent events", "")
 	case peerPanel:
 		if p := s.snap.byID[s.ui.cursor]; p != nil {
-			drawPeer(a, s, p, framed)
+			drawPeer(a, s, p)
 		}
 	case noPanel, panelKinds:
 	}
 }
 
-// tableHeight returns the number of visible rows in the peer table.
-func tableHeight(s *scene) int {
+// tableArea returns the panel of the peer table and its number of visible rows, if the overview has it.
+func (s *scene) tableArea() (a area, rows int) {
 	if s.snap == nil {
-		return 0
+		return a, 0
 	}
-	a := s.body()
-	if s.ui.zoom == peersPanel {
-		return max(0, a.h-tableBorder(s.framed())-tableHead)
-	}
-	for _, p := range overview(s, a) {
+	for _, p := range overview(s, s.body()) {
 		if p.kind == peersPanel {
-			return max(0, p.area.h-tableBorder(s.framed())-tableHead)
+			a = p.area
 		}
 	}
-	return 0
+	return a, max(0, a.h-tableBorder(s.framed())-tableHead)
 }
 
 // drawWaiting draws the body until the first snapshot arrives.
@@ -178,9 +195,9 @@ func drawSmall(a area, s *scene) {
 	case s.nonMemberReason() != "":
 		a.put(0, 1, plain, fit(s.nonMemberReason(), a.w))
 	default:
-		drawPhrases(a.at(0, 1, a.w, 1), stateVerdict(s), serviceVerdict(s), tokenVerdict(s))
+		drawPhrases(a.at(0, 1, a.w, 1), healthVerdicts(s)...)
 		drawPhrases(a.at(0, 2, a.w, 1), farVerdict(s), orderVerdict(s))
-		drawPhrases(a.at(0, 3, a.w, 1), stalestVerdict(s), thresholdVerdict(s))
+		drawPhrases(a.at(0, 3, a.w, 1), stalestVerdict(s))
 		drawPhrases(a.at(0, 4, a.w, 1), dataVerdict(s), expiryVerdict(s))
 	}
 	drawBanner(a.at(0, 5, a.w, 1), s)

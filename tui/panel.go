@@ -1,5 +1,7 @@
 package tui
 
+import "slices"
+
 // A panelKind is one of the overview's panels.
 type panelKind int
 
@@ -11,7 +13,8 @@ const (
 	certsPanel
 	eventsPanel
 	panelKinds
-	peerPanel // beside the table on a wide screen; it also has its own page
+	peerPanel  // beside the table on a wide screen; it also has its own page
+	usagePanel // the services, relays and roles in use
 )
 
 // panel draws a panel's border and title, and returns its inside. Unless framed, the border is a
@@ -23,13 +26,11 @@ func panel(a area, framed bool, title string, right []word) area {
 	if framed {
 		return frame(a, title, right)
 	}
-	a.fill(0, 0, a.w, faint, '─')
-	drawPanelTitle(a, 2, a.w-2, title, right)
+	drawTopBorder(a, 2, title, right)
 	return a.at(1, 1, a.w-1, a.h-1)
 }
 
 func frame(a area, title string, right []word) area {
-	a.fill(0, 0, a.w, faint, '─')
 	a.fill(0, a.h-1, a.w, faint, '─')
 	for y := 1; y < a.h-1; y++ {
 		a.put(0, y, faint, "│")
@@ -39,19 +40,15 @@ func frame(a area, title string, right []word) area {
 	a.put(a.w-1, 0, faint, "╮")
 	a.put(0, a.h-1, faint, "╰")
 	a.put(a.w-1, a.h-1, faint, "╯")
-	drawPanelTitle(a, 2, a.w-2, title, right)
+	drawTopBorder(a.at(1, 0, a.w-2, 1), 1, title, right)
 	return a.at(2, 1, a.w-4, a.h-2)
 }
 
-// drawPanelTitle writes a title into the top border, and the words in right at its end if they fit.
-func drawPanelTitle(a area, from, to int, title string, right []word) {
-	x := a.put(from, 0, bold, fit(" "+title+" ", to-from))
-	n := wordsWidth(right)
-	if n == 0 || to-n-2 < x+1 {
-		return
+// drawTopBorder draws a line with a title, and with the words in right at its end if they fit.
+func drawTopBorder(a area, indent int, title string, right []word) {
+	a.fill(0, 0, a.w, faint, '─')
+	x := a.put(indent, 0, bold, fit(" "+title+" ", a.w-2*indent))
+	if at := a.w - indent - wordsWidth(right) - 2; wordsWidth(right) > 0 && at > x {
+		a.words(at, 0, slices.Concat([]word{{faint, " "}}, right, []word{{faint, " "}}))
 	}
-	at := to - n - 2
-	at = a.put(at, 0, faint, " ")
-	at = a.words(at, 0, right)
-	a.put(at, 0, faint, " ")
 }

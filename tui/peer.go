@@ -12,11 +12,11 @@ import (
 var spans = []int{minute, 3 * minute, historySize}
 
 // drawPeer draws the page of one peer.
-func drawPeer(a area, s *scene, p *adminpb.Peer, framed bool) {
+func drawPeer(a area, s *scene, p *adminpb.Peer) {
 	m := markOf(p)
 	title := "Peer " + name(p)
 	right := []word{{m.s | bold, m.glyph + " " + m.word}}
-	if !framed || a.w < 100 {
+	if !s.framed() || a.w < 100 {
 		drawPeerStacked(a, s, p, title, right)
 		return
 	}
@@ -33,8 +33,12 @@ func drawPeer(a area, s *scene, p *adminpb.Peer, framed bool) {
 		y += h
 	}
 	middle := min(9, max(3, a.h-y-4))
-	drawAge(stalenessPanel(a.at(0, y, left, middle), true, ageWords(s, p)), s, p)
-	drawChart(panel(a.at(left, y, a.w-left, middle), true, "Data divergence", spanWords(s)), s, p, distances)
+	if s.snap.hasData {
+		drawChart(panel(a.at(left, y, a.w-left, middle), true, "Data divergence", spanWords(s)), s, p, distances)
+	} else {
+		left = a.w
+	}
+	drawStaleness(a.at(0, y, left, middle), s, p, true)
 	if y += middle; a.h-y > border {
 		drawEvents(a.at(0, y, a.w, a.h-y), s, true, "Events for "+name(p), p.GetId())
 	}
@@ -50,7 +54,7 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 	}
 	y := min(len(wrapFields(fields, a.w-1))+1, a.h-staleness-whyHeight)
 	drawFields(panel(a.at(0, 0, a.w, y), false, title, right), fields)
-	drawAge(stalenessPanel(a.at(0, y, a.w, staleness), false, ageWords(s, p)), s, p)
+	drawStaleness(a.at(0, y, a.w, staleness), s, p, false)
 	y += staleness
 	if why != nil {
 		whyHeight = min(len(why)+1, a.h-y)
@@ -67,28 +71,21 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 	}
 }
 
-// stalenessPanel draws the border of the staleness panel. It shortens the title if the statistics
-// would not fit otherwise.
-func stalenessPanel(a area, framed bool, stats []word) area {
-	const padding = 9 // border and spaces around the title and the statistics
-	title := "Signature staleness"
-	if width(title)+wordsWidth(stats)+padding > a.w {
+// drawStaleness draws the staleness panel. It shortens the title if the statistics would not fit otherwise.
+func drawStaleness(a area, s *scene, p *adminpb.Peer, framed bool) {
+	self, title := s.snap.GetSelf(), "Signature staleness"
+	stats := fmt.Sprintf("n %d  mean %s  sd %s", self.GetLimitN(), span(floatMillis(self.GetMeanMs())), span(floatMillis(self.GetSdMs())))
+	if p.GetOwnMs() > 0 {
+		stats = "interval " + span(millis(p.GetOwnMs())) + "  " + stats
+	}
+	if width(title+stats)+titlePadding > a.w {
 		title = "Staleness"
 	}
-	return panel(a, framed, title, stats)
+	drawAge(panel(a, framed, title, []word{{dim, stats}}), s, p)
 }
 
 func spanWords(s *scene) []word {
 	return []word{{dim, span(time.Duration(spans[s.ui.back])*step) + ", +/- to zoom"}}
-}
-
-func ageWords(s *scene, p *adminpb.Peer) []word {
-	self := s.snap.GetSelf()
-	text := fmt.Sprintf("n %d  mean %s  sd %s", self.GetLimitN(), span(floatMillis(self.GetMeanMs())), span(floatMillis(self.GetSdMs())))
-	if p.GetOwnMs() > 0 {
-		text = "interval " + span(millis(p.GetOwnMs())) + "  " + text
-	}
-	return []word{{dim, text}}
 }
 
 // floatMillis converts fractional milliseconds to a duration.
@@ -105,19 +102,14 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 	if a.h == 0 {
 		return
 	}
-	limit := p.GetLimitMs()
+	limit := s.snap.limitOf(p)
 	x := a.put(0, 0, ageStyle(p)|bold, pad(span(millis(p.GetAgeMs())), 7))
 	if limit <= 0 {
 		a.put(x, 0, dim, "no threshold yet")
 	} else {
 		text := " threshold"
-		switch direct := directLimit(p, s.snap.GetSelf().GetLimitMs()); {
-		case p.GetState() == "dead", gone(p):
+		if downReason(p, a.w) != "" {
 			text = ""
-		case direct == limit:
-			text = " direct threshold"
-		case direct > 0:
-			text += ", " + span(millis(direct)) + " direct"
 		}
 		if p.GetWitnesses() > 0 {
 			text += fmt.Sprintf(" (witnesses: %d)", p.GetWitnesses())
@@ -136,7 +128,7 @@ func drawChart(a area, s *scene, p *adminpb.Peer, m metric) {
 	w := s.past.window(p.GetId(), m, s.slot(), spans[s.ui.back])
 	label, now := latency, latencyOf(p)
 	if m == distances {
-		label, now = distance, distanceOf(p)
+		label, now = distance, s.snap.currentDistance(p)
 	}
 	lo, hi := bounds(w)
 	x := a.put(0, 0, plain, "now ")

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,7 +22,7 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 		text("roles", commaList(p.GetRoles()))
 	}
 	text("tags", orDash(tagList(p)))
-	text("services", offerList(p))
+	text("services", s.snap.offerList(p))
 	add("RTT", word{bold, rtt(p)}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
 	text("order", positionOf(s, p))
 	add("cert", certificateWords(s, p.GetLeaf(), w)...)
@@ -29,7 +30,11 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 	text("member", fmt.Sprintf("%s mode, depth %d, since %s", orDash(p.GetMode()), p.GetDepth(), s.clock(admittedMs(p), minutes)))
 	text("chain", chainOf(s, p))
 	text("seen", fmt.Sprintf("first %s, last exchange %s", s.clock(p.GetFirstSeenMs(), minutes), s.ago(p.GetLastExchangeMs())))
-	text("signature", fmt.Sprintf("sequence %d, data divergence %s", p.GetSequence(), distance(distanceOf(p))))
+	signature := fmt.Sprint("sequence ", p.GetSequence())
+	if s.snap.hasData {
+		signature += ", data divergence " + distance(s.snap.currentDistance(p))
+	}
+	text("signature", signature)
 	if len(p.GetServices()) > 0 {
 		text("seeds", commaList(p.GetServices()))
 	}
@@ -69,11 +74,13 @@ func tagList(p *adminpb.Peer) string {
 	return strings.Join(tags, ", ")
 }
 
-func offerList(p *adminpb.Peer) string {
+// offerList lists the services of a peer, each with the state that the services view shows.
+func (p *snapshot) offerList(peer *adminpb.Peer) string {
 	var offers []string
-	for _, o := range health.Offers(p) {
-		state := health.OfProvider(p.GetState(), p.GetUnreachable(), o)
-		offers = append(offers, fmt.Sprintf("%s (%s, %s)", o.GetService(), o.GetProtocol(), state))
+	for _, svc := range p.services {
+		if i := slices.IndexFunc(svc.providers, func(p provider) bool { return p.peer == peer }); i >= 0 {
+			offers = append(offers, fmt.Sprintf("%s (%s, %s)", svc.name, svc.protocol, cmp.Or(svc.providers[i].obstacle, svc.providers[i].health)))
+		}
 	}
 	return commaList(offers)
 }

@@ -1,77 +1,59 @@
 package tui
 
 import (
+	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 )
 
-// dots are the bits of a braille cell, by row and column.
-var dots = [4][2]rune{{0x01, 0x08}, {0x02, 0x10}, {0x04, 0x20}, {0x40, 0x80}}
+// blocks are the cells of a chart, by how many eighths of them are filled.
+var blocks = []rune(" ▁▂▃▄▅▆▇█")
 
-// plot draws samples as braille dots, 2 by 4 per cell, with values on the left axis and time on the
-// bottom one. A positive limit is drawn as a horizontal line. Missing samples are skipped.
+// plot draws samples as a filled chart that starts at 0, with values on the left axis and time on
+// the bottom one. A column shows the highest of its samples, and stays empty if they are missing. A
+// positive limit is drawn as a horizontal line.
 func plot(a area, w []float32, limit float64, label func(float64) string) {
 	const left = 8
 	cols, rows := a.w-left-1, a.h-1
-	lo, hi := bounds(w)
+	_, hi := bounds(w)
 	if cols < 4 || rows < 1 {
 		return
 	}
-	if math.IsNaN(lo) {
+	if math.IsNaN(hi) {
 		a.put(0, 0, dim, "no samples yet")
 		return
 	}
-	lo, hi = scale(lo, hi, limit)
-	a.right(left-2, 0, dim, label(hi))
+	hi = max(hi*1.5, limit*1.1, driftThreshold) // the last keeps noise around 0 from filling the chart
 	if rows > 1 {
-		a.right(left-2, rows-1, dim, label(lo))
+		a.right(left-2, rows-1, dim, "0")
 	}
+	a.right(left-2, 0, dim, label(hi))
 	for y := range rows {
 		a.put(left-1, y, faint, "│")
 	}
-	height := float64(4*rows - 1)
-	level := func(v float64) int { return int(math.Round((hi - v) / (hi - lo) * height)) }
-	if limit > 0 && limit <= hi {
-		a.fill(left, level(limit)/4, cols, faint, '─')
+	eighths := func(v float64) int { return max(1, int(math.Round(v/hi*float64(8*rows)))) }
+	if limit > 0 {
+		y := rows - 1 - (eighths(limit)-1)/8
+		a.fill(left, y, cols, dim, '─')
+		a.put(left, y, dim, "threshold ")
+		a.put(0, y, dim, fmt.Sprintf("%*s", left-2, label(limit)))
 	}
-	cells := make([]rune, cols*rows)
-	for i, v := range w {
-		f := float64(v)
-		if math.IsNaN(f) || math.IsInf(f, 0) {
+	for x := range cols {
+		from := x * len(w) / cols
+		_, v := bounds(w[from:max(from+1, (x+1)*len(w)/cols)])
+		if math.IsNaN(v) {
 			continue
 		}
-		x := 0
-		if len(w) > 1 {
-			x = i * (2*cols - 1) / (len(w) - 1)
+		st := good
+		if limit > 0 && v > limit {
+			st = warn
 		}
-		y := min(max(level(f), 0), 4*rows-1)
-		cells[y/4*cols+x/2] |= dots[y%4][x%2]
-	}
-	for i, c := range cells {
-		if c != 0 {
-			a.put(left+i%cols, i/cols, good, string(0x2800|c))
-		}
-	}
-	if limit > 0 && limit <= hi {
-		// Label the line only where no samples are in the way.
-		const text = "threshold "
-		y := level(limit) / 4
-		if y >= 0 && y < rows && cols >= len(text) && slices.Max(cells[y*cols:][:len(text)]) == 0 {
-			a.put(left, y, dim, text)
+		for y, n := rows-1, eighths(v); n > 0; y, n = y-1, n-8 {
+			a.put(left+x, y, st, string(blocks[min(n, 8)]))
 		}
 	}
 	a.put(left-1, rows, faint, "└"+strings.Repeat("─", cols))
 	a.put(left, rows, dim, "-"+span(time.Duration(len(w))*step)+" ")
 	a.right(left+cols, rows, dim, " now")
-}
-
-// scale returns the range of the vertical axis, with padding. It starts at 0 if there is a limit.
-func scale(lo, hi, limit float64) (float64, float64) {
-	if limit > 0 {
-		return 0, max(hi, limit*1.1)
-	}
-	padding := max((hi-lo)/10, math.Abs(hi)/50, 1e-6)
-	return max(lo-padding, min(lo, 0)), hi + padding
 }

@@ -24,7 +24,8 @@ func (m *model) press(k tea.KeyMsg) tea.Cmd {
 		m.back()
 		return nil
 	case key.Matches(k, keys.Help):
-		m.ui.help = (m.ui.help + 1) % (len(helpPages(&m.scene)) + 1)
+		pages, _ := helpPages(&m.scene)
+		m.ui.help = (m.ui.help + 1) % (len(pages) + 1)
 		return nil
 	}
 	m.ui.help, m.ui.note = 0, ""
@@ -56,7 +57,8 @@ func (m *model) back() {
 }
 
 func (m *model) pressMove(k tea.KeyMsg) bool {
-	keys, screen := m.ui.keys, max(1, tableHeight(&m.scene)-1)
+	_, rows := m.tableArea()
+	keys, screen := m.ui.keys, max(1, rows-1)
 	if m.ui.page == eventsPage {
 		screen = max(1, m.h-6)
 	}
@@ -83,16 +85,8 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 		if ui.page == overviewPage && m.snap != nil && m.snap.byID[ui.cursor] != nil {
 			ui.page = peerPage
 		}
-	case key.Matches(k, keys.Overview):
-		ui.page = overviewPage
-	case key.Matches(k, keys.Peer):
-		ui.page = peerPage
-	case key.Matches(k, keys.Events):
-		ui.page, ui.eventTop = eventsPage, 0
-	case key.Matches(k, keys.Services):
-		ui.page, ui.search = servicesPage, ""
-	case key.Matches(k, keys.Tokens):
-		ui.page, ui.search = tokensPage, ""
+	case key.Matches(k, keys.Pages...):
+		m.open(page(k.Runes[0] - '1'))
 	case key.Matches(k, keys.Pause):
 		m.pause()
 	case key.Matches(k, keys.Earlier):
@@ -112,7 +106,9 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 	case key.Matches(k, keys.Columns):
 		ui.choosing = true
 	case key.Matches(k, keys.Zoom):
-		ui.zoom = (ui.zoom + 1) % panelKinds
+		if ui.zoom = (ui.zoom + 1) % panelKinds; ui.zoom == dataPanel && m.snap != nil && !m.snap.hasData {
+			ui.zoom++
+		}
 		ui.page = overviewPage
 	case key.Matches(k, keys.In):
 		ui.back = max(0, ui.back-1)
@@ -127,6 +123,12 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 	}
 	m.follow()
 	return true
+}
+
+// open shows a page from its beginning.
+func (m *model) open(p page) {
+	m.ui.page, m.ui.search, m.ui.eventTop, m.ui.help = p, "", 0, 0
+	m.follow()
 }
 
 // nextKind advances the event filter to the next kind, or to all kinds after the last.
@@ -180,7 +182,7 @@ func (m *model) choose(k tea.KeyMsg) bool {
 	return true
 }
 
-// click handles the mouse: a click selects a row, and the wheel moves the selection.
+// click handles the mouse: a click selects a tab or a row, and the wheel moves the selection.
 func (m *model) click(e tea.MouseMsg) {
 	switch e.Button {
 	case tea.MouseButtonWheelUp:
@@ -189,33 +191,27 @@ func (m *model) click(e tea.MouseMsg) {
 		m.move(1)
 	case tea.MouseButtonLeft:
 		if e.Action == tea.MouseActionPress {
-			m.clickRow(e.X, e.Y)
+			m.clickAt(e.X, e.Y)
 		}
 	default:
 	}
 }
 
-func (m *model) clickRow(x, y int) {
-	if m.snap == nil || m.ui.page != overviewPage || m.w < minWidth || m.h < minHeight {
+func (m *model) clickAt(x, y int) {
+	if m.w < minWidth || m.h < minHeight {
 		return
 	}
-	panels := []placedPanel{{m.ui.zoom, m.body()}}
-	if m.ui.zoom == noPanel {
-		panels = overview(&m.scene, m.body())
+	if p, ok := tabAt(x); ok && y == m.body().y-1 && m.ui.prompt == nil {
+		m.open(p)
 	}
-	for _, p := range panels {
-		row := y - p.area.y - 1 - tableHead
-		if p.kind != peersPanel || x < p.area.x || x >= p.area.x+p.area.w || row < -1 || row >= tableHeight(&m.scene) {
-			continue
-		}
-		if row == -1 {
-			m.clickHeader(x, p.area)
-			return
-		}
-		if rows := m.rows(); m.ui.top+row < len(rows) {
-			m.hold()
-			m.ui.cursor = rows[m.ui.top+row].GetId()
-		}
+	table, visible := m.tableArea()
+	switch row, rows := y-table.y-1-tableHead, m.rows(); {
+	case m.ui.page != overviewPage, x < table.x, x >= table.x+table.w:
+	case row == -1:
+		m.clickHeader(x, table)
+	case row >= 0 && row < min(visible, len(rows)-m.ui.top):
+		m.hold()
+		m.ui.cursor = rows[m.ui.top+row].GetId()
 	}
 }
 
@@ -225,11 +221,8 @@ func (m *model) clickHeader(x int, a area) {
 		a = a.at(1, 0, a.w-3, a.h)
 	}
 	for _, sl := range layout(&m.scene, m.rows(), a.w) {
-		if x < a.x+sl.x || x >= a.x+sl.x+sl.w {
-			continue
-		}
-		for by, column := range sortedColumns {
-			if column == sl.kind {
+		for by := range sortKeys {
+			if sorts[by].column == sl.kind && x >= a.x+sl.x && x < a.x+sl.x+sl.w {
 				m.ui.backward = by == m.ui.sort && !m.ui.backward
 				m.ui.sort, m.ui.until = by, time.Time{}
 				m.follow()

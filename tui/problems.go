@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
@@ -29,16 +28,9 @@ func (p *snapshot) problems() []problem {
 		rest = slices.DeleteFunc(rest, func(peer *adminpb.Peer) bool { return slices.Contains(p.lost.Peers, peer) })
 	}
 	for len(rest) > 0 {
-		same := func(peer *adminpb.Peer) bool { return markOf(peer) == markOf(rest[0]) }
-		var alike, others []*adminpb.Peer
-		for _, peer := range rest {
-			if same(peer) {
-				alike = append(alike, peer)
-			} else {
-				others = append(others, peer)
-			}
-		}
-		out, rest = append(out, problemOf(alike)), others
+		m := markOf(rest[0])
+		out = append(out, problemOf(slices.DeleteFunc(slices.Clone(rest), func(p *adminpb.Peer) bool { return markOf(p) != m })))
+		rest = slices.DeleteFunc(rest, func(p *adminpb.Peer) bool { return markOf(p) == m })
 	}
 	return out
 }
@@ -65,11 +57,11 @@ func problemOf(peers []*adminpb.Peer) problem {
 
 // listed names some peers and counts the others.
 func listed(peers []*adminpb.Peer, most int) string {
-	names := make([]string, 0, most)
-	for _, p := range peers[:min(len(peers), most)] {
-		names = append(names, fit(name(p), 16))
+	names := make([]string, len(peers))
+	for i, p := range peers {
+		names[i] = name(p)
 	}
-	return strings.Join(names, ", ") + andMore(len(peers)-most)
+	return someOf(names, most)
 }
 
 // hasSingleCause reports whether a partition or the failure of a region explains a loss.
@@ -78,9 +70,12 @@ func hasSingleCause(l health.Loss) bool { return l.Majority || l.Region() }
 func lossProblem(l health.Loss) problem {
 	n, since := len(l.Peers), seconds(millis(l.Peers[0].GetAgeMs()))
 	if l.Majority {
-		of := fmt.Sprintf("%d of %d silent", n, l.Known)
+		of, who := fmt.Sprintf("%d of %d silent", n, l.Known), ""
+		if n <= 3 {
+			who = " (" + listed(l.Peers, 3) + ")"
+		}
 		return problem{bad, [wordings]string{
-			"◐ POSSIBLE PARTITION: " + of + " for " + since, "◐ possible partition: " + of, "◐ partition? " + of,
+			"◐ POSSIBLE PARTITION: " + of + " for " + since + who, "◐ possible partition: " + of + who, "◐ partition? " + of + who,
 			fmt.Sprintf("◐ partition? %d/%d silent", n, l.Known),
 		}}
 	}

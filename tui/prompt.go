@@ -15,8 +15,12 @@ type prompt struct {
 	done    func(m *model, text string) tea.Cmd
 }
 
+// newPrompt returns a prompt whose callbacks do nothing.
 func newPrompt(label, text string) *prompt {
-	return &prompt{label: label, text: []rune(text)}
+	return &prompt{
+		label: label, text: []rune(text),
+		change: func(*model, string) {}, cancel: func(*model) {}, done: func(*model, string) tea.Cmd { return nil },
+	}
 }
 
 func (p *prompt) draw(a area) {
@@ -53,20 +57,17 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 			return p.done(m, "y")
 		}
 		m.note("canceled")
-		p.dismiss(m)
+		p.cancel(m)
 		return nil
 	}
 	switch k.Type {
 	case tea.KeyEsc:
 		m.ui.prompt = nil
-		p.dismiss(m)
+		p.cancel(m)
 		return nil
 	case tea.KeyEnter:
 		m.ui.prompt = nil
-		if p.done != nil {
-			return p.done(m, string(p.text))
-		}
-		return nil
+		return p.done(m, string(p.text))
 	case tea.KeyBackspace:
 		p.text = p.text[:max(0, len(p.text)-1)]
 	case tea.KeyCtrlU:
@@ -77,16 +78,8 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 	default:
 		return nil
 	}
-	if p.change != nil {
-		p.change(m, string(p.text))
-	}
+	p.change(m, string(p.text))
 	return nil
-}
-
-func (p *prompt) dismiss(m *model) {
-	if p.cancel != nil {
-		p.cancel(m)
-	}
 }
 
 // maxText limits the input, in characters.

@@ -9,10 +9,10 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -149,27 +149,22 @@ func readRecord(line []byte) (any, error) {
 	return nil, fmt.Errorf("expected a snapshot or an event")
 }
 
-// writeRecord appends a line to a recording.
-func writeRecord(w io.Writer, one any) error {
+// writeRecord appends a line with a snapshot, an event or the tokens to a recording.
+func writeRecord(w io.Writer, one proto.Message) error {
+	encoded, err := protojson.Marshal(one)
+	if err != nil {
+		return err
+	}
 	var r record
-	var err error
-	switch one := one.(type) {
+	switch one.(type) {
 	case *adminpb.Snapshot:
-		r.Snapshot, err = protojson.Marshal(one)
+		r.Snapshot = encoded
 	case *adminpb.Event:
-		r.Event, err = protojson.Marshal(one)
-	case *adminpb.TokensResponse:
-		r.Tokens, err = protojson.Marshal(one)
+		r.Event = encoded
+	default:
+		r.Tokens = encoded
 	}
-	if err != nil {
-		return err
-	}
-	line, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(append(line, '\n'))
-	return err
+	return json.NewEncoder(w).Encode(r)
 }
 
 // export writes a scene's snapshot, history and events as a recording.
@@ -182,25 +177,20 @@ func export(w io.Writer, s *scene) error {
 	})
 }
 
-// upTo returns the history in the form that a node sends with a snapshot.
+// upTo returns the history in the form that a node sends with a snapshot, without leading gaps.
 func (h *history) upTo(slot int64, peers []*adminpb.Peer) *adminpb.History {
 	out := &adminpb.History{StepMs: step.Milliseconds()}
 	for _, p := range peers {
-		out.Peers = append(out.Peers, &adminpb.Series{
-			Id: p.GetId(), LatencyMs: trimmed(h.window(p.GetId(), latencies, slot, historySize)),
-			AgeMs: trimmed(h.window(p.GetId(), ages, slot, historySize)), Distance: trimmed(h.window(p.GetId(), distances, slot, historySize)),
-		})
+		of := func(m metric) []float32 {
+			w := h.window(p.GetId(), m, slot, historySize)
+			for len(w) > 0 && math.IsNaN(float64(w[0])) {
+				w = w[1:]
+			}
+			return w
+		}
+		out.Peers = append(out.Peers, &adminpb.Series{Id: p.GetId(), LatencyMs: of(latencies), AgeMs: of(ages), Distance: of(distances)})
 	}
 	return out
-}
-
-// trimmed returns w without its leading missing samples.
-func trimmed(w []float32) []float32 {
-	first := slices.IndexFunc(w, func(v float32) bool { return !math.IsNaN(float64(v)) })
-	if first < 0 {
-		return nil
-	}
-	return w[first:]
 }
 
 // longestPause limits the wait between two snapshots in a replay.

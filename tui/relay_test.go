@@ -26,7 +26,7 @@ func TestRelayedPeer(t *testing.T) {
 		}
 	}
 	s.Peers[0].State, s.Peers[0].Offers = "alive", []*adminpb.Offer{{Service: "files", Protocol: "tcp", Health: "unchecked"}}
-	services := servicesOf(s)
+	services := newSnapshot(s).services
 	svc := services[slices.IndexFunc(services, func(svc *service) bool { return svc.name == "files" })]
 	if got := svc.status().text + ", " + providerRow(svc.providers[0]).cells[1].text; got != "▲ throttled, ▲ throttled by vm" {
 		t.Errorf("a service behind the relay shows %q", got)

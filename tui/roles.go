@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	tea "github.com/charmbracelet/bubbletea"
-
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -35,27 +33,19 @@ func roleList(roles []string) string {
 	return cmp.Or(strings.Join(roles, ", "), "no roles")
 }
 
-// ownRolesHeight returns 1 if this node's roles are shown below the summary line, otherwise 0.
-func (s *scene) ownRolesHeight() int {
-	if s.snap == nil || !s.snap.hasRoles || s.ui.page == peerPage || s.ui.page == eventsPage {
-		return 0
+// ownRoles describes the roles that this node holds and may grant, if roles are in use.
+func (p *snapshot) ownRoles() []field {
+	if !p.hasRoles {
+		return nil
 	}
-	return 1
-}
-
-// drawOwnRoles shows the roles that this node holds and those that it may grant.
-func drawOwnRoles(a area, self *adminpb.Self) {
-	x := a.put(1, 0, dim, "This node holds ")
-	grants, state := roleList(self.GetMayGrant()), ""
-	if self.GetRolesState() == "synchronizing" {
-		state = " (synchronizing)"
+	text := "holds " + fit(roleList(p.GetSelf().GetRoles()), 40)
+	if grants := p.GetSelf().GetMayGrant(); len(grants) > 0 {
+		text += " and may grant " + fit(roleList(grants), 40)
 	}
-	const between = " and may grant "
-	avail := a.w - x - width(between+state)
-	x = a.put(x, 0, plain, fit(roleList(self.GetRoles()), max(avail/2, avail-width(grants))))
-	x = a.put(x, 0, dim, between)
-	x = a.put(x, 0, plain, fit(grants, a.w-x-width(state)))
-	a.put(x, 0, warn, state)
+	if p.GetSelf().GetRolesState() == "synchronizing" {
+		return []field{textField("this node", warn, text+" (synchronizing)")}
+	}
+	return []field{textField("this node", plain, text)}
 }
 
 // standingMark begins the token ID in the link of a standing token's key.
@@ -103,17 +93,12 @@ func (s *scene) tokenName(id string) string {
 
 // askRoles lets the user edit the roles in a change, and then previews it.
 func (m *model) askRoles(c RoleChange, subject, scope string) {
-	title := "Set the roles of " + subject
-	m.ui.dialog = &dialog{title: title, phase: confirming, text: scope + fmt.Sprintf(
-		"Edit the list of roles, separated by spaces, and press enter for a preview.\n"+
-			"An empty list also removes the right to grant roles.\n\nCurrent roles: %s\nThis node may grant %s.",
-		cmp.Or(strings.Join(c.Roles, ", "), "none"), roleList(m.snap.GetSelf().GetMayGrant()))}
-	p := newPrompt("Roles: ", strings.TrimLeft(strings.Join(c.Roles, " ")+" ", " "))
-	p.cancel = (*model).cancelDialog
-	p.done = func(m *model, typed string) tea.Cmd {
+	text := scope + fmt.Sprintf("Edit the list of roles, separated by spaces, and press enter for a preview.\n"+
+		"An empty list also removes the right to grant roles.\n\nCurrent roles: %s\nThis node may grant %s.",
+		cmp.Or(strings.Join(c.Roles, ", "), "none"), roleList(m.snap.GetSelf().GetMayGrant()))
+	p, console := newPrompt("Roles: ", strings.TrimLeft(strings.Join(c.Roles, " ")+" ", " ")), m.opt.Console
+	m.edit("Set the roles of "+subject, text, p, func(ctx context.Context, typed string) (Plan, error) {
 		c.Roles = strings.Fields(strings.ReplaceAll(typed, ",", " "))
-		console := m.opt.Console
-		return m.preview(title, "", func(ctx context.Context, _ string) (Plan, error) { return console.SetRoles(ctx, c) })
-	}
-	m.ui.prompt = p
+		return console.SetRoles(ctx, c)
+	})
 }

@@ -116,11 +116,11 @@ func TestRolesCannotAlwaysBeSet(t *testing.T) {
 func TestOwnRolesAppearOnceRolesAreInUse(t *testing.T) {
 	m, _ := withConsole(t)
 	changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.MayGrant, s.Self.RolesState = []string{"*"}, "synchronizing" })
-	if screen := m.View(); strings.Contains(screen, "This node holds") || strings.Contains(screen, "ROLES") {
+	if screen := m.View(); strings.Contains(screen, "holds") || strings.Contains(screen, "ROLES") {
 		t.Errorf("a network without roles shows them:\n%s", screen)
 	}
 	changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.MayGrant = []string{"db"} })
-	wantOnScreen(t, m, "This node holds no roles and may grant db (synchronizing)")
+	wantOnScreen(t, m, "this node  holds no roles and may grant db (synchronizing)")
 	changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.Roles = slices.Repeat([]string{"long-role"}, 16) })
-	wantOnScreen(t, m, "… and may grant db (synchronizing)")
+	wantOnScreen(t, m, "… and may grant db", "(synchronizing)")
 }

@@ -24,17 +24,6 @@ const (
 	sortKeys
 )
 
-var sortNames = [sortKeys]string{
-	byTrouble: "worst first", byAge: "age", byLatency: "rtt", byPlace: "order", byGroup: "group", byDistance: "divergence",
-	byExpiry: "certificate", byName: "name",
-}
-
-// sortedColumns maps each sort key to the column that the header highlights.
-var sortedColumns = map[sortKey]columnKind{
-	byTrouble: stateColumn, byAge: ageColumn, byLatency: latencyColumn, byPlace: placeColumn, byGroup: groupColumn,
-	byDistance: distanceColumn, byExpiry: expiryColumn, byName: nameColumn,
-}
-
 // A row is a peer with its sort values, which are computed once rather than in each comparison.
 type row struct {
 	peer *adminpb.Peer
@@ -43,25 +32,31 @@ type row struct {
 	text string  // compared last
 }
 
-// rankers compute the row for each sort key. They put first what needs attention: the stalest peer,
-// the farthest one or the certificate that expires next.
-var rankers = [sortKeys]func(p *adminpb.Peer) row{
-	byTrouble: func(p *adminpb.Peer) row {
-		switch {
-		case stateRank(p) < 3: // most recent failure first, as in the summary line
-			return row{rank: stateRank(p), key: -float64(p.GetAgeMs())}
-		case diverged(p):
-			return row{rank: stateRank(p), key: letterOf(p.GetGroup())}
-		}
-		return row{rank: stateRank(p) + 1, key: letterOf(p.GetGroup())} // not by age, which would reorder healthy peers every second
-	},
-	byAge:      func(p *adminpb.Peer) row { return row{key: float64(p.GetAgeMs())} },
-	byLatency:  func(p *adminpb.Peer) row { return row{key: latencyOf(p)} },
-	byPlace:    func(p *adminpb.Peer) row { return row{key: -orMissing(int64(p.GetPosition()))} },
-	byGroup:    func(p *adminpb.Peer) row { return row{key: letterOf(p.GetGroup())} },
-	byDistance: func(p *adminpb.Peer) row { return row{key: distanceOf(p)} },
-	byExpiry:   func(p *adminpb.Peer) row { return row{key: -orMissing(p.GetLeaf().GetNotAfter())} },
-	byName:     func(*adminpb.Peer) row { return row{} },
+// sorts holds the name, the highlighted column and the ranking of each sort key. A ranking puts first
+// what needs attention: the stalest peer, the farthest one or the certificate that expires next.
+var sorts = [sortKeys]struct {
+	name   string
+	column columnKind
+	rank   func(p *adminpb.Peer) row
+}{
+	byTrouble:  {"worst first", stateColumn, troubleRank},
+	byAge:      {"age", ageColumn, func(p *adminpb.Peer) row { return row{key: float64(p.GetAgeMs())} }},
+	byLatency:  {"rtt", latencyColumn, func(p *adminpb.Peer) row { return row{key: latencyOf(p)} }},
+	byPlace:    {"order", placeColumn, func(p *adminpb.Peer) row { return row{key: -orMissing(int64(p.GetPosition()))} }},
+	byGroup:    {"group", groupColumn, func(p *adminpb.Peer) row { return row{key: letterOf(p.GetGroup())} }},
+	byDistance: {"divergence", distanceColumn, func(p *adminpb.Peer) row { return row{key: distanceOf(p)} }},
+	byExpiry:   {"certificate", expiryColumn, func(p *adminpb.Peer) row { return row{key: -orMissing(p.GetLeaf().GetNotAfter())} }},
+	byName:     {"name", nameColumn, func(*adminpb.Peer) row { return row{} }},
+}
+
+func troubleRank(p *adminpb.Peer) row {
+	switch {
+	case stateRank(p) < 3: // most recent failure first, as in the summary line
+		return row{rank: stateRank(p), key: -float64(p.GetAgeMs())}
+	case diverged(p):
+		return row{rank: stateRank(p), key: letterOf(p.GetGroup())}
+	}
+	return row{rank: stateRank(p) + 1, key: letterOf(p.GetGroup())} // not by age, which would reorder healthy peers every second
 }
 
 func orMissing(n int64) float64 {
@@ -121,7 +116,7 @@ func (s *scene) rows() []*adminpb.Peer {
 	sorted := make([]row, 0, len(s.snap.GetPeers()))
 	for _, p := range s.snap.GetPeers() {
 		if s.ui.filter.matches(p) {
-			r := rankers[s.ui.sort](p)
+			r := sorts[s.ui.sort].rank(p)
 			r.peer, r.text = p, name(p)
 			sorted = append(sorted, r)
 		}

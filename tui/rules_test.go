@@ -242,7 +242,7 @@ func TestASCII(t *testing.T) {
 			type_(m, keys)
 			m.renderer = &renderer{}
 			for _, r := range m.View() {
-				if _, known := asASCII[r]; r >= utf8.RuneSelf && !known && (r < 0x2800 || r > 0x28ff) {
+				if _, known := asASCII[r]; r >= utf8.RuneSelf && !known {
 					t.Errorf("%s after %q: %c has nothing that stands for it", name, keys, r)
 				}
 			}

@@ -2,6 +2,7 @@ package tui
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -87,17 +88,18 @@ type ui struct {
 // A snapshot is an admin API snapshot with the indexes and summaries that views need.
 type snapshot struct {
 	*adminpb.Snapshot
-	byID   map[string]*adminpb.Peer
-	alive  int              // peers in server mode
-	groups []*adminpb.Group // empty until the node has grouped its peers
-	lanes  []lane
-	laneOf map[string]int // by the peer's ID
-	lost   health.Loss
-	alerts []*adminpb.Finding // shown in the banner
-	far    *adminpb.Peer      // the reachable peer with the highest RTT, or nil
-	end    certExpiry         // the certificate that expires first
+	byID     map[string]*adminpb.Peer
+	alive    int              // peers in server mode
+	groups   []*adminpb.Group // empty until the node has grouped its peers
+	lanes    []lane
+	laneOf   map[string]int // by the peer's ID
+	lost     health.Loss
+	alerts   []*adminpb.Finding // shown in the banner
+	expiries []certExpiry
 
 	services      []*service
+	relays        []*relayUse
+	hasData       bool                    // samples are in use, so the views compare them
 	hasRoles      bool                    // roles are in use, so the views show them
 	provisional   bool                    // the latency groups are likely to change
 	previousStats []*adminpb.ServiceStats // of the previous snapshot
@@ -114,8 +116,9 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	}
 	p.groups = groupsOf(s)
 	p.lanes, p.laneOf = lanesOf(s, p.groups)
-	p.lost, p.far, p.end = health.LossOf(s), p.farthest(), p.nextExpiry()
-	p.alerts, p.services, p.hasRoles = alertsOf(p), servicesOf(s), hasRoles(s)
+	p.lost, p.expiries = health.LossOf(s), expiriesOf(s)
+	p.services, p.relays, p.hasRoles, p.hasData = servicesOf(p), relaysOf(s), hasRoles(s), hasData(s)
+	p.alerts = alertsOf(p)
 	p.provisional = health.ProvisionalGroups(s) || len(p.groups) < len(s.GetSelf().GetGroups())
 	return p
 }
@@ -145,47 +148,36 @@ type mark struct {
 	word  string
 	brief string // of at most four letters
 	s     style
+	rank  int // see stateRank
 }
 
 func markOf(p *adminpb.Peer) mark {
 	switch p.GetState() {
 	case "alive":
 		if p.GetUnreachable() {
-			return mark{"◐", "no link", "link", warn}
+			return mark{"◐", "no link", "link", warn, 2}
 		}
-		return mark{"●", "alive", "ok", good}
+		return mark{"●", "alive", "ok", good, 3}
 	case "late":
-		return mark{"▲", "late", "late", warn}
+		return mark{"▲", "late", "late", warn, 1}
 	case "dead":
-		return mark{"✗", cmp.Or(p.GetReason(), "dead"), "dead", bad}
+		return mark{"✗", cmp.Or(p.GetReason(), "dead"), "dead", bad, 0}
 	case "left":
-		return mark{"○", "left", "left", dim}
+		return mark{"○", "left", "left", dim, 5}
 	case "evicted":
-		return mark{"⊘", "evicted", "evic", bad}
+		return mark{"⊘", "evicted", "evic", bad, 4}
 	}
-	return mark{"?", p.GetState(), "?", dim}
+	return mark{"?", p.GetState(), "?", dim, 5}
 }
 
 // stateRank ranks a peer by its state. Lower ranks need more attention.
-func stateRank(p *adminpb.Peer) int {
-	switch p.GetState() {
-	case "dead":
-		return 0
-	case "late":
-		return 1
-	case "alive":
-		if p.GetUnreachable() {
-			return 2
-		}
-		return 3
-	case "evicted":
-		return 4
-	}
-	return 5
-}
+func stateRank(p *adminpb.Peer) int { return markOf(p).rank }
 
 // gone reports whether a peer has left or was evicted.
 func gone(p *adminpb.Peer) bool { return p.GetState() == "left" || p.GetState() == "evicted" }
+
+// running reports whether a peer is alive or late.
+func running(p *adminpb.Peer) bool { return p.GetState() == "alive" || p.GetState() == "late" }
 
 // argument returns what to call a peer in a command: its name, or its ID if that name is not unique.
 func (p *snapshot) argument(peer *adminpb.Peer) string {
@@ -210,18 +202,14 @@ func (p *snapshot) named(id string) string {
 	return short(id)
 }
 
-// farthest returns the reachable peer with the highest RTT, or nil.
-func (p *snapshot) farthest() *adminpb.Peer {
-	var far *adminpb.Peer
+// highest returns the server-mode peer with the highest value, or nil if all values are NaN.
+func (p *snapshot) highest(value func(*adminpb.Peer) float64) (best *adminpb.Peer) {
 	for _, peer := range p.GetPeers() {
-		if peer.GetState() != "alive" || peer.GetUnreachable() || peer.GetMode() == "client" || peer.LatencyMs == nil {
-			continue
-		}
-		if far == nil || peer.GetLatencyMs() > far.GetLatencyMs() {
-			far = peer
+		if v := value(peer); peer.GetMode() != "client" && !gone(peer) && !math.IsNaN(v) && (best == nil || v > value(best)) {
+			best = peer
 		}
 	}
-	return far
+	return best
 }
 
 // clock formats a time in Unix milliseconds in the display's time zone.

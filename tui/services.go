@@ -2,7 +2,6 @@ package tui
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,27 +10,29 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
+const thisNode = "this node"
+
 // A service is a gRPC or TCP service that a member provides, or that this node forwards to.
 type service struct {
 	name, protocol string
 	providers      []provider
-	available      int
-	stranded       bool         // one of this node's forwards can use none of the providers
-	failure        health.Cause // of one of this node's forwards; empty if none is failing
+	route          *adminpb.ProxyRule   // of this node, or nil
+	forwards       []*adminpb.ProxyRule // of this node
+	checks         []health.Check       // of the forwards that are failing
+	denied         []string             // names of the callers that the route has recently denied
 	stats          serviceStats
 }
 
 type provider struct {
-	peer   *adminpb.Peer // nil for this node
-	name   string
-	health string
-	roles  []string
+	peer             *adminpb.Peer // nil for this node
+	name, health     string
+	obstacle         string // why this node's forwards cannot use it, although its health is good
+	roles            []string
+	inUse, throttled bool
 }
 
-// throttled reports whether the provider is available, but behind a relay that is at its rate limit.
-func (p provider) throttled() bool {
-	return health.Available(p.health) && p.peer.GetVia().GetThrottled()
-}
+func (p provider) available() bool { return health.Available(p.health) }
+func (p provider) usable() bool    { return p.available() && p.obstacle == "" }
 
 // serviceStats counts the calls that this node has forwarded or served.
 type serviceStats struct {
@@ -39,45 +40,78 @@ type serviceStats struct {
 }
 
 // servicesOf returns the services in a snapshot, sorted by name.
-func servicesOf(s *adminpb.Snapshot) []*service {
-	byName := map[string]*service{}
+func servicesOf(s *snapshot) []*service {
+	self, byName := s.GetSelf(), map[string]*service{}
 	get := func(selector, protocol string) *service {
 		name := serviceName(selector)
 		if byName[name] == nil {
-			byName[name] = &service{name: name, protocol: protocol}
+			byName[name] = &service{name: name, protocol: protocol, stats: statsOf(self.GetServiceStats(), name)}
 		}
 		return byName[name]
 	}
-	add := func(o *adminpb.Offer, p provider) {
-		svc := get(o.GetService(), o.GetProtocol())
-		svc.providers = append(svc.providers, p)
-		if health.Available(p.health) {
-			svc.available++
-		}
-	}
-	self := s.GetSelf()
-	for _, o := range health.OwnOffers(self) {
-		add(o, provider{name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles()})
-	}
-	for _, p := range s.GetPeers() {
-		if gone(p) {
-			continue
-		}
-		for _, o := range health.Offers(p) {
-			add(o, provider{p, name(p), health.OfProvider(p.GetState(), p.GetUnreachable(), o), p.GetRoles()})
-		}
-	}
 	for _, f := range self.GetForwards() {
 		svc := get(f.GetService(), f.GetProtocol())
-		svc.stranded = svc.stranded || f.GetProviders() == 0
-		if checks := f.GetChecks(); len(checks) > 0 {
-			svc.failure = health.Cause(checks[0].GetCause())
+		svc.forwards, svc.checks = append(svc.forwards, f), append(svc.checks, health.ChecksOf(self.GetId(), f)...)
+	}
+	for _, r := range self.GetRoutes() {
+		svc := get(r.GetService(), r.GetProtocol())
+		svc.route = r
+		for _, id := range r.GetDenied() {
+			svc.denied = append(svc.denied, s.named(id))
 		}
 	}
-	for name, svc := range byName {
-		svc.stats = statsOf(self.GetServiceStats(), name)
+	throttled := slices.ContainsFunc(self.GetRelay().GetRelays(), (*adminpb.Relay).GetThrottled)
+	for _, o := range health.OwnOffers(self) {
+		svc := get(o.GetService(), o.GetProtocol())
+		svc.providers = append(svc.providers, provider{name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles(), throttled: throttled})
+	}
+	for _, p := range slices.DeleteFunc(slices.Clone(s.GetPeers()), gone) {
+		for _, o := range health.Offers(p) {
+			get(o.GetService(), o.GetProtocol()).addProvider(p, o)
+		}
 	}
 	return slices.SortedFunc(maps.Values(byName), func(a, b *service) int { return strings.Compare(a.name, b.name) })
+}
+
+// addProvider adds a peer's offer, as the forwards of the service see it.
+func (svc *service) addProvider(peer *adminpb.Peer, o *adminpb.Offer) {
+	p := provider{peer: peer, name: name(peer), health: health.OfProvider(peer.GetState(), peer.GetUnreachable(), o), roles: peer.GetRoles()}
+	if p.available() {
+		p.obstacle, p.throttled = svc.obstacleTo(peer), peer.GetVia().GetThrottled()
+	}
+	p.inUse = p.usable() && slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return slices.Contains(f.GetInUse(), peer.GetId()) })
+	svc.providers = append(svc.providers, p)
+}
+
+// obstacles words the causes of a failing forward, to follow the provider's name.
+var obstacles = map[health.Cause]string{
+	health.CauseDenied: "denies this node", health.CauseExcluded: "is not allowed", health.CauseProtocol: "uses another protocol",
+	health.CauseUnreachable: "is unreachable", health.CauseRelay: "has no working relay", health.CauseBackend: "cannot reach its backend",
+}
+
+// obstacleTo returns why the forwards cannot use a peer, or "".
+func (svc *service) obstacleTo(peer *adminpb.Peer) string {
+	var allowed, roles []string
+	for _, f := range svc.forwards {
+		allowed = append(allowed, f.GetAllow()...)
+	}
+	admits := len(svc.forwards) == 0
+	for _, entry := range allowed {
+		role, isRole := strings.CutPrefix(entry, "role:")
+		if isRole && !slices.Contains(roles, role) {
+			roles = append(roles, role)
+		}
+		admits = admits || entry == "*" || entry == peer.GetId() || isRole && slices.Contains(peer.GetRoles(), role)
+	}
+	switch i := slices.IndexFunc(svc.checks, func(c health.Check) bool { return c.Provider == peer.GetId() }); {
+	case !admits && len(roles) > 0:
+		return "lacks the role " + strings.Join(roles, " or ")
+	case !admits:
+		return obstacles[health.CauseExcluded]
+	case i >= 0:
+		return obstacles[svc.checks[i].Cause]
+	}
+	return ""
 }
 
 // serviceName removes the tags from a selector such as pkg.Search?zone=eu.
@@ -96,198 +130,98 @@ func statsOf(all []*adminpb.ServiceStats, name string) (sum serviceStats) {
 	return sum
 }
 
-// unhealthy returns the names of the providers whose backends are failing.
-func (svc *service) unhealthy() (names []string) {
+// names returns the names of the providers that pass a test.
+func (svc *service) names(test func(provider) bool) (names []string) {
 	for _, p := range svc.providers {
-		if p.health == health.Unhealthy {
+		if test(p) && p.peer == nil {
+			names = append(names, thisNode)
+		} else if test(p) {
 			names = append(names, p.name)
 		}
 	}
 	return names
 }
 
+// stranded reports whether one of this node's forwards can use none of the providers.
+func (svc *service) stranded() bool {
+	return slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return f.GetProviders() == 0 })
+}
+
 func (svc *service) status() word {
-	switch {
-	case svc.available == 0:
+	switch available := len(svc.names(provider.available)); {
+	case available == 0:
 		return word{bold | bad, "✗ down"}
-	case svc.failure != "":
-		return word{bold | bad, "✗ " + string(svc.failure)}
-	case svc.stranded:
+	case len(svc.checks) > 0:
+		return word{bold | bad, "✗ " + string(svc.checks[0].Cause)}
+	case svc.stranded():
 		return word{bold | bad, "✗ excluded"}
-	case svc.available < len(svc.providers):
+	case available < len(svc.providers):
 		return word{bold | warn, "▲ degraded"}
-	case slices.ContainsFunc(svc.providers, provider.throttled):
+	case len(svc.denied) > 0:
+		return word{bold | warn, "▲ denying"}
+	case slices.ContainsFunc(svc.providers, func(p provider) bool { return p.throttled }):
 		return word{bold | warn, "▲ throttled"}
 	}
 	return word{good, "● up"}
 }
 
-// serviceVerdict names a service with an unhealthy backend or no usable provider. It returns nil if there is none.
-func serviceVerdict(s *scene) phrase {
-	var failing []*service
-	for _, svc := range s.snap.services {
-		if len(svc.unhealthy()) > 0 || svc.failure != "" || (svc.available == 0 || svc.stranded) && !s.snap.GetSelf().GetPartialView() {
-			failing = append(failing, svc)
+// problem says what is wrong with the service and with whom, or returns "". In a partial view, a
+// provider may exist that this node does not see.
+func (svc *service) problem(partialView bool) string {
+	var failure health.Check
+	if len(svc.checks) > 0 {
+		failure = svc.checks[0]
+	}
+	unhealthy := svc.names(func(p provider) bool { return p.health == health.Unhealthy })
+	blocked := slices.IndexFunc(svc.providers, func(p provider) bool {
+		return p.obstacle != "" && (failure.Provider == "" || failure.Provider == p.peer.GetId())
+	})
+	unusable := failure.Cause != "" || !partialView && (svc.stranded() || len(svc.names(provider.available)) == 0)
+	switch {
+	case failure.Cause == health.CauseSocket:
+		return "its socket was deleted"
+	case unusable && blocked >= 0:
+		return fit(svc.providers[blocked].name, 16) + " " + svc.providers[blocked].obstacle
+	case len(unhealthy) > 0:
+		return "backend unhealthy on " + someOf(unhealthy, 1)
+	case obstacles[failure.Cause] != "":
+		return fit(cmp.Or(failure.Name, "the provider"), 16) + " " + obstacles[failure.Cause]
+	case unusable:
+		return "no usable provider"
+	case len(svc.denied) > 0:
+		return "this node denies " + someOf(svc.denied, 2)
+	}
+	return ""
+}
+
+// worstFirst returns the services sorted by their status. Among equals, this node's own come first.
+func (p *snapshot) worstFirst() []*service {
+	rank := make(map[*service]int, len(p.services))
+	for _, svc := range p.services {
+		if rank[svc] = 2 * int(svc.status().s&colorMask); svc.route != nil || len(svc.forwards) > 0 {
+			rank[svc]++
 		}
 	}
+	return slices.SortedStableFunc(slices.Values(p.services), func(a, b *service) int { return rank[b] - rank[a] })
+}
+
+// failingServices returns the services that have a problem, the worst first.
+func (p *snapshot) failingServices() []*service {
+	return slices.DeleteFunc(p.worstFirst(), func(svc *service) bool { return svc.problem(p.GetSelf().GetPartialView()) == "" })
+}
+
+// serviceVerdict states the problem of the worst service. It returns nil if there is none.
+func serviceVerdict(s *scene) phrase {
+	failing := s.snap.failingServices()
 	if len(failing) == 0 {
 		return nil
 	}
-	svc := slices.MinFunc(failing, func(a, b *service) int { return cmp.Compare(a.available, b.available) })
-	st, what := svc.status().s, fit(svc.name, 24)
-	others := andMore(len(failing) - 1)
-	names := svc.unhealthy()
-	if svc.failure != "" && svc.available > 0 {
-		return phrase{say(1, word{st, "✗ forward for " + what + ": " + string(svc.failure) + others}), say(0, word{st, "✗ forward down"})}
-	}
-	if svc.stranded && svc.available > 0 {
-		return phrase{say(1, word{st, "✗ forward for " + what + " has no provider" + others}), say(0, word{st, "✗ forward down"})}
-	}
-	if len(names) == 0 {
-		return phrase{say(1, word{st, "✗ " + what + " has no provider" + others}), say(0, word{st, "✗ service down"})}
-	}
-	where := fit(names[0], 16) + andMore(len(names)-1)
+	svc, others := failing[0], andMore(len(failing)-1)
+	status, problem := svc.status(), svc.problem(s.snap.GetSelf().GetPartialView())
+	glyph, state, _ := strings.Cut(status.text, " ")
 	return phrase{
-		say(7, word{st, "▲ " + what + " backend unhealthy on " + where + others}),
-		say(1, word{st, "▲ backend unhealthy on " + where}),
-		say(0, word{st, "▲ unhealthy backend"}),
+		say(3, word{status.s, glyph + " " + fit(svc.name, 24) + ": " + problem + others}),
+		say(1, word{status.s, glyph + " " + fit(svc.name, 12) + ": " + problem + others}),
+		say(0, word{status.s, glyph + " " + fit(svc.name, 12) + " " + state + others}),
 	}
-}
-
-var serviceHeader = []string{"SERVICE", "TYPE", "STATUS", "PROVIDERS", "CALLS", "CALLS/S", "ERRORS"}
-
-func (s *scene) serviceRows() (rows []listRow) {
-	if s.snap == nil {
-		return nil
-	}
-	for _, svc := range s.snap.services {
-		errors := word{plain, fmt.Sprint(svc.stats.errors)}
-		if svc.stats.errors > 0 {
-			errors.s = warn
-		}
-		traffic := []word{{plain, fmt.Sprint(svc.stats.calls)}, {plain, s.snap.callRate(svc)}, errors}
-		if !s.snap.GetSelf().GetHasRules() {
-			traffic = slices.Repeat([]word{{dim, "-"}}, len(traffic))
-		}
-		var roles []string
-		for _, p := range svc.providers {
-			roles = append(roles, p.roles...)
-		}
-		rows = append(rows, listRow{svc.name, roles, append([]word{
-			{plain, svc.name}, {plain, svc.protocol}, svc.status(), {plain, fmt.Sprintf("%d of %d", svc.available, len(svc.providers))},
-		}, traffic...)})
-	}
-	return search(rows, s.ui.search)
-}
-
-// callRate formats the calls per second since the previous snapshot.
-func (p *snapshot) callRate(svc *service) string {
-	before := statsOf(p.previousStats, svc.name).calls
-	if p.sincePrevious <= 0 || before > svc.stats.calls {
-		return "-"
-	}
-	return fmt.Sprintf("%.1f", float64(svc.stats.calls-before)/p.sincePrevious.Seconds())
-}
-
-// drawServices lists the services, with the details of the selected one below.
-func drawServices(a area, s *scene) {
-	rows := s.serviceRows()
-	cursor := rowIndex(rows, s.ui.service)
-	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor)
-	drawList(list, serviceHeader, rows, cursor)
-	caveat := func(text string) {
-		rest.put(1, rest.h-1, warn, fit(text, rest.w-1))
-		rest = rest.at(0, 0, rest.w, rest.h-1)
-	}
-	if s.snap.GetSelf().GetPartialView() {
-		caveat("This node sees only part of the network; g2g catalog lists all providers.")
-	}
-	if !s.snap.GetSelf().GetHasRules() {
-		caveat("This node is too old to report its own services and calls.")
-	}
-	switch {
-	case len(rows) > 0:
-		i := slices.IndexFunc(s.snap.services, func(svc *service) bool { return svc.name == rows[cursor].id })
-		drawService(rest, s, s.snap.services[i])
-	case s.ui.search != "":
-		list.put(margin, 1, dim, "no services match the filter")
-	case s.snap.GetSelf().GetHasRules():
-		list.put(margin, 1, dim, "no services; add one with g2g route add")
-	}
-}
-
-func drawService(a area, s *scene, svc *service) {
-	in := panel(a, s.framed(), "Providers of "+svc.name, nil)
-	y := drawFields(in, localRules(s.snap.GetSelf(), svc))
-	providers := slices.Clone(svc.providers)
-	slices.SortStableFunc(providers, func(a, b provider) int {
-		return cmp.Or(compareBool(health.Available(a.health), health.Available(b.health)), natural(a.name, b.name))
-	})
-	rows := make([]listRow, len(providers))
-	for i, p := range providers {
-		rows[i] = providerRow(p)
-	}
-	header := []string{"PROVIDER", "HEALTH", "RTT", "GROUP", "TAGS"}
-	if s.snap.hasRoles {
-		header = addRolesColumn(header, rows)
-	}
-	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), header, rows, noCursor)
-}
-
-func providerRow(p provider) listRow {
-	state := word{bold | bad, "✗ " + p.health}
-	if p.throttled() {
-		state = word{warn, "▲ throttled by " + health.RelayName(p.peer.GetVia())}
-	} else if health.Available(p.health) {
-		state = word{good, "● " + p.health}
-	}
-	trip := "-"
-	switch {
-	case p.peer == nil:
-		trip = "this node"
-	case p.health != "dead":
-		trip = rtt(p.peer)
-	}
-	return listRow{roles: p.roles, cells: []word{
-		{plain, p.name}, state, {plain, trip}, {plain, orDash(p.peer.GetGroup())}, {plain, orDash(tagList(p.peer))},
-	}}
-}
-
-// localRules describes this node's routes and forwards for a service.
-func localRules(self *adminpb.Self, svc *service) (fields []field) {
-	for _, r := range self.GetRoutes() {
-		if r.GetService() != svc.name {
-			continue
-		}
-		fields = append(fields, field{"route", []word{{plain, "to " + r.GetAddress() + ", " + r.GetHealth()}}})
-		if r.GetError() != "" {
-			fields = append(fields, field{"", []word{{bad, r.GetError()}}})
-		}
-	}
-	for _, f := range self.GetForwards() {
-		if serviceName(f.GetService()) == svc.name {
-			text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), count(int(f.GetProviders()), "provider"))
-			fields = append(fields, field{"forward", []word{{plain, text}}})
-			if checks := health.ChecksOf(self.GetId(), f); len(checks) > 0 {
-				fields = append(fields, field{"error", []word{{bad, checks[0].String()}}}, field{"fix", []word{{plain, checks[0].Advice}}})
-			} else if f.GetProviders() == 0 && svc.available > 0 {
-				fields = append(fields, field{"", []word{{bad, "its tags, protocol or allow list exclude every other member that provides it"}}})
-			}
-		}
-	}
-	if len(fields) > 0 || svc.stats != (serviceStats{}) {
-		fields = append(fields, field{"calls", []word{{plain, fmt.Sprintf("%d in flight, %d denied", svc.stats.running, svc.stats.denied)}}})
-	}
-	return fields
-}
-
-// compareBool orders false before true.
-func compareBool(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case b:
-		return -1
-	}
-	return 1
 }

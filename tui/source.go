@@ -179,7 +179,7 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 				show()
 			}
 		case e := <-incoming:
-			if events := l.fresh(gather(e, incoming)); len(events) > 0 {
+			if events := l.seen.fresh(gather(e, incoming)); len(events) > 0 {
 				send(eventsMsg{events})
 			}
 		case msg := <-tokens:
@@ -214,9 +214,9 @@ func gather(first *adminpb.Event, more <-chan *adminpb.Event) []*adminpb.Event {
 	return events
 }
 
-// fresh removes the events that were already received over an earlier connection.
-func (l *live) fresh(events []*adminpb.Event) []*adminpb.Event {
-	return slices.DeleteFunc(events, func(e *adminpb.Event) bool { return l.seen.Duplicate(e.GetSeq(), e.GetTimeMs()) })
+// fresh removes the events that were already received.
+func (t *SeenEvents) fresh(events []*adminpb.Event) []*adminpb.Event {
+	return slices.DeleteFunc(events, func(e *adminpb.Event) bool { return t.Duplicate(e.GetSeq(), e.GetTimeMs()) })
 }
 
 // SeenEvents detects duplicate events after a reconnect. It remembers as many events as a node retains.

@@ -38,7 +38,7 @@ func (a area) words(x, y int, words []word) int {
 	return x
 }
 
-// drawSummary draws the summary line: the health of peers, services, tokens, data and certificates.
+// drawSummary draws the summary line: the health of peers, services, relays, tokens, data and certificates.
 func drawSummary(a area, s *scene) {
 	a = a.at(1, 0, a.w-1, 1)
 	switch {
@@ -46,8 +46,42 @@ func drawSummary(a area, s *scene) {
 	case s.nonMemberReason() != "":
 		a.put(0, 0, bold|bad, fit(s.nonMemberReason(), a.w))
 	default:
-		drawPhrases(a, stateVerdict(s), serviceVerdict(s), tokenVerdict(s), dataVerdict(s), expiryVerdict(s))
+		drawPhrases(a, healthVerdicts(s, dataVerdict(s), expiryVerdict(s))...)
 	}
+}
+
+// healthVerdicts returns what is wrong, followed by more. If anything is, no phrase says that all is well.
+func healthVerdicts(s *scene, more ...phrase) []phrase {
+	verdicts := slices.DeleteFunc([]phrase{peersVerdict(s), serviceVerdict(s), relayVerdict(s), tokenVerdict(s)}, func(p phrase) bool { return p == nil })
+	long, brief := count(s.snap.alive, "peer")+" alive", fmt.Sprintf("%d alive", s.snap.alive)
+	if len(verdicts)+len(s.snap.alerts) == 0 {
+		all := word{bold | good, "● " + long}
+		return append([]phrase{{say(9, all, word{plain, ", none late or dead"}), say(5, all), say(0, word{all.s, "● " + brief})}}, more...)
+	}
+	if peersVerdict(s) == nil {
+		more = slices.Insert(more, 0, phrase{say(5, word{plain, long}), say(0, word{plain, brief})})
+	}
+	for _, p := range more {
+		verdicts = append(verdicts, p.subdued())
+	}
+	return verdicts
+}
+
+// subdued changes a phrase for a line that reports a problem. Unless it is a warning itself, it loses
+// its color, and its place if the problem needs that.
+func (p phrase) subdued() phrase {
+	for _, v := range p {
+		for i, w := range v.words {
+			if w.s&colorMask > good {
+				return p
+			}
+			v.words[i].s = plain
+		}
+	}
+	if len(p) > 0 {
+		p[len(p)-1].rank = 5
+	}
+	return append(p, variant{})
 }
 
 // nonMemberReason explains why the node is in no network, or returns "" if it is in one.
@@ -61,53 +95,41 @@ func (s *scene) nonMemberReason() string {
 	return ""
 }
 
-// drawPhrases draws phrases on one line, in the longest variants that fit. It skips nil phrases.
+// drawPhrases draws phrases on one line. It starts with their shortest variants, and picks longer
+// ones by rank as long as all fit. It skips nil phrases.
 func drawPhrases(a area, phrases ...phrase) {
 	phrases = slices.DeleteFunc(phrases, func(p phrase) bool { return p == nil })
-	between := " │ "
-	chosen, fits := fitPhrases(phrases, a.w, width(between))
-	if !fits {
-		between = "│"
-		chosen, _ = fitPhrases(phrases, a.w, width(between))
-	}
-	x := 0
-	for i, words := range chosen {
-		if i > 0 {
-			x = a.put(x, 0, faint, between)
+	line := func() (words []word) {
+		for _, p := range phrases {
+			shortest := p[len(p)-1].words
+			if len(words) > 0 && len(shortest) > 0 {
+				words = append(words, word{faint, " │ "})
+			}
+			words = append(words, shortest...)
 		}
-		x = a.words(x, 0, words)
+		return words
 	}
-}
-
-// fitPhrases starts with the shortest variants, and picks longer ones by rank as long as all fit.
-func fitPhrases(phrases []phrase, avail, between int) (chosen [][]word, fits bool) {
-	at := make([]int, len(phrases))
-	avail -= between * (len(phrases) - 1)
-	for i, p := range phrases {
-		at[i] = len(p) - 1
-		avail -= wordsWidth(p[at[i]].words)
-	}
-	fits = avail >= 0
 	for {
 		next, rank := -1, math.MaxInt
 		for i, p := range phrases {
-			if at[i] > 0 && p[at[i]-1].rank < rank && wordsWidth(p[at[i]-1].words)-wordsWidth(p[at[i]].words) <= avail {
-				next, rank = i, p[at[i]-1].rank
+			if len(p) == 1 || p[len(p)-2].rank >= rank {
+				continue
 			}
+			if phrases[i] = p[:len(p)-1]; wordsWidth(line()) <= a.w {
+				next, rank = i, p[len(p)-2].rank
+			}
+			phrases[i] = p
 		}
 		if next < 0 {
-			break
+			a.words(0, 0, line())
+			return
 		}
-		avail -= wordsWidth(phrases[next][at[next]-1].words) - wordsWidth(phrases[next][at[next]].words)
-		at[next]--
+		phrases[next] = phrases[next][:len(phrases[next])-1]
 	}
-	for i, p := range phrases {
-		chosen = append(chosen, p[at[i]].words)
-	}
-	return chosen, fits
 }
 
-func stateVerdict(s *scene) phrase {
+// peersVerdict names the peers that have failed. It returns nil if none has.
+func peersVerdict(s *scene) phrase {
 	alive := s.snap.alive
 	if s.snap.GetSelf().GetIsolated() {
 		return phrase{
@@ -117,8 +139,7 @@ func stateVerdict(s *scene) phrase {
 	}
 	problems := s.snap.problems()
 	if len(problems) == 0 {
-		all := word{bold | good, "● " + count(alive, "peer") + " alive"}
-		return phrase{say(9, all, word{plain, ", none late or dead"}), say(5, all), say(0, word{all.s, fmt.Sprintf("● %d alive", alive)})}
+		return nil
 	}
 	var out phrase
 	ranks := [wordings]int{8, 2, 1, 0}
@@ -142,7 +163,7 @@ func stateVerdict(s *scene) phrase {
 }
 
 func farVerdict(s *scene) phrase {
-	far := s.snap.far
+	far := s.snap.highest(currentLatency)
 	if far == nil {
 		return phrase{say(0, word{dim, "no RTT yet"})}
 	}
@@ -164,6 +185,9 @@ func orderVerdict(s *scene) phrase {
 }
 
 func dataVerdict(s *scene) phrase {
+	if !s.snap.hasData {
+		return nil
+	}
 	mean := meanDistance(s.snap.Snapshot)
 	if self := s.snap.GetSelf(); percentReceived(self) != "" && (math.IsNaN(mean) || mean < driftThreshold) { // a part can look like the whole
 		brief := word{bold | warn, "receiving " + percentReceived(self)}
@@ -184,29 +208,32 @@ func dataVerdict(s *scene) phrase {
 			say(0, word{bold | bad, "▲ outlier " + who}),
 		}
 	}
-	v := s.agreement(mean)
-	st := bold | v.s
-	value := distance(mean)
-	brief := phrase{say(0, word{st, v.word + " " + value + v.arrow}), say(0, word{st, "data " + value + v.arrow})}
-	if v.arrow == "=" && !s.snap.lost.Majority {
+	level, t, value := levelOf(mean), s.trend(mean), distance(mean)
+	st := bold | level.s
+	brief := phrase{say(0, word{st, level.text + " " + value + t.arrow}), say(0, word{st, "data " + value + t.arrow})}
+	lost := s.snap.lost
+	with := lost.Known - len(lost.Peers) // the current data of the lost peers is unknown
+	part := say(0, word{st, fmt.Sprintf("%s (%d/%d)", level.text, with, lost.Known)})
+	switch {
+	case t == settled && with == lost.Known:
 		return phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}
-	}
-	if lost := s.snap.lost; lost.Majority { // the current data of the lost peers is unknown
-		with := lost.Known - len(lost.Peers)
+	case t == settled:
+		return phrase{say(4, word{st, fmt.Sprintf("data in sync with %d of %d", with, lost.Known)}), part}
+	case lost.Majority:
 		value += fmt.Sprintf(" (%d of %d)", with, lost.Known)
-		brief = phrase{say(0, word{st, fmt.Sprintf("%s (%d/%d)", v.word, with, lost.Known)})}
+		brief = phrase{part}
 	}
 	return append(phrase{
-		say(12, word{plain, "data "}, word{st, v.word + " " + value + ", " + v.direction}),
-		say(4, word{plain, "data "}, word{st, v.word + " " + value + " " + v.arrow}),
+		say(12, word{plain, "data "}, word{st, level.text + " " + value + ", " + t.word}),
+		say(4, word{plain, "data "}, word{st, level.text + " " + value + " " + t.arrow}),
 	}, brief...)
 }
 
 func expiryVerdict(s *scene) phrase {
-	end := s.snap.end
-	if !end.ok {
+	if len(s.snap.expiries) == 0 {
 		return phrase{say(8, word{dim, "cert expiry unknown"}), say(0, word{dim, "cert -"})}
 	}
+	end := s.snap.expiries[0]
 	st := bold | end.s
 	who, in, rank := fit(end.name, 16), " in ", 9
 	if end.s != plain {

@@ -106,6 +106,6 @@ func TestTrendIsOfTheSamePeers(t *testing.T) {
 		m.Update(snapshotMsg{s})
 	}
 	if got := m.trendOf(10); got != steady {
-		t.Errorf("the data stand still, and the trend is %d", got)
+		t.Errorf("the data stand still, and the trend is %v", got)
 	}
 }

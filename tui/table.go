@@ -3,6 +3,7 @@ package tui
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -15,6 +16,7 @@ const (
 	stateColumn columnKind = iota
 	nameColumn
 	rolesColumn
+	tagsColumn
 	groupColumn
 	placeColumn
 	latencyColumn
@@ -43,10 +45,10 @@ type column struct {
 	cell  func(s *scene, p *adminpb.Peer) word
 }
 
-// dropOrder is the order in which columns are dropped when they do not all fit.
-var dropOrder = []columnKind{
-	addressColumn, depthColumn, epochColumn, modeColumn, witnessColumn, medianColumn, p99Column, placeColumn,
-	distanceColumn, groupColumn, expiryColumn, rolesColumn, latencyColumn, heartbeatColumn, barColumn, ageColumn,
+// priority is the order in which columns get space when they do not all fit.
+var priority = []columnKind{
+	stateColumn, nameColumn, ageColumn, barColumn, heartbeatColumn, latencyColumn, groupColumn, rolesColumn, placeColumn, p99Column,
+	medianColumn, witnessColumn, modeColumn, epochColumn, depthColumn, addressColumn, distanceColumn, tagsColumn, expiryColumn,
 }
 
 // hiddenByDefault marks the columns that the user must enable with c.
@@ -61,6 +63,9 @@ var columns = [columnKinds]column{
 	}},
 	rolesColumn: {title: "ROLES", help: "granted roles; shown only if roles are in use", width: 5, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return roleCell(p.GetRoles())
+	}},
+	tagsColumn: {title: "TAGS", help: "tags; shown only if a peer has any", width: 4, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
+		return word{plain, orDash(tagList(p))}
 	}},
 	groupColumn: {title: "GRP", help: "latency group; A is the nearest; ? if provisional", width: 3, left: true, cell: func(s *scene, p *adminpb.Peer) word {
 		if s.snap.provisional && p.GetGroup() != "" {
@@ -88,9 +93,9 @@ var columns = [columnKinds]column{
 		return word{ageStyle(p), span(millis(p.GetAgeMs()))}
 	}},
 	barColumn: {title: "THRESHOLD", help: "age vs. failure threshold, or state details", left: true},
-	distanceColumn: {title: "DATA", help: "divergence from this node's data (0 to 1)", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
-		switch d := distanceOf(p); {
-		case diverged(p):
+	distanceColumn: {title: "DATA", help: "divergence (0 to 1); shown only if there is data", width: 5, cell: func(s *scene, p *adminpb.Peer) word {
+		switch d := s.snap.currentDistance(p); {
+		case d >= divergedThreshold:
 			return word{bold | bad, distance(d) + "!"}
 		case d >= driftThreshold:
 			return word{warn, distance(d)}
@@ -176,6 +181,9 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 	for _, p := range rows {
 		widths[nameColumn] = max(widths[nameColumn], width(name(p)))
 		widths[rolesColumn] = max(widths[rolesColumn], min(width(roleCell(p.GetRoles()).text), w/6))
+		if len(p.GetTags()) > 0 && widths[tagsColumn] < w/5 {
+			widths[tagsColumn] = max(widths[tagsColumn], min(width(tagList(p)), w/5))
+		}
 	}
 	widths[nameColumn] = min(widths[nameColumn], max(8, w/7))
 	widths[barColumn] = minBar
@@ -189,20 +197,14 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	widths := minWidths(rows, w)
 	on := [columnKinds]bool{}
-	total := margin
-	for k := range on {
-		on[k] = !s.ui.hidden[k] && (columnKind(k) != rolesColumn || s.snap.hasRoles)
-		if on[k] {
-			total += widths[k] + gap
-		}
+	unused := map[columnKind]bool{
+		rolesColumn: !s.snap.hasRoles, distanceColumn: !s.snap.hasData,
+		tagsColumn: !slices.ContainsFunc(s.snap.GetPeers(), func(p *adminpb.Peer) bool { return len(p.GetTags()) > 0 }),
 	}
-	for _, k := range dropOrder {
-		if total <= w {
-			break
-		}
-		if on[k] {
-			on[k] = false
-			total -= widths[k] + gap
+	total := margin
+	for _, k := range priority {
+		if on[k] = !s.ui.hidden[k] && !unused[k] && total+widths[k]+gap <= w; on[k] {
+			total += widths[k] + gap
 		}
 	}
 	for _, wider := range strips {
@@ -225,20 +227,20 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 }
 
 // drawPeers draws the peer table: a header, and the rows around the selected one.
-func drawPeers(a area, s *scene, framed bool) {
+func drawPeers(a area, s *scene) {
 	rows := s.rows()
-	n := max(0, a.h-tableBorder(framed)-tableHead)
+	n := max(0, a.h-tableBorder(s.framed())-tableHead)
 	cursor := peerIndex(rows, s.ui.cursor)
 	top := scroll(s.ui.top, cursor, n, len(rows))
 	title, right := tableTitle(s), tableRight(s, top, min(top+n, len(rows)), len(rows))
 	if width(title)+wordsWidth(right)+titlePadding > a.w {
 		right = right[:1] // the row count matters more than the sort order
 	}
-	in := panel(a, framed, title, right)
+	in := panel(a, s.framed(), title, right)
 	if in.w == 0 || in.h == 0 {
 		return
 	}
-	drawPhrases(in.at(0, 0, in.w, 1), stalestVerdict(s), thresholdVerdict(s))
+	drawPhrases(in.at(0, 0, in.w, 1), stalestVerdict(s))
 	in = withCursorColumn(in.at(0, 1, in.w, in.h))
 	slots := layout(s, rows, in.w)
 	drawHeader(in, s, slots)
@@ -296,14 +298,14 @@ func tableRight(s *scene, from, to, total int) []word {
 	if s.ui.sort == byTrouble {
 		sorted = "  "
 	}
-	return []word{{plain, of}, {dim, sorted}, {plain, sortNames[s.ui.sort] + " " + direction}}
+	return []word{{plain, of}, {dim, sorted}, {plain, sorts[s.ui.sort].name + " " + direction}}
 }
 
 func drawHeader(a area, s *scene, slots []placedColumn) {
 	for _, sl := range slots {
 		c := columns[sl.kind]
 		st := dim
-		if sortedColumns[s.ui.sort] == sl.kind {
+		if sorts[s.ui.sort].column == sl.kind {
 			st = bold
 		}
 		if c.left && sl.kind != barColumn {

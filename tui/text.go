@@ -8,13 +8,7 @@ import (
 // wrap breaks text into lines of at most w cells, at spaces where possible.
 func wrap(text string, w int) (lines []string) {
 	for width(text) > w && w > 1 {
-		end, used := 0, 0
-		for i, r := range text {
-			if used += runeWidth(r); used > w {
-				end = i
-				break
-			}
-		}
+		end := prefixEnd(text, w)
 		if space := strings.LastIndexByte(text[:end+1], ' '); space > 0 && strings.TrimSpace(text[:space]) != "" {
 			end = space
 		}
@@ -43,6 +37,9 @@ type field struct {
 	label string
 	words []word
 }
+
+// textField returns a field whose value has one style.
+func textField(label string, s style, text string) field { return field{label, []word{{s, text}}} }
 
 // labelWidth is the width of a field's label.
 const labelWidth = 11
@@ -77,6 +74,15 @@ func drawFields(a area, fields []field) int {
 
 // commaList joins items, or returns "-" if there are none.
 func commaList(items []string) string { return orDash(strings.Join(items, ", ")) }
+
+// someOf lists some names and counts the others.
+func someOf(names []string, most int) string {
+	var some []string
+	for _, name := range names[:min(len(names), most)] {
+		some = append(some, fit(name, 16))
+	}
+	return strings.Join(some, ", ") + andMore(len(names)-most)
+}
 
 // andMore counts the items that a summary leaves out.
 func andMore(n int) string {

@@ -159,7 +159,7 @@ func drawTokens(a area, s *scene) {
 	switch t := s.selectedToken(); {
 	case t != nil:
 		in := panel(rest, s.framed(), "Token "+t.GetTokenId(), nil)
-		drawFields(in, s.tokenFields(t))
+		drawFields(in, append(s.tokenFields(t), s.snap.ownRoles()...))
 	case s.ui.ago > 0:
 		list.put(margin, 1, dim, "tokens have no history; press space to resume")
 	case s.tokens.err != nil:
@@ -176,7 +176,7 @@ func drawTokens(a area, s *scene) {
 }
 
 func (s *scene) tokenFields(t *adminpb.Nomination) (fields []field) {
-	add := func(label string, st style, text string) { fields = append(fields, field{label, []word{{st, text}}}) }
+	add := func(label string, st style, text string) { fields = append(fields, textField(label, st, text)) }
 	at := func(unix int64) string { return s.clock(secondsToMillis(unix), "2006-01-02 15:04") }
 	if slices.Contains(s.expiringTokens(), t) {
 		add("warning", bold|warn, "replace this token: run g2g nominate --standing with the same label, and give the new token to its members")

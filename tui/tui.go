@@ -52,12 +52,8 @@ const framesPerSecond = 12
 // Run displays the dashboard and blocks until the user quits or ctx is done. If ctx is done, the
 // returned error wraps its cause.
 func Run(ctx context.Context, opt Options) error {
-	renderer, err := newRenderer(opt, guessBackground(opt.Out))
+	m, err := checkedModel(opt, guessBackground(opt.Out))
 	if err != nil {
-		return err
-	}
-	m := newModel(opt, renderer)
-	if err := m.check(); err != nil {
 		return err
 	}
 	return m.run(ctx)
@@ -68,12 +64,17 @@ var Views = []string{"overview", "events", "services", "tokens"}
 
 var viewPages = map[string]page{"events": eventsPage, "services": servicesPage, "tokens": tokensPage}
 
-// check returns an error if the options conflict or the initial filter is invalid.
-func (m *model) check() error {
-	if err := m.ui.filter.err; err != nil && m.ui.page == overviewPage {
-		return err
+// checkedModel returns a new model, or an error if the options conflict or the initial filter is invalid.
+func checkedModel(opt Options, g background) (*model, error) {
+	renderer, err := newRenderer(opt, g)
+	if err != nil {
+		return nil, err
 	}
-	return m.ui.keys.checkConflicts()
+	m := newModel(opt, renderer)
+	if err := m.ui.filter.err; err != nil && m.ui.page == overviewPage {
+		return nil, err
+	}
+	return m, m.ui.keys.checkConflicts()
 }
 
 // run displays the model until the user quits or ctx is done.
@@ -122,23 +123,21 @@ func (m *model) run(ctx context.Context) error {
 func (m *model) source(ctx context.Context) func(ctx context.Context, send func(any)) {
 	if m.opt.Replay != nil {
 		skip := make(chan time.Duration, 64)
-		m.skip = func(d time.Duration) {
-			select {
-			case skip <- d:
-			default: // the replay is far behind the key presses
-			}
-		}
+		m.skip = func(d time.Duration) { offer(skip, d) }
 		return func(ctx context.Context, send func(any)) { m.opt.Replay.run(ctx, skip, send) }
 	}
 	l := newLive(m.opt.Dial, m.opt.Interval)
-	m.reconnect = func() {
-		select {
-		case l.reconnect <- struct{}{}:
-		default: // a reconnect is already pending
-		}
-	}
+	m.reconnect = func() { offer(l.reconnect, struct{}{}) }
 	m.call = newCaller(ctx, m.opt.Dial)
 	return l.run
+}
+
+// offer sends a request without blocking. It drops the request if enough are pending.
+func offer[T any](to chan<- T, request T) {
+	select {
+	case to <- request:
+	default:
+	}
 }
 
 // errTerminalClosed ends a dashboard whose terminal was closed.

@@ -83,21 +83,23 @@ func distance(d float64) string {
 
 // fit truncates text to width w, with an ellipsis.
 func fit(text string, w int) string {
-	if width(text) <= w {
+	switch {
+	case width(text) <= w:
 		return text
-	}
-	n, end := 0, 0
-	for i, r := range text {
-		if n+runeWidth(r) > w-1 {
-			break
-		}
-		n += runeWidth(r)
-		end = i + len(string(r))
-	}
-	if w <= 0 {
+	case w <= 0:
 		return ""
 	}
-	return text[:end] + "…"
+	return text[:prefixEnd(text, w-1)] + "…"
+}
+
+// prefixEnd returns the length in bytes of the longest prefix of text that fits in width w.
+func prefixEnd(text string, w int) int {
+	for i, r := range text {
+		if w -= runeWidth(r); w < 0 {
+			return i
+		}
+	}
+	return len(text)
 }
 
 // pad appends spaces to text up to width w.

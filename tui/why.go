@@ -25,7 +25,7 @@ func (m *model) refreshWhy() tea.Cmd {
 		return nil
 	}
 	m.askingWhy = true
-	return m.inBackground(func(ctx context.Context) tea.Msg {
+	return inBackground(m.ctx, consoleTime, func(ctx context.Context) tea.Msg {
 		e, err := console.Why(ctx, id)
 		return whyMsg{id, e.Reasons, err}
 	})
@@ -51,7 +51,7 @@ func (m *model) openWhy() tea.Cmd {
 	}
 	d := &dialog{title: "Why " + name(p), command: m.at("g2g why " + m.snap.argument(p)), phase: loading}
 	m.ui.dialog = d
-	return m.inBackground(func(ctx context.Context) tea.Msg {
+	return inBackground(m.ctx, consoleTime, func(ctx context.Context) tea.Msg {
 		e, err := console.Why(ctx, p.GetId())
 		return resultMsg{d, e.Full, err}
 	})

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -265,7 +267,7 @@ func (w *world) record() *Recording {
 func recordingOf(told []any) *Recording {
 	var b bytes.Buffer
 	for _, one := range told {
-		if err := writeRecord(&b, one); err != nil {
+		if err := writeRecord(&b, one.(proto.Message)); err != nil {
 			panic(err)
 		}
 	}

@@ -104,7 +104,7 @@ var diagnosisCases = map[string]diagnosisCase{
 		})
 		return s
 	}},
-	"backend": {health.Backend, "WARNING  a route's backend is unhealthy", true, cli.ExitUnhealthy, func(t *testing.T) *site {
+	"backend": {health.Backend, "pkg.Down: backend unhealthy on this node", true, cli.ExitUnhealthy, func(t *testing.T) *site {
 		s := monitoredNetwork(t, 1)[0]
 		s.run("route", "add", "pkg.Down", "--backend", "127.0.0.1:9")
 		return s

@@ -2,6 +2,7 @@
 # Records the situations in this directory from a running demo. Usage: tui/testdata/record.sh [G2G]
 # It needs jq and takes about ten minutes. Afterwards, `go test ./tui ./docs -update` redraws the screens and pictures.
 # released.jsonl was recorded by 3a0db46 and must stay as it is.
+# The recordings in faults/ are of four separate processes; see TestFourNodeFaults.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 g2g=${1:-g2g}

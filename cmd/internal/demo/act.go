@@ -29,21 +29,18 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	if err != nil {
 		return err
 	}
-	if act.verb == "heal" {
-		for _, r := range regions {
-			d.net.cutRegion(r, false)
+	for _, r := range regions {
+		if act.verb == "cut" || act.verb == "heal" {
+			d.net.cutRegion(r, act.verb == "cut")
 		}
 	}
 	if act.verb == "cut" && len(regions) > 0 {
-		for _, r := range regions {
-			d.net.cutRegion(r, true)
-		}
 		return nil
 	}
 	var errs []error
 	for _, node := range nodes {
 		if err := act.do(d, ctx, node); err != nil && len(nodes) > 1 {
-			errs = append(errs, fmt.Errorf("%s: %w", node.name, err))
+			errs = append(errs, node.failure(err))
 		} else if err != nil {
 			return err
 		}
@@ -85,10 +82,12 @@ func (d *demo) halt(_ context.Context, node *demoNode) error {
 	return node.Stop()
 }
 
-// restart starts a stopped node.
+// restart starts a node, and stops it first if it is running.
 func (d *demo) restart(ctx context.Context, node *demoNode) error {
 	if !node.Ended() {
-		return errors.New("the node is already running")
+		if err := node.Stop(); err != nil {
+			return err
+		}
 	}
 	node.stalled.Store(false)
 	again, err := local.StartWith(ctx, node.dir, d.configOf(node), d.options(node))
@@ -131,14 +130,4 @@ func (d *demo) heal(_ context.Context, node *demoNode) error {
 		node.backend.failing.Store(false)
 	}
 	return nil
-}
-
-// again restarts a node, whether or not it is running.
-func (d *demo) again(ctx context.Context, node *demoNode) error {
-	if !node.Ended() {
-		if err := d.halt(ctx, node); err != nil {
-			return err
-		}
-	}
-	return d.restart(ctx, node)
 }

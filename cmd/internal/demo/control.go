@@ -39,7 +39,7 @@ var demoActs = []demoAct{
 	{"stall", "Pause a node's heartbeats", "Z", "stall", (*demo).stall},
 	{"cut", "Disconnect a node", "C", "cut", (*demo).cut},
 	{"heal", "Undo a node's faults", "H", "heal", (*demo).heal},
-	{"restart", "Restart a node", "B", "back", (*demo).again},
+	{"restart", "Restart a node", "B", "back", (*demo).restart},
 	{"rotate", "Rotate a node's certificate", "O", "rotate", (*demo).rotate},
 	{"fail", "Make a node's backend fail", "U", "fail backend", (*demo).failBackend},
 }
@@ -165,14 +165,14 @@ func actOn(ctx context.Context, path, verb, name string) error {
 func (d *demo) listen(ctx context.Context) (stop func(), err error) {
 	path := filepath.Join(d.dir, demoSocket)
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) { // stale: this demo holds the nodes' locks
-		return nil, fmt.Errorf("open demo control socket: %w", err)
+		return nil, err
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("open demo control socket: %w", err)
+		return nil, err
 	}
 	if err := os.Chmod(path, 0o600); err != nil {
-		return nil, errors.Join(fmt.Errorf("open demo control socket: %w", err), l.Close())
+		return nil, errors.Join(err, l.Close())
 	}
 	go func() {
 		for {

@@ -125,10 +125,14 @@ func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	}
 	stopListening, err := d.listen(ctx)
 	if err != nil {
-		return err
+		return fmt.Errorf("open demo control socket: %w", err)
 	}
 	defer stopListening()
-	defer d.startTraffic(ctx)()
+	var traffic sync.WaitGroup
+	calling, stopCalling := context.WithCancel(ctx)
+	defer traffic.Wait()
+	defer stopCalling()
+	traffic.Go(func() { d.generateTraffic(calling) })
 	if !headless {
 		return d.dashboard(ctx)
 	}
@@ -152,28 +156,20 @@ func (d *demo) start(ctx context.Context, n int, headless bool) error {
 	}
 	for _, node := range d.nodes {
 		p.Step("waiting for %s to discover all peers", node.name)
-		if err := d.complete(ctx, node); err != nil {
+		if err := d.wait(ctx, node, fmt.Sprintf("alive==%d", d.size-1), completeTime); err != nil {
 			return err
 		}
 	}
-	if err := d.grantRoles(ctx); err != nil || headless {
+	if err := d.grantRoles(ctx); err != nil || headless || d.size == 1 {
 		return err
 	}
 	p.Step("waiting for %s to measure RTTs to its peers", d.nodes[0].name)
-	return d.measured(ctx)
-}
-
-// measureTime is how long measured waits. The dashboard opens afterward regardless.
-const measureTime = 15 * time.Second
-
-// measured waits until the first node has a latency group for the dashboard's map to show.
-func (d *demo) measured(ctx context.Context) error {
-	if len(d.nodes) == 1 {
-		return nil
-	}
-	_ = d.wait(ctx, d.nodes[0], "groups>=1", measureTime)
+	_ = d.wait(ctx, d.nodes[0], "groups>=1", measureTime) // so that the map has something to show
 	return ctx.Err()
 }
+
+// measureTime is how long the demo waits for a latency group. The dashboard opens afterward regardless.
+const measureTime = 15 * time.Second
 
 // add starts one more node. Unless it is already a member, it creates or joins the network.
 func (d *demo) add(ctx context.Context, name string) error {
@@ -211,12 +207,17 @@ func (d *demo) add(ctx context.Context, name string) error {
 // demoTries is the number of join attempts for each node.
 const demoTries = 3
 
+// join admits a node with a token that it gets through the founder's admin socket.
 func (d *demo) join(ctx context.Context, node *demoNode) error {
-	token, err := d.nominate(ctx)
+	founder, err := api.Dial(ctx, d.nodes[0].dir)
 	if err != nil {
 		return err
 	}
-	_, err = node.Join(ctx, token, "")
+	defer founder.Close()
+	issued, err := founder.Nominate(ctx, api.Nomination{Mode: api.ModeServer, TTL: 5 * time.Minute, Uses: 1})
+	if err == nil {
+		_, err = node.Join(ctx, issued.Token, "")
+	}
 	return err
 }
 
@@ -227,24 +228,8 @@ func demoConfig(name string) config.Config {
 	return c
 }
 
-// nominate issues a token through the founder's admin socket.
-func (d *demo) nominate(ctx context.Context) (string, error) {
-	founder, err := api.Dial(ctx, d.nodes[0].dir)
-	if err != nil {
-		return "", err
-	}
-	defer founder.Close()
-	issued, err := founder.Nominate(ctx, api.Nomination{Mode: api.ModeServer, TTL: 5 * time.Minute, Uses: 1})
-	return issued.Token, err
-}
-
 // completeTime is how long the nodes may take to discover each other.
 const completeTime = 60 * time.Second
-
-// complete waits until a node lists all others as alive.
-func (d *demo) complete(ctx context.Context, node *demoNode) error {
-	return d.wait(ctx, node, fmt.Sprintf("alive==%d", len(d.nodes)-1), completeTime)
-}
 
 func (d *demo) wait(ctx context.Context, node *demoNode, text string, most time.Duration) error {
 	c, err := api.ParseCondition(text)
@@ -254,10 +239,7 @@ func (d *demo) wait(ctx context.Context, node *demoNode, text string, most time.
 	quiet := *d.a.Terminal
 	quiet.Quiet = true
 	w := api.Waiter{App: &cli.App{Terminal: &quiet}, Conditions: []api.Condition{c}}
-	if err := w.Wait(ctx, node.dir, most); err != nil {
-		return fmt.Errorf("%s: %w", node.name, err)
-	}
-	return nil
+	return node.failure(w.Wait(ctx, node.dir, most))
 }
 
 // watch blocks until ctx is done, a node fails or all nodes have stopped.

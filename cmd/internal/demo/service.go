@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
@@ -115,51 +115,28 @@ func (d *demo) failBackend(_ context.Context, node *demoNode) error {
 
 var errNoBackend = errors.New("the node does not provide " + demoService + "; g2g catalog lists those that do")
 
-// startTraffic runs generateTraffic in the background and returns a function that stops it.
-func (d *demo) startTraffic(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	if d.size > 1 {
-		wg.Go(func() { d.generateTraffic(ctx) })
-	}
-	return func() {
-		cancel()
-		wg.Wait()
-	}
-}
-
 // generateTraffic calls the service through the first node until ctx is done. The node counts the
 // calls that fail.
 func (d *demo) generateTraffic(ctx context.Context) {
-	var conn *grpc.ClientConn
-	disconnect := func() {
-		if conn != nil {
+	for ; d.size > 1 && ctx.Err() == nil; cli.Pause(ctx, callInterval) {
+		if conn, err := d.dialForward(ctx); err == nil { // fails while the node is stopped
+			callService(ctx, conn)
 			_ = conn.Close()
-			conn = nil
-		}
-	}
-	defer disconnect()
-	ticker := time.NewTicker(callInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-		if conn == nil {
-			conn, _ = d.dialForward(ctx) // fails while the node is stopped
-		}
-		if conn != nil && status.Code(callService(ctx, conn)) == codes.Unavailable {
-			disconnect() // a restarted node listens on another port
 		}
 	}
 }
 
-func callService(ctx context.Context, conn *grpc.ClientConn) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	return conn.Invoke(ctx, "/"+demoService+"/Greet", &emptypb.Empty{}, &emptypb.Empty{})
+// callService makes calls until the service is unavailable, since a restarted node listens on another port.
+func callService(ctx context.Context, conn *grpc.ClientConn) {
+	for ctx.Err() == nil {
+		next := time.Now().Add(callInterval)
+		call, cancel := context.WithTimeout(ctx, 2*time.Second)
+		err := conn.Invoke(call, "/"+demoService+"/Greet", &emptypb.Empty{}, &emptypb.Empty{})
+		if cancel(); status.Code(err) == codes.Unavailable {
+			return
+		}
+		cli.Pause(ctx, time.Until(next))
+	}
 }
 
 // dialForward returns a client for the first node's forward.

@@ -47,7 +47,8 @@ func NewCommand(a *cli.App, connect api.Connect) *cobra.Command {
 		Short: "Open a live dashboard of the network",
 		Long: `Opens a terminal dashboard that shows the network as this node sees it. The overview has the
 latency groups, the query order and each peer's signature staleness, below a summary of what is
-wrong. Keys 2 to 5 open the views for a peer, events, services and tokens. Press ? for all keys.
+wrong. It adds the services, relays, roles and data that the network uses. Keys 2 to 5 open the
+views for a peer, events, services and tokens. Press ? for all keys.
 
 Press < and > to step through the last ten minutes of history. If the node stops, the dashboard
 keeps the last data on screen and reconnects when the node returns.

@@ -1,0 +1,92 @@
+package tui
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// The recordings in testdata/faults are named after a fault and the node that shows it. Each was made
+// with g2g top --batch -n 2 --record on a network of four processes without samples: db provides
+// redis to web1. In the relay recordings, web2 provides files to web1 through the relay gw.
+func TestFourNodeFaults(t *testing.T) {
+	var screens strings.Builder
+	for _, c := range []struct{ recording, summary, below string }{
+		{"healthy-web1", "● 3 peers alive, none late or dead", "calls db"},
+		{"denied-web2", "✗ redis: db denies this node", "on db, run g2g route allow redis"},
+		{"denied-db", "▲ redis: this node denies web2", "if you trust web2, run g2g route allow redis"},
+		{"backend-web1", "✗ redis: backend unhealthy on db", "on db, start the backend"},
+		{"backend-db", "✗ redis: backend unhealthy on this node", "connection refused"},
+		{"role-web1", "✗ redis: db lacks the role cache", "0 of 1"},
+		{"relay-gw", "▲ relay gw (this node) throttles traffic to web2", "raise relay.rate on this node"},
+		{"relay-web2", "▲ relay gw throttles traffic to this node", "raise relay.rate on gw"},
+		{"partition-web1", "possible partition: 2 of 3 silent (", "redis: db is unreachable"},
+		{"partition-db", "PARTITION: 2 of 3 silent", "not responding"},
+	} {
+		m := replayed(t, opened(t, "faults/"+c.recording), Size{80, 24})
+		wantOnScreen(t, m, c.below, "Latency groups", "Query order", "Signature staleness", "[1 Overview] 2 Peer  3 Events  4 Services  5 Tokens")
+		screen, row := m.View(), m.body().y-2
+		if !strings.Contains(line(screen, row), c.summary) || strings.Contains(strings.ToLower(screen), "data") {
+			t.Errorf("%s: want %q in the summary, and nothing about data:\n%s", c.recording, c.summary, screen)
+		}
+		m.renderer = colored(t)
+		allFine := strings.Contains(line(m.View(), row), m.renderer.open[bold|good])
+		if healthy := strings.HasPrefix(c.recording, "healthy"); allFine != healthy || healthy && strings.ContainsAny(screen, "✗▲◐") {
+			t.Errorf("%s: the summary says that all is well: %t\n%s", c.recording, allFine, screen)
+		}
+		screens.WriteString(c.recording + "\n" + screen + "\n\n")
+	}
+	golden(t, "faults/screens.txt", []byte(screens.String()))
+}
+
+func TestProvidersAsTheForwardSeesThem(t *testing.T) {
+	m := replayed(t, opened(t, "well"), Size{80, 24})
+	changeSnapshot(m, func(s *adminpb.Snapshot) {
+		s.Self.Forwards[0].Allow = []string{"role:greeter"}
+		for _, p := range s.Peers {
+			if p.Name != "node-2" {
+				p.Roles = []string{"greeter"}
+			}
+			if p.Name != "node-3" {
+				s.Self.Forwards[0].InUse = append(s.Self.Forwards[0].InUse, p.Id)
+			}
+		}
+	})
+	wantOnScreen(t, m, "2 of 3", "calls node-4")
+	type_(m, "4")
+	for _, row := range []string{"node-4 ● healthy ◀ in use", "node-3 ● healthy -", "node-2 ▲ lacks the role greeter -"} {
+		if !strings.Contains(strings.Join(strings.Fields(m.View()), " "), row) {
+			t.Errorf("no %q in\n%s", row, m.View())
+		}
+	}
+	type_(m, "1 / node-2 enter 2")
+	wantOnScreen(t, m, "demo.Greeter (grpc, lacks the role greeter)")
+}
+
+func TestSilentPeersAreNotInSync(t *testing.T) {
+	m := replayed(t, opened(t, "region-cut"), Size{160, 48})
+	wantOnScreen(t, m, "unknown  -     node-3, node-7, node-11", "data in sync with 8 of 11")
+}
+
+func TestPeerHasOneThreshold(t *testing.T) {
+	m := replayed(t, opened(t, "well"), Size{80, 24})
+	type_(m, "2")
+	wantOnScreen(t, m, "┃5.9s threshold")
+	if n := strings.Count(m.View(), "threshold"); n != 1 || strings.Contains(m.View(), "2.0s direct") {
+		t.Errorf("the page has several thresholds:\n%s", m.View())
+	}
+}
+
+func TestClickOnATab(t *testing.T) {
+	m := watched(t, "well", Size{60, 16})
+	for _, p := range slices.Backward([]page{overviewPage, peerPage, eventsPage, servicesPage, tokensPage}) {
+		x := strings.Index(line(m.View(), 2), tabs[p])
+		if m.Update(tea.MouseMsg{X: x, Y: 2, Button: tea.MouseButtonLeft, Action: tea.MouseActionPress}); m.ui.page != p {
+			t.Errorf("a click on %s opens page %d", tabs[p], m.ui.page)
+		}
+	}
+}

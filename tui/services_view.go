@@ -1,0 +1,223 @@
+package tui
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+var serviceHeader = []string{"SERVICE", "TYPE", "STATUS", "PROVIDERS", "CALLS", "CALLS/S", "ERRORS", "THIS NODE"}
+
+// drawServiceList draws the table of services. A narrow one lacks the last column.
+func drawServiceList(a area, rows []listRow, cursor int) {
+	header := serviceHeader
+	if a.w < 72 {
+		header = header[:len(header)-1]
+	}
+	drawList(a, header, rows, cursor)
+}
+
+// serviceRows returns the rows of the services view.
+func (s *scene) serviceRows() []listRow {
+	if s.snap == nil {
+		return nil
+	}
+	return search(s.snap.rowsOf(s.snap.services), s.ui.search)
+}
+
+func (p *snapshot) rowsOf(services []*service) (rows []listRow) {
+	for _, svc := range services {
+		errors := word{plain, fmt.Sprint(svc.stats.errors)}
+		if svc.stats.errors > statsOf(p.previousStats, svc.name).errors && (p.sincePrevious > 0 || svc.status().s != good) {
+			errors.s = warn
+		}
+		traffic := []word{{plain, fmt.Sprint(svc.stats.calls)}, {plain, p.callRate(svc)}, errors}
+		if !p.GetSelf().GetHasRules() {
+			traffic = slices.Repeat([]word{{dim, "-"}}, len(traffic))
+		}
+		var roles []string
+		for _, p := range svc.providers {
+			roles = append(roles, p.roles...)
+		}
+		usable := fmt.Sprintf("%d of %d", len(svc.names(provider.usable)), len(svc.providers))
+		cells := []word{{plain, svc.name}, {plain, svc.protocol}, svc.status(), {plain, usable}}
+		rows = append(rows, listRow{svc.name, roles, append(append(cells, traffic...), word{plain, svc.localUse()})})
+	}
+	return rows
+}
+
+// localUse says what this node does with the service.
+func (svc *service) localUse() string {
+	var uses []string
+	if slices.ContainsFunc(svc.providers, func(p provider) bool { return p.peer == nil }) {
+		uses = append(uses, "provides")
+	}
+	if inUse := svc.names(func(p provider) bool { return p.inUse }); len(inUse) > 0 {
+		uses = append(uses, "calls "+someOf(inUse, 1))
+	} else if len(svc.forwards) > 0 {
+		uses = append(uses, "forwards")
+	}
+	return commaList(uses)
+}
+
+// callRate formats the calls per second since the previous snapshot.
+func (p *snapshot) callRate(svc *service) string {
+	before := statsOf(p.previousStats, svc.name).calls
+	if p.sincePrevious <= 0 || before > svc.stats.calls {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f", float64(svc.stats.calls-before)/p.sincePrevious.Seconds())
+}
+
+// usageFields returns the overview's lines below the services: the error of the worst one, the relays
+// and this node's roles.
+func (p *snapshot) usageFields() (fields []field) {
+	if failing := p.failingServices(); len(failing) > 0 {
+		fields = failing[0].faultFields()
+	}
+	return slices.Concat(fields, p.relayFields(), p.ownRoles())
+}
+
+// usageHeight returns the height that drawUsage needs at width w, or 0 if it has nothing to show.
+func usageHeight(s *scene, w int) int {
+	const mostServices = 8
+	border := tableBorder(s.framed())
+	h := len(wrapFields(s.snap.usageFields(), w-2*border))
+	if n := len(s.snap.services); n > 0 {
+		h += 1 + min(n, mostServices)
+	}
+	return h + min(h, 1)*border
+}
+
+// drawUsage draws the overview's panel of services, relays and roles. Its title names those in use.
+func drawUsage(a area, s *scene) {
+	var titles []string
+	n := len(s.snap.services)
+	for i, used := range []bool{n > 0, len(s.snap.relays) > 0, s.snap.hasRoles} {
+		if used {
+			titles = append(titles, []string{"Services", "Relays", "Roles"}[i])
+		}
+	}
+	in, fields := panel(a, s.framed(), strings.Join(titles, " / "), nil), s.snap.usageFields()
+	if n > 0 {
+		h := 1 + min(n, max(2, in.h-1-len(wrapFields(fields, in.w))))
+		drawServiceList(withCursorColumn(in.at(0, 0, in.w, h)), s.snap.rowsOf(s.snap.worstFirst()), noCursor)
+		in = in.at(0, h, in.w, in.h)
+	}
+	drawFields(in, fields)
+}
+
+// drawServices lists the services, with the details of the selected one below.
+func drawServices(a area, s *scene) {
+	rows := s.serviceRows()
+	cursor := rowIndex(rows, s.ui.service)
+	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor)
+	drawServiceList(list, rows, cursor)
+	caveat := func(text string) {
+		rest.put(1, rest.h-1, warn, fit(text, rest.w-1))
+		rest = rest.at(0, 0, rest.w, rest.h-1)
+	}
+	if s.snap.GetSelf().GetPartialView() {
+		caveat("This node sees only part of the network; g2g catalog lists all providers.")
+	}
+	if !s.snap.GetSelf().GetHasRules() {
+		caveat("This node is too old to report its own services and calls.")
+	}
+	switch {
+	case len(rows) > 0:
+		i := slices.IndexFunc(s.snap.services, func(svc *service) bool { return svc.name == rows[cursor].id })
+		drawService(rest, s, s.snap.services[i])
+	case s.ui.search != "":
+		list.put(margin, 1, dim, "no services match the filter")
+	case s.snap.GetSelf().GetHasRules():
+		list.put(margin, 1, dim, "no services; add one with g2g route add")
+	}
+}
+
+func drawService(a area, s *scene, svc *service) {
+	in := panel(a, s.framed(), "Providers of "+svc.name, nil)
+	y := drawFields(in, slices.Concat(svc.ruleFields(), svc.faultFields(), s.snap.ownRoles()))
+	providers := slices.Clone(svc.providers)
+	slices.SortStableFunc(providers, func(a, b provider) int {
+		return cmp.Or(compareBool(b.inUse, a.inUse), compareBool(a.usable(), b.usable()), natural(a.name, b.name))
+	})
+	rows := make([]listRow, len(providers))
+	for i, p := range providers {
+		rows[i] = providerRow(p)
+	}
+	header := []string{"PROVIDER", "HEALTH", "CALLS", "RTT", "GROUP", "TAGS"}
+	if s.snap.hasRoles {
+		header = addRolesColumn(header, rows)
+	}
+	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), header, rows, noCursor)
+}
+
+func providerRow(p provider) listRow {
+	state, calls, trip := word{good, "● " + p.health}, word{dim, "-"}, "-"
+	switch {
+	case !p.available():
+		state = word{bold | bad, "✗ " + p.health}
+	case p.obstacle != "":
+		state = word{warn, "▲ " + p.obstacle}
+	case p.throttled:
+		state = word{warn, "▲ throttled by " + cmp.Or(health.RelayName(p.peer.GetVia()), "its relay")}
+	}
+	if p.inUse {
+		calls = word{bold, "◀ in use"}
+	}
+	switch {
+	case p.peer == nil:
+		trip = thisNode
+	case p.health != "dead":
+		trip = rtt(p.peer)
+	}
+	return listRow{roles: p.roles, cells: []word{
+		{plain, p.name}, state, calls, {plain, trip}, {plain, orDash(p.peer.GetGroup())}, {plain, orDash(tagList(p.peer))},
+	}}
+}
+
+// ruleFields describes this node's route and forwards for a service.
+func (svc *service) ruleFields() (fields []field) {
+	if r := svc.route; r != nil {
+		fields = append(fields, textField("route", plain, "to "+r.GetAddress()+", "+r.GetHealth()))
+	}
+	for _, f := range svc.forwards {
+		text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), count(int(f.GetProviders()), "provider"))
+		fields = append(fields, textField("forward", plain, text))
+	}
+	if len(fields) > 0 || svc.stats != (serviceStats{}) {
+		fields = append(fields, textField("calls", plain, fmt.Sprintf("%d in flight, %d denied", svc.stats.running, svc.stats.denied)))
+	}
+	return fields
+}
+
+// faultFields explains why this node's route or forwards for a service fail, and what to do.
+func (svc *service) faultFields() (fields []field) {
+	if text := svc.route.GetError(); text != "" {
+		fields = append(fields, textField("error", bad, text), textField("fix", plain, "start the backend or correct its address"))
+	}
+	if len(svc.checks) > 0 {
+		fields = append(fields, textField("error", bad, svc.checks[0].String()), textField("fix", plain, svc.checks[0].Advice))
+	} else if svc.stranded() && len(svc.names(provider.available)) > 0 {
+		fields = append(fields, textField("error", bad, "the forward's tags, protocol or allow list exclude every other provider"))
+	}
+	if len(svc.denied) > 0 {
+		fields = append(fields, textField("denied", warn, someOf(svc.denied, 4)+": not in the route's allow list"),
+			textField("fix", plain, fmt.Sprintf("if you trust %s, run g2g route allow %s %s", svc.denied[0], svc.name, svc.route.GetDenied()[0])))
+	}
+	return fields
+}
+
+// compareBool orders false before true.
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
+}
