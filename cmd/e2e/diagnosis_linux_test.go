@@ -216,7 +216,7 @@ func (c diagnosisCase) check(s *site) error {
 	}
 
 	out, _ = s.try("top", "--once")
-	banner := regexp.MustCompile(`ERROR|WARNING`)
+	banner := regexp.MustCompile(`\b(ERROR|WARNING)\b`)
 	if !strings.Contains(string(out), c.top) || banner.Match(out) != banner.MatchString(c.top) {
 		return fmt.Errorf("top does not show %q:\n%s", c.top, out)
 	}
