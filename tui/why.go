@@ -58,9 +58,9 @@ func (m *model) openWhy() tea.Cmd {
 }
 
 // whyLines returns the explanation of a peer, wrapped to width w. It returns nil if the explanation
-// is not known for the snapshot on the screen.
+// is not known for the snapshot on the screen. Only the peer page keeps it current.
 func (s *scene) whyLines(id string, w int) (lines []string) {
-	if s.why.id != id || s.ui.ago > 0 {
+	if s.why.id != id || s.ui.ago > 0 || s.ui.page != peerPage {
 		return nil
 	}
 	if s.why.err != nil {

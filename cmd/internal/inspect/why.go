@@ -160,9 +160,16 @@ func explain(ctx context.Context, node *api.Client, text string) (whyView, time.
 	return whyOf(p, peer, reply), p.Taken, nil
 }
 
-// reasons summarizes the view for the dashboard.
+// reasons summarizes the view for the dashboard. It omits the threshold of a live peer, which changes
+// with every heartbeat and would disagree with the dashboard's own figure.
 func (v whyView) reasons() []string {
 	state := "heartbeat: " + v.Age.Why
+	if v.Age.State == api.StateAlive && v.Age.OwnMS > 0 {
+		state = "heartbeat: on time"
+		if v.Age.Suspect {
+			state = "heartbeat: overdue; probing the peer"
+		}
+	}
 	if d := v.Verdict; d != nil {
 		state = "declared dead " + cli.Milliseconds(d.AgeMS) + " after its last heartbeat: " + d.Why
 		if d.LimitMS > 0 && d.AgeMS > d.LimitMS {
