@@ -38,6 +38,9 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	if has, err := d.hasNetwork(); err != nil || !has {
 		return nil, errors.Join(err, noNetwork(has))
 	}
+	for d.hasArchive(unix) { // from a network that was left in the same second
+		unix++
+	}
 	state, founder := fmt.Sprintf("archive-%d.db", unix), fmt.Sprintf("founder-%d.key", unix)
 	if err := d.copyState(state); err != nil {
 		return nil, fmt.Errorf("copy %s to %s: %w", StateFile, state, err)
@@ -69,6 +72,11 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	}
 	// Without a file, the next start would report its record as incomplete.
 	return made, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), d.finishArchive())
+}
+
+func (d *Dir) hasArchive(unix int64) bool {
+	_, err := d.root.Lstat(fmt.Sprintf("archive-%d.db", unix))
+	return err == nil
 }
 
 func noNetwork(has bool) error {

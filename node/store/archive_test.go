@@ -2,8 +2,6 @@ package store
 
 import (
 	"crypto/rand"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -51,21 +49,18 @@ func TestArchive(t *testing.T) {
 		t.Errorf("\ngot  %+v\nwant %+v", got, before)
 	}
 
-	// The folder can found or join again, and leave again, but not under the same names.
+	// The folder can found or join again, and leave again, in the same second but under other names.
 	again := func(identity, founder *pki.Identity) (Founding, error) {
 		f, err := found(identity, founder)
 		f.Save.Own = nil
 		return f, err
 	}
 	testutil.NoError(t, d.Init(rand.Reader, nil, again))
-	_, err := d.Archive(now)
-	if !errors.Is(err, fs.ErrExist) {
-		t.Error(err)
+	for _, file := range testutil.Must(d.Archive(now)) {
+		if slices.Contains(made, file) {
+			t.Errorf("%s was overwritten", file)
+		}
 	}
-	if _, _, ok, err := d.Membership(); !ok || err != nil {
-		t.Errorf("%v, %v", ok, err)
-	}
-	testutil.Must(d.Archive(now.Add(1e9)))
 }
 
 func TestArchiveWithoutFounderKey(t *testing.T) {
