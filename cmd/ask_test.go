@@ -47,13 +47,15 @@ func TestPeersFromANode(t *testing.T) {
 func TestPeersWatchPrintsEveryPicture(t *testing.T) {
 	second := clitest.FakePicture()
 	second.Peers = second.Peers[:1]
+	older := clitest.FakePicture() // differs only in a measurement
+	older.Peers[0].AgeMs += 100
 	for format, want := range map[string]string{
-		cli.AsName:  "node-b\nnode-c\nnode-d\nnode-b\n",
+		cli.AsName:  "node-b\nnode-c\nnode-d\n\nnode-b\n\n",
 		cli.AsJSON:  "",
 		cli.AsTable: "",
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture(), second}})
+		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture(), older, second}})
 		f.Ended = func() {
 			if f.Shows == nil { // it has come back
 				cancel(cli.ErrInterrupted)
@@ -65,7 +67,7 @@ func TestPeersWatchPrintsEveryPicture(t *testing.T) {
 			t.Errorf("-o %s: exit %d, %q, %q", format, got.code, got.out, got.err)
 		}
 		lines := strings.Split(got.out, "\n")
-		if format == cli.AsJSON && (len(lines) != 3 || !json.Valid([]byte(lines[0])) || !json.Valid([]byte(lines[1]))) {
+		if format == cli.AsJSON && (len(lines) != 4 || !json.Valid([]byte(lines[0])) || !json.Valid([]byte(lines[1]))) {
 			t.Errorf("-o json: %q; want an array a line", got.out)
 		}
 		if format == cli.AsTable && (strings.Contains(got.out, "\x1b") || strings.Count(got.out, "NAME ") != 2) {

@@ -363,7 +363,7 @@ func TestPeersEvicted(t *testing.T) {
 		&adminpb.Ruling{Peer: clitest.FakeID(5), Name: "ops", By: clitest.FakeID(2), ByName: "b", Out: true, Status: "void", WhyVoid: "why"},
 		&adminpb.Ruling{Peer: clitest.FakeID(6), Out: true, Status: "superseded"})
 	f.Shows[0].Self.Evicted, f.Answer = "evicted by a", &adminpb.EvictResponse{Old: []string{"old"}}
-	got := run(t, "", nil, "peers", "--evicted", "--dir", f.Dir)
+	got := run(t, "", nil, "peers", "--evicted", "-o", "wide", "--dir", f.Dir)
 	clitest.WantContains(t, got.err, "the list may be out of date")
 	clitest.WantContains(t, got.err, "will ignore the eviction: old")
 	want := "NAME    TARGET                  BY               REASON         WHEN                  STATUS    ALSO EVICTS\n" +

@@ -65,10 +65,16 @@ g2g also reads these standard variables:
 const formattingText = `Commands write results to stdout. Errors, hints, status messages and progress go to stderr. Use
 -o to select the output format:
 
-  -o table   aligned columns, whether or not the output is piped (default)
+  -o table   aligned columns that fit 80 characters, or a wider terminal (default)
+  -o wide    a table with all of its columns
   -o json    one JSON document: an array for a list, or an object for a single result
   -o jsonl   one JSON object per line
   -o name    one name per line
+
+To fit, the default table omits less important columns, ends a shortened list with +N for N more
+items, and puts long texts such as errors below their row. It never cuts a name, an address or a token.
+Sentences are wrapped only on a terminal, so that grep finds all of one. The columns depend on the
+data, so scripts should use JSON.
 
 Duration flags accept values such as 500ms, 1h30m, 90d and 1d12h.
 

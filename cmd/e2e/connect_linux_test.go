@@ -116,7 +116,7 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	near.connectOnce("s", nil, 4, "", "excluded")
 
 	near.run("forward", "add", "s", "--replace", "--listen", "127.0.0.2:0")
-	clitest.WantContains(t, near.run("forward", "list"), "(from 127.0.0.5)")
+	clitest.WantContains(t, near.run("forward", "list"), "from: 127.0.0.5")
 
 	socket := checkUnixSockets(t, far, near)
 

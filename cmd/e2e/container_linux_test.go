@@ -84,7 +84,7 @@ func TestPodsAdvertiseTheirIPFirst(t *testing.T) {
 		pod := newSite(t, "g2g-0")
 		pod.env = c.spec.environ(pod.name, c.ip)
 		want := regexp.MustCompile(`(?m)^gossip\.advertise +` + regexp.QuoteMeta(c.want) + `( |$)`)
-		if got := pod.run("config", "view"); !want.MatchString(got) {
+		if got := pod.run("config", "view", "-o", "wide"); !want.MatchString(got) {
 			t.Errorf("gossip.advertise is not %s:\n%s", c.want, got)
 		}
 	}

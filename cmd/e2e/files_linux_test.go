@@ -275,7 +275,7 @@ func (s *site) facts() string {
 	return fmt.Sprintf("node %s of %s\nheartbeats: %t\nevicted: %d\nrevocations: %d bytes, %v\n%s\n%s",
 		p.Self.ID, p.Self.Network, p.Self.Status.Signature.Sequence > 0, len(strings.Fields(string(evicted))), len(revocations), err,
 		regexp.MustCompile(`"count": \d+`).FindString(s.run("data", "stat", "-o", "json")),
-		strings.Fields(strings.Join(regexp.MustCompile(`(?m)^(data.rate|on) .*`).FindAllString(s.run("config", "view"), -1), " ")))
+		strings.Fields(strings.Join(regexp.MustCompile(`(?m)^(data.rate|on) .*`).FindAllString(s.run("config", "view", "-o", "wide"), -1), " ")))
 }
 
 func (s *site) awaitFacts(want string) {

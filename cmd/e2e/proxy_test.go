@@ -128,7 +128,7 @@ func TestPassageBetweenPrograms(t *testing.T) {
 		})
 	}
 	both.Wait()
-	if got := near.run("forward", "list"); !strings.Contains(got, "grpc/connection") {
+	if got := near.run("forward", "list", "-o", "wide"); !strings.Contains(got, "grpc/connection") {
 		t.Errorf("forward list: %s", got)
 	}
 	if got := far.run("config", "view", "-o", "jsonl"); !strings.Contains(got, `{"key":"route","value":"lab.Raw=`+backend+`?balance=connection"`) {

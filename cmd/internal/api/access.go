@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -141,7 +143,7 @@ func grantsOf(c config.Config) map[string]grant {
 func DiffAccess(before, after config.Config) []AccessChange { return diffAccess(before, after, nil) }
 
 func diffAccess(before, after config.Config, known roleHolders) (changes []AccessChange) {
-	olds, news := grantsOf(before), grantsOf(after)
+	olds, news := grantsOf(withNarrowedListeners(before, after)), grantsOf(after)
 	rules := cli.KeysOf(news)
 	for _, rule := range rules {
 		old, existed := olds[rule]
@@ -172,6 +174,32 @@ func diffAccess(before, after config.Config, known roleHolders) (changes []Acces
 		}
 	}
 	return append(slices.Compact(changes), fallbackGains(before, after, known)...)
+}
+
+// withNarrowedListeners returns before, with the sources and socket modes that after has narrowed. Such a
+// forward remains the same rule, because no one gains access.
+func withNarrowedListeners(before, after config.Config) config.Config {
+	before.Forwards = slices.Clone(before.Forwards)
+	for i, old := range before.Forwards {
+		for _, p := range after.Forwards {
+			if p.Service == old.Service && p.Address == old.Address && narrows(p, old) {
+				before.Forwards[i].Sources, before.Forwards[i].SocketMode = p.Sources, p.SocketMode
+			}
+		}
+	}
+	return before
+}
+
+// narrows reports whether every client that may connect to the forward p could connect to old.
+func narrows(p, old config.Passage) bool {
+	isNew := func(n netip.Prefix) bool {
+		return !slices.ContainsFunc(old.Networks(), func(o netip.Prefix) bool { return o.Bits() <= n.Bits() && o.Overlaps(n) })
+	}
+	mode := func(p config.Passage) uint64 {
+		bits, _ := strconv.ParseUint(cmp.Or(p.SocketMode, "0600"), 8, 32) // the rule is valid
+		return bits
+	}
+	return mode(p)&^mode(old) == 0 && (old.Sources == "" || p.Sources != "" && !slices.ContainsFunc(p.Networks(), isNew))
 }
 
 // fallbackGains returns who can newly have a query answered because it has lost its own handler, so that
@@ -247,10 +275,7 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 // network only about members that the node does not list.
 func (c *Client) namer(ctx context.Context) func(id string) string {
 	p, _ := c.Picture(ctx)
-	names := map[string]string{p.Self.ID: p.Self.Name}
-	for _, peer := range p.Peers {
-		names[peer.ID] = peer.Name
-	}
+	names := p.names()
 	return func(id string) string {
 		if _, known := names[id]; !known && cli.CheckID(id) == nil {
 			names[id] = ""

@@ -111,3 +111,18 @@ func TestDiffAccessWithRoles(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAWiderListenerIsAGain(t *testing.T) {
+	with := func(sources, mode string) config.Config {
+		return config.Config{Forwards: []config.Passage{{Service: "db", Address: "192.0.2.1:1", Sources: sources, SocketMode: mode}}}
+	}
+	for _, c := range [][2]config.Config{
+		{with("10.0.0.0/8", ""), with("10.1.0.0/16 10.2.0.1", "")},
+		{with("", ""), with("127.0.0.5", "")},
+		{with("", "0660"), with("", "")},
+	} {
+		if narrowed, widened := DiffAccess(c[0], c[1]), DiffAccess(c[1], c[0]); len(narrowed) > 0 || len(widened) == 0 {
+			t.Errorf("%v: narrowing gives %v, and widening %v", c[1].Forwards, narrowed, widened)
+		}
+	}
+}

@@ -110,7 +110,7 @@ func (c *Client) EvictedMembers(ctx context.Context) []AdmissionView {
 }
 
 // AdmissionListing lists members with their admissions. withAction adds what a change does to each.
-func AdmissionListing(now time.Time, members []AdmissionView, withAction bool) cli.Listing[AdmissionView] {
+func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView] {
 	columns := []cli.Column[AdmissionView]{
 		{Title: "ACTION", Cell: func(m AdmissionView) string { return m.Action }},
 		{Title: "NAME", Cell: func(m AdmissionView) string {
@@ -120,28 +120,31 @@ func AdmissionListing(now time.Time, members []AdmissionView, withAction bool) c
 			return m.Name
 		}},
 		{Title: "ID", Cell: func(m AdmissionView) string { return cli.ShortID(m.ID) }},
-		{Title: "MODE", Cell: func(m AdmissionView) string { return m.Mode }},
+		{Title: "ROLES", Optional: true, Cell: AdmissionView.RolesChange},
+		{Title: "MODE", Spare: 3, Cell: func(m AdmissionView) string { return m.Mode }},
 		{Title: "STATE", Cell: func(m AdmissionView) string {
 			if m.Evicted != nil {
 				return m.State + " (ID evicted)"
 			}
 			return m.State
 		}},
-		{Title: "LAST SEEN", Cell: func(m AdmissionView) string { return lastSeen(m, now) }},
-		{Title: "ADMITTED BY", Cell: func(m AdmissionView) string {
+		{Title: "LAST SEEN", Spare: 1, Cell: func(m AdmissionView) string { return lastSeen(m, now) }},
+		{Title: "ADMITTED BY", Spare: 2, Cell: func(m AdmissionView) string {
 			if m.TokenID == "" {
 				return "the founder key"
 			}
 			return cmp.Or(m.NominatorName, cli.ShortID(m.Nominator))
 		}},
-		{Title: "TOKEN", Cell: func(m AdmissionView) string { return m.TokenID }},
-		{Title: "MEMBER UNTIL", Cell: func(m AdmissionView) string { return cli.Moment(m.Ends) }},
+		{Title: "TOKEN", Spare: 5, Cell: func(m AdmissionView) string { return m.TokenID }},
+		{
+			Title: "MEMBER UNTIL", Spare: 4, Cell: func(m AdmissionView) string { return cli.Moment(m.Ends) },
+			Brief: func(m AdmissionView) string { return cli.Date(m.Ends) },
+		},
 	}
 	if !withAction {
 		columns = columns[1:]
 	}
-	listing := cli.Listing[AdmissionView]{Name: func(m AdmissionView) string { return cmp.Or(m.Name, m.ID) }, Columns: columns}
-	return WithColumn(listing, members, "MODE", cli.Column[AdmissionView]{Title: "ROLES", Cell: AdmissionView.RolesChange})
+	return cli.Listing[AdmissionView]{Name: func(m AdmissionView) string { return cmp.Or(m.Name, m.ID) }, Columns: columns}
 }
 
 func lastSeen(m AdmissionView, now time.Time) string {

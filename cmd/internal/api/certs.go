@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -51,17 +52,7 @@ func certOf(id, name string, l CertSummaryView) CertView {
 }
 
 // NameOf returns the name of a node in the snapshot, or else its ID.
-func NameOf(p Picture, id string) string {
-	if id == p.Self.ID {
-		return p.Self.Name
-	}
-	for _, peer := range p.Peers {
-		if peer.ID == id {
-			return peer.Name
-		}
-	}
-	return id
-}
+func NameOf(p Picture, id string) string { return cmp.Or(p.names()[id], id) }
 
 // CertText describes a certificate's epoch and expiry in one line.
 func CertText(l CertSummaryView, now time.Time) string {

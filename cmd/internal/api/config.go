@@ -30,6 +30,16 @@ type ConfigView struct {
 	Error      string // why the node cannot load g2g.toml
 }
 
+// Setting returns the setting with the given key, and whether the node has it.
+func (v ConfigView) Setting(key string) (SettingView, bool) {
+	for _, s := range v.Settings {
+		if s.Key == key {
+			return s, true
+		}
+	}
+	return SettingView{}, false
+}
+
 // Config returns the settings that the node is using.
 func (c *Client) Config(ctx context.Context) (ConfigView, error) {
 	reply, err := within(ctx, CallTimeout, c.RPC.Config, &adminpb.ConfigRequest{})

@@ -136,3 +136,36 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 	}
 	return known, list, nil
 }
+
+// Labeler returns a function that returns a member's name, or its short ID if the name is unknown or
+// another member has it too. For an ID outside the view, it asks the network, at most once.
+func (c *Client) Labeler(ctx context.Context) func(id string) string {
+	p, _ := c.Picture(ctx)
+	names, asked := p.names(), false
+	return func(id string) string {
+		if names[id] == "" && !asked {
+			asked = true
+			ctx, cancel := context.WithTimeout(ctx, reportTime)
+			defer cancel()
+			list, _ := c.Admissions(ctx, "")
+			for _, m := range list.Members {
+				names[m.ID] = cmp.Or(names[m.ID], m.Name)
+			}
+		}
+		for other, name := range names {
+			if name == names[id] && other != id {
+				return cli.ShortID(id)
+			}
+		}
+		return cmp.Or(names[id], cli.ShortID(id))
+	}
+}
+
+// names returns the names of this node and its peers by ID.
+func (p Picture) names() map[string]string {
+	names := map[string]string{p.Self.ID: p.Self.Name}
+	for _, peer := range p.Peers {
+		names[peer.ID] = peer.Name
+	}
+	return names
+}

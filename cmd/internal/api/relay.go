@@ -1,6 +1,10 @@
 package api
 
 import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -155,4 +159,31 @@ func WarnThrottled(a *cli.App, peers ...PeerView) {
 	if len(relays) > 0 {
 		a.Warn("relayed traffic is throttled; %s", health.RateAdvice(relays...))
 	}
+}
+
+// AddressAdvice explains how to fix what WrongAddresses reports.
+const AddressAdvice = "open or forward that port, or correct gossip.advertise; if the node cannot accept connections, run g2g config unset gossip.advertise"
+
+// WrongAddresses describes each address in gossip.advertise at which a peer has failed to connect to
+// a node that has relays instead. The node itself reports the failure only if it has none.
+func (c *Client) WrongAddresses(ctx context.Context, s StatusView) []string {
+	if len(s.Relay.Relays) == 0 || len(s.Relay.Failures) == 0 {
+		return nil
+	}
+	running, _ := c.Config(ctx) // an older node does not say which addresses are configured
+	configured, _ := running.Setting("gossip.advertise")
+	return wrongAddresses(s, strings.Split(configured.Value, ","))
+}
+
+func wrongAddresses(s StatusView, configured []string) (found []string) {
+	for _, f := range s.Relay.Failures {
+		// Behind NAT, a private address is meant only for the peers on the same network.
+		at, _ := netip.ParseAddrPort(f.Address)
+		behindNAT := at.Addr().IsPrivate() && len(s.Observed) > 0 && !slices.Contains(s.Observed, at.Addr().String())
+		if slices.Contains(configured, f.Address) && !behindNAT {
+			found = append(found, fmt.Sprintf("%s cannot connect to the advertised address %s (%s), so the node depends on rate-limited relays",
+				cmp.Or(s.Relay.WitnessName, "a peer"), f.Address, f.Error))
+		}
+	}
+	return found
 }

@@ -164,12 +164,3 @@ func carriesOver(preview MembershipChangeView) func(pki.Grant) bool {
 		return g.Token.IsZero() && !slices.ContainsFunc(g.Roles.Union(g.MayGrant).Names(), unknown)
 	}
 }
-
-// WithColumn adds a column before the one with the given title, if any of the rows has a value for it.
-func WithColumn[T any](l cli.Listing[T], rows []T, before string, column cli.Column[T]) cli.Listing[T] {
-	if slices.ContainsFunc(rows, func(row T) bool { return column.Cell(row) != "" }) {
-		at := slices.IndexFunc(l.Columns, func(c cli.Column[T]) bool { return c.Title == before })
-		l.Columns = slices.Insert(slices.Clone(l.Columns), at, column)
-	}
-	return l
-}

@@ -27,7 +27,7 @@ var ErrMet = errors.New("met")
 func (w *Waiter) Run(ctx context.Context, dir string, timeout time.Duration, f string) error {
 	started := time.Now()
 	err := w.Wait(ctx, dir, timeout)
-	if f != cli.AsTable && (err == nil || cli.CodeOf(err) == cli.ExitTimeout) {
+	if !cli.IsTable(f) && (err == nil || cli.CodeOf(err) == cli.ExitTimeout) {
 		if werr := w.print(w.App.Out, f); werr != nil {
 			return werr
 		}

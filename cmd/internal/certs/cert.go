@@ -57,9 +57,12 @@ func certListing(now time.Time) cli.Listing[api.CertView] {
 			{Title: "NAME", Cell: func(c api.CertView) string { return c.Name }},
 			{Title: "SELF", Cell: func(c api.CertView) string { return cli.YesNo(c.Self) }},
 			{Title: "EPOCH", Cell: func(c api.CertView) string { return fmt.Sprint(c.Epoch) }},
-			{Title: "EXPIRES", Cell: func(c api.CertView) string { return cli.Until(c.NotAfter, now) }},
+			{
+				Title: "EXPIRES", Cell: func(c api.CertView) string { return cli.Until(c.NotAfter, now) },
+				Brief: func(c api.CertView) string { return cli.Relative(c.NotAfter, now) },
+			},
 			{Title: "FINGERPRINT", Cell: func(c api.CertView) string { return cli.ShortID(c.Fingerprint) }},
-			{Title: "ID", Cell: func(c api.CertView) string { return cli.ShortID(c.ID) }},
+			{Title: "ID", Wide: true, Cell: func(c api.CertView) string { return cli.ShortID(c.ID) }},
 		},
 	}
 }

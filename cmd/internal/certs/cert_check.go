@@ -62,7 +62,7 @@ third of the membership period. To renew the membership, give the node a newer t
 }
 
 func reportDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, now time.Time) error {
-	if f != cli.AsTable || len(due) > 0 {
+	if !cli.IsTable(f) || len(due) > 0 {
 		if err := DueListing(now).Write(a.Out, f, due); err != nil {
 			return err
 		}
@@ -104,8 +104,11 @@ func DueListing(now time.Time) cli.Listing[api.DueView] {
 			{Title: "NAME", Cell: func(d api.DueView) string { return d.Name }},
 			{Title: "SELF", Cell: func(d api.DueView) string { return cli.YesNo(d.Self) }},
 			{Title: "EPOCH", Cell: func(d api.DueView) string { return fmt.Sprint(d.Epoch) }},
-			{Title: "EXPIRES", Cell: func(d api.DueView) string { return cli.Until(d.NotAfter, now) }},
-			{Title: "ID", Cell: func(d api.DueView) string { return cli.ShortID(d.ID) }},
+			{
+				Title: "EXPIRES", Cell: func(d api.DueView) string { return cli.Until(d.NotAfter, now) },
+				Brief: func(d api.DueView) string { return cli.Relative(d.NotAfter, now) },
+			},
+			{Title: "ID", Wide: true, Cell: func(d api.DueView) string { return cli.ShortID(d.ID) }},
 			{Title: "TYPE", Cell: func(d api.DueView) string { return d.What }},
 		},
 	}

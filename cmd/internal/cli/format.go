@@ -55,10 +55,24 @@ func Until(t *time.Time, now time.Time) string {
 	if t == nil {
 		return ""
 	}
-	if left := t.Sub(now); left > 0 {
-		return fmt.Sprintf("%s (in %s)", Moment(t), Span(left))
+	return fmt.Sprintf("%s (%s)", Moment(t), Relative(t, now))
+}
+
+// Relative formats the distance of a time from now.
+func Relative(t *time.Time, now time.Time) string {
+	switch {
+	case t == nil:
+		return ""
+	case t.After(now):
+		return "in " + Span(t.Sub(now))
 	}
-	return fmt.Sprintf("%s (%s ago)", Moment(t), Span(now.Sub(*t)))
+	return Span(now.Sub(*t)) + " ago"
+}
+
+// Date formats the day of a time.
+func Date(t *time.Time) string {
+	day, _, _ := strings.Cut(Moment(t), "T")
+	return day
 }
 
 // Moment formats a time for a table.

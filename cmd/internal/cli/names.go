@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -49,3 +50,18 @@ func hideOldFlag(c *cobra.Command, name string) {
 // HideShorthand removes a flag's one-letter form from help and completion. The flag set has already
 // indexed the letter, so it keeps working. pflag's MarkShorthandDeprecated would print a warning.
 func HideShorthand(c *cobra.Command, name string) { c.Flags().Lookup(name).Shorthand = "" }
+
+// SettingList names settings in a sentence. Tables keep their brackets, because "on" alone does not
+// read as a name.
+func SettingList(keys []string) string {
+	names := make([]string, len(keys))
+	for i, key := range keys {
+		names[i] = SettingName(key)
+		if slices.ContainsFunc(config.Keys(), func(k config.Key) bool {
+			return k.Path == key && (k.Type == config.Handlers || k.Type == config.Passages)
+		}) {
+			names[i] = "[[" + key + "]]"
+		}
+	}
+	return strings.Join(names, ", ")
+}

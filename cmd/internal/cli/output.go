@@ -15,10 +15,14 @@ import (
 // Formats of -o.
 const (
 	AsTable = "table"
+	AsWide  = "wide"
 	AsJSON  = "json"
 	AsLines = "jsonl"
 	AsName  = "name"
 )
+
+// IsTable reports whether format f is for people: the default table or the wide one.
+func IsTable(f string) bool { return f == AsTable || f == AsWide }
 
 // Format is the value of -o. It rejects the formats that its command does not support.
 type Format struct {
@@ -40,11 +44,13 @@ func (f *Format) Set(value string) error {
 	return nil
 }
 
-// Output adds -o to a command, with table as the default, and the shorthand --json.
+// Output adds -o to a command, with table as the default, and the shorthand --json. Every command
+// that has a table also accepts wide.
 func Output(c *cobra.Command, allowed ...string) *Format {
 	if len(allowed) == 0 {
 		allowed = []string{AsTable, AsJSON, AsLines, AsName}
 	}
+	allowed = slices.Insert(slices.Clone(allowed), slices.Index(allowed, AsTable)+1, AsWide)
 	f := &Format{Value: AsTable, allowed: allowed}
 	c.Flags().VarP(f, "output", "o", "output format: "+strings.Join(allowed, "|"))
 	MustComplete(c, "output", cobra.FixedCompletions(allowed, cobra.ShellCompDirectiveNoFileComp))
@@ -59,43 +65,6 @@ func Output(c *cobra.Command, allowed ...string) *Format {
 		c.Flags().Lookup("json").Hidden = true
 	}
 	return f
-}
-
-// Listing describes how rows of one type are printed.
-type Listing[T any] struct {
-	Columns []Column[T]
-	Name    func(T) string // for -o name
-}
-
-// Column is one column of a Listing.
-type Column[T any] struct {
-	Title string
-	Cell  func(T) string
-}
-
-// Write prints rows in format f: a table, a JSON array, or one object or name per line.
-func (l Listing[T]) Write(w io.Writer, f string, rows []T) error {
-	switch f {
-	case AsJSON:
-		return WriteJSON(w, NonNil(rows))
-	case AsLines:
-		return WriteLines(w, rows)
-	case AsName:
-		return Table(w, nil, Map(rows, func(row T) []string { return []string{l.Name(row)} }))
-	}
-	header := Map(l.Columns, func(c Column[T]) string { return c.Title })
-	return Table(w, header, l.Cells(rows))
-}
-
-// Cells returns the table cells for rows, without a header.
-func (l Listing[T]) Cells(rows []T) [][]string {
-	cells := make([][]string, len(rows))
-	for i, row := range rows {
-		for _, c := range l.Columns {
-			cells[i] = append(cells[i], c.Cell(row))
-		}
-	}
-	return cells
 }
 
 // Field is one line of an object's table.

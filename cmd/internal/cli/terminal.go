@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -137,37 +136,3 @@ func Printable(text string) string {
 }
 
 func unprintable(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
-
-// Table aligns cells in columns two spaces apart. Plain text: the same on a terminal and in a pipe.
-func Table(w io.Writer, header []string, rows [][]string) error {
-	all := rows
-	if header != nil {
-		all = append([][]string{header}, rows...)
-	}
-	widths := make([]int, 0, 8)
-	for _, row := range all {
-		for i, cell := range row {
-			if i == len(widths) {
-				widths = append(widths, 0)
-			}
-			widths[i] = max(widths[i], utf8.RuneCountInString(Cell(cell)))
-		}
-	}
-	var b strings.Builder
-	for _, row := range all {
-		var line strings.Builder
-		for i, cell := range row {
-			cell = Cell(cell)
-			line.WriteString(cell)
-			line.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell)+2))
-		}
-		b.WriteString(strings.TrimRight(line.String(), " ") + "\n")
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
-}
-
-// Cell returns the text of a table cell. It is never empty, so that scripts can split the columns.
-func Cell(cell string) string {
-	return Printable(cmp.Or(cell, "-"))
-}

@@ -4,11 +4,9 @@
 package doctor
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -144,29 +142,16 @@ var findingListing = cli.Listing[Finding]{
 	Columns: []cli.Column[Finding]{
 		{Title: "LEVEL", Cell: func(f Finding) string { return f.Level }},
 		{Title: "CHECK", Cell: func(f Finding) string { return cli.SettingName(f.Check) }}, // the check "services" is shown as "seeds"
-		{Title: "FINDING", Cell: func(f Finding) string { return f.What }},
+		{Title: "FINDING", Text: true, Cell: func(f Finding) string { return f.What }},
 	},
+	Notes: []cli.Column[Finding]{{Title: "hint", Cell: func(f Finding) string { return f.Hint }}},
 }
 
-// WriteFindings prints findings in format f. In a table each hint goes below its finding, because
-// the two together are wider than a screen.
+// WriteFindings prints findings in format f. In either table each hint goes below its finding,
+// because the two together are wider than a screen.
 func WriteFindings(w io.Writer, f string, findings []Finding) error {
-	if f != cli.AsTable {
-		return findingListing.Write(w, f, findings)
+	if f == cli.AsWide {
+		f = cli.AsTable
 	}
-	var b bytes.Buffer
-	if err := findingListing.Write(&b, f, findings); err != nil {
-		return err
-	}
-	var text strings.Builder
-	row := -1 // the header
-	for line := range strings.Lines(b.String()) {
-		text.WriteString(line)
-		if row >= 0 && findings[row].Hint != "" {
-			text.WriteString("         hint: " + cli.Printable(findings[row].Hint) + "\n")
-		}
-		row++
-	}
-	_, err := w.Write([]byte(text.String()))
-	return err
+	return findingListing.Write(w, f, findings)
 }

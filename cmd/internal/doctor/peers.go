@@ -41,7 +41,9 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 		kinds[kind]++
 	}
 	if len(s.Relay.Relays) > 0 {
-		d.relayedAddresses(s)
+		if !d.reported("addresses") {
+			d.relayedAddresses(s)
+		}
 		return
 	}
 	switch all := cli.List(s.Advertised); len(s.Advertised) {

@@ -110,6 +110,10 @@ func (d *doctor) path(f api.ForwardView) {
 	}
 	working := api.Matching(f.Checks, func(c health.Check) bool { return c.Cause == "" })
 	d.ok("forward", "%s available for %s", cli.Count(len(working), "peer"), f.Service)
+	if f.Fallback != "" {
+		d.warn("forward", "on the provider, run g2g route add with --balance connection --replace",
+			"the forward for %s balances single calls instead of connections: %s", f.Service, f.Fallback)
+	}
 	for _, c := range f.Checks {
 		if c.Message != "" && c.Cause != health.CauseExcluded {
 			d.warn("forward", c.Advice, "%s: %s", f.Service, c)

@@ -63,14 +63,13 @@ it prints one object per line.`,
 func followEvents(a *cli.App, c *cobra.Command, f string, since time.Duration) error {
 	started := time.Now()
 	var seen tui.SeenEvents
+	listing := EventListing
+	listing.NoHeader = true
 	see := func(e api.EventView) error {
 		if e.Time != nil && seen.Duplicate(e.Seq, e.Time.UnixMilli()) {
 			return nil // already printed before the connection broke
 		}
-		if f == cli.AsTable {
-			return cli.Table(a.Out, nil, EventListing.Cells([]api.EventView{e}))
-		}
-		return EventListing.Write(a.Out, f, []api.EventView{e})
+		return listing.Write(a.Out, f, []api.EventView{e})
 	}
 	err := follow(c.Context(), a, func(node *api.Client) error {
 		age := since
@@ -86,10 +85,18 @@ func followEvents(a *cli.App, c *cobra.Command, f string, since time.Duration) e
 var EventListing = cli.Listing[api.EventView]{
 	Name: func(e api.EventView) string { return e.Kind },
 	Columns: []cli.Column[api.EventView]{
-		{Title: "TIME", Cell: func(e api.EventView) string { return cli.Moment(e.Time) }},
+		{Title: "TIME", Brief: eventTime, Cell: func(e api.EventView) string { return cli.Moment(e.Time) }},
 		{Title: "SEVERITY", Cell: func(e api.EventView) string { return e.Severity }},
 		{Title: "KIND", Cell: func(e api.EventView) string { return e.Kind }},
 		{Title: "PEER", Cell: func(e api.EventView) string { return cmp.Or(e.Name, cli.ShortID(e.Peer)) }},
-		{Title: "DETAIL", Cell: func(e api.EventView) string { return e.Detail }},
+		{Title: "DETAIL", Text: true, Cell: func(e api.EventView) string { return e.Detail }},
 	},
+}
+
+// eventTime omits the date of an event of the last 24 hours.
+func eventTime(e api.EventView) string {
+	if e.Time != nil && time.Since(*e.Time).Abs() < 24*time.Hour {
+		return e.Time.Format("15:04:05Z07:00")
+	}
+	return cli.Moment(e.Time)
 }

@@ -51,7 +51,7 @@ var groupListing = cli.Listing[api.GroupView]{
 		{Title: "GROUP", Cell: func(g api.GroupView) string { return g.Letter }},
 		{Title: "LATENCY", Cell: func(g api.GroupView) string { return cli.Fractional(g.LabelMS) }},
 		{Title: "PEERS", Cell: func(g api.GroupView) string { return strconv.Itoa(len(g.Members)) }},
-		{Title: "MEMBERS", Cell: func(g api.GroupView) string {
+		{Title: "MEMBERS", List: true, Cell: func(g api.GroupView) string {
 			names := make([]string, len(g.Members))
 			for i, m := range g.Members {
 				names[i] = m.Name
@@ -168,8 +168,8 @@ var orderListing = cli.Listing[api.PlaceView]{
 		{Title: "GROUP", Cell: func(p api.PlaceView) string { return p.Group }},
 		{Title: "GROUP-RTT", Cell: func(p api.PlaceView) string { return latencyText(p.GroupLabelMS) }},
 		{Title: "LATENCY", Cell: func(p api.PlaceView) string { return latencyText(p.LatencyMS) }},
-		{Title: "ADDRESS", Cell: func(p api.PlaceView) string { return p.Address }},
-		{Title: "ID", Cell: func(p api.PlaceView) string { return cli.ShortID(p.ID) }},
+		{Title: "ADDRESS", Spare: 1, Cell: func(p api.PlaceView) string { return p.Address }},
+		{Title: "ID", Wide: true, Cell: func(p api.PlaceView) string { return cli.ShortID(p.ID) }},
 	},
 }
 
@@ -187,9 +187,10 @@ func latencyText(ms *float64) string {
 	return cli.Fractional(*ms)
 }
 
-func positionText(position uint32) string {
-	if position == 0 {
+// countText formats a number, or nothing for 0.
+func countText(n uint32) string {
+	if n == 0 {
 		return ""
 	}
-	return strconv.Itoa(int(position))
+	return fmt.Sprint(n)
 }

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,7 +26,8 @@ const peersHelp = `Lists the other members that this node knows about. Each peer
 
 A peer is also marked unreachable while this node has no working connection to it.
 
-The table includes these columns:
+The table has the columns that fit 80 characters, and those that it is sorted by. A list that ends
+in +N has N more items. With -o wide, the table has all columns in full. They include:
 
   AGE         age of the peer's latest heartbeat
   DIVERGENCE  how much the peer's data differs from this node's, from 0 to 1 (called "distance" in
@@ -41,6 +43,10 @@ The table includes these columns:
 If you repeat --filter, a peer must match every filter. If no peers match, the command exits with
 status 5, so --filter state:dead exits with status 5 on a healthy network. With --allow-empty or
 --watch, an empty result is not an error.
+
+With --watch, the command prints the list again when it changes. In a pipe, an empty line ends each
+table or list of names, and a change in a measurement such as AGE or LATENCY does not count. JSON
+output has every snapshot.
 
 In a large network, a node knows only some of the members (see the setting view.size). With --all,
 the command queries every member and lists the whole network, including the client-mode members and
@@ -131,11 +137,12 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 type peerChoice struct {
 	filters   []peerfilter.Filter
 	compare   func(a, b api.PeerView) int
+	listing   cli.Listing[api.PeerView]
 	mustMatch bool // an empty result is an error
 }
 
 func parseChoice(filters []string, sort string) (peerChoice, error) {
-	var choice peerChoice
+	choice := peerChoice{listing: listingSortedBy(sort)}
 	for _, text := range filters {
 		f, err := peerfilter.Parse(text)
 		if err != nil {
@@ -146,6 +153,20 @@ func parseChoice(filters []string, sort string) (peerChoice, error) {
 	var err error
 	choice.compare, err = parseSort(sort)
 	return choice, err
+}
+
+// listingSortedBy returns PeerListing, with the columns of the sort keys always shown.
+func listingSortedBy(sort string) cli.Listing[api.PeerView] {
+	l := PeerListing
+	l.Columns = slices.Clone(l.Columns)
+	for word := range strings.SplitSeq(sort, ",") {
+		for i, c := range l.Columns {
+			if sortKey(c.Title) == sortKey(word) {
+				l.Columns[i].Wide, l.Columns[i].Spare = false, 0
+			}
+		}
+	}
+	return l
 }
 
 func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
@@ -159,7 +180,7 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 		return err
 	}
 	peers := choice.of(p.Peers)
-	if err := writePeers(a.Out, f, peers); err != nil {
+	if err := choice.listing.Write(a.Out, f, peers); err != nil {
 		return err
 	}
 	api.WarnThrottled(a, peers...)
@@ -182,32 +203,43 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	return nil
 }
 
-// watchPeers prints the list for every snapshot. On a terminal, each list replaces the last.
+// watchPeers prints JSON for every snapshot, and the other formats when they change. On a terminal,
+// each table replaces the last.
 func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error {
-	first := true
-	err := follow(c.Context(), a, func(node *api.Client) error {
-		return node.Watch(c.Context(), func(p api.Picture) error {
-			if err := peerfilter.Check(p, choice.filters); err != nil {
-				return err
-			}
-			before := ""
-			switch {
-			case f == cli.AsTable && a.Screen:
-				before = cli.ClearScreen
-			case f == cli.AsTable && !first:
-				before = "\n"
-			}
-			first = false
-			if f == cli.AsJSON {
-				return cli.WriteLines(a.Out, [][]api.PeerView{cli.NonNil(choice.of(p.Peers))})
-			}
-			if _, err := fmt.Fprint(a.Out, before); err != nil {
-				return err
-			}
-			return writePeers(a.Out, f, choice.of(p.Peers))
-		})
-	})
-	return cli.MuteInterrupt(c, err)
+	redraw, last := a.Screen && cli.IsTable(f), "none yet"
+	comparedAs := f
+	if redraw {
+		comparedAs = cli.AsWide // a terminal may have room for more columns than a buffer
+	}
+	see := func(p api.Picture) error {
+		if err := peerfilter.Check(p, choice.filters); err != nil {
+			return err
+		}
+		peers := choice.of(p.Peers)
+		switch f {
+		case cli.AsJSON:
+			return cli.WriteLines(a.Out, [][]api.PeerView{cli.NonNil(peers)})
+		case cli.AsLines:
+			return cli.WriteLines(a.Out, peers)
+		}
+		compared, before, after := cli.Map(peers, withoutMeasurements), "", "\n"
+		if redraw {
+			compared, before, after = peers, cli.ClearScreen, ""
+		}
+		var text strings.Builder
+		if err := choice.listing.Write(&text, comparedAs, compared); err != nil || text.String() == last {
+			return err
+		}
+		last = text.String()
+		return cmp.Or(a.Print(before), choice.listing.Write(a.Out, f, peers), a.Print(after))
+	}
+	return cli.MuteInterrupt(c, follow(c.Context(), a, func(node *api.Client) error { return node.Watch(c.Context(), see) }))
+}
+
+// withoutMeasurements clears the columns that change all the time in a stable network.
+func withoutMeasurements(p api.PeerView) api.PeerView {
+	p.AgeMS, p.Position, p.Distance, p.LatencyMS, p.P99MS = 0, 0, nil, nil, nil
+	return p
 }
 
 // PeerListing is the output of g2g peers.
@@ -216,17 +248,19 @@ var PeerListing = cli.Listing[api.PeerView]{
 	Columns: []cli.Column[api.PeerView]{
 		{Title: "NAME", Cell: func(p api.PeerView) string { return p.Name }},
 		{Title: "STATE", Cell: api.Describe},
-		{Title: "MODE", Cell: func(p api.PeerView) string { return p.Mode }},
-		{Title: "AGE", Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
-		{Title: "DIVERGENCE", Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
-		{Title: "GROUP", Cell: func(p api.PeerView) string { return p.Group }},
-		{Title: "POS", Cell: func(p api.PeerView) string { return positionText(p.Position) }},
-		{Title: "LATENCY", Cell: func(p api.PeerView) string { return latencyText(p.LatencyMS) }},
-		{Title: "P99", Cell: func(p api.PeerView) string { return latencyText(p.P99MS) }},
-		{Title: "ADDRESSES", Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
-		{Title: "SEEDS", Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
-		{Title: "TAGS", Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
-		{Title: "DEPTH", Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
-		{Title: "ID", Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},
+		{Title: "MODE", Spare: 4, Cell: func(p api.PeerView) string { return p.Mode }},
+		{Title: "ROLES", Optional: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Roles) }},
+		{Title: "AGE", Spare: 5, Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
+		{Title: "DIVERGENCE", Wide: true, Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
+		{Title: "GROUP", Spare: 3, Cell: func(p api.PeerView) string { return p.Group }},
+		{Title: "POS", Wide: true, Cell: func(p api.PeerView) string { return countText(p.Position) }},
+		{Title: "LATENCY", Spare: 2, Cell: func(p api.PeerView) string { return latencyText(p.LatencyMS) }},
+		{Title: "P99", Wide: true, Cell: func(p api.PeerView) string { return latencyText(p.P99MS) }},
+		{Title: "VIA", Optional: true, Spare: 1, Cell: viaText},
+		{Title: "ADDRESSES", List: true, Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
+		{Title: "SEEDS", Wide: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
+		{Title: "TAGS", List: true, Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
+		{Title: "DEPTH", Wide: true, Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
+		{Title: "ID", Wide: true, Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},
 	},
 }

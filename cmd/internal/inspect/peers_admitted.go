@@ -19,7 +19,7 @@ func printAdmitted(ctx context.Context, a *cli.App, f string) error {
 	if err != nil {
 		return api.OrTooOld(err, "--admitted")
 	}
-	if err := api.AdmissionListing(time.Now(), list.Members, false).Write(a.Out, f, list.Members); err != nil {
+	if err := api.AdmissionListing(time.Now(), false).Write(a.Out, f, list.Members); err != nil {
 		return err
 	}
 	return list.ReportGaps(a)

@@ -39,7 +39,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		return api.OrTooOld(err, "--all")
 	}
 	peers := choice.of(members.Peers)
-	switch err := writePeers(a.Out, f, peers); {
+	switch err := choice.listing.Write(a.Out, f, peers); {
 	case err != nil:
 		return err
 	case !members.Complete:

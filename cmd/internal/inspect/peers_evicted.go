@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -50,26 +51,43 @@ var revocationListing = cli.Listing[api.RevocationView]{
 	Name: api.RevocationView.Label,
 	Columns: []cli.Column[api.RevocationView]{
 		{Title: "NAME", Cell: func(r api.RevocationView) string { return r.Name }},
-		{Title: "TARGET", Cell: func(r api.RevocationView) string {
-			what := "node " + cli.ShortID(r.ID)
-			if r.ID == "" {
-				what = "token " + r.TokenID
-			}
+		{Title: "TARGET", Brief: evictionTarget, Cell: func(r api.RevocationView) string {
 			if r.Kept > 0 {
-				what += fmt.Sprintf(", kept branches: %d", r.Kept)
+				return evictionTarget(r) + ", kept branches: " + keptBranches(r)
 			}
-			return what
+			return evictionTarget(r)
 		}},
 		{Title: "BY", Cell: signerOf},
-		{Title: "REASON", Cell: func(r api.RevocationView) string { return r.Reason }},
-		{Title: "WHEN", Cell: func(r api.RevocationView) string { return cli.Moment(r.Time) }},
+		{Title: "REASON", Wide: true, Cell: evictionReason},
+		{
+			Title: "WHEN", Spare: 1, Cell: func(r api.RevocationView) string { return cli.Moment(r.Time) },
+			Brief: func(r api.RevocationView) string { return cli.Date(r.Time) },
+		},
 		{Title: "STATUS", Cell: func(r api.RevocationView) string { return r.Status }},
-		{Title: "ALSO EVICTS", Cell: func(r api.RevocationView) string {
-			named := r.Members[:min(len(r.Members), cli.MaxNamed)]
-			if more := r.MemberCount - len(named); more > 0 {
-				return fmt.Sprintf("%s and %d more", cli.List(named), more)
-			}
-			return cli.List(named)
-		}},
+		{Title: "ALSO EVICTS", Wide: true, Cell: alsoEvicts},
 	},
+	Notes: []cli.Column[api.RevocationView]{
+		{Title: "reason", Cell: evictionReason},
+		{Title: "kept branches", Cell: keptBranches},
+		{Title: "also evicts", Cell: func(r api.RevocationView) string { return strings.ReplaceAll(alsoEvicts(r), ",", ", ") }},
+	},
+}
+
+func evictionTarget(r api.RevocationView) string {
+	if r.ID == "" {
+		return "token " + r.TokenID
+	}
+	return "node " + cli.ShortID(r.ID)
+}
+
+func keptBranches(r api.RevocationView) string { return countText(r.Kept) }
+
+func evictionReason(r api.RevocationView) string { return r.Reason }
+
+func alsoEvicts(r api.RevocationView) string {
+	named := r.Members[:min(len(r.Members), cli.MaxNamed)]
+	if more := r.MemberCount - len(named); more > 0 {
+		return fmt.Sprintf("%s and %d more", cli.List(named), more)
+	}
+	return cli.List(named)
 }

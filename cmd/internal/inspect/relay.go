@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"fmt"
-	"io"
 	"math"
 	"strconv"
 	"strings"
@@ -12,13 +11,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/health"
 )
-
-// writePeers prints a list of peers. The table has a VIA column only if a peer uses relays.
-func writePeers(w io.Writer, f string, peers []api.PeerView) error {
-	listing := api.WithColumn(PeerListing, peers, "ADDRESSES", cli.Column[api.PeerView]{Title: "VIA", Cell: viaText})
-	roles := cli.Column[api.PeerView]{Title: "ROLES", Cell: func(p api.PeerView) string { return cli.List(p.Roles) }}
-	return api.WithColumn(listing, peers, "AGE", roles).Write(w, f, peers)
-}
 
 func viaText(p api.PeerView) string {
 	if p.Via == "" && len(p.Relays) > 0 {

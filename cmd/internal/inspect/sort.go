@@ -42,6 +42,12 @@ var comparers = map[string]func(a, b api.PeerView) int{
 // abbreviated column heading.
 var sortAliases = map[string]string{"distance": "divergence", "pos": "position"}
 
+// sortKey returns the key in comparers for a word of --sort or a column's title.
+func sortKey(word string) string {
+	name := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(strings.TrimSpace(word), "-")), "-", "_")
+	return cmp.Or(sortAliases[name], name)
+}
+
 // compareKnown sorts nil last.
 func compareKnown(a, b *float64) int {
 	switch {
@@ -73,8 +79,7 @@ func parseSort(text string) (func(a, b api.PeerView) int, error) {
 	order := make([]func(a, b api.PeerView) int, 0, 4)
 	for word := range strings.SplitSeq(text, ",") {
 		key, reverse := strings.CutPrefix(strings.TrimSpace(word), "-")
-		name := strings.ReplaceAll(strings.ToLower(key), "-", "_")
-		compare, known := comparers[cmp.Or(sortAliases[name], name)]
+		compare, known := comparers[sortKey(word)]
 		if !known {
 			return nil, cli.WrongChoice("sort key", key, cli.KeysOf(comparers))
 		}

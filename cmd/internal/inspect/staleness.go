@@ -48,7 +48,7 @@ A table then shows the state of each server-mode peer, with these columns:
 }
 
 func writeStaleness(s api.StalenessView, a *cli.App, f string) error {
-	if err := cli.WriteObject(a.Out, f, s, "", stalenessFields(s)); err != nil || f != cli.AsTable {
+	if err := cli.WriteObject(a.Out, f, s, "", stalenessFields(s)); err != nil || !cli.IsTable(f) {
 		return err
 	}
 	if len(s.Peers) == 0 {
@@ -79,12 +79,12 @@ var ageListing = cli.Listing[api.AgeView]{
 		{Title: "NAME", Cell: func(v api.AgeView) string { return v.Name }},
 		{Title: "STATE", Cell: ageState},
 		{Title: "AGE", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.AgeMS) }},
-		{Title: "INTERVAL", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
-		{Title: "TRUSTED", Cell: func(v api.AgeView) string { return cli.YesNo(v.Trusted) }},
+		{Title: "INTERVAL", Spare: 2, Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
+		{Title: "TRUSTED", Spare: 4, Cell: func(v api.AgeView) string { return cli.YesNo(v.Trusted) }},
 		{Title: "SUSPECT", Cell: func(v api.AgeView) string { return cli.YesNo(v.Suspect) }},
-		{Title: "FAILURES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Failures) }},
+		{Title: "FAILURES", Spare: 3, Cell: func(v api.AgeView) string { return fmt.Sprint(v.Failures) }},
 		{Title: "WITNESSES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Witnesses) }},
-		{Title: "DIRECT", Cell: func(v api.AgeView) string {
+		{Title: "DIRECT", Spare: 1, Cell: func(v api.AgeView) string {
 			if v.DirectLimitMS == 0 {
 				return ""
 			}

@@ -31,19 +31,20 @@ status; to test for them in a script, use "g2g doctor" or "g2g wait --for health
 	}
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		p, err := api.Fetch(c.Context(), a)
-		if err != nil {
-			return err
-		}
-		dir, _ := a.Dir() // Fetch has resolved it
-		fields := append(StatusFields(p), cli.Field{Label: "directory", Value: dir})
-		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, fields)
+		return api.Call(c.Context(), a, func(node *api.Client) error {
+			p, err := node.Picture(c.Context())
+			if err != nil {
+				return err
+			}
+			fields := append(StatusFields(p, node.WrongAddresses(c.Context(), p.Self.Status)...), cli.Field{Label: "directory", Value: node.Dir})
+			return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, fields)
+		})
 	}
 	return c
 }
 
-// healthFields lists the node's findings, one per row.
-func healthFields(p api.Picture) []cli.Field {
+// healthFields lists the node's findings and further warnings, one per row.
+func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	s := p.Self.Status
 	fields := []cli.Field{{Label: "ready", Value: cli.YesNo(s.Ready)}}
 	for _, f := range s.Findings {
@@ -51,6 +52,9 @@ func healthFields(p api.Picture) []cli.Field {
 		if f.Kind == health.RelayThrottled {
 			fields = append(fields, cli.Field{Value: f.Advice})
 		}
+	}
+	for _, warning := range warnings {
+		fields = append(fields, cli.Field{Label: "warning", Value: warning})
 	}
 	if !slices.ContainsFunc(s.Findings, func(f api.FindingView) bool { return f.Kind == health.Forward }) {
 		for _, f := range p.Self.Forwards {
@@ -68,15 +72,16 @@ func healthFields(p api.Picture) []cli.Field {
 	return fields
 }
 
-// StatusFields returns the table of g2g status.
-func StatusFields(p api.Picture) []cli.Field {
+// StatusFields returns the table of g2g status. It lists the warnings after the node's findings.
+func StatusFields(p api.Picture, warnings ...string) []cli.Field {
 	s, now, pid := p.Self.Status, p.Taken, ""
 	if s.PID != 0 {
 		pid = fmt.Sprint(s.PID)
 	}
-	fields := slices.Concat([]cli.Field{{Label: "name", Value: s.Name}}, healthFields(p), []cli.Field{
+	fields := slices.Concat([]cli.Field{{Label: "name", Value: s.Name}}, healthFields(p, warnings...), []cli.Field{
 		{Label: "id", Value: s.ID},
-		{Label: "network", Value: cli.Named(s.Network, s.NetworkName)},
+		{Label: "network", Value: s.Network},
+		{Label: "network name", Value: s.NetworkName},
 		{Label: "mode", Value: statusMode(s)},
 		{Label: "version", Value: s.Version},
 		{Label: "pid", Value: pid},

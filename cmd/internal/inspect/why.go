@@ -356,7 +356,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 	}
 	position := "none"
 	if v.Position.Position > 0 {
-		position = fmt.Sprintf("%s of %d", positionText(v.Position.Position), v.Position.Of)
+		position = fmt.Sprintf("%s of %d", countText(v.Position.Position), v.Position.Of)
 	}
 	fields := slices.Concat([]cli.Field{
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},

@@ -105,6 +105,9 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 	} else {
 		add("forward", f.Service+" over "+f.Protocol+" from "+f.Listen)
 	}
+	if f.Fallback != "" {
+		add("  fallback", "balances single calls instead of connections: "+f.Fallback)
+	}
 	for i, c := range f.Checks {
 		add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
 		switch {

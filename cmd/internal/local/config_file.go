@@ -20,8 +20,9 @@ type ConfigFile struct {
 	Path     string // with symbolic links resolved
 	Original []byte // the contents when the file was opened
 
-	dir  *os.File
-	info fs.FileInfo // nil if the file did not exist
+	dir     *os.File
+	info    fs.FileInfo // nil if the file did not exist
+	written bool
 }
 
 // OpenConfig locks and reads the configuration file, which need not exist. The caller must call Close.
@@ -100,6 +101,7 @@ func (f *ConfigFile) Write(data []byte) error {
 	if err != nil {
 		return explainUnchangeable(f.Path, fmt.Errorf("write %s: %w", f.Path, err))
 	}
+	f.written = true
 	cli.RememberConfig(f.dir.Name())
 	return nil
 }
@@ -123,8 +125,11 @@ func explainUnchangeable(path string, err error) error {
 	return err
 }
 
-// Revert undoes Write.
+// Revert undoes Write, if it was called.
 func (f *ConfigFile) Revert() error {
+	if !f.written {
+		return nil
+	}
 	if !f.Exists() {
 		defer cli.RememberConfig(f.dir.Name())
 		return os.Remove(f.Path)

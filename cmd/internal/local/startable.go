@@ -83,15 +83,25 @@ func LoadForJoin(a *cli.App, dir string, flags config.Values, token string) (con
 	return loaded, err
 }
 
-// CheckEdit returns an error if an edit would keep the node from starting. If the node could not start
-// before either, it only warns, so that a file can be repaired in several steps.
+// Apply returns the contents of the file after an edit, and the settings in them. It fails if the edit
+// would keep the node from starting. If the node could not start before either, it only warns, so
+// that a file can be repaired in several steps.
+func (f *ConfigFile) Apply(ctx context.Context, a *cli.App, edit config.Edit) ([]byte, config.Loaded, error) {
+	data, edited, err := edit.Apply(f.Original, f.Path)
+	if err != nil {
+		return nil, edited, Unchanged(err)
+	}
+	return data, edited, f.CheckEdit(ctx, a, edited.Config)
+}
+
+// CheckEdit makes the checks of Apply for the edited settings.
 func (f *ConfigFile) CheckEdit(ctx context.Context, a *cli.App, edited config.Config) error {
 	m := StartingMembership(ctx, f.dir.Name())
 	warning, err := m.CheckConfig(edited)
 	if err != nil {
-		before, _ := config.Parse(f.Original, f.Path)
-		if _, already := m.CheckConfig(before.Apply(config.Default())); already == nil {
-			return &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
+		before, _ := f.Settings()
+		if _, already := m.CheckConfig(before); already == nil {
+			return Unchanged(err)
 		}
 		warning = err.Error()
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -44,23 +43,14 @@ func (c Actions) plan(ctx context.Context, run membershipChange) (plan tui.Plan,
 	return plan, preview, err
 }
 
-// writeAffected lists the members that a change affects, in a table that fits 80 columns.
+// writeAffected lists the members that a change affects.
 func writeAffected(a *cli.App, r api.MembershipChangeView) error {
 	if len(r.Members) == 0 {
 		return nil
 	}
 	membership := slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.Action != "roles" })
-	roles := slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.RolesChange() != "" })
-	listing := api.AdmissionListing(time.Now(), r.Members, membership)
-	listing.Columns = slices.DeleteFunc(listing.Columns, func(c cli.Column[api.AdmissionView]) bool {
-		return c.Title == "TOKEN" || c.Title == "MEMBER UNTIL" || roles && (c.Title == "MODE" || c.Title == "ADMITTED BY")
-	})
 	fmt.Fprintf(a.Out, "This affects %s:\n\n", cli.Count(r.MemberCount, "known member"))
-	if err := listing.Write(a.Out, cli.AsTable, r.Members); err != nil {
-		return err
-	}
-	r.Members = nil // so that only the grants remain to be printed
-	return writePreview(a.Out, r, membership)
+	return writePreview(a.Out, cli.AsTable, r, membership)
 }
 
 // Evict implements tui.Console.

@@ -148,7 +148,7 @@ func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 
 // printToken prints only the token, unless the format is JSON.
 func printToken(a *cli.App, f string, m api.IssuedTokenView) error {
-	if f == cli.AsTable {
+	if cli.IsTable(f) {
 		f = cli.AsName
 	}
 	return cli.WriteObject(a.Out, f, m, m.Token, nil)

@@ -129,8 +129,12 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 		if err := c.review(preview); err != nil {
 			return err
 		}
-	} else if c.dryRun && c.format.Value == cli.AsTable || !c.dryRun && (c.asks || !a.Quiet) {
-		if err := writePreview(to, preview, c.preview != nil); err != nil {
+	} else if c.dryRun && cli.IsTable(c.format.Value) || !c.dryRun && (c.asks || !a.Quiet) {
+		format := c.format.Value
+		if !cli.IsTable(format) {
+			format = cli.AsTable
+		}
+		if err := writePreview(to, format, preview, c.preview != nil); err != nil {
 			return err
 		}
 	}
@@ -147,9 +151,9 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 }
 
 // writePreview prints the affected members and, for a change of membership, the grants that it signs again.
-func writePreview(w io.Writer, preview api.MembershipChangeView, membership bool) (err error) {
+func writePreview(w io.Writer, format string, preview api.MembershipChangeView, membership bool) (err error) {
 	if len(preview.Members) > 0 {
-		err = api.AdmissionListing(time.Now(), preview.Members, membership).Write(w, cli.AsTable, preview.Members)
+		err = api.AdmissionListing(time.Now(), membership).Write(w, format, preview.Members)
 	}
 	if err != nil || !membership || len(preview.Grants) == 0 {
 		return err

@@ -94,13 +94,13 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 	tokens = api.Matching(tokens, func(t api.NominationView) bool {
 		return t.HasGranted(false) && (t.State(now).Usable() || t.Standing && len(shared[t.TokenID]) > 0)
 	})
-	if format != cli.AsTable {
+	if !cli.IsTable(format) {
 		return cli.WriteObject(a.Out, format, roleHoldersView{cli.NonNil(members), cli.NonNil(tokens)}, "", nil)
 	}
-	var rows [][]string
+	var rows []holder
 	for _, m := range members {
 		if !slices.ContainsFunc(tokens, func(t api.NominationView) bool { return t.Standing && t.TokenID == m.TokenID }) {
-			rows = append(rows, []string{m.Name, cli.ShortID(m.ID), m.State, cli.List(m.Roles), cli.List(m.MayGrant), grantedBy(m)})
+			rows = append(rows, holder{m.Name, cli.ShortID(m.ID), m.State, cli.List(m.Roles), cli.List(m.MayGrant), grantedBy(m)})
 		}
 	}
 	for _, t := range tokens {
@@ -108,10 +108,22 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 		if joined := shared[t.TokenID]; t.Standing && len(joined) > 0 {
 			name, by = fmt.Sprintf("%s (%s)", name, cli.Count(len(joined), "member")), grantedBy(joined[0])
 		}
-		rows = append(rows, []string{name, t.TokenID, string(t.State(now)), cli.List(t.Roles), cli.List(t.MayGrant), by})
+		rows = append(rows, holder{name, t.TokenID, string(t.State(now)), cli.List(t.Roles), cli.List(t.MayGrant), by})
 	}
-	return cli.Table(a.Out, []string{"NAME", "ID", "STATE", "ROLES", "MAY GRANT", "GRANTED BY"}, rows)
+	return holderListing.Write(a.Out, format, rows)
 }
+
+// A holder is a member or a token in the table of g2g roles.
+type holder struct{ name, id, state, roles, mayGrant, grantedBy string }
+
+var holderListing = cli.Listing[holder]{Columns: []cli.Column[holder]{
+	{Title: "NAME", Cell: func(h holder) string { return h.name }},
+	{Title: "ID", Spare: 3, Cell: func(h holder) string { return h.id }},
+	{Title: "STATE", Spare: 2, Cell: func(h holder) string { return h.state }},
+	{Title: "ROLES", List: true, Cell: func(h holder) string { return h.roles }},
+	{Title: "MAY GRANT", List: true, Cell: func(h holder) string { return h.mayGrant }},
+	{Title: "GRANTED BY", Spare: 1, Cell: func(h holder) string { return h.grantedBy }},
+}}
 
 // grantedBy names the signers of the grants that have their full effect on a member.
 func grantedBy(m api.AdmissionView) string {
@@ -138,15 +150,18 @@ func writeGrants(w io.Writer, m api.AdmissionView, format string) error {
 		{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID}, {Label: "state", Value: m.State},
 		{Label: "roles", Value: cli.List(m.Roles)}, {Label: "may grant", Value: cli.List(m.MayGrant)},
 	}
-	if err := cli.WriteObject(w, format, m, "", fields); err != nil || format != cli.AsTable || len(m.Grants) == 0 {
+	if err := cli.WriteObject(w, format, m, "", fields); err != nil || !cli.IsTable(format) || len(m.Grants) == 0 {
 		return err
 	}
-	var rows [][]string
-	for _, g := range m.Grants {
-		rows = append(rows, []string{
-			g.Signer(), g.TokenID, cli.List(g.Roles), cli.List(g.MayGrant), cli.Moment(g.Time), cmp.Or(g.WhyLimited, "in effect"),
-		})
-	}
 	fmt.Fprintln(w)
-	return cli.Table(w, []string{"GRANTED BY", "TOKEN", "ROLES", "MAY GRANT", "SIGNED", "STATUS"}, rows)
+	return grantListing.Write(w, format, m.Grants)
 }
+
+var grantListing = cli.Listing[api.GrantView]{Columns: []cli.Column[api.GrantView]{
+	{Title: "GRANTED BY", Cell: api.GrantView.Signer},
+	{Title: "TOKEN", Spare: 1, Cell: func(g api.GrantView) string { return g.TokenID }},
+	{Title: "ROLES", List: true, Cell: func(g api.GrantView) string { return cli.List(g.Roles) }},
+	{Title: "MAY GRANT", List: true, Cell: func(g api.GrantView) string { return cli.List(g.MayGrant) }},
+	{Title: "SIGNED", Spare: 2, Cell: func(g api.GrantView) string { return cli.Moment(g.Time) }},
+	{Title: "STATUS", Text: true, Cell: func(g api.GrantView) string { return cmp.Or(g.WhyLimited, "in effect") }},
+}}

@@ -51,8 +51,7 @@ If any token gives roles, the ROLES column shows what a node gets if it joins wi
 			if err != nil {
 				return err
 			}
-			roles := cli.Column[api.NominationView]{Title: "ROLES", Cell: api.NominationView.RolesText}
-			return api.WithColumn(NominationListing(time.Now()), all, "LABEL", roles).Write(a.Out, f.Value, all)
+			return NominationListing(time.Now()).Write(a.Out, f.Value, all)
 		})
 	}
 	return c
@@ -64,14 +63,21 @@ func NominationListing(now time.Time) cli.Listing[api.NominationView] {
 		Name: func(n api.NominationView) string { return n.TokenID },
 		Columns: []cli.Column[api.NominationView]{
 			{Title: "TOKEN", Cell: func(n api.NominationView) string { return n.TokenID }},
-			{Title: "ISSUER", Cell: nominatorName},
+			{Title: "ISSUER", Spare: 3, Cell: nominatorName},
 			{Title: "MODE", Cell: func(n api.NominationView) string { return n.Mode }},
 			{Title: "STATE", Cell: func(n api.NominationView) string { return string(n.State(now)) }},
 			{Title: "USED", Cell: nominationUses},
-			{Title: "EXPIRES", Cell: func(n api.NominationView) string { return cli.Until(n.NotAfter, now) }},
-			{Title: "MEMBERS UNTIL", Cell: func(n api.NominationView) string { return cli.Moment(n.Ends) }},
-			{Title: "LABEL", Cell: func(n api.NominationView) string { return n.Label }},
-			{Title: "USED BY", Cell: nominationUsers},
+			{
+				Title: "EXPIRES", Cell: func(n api.NominationView) string { return cli.Until(n.NotAfter, now) },
+				Brief: func(n api.NominationView) string { return cli.Relative(n.NotAfter, now) },
+			},
+			{
+				Title: "MEMBERS UNTIL", Spare: 4, Cell: func(n api.NominationView) string { return cli.Moment(n.Ends) },
+				Brief: func(n api.NominationView) string { return cli.Date(n.Ends) },
+			},
+			{Title: "ROLES", Optional: true, Spare: 1, Cell: api.NominationView.RolesText},
+			{Title: "LABEL", Spare: 2, Cell: func(n api.NominationView) string { return n.Label }},
+			{Title: "USED BY", Spare: 5, List: true, Cell: nominationUsers},
 		},
 	}
 }

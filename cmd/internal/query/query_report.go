@@ -20,7 +20,7 @@ func printQuery(a *cli.App, v api.QueryView, o queryOptions) error {
 	switch {
 	case o.format == asText:
 		return printText(a, v.Answers)
-	case o.format == cli.AsJSON && o.links || o.summary && o.format != cli.AsTable:
+	case o.format == cli.AsJSON && o.links || o.summary && !cli.IsTable(o.format):
 		return cli.WriteObject(a.Out, o.format, v, "", nil)
 	}
 	absent := slices.Concat(v.Unanswered, otherMissed(v))
@@ -201,7 +201,7 @@ var missedListing = cli.Listing[api.MemberView]{
 	Columns: []cli.Column[api.MemberView]{
 		{Title: "UNANSWERED", Cell: func(m api.MemberView) string { return m.Name }},
 		{Title: "REASON", Cell: func(m api.MemberView) string { return m.Reason }},
-		{Title: "ID", Cell: func(m api.MemberView) string { return cli.ShortID(m.ID) }},
+		{Title: "ID", Spare: 1, Cell: func(m api.MemberView) string { return cli.ShortID(m.ID) }},
 	},
 }
 
@@ -219,7 +219,7 @@ func answerListing(links bool) cli.Listing[api.AnswerView] {
 		l.Columns = append(l.Columns, cli.Column[api.AnswerView]{Title: "LINKS", Cell: func(v api.AnswerView) string { return strconv.Itoa(len(v.Links)) }},
 			cli.Column[api.AnswerView]{Title: "COMPONENT", Cell: func(v api.AnswerView) string { return strconv.Itoa(v.Component) }})
 	}
-	l.Columns = append(l.Columns, cli.Column[api.AnswerView]{Title: "ID", Cell: func(v api.AnswerView) string { return cli.ShortID(v.ID) }})
+	l.Columns = append(l.Columns, cli.Column[api.AnswerView]{Title: "ID", Spare: 1, Cell: func(v api.AnswerView) string { return cli.ShortID(v.ID) }})
 	return l
 }
 

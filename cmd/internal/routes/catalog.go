@@ -29,7 +29,7 @@ and its round-trip time from this node. SERVICE may have tags, as in postgres?ro
 
 A backend's failure can take 15 seconds to show. The command tests nothing; "g2g why SERVICE" does.
 If roles are in use, ROLES shows those of each provider, and says "excluded" if this node's forwards for
-the service do not allow it. While a forward is failing, LAST ERROR says why it cannot use each provider.
+the service do not allow it. While a forward is failing, its last error says why it cannot use each provider.
 HEALTH says "in use" if a forward of this node is sending calls to a provider.
 LATENCY says "throttled" if a relay's rate limit is slowing the connections to a provider.
 In a large network, the command queries every member, but knows only the roles of those in the view.
@@ -59,6 +59,7 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	if err != nil {
 		return err
 	}
+	blameEviction(a, p)
 	members := api.MembersView{Peers: p.Peers, Complete: true}
 	if p.Self.PartialView {
 		if members, err = node.Members(ctx, &adminpb.MembersRequest{Tags: want.Tags}); err != nil {
@@ -112,45 +113,71 @@ func selectServices(entries []api.ServiceEntry, want pki.Selector) []api.Service
 
 // writeCatalog prints a table with a row per provider. The other formats have an item per service.
 func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry, usesRoles bool) error {
-	if format != cli.AsTable {
+	if !cli.IsTable(format) {
 		return cli.Listing[api.ServiceEntry]{Name: func(e api.ServiceEntry) string { return e.Service }}.Write(a.Out, format, entries)
 	}
-	var rows [][]string
-	header := []string{"SERVICE", "PROTOCOL", "PROVIDER", "ID", "HEALTH", "LATENCY"}
-	if usesRoles {
-		header = append(header, "ROLES")
-	}
+	var rows []offer
 	for _, e := range entries {
 		for _, p := range e.Providers {
-			latency := ""
-			if p.Self {
-				latency = "this node"
-			} else if p.LatencyMS != nil {
-				latency = cli.Fractional(*p.LatencyMS)
-			}
-			if p.Throttled {
-				latency = cli.Cell(latency) + " (throttled)"
-			}
 			if p.InUse {
 				p.Health += " (in use)"
 			}
-			row := []string{e.Service, p.Protocol, p.Name, cli.ShortID(p.ID), p.Health, latency}
-			switch {
-			case !usesRoles:
-			case p.Roles == nil && !p.Excluded:
-				row = append(row, "unknown")
-			case p.Excluded:
-				row = append(row, cli.Cell(cli.List(p.Roles))+" (excluded)")
-			default:
-				row = append(row, cli.List(p.Roles))
-			}
-			if c := p.LastError; c != nil {
-				header, row = append(header[:len(row)], "LAST ERROR"), append(row, string(c.Cause)+": "+c.Message)
-			}
-			rows = append(rows, row)
+			rows = append(rows, offer{p, e.Service, usesRoles})
 		}
 	}
-	return cli.Table(a.Out, header, rows)
+	return offerListing.Write(a.Out, format, rows)
+}
+
+// An offer is a row of the catalog: one provider of one service.
+type offer struct {
+	api.ProviderView
+	service   string
+	usesRoles bool
+}
+
+var offerListing = cli.Listing[offer]{
+	Columns: []cli.Column[offer]{
+		{Title: "SERVICE", Cell: func(o offer) string { return o.service }},
+		{Title: "PROTOCOL", Spare: 2, Cell: func(o offer) string { return o.Protocol }},
+		{Title: "PROVIDER", Cell: func(o offer) string { return o.Name }},
+		{Title: "ID", Wide: true, Cell: func(o offer) string { return cli.ShortID(o.ID) }},
+		{Title: "HEALTH", Cell: func(o offer) string { return o.Health }},
+		{Title: "LATENCY", Spare: 1, Cell: offer.latency},
+		{Title: "ROLES", Optional: true, Cell: offer.roles},
+		{Title: "LAST ERROR", Optional: true, Wide: true, Cell: offer.lastError},
+	},
+	Notes: []cli.Column[offer]{{Title: "last error", Cell: offer.lastError}},
+}
+
+func (o offer) latency() (text string) {
+	if o.Self {
+		text = "this node"
+	} else if o.LatencyMS != nil {
+		text = cli.Fractional(*o.LatencyMS)
+	}
+	if o.Throttled {
+		return cli.Cell(text) + " (throttled)"
+	}
+	return cli.Cell(text)
+}
+
+func (o offer) roles() string {
+	switch {
+	case !o.usesRoles:
+		return ""
+	case o.Excluded:
+		return cli.Cell(cli.List(o.Roles)) + " (excluded)"
+	case o.Roles == nil:
+		return "unknown"
+	}
+	return cli.Cell(cli.List(o.Roles))
+}
+
+func (o offer) lastError() string {
+	if o.LastError == nil {
+		return ""
+	}
+	return string(o.LastError.Cause) + ": " + o.LastError.Message
 }
 
 // snapshotWithRules returns the state of a node that is recent enough for the given command.

@@ -80,7 +80,7 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 			a.Warn("the forward for %s balances single calls for now: %s", f.Service, f.Fallback)
 		}
 	}
-	return forwardListing.Write(a.Out, format, forwards)
+	return forwardListing(ctx, node).Write(a.Out, format, forwards)
 }
 
 func forwardListCommand(a *cli.App) *cobra.Command {
@@ -89,8 +89,9 @@ func forwardListCommand(a *cli.App) *cobra.Command {
 		Short: "List the forwards of the running node",
 		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers that this node knows
 and a forward can use. ACTIVE counts the calls or connections in flight. While a forward is failing,
-LAST ERROR says why; "g2g why SERVICE" tests it again and says what to run. PROTOCOL is
-grpc/fallback while a provider keeps a forward with --balance connection from using that mode.`,
+its last error says why; "g2g why SERVICE" tests it again and says what to run. PROTOCOL is
+grpc/fallback while a provider keeps a forward with --balance connection from using that mode.
+ALLOW shows members by name, or by ID with -o wide.`,
 		Example: "  g2g forward list -o json | jq -r '.[].listen'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -101,14 +102,25 @@ grpc/fallback while a provider keeps a forward with --balance connection from us
 			if err != nil {
 				return err
 			}
-			listing := forwardListing
-			if slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return lastError(f) != "" }) {
-				listing.Columns = append(slices.Clip(listing.Columns), cli.Column[api.ForwardView]{Title: "LAST ERROR", Cell: lastError})
-			}
-			return listing.Write(a.Out, f.Value, p.Self.Forwards)
+			blameEviction(a, p)
+			return forwardListing(c.Context(), node).Write(a.Out, f.Value, p.Self.Forwards)
 		})
 	}
 	return c
+}
+
+// blameEviction warns if the node is not a member. It then makes that the last error of the forwards
+// in p, because their providers are not at fault.
+func blameEviction(a *cli.App, p api.Picture) {
+	if p.Self.Status.Evicted == "" {
+		return
+	}
+	a.Warn("every provider refuses this node, because it is no longer a member: %s", p.Self.Status.Evicted)
+	for _, f := range p.Self.Forwards {
+		for i := range f.Checks {
+			f.Checks[i].Message, f.Checks[i].Advice = "this node is no longer a member", "on this node, run g2g doctor"
+		}
+	}
 }
 
 func lastError(f api.ForwardView) string {
@@ -118,16 +130,24 @@ func lastError(f api.ForwardView) string {
 	return ""
 }
 
-var forwardListing = cli.Listing[api.ForwardView]{
-	Name: func(f api.ForwardView) string { return f.Listen },
-	Columns: []cli.Column[api.ForwardView]{
-		{Title: "SERVICE", Cell: func(f api.ForwardView) string { return f.Service }},
-		{Title: "PROTOCOL", Cell: func(f api.ForwardView) string { return protocolCell(f.Protocol, f.Balance, f.Fallback) }},
-		{Title: "LISTEN", Cell: func(f api.ForwardView) string {
-			return api.ListenText(f.Listen, strings.Join(f.Sources, " "), f.SocketMode)
-		}},
-		{Title: "PROVIDERS", Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Providers) }},
-		{Title: "ACTIVE", Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Running) }},
-		{Title: "ALLOW", Cell: func(f api.ForwardView) string { return allowCell(f.Allow) }},
-	},
+func forwardListing(ctx context.Context, node *api.Client) cli.Listing[api.ForwardView] {
+	return cli.Listing[api.ForwardView]{
+		Name: func(f api.ForwardView) string { return f.Listen },
+		Columns: []cli.Column[api.ForwardView]{
+			{Title: "SERVICE", Cell: func(f api.ForwardView) string { return f.Service }},
+			{Title: "PROTOCOL", Spare: 2, Cell: func(f api.ForwardView) string { return protocolCell(f.Protocol, f.Balance, f.Fallback) }},
+			{Title: "LISTEN", Brief: func(f api.ForwardView) string { return f.Listen }, Cell: func(f api.ForwardView) string {
+				return api.ListenText(f.Listen, strings.Join(f.Sources, " "), f.SocketMode)
+			}},
+			{Title: "PROVIDERS", Spare: 1, Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Providers) }},
+			{Title: "ACTIVE", Spare: 3, Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Running) }},
+			allowColumn(ctx, node, func(f api.ForwardView) []string { return f.Allow }),
+			{Title: "LAST ERROR", Optional: true, Wide: true, Cell: lastError},
+		},
+		Notes: []cli.Column[api.ForwardView]{
+			{Title: "from", Cell: func(f api.ForwardView) string { return strings.Join(f.Sources, ", ") }},
+			{Title: "socket mode", Cell: func(f api.ForwardView) string { return f.SocketMode }},
+			{Title: "last error", Cell: lastError},
+		},
+	}
 }

@@ -92,7 +92,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 		if err != nil {
 			return err
 		}
-		return reportHandler(a, h, applied, f)
+		return reportHandler(c.Context(), a, h, applied, f)
 	}
 	return c
 }
@@ -140,7 +140,7 @@ func mergeHandler(h, given config.Handler, isGiven func(flag string) bool) confi
 }
 
 // reportHandler prints a handler that was added, and warns if any member can make it run at will.
-func reportHandler(a *cli.App, h config.Handler, applied bool, f *cli.Format) error {
+func reportHandler(ctx context.Context, a *cli.App, h config.Handler, applied bool, f *cli.Format) error {
 	onRequest := len(h.Queries()) > 0 || slices.ContainsFunc(h.Event, func(event string) bool {
 		return strings.HasPrefix(event, "broadcast") || strings.HasPrefix(event, "user")
 	})
@@ -148,9 +148,11 @@ func reportHandler(a *cli.App, h config.Handler, applied bool, f *cli.Format) er
 		a.Warn("every member can run this handler; to restrict it, run g2g handler add %s --replace --allow MEMBER", api.CommandLine(h.Event))
 	}
 	if !applied {
-		return writeForScripts(a, f, nil, handlerListing.Name) // nothing is in effect
+		return writeForScripts(a, f, nil, handlerView.events) // nothing is in effect
 	}
-	return handlerListing.Write(a.Out, f.Value, []handlerView{viewOfHandler(h)})
+	return api.Call(ctx, a, func(node *api.Client) error {
+		return handlerListing(ctx, node).Write(a.Out, f.Value, []handlerView{viewOfHandler(h)})
+	})
 }
 
 // handlerChooser adds --number to c, and returns a function that returns the index of the one handler
@@ -234,7 +236,7 @@ the running node. Exits with status 5 if the file has no such handler.`,
 		}
 		a.Note("removed the handler for %s", cli.List(removed.Event))
 		removed.Status = editStatus(applied)
-		return writeForScripts(a, f, []handlerView{removed}, handlerListing.Name)
+		return writeForScripts(a, f, []handlerView{removed}, handlerView.events)
 	}
 	return c
 }
@@ -272,7 +274,7 @@ func listHandlers(ctx context.Context, a *cli.App, node *api.Client, format stri
 			a.Warn("%s has changes to the handlers that are not in effect; run g2g reload", config.FileName)
 		}
 	}
-	return handlerListing.Write(a.Out, format, rows)
+	return handlerListing(ctx, node).Write(a.Out, format, rows)
 }
 
 // handlerView is a handler in JSON output.
@@ -292,12 +294,16 @@ func viewOfHandler(h config.Handler) handlerView {
 	}
 }
 
-var handlerListing = cli.Listing[handlerView]{
-	Name: func(h handlerView) string { return cli.List(h.Event) },
-	Columns: []cli.Column[handlerView]{
-		{Title: "EVENT", Cell: func(h handlerView) string { return cli.List(h.Event) }},
-		{Title: "TIMEOUT", Cell: func(h handlerView) string { return cli.Milliseconds(h.TimeoutMS) }},
-		{Title: "ALLOW", Cell: func(h handlerView) string { return allowCell(h.Allow) }},
-		{Title: "RUN", Cell: func(h handlerView) string { return api.CommandLine(h.Run) }},
-	},
+func (h handlerView) events() string { return cli.List(h.Event) }
+
+func handlerListing(ctx context.Context, node *api.Client) cli.Listing[handlerView] {
+	return cli.Listing[handlerView]{
+		Name: handlerView.events,
+		Columns: []cli.Column[handlerView]{
+			{Title: "EVENT", List: true, Cell: handlerView.events},
+			{Title: "TIMEOUT", Spare: 1, Cell: func(h handlerView) string { return cli.Milliseconds(h.TimeoutMS) }},
+			allowColumn(ctx, node, func(h handlerView) []string { return h.Allow }),
+			{Title: "RUN", Cell: func(h handlerView) string { return api.CommandLine(h.Run) }},
+		},
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -95,7 +96,7 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 			}
 		}
 	}
-	return routeListing.Write(a.Out, format, routes)
+	return routeListing(ctx, node).Write(a.Out, format, routes)
 }
 
 // reflectedServices returns the services of a gRPC server, or nil if it does not support reflection.
@@ -125,7 +126,7 @@ func routeListCommand(a *cli.App) *cobra.Command {
 		Short: "List the routes of the running node",
 		Long: `Lists the routes that are in effect. HEALTH is healthy, failing after one failed check, or unhealthy
 after two. An unhealthy route gets no calls. A TCP backend is unchecked until a connection to it fails.
-ACTIVE counts the calls or connections in flight.`,
+ACTIVE counts the calls or connections in flight. ALLOW shows members by name, or by ID with -o wide.`,
 		Example: "  g2g route list -o json | jq -r '.[] | select(.error != \"\") | .service'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -139,22 +140,24 @@ ACTIVE counts the calls or connections in flight.`,
 			if p.Self.Mode != api.ModeServer {
 				a.Note("only a server-mode member has routes in effect")
 			}
-			return routeListing.Write(a.Out, f.Value, p.Self.Routes)
+			return routeListing(c.Context(), node).Write(a.Out, f.Value, p.Self.Routes)
 		})
 	}
 	return c
 }
 
-var routeListing = cli.Listing[api.RouteView]{
-	Name: func(r api.RouteView) string { return r.Service },
-	Columns: []cli.Column[api.RouteView]{
-		{Title: "SERVICE", Cell: func(r api.RouteView) string { return r.Service }},
-		{Title: "PROTOCOL", Cell: func(r api.RouteView) string { return protocolCell(r.Protocol, r.Balance, "") }},
-		{Title: "BACKEND", Cell: func(r api.RouteView) string { return r.Backend }},
-		{Title: "HEALTH", Cell: func(r api.RouteView) string { return r.Health }},
-		{Title: "ACTIVE", Cell: func(r api.RouteView) string { return fmt.Sprint(r.Running) }},
-		{Title: "ALLOW", Cell: func(r api.RouteView) string { return allowCell(r.Allow) }},
-	},
+func routeListing(ctx context.Context, node *api.Client) cli.Listing[api.RouteView] {
+	return cli.Listing[api.RouteView]{
+		Name: func(r api.RouteView) string { return r.Service },
+		Columns: []cli.Column[api.RouteView]{
+			{Title: "SERVICE", Cell: func(r api.RouteView) string { return r.Service }},
+			{Title: "PROTOCOL", Spare: 1, Cell: func(r api.RouteView) string { return protocolCell(r.Protocol, r.Balance, "") }},
+			{Title: "BACKEND", Cell: func(r api.RouteView) string { return r.Backend }},
+			{Title: "HEALTH", Cell: func(r api.RouteView) string { return r.Health }},
+			{Title: "ACTIVE", Spare: 2, Cell: func(r api.RouteView) string { return fmt.Sprint(r.Running) }},
+			allowColumn(ctx, node, func(r api.RouteView) []string { return r.Allow }),
+		},
+	}
 }
 
 func protocolCell(protocol, balance, fallback string) string {
@@ -166,17 +169,28 @@ func protocolCell(protocol, balance, fallback string) string {
 	return protocol
 }
 
-func allowCell(entries []string) string {
-	if len(entries) == 0 {
-		return "nobody"
+// allowColumn returns the column of an allow list. The default table names the members, and the wide
+// one has their IDs.
+func allowColumn[T any](ctx context.Context, node *api.Client, list func(T) []string) cli.Column[T] {
+	names := sync.OnceValue(func() func(id string) string { return node.Labeler(ctx) })
+	return cli.Column[T]{
+		Title: "ALLOW", List: true,
+		Cell:  func(row T) string { return cli.ListFirst(allowLabels(list(row), cli.ShortID)) },
+		Brief: func(row T) string { return cli.List(allowLabels(list(row), names())) },
 	}
-	short := make([]string, len(entries))
-	for i, entry := range entries {
+}
+
+// allowLabels returns the entries of an allow list, with label applied to each ID.
+func allowLabels(entries []string, label func(id string) string) []string {
+	if len(entries) == 0 {
+		return []string{"nobody"}
+	}
+	return cli.Map(entries, func(entry string) string {
+		if api.IsRole(entry) || entry == config.AnyMember {
+			return entry
+		}
 		id := api.EntryID(entry)
 		date, _, _ := strings.Cut(entry[len(id):], "T") // of an ID@TIME entry
-		if short[i] = cli.ShortID(id) + date; api.IsRole(entry) {
-			short[i] = entry
-		}
-	}
-	return cli.ListFirst(short)
+		return label(id) + date
+	})
 }

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -50,6 +48,9 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 	c.RunE = func(c *cobra.Command, services []string) error {
 		ctx := c.Context()
 		r := ruleRequest{kind: kind, given: *rule, isGiven: c.Flags().Changed, replace: *replace}
+		if r.isGiven("balance") && rule.Balance == "" {
+			return cli.WrongUsage("--balance must be call or connection", "")
+		}
 		sources, _ := c.Flags().GetStringSlice("source") // a route has none
 		if r.given.Sources = strings.Join(sources, " "); r.isGiven("allow") {
 			r.given.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
@@ -92,10 +93,8 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 			return err
 		case applied:
 			return api.Call(ctx, a, func(node *api.Client) error { return report(ctx, a, node, added, f.Value) })
-		case f.Value == cli.AsTable:
-			return nil
 		}
-		return routeListing.Write(a.Out, f.Value, nil) // nothing is in effect
+		return writeForScripts[api.RouteView](a, f, nil, nil) // nothing is in effect
 	}
 	return c
 }
@@ -168,7 +167,7 @@ func editStatus(applied bool) string {
 
 // writeForScripts prints rows unless the format is a table, whose reader has seen the notes.
 func writeForScripts[T any](a *cli.App, f *cli.Format, rows []T, name func(T) string) error {
-	if f.Value == cli.AsTable {
+	if cli.IsTable(f.Value) {
 		return nil
 	}
 	return cli.Listing[T]{Name: name}.Write(a.Out, f.Value, rows)
@@ -215,25 +214,18 @@ func named(kind config.RuleKind, existing []config.Passage, services []string, a
 func editRules(
 	ctx context.Context, a *cli.App, kind config.RuleKind, plan func(file config.Config) (config.Edit, error),
 ) (access []api.AccessChange, applied bool, err error) {
-	dir, err := a.Dir()
-	if err != nil {
-		return nil, false, err
-	}
-	file, err := local.OpenConfig(ctx, dir)
+	file, err := local.EditConfig(ctx, a)
 	if err != nil {
 		return nil, false, err
 	}
 	defer file.Close()
-	if err := a.CheckConfigLoss(dir); err != nil {
-		return nil, false, err
-	}
 	unchanged, _ := config.EditRules(kind, func(config.Passage) bool { return false })
 	if kind == handlerKind {
 		unchanged, _ = config.EditHandler(-1, nil)
 	}
 	_, before, err := unchanged.Apply(file.Original, file.Path)
 	if err != nil {
-		return nil, false, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
+		return nil, false, local.Unchanged(err)
 	}
 	edit, err := plan(before.Config)
 	if err != nil {
@@ -245,20 +237,17 @@ func editRules(
 		if _, rule, ok := strings.Cut(text, "] = "); ok {
 			err = errors.New(rule)
 		}
-		return nil, false, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
+		return nil, false, local.Unchanged(err)
 	}
 	if err := file.CheckEdit(ctx, a, after.Config); err != nil {
 		return nil, false, err
 	}
 	intended := api.DiffAccess(before.Config, after.Config)
 	err = api.Call(ctx, a, func(node *api.Client) error {
-		if err := checkEditable(ctx, node, kind); err != nil {
+		if _, err := snapshotWithRules(ctx, node, "g2g "+string(kind)); err != nil {
 			return err
 		}
-		if err := file.Write(data); err != nil {
-			return err
-		}
-		changes, err := reloadRules(ctx, a, node, kind, file)
+		changes, err := file.Commit(ctx, a, node, data, settingOf(kind), string(kind)+"s")
 		access = node.ReportReload(ctx, a, changes, func(c api.AccessChange) bool {
 			return slices.ContainsFunc(intended, func(i api.AccessChange) bool { return i.Rule == c.Rule && i.Member == c.Member && i.Gains == c.Gains })
 		})
@@ -283,47 +272,4 @@ func settingOf(kind config.RuleKind) string {
 		return "on"
 	}
 	return string(kind)
-}
-
-// checkEditable returns an error unless the running node takes its rules from the file.
-func checkEditable(ctx context.Context, node *api.Client, kind config.RuleKind) error {
-	if _, err := snapshotWithRules(ctx, node, "g2g "+string(kind)); err != nil {
-		return err
-	}
-	running, err := node.Config(ctx)
-	if err != nil {
-		return err
-	}
-	if !running.Reloadable {
-		return errors.New("the node is embedded in a program that does not support reloading; change the program's own configuration")
-	}
-	for _, s := range running.Settings {
-		switch {
-		case s.Key != settingOf(kind):
-		case !s.Reloadable:
-			return api.TooOld("changing " + string(kind) + "s while it runs")
-		case s.Origin != "default" && !s.FromFile():
-			return &cli.Failure{
-				Why:  fmt.Errorf("the node's %ss come from %s, which overrides %s", kind, s.Origin, config.FileName),
-				Hint: "change that variable and restart the node", Code: cli.ExitFailed,
-			}
-		}
-	}
-	return nil
-}
-
-// reloadRules reloads the node, and restores the file if the node rejects it.
-func reloadRules(ctx context.Context, a *cli.App, node *api.Client, kind config.RuleKind, file *local.ConfigFile) ([]api.ChangeView, error) {
-	changes, err := node.Reload(ctx)
-	if reply, answered := status.FromError(err); answered && reply.Code() == codes.Unknown {
-		return nil, errors.Join(fmt.Errorf("the node rejected the change: %s", reply.Message()), file.Revert())
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s was saved, but may not be in effect: %s", file.Path, cli.Reason(err))
-	}
-	others := slices.DeleteFunc(api.KeysWith(changes, api.ChangeApplied), func(k string) bool { return k == settingOf(kind) })
-	if len(others) > 0 {
-		a.Warn("the reload also applied earlier changes to %s", cli.List(others))
-	}
-	return changes, nil
 }

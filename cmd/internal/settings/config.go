@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -37,9 +38,11 @@ func configViewCommand(a *cli.App) *cobra.Command {
 flags, the environment, g2g.toml, or the defaults.
 
 If the node is running, the command shows the values that it is using, which reflect the flags and
-environment that it was started with. A NOTE column marks each value that differs from g2g.toml. In
-JSON, "pending" is the value that a reload or restart would apply, and "overridden" is a value in the
-file that a flag or environment variable replaces.
+environment that it was started with. A note marks each value that differs from g2g.toml. In JSON,
+"pending" is the value that a reload or restart would apply, and "overridden" is a value in the file
+that a flag or environment variable replaces.
+
+The table shortens long lists, and only counts routes, forwards and handlers. -o wide shows them all.
 
 If the node is not running, or with --offline or any configuration flag, the command shows the
 values that a node would start with, given this command's flags and environment.
@@ -69,7 +72,7 @@ node.`,
 		if running.Error != "" && loadErr == nil {
 			a.Warn("the node cannot reload or restart until this is fixed: %s", running.Error)
 		}
-		if err := settingListing(settings, *origin).Write(a.Out, f.Value, settings); err != nil {
+		if err := settingListing(*origin).Write(a.Out, f.Value, settings); err != nil {
 			return err
 		}
 		return loadErr
@@ -113,22 +116,41 @@ func startupSettings(a *cli.App, flags config.Values) (settings []api.SettingVie
 	return settings, nil
 }
 
-func settingListing(settings []api.SettingView, origin bool) cli.Listing[api.SettingView] {
+func settingListing(origin bool) cli.Listing[api.SettingView] {
 	type column = cli.Column[api.SettingView]
 	l := cli.Listing[api.SettingView]{
 		Columns: []column{
 			{Title: "KEY", Cell: func(s api.SettingView) string { return cli.SettingName(s.Key) }},
-			{Title: "VALUE", Cell: func(s api.SettingView) string { return s.Value }},
+			{
+				Title: "VALUE", List: true, Cell: func(s api.SettingView) string { return s.Value },
+				Brief: func(s api.SettingView) string { return briefValue(s.Key, s.Value) },
+			},
+			{Title: "NOTE", Optional: true, Wide: true, Cell: settingNote},
 		},
-		Name: func(s api.SettingView) string { return s.Key },
+		Notes: []column{{Title: "note", Cell: settingNote}},
+		Name:  func(s api.SettingView) string { return s.Key },
 	}
 	if origin {
-		l.Columns = append(l.Columns, column{Title: "ORIGIN", Cell: func(s api.SettingView) string { return s.Origin }})
-	}
-	if slices.ContainsFunc(settings, func(s api.SettingView) bool { return settingNote(s) != "" }) {
-		l.Columns = append(l.Columns, column{Title: "NOTE", Cell: settingNote})
+		l.Columns = slices.Insert(l.Columns, 2, column{Title: "ORIGIN", Brief: briefOrigin, Cell: func(s api.SettingView) string { return s.Origin }})
 	}
 	return l
+}
+
+// briefValue returns the value of a setting, or only the number of its routes, forwards or handlers.
+func briefValue(key, value string) string {
+	var c config.Config
+	if value == "" || c.SetTables(key, value) != nil {
+		return value
+	}
+	return cli.Count(len(c.Routes)+len(c.Forwards)+len(c.On), "rule")
+}
+
+// briefOrigin returns the origin of a setting, without the directory of a file.
+func briefOrigin(s api.SettingView) string {
+	if path, ok := strings.CutPrefix(s.Origin, "file "); ok {
+		return "file " + filepath.Base(path)
+	}
+	return s.Origin
 }
 
 // settingNote describes how a running node's setting differs from g2g.toml.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -32,8 +31,9 @@ func configSetCommand(a *cli.App) *cobra.Command {
 	return configEditCommand(a, &cobra.Command{
 		Use:   "set KEY VALUE...",
 		Short: "Change a setting in g2g.toml and apply it",
-		Long: `Sets a key in g2g.toml. A list takes several values, or "" to make it empty. For routes,
-forwards and handlers, use "g2g route", "g2g forward" and "g2g handler".` + configEditHelp,
+		Long: `Sets a key in g2g.toml. A list takes several values, which replace all of the old ones, or "" to
+make it empty. To change single tags, use "g2g tags set --save". For routes, forwards and handlers,
+use "g2g route", "g2g forward" and "g2g handler".` + configEditHelp,
 		Example: "  g2g config set log.level debug\n  g2g config set tags zone=eu role=web",
 		Args: func(c *cobra.Command, args []string) error {
 			return cli.ExactArgs(2, "KEY", "VALUE")(c, args[:min(len(args), 2)])
@@ -81,30 +81,17 @@ func configEditCommand(a *cli.App, c *cobra.Command, parse func(args []string) (
 }
 
 func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, reload bool) (editView, error) {
-	dir, err := a.Dir()
-	if err != nil {
-		return editView{}, err
-	}
-	file, err := local.OpenConfig(ctx, dir)
+	file, err := local.EditConfig(ctx, a)
 	if err != nil {
 		return editView{}, err
 	}
 	defer file.Close()
-	if err := a.CheckConfigLoss(dir); err != nil {
-		return editView{}, err
+	data, loaded, err := file.Apply(ctx, a, edit)
+	if err == nil && !bytes.Equal(data, file.Original) {
+		err = file.Write(data)
 	}
-	data, loaded, err := edit.Apply(file.Original, file.Path)
 	if err != nil {
-		return editView{}, &cli.Failure{Why: err, Hint: "the file was not changed", Code: cli.ExitFailed}
-	}
-	if err := file.CheckEdit(ctx, a, loaded.Config); err != nil {
 		return editView{}, err
-	}
-	changed := !bytes.Equal(data, file.Original)
-	if changed {
-		if err := file.Write(data); err != nil {
-			return editView{}, err
-		}
 	}
 	for _, warning := range loaded.Config.Warnings() {
 		a.Warn("%s", warning)
@@ -112,32 +99,31 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	entries := loaded.Entries()
 	entry := entries[slices.IndexFunc(entries, func(e config.Entry) bool { return e.Key == key })]
 	v := editView{Key: key, Value: entry.Value, Status: api.ChangeSaved, File: file.Path}
-	if !reload {
+	if reload {
+		err = api.Call(ctx, a, func(node *api.Client) error { return applyEdit(ctx, a, node, file, &v) })
+	} else {
+		dir, _ := a.Dir() // EditConfig has resolved it
 		a.Note("to apply the change to a running node, run g2g reload%s", a.AtDir(dir))
-		return v, nil
 	}
-	err = api.Call(ctx, a, func(node *api.Client) error { return applyEdit(ctx, a, node, &v) })
-	switch rejected, _ := errors.AsType[rejectedEdit](err); {
+	switch {
 	case errors.Is(err, api.ErrNoNode):
 		a.Note("the node is not running; the change takes effect when it starts")
 	case status.Code(err) == codes.Unimplemented:
 		a.Warn("the running node is too old to be reloaded by this command, and may not know this setting; " +
 			"restart it with this version of g2g")
-	case rejected.error != nil && changed:
-		return v, errors.Join(err, file.Revert())
-	case rejected.error != nil:
+	case errors.Is(err, local.ErrRejected):
 		return v, err
 	case err != nil:
-		return v, fmt.Errorf("%s was saved, but may not be in effect: %w", file.Path, err)
+		return v, file.NotInEffect(err)
+	}
+	if before, _ := file.Settings(); len(loaded.Config.Tags) > 0 { // an empty list asks for their removal
+		warnOfDroppedTags(a, before.Tags, loaded.Config.Tags)
 	}
 	return v, nil
 }
 
-// A rejectedEdit is a reload that the node refused, so none of its settings have changed.
-type rejectedEdit struct{ error }
-
 // applyEdit reloads the node and sets the status of the edited setting.
-func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) error {
+func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.ConfigFile, v *editView) error {
 	running, err := node.Config(ctx)
 	if err != nil {
 		return err
@@ -146,10 +132,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) e
 		a.Warn("the running node is embedded in a program that does not support reloading and may not read the file")
 		return nil
 	}
-	changes, err := node.Reload(ctx)
-	if reply, answered := status.FromError(err); answered && reply.Code() == codes.Unknown {
-		return rejectedEdit{fmt.Errorf("the node rejected the change: %s", reply.Message())}
-	}
+	changes, err := file.Reload(ctx, a, node, v.Key)
 	if err == nil {
 		node.ReportReload(ctx, a, changes, func(api.AccessChange) bool { return false })
 		running, err = node.Config(ctx)
@@ -157,28 +140,26 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, v *editView) e
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(running.Settings, func(s api.SettingView) bool { return s.Key == v.Key })
-	switch {
-	case i < 0:
+	switch s, known := running.Setting(v.Key); {
+	case !known:
 		return api.TooOld("the setting " + v.Key)
-	case running.Settings[i].Pending != nil:
+	case s.Pending != nil:
 		v.Status = api.ChangeRestart
 		warnRestart(a, v.Key)
-	case running.Settings[i].Value != v.Value:
+	case s.Value != v.Value:
 		v.Status = api.ChangeOverridden
-		a.Warn("the node still uses %q from %s", running.Settings[i].Value, running.Settings[i].Origin)
+		a.Warn("the node still uses %q from %s", s.Value, s.Origin)
 	default:
 		v.Status = api.ChangeApplied
 	}
-	if v.Key == "tags" {
-		a.Hint("if you have used g2g tags set, those tags override these until the node restarts; g2g tags shows the result")
-	}
-	if v.Key == "relay.use" {
+	switch v.Key {
+	case tagsKey:
+		tags, _ := node.ChangeTags(ctx, nil, nil) // the setting is in effect regardless
+		for _, t := range api.Matching(tags, func(t api.TagView) bool { return t.Origin == originSet }) {
+			a.Hint("%s=%s from g2g tags set stays in effect until the node restarts", t.Key, t.Value)
+		}
+	case "relay.use":
 		warnUnusableRelays(ctx, a)
-	}
-	others := slices.DeleteFunc(api.KeysWith(changes, api.ChangeApplied), func(k string) bool { return k == v.Key })
-	if len(others) > 0 {
-		a.Warn("the reload also applied earlier changes to %s", settingList(others))
 	}
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/config"
 )
 
 // NewReloadCommand returns the reload command.
@@ -44,7 +43,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 		if keys := api.KeysWith(changes, api.ChangeRestart); len(keys) > 0 {
 			warnRestart(a, keys...)
 		}
-		if len(changes) == 0 && f.Value == cli.AsTable {
+		if len(changes) == 0 && cli.IsTable(f.Value) {
 			return nil
 		}
 		return changeListing().Write(a.Out, f.Value, changes)
@@ -58,37 +57,41 @@ func warnRestart(a *cli.App, keys ...string) {
 	if len(keys) > 1 {
 		changes = "changes"
 	}
-	a.Warn("restart the node to apply the %s to %s", changes, settingList(keys))
-}
-
-// settingList names settings in a sentence. Tables keep their brackets, because "on" alone does not
-// read as a name.
-func settingList(keys []string) string {
-	names := make([]string, len(keys))
-	for i, key := range keys {
-		names[i] = cli.SettingName(key)
-		if slices.ContainsFunc(config.Keys(), func(k config.Key) bool {
-			return k.Path == key && (k.Type == config.Handlers || k.Type == config.Passages)
-		}) {
-			names[i] = "[[" + key + "]]"
-		}
-	}
-	return strings.Join(names, ", ")
+	a.Warn("restart the node to apply the %s to %s", changes, cli.SettingList(keys))
 }
 
 func changeListing() cli.Listing[api.ChangeView] {
 	return cli.Listing[api.ChangeView]{
 		Columns: []cli.Column[api.ChangeView]{
 			{Title: "KEY", Cell: func(c api.ChangeView) string { return cli.SettingName(c.Key) }},
-			{Title: "OLD", Cell: func(c api.ChangeView) string { return c.Old }},
-			{Title: "NEW", Cell: func(c api.ChangeView) string { return c.New }},
-			{Title: "STATUS", Cell: func(c api.ChangeView) string {
+			{
+				Title: "OLD", List: true, Cell: func(c api.ChangeView) string { return c.Old },
+				Brief: func(c api.ChangeView) string { return briefValue(c.Key, c.Old) },
+			},
+			{
+				Title: "NEW", List: true, Cell: func(c api.ChangeView) string { return c.New },
+				Brief: func(c api.ChangeView) string { return briefValue(c.Key, c.New) },
+			},
+			{Title: "STATUS", Text: true, Cell: func(c api.ChangeView) string {
 				if c.Status == api.ChangeOverridden {
 					return "overridden by " + c.Origin
 				}
 				return c.Status
 			}},
 		},
+		Notes: []cli.Column[api.ChangeView]{
+			{Title: "added", Cell: func(c api.ChangeView) string { return itemsOnlyIn(c, c.New, c.Old) }},
+			{Title: "removed", Cell: func(c api.ChangeView) string { return itemsOnlyIn(c, c.Old, c.New) }},
+		},
 		Name: func(c api.ChangeView) string { return c.Key },
 	}
+}
+
+// itemsOnlyIn returns the items of a changed list that the other list lacks, since the table may shorten both.
+func itemsOnlyIn(c api.ChangeView, list, other string) string {
+	if !strings.Contains(list, ",") || briefValue(c.Key, list) != list {
+		return ""
+	}
+	others := strings.Split(other, ",")
+	return strings.Join(api.Matching(strings.Split(list, ","), func(item string) bool { return !slices.Contains(others, item) }), ", ")
 }

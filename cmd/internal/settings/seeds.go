@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -63,7 +64,7 @@ func listSeeds(a *cli.App, c *cobra.Command, f string) error {
 		if err != nil {
 			return err
 		}
-		if f == cli.AsTable && strings.Contains(c.CommandPath(), oldSeedsCommand) { // the user may want the other kind
+		if cli.IsTable(f) && strings.Contains(c.CommandPath(), oldSeedsCommand) { // the user may want the other kind
 			defer a.Note("these are seed addresses; g2g catalog lists gRPC and TCP services")
 		}
 		return SeedListing(time.Now()).Write(a.Out, f, services)
@@ -181,19 +182,20 @@ func SeedListing(now time.Time) cli.Listing[api.ServiceView] {
 		Columns: []cli.Column[api.ServiceView]{
 			{Title: "ADDRESS", Cell: func(s api.ServiceView) string { return s.Address }},
 			{Title: "ORIGIN", Cell: func(s api.ServiceView) string { return s.Origin }},
-			{Title: "DIALS", Cell: func(s api.ServiceView) string { return fmt.Sprint(s.Visits) }},
-			{Title: "LAST", Cell: func(s api.ServiceView) string { return ago(s.LastVisit, now) }},
-			{Title: "ANSWERED", Cell: answered},
-			{Title: "LEARNED FROM", Cell: func(s api.ServiceView) string { return cli.List(s.LearnedFrom) }},
+			{Title: "DIALS", Spare: 3, Cell: func(s api.ServiceView) string { return fmt.Sprint(s.Visits) }},
+			{Title: "LAST", Spare: 1, Cell: func(s api.ServiceView) string { return ago(s.LastVisit, now) }},
+			{Title: "ANSWERED", Brief: answerer, Cell: func(s api.ServiceView) string { return cmp.Or(s.Error, answerer(s)) }},
+			{Title: "LEARNED FROM", Spare: 2, List: true, Cell: func(s api.ServiceView) string { return cli.List(s.LearnedFrom) }},
 		},
+		Notes: []cli.Column[api.ServiceView]{{Title: "error", Cell: func(s api.ServiceView) string { return s.Error }}},
 	}
 }
 
-// answered returns the member that answered at a seed address, or the error.
-func answered(s api.ServiceView) string {
+// answerer returns the member that answered at a seed address, if one did.
+func answerer(s api.ServiceView) string {
 	switch {
 	case s.Error != "":
-		return s.Error
+		return ""
 	case s.Self:
 		return "this node"
 	case s.LastName != "":

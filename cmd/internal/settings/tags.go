@@ -2,6 +2,7 @@ package settings
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/tui"
 )
@@ -30,9 +33,9 @@ Each node chooses its own tags, so never use them for authorization.
 The ORIGIN column shows where each tag came from:
 
   config  g2g.toml, the environment or a "g2g serve" flag
-  set     "g2g tags set"`,
+  set     "g2g tags set" without --save; the tag is lost when the node restarts`,
 		Example: `  g2g tags
-  g2g tags set shard=7 zone=us
+  g2g tags set --save shard=7 zone=us
   g2g peers --filter tag:zone=us`,
 	}, tagsListCommand(a), tagsSetCommand(a), tagsRemoveCommand(a))
 }
@@ -60,19 +63,20 @@ func tagsSetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set KEY=VALUE...",
 		Short: "Add or replace tags",
-		Long: `Adds or replaces tags on the running node in a single atomic update. These tags override g2g.toml
-and are lost on restart. A node can have up to 64 tags, with a total size of up to 1,024 bytes.`,
-		Example:           "  g2g tags set shard=7 zone=us",
+		Long: `Adds or replaces tags on the running node in a single atomic update. Without --save, they override
+g2g.toml and are lost on restart. A node can have up to 64 tags, with a total size of up to 1,024 bytes.` + tagsSaveHelp,
+		Example:           "  g2g tags set --save shard=7 zone=us\n  g2g tags set draining=yes",
 		Args:              oneOrMore("KEY=VALUE"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+	save := c.Flags().Bool("save", false, "keep the tags across restarts, by saving them in g2g.toml")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		set, err := parseTags(args)
 		if err != nil {
 			return err
 		}
-		return editTags(c.Context(), a, f.Value, set, nil)
+		return editTags(c.Context(), a, f.Value, set, nil, *save)
 	}
 	return c
 }
@@ -96,20 +100,20 @@ func parseTags(args []string) (map[string]string, error) {
 func tagsRemoveCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove KEY...",
-		Short: "Remove tags that were set at runtime",
+		Short: "Remove tags",
 		Long: `Removes tags that were set with "g2g tags set". If the configuration defines a tag with the same
-key, the configured value takes effect again. To remove a configured tag, edit the configuration.
-Exits with status 5 if a tag is not found.`,
-		Example:           "  g2g tags remove shard",
+key, the configured value takes effect again. Exits with status 5 if a tag is not found.` + tagsSaveHelp,
+		Example:           "  g2g tags remove draining\n  g2g tags remove --save shard",
 		Args:              oneOrMore("KEY"),
 		ValidArgsFunction: completeTags(a),
 	}
+	save := c.Flags().Bool("save", false, "remove the tags from g2g.toml too")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if err := checkTagKeys(args); err != nil {
 			return err
 		}
-		return editTags(c.Context(), a, f.Value, nil, args)
+		return editTags(c.Context(), a, f.Value, nil, args, *save)
 	}
 	return c
 }
@@ -131,18 +135,25 @@ func oneOrMore(name string) cobra.PositionalArgs {
 }
 
 // editTags changes tags and reports the changes. Except in table format, it then prints all tags.
-func editTags(ctx context.Context, a *cli.App, f string, set map[string]string, remove []string) error {
-	tags, err := changeTags(ctx, a, set, remove)
+func editTags(ctx context.Context, a *cli.App, f string, set map[string]string, remove []string, save bool) error {
+	change, where := changeTags, ""
+	if save {
+		change, where = saveTags, " in "+config.FileName
+	}
+	tags, err := change(ctx, a, set, remove)
 	if err != nil {
 		return err
 	}
 	for _, tag := range pki.TagList(set) {
-		a.Note("set %s", tag)
+		a.Note("set %s%s", tag, where)
 	}
 	for _, key := range remove {
 		a.Note("removed %s%s", key, revertedText(tags, key))
 	}
-	if f == cli.AsTable {
+	if !save && len(set) > 0 {
+		a.Note("not saved: the change is lost when the node restarts; to keep it, use g2g tags set --save")
+	}
+	if cli.IsTable(f) {
 		return nil
 	}
 	return tagListing.Write(a.Out, f, tags)
@@ -163,11 +174,18 @@ func changeTags(ctx context.Context, a *cli.App, set map[string]string, remove [
 		tags, err = c.ChangeTags(ctx, set, remove)
 		return err
 	})
+	if errors.Is(err, api.ErrNoNode) && len(set)+len(remove) > 0 {
+		return nil, &cli.Failure{Why: err, Hint: "start the node, or add --save to change " + config.FileName, Code: cli.CodeOf(err)}
+	}
 	switch status.Code(err) {
 	case codes.InvalidArgument: // each tag is valid, so together they exceed a limit
 		return nil, &cli.Failure{Why: err, Hint: "remove a tag first with g2g tags remove KEY", Code: cli.ExitFailed}
 	case codes.NotFound:
 		return nil, &cli.Failure{Why: err, Hint: "run g2g tags to list this node's tags", Code: cli.ExitNobody}
+	case codes.Unknown:
+		if _, answered := status.FromError(err); answered && len(remove) > 0 { // the tag is configured
+			return nil, &cli.Failure{Why: err, Hint: "to remove a tag from " + config.FileName + ", add --save", Code: cli.ExitFailed}
+		}
 	}
 	return tags, err
 }
@@ -181,22 +199,14 @@ var tagListing = cli.Listing[api.TagView]{
 	},
 }
 
-// completeTags offers the keys that can be removed.
+// completeTags offers the keys of the node's tags.
 func completeTags(a *cli.App) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
-		defer cancel()
-		tags, err := changeTags(ctx, a, nil, nil)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		var keys []cobra.Completion
-		for _, t := range tags {
-			if t.Origin == originSet {
-				keys = append(keys, cobra.CompletionWithDesc(t.Key, t.Value))
-			}
-		}
-		return keys, cobra.ShellCompDirectiveNoFileComp
+	keys := complete.FromNode(a, func(ctx context.Context, node *api.Client) ([]cobra.Completion, error) {
+		tags, err := node.ChangeTags(ctx, nil, nil)
+		return cli.Map(tags, func(t api.TagView) cobra.Completion { return cobra.CompletionWithDesc(t.Key, t.Value) }), err
+	})
+	return func(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return keys(c, nil, typed) // for every argument
 	}
 }
 
@@ -246,7 +256,7 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 		Command: strings.Join(commands, " && "), Question: "Change the tags?",
 		Preview: strings.Join(preview, "\n") + "\n\nThese changes are lost when the node restarts.",
 		Apply: func(ctx context.Context) (string, error) {
-			return c.Capture(ctx, func(a *cli.App, _ *api.Client) error { return editTags(ctx, a, cli.AsTable, set, remove) })
+			return c.Capture(ctx, func(a *cli.App, _ *api.Client) error { return editTags(ctx, a, cli.AsTable, set, remove, false) })
 		},
 	}, nil
 }

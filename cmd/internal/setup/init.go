@@ -24,8 +24,9 @@ const initHelp = `Creates a network with this node as its first member. The comm
 an identity key, the network's founder key and a commented g2g.toml. Run "g2g serve" afterward to
 start the node.
 
-If the node's addresses are already known, the command also prints two join tokens, one for server
-mode and one for client mode. Tokens are not stored and cannot be shown again.
+If the node's addresses are already known, the command also issues two join tokens, one for server
+mode and one for client mode. It prints them only with -o wide, -o json or --quiet. Tokens are not
+stored and cannot be shown again; "g2g nominate" issues more.
 
 Anyone who has the founder key can evict any member. The node runs without this key, so move
 founder.key to a safe place, or use --founder-key-out to save it outside the data directory. With
@@ -162,7 +163,8 @@ func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) err
 	for _, file := range m.Files {
 		fields = append(fields, cli.Field{Label: "file", Value: file})
 	}
-	if m.ServerToken != "" {
+	withTokens := f != cli.AsTable || a.Quiet // tokens are secrets, which a reader has not asked for
+	if m.ServerToken != "" && withTokens {
 		fields = append(fields, cli.Field{Label: "server token", Value: m.ServerToken}, cli.Field{Label: "client token", Value: m.ClientToken})
 	}
 	if m.DryRun {
@@ -183,7 +185,7 @@ func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) err
 		a.Note("no tokens were issued because the node's address is not known until it starts listening on %s; "+
 			"start the node, then run g2g nominate%s",
 			c.Register.Listen, a.AtDir(m.Dir))
-	} else {
+	} else if withTokens {
 		a.Note("each token admits one node, expires in %s and will not be shown again",
 			cli.Span(time.Duration(m.TokenTTLS)*time.Second))
 	}

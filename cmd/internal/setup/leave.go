@@ -73,7 +73,11 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if err != nil {
 			return err
 		}
+		start := "start it again with " + cli.ServeCommand(dir, a.AtDir(dir))
 		err = api.Call(c.Context(), a, func(node *api.Client) error {
+			if running, err := node.Config(c.Context()); err == nil && !running.Reloadable {
+				start = "to start it again, restart the program that embeds it"
+			}
 			if err := node.Leave(c.Context()); err != nil {
 				return err
 			}
@@ -82,7 +86,7 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if err != nil {
 			return err
 		}
-		a.Note("the node in %s has left; start it again with %s", dir, cli.ServeCommand(dir, a.AtDir(dir)))
+		a.Note("the node in %s has left; %s", dir, start)
 		return nil
 	}
 	return c

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"cmp"
+	"io"
+	"slices"
+	"strings"
+)
+
+// Listing describes how rows of one type are printed. With -o wide, a table has all columns in
+// full. The default table fits TableWidth as far as the options of its columns allow.
+type Listing[T any] struct {
+	Columns  []Column[T]
+	Notes    []Column[T]    // in the default table, lines below each row that has a value for them
+	Name     func(T) string // for -o name
+	NoHeader bool
+}
+
+// Column is one column of a Listing.
+type Column[T any] struct {
+	Title    string
+	Cell     func(T) string
+	Optional bool // left out if no row has a value
+
+	// The remaining fields apply to the default table.
+	Brief func(T) string // replaces Cell
+	Wide  bool           // never shown
+	Spare int            // if positive, shown only if it has a value and there is room; 1 gets room first
+	List  bool           // a comma-separated list, which may be shortened
+	Text  bool           // a sentence in the last column, which a terminal wraps
+}
+
+// Write prints rows in format f: a table, a JSON array, or one object or name per line.
+func (l Listing[T]) Write(w io.Writer, f string, rows []T) error {
+	switch f {
+	case AsJSON:
+		return WriteJSON(w, NonNil(rows))
+	case AsLines:
+		return WriteLines(w, rows)
+	case AsName:
+		return Table(w, nil, Map(rows, func(row T) []string { return []string{l.Name(row)} }))
+	}
+	_, err := io.WriteString(w, l.table(rows, f == AsWide, terminalWidth(w)))
+	return err
+}
+
+// A filled is a column with its title and cells.
+type filled[T any] struct {
+	Column[T]
+	cells []string // the title comes first
+}
+
+// table formats rows for a terminal of the given width, or for a file if that is 0.
+func (l Listing[T]) table(rows []T, wide bool, terminal int) string {
+	var columns []filled[T]
+	for _, c := range l.Columns {
+		if c.Brief != nil && !wide {
+			c.Cell = c.Brief
+		}
+		cells := Map(rows, c.Cell)
+		unused := cmp.Or(cells...) == "" && (c.Optional || !wide && c.Spare > 0 && len(rows) > 0)
+		if !unused && (wide || !c.Wide) {
+			columns = append(columns, filled[T]{c, append([]string{c.Title}, cells...)})
+		}
+	}
+	if !wide {
+		columns = fit(columns, max(terminal, TableWidth))
+	}
+	grid, first := make([][]string, 1+len(rows)), 0
+	for i := range grid {
+		grid[i] = Map(columns, func(c filled[T]) string { return c.cells[i] })
+	}
+	if l.NoHeader {
+		grid, first = grid[1:], 1
+	}
+	var b strings.Builder
+	for i, line := range align(grid, terminal) {
+		b.WriteString(line)
+		if row := first + i - 1; row >= 0 && !wide {
+			b.WriteString(l.notes(rows[row], terminal))
+		}
+	}
+	return b.String()
+}
+
+func (l Listing[T]) notes(row T, terminal int) (lines string) {
+	for _, note := range l.Notes {
+		if text := note.Cell(row); text != "" {
+			lines += wrap("  "+note.Title+": ", Printable(text), terminal)
+		}
+	}
+	return lines
+}
+
+// fit chooses the spare columns that there is room for, and then shortens the lists until the table
+// is no wider than width.
+func fit[T any](all []filled[T], width int) []filled[T] {
+	shown := map[string]bool{}
+	columns := func(listWidth int) (chosen []filled[T], total int) {
+		for _, c := range all {
+			if c.Spare > 0 && !shown[c.Title] {
+				continue
+			}
+			if c.List {
+				c.cells = Map(c.cells, func(list string) string { return shorten(list, listWidth) })
+			}
+			needs := slices.Max(Map(c.cells, cellWidth))
+			if c.Text {
+				needs = min(needs, textWidth)
+			}
+			chosen, total = append(chosen, c), total+needs
+		}
+		return chosen, total + gap*(len(chosen)-1)
+	}
+	for _, c := range slices.SortedStableFunc(slices.Values(all), func(a, b filled[T]) int { return a.Spare - b.Spare }) {
+		shown[c.Title] = true
+		_, total := columns(textWidth)
+		shown[c.Title] = total <= width
+	}
+	for listWidth := width; ; listWidth-- {
+		if chosen, total := columns(listWidth); total <= width || listWidth == 0 {
+			return chosen
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/term"
+)
+
+const (
+	// TableWidth is the width that a default table fits, unless it is written to a wider terminal.
+	TableWidth = 80
+
+	gap       = 2  // between columns
+	textWidth = 24 // what a list or a sentence keeps before a spare column is shown
+)
+
+// Table aligns cells in columns two spaces apart. On a terminal, it wraps the last column. Elsewhere
+// each row is one line, so that grep finds all of it.
+func Table(w io.Writer, header []string, rows [][]string) error {
+	if header != nil {
+		rows = append([][]string{header}, rows...)
+	}
+	_, err := io.WriteString(w, strings.Join(align(rows, terminalWidth(w)), ""))
+	return err
+}
+
+// terminalWidth returns the width of w, but at least TableWidth, or 0 if w is not a terminal.
+func terminalWidth(w io.Writer) int {
+	if file, ok := w.(*os.File); ok {
+		if width, _, err := term.GetSize(int(file.Fd())); err == nil {
+			return max(width, TableWidth)
+		}
+	}
+	return 0
+}
+
+// align returns the text of each row, with its last cell wrapped at width unless that is 0.
+func align(rows [][]string, width int) []string {
+	var widths []int
+	for _, row := range rows {
+		for i, cell := range row {
+			if i == len(widths) {
+				widths = append(widths, 0)
+			}
+			widths[i] = max(widths[i], cellWidth(cell))
+		}
+	}
+	return Map(rows, func(row []string) string {
+		var start strings.Builder
+		last := len(row) - 1
+		for i, cell := range row[:last] {
+			start.WriteString(Cell(cell) + strings.Repeat(" ", widths[i]-cellWidth(cell)+gap))
+		}
+		return wrap(start.String(), Cell(row[last]), width)
+	})
+}
+
+// wrap returns start and text as lines of the given width, with text indented. It breaks lines only
+// at spaces, and not at all if there is too little room or the text has a command to copy.
+func wrap(start, text string, width int) string {
+	indent := utf8.RuneCountInString(start)
+	room := width - indent
+	if room < textWidth/2 || strings.Contains(text, "g2g ") {
+		return start + text + "\n"
+	}
+	var lines []string
+	for word := range strings.SplitSeq(text, " ") {
+		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last]+word) < room {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return start + strings.Join(lines, "\n"+strings.Repeat(" ", indent)) + "\n"
+}
+
+// Cell returns the text of a table cell. It is never empty, so that scripts can split the columns.
+func Cell(cell string) string { return Printable(cmp.Or(cell, "-")) }
+
+func cellWidth(cell string) int { return utf8.RuneCountInString(Cell(cell)) }
+
+// shorten drops items from the end of a comma-separated list until it fits limit, and counts them
+// as ",+N". It never cuts an item, and always keeps the first.
+func shorten(list string, limit int) string {
+	if cellWidth(list) <= limit {
+		return list
+	}
+	items := strings.Split(list, ",")
+	kept := func(n int) string { return fmt.Sprintf("%s,+%d", List(items[:n]), len(items)-n) }
+	n := 1
+	for n+1 < len(items) && cellWidth(kept(n+1)) <= limit {
+		n++
+	}
+	if n == len(items) || len(kept(n)) >= len(list) {
+		return list
+	}
+	return kept(n)
+}

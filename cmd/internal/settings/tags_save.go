@@ -1,0 +1,113 @@
+package settings
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const tagsKey = "tags" // of the setting
+
+const tagsSaveHelp = `
+
+With --save, the command changes these tags in g2g.toml, keeps the others, and reloads the node if it
+is running. It changes nothing and exits with status 1 if the file cannot be replaced, as on a
+read-only mount, or if the node takes its tags from a flag, an environment variable or the program
+that embeds it.`
+
+// saveTags is changeTags for g2g.toml. It also works if the node is not running.
+func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []string) (tags []api.TagView, err error) {
+	file, err := local.EditConfig(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	temporary, err := changeTags(ctx, a, nil, nil)
+	running := !errors.Is(err, api.ErrNoNode)
+	if err != nil && running {
+		return nil, err
+	}
+	var replaced []string // the temporary tags that would hide the change
+	for _, t := range temporary {
+		if _, changed := set[t.Key]; t.Origin == originSet && (changed || slices.Contains(remove, t.Key)) {
+			replaced = append(replaced, t.Key)
+		}
+	}
+	data, saved, err := withTags(ctx, a, file, set, remove, replaced)
+	if err != nil {
+		return nil, err
+	}
+	if !running {
+		if err := file.Write(data); err != nil {
+			return nil, err
+		}
+		a.Warn("the node is not running; the change takes effect when it starts")
+		return cli.Map(cli.KeysOf(saved), func(key string) api.TagView { return api.TagView{Key: key, Value: saved[key], Origin: "config"} }), nil
+	}
+	err = api.Call(ctx, a, func(node *api.Client) error {
+		changes, err := file.Commit(ctx, a, node, data, tagsKey, "tags")
+		if err != nil {
+			return err
+		}
+		node.ReportReload(ctx, a, changes, func(api.AccessChange) bool { return false })
+		if tags, err = node.ChangeTags(ctx, nil, replaced); err != nil {
+			return file.NotInEffect(err)
+		}
+		return nil
+	})
+	return tags, err
+}
+
+// withTags returns the contents of the file after a change, and the tags in them. Each tag to remove
+// must be in the file or among the temporary ones.
+func withTags(
+	ctx context.Context, a *cli.App, file *local.ConfigFile, set map[string]string, remove, temporary []string,
+) (data []byte, tags map[string]string, err error) {
+	before, err := file.Settings()
+	if err != nil {
+		return nil, nil, local.Unchanged(err)
+	}
+	tags = map[string]string{}
+	maps.Copy(tags, pki.TagMap(before.Tags))
+	for _, key := range remove {
+		if _, saved := tags[key]; !saved && !slices.Contains(temporary, key) {
+			return nil, nil, &cli.Failure{
+				Why: fmt.Errorf("%s has no tag %q", config.FileName, key), Code: cli.ExitNobody,
+				Hint: "g2g config view --origin shows where the tags come from",
+			}
+		}
+	}
+	maps.DeleteFunc(tags, func(key, _ string) bool { return slices.Contains(remove, key) })
+	maps.Copy(tags, set)
+	list := pki.TagList(tags)
+	if i := slices.IndexFunc(list, func(tag string) bool { return tag != strings.TrimSpace(tag) }); i >= 0 { // config.Set would trim it
+		return nil, nil, local.Unchanged(fmt.Errorf("cannot save the tag %q because it ends with a space", list[i]))
+	}
+	edit, err := config.Set(tagsKey, list...)
+	if err != nil {
+		return nil, nil, local.Unchanged(err)
+	}
+	data, _, err = file.Apply(ctx, a, edit)
+	return data, tags, err
+}
+
+// warnOfDroppedTags warns if g2g config set has replaced a list of tags with one that lacks some keys.
+func warnOfDroppedTags(a *cli.App, before, after []string) {
+	dropped := pki.TagMap(before)
+	for key := range pki.TagMap(after) {
+		delete(dropped, key)
+	}
+	if len(dropped) > 0 {
+		a.Warn("this replaced all tags in %s; to restore the others, run g2g tags set --save %s%s",
+			config.FileName, api.CommandLine(pki.TagList(dropped)), a.AtDir(a.DirFlag))
+	}
+}
