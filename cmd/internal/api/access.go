@@ -82,11 +82,7 @@ func AllowEntries(list config.AllowList) []string {
 
 // CommandLine formats a handler's program and arguments as a shell would read them.
 func CommandLine(run []string) string {
-	words := make([]string, len(run))
-	for i, word := range run {
-		words[i] = cli.Printable(cli.ShellWord(word))
-	}
-	return strings.Join(words, " ")
+	return cli.Printable(strings.Join(cli.Map(run, cli.ShellWord), " "))
 }
 
 // A grant is the access that a rule gives.

@@ -50,20 +50,17 @@ func (v AdmissionView) RolesChange() string {
 // Label returns the member's name, or its short ID if the name is not known.
 func (v AdmissionView) Label() string { return cmp.Or(v.Name, cli.ShortID(v.ID)) }
 
-func admissionsOf(list []*adminpb.Admission) []AdmissionView {
-	views := make([]AdmissionView, len(list))
-	for i, a := range list {
-		views[i] = AdmissionView{
-			ID: a.GetId(), Name: a.GetName(), Mode: a.GetMode(), State: a.GetState(), Nominator: a.GetNominator(),
-			NominatorName: a.GetNominatorName(), TokenID: a.GetTokenId(), LastSeen: atMilli(a.GetSeenMs()),
-			Ends: AtSecond(a.GetEnds()), Action: a.GetAction(), FormerNames: a.GetFormerNames(), Evicted: atMilli(a.GetEvictedMs()),
-			RolesView: NewRolesView(a.GetRoles(), a.GetMayGrant()), Grants: grantViews(a.GetGrants()),
-		}
-		if a.GetAction() != "" {
-			views[i].RolesAfter, views[i].MayGrantAfter = cli.NonNil(a.GetRolesAfter()), cli.NonNil(a.GetMayGrantAfter())
-		}
+func admissionOf(a *adminpb.Admission) AdmissionView {
+	view := AdmissionView{
+		ID: a.GetId(), Name: a.GetName(), Mode: a.GetMode(), State: a.GetState(), Nominator: a.GetNominator(),
+		NominatorName: a.GetNominatorName(), TokenID: a.GetTokenId(), LastSeen: atMilli(a.GetSeenMs()),
+		Ends: AtSecond(a.GetEnds()), Action: a.GetAction(), FormerNames: a.GetFormerNames(), Evicted: atMilli(a.GetEvictedMs()),
+		RolesView: NewRolesView(a.GetRoles(), a.GetMayGrant()), Grants: grantViews(a.GetGrants()),
 	}
-	return views
+	if a.GetAction() != "" {
+		view.RolesAfter, view.MayGrantAfter = cli.NonNil(a.GetRolesAfter()), cli.NonNil(a.GetMayGrantAfter())
+	}
+	return view
 }
 
 // AdmissionList holds the members that some node has a record of.
@@ -89,7 +86,7 @@ func (c *Client) Admissions(ctx context.Context, peer string) (list AdmissionLis
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
 	err = each(ctx, c.RPC.Admissions, &adminpb.AdmissionsRequest{Peer: peer}, func(part *adminpb.AdmissionsResponse) error {
-		list.Members = append(list.Members, admissionsOf(part.GetMembers())...)
+		list.Members = append(list.Members, viewsOf(part.GetMembers(), admissionOf)...)
 		list.Gap, list.Incomplete = part.GetGap(), part.GetIncomplete()
 		return nil
 	})

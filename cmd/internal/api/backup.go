@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"io"
 	"time"
 
@@ -19,23 +18,14 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, skipSamples bool) erro
 	defer cancel(nil)
 	idle := time.AfterFunc(backupIdleTimeout, func() { cancel(TimeoutError(c.Dir)) })
 	defer idle.Stop()
-	stream, err := c.RPC.Backup(ctx, &adminpb.BackupRequest{SkipSamples: skipSamples, MaxFormat: 2})
-	for err == nil {
-		var part *adminpb.BackupResponse
-		if part, err = stream.Recv(); err != nil {
-			break
-		}
+	err := each(ctx, c.RPC.Backup, &adminpb.BackupRequest{SkipSamples: skipSamples, MaxFormat: 2}, func(part *adminpb.BackupResponse) error {
 		idle.Stop()
-		if _, err := w.Write(part.GetData()); err != nil {
-			return err
-		}
-		idle.Reset(backupIdleTimeout)
-	}
-	switch {
-	case ctx.Err() != nil:
+		defer idle.Reset(backupIdleTimeout)
+		_, err := w.Write(part.GetData())
+		return err
+	})
+	if err == nil || ctx.Err() != nil {
 		return context.Cause(ctx)
-	case errors.Is(err, io.EOF):
-		return nil
 	}
 	return c.ended(err)
 }

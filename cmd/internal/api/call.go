@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -24,31 +25,33 @@ func Call(ctx context.Context, a *cli.App, call func(*Client) error) error {
 	return call(c)
 }
 
-// Fetch returns a snapshot of the node that a selects.
-func Fetch(ctx context.Context, a *cli.App) (p Picture, err error) {
+// Ask is Call for a call that has a result.
+func Ask[T any](ctx context.Context, a *cli.App, call func(*Client) (T, error)) (result T, err error) {
 	err = Call(ctx, a, func(c *Client) error {
-		p, err = c.Picture(ctx)
+		result, err = call(c)
 		return err
 	})
-	return p, err
+	return result, err
 }
 
+// Run returns the RunE of a command that does all of its work with a connection to the node.
+func Run(a *cli.App, run func(ctx context.Context, node *Client, args []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		return Call(c.Context(), a, func(node *Client) error { return run(c.Context(), node, args) })
+	}
+}
+
+// Fetch returns a snapshot of the node that a selects.
+func Fetch(ctx context.Context, a *cli.App) (Picture, error) { return FetchWith(ctx, a, "") }
+
 // FetchWith is like Fetch, but first has the node look up a peer that may be outside its view.
-func FetchWith(ctx context.Context, a *cli.App, peer string) (p Picture, err error) {
-	err = Call(ctx, a, func(c *Client) error {
-		p, err = c.PictureWith(ctx, peer)
-		return err
-	})
-	return p, err
+func FetchWith(ctx context.Context, a *cli.App, peer string) (Picture, error) {
+	return Ask(ctx, a, func(c *Client) (Picture, error) { return c.PictureWith(ctx, peer) })
 }
 
 // FetchServing is like Fetch, but first has the node look up a service that its view may lack.
-func FetchServing(ctx context.Context, a *cli.App, service string) (p Picture, err error) {
-	err = Call(ctx, a, func(c *Client) error {
-		p, err = c.PictureServing(ctx, service)
-		return err
-	})
-	return p, err
+func FetchServing(ctx context.Context, a *cli.App, service string) (Picture, error) {
+	return Ask(ctx, a, func(c *Client) (Picture, error) { return c.PictureServing(ctx, service) })
 }
 
 // TooOld returns the error for a feature that the running node lacks.

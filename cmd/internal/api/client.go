@@ -144,19 +144,8 @@ func (c *Client) Picture(ctx context.Context) (Picture, error) {
 func (c *Client) Watch(ctx context.Context, see func(Picture) error) error {
 	ctx, cancel := withoutDeadline(ctx)
 	defer cancel()
-	stream, err := c.RPC.Watch(ctx, &adminpb.WatchRequest{})
-	if err != nil {
-		return err
-	}
-	for {
-		s, err := stream.Recv()
-		if err != nil {
-			return c.ended(err)
-		}
-		if err := see(PictureOf(s)); err != nil {
-			return err
-		}
-	}
+	err := each(ctx, c.RPC.Watch, &adminpb.WatchRequest{}, func(s *adminpb.Snapshot) error { return see(PictureOf(s)) })
+	return c.ended(err)
 }
 
 // withoutDeadline returns a context that ends with ctx but has no deadline. gRPC would send a
@@ -167,9 +156,9 @@ func withoutDeadline(ctx context.Context) (context.Context, context.CancelFunc) 
 	return free, func() { stop(); cancel() }
 }
 
-// ended explains the unexpected end of a stream.
+// ended explains the unexpected end of a stream, for which each has returned err.
 func (c *Client) ended(err error) error {
-	if errors.Is(err, io.EOF) || status.Code(err) == codes.Unavailable {
+	if err == nil || status.Code(err) == codes.Unavailable {
 		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
 	}
 	return err
@@ -180,20 +169,9 @@ func (c *Client) ended(err error) error {
 func (c *Client) Events(ctx context.Context, since time.Duration, follow bool, see func(EventView) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := c.RPC.Events(ctx, &adminpb.EventsRequest{SinceMs: since.Milliseconds(), Follow: follow})
-	if err != nil {
-		return err
+	req := &adminpb.EventsRequest{SinceMs: since.Milliseconds(), Follow: follow}
+	if err := each(ctx, c.RPC.Events, req, func(e *adminpb.Event) error { return see(EventOf(e)) }); err != nil || follow {
+		return c.ended(err)
 	}
-	for {
-		e, err := stream.Recv()
-		switch {
-		case errors.Is(err, io.EOF) && !follow:
-			return nil
-		case err != nil:
-			return c.ended(err)
-		}
-		if err := see(EventOf(e)); err != nil {
-			return err
-		}
-	}
+	return nil
 }

@@ -119,14 +119,7 @@ func (c *Client) Nominate(ctx context.Context, n Nomination) (IssuedTokenView, e
 // Nominations lists the tokens that the node knows.
 func (c *Client) Nominations(ctx context.Context) ([]NominationView, error) {
 	reply, err := within(ctx, CallTimeout, c.RPC.Tokens, &adminpb.TokensRequest{})
-	if err != nil {
-		return nil, err
-	}
-	views := make([]NominationView, len(reply.GetNominations()))
-	for i, n := range reply.GetNominations() {
-		views[i] = NominationOf(n)
-	}
-	return views, nil
+	return viewsOf(reply.GetNominations(), NominationOf), err
 }
 
 // Revoke revokes a token that this node issued and that is not a standing one.

@@ -81,9 +81,7 @@ func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (Memb
 	defer cancel()
 	var v MembersView
 	err := each(ctx, c.RPC.Members, req, func(part *adminpb.MembersResponse) error {
-		for _, p := range part.GetPeers() {
-			v.Peers = append(v.Peers, PeerOf(p))
-		}
+		v.Peers = append(v.Peers, viewsOf(part.GetPeers(), PeerOf)...)
 		v.Missed, v.MissedCount = membersOf(part.GetMissed()), int(part.GetMissedCount())
 		v.Complete = part.GetCoverage() == Complete
 		v.Exhaustive = part.GetExhaustive()

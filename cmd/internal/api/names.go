@@ -89,11 +89,7 @@ func noSuchMember(known []AdmissionView, text string, list AdmissionList) error 
 			Hint: "run g2g peers --admitted to list the known members, or specify the full node ID", Code: cli.ExitNobody,
 		}
 	}
-	peers := make([]PeerView, len(known))
-	for i, m := range known {
-		peers[i].Name = m.Name
-	}
-	return NoSuchPeer(peers, text)
+	return NoSuchPeer(cli.Map(known, func(m AdmissionView) PeerView { return PeerView{Name: m.Name} }), text)
 }
 
 // candidates returns the members that text could mean, among others, and the list that it got from

@@ -32,27 +32,21 @@ type PlaceView struct {
 	Address      string   `json:"address"`
 }
 
-func groupsOf(groups []*adminpb.Group) []GroupView {
-	views := make([]GroupView, len(groups))
-	for i, g := range groups {
-		views[i] = GroupView{Letter: g.GetLetter(), LabelMS: g.GetLabelMs(), Members: []memberView{}}
-		for _, m := range g.GetMembers() {
-			views[i].Members = append(views[i].Members, memberView{ID: m.GetId(), Name: m.GetName(), LatencyMS: m.GetLatencyMs()})
-		}
+func groupOf(g *adminpb.Group) GroupView {
+	view := GroupView{Letter: g.GetLetter(), LabelMS: g.GetLabelMs(), Members: []memberView{}}
+	for _, m := range g.GetMembers() {
+		view.Members = append(view.Members, memberView{ID: m.GetId(), Name: m.GetName(), LatencyMS: m.GetLatencyMs()})
 	}
-	return views
+	return view
 }
 
-func orderOf(places []*adminpb.Place) []PlaceView {
-	views := make([]PlaceView, len(places))
-	for i, p := range places {
-		views[i] = PlaceView{Position: int(p.GetPosition()), ID: p.GetId(), Name: p.GetName(), Group: p.GetGroup(), Address: p.GetAddress()}
-		if p.GetGroup() != "" {
-			label, latency := p.GetGroupLabelMs(), p.GetLatencyMs()
-			views[i].GroupLabelMS, views[i].LatencyMS = &label, &latency
-		}
+func placeOf(p *adminpb.Place) PlaceView {
+	view := PlaceView{Position: int(p.GetPosition()), ID: p.GetId(), Name: p.GetName(), Group: p.GetGroup(), Address: p.GetAddress()}
+	if p.GetGroup() != "" {
+		label, latency := p.GetGroupLabelMs(), p.GetLatencyMs()
+		view.GroupLabelMS, view.LatencyMS = &label, &latency
 	}
-	return views
+	return view
 }
 
 // Serving returns the query order of only the peers with the given service or seed address.

@@ -59,11 +59,7 @@ type DialFailureView struct {
 
 // RelayNames returns the name of each relay.
 func RelayNames(relays []RelayView) []string {
-	names := make([]string, len(relays))
-	for i, r := range relays {
-		names[i] = r.Name
-	}
-	return names
+	return cli.Map(relays, func(r RelayView) string { return r.Name })
 }
 
 // String returns the relay's name and addresses.
@@ -99,8 +95,8 @@ func (p PeerView) DialTargets() string {
 func relayUseOf(r *adminpb.RelayStatus) RelayUseView {
 	return RelayUseView{
 		Use: cli.NonNil(r.GetUse()), Pending: r.GetPending(), Needed: r.GetNeeded(),
-		Witness: r.GetWitness(), WitnessName: r.GetWitnessName(), Failures: dialFailuresOf(r.GetFailures()),
-		Relays: relaysOf(r.GetRelays()), Error: r.GetError(), OldPeers: cli.NonNil(r.GetOldPeers()),
+		Witness: r.GetWitness(), WitnessName: r.GetWitnessName(), Failures: viewsOf(r.GetFailures(), dialFailureOf),
+		Relays: viewsOf(r.GetRelays(), relayOf), Error: r.GetError(), OldPeers: cli.NonNil(r.GetOldPeers()),
 	}
 }
 
@@ -111,23 +107,15 @@ func relayingOf(r *adminpb.Relaying) RelayingView {
 	}
 }
 
-func relaysOf(relays []*adminpb.Relay) []RelayView {
-	views := make([]RelayView, len(relays))
-	for i, r := range relays {
-		views[i] = RelayView{
-			ID: r.GetId(), Name: health.RelayName(r), Addresses: cli.NonNil(r.GetAddresses()), Throttled: r.GetThrottled(),
-			RegisterAddress: r.GetRegisterAddress(), Since: atMilli(r.GetSinceMs()),
-		}
+func relayOf(r *adminpb.Relay) RelayView {
+	return RelayView{
+		ID: r.GetId(), Name: health.RelayName(r), Addresses: cli.NonNil(r.GetAddresses()), Throttled: r.GetThrottled(),
+		RegisterAddress: r.GetRegisterAddress(), Since: atMilli(r.GetSinceMs()),
 	}
-	return views
 }
 
-func dialFailuresOf(failures []*adminpb.DialFailure) []DialFailureView {
-	views := make([]DialFailureView, len(failures))
-	for i, f := range failures {
-		views[i] = DialFailureView{Address: f.GetAddress(), Relayed: f.GetRelayed(), Error: f.GetError(), Time: atMilli(f.GetTimeMs())}
-	}
-	return views
+func dialFailureOf(f *adminpb.DialFailure) DialFailureView {
+	return DialFailureView{Address: f.GetAddress(), Relayed: f.GetRelayed(), Error: f.GetError(), Time: atMilli(f.GetTimeMs())}
 }
 
 // RelayedOnlyBy returns the names of this node and its live peers that are not in a set of node IDs,

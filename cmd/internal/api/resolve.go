@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
@@ -84,10 +83,7 @@ func Matching[Peer any](peers []Peer, fits func(Peer) bool) []Peer {
 
 // NoSuchPeer returns the error for text that matches no peer, with suggestions.
 func NoSuchPeer(peers []PeerView, text string) error {
-	names := make([]string, len(peers))
-	for i, p := range peers {
-		names[i] = p.Name
-	}
+	names := cli.Map(peers, func(p PeerView) string { return p.Name })
 	hint := "run g2g peers --all to list the members"
 	if near := cli.Nearest(text, names); len(near) > 0 {
 		hint = cli.DidYouMean(near)
@@ -96,16 +92,10 @@ func NoSuchPeer(peers []PeerView, text string) error {
 }
 
 func ambiguous(found []PeerView, text string) error {
-	ids := make([]string, 0, cli.MaxNamed)
-	for _, p := range found[:min(len(found), cli.MaxNamed)] {
-		ids = append(ids, fmt.Sprintf("%s (%s)", p.ID, p.Name))
-	}
+	ids := cli.Map(found, func(p PeerView) string { return cli.Named(p.ID, p.Name) })
 	slices.Sort(ids)
-	if more := len(found) - cli.MaxNamed; more > 0 {
-		ids = append(ids, fmt.Sprintf("%d more", more))
-	}
 	return &cli.Failure{
-		Why:  fmt.Errorf("%q matches %d peers: %s", text, len(found), strings.Join(ids, ", ")),
+		Why:  fmt.Errorf("%q matches %d peers: %s", text, len(found), cli.ListFirst(ids)),
 		Hint: "specify the peer by its node ID or a unique prefix of the ID", Code: cli.ExitUsage,
 	}
 }

@@ -66,7 +66,7 @@ func membershipChangeOf(reply *adminpb.EvictResponse) MembershipChangeView {
 	return MembershipChangeView{
 		Name: reply.GetName(), TokenID: reply.GetTokenId(), Below: cli.NonNil(reply.GetBelow()), Old: cli.NonNil(reply.GetOld()),
 		EffectView: EffectView{
-			Members: admissionsOf(reply.GetMembers()), MemberCount: int(reply.GetMemberCount()),
+			Members: viewsOf(reply.GetMembers(), admissionOf), MemberCount: int(reply.GetMemberCount()),
 			Warnings: cli.NonNil(reply.GetWarnings()), Unchanged: reply.GetUnchanged(), Grants: grantViews(reply.GetGrants()),
 		},
 	}

@@ -16,12 +16,9 @@ type TagView struct {
 // ChangeTags sets and removes tags atomically, and returns all tags of the node.
 func (c *Client) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]TagView, error) {
 	reply, err := within(ctx, CallTimeout, c.RPC.SetTags, &adminpb.SetTagsRequest{Set: set, Remove: remove})
-	if err != nil {
-		return nil, err
-	}
-	tags := make([]TagView, len(reply.GetTags()))
-	for i, t := range reply.GetTags() {
-		tags[i] = TagView{Key: t.GetKey(), Value: t.GetValue(), Origin: t.GetOrigin()}
-	}
-	return tags, nil
+	return viewsOf(reply.GetTags(), tagOf), err
+}
+
+func tagOf(t *adminpb.Tag) TagView {
+	return TagView{Key: t.GetKey(), Value: t.GetValue(), Origin: t.GetOrigin()}
 }

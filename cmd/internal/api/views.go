@@ -234,18 +234,18 @@ type UseView struct {
 	Time *time.Time `json:"time"`
 }
 
+// viewsOf converts a list from the admin API. The result is never nil, which JSON would print as null.
+func viewsOf[T, V any](list []T, convert func(T) V) []V { return cli.NonNil(cli.Map(list, convert)) }
+
 // PictureOf converts a snapshot from the admin API.
 func PictureOf(s *adminpb.Snapshot) Picture {
-	p := Picture{Taken: time.UnixMilli(s.GetTimeMs()).UTC(), Peers: make([]PeerView, len(s.GetPeers()))}
-	for i, peer := range s.GetPeers() {
-		p.Peers[i] = PeerOf(peer)
-	}
+	p := Picture{Taken: time.UnixMilli(s.GetTimeMs()).UTC(), Peers: viewsOf(s.GetPeers(), PeerOf)}
 	p.Self = selfOf(s.GetSelf(), p.Peers)
 	findings := health.Of(s)
-	p.Self.Status.Ready, p.Self.Status.Findings = health.Blocking(findings) == nil, findingsOf(findings)
+	p.Self.Status.Ready, p.Self.Status.Findings = health.Blocking(findings) == nil, viewsOf(findings, findingOf)
 	p.Self.Diagnosed = s.GetSelf().GetDiagnosed()
 	p.Staleness, p.ProvisionalGroups = stalenessOf(s), health.ProvisionalGroups(s)
-	p.Groups, p.Order = groupsOf(s.GetSelf().GetGroups()), orderOf(s.GetSelf().GetOrder())
+	p.Groups, p.Order = viewsOf(s.GetSelf().GetGroups(), groupOf), viewsOf(s.GetSelf().GetOrder(), placeOf)
 	return p
 }
 
@@ -259,7 +259,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	}
 	return selfView{
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
-		Leaf: cert, Chain: linksOf(s.GetChain()), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
+		Leaf: cert, Chain: viewsOf(s.GetChain(), linkOf), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
 		PartialView: s.GetPartialView(), RolesState: s.GetRolesState(),
 		HasRules: s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
 		Status: StatusView{
@@ -283,15 +283,11 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	}
 }
 
-func findingsOf(findings []*adminpb.Finding) []FindingView {
-	views := make([]FindingView, len(findings))
-	for i, f := range findings {
-		views[i] = FindingView{
-			Kind: health.Kind(f.GetKind()), Severity: f.GetSeverity(), Unready: f.GetUnready(),
-			Message: health.Text(f), Advice: f.GetAdvice(),
-		}
+func findingOf(f *adminpb.Finding) FindingView {
+	return FindingView{
+		Kind: health.Kind(f.GetKind()), Severity: f.GetSeverity(), Unready: f.GetUnready(),
+		Message: health.Text(f), Advice: f.GetAdvice(),
 	}
-	return views
 }
 
 func signatureOf(s *adminpb.Signature) SignatureView {
@@ -322,9 +318,9 @@ func PeerOf(p *adminpb.Peer) PeerView {
 		Depth: p.GetDepth(), NominatedBy: p.GetNominatedBy(), Active: p.GetActive(),
 		Group: p.GetGroup(), Position: p.GetPosition(), LatencyMS: p.LatencyMs, MedianMS: p.MedianMs, P99MS: p.P99Ms,
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
-		Leaf: cert, chain: linksOf(p.GetChain()), offers: health.Offers(p),
-		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: relaysOf(p.GetRelays()),
-		OffersRelay: p.GetOffersRelay(), DialFailures: dialFailuresOf(p.GetDialFailures()), Roles: cli.NonNil(p.GetRoles()),
+		Leaf: cert, chain: viewsOf(p.GetChain(), linkOf), offers: health.Offers(p),
+		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: viewsOf(p.GetRelays(), relayOf),
+		OffersRelay: p.GetOffersRelay(), DialFailures: viewsOf(p.GetDialFailures(), dialFailureOf), Roles: cli.NonNil(p.GetRoles()),
 	}
 }
 
@@ -335,15 +331,11 @@ func certSummaryOf(l *adminpb.Leaf) CertSummaryView {
 	}
 }
 
-func linksOf(links []*adminpb.ChainLink) []linkView {
-	views := make([]linkView, len(links))
-	for i, l := range links {
-		views[i] = linkView{
-			Subject: l.GetSubject(), Nominator: l.GetNominator(), Mode: l.GetMode(), Depth: l.GetDepth(),
-			IssuedAt: AtSecond(l.GetIssuedAt()), TokenID: l.GetTokenId(), MayNominate: l.GetMayNominate(),
-		}
+func linkOf(l *adminpb.ChainLink) linkView {
+	return linkView{
+		Subject: l.GetSubject(), Nominator: l.GetNominator(), Mode: l.GetMode(), Depth: l.GetDepth(),
+		IssuedAt: AtSecond(l.GetIssuedAt()), TokenID: l.GetTokenId(), MayNominate: l.GetMayNominate(),
 	}
-	return views
 }
 
 // EventOf converts an event from the admin API.

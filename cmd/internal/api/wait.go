@@ -148,12 +148,8 @@ func (w *Waiter) timedOut(timeout time.Duration) error {
 
 func outcomeLine(o outcome, widest int) string {
 	line := fmt.Sprintf("%-*s  %-3s  observed: %s", widest, o.Condition, cli.YesNo(o.Met), o.Seen)
-	who := o.Who[:min(len(o.Who), cli.MaxNamed)]
-	if len(who) > 0 {
-		line += "; details: " + strings.Join(who, ", ")
-	}
-	if more := len(o.Who) - len(who); more > 0 {
-		line += fmt.Sprintf(" and %d more", more)
+	if len(o.Who) > 0 {
+		line += "; details: " + cli.ListFirst(o.Who)
 	}
 	return line
 }

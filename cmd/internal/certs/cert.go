@@ -4,6 +4,7 @@ package certs
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -106,12 +107,7 @@ func pickCert(p api.Picture, args []string) (api.ChainView, error) {
 	if err != nil {
 		return api.ChainView{}, err
 	}
-	for _, cert := range certs {
-		if cert.ID == peer.ID {
-			return cert, nil
-		}
-	}
-	return api.ChainView{}, api.NoSuchPeer(p.Peers, args[0])
+	return certs[slices.IndexFunc(certs, func(cert api.ChainView) bool { return cert.ID == peer.ID })], nil
 }
 
 // standingMark starts the token ID field of a standing token's own link: "standin" in hexadecimal.

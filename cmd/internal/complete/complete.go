@@ -101,10 +101,7 @@ func FromNode(a *cli.App, list func(context.Context, *api.Client) ([]cobra.Compl
 		ctx, cancel := context.WithTimeout(c.Context(), cli.CompletionTimeout)
 		defer cancel()
 		if len(args) == 0 {
-			_ = api.Call(ctx, a, func(node *api.Client) (err error) {
-				words, err = list(ctx, node)
-				return err
-			})
+			words, _ = api.Ask(ctx, a, func(node *api.Client) ([]cobra.Completion, error) { return list(ctx, node) })
 		}
 		return words, cobra.ShellCompDirectiveNoFileComp
 	}

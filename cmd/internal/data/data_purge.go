@@ -23,20 +23,18 @@ that arrived without one. The node must be running.`,
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			list, err := origins(c.Context(), a, node)
-			if err != nil {
-				return api.OrTooOld(err, "data origins")
-			}
-			return cli.Listing[api.OriginView]{Columns: []cli.Column[api.OriginView]{
-				{Title: "NAME", Cell: api.OriginView.Label},
-				{Title: "ID", Cell: func(o api.OriginView) string { return cli.ShortID(o.ID) }},
-				{Title: "STATE", Cell: func(o api.OriginView) string { return o.State }},
-				{Title: "SAMPLES", Cell: func(o api.OriginView) string { return strconv.Itoa(o.Samples) }},
-			}}.Write(a.Out, f.Value, list.Origins)
-		})
-	}
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
+		list, err := origins(ctx, a, node)
+		if err != nil {
+			return api.OrTooOld(err, "data origins")
+		}
+		return cli.Listing[api.OriginView]{Columns: []cli.Column[api.OriginView]{
+			{Title: "NAME", Cell: api.OriginView.Label},
+			{Title: "ID", Cell: func(o api.OriginView) string { return cli.ShortID(o.ID) }},
+			{Title: "STATE", Cell: func(o api.OriginView) string { return o.State }},
+			{Title: "SAMPLES", Cell: func(o api.OriginView) string { return strconv.Itoa(o.Samples) }},
+		}}.Write(a.Out, f.Value, list.Origins)
+	})
 	return c
 }
 

@@ -57,29 +57,27 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 		ValidArgsFunction: complete.Peers(a),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			id := ""
-			if len(args) == 1 {
-				p, err := node.PictureWith(c.Context(), args[0])
-				if err != nil {
-					return err
-				}
-				if args[0] != p.Self.Name && args[0] != p.Self.ID {
-					peer, err := api.Resolve(p.Peers, args[0])
-					if err != nil {
-						return err
-					}
-					id = peer.ID
-				}
-			}
-			s, err := node.Signature(c.Context(), id)
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
+		id := ""
+		if len(args) == 1 {
+			p, err := node.PictureWith(ctx, args[0])
 			if err != nil {
 				return err
 			}
-			return cli.WriteObject(a.Out, f.Value, s, s.Name, signatureFields(s))
-		})
-	}
+			if args[0] != p.Self.Name && args[0] != p.Self.ID {
+				peer, err := api.Resolve(p.Peers, args[0])
+				if err != nil {
+					return err
+				}
+				id = peer.ID
+			}
+		}
+		s, err := node.Signature(ctx, id)
+		if err != nil {
+			return err
+		}
+		return cli.WriteObject(a.Out, f.Value, s, s.Name, signatureFields(s))
+	})
 	return c
 }
 

@@ -11,11 +11,7 @@ import (
 // printAdmitted lists every known member, running or not. It fails after printing if some members
 // could not be asked.
 func printAdmitted(ctx context.Context, a *cli.App, f string) error {
-	var list api.AdmissionList
-	err := api.Call(ctx, a, func(node *api.Client) (err error) {
-		list, err = node.Admissions(ctx, "")
-		return err
-	})
+	list, err := api.Ask(ctx, a, func(node *api.Client) (api.AdmissionList, error) { return node.Admissions(ctx, "") })
 	if err != nil {
 		return api.OrTooOld(err, "--admitted")
 	}

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -50,27 +51,13 @@ func sortKey(word string) string {
 
 // compareKnown sorts nil last.
 func compareKnown(a, b *float64) int {
-	switch {
-	case a == nil && b == nil:
-		return 0
-	case a == nil:
-		return 1
-	case b == nil:
-		return -1
-	}
-	return cmp.Compare(*a, *b)
+	unknown := math.Inf(1)
+	return cmp.Compare(*cmp.Or(a, &unknown), *cmp.Or(b, &unknown))
 }
 
+// compareTimes sorts nil first.
 func compareTimes(a, b *time.Time) int {
-	switch {
-	case a == nil && b == nil:
-		return 0
-	case a == nil:
-		return -1
-	case b == nil:
-		return 1
-	}
-	return a.Compare(*b)
+	return cmp.Or(a, &time.Time{}).Compare(*cmp.Or(b, &time.Time{}))
 }
 
 // parseSort parses comma-separated sort keys, in either case. A leading minus reverses a key. Ties

@@ -77,7 +77,7 @@ func stalenessFields(s api.StalenessView) []cli.Field {
 var ageListing = cli.Listing[api.AgeView]{
 	Columns: []cli.Column[api.AgeView]{
 		{Title: "NAME", Cell: func(v api.AgeView) string { return v.Name }},
-		{Title: "STATE", Cell: ageState},
+		{Title: "STATE", Cell: func(v api.AgeView) string { return api.Describe(api.PeerView{State: v.State, Reason: v.Reason}) }},
 		{Title: "AGE", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.AgeMS) }},
 		{Title: "INTERVAL", Spare: 2, Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
 		{Title: "TRUSTED", Spare: 4, Cell: func(v api.AgeView) string { return cli.YesNo(v.Trusted) }},
@@ -92,11 +92,4 @@ var ageListing = cli.Listing[api.AgeView]{
 		}},
 	},
 	Name: func(v api.AgeView) string { return v.Name },
-}
-
-func ageState(v api.AgeView) string {
-	if v.Reason == "" {
-		return v.State
-	}
-	return v.State + " (" + v.Reason + ")"
 }

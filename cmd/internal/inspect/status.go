@@ -4,6 +4,7 @@
 package inspect
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -30,16 +31,14 @@ status; to test for them in a script, use "g2g doctor" or "g2g wait --for health
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			p, err := node.Picture(c.Context())
-			if err != nil {
-				return err
-			}
-			fields := append(StatusFields(p, node.WrongAddresses(c.Context(), p.Self.Status)...), cli.Field{Label: "directory", Value: node.Dir})
-			return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, fields)
-		})
-	}
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
+		p, err := node.Picture(ctx)
+		if err != nil {
+			return err
+		}
+		fields := append(StatusFields(p, node.WrongAddresses(ctx, p.Self.Status)...), cli.Field{Label: "directory", Value: node.Dir})
+		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, fields)
+	})
 	return c
 }
 

@@ -123,21 +123,19 @@ this node has no rule for the service.`,
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	service := c.Flags().Bool("service", false, "test a service even if a peer has the same name")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			if *service {
-				return explainService(c.Context(), a, node, args[0], f.Value, nil)
-			}
-			view, now, err := explain(c.Context(), node, args[0])
-			if err != nil && cli.CodeOf(err) == cli.ExitNobody {
-				return explainService(c.Context(), a, node, args[0], f.Value, err)
-			}
-			if err != nil {
-				return err
-			}
-			return cli.WriteObject(a.Out, f.Value, view, view.Name, whyFields(view, now))
-		})
-	}
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
+		if *service {
+			return explainService(ctx, a, node, args[0], f.Value, nil)
+		}
+		view, now, err := explain(ctx, node, args[0])
+		if err != nil && cli.CodeOf(err) == cli.ExitNobody {
+			return explainService(ctx, a, node, args[0], f.Value, err)
+		}
+		if err != nil {
+			return err
+		}
+		return cli.WriteObject(a.Out, f.Value, view, view.Name, whyFields(view, now))
+	})
 	return c
 }
 

@@ -45,15 +45,13 @@ If any token gives roles, the ROLES column shows what a node gets if it joins wi
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			all, err := node.Nominations(c.Context())
-			if err != nil {
-				return err
-			}
-			return NominationListing(time.Now()).Write(a.Out, f.Value, all)
-		})
-	}
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
+		all, err := node.Nominations(ctx)
+		if err != nil {
+			return err
+		}
+		return NominationListing(time.Now()).Write(a.Out, f.Value, all)
+	})
 	return c
 }
 

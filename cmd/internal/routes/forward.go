@@ -96,16 +96,14 @@ ALLOW shows members by name, or by ID with -o wide.`,
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			p, err := snapshotWithRules(c.Context(), node, "g2g forward")
-			if err != nil {
-				return err
-			}
-			blameEviction(a, p)
-			return forwardListing(c.Context(), node).Write(a.Out, f.Value, p.Self.Forwards)
-		})
-	}
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
+		p, err := snapshotWithRules(ctx, node, "g2g forward")
+		if err != nil {
+			return err
+		}
+		blameEviction(a, p)
+		return forwardListing(ctx, node).Write(a.Out, f.Value, p.Self.Forwards)
+	})
 	return c
 }
 

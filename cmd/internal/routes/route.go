@@ -131,18 +131,16 @@ ACTIVE counts the calls or connections in flight. ALLOW shows members by name, o
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			p, err := snapshotWithRules(c.Context(), node, "g2g route")
-			if err != nil {
-				return err
-			}
-			if p.Self.Mode != api.ModeServer {
-				a.Note("only a server-mode member has routes in effect")
-			}
-			return routeListing(c.Context(), node).Write(a.Out, f.Value, p.Self.Routes)
-		})
-	}
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
+		p, err := snapshotWithRules(ctx, node, "g2g route")
+		if err != nil {
+			return err
+		}
+		if p.Self.Mode != api.ModeServer {
+			a.Note("only a server-mode member has routes in effect")
+		}
+		return routeListing(ctx, node).Write(a.Out, f.Value, p.Self.Routes)
+	})
 	return c
 }
 

@@ -100,13 +100,9 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 }
 
 // inClientMode reports whether the node is running as a client-mode member.
-func inClientMode(ctx context.Context, a *cli.App) (client bool) {
-	_ = api.Call(ctx, a, func(node *api.Client) error { // the edit reports any error
-		p, err := node.Picture(ctx)
-		client = p.Self.Mode == api.ModeClient
-		return err
-	})
-	return client
+func inClientMode(ctx context.Context, a *cli.App) bool {
+	p, _ := api.Fetch(ctx, a) // the edit reports any error
+	return p.Self.Mode == api.ModeClient
 }
 
 func atLeastOneService(c *cobra.Command, args []string) error {

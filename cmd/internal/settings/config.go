@@ -82,11 +82,7 @@ node.`,
 
 // runningConfig returns the configuration of the running node. It is empty if no node reports one.
 func runningConfig(ctx context.Context, a *cli.App) (api.ConfigView, error) {
-	var running api.ConfigView
-	err := api.Call(ctx, a, func(node *api.Client) (err error) {
-		running, err = node.Config(ctx)
-		return err
-	})
+	running, err := api.Ask(ctx, a, func(node *api.Client) (api.ConfigView, error) { return node.Config(ctx) })
 	switch {
 	case errors.Is(err, api.ErrNoNode):
 		return api.ConfigView{}, nil

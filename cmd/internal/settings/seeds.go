@@ -79,31 +79,26 @@ func seedsAddCommand(a *cli.App) *cobra.Command {
 dials the address immediately, advertises it to its peers and keeps it across restarts. A node can
 have up to 64 seed addresses.`,
 		Example:           "  g2g seeds add mesh.example:7401",
-		Args:              cli.ExactArgs(1, "ADDRESS"),
+		Args:              seedArgument,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		args[0] = pki.CleanAddress(args[0])
-		if err := checkSeed(args[0]); err != nil {
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
+		address := pki.CleanAddress(args[0])
+		services, err := node.AddService(ctx, address)
+		if err != nil {
 			return err
 		}
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			services, err := node.AddService(c.Context(), args[0])
-			if err != nil {
-				return err
+		s, ok := api.ServiceAt(services, address)
+		if !ok || s.Origin == api.OriginPeers {
+			return &cli.Failure{
+				Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxServices),
+				Hint: "remove an address first with g2g seeds remove ADDRESS", Code: cli.ExitFailed,
 			}
-			s, ok := api.ServiceAt(services, args[0])
-			if !ok || s.Origin == api.OriginPeers {
-				return &cli.Failure{
-					Why:  fmt.Errorf("the node already has the maximum of %d seed addresses", config.MaxServices),
-					Hint: "remove an address first with g2g seeds remove ADDRESS", Code: cli.ExitFailed,
-				}
-			}
-			a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
-			return cli.WriteObject(a.Out, f.Value, s, s.Address, nil)
-		})
-	}
+		}
+		a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
+		return cli.WriteObject(a.Out, f.Value, s, s.Address, nil)
+	})
 	return c
 }
 
@@ -115,36 +110,35 @@ func seedsRemoveCommand(a *cli.App) *cobra.Command {
 edit the configuration instead. An address advertised by a peer must be removed on that peer.
 Exits with status 5 if the address is not found.`,
 		Example:           "  g2g seeds remove mesh.example:7401",
-		Args:              cli.ExactArgs(1, "ADDRESS"),
+		Args:              seedArgument,
 		ValidArgsFunction: completeAdded(a),
 	}
 	f := cli.Output(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		args[0] = pki.CleanAddress(args[0])
-		if err := checkSeed(args[0]); err != nil {
+	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
+		address := pki.CleanAddress(args[0])
+		before, err := node.Services(ctx)
+		if err != nil {
 			return err
 		}
-		return api.Call(c.Context(), a, func(node *api.Client) error {
-			before, err := node.Services(c.Context())
-			if err != nil {
-				return err
-			}
-			gone, err := removable(before, args[0])
-			if err != nil {
-				return err
-			}
-			if _, err := node.RemoveService(c.Context(), args[0]); err != nil {
-				return err
-			}
-			a.Note("removed seed address %s", gone.Address)
-			return cli.WriteObject(a.Out, f.Value, gone, gone.Address, nil)
-		})
-	}
+		gone, err := removable(before, address)
+		if err != nil {
+			return err
+		}
+		if _, err := node.RemoveService(ctx, address); err != nil {
+			return err
+		}
+		a.Note("removed seed address %s", gone.Address)
+		return cli.WriteObject(a.Out, f.Value, gone, gone.Address, nil)
+	})
 	return c
 }
 
-func checkSeed(address string) error {
-	if err := pki.CheckAddress(address); err != nil {
+// seedArgument requires one valid address.
+func seedArgument(c *cobra.Command, args []string) error {
+	if err := cli.ExactArgs(1, "ADDRESS")(c, args); err != nil {
+		return err
+	}
+	if err := pki.CheckAddress(pki.CleanAddress(args[0])); err != nil {
 		return cli.WrongUsage(err.Error(), "use the form HOST:PORT, such as mesh.example:7401")
 	}
 	return nil

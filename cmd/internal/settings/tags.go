@@ -169,11 +169,8 @@ func revertedText(tags []api.TagView, key string) string {
 	return ""
 }
 
-func changeTags(ctx context.Context, a *cli.App, set map[string]string, remove []string) (tags []api.TagView, err error) {
-	err = api.Call(ctx, a, func(c *api.Client) error {
-		tags, err = c.ChangeTags(ctx, set, remove)
-		return err
-	})
+func changeTags(ctx context.Context, a *cli.App, set map[string]string, remove []string) ([]api.TagView, error) {
+	tags, err := api.Ask(ctx, a, func(c *api.Client) ([]api.TagView, error) { return c.ChangeTags(ctx, set, remove) })
 	if errors.Is(err, api.ErrNoNode) && len(set)+len(remove) > 0 {
 		return nil, &cli.Failure{Why: err, Hint: "start the node, or add --save to change " + config.FileName, Code: cli.CodeOf(err)}
 	}
