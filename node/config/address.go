@@ -76,10 +76,8 @@ func splitAddress(text string) (host string, port int, reason string) {
 func checkHost(host string) string {
 	const bad = "host is not a valid IP address or DNS name"
 	if ip, err := netip.ParseAddr(host); err == nil {
-		for _, r := range ip.Zone() {
-			if !isHostRune(r) && r != '.' {
-				return bad
-			}
+		if strings.ContainsFunc(ip.Zone(), func(r rune) bool { return !isHostRune(r) && r != '.' }) {
+			return bad
 		}
 		return ""
 	}

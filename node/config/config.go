@@ -174,10 +174,7 @@ type Log struct {
 
 // Default returns a valid configuration with every setting at its default value.
 func Default() Config {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "" // cleanName supplies a default
-	}
+	host, _ := os.Hostname() // cleanName supplies a default
 	return Config{
 		Name:      cleanName(host),
 		Gossip:    Gossip{Listen: ":7401", Interval: time.Second},
@@ -198,28 +195,9 @@ func Default() Config {
 // cleanName converts a host name to a valid node name. It lowercases the name and replaces each run
 // of invalid bytes with '-'.
 func cleanName(host string) string {
-	var b strings.Builder
-	gap := false
-	for _, r := range strings.ToLower(host) {
-		if !isNameRune(r) {
-			gap = true
-			continue
-		}
-		if gap && b.Len() > 0 {
-			b.WriteByte('-')
-		}
-		gap = false
-		b.WriteRune(r)
-	}
-	name := strings.TrimLeft(b.String(), "-.")
-	if len(name) > MaxNameLength {
-		name = name[:MaxNameLength]
-	}
-	name = strings.TrimRight(name, "-.")
-	if name == "" {
-		return "node"
-	}
-	return name
+	words := strings.FieldsFunc(strings.ToLower(host), func(r rune) bool { return !isNameRune(r) })
+	name := strings.TrimLeft(strings.Join(words, "-"), "-.")
+	return cmp.Or(strings.TrimRight(name[:min(len(name), MaxNameLength)], "-."), "node")
 }
 
 func isNameRune(r rune) bool {

@@ -81,9 +81,7 @@ func EditHandler(i int, h *Handler) (Edit, error) {
 	}
 	k, _ := lookUp("on")
 	return Edit{key: k, tables: func(c Config) (before, after [][]tableKey) {
-		for _, old := range c.On {
-			before = append(before, old.keys())
-		}
+		before = k.tables(c)
 		if after = slices.Clone(before); i >= 0 && i < len(after) {
 			after[i] = keys
 		} else if h != nil {
@@ -95,9 +93,9 @@ func EditHandler(i int, h *Handler) (Edit, error) {
 
 // editTables applies an edit from EditRules or EditHandler. Comments between tables stay.
 func (e Edit) editTables(data []byte, file string) ([]byte, error) {
-	layer, errs := parse(data, file)
-	if len(errs) > 0 {
-		return nil, errors.Join(truncateErrors(errs)...)
+	layer, err := Parse(data, file)
+	if err != nil {
+		return nil, err
 	}
 	o := outlineOf(data)
 	if s, inline := o.find(func(s statement) bool { return !s.header && s.path() == e.key.Path }); inline {

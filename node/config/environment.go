@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/spelling"
 )
 
@@ -64,11 +65,7 @@ func splitList(k Key, text string) []string {
 	if !k.isList() {
 		return []string{text}
 	}
-	texts := strings.Split(text, ",")
-	for i := range texts {
-		texts[i] = strings.TrimSpace(texts[i])
-	}
-	return texts
+	return lists.Map(strings.Split(text, ","), strings.TrimSpace)
 }
 
 // CheckEnvironment looks for misspelled g2g variables, which would otherwise be silently ignored.

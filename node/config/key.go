@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -386,21 +387,10 @@ func (c Config) WithLive(next Config) Config {
 
 // isTable reports whether any setting is in a table with the given name.
 func isTable(name string) bool {
-	for _, k := range table {
-		if strings.HasPrefix(k.Path, name+".") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(table, func(k Key) bool { return strings.HasPrefix(k.Path, name+".") })
 }
 
-func paths() []string {
-	var list []string
-	for _, k := range table {
-		list = append(list, k.preferred().Path)
-	}
-	return list
-}
+func paths() []string { return lists.Map(table, func(k Key) string { return k.preferred().Path }) }
 
 func envName(path string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -27,17 +28,9 @@ func (k Key) texts(c Config) []string {
 	case *bool:
 		return []string{strconv.FormatBool(*field)}
 	case *[]Passage:
-		var texts []string
-		for _, p := range *field {
-			texts = append(texts, p.text())
-		}
-		return texts
+		return lists.Map(*field, Passage.text)
 	case *[]Handler:
-		var texts []string
-		for _, h := range *field {
-			texts = append(texts, h.text())
-		}
-		return texts
+		return lists.Map(*field, Handler.text)
 	default:
 		panic("config: key " + k.Path + " has an unsupported field type")
 	}
@@ -56,13 +49,7 @@ func (k Key) show(texts ...string) string {
 func (k Key) assign(c *Config, texts []string) error {
 	switch list := k.field(c).(type) {
 	case *[]string:
-		*list = nil
-		for _, text := range texts {
-			if k.Type == Addresses {
-				text = pki.CleanAddress(text)
-			}
-			*list = append(*list, text)
-		}
+		*list = lists.Map(texts, k.clean)
 		return nil
 	case *[]Passage:
 		return k.assignPassages(list, texts)
@@ -83,9 +70,7 @@ func (k Key) assign(c *Config, texts []string) error {
 	}
 	switch field := k.field(c).(type) {
 	case *string:
-		if *field = texts[0]; k.Type == Address {
-			*field = pki.CleanAddress(texts[0])
-		}
+		*field = k.clean(texts[0])
 	case *time.Duration:
 		d, err := time.ParseDuration(texts[0])
 		if err != nil {
@@ -111,6 +96,14 @@ func (k Key) assign(c *Config, texts []string) error {
 		*field = texts[0] == "true"
 	}
 	return nil
+}
+
+// clean returns text in canonical form if the setting holds addresses.
+func (k Key) clean(text string) string {
+	if k.Type == Address || k.Type == Addresses {
+		return pki.CleanAddress(text)
+	}
+	return text
 }
 
 func (k Key) assignPassages(list *[]Passage, texts []string) error {

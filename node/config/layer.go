@@ -68,21 +68,13 @@ type Values map[string][]string
 // layer returns a Layer of the given flags, and omits those with an error.
 func (v Values) layer() (l Layer, errs []error) {
 	for _, path := range slices.Sorted(maps.Keys(v)) {
-		if err := l.setFlag(path, v[path]); err != nil {
-			errs = append(errs, err)
+		k, ok := lookUp(path)
+		origin := "flag --" + k.Flag
+		if !ok || k.Flag == "" {
+			errs = append(errs, fmt.Errorf("flags: no flag sets key %q", path))
+		} else if err := l.set(k, setting{texts: v[path], origin: origin}); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", origin, err))
 		}
 	}
 	return l, errs
-}
-
-func (l *Layer) setFlag(path string, texts []string) error {
-	k, ok := lookUp(path)
-	if !ok || k.Flag == "" {
-		return fmt.Errorf("flags: no flag sets key %q", path)
-	}
-	origin := "flag --" + k.Flag
-	if err := l.set(k, setting{texts: texts, origin: origin}); err != nil {
-		return fmt.Errorf("%s: %w", origin, err)
-	}
-	return nil
 }

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // Loaded holds a validated Config and records where each value came from.
@@ -94,11 +96,7 @@ func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
 		l.Config = layer.Apply(l.Config)
 		maps.Copy(l.settings, layer.settings)
 	}
-	violations := l.Config.violations()
-	if len(errs) == 0 && len(violations) == 0 {
-		violations = l.Config.crossViolations()
-	}
-	for _, f := range violations {
+	for _, f := range l.Config.violations(len(errs) == 0) {
 		origin, text := "default", f.text
 		if s, ok := l.settings[f.path]; ok {
 			origin, text = s.originOf(f.entry), s.name+strings.TrimPrefix(f.text, f.path)
@@ -137,11 +135,7 @@ func (l Loaded) Overridden(path string) (value string, ok bool) {
 
 // Entries returns every setting with its value and origin, in the same order as [Keys].
 func (l Loaded) Entries() []Entry {
-	entries := make([]Entry, 0, len(table))
-	for _, k := range table {
-		entries = append(entries, Entry{k.Path, k.show(k.texts(l.Config)...), l.Origin(k.Path)})
-	}
-	return entries
+	return lists.Map(table, func(k Key) Entry { return Entry{k.Path, k.show(k.texts(l.Config)...), l.Origin(k.Path)} })
 }
 
 // firstHandler matches the first handler in the value of an [Entry]. A comma alone does not end it,

@@ -3,6 +3,8 @@ package config
 import (
 	"cmp"
 	"slices"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // A renamed setting has two sets of names. Files, variables and flags accept both. Help teaches the
@@ -23,13 +25,7 @@ func (k Key) preferred() Key {
 func (k Key) id() string { return cmp.Or(k.original, k.Path) }
 
 // preferredKeys is like Keys, but uses the names that help teaches.
-func preferredKeys() []Key {
-	keys := Keys()
-	for i, k := range keys {
-		keys[i] = k.preferred()
-	}
-	return keys
-}
+func preferredKeys() []Key { return lists.Map(Keys(), Key.preferred) }
 
 // spellings holds every setting once for each of its names, and is never modified.
 var spellings = func() []Key {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/pelletier/go-toml/v2/unstable"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // An entry is a [[route]], [[forward]] or [[on]] whose keys are being read.
@@ -28,11 +30,8 @@ func (e *entry) first(name string) string {
 func (k Key) isTables() bool { return len(k.required) > 0 }
 
 // tableKeys returns the full names of the keys in each table of k.
-func (k Key) tableKeys() (keys []string) {
-	for _, name := range slices.Concat(k.required, k.optional) {
-		keys = append(keys, k.Path+"."+name)
-	}
-	return keys
+func (k Key) tableKeys() []string {
+	return lists.Map(slices.Concat(k.required, k.optional), func(name string) string { return k.Path + "." + name })
 }
 
 // begin opens an entry at the position of node.

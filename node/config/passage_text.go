@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // Keys of [[route]] and [[forward]] tables.
@@ -96,10 +98,7 @@ func (p *Passage) setOption(o option) error {
 func (p Passage) text() string {
 	text, separator := p.Service+"="+strings.ReplaceAll(p.Address, "?", "%3F"), "?"
 	for _, o := range p.options() {
-		values := make([]string, len(o.values))
-		for i, value := range o.values {
-			values[i] = escapeOption(value)
-		}
+		values := lists.Map(o.values, escapeOption)
 		text, separator = text+separator+o.name+"="+strings.Join(values, "+"), "&"
 	}
 	return text

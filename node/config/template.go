@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 const templateHead = `# Settings of this g2g node. Flags and environment variables override them.
@@ -65,7 +67,9 @@ func Template(c Config) []byte {
 	for _, k := range table {
 		switch {
 		case k.isTables():
-			tables += k.tables(c)
+			for _, keys := range k.tables(c) {
+				tables += "\n" + k.table(keys)
+			}
 		case !slices.Contains(written, k.Path) && !slices.Equal(k.texts(c), k.texts(defaults)):
 			b.WriteString(k.line(c))
 		}
@@ -76,20 +80,12 @@ func Template(c Config) []byte {
 // line formats the value of k in c as a statement with a dotted key.
 func (k Key) line(c Config) string { return k.Path + " = " + k.literal(k.texts(c)) + "\n" }
 
-// tables formats the tables of k in c, each after an empty line.
-func (k Key) tables(c Config) string {
-	var b strings.Builder
+// tables returns the lines of each table of k in c.
+func (k Key) tables(c Config) [][]tableKey {
 	if k.Type == Handlers {
-		for _, h := range c.On {
-			b.WriteString("\n" + k.table(h.keys()))
-		}
-		return b.String()
+		return lists.Map(c.On, Handler.keys)
 	}
-	for _, text := range k.texts(c) {
-		p, _ := parsePassage(text)
-		b.WriteString("\n" + k.table(p.keys(k)))
-	}
-	return b.String()
+	return lists.Map(c.Rules(RuleKind(k.Path)), func(p Passage) []tableKey { return p.keys(k) })
 }
 
 // A tableKey is one line of a table: a key and its value in TOML.
@@ -140,11 +136,7 @@ func (k Key) literal(texts []string) string {
 }
 
 func tomlList(texts []string) string {
-	quoted := make([]string, len(texts))
-	for i, text := range texts {
-		quoted[i] = tomlString(text)
-	}
-	return "[" + strings.Join(quoted, ", ") + "]"
+	return "[" + strings.Join(lists.Map(texts, tomlString), ", ") + "]"
 }
 
 // tomlString formats a TOML basic string, which has fewer escapes than a Go string.

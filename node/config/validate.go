@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // maxErrors limits the problems that one error lists. A 64 KiB file could have thousands.
@@ -24,27 +26,18 @@ type violation struct {
 // its value, the reason and the valid values. Conflicts between settings are checked only if every
 // setting is valid on its own.
 func (c Config) Validate() error {
-	violations := c.violations()
-	if len(violations) == 0 {
-		violations = c.crossViolations()
-	}
-	errs := make([]error, len(violations))
-	for i, f := range violations {
-		errs[i] = errors.New(f.text)
-	}
-	return errors.Join(truncateErrors(errs)...)
+	return errors.Join(truncateErrors(lists.Map(c.violations(true), func(v violation) error { return errors.New(v.text) }))...)
 }
 
-// violations checks each setting by itself.
-func (c Config) violations() (violations []violation) {
+// violations checks each setting by itself. If all are valid and cross is set, it checks for conflicts
+// between them.
+func (c Config) violations(cross bool) (violations []violation) {
 	for _, k := range table {
 		violations = append(violations, k.violations(c)...)
 	}
-	return violations
-}
-
-// crossViolations checks for conflicts between settings, each of which must be valid by itself.
-func (c Config) crossViolations() (violations []violation) {
+	if len(violations) > 0 || !cross {
+		return violations
+	}
 	for _, k := range table {
 		if k.cross != nil {
 			violations = append(violations, k.cross(k, c)...)
@@ -73,10 +66,9 @@ func (k Key) violations(c Config) []violation {
 		if reason == "" && slices.Contains(texts[:i], text) {
 			reason = "duplicate entry"
 		}
-		if reason == "" {
-			continue
+		if reason != "" {
+			violations = append(violations, k.violation(i, text, reason))
 		}
-		violations = append(violations, k.violation(i, text, reason))
 	}
 	return violations
 }

@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -121,11 +122,10 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 
 // backOff sleeps for about *pause and then doubles it. It reports false if ctx is done first.
 func backOff(ctx context.Context, pause *time.Duration) bool {
-	timer := time.NewTimer(*pause/2 + rand.N(*pause))
-	defer timer.Stop()
+	elapsed := time.After(*pause/2 + rand.N(*pause))
 	*pause = min(2**pause, lastPause)
 	select {
-	case <-timer.C:
+	case <-elapsed:
 		return true
 	case <-ctx.Done():
 		return false
@@ -134,19 +134,13 @@ func backOff(ctx context.Context, pause *time.Duration) bool {
 
 // costs returns how much of the budget a call to p uses up.
 func (p Peer) costs() time.Duration {
-	d := p.Distance
-	if d <= 0 {
-		d = unknownDistance
-	}
+	d := cmp.Or(max(p.Distance, 0), unknownDistance)
 	return d + d/4 + baseMargin
 }
 
 // ackTimeout returns how long p may take to acknowledge a query before another peer is tried too.
 func (p Peer) ackTimeout(warm bool) time.Duration {
-	d := max(p.P99, p.Distance)
-	if d <= 0 {
-		d = unknownDistance
-	}
+	d := cmp.Or(max(p.P99, p.Distance, 0), unknownDistance)
 	if !warm {
 		d *= coldFactor
 	}

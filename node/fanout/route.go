@@ -175,9 +175,5 @@ func (w *work) fallBack() {
 // a few peers still use every group.
 func rotate(peers []Peer, random *rand.Rand) []Peer {
 	places := lists.Map(peers, func(p Peer) order.Place[Peer] { return order.Place[Peer]{Peer: p, Group: p.Rank} })
-	out := make([]Peer, 0, len(peers))
-	for _, p := range order.Rotate(places, random) {
-		out = append(out, p.Peer)
-	}
-	return out
+	return lists.Map(order.Rotate(places, random), func(p order.Place[Peer]) Peer { return p.Peer })
 }

@@ -63,20 +63,14 @@ type MemberView struct {
 }
 
 func membersOf(members []*adminpb.QueryMember) []MemberView {
-	views := make([]MemberView, len(members))
-	for i, m := range members {
-		views[i] = MemberView{ID: m.GetId(), Name: m.GetName(), Reason: m.GetReason()}
-	}
-	return views
+	return cli.NonNil(cli.Map(members, func(m *adminpb.QueryMember) MemberView {
+		return MemberView{ID: m.GetId(), Name: m.GetName(), Reason: m.GetReason()}
+	}))
 }
 
 // ListMissed names the first few missed members, each with its reason.
 func ListMissed(missed []MemberView) string {
-	names := make([]string, len(missed))
-	for i, m := range missed {
-		names[i] = fmt.Sprintf("%s (%s)", m.Name, m.Reason)
-	}
-	return cli.ListFirst(names)
+	return cli.ListFirst(cli.Map(missed, func(m MemberView) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) }))
 }
 
 // GraphLink is a connection that one node keeps to another.
@@ -106,14 +100,12 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 		return QueryView{}, err
 	}
 	v := QueryView{
-		Answers: []AnswerView{}, Links: []GraphLink{}, Components: []ComponentView{}, LeftOut: reply.GetLeftOut(),
+		Answers: cli.NonNil(cli.Map(reply.GetAnswers(), answerOf)), Links: []GraphLink{}, Components: []ComponentView{},
+		LeftOut:  reply.GetLeftOut(),
 		Coverage: cmp.Or(reply.GetCoverage(), Unknown), Busy: reply.GetBusy(),
 		Reached: membersOf(reply.GetReached()), ReachedCount: int(reply.GetReachedCount()),
 		Missed: membersOf(reply.GetMissed()), MissedCount: int(reply.GetMissedCount()),
 		Asked: reply.GetAsked(), Seen: reply.GetSeen(), Failed: reply.GetFailed(), Instead: reply.GetInstead(), Short: reply.GetShort(),
-	}
-	for _, a := range reply.GetAnswers() {
-		v.Answers = append(v.Answers, answerOf(a))
 	}
 	matching := reply.GetMatching()
 	v.Counted, v.Unanswered, v.UnansweredCount = matching != nil, membersOf(matching.GetUnanswered()), int(matching.GetUnansweredCount())
@@ -124,13 +116,8 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 }
 
 // Answered returns the number of nodes that had a handler for the query.
-func (v QueryView) Answered() (n int) {
-	for _, one := range v.Answers {
-		if !one.Unknown {
-			n++
-		}
-	}
-	return n
+func (v QueryView) Answered() int {
+	return len(Matching(v.Answers, func(a AnswerView) bool { return !a.Unknown }))
 }
 
 // Succeeded returns the number of answers that are not errors.

@@ -1,7 +1,6 @@
 package query
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/hex"
 	"maps"
@@ -20,14 +19,13 @@ func buildGraph(v *api.QueryView) {
 		}
 	}
 	parts := newParts(len(v.Answers))
-	v.Links = []api.GraphLink{}
 	for i, a := range v.Answers {
 		for _, l := range a.Links {
 			g := api.GraphLink{From: a.ID, FromName: a.Name, ToBegins: hex.EncodeToString(l.GetIdBegins())}
 			if ms := l.GetLatencyMs(); ms > 0 {
 				g.LatencyMS = &ms
 			}
-			if j, ok := at[string(bytes.Clone(l.GetIdBegins()))]; ok {
+			if j, ok := at[string(l.GetIdBegins())]; ok {
 				g.To, g.ToName = v.Answers[j].ID, v.Answers[j].Name
 				parts.join(i, j)
 			}
@@ -50,7 +48,6 @@ func findComponents(v *api.QueryView, p parts) {
 	slices.SortFunc(groups, func(a, b []int) int {
 		return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(v.Answers[a[0]].Name, v.Answers[b[0]].Name), cmp.Compare(a[0], b[0]))
 	})
-	v.Components = []api.ComponentView{}
 	for n, group := range groups {
 		c := api.ComponentView{Component: n + 1, Size: len(group)}
 		for _, i := range group {

@@ -202,13 +202,9 @@ func entriesRunning(entries []*handler, run []string, e node.Event) []*handler {
 // broadcastJobs returns the jobs for broadcasts, in the order of each queue. The caller holds h.mu.
 func (h *handlers) broadcastJobs() (jobs []*job) {
 	for _, q := range h.queues() {
-		for _, j := range q.jobs {
-			if j.isBroadcast() {
-				jobs = append(jobs, j)
-			}
-		}
+		jobs = append(jobs, q.jobs...)
 	}
-	return jobs
+	return slices.DeleteFunc(jobs, func(j *job) bool { return !j.isBroadcast() })
 }
 
 // restoreBroadcasts waits until the node can check the senders of the saved broadcasts, and then

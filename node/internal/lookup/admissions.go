@@ -109,14 +109,13 @@ func nameSome(names []string) string {
 func gap(s *overlay.Snapshot, result fanout.Result) string {
 	switch {
 	case len(result.Missed) > 0:
+		return nameMissed(result.Missed) + " did not answer"
 	case s.Isolated:
 		return "this node is not connected to any other server"
 	case result.Coverage == fanout.Partial:
 		return "the list exceeded a size limit"
-	default:
-		return "some members run an older version of g2g"
 	}
-	return nameMissed(result.Missed) + " did not answer"
+	return "some members run an older version of g2g"
 }
 
 func nameMissed(missed []fanout.Member) string {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -119,13 +120,8 @@ func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, er
 	if err != nil {
 		return nil, err
 	}
-	var members []*view.Contact
-	for _, e := range f.directory.candidates(s, l) {
-		if len(members) < MaxProviders {
-			members = append(members, e.Contact)
-		}
-	}
-	return f.confirm(ctx, members)
+	members := lists.Map(f.directory.candidates(s, l), func(e overlay.Entry) *view.Contact { return e.Contact })
+	return f.confirm(ctx, members[:min(len(members), MaxProviders)])
 }
 
 // extend searches for a match in addition to the given number that the node has, unless a search is

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/node/store"
@@ -24,11 +25,7 @@ import (
 // HandleSigned is like Handle, but runs h only for proven senders, and only once per query. If from
 // is not empty, the sender must be in it.
 func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) error {
-	var entries []string
-	for _, id := range from {
-		entries = append(entries, id.String())
-	}
-	list := config.Handler{From: entries}.AllowList()
+	list := config.Handler{From: lists.Map(from, pki.ID.String)}.AllowList()
 	err := q.Handle(name, guarded(h, func(ctx context.Context) error {
 		return cmp.Or(q.authorizeSigned(ctx, list), q.CheckSender(ctx))
 	}))

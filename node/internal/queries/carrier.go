@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
@@ -15,15 +16,12 @@ import (
 
 // Peers returns the current query order.
 func (q *Queries) Peers() []fanout.Peer {
-	places := q.Self.Order()
-	peers := make([]fanout.Peer, len(places))
-	for i, p := range places {
-		peers[i] = fanout.Peer{
+	return lists.Map(q.Self.Order(), func(p gossip.Place) fanout.Peer {
+		return fanout.Peer{
 			ID: p.ID, Name: p.Name, Rank: p.Rank, Distance: p.Distance, P99: p.P99,
 			Long: p.Features&view.FeatureLongQueries != 0, Signed: p.Features&view.FeatureSignedQueries != 0,
 		}
-	}
-	return peers
+	})
 }
 
 // Neighborhood returns the node's live peers.
