@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
@@ -276,6 +277,11 @@ func (s scale) deaths() {
 		dead := slices.DeleteFunc(listing.Records, func(r wire.Record) bool { return r.State != view.Dead || !hung[r.ID] })
 		return len(hung) - len(dead)
 	})
+	r, err = observer.finder.Query(s.Context(), fanout.Query{RequireAnswers: true, Budget: 5 * time.Second})
+	dead := slices.DeleteFunc(r.Unanswered, func(m fanout.Member) bool { return !hung[m.ID] })
+	if !errors.Is(err, fanout.ErrIncomplete) || len(dead) != len(hung) {
+		s.Errorf("a query that requires answers named %d of %d dead members: %v", len(dead), len(hung), err)
+	}
 }
 
 // suspend stops up to count nodes. It skips any whose loss would leave a node without a running
