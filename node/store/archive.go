@@ -53,7 +53,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	case err != nil:
 		return nil, err
 	default:
-		if err := d.writeAtomic(founder, 0o600, false, private(contents(key))); err != nil {
+		if err := d.writeAtomic(founder, false, private(contents(key))); err != nil {
 			return nil, fmt.Errorf("copy %s to %s: %w", FounderFile, founder, err)
 		}
 		clear(key)
@@ -98,7 +98,7 @@ func (d *Dir) hasNetwork() (has bool, err error) {
 }
 
 func (d *Dir) copyState(name string) error {
-	return d.writeAtomic(name, 0o600, false, func(f *os.File) error {
+	return d.writeAtomic(name, false, func(f *os.File) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			_, err := tx.WriteTo(f)
 			return err

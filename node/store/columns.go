@@ -32,7 +32,7 @@ func SaveColumns(path string, names []string) error {
 	root, err := openDirectory(path)
 	if err == nil {
 		defer root.Close()
-		err = newDir(path, root).writeAtomic(ColumnsFile, 0o600, true, func(f *os.File) error { return json.NewEncoder(f).Encode(names) })
+		err = newDir(path, root).writeAtomic(ColumnsFile, true, func(f *os.File) error { return json.NewEncoder(f).Encode(names) })
 	}
 	if err != nil {
 		return fmt.Errorf("save %s: %w", ColumnsFile, err)

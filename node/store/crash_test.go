@@ -69,7 +69,7 @@ var operations = map[string]func(*Dir) error{
 	"save":   func(d *Dir) error { return d.Save(more(d)) },
 	"ports":  func(d *Dir) error { return d.SavePorts(1, 2) },
 	"rule":   func(d *Dir) error { return d.Save(savingRulings(ruled(d, 3))) },
-	"config": func(d *Dir) error { return d.writeAtomic(ConfigFile, 0o600, true, contents([]byte("# another"))) },
+	"config": func(d *Dir) error { return d.writeAtomic(ConfigFile, true, contents([]byte("# another"))) },
 	"chain": func(d *Dir) error {
 		founder, err := d.Founder()
 		if err != nil {

@@ -23,7 +23,7 @@ func WriteFileAtomic(path string, replace bool, write func(*os.File) error) erro
 	}
 	defer root.Close()
 	d := &Dir{path: root.Name(), root: root, ordinary: true}
-	return d.writeAtomic(filepath.Base(path), 0o600, replace, write)
+	return d.writeAtomic(filepath.Base(path), replace, write)
 }
 
 // WriteDataFile is like [WriteFileAtomic] for a file in the data directory at path, which need not
@@ -34,7 +34,7 @@ func WriteDataFile(path, name string, replace bool, data []byte) error {
 		return err
 	}
 	defer root.Close()
-	return newDir(path, root).writeAtomic(name, 0o600, replace, contents(data))
+	return newDir(path, root).writeAtomic(name, replace, contents(data))
 }
 
 // WritePrivateFile is like [WriteFileAtomic], but also restricts the file to its owner on Windows.
@@ -51,24 +51,24 @@ func contents(data []byte) func(*os.File) error {
 
 // writeAtomic writes and syncs a temporary file, and then renames it. Unless replace is set, it
 // fails with fs.ErrExist if the name is taken.
-func (d *Dir) writeAtomic(name string, perm fs.FileMode, replace bool, write func(*os.File) error) error {
-	temporary := name + "." + rand.Text() + temporarySuffix
-	if err := d.writeTemporary(temporary, perm, write); err != nil {
-		_ = d.root.Remove(temporary)
-		return err
+func (d *Dir) writeAtomic(name string, replace bool, write func(*os.File) error) error {
+	temporary := temporaryName(name)
+	err := d.writeTemporary(temporary, write)
+	if err == nil {
+		err = d.moveIntoPlace(temporary, name, replace)
 	}
-	if err := d.moveIntoPlace(temporary, name, replace); err != nil {
+	if err != nil {
 		_ = d.root.Remove(temporary)
 		return err
 	}
 	return d.syncDir(name)
 }
 
-func (d *Dir) writeTemporary(temporary string, perm fs.FileMode, write func(*os.File) error) error {
+func (d *Dir) writeTemporary(temporary string, write func(*os.File) error) error {
 	if err := d.step("make %s", stem(temporary)); err != nil {
 		return err
 	}
-	f, err := d.create(temporary, perm)
+	f, err := d.create(temporary)
 	if err != nil {
 		return err
 	}
@@ -147,12 +147,8 @@ func SyncWarning(path string) string {
 // never used. The directory is locked, so no other process needs them. One that is losing the race
 // to create state.db tolerates the loss of its file.
 func (d *Dir) sweep() error {
-	f, err := d.root.Open(".")
+	entries, err := fs.ReadDir(d.root.FS(), ".")
 	if err != nil {
-		return err
-	}
-	entries, err := f.ReadDir(-1)
-	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	for _, e := range entries {
@@ -166,6 +162,9 @@ func (d *Dir) sweep() error {
 	}
 	return nil
 }
+
+// temporaryName returns a new name for a temporary file that is to become the named file.
+func temporaryName(name string) string { return name + "." + rand.Text() + temporarySuffix }
 
 // isTemporary reports whether name has the form of this package's temporary files.
 func isTemporary(name string) bool {

@@ -31,3 +31,11 @@ func wrapDiskError(err error) error {
 	}
 	return err
 }
+
+// saveError adds the name of the file to the error from saving it. It returns nil if err is nil.
+func saveError(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("save %s: %w", name, wrapDiskError(err))
+}

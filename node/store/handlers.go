@@ -27,14 +27,11 @@ func SaveHandlerFile(path, name string, data []byte) error {
 	defer root.Close()
 	d := &Dir{path: path, root: root}
 	if len(data) > 0 {
-		err = d.writeAtomic(name, 0o600, true, contents(data))
+		err = d.writeAtomic(name, true, contents(data))
 	} else if err = root.Remove(name); err == nil {
 		err = d.syncDir(name)
 	} else if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	if err != nil {
-		return fmt.Errorf("save %s: %w", name, wrapDiskError(err))
-	}
-	return nil
+	return saveError(name, err)
 }

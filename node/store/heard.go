@@ -15,10 +15,7 @@ func (d *Dir) saveHeard(list []broadcasts.ID) error {
 	for _, id := range list {
 		b = fmt.Appendf(b, "%d %x\n", id.Number, id.Sender)
 	}
-	if err := d.writeAtomic(HeardFile, 0o600, true, contents(b)); err != nil {
-		return fmt.Errorf("save %s: %w", HeardFile, wrapDiskError(err))
-	}
-	return nil
+	return saveError(HeardFile, d.writeAtomic(HeardFile, true, contents(b)))
 }
 
 // Heard returns the IDs of the delivered broadcasts. It skips damaged lines, so at worst a

@@ -43,7 +43,7 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 		return err
 	}
 	if _, err := d.root.Lstat(ConfigFile); errors.Is(err, fs.ErrNotExist) {
-		if err := d.writeAtomic(ConfigFile, 0o600, false, contents(config)); err != nil {
+		if err := d.writeAtomic(ConfigFile, false, contents(config)); err != nil {
 			return fmt.Errorf("write %s: %w", ConfigFile, err)
 		}
 	} else if err != nil {

@@ -22,38 +22,31 @@ func (d *Dir) Identity() (*pki.Identity, error) { return d.key(IdentityFile) }
 func (d *Dir) Founder() (*pki.Identity, error) { return d.key(FounderFile) }
 
 // ReadKey reads the key file at path, which need not be in a data directory.
-func ReadKey(path string) (*pki.Identity, error) { return readKey(path, os.Open) }
+func ReadKey(path string) (*pki.Identity, error) { return readKey(path, path, os.Open) }
 
 // ReadFounderKey reads founder.key from a data directory that may be in use. It follows only the
 // symbolic links that [OpenFile] does.
 func ReadFounderKey(dir string) (*pki.Identity, error) {
-	return readKey(filepath.Join(dir, FounderFile), OpenFile)
+	path := filepath.Join(dir, FounderFile)
+	return readKey(path, path, OpenFile)
 }
 
-func readKey(path string, open func(string) (*os.File, error)) (*pki.Identity, error) {
-	f, err := open(path)
+// readKey reads the key file at path, which open finds by the given name.
+func readKey(name, path string, open func(string) (*os.File, error)) (*pki.Identity, error) {
+	f, err := open(name)
 	if err != nil {
 		return nil, fmt.Errorf("read key: %w", err)
 	}
 	defer f.Close()
 	key, err := parseKey(f, path)
 	if err != nil {
-		return nil, fmt.Errorf("read key %s: %w", path, err)
+		return nil, fmt.Errorf("read key %s: %w", name, err)
 	}
 	return key, nil
 }
 
 func (d *Dir) key(name string) (*pki.Identity, error) {
-	f, err := d.root.Open(name)
-	if err != nil {
-		return nil, fmt.Errorf("read key: %w", err)
-	}
-	defer f.Close()
-	key, err := parseKey(f, filepath.Join(d.path, name))
-	if err != nil {
-		return nil, fmt.Errorf("read key %s: %w", name, err)
-	}
-	return key, nil
+	return readKey(name, filepath.Join(d.path, name), d.root.Open)
 }
 
 // parseKey reads a key from a regular file that only its owner, or a group of this process, can read.
@@ -115,7 +108,7 @@ func (d *Dir) makeKey(name string, random io.Reader) (*pki.Identity, error) {
 		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	defer clear(data)
-	if err := d.writeAtomic(name, 0o600, false, private(contents(data))); err != nil {
+	if err := d.writeAtomic(name, false, private(contents(data))); err != nil {
 		return nil, fmt.Errorf("create %s: %w", name, err)
 	}
 	return key, nil

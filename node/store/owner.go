@@ -41,9 +41,9 @@ func (d *Dir) owner() Owner {
 	return Owner{}
 }
 
-// create creates a file. In a data directory, root gives it to the user that runs the node.
-func (d *Dir) create(name string, perm fs.FileMode) (*os.File, error) {
-	f, err := d.root.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, perm)
+// create creates a private file. In a data directory, root gives it to the user that runs the node.
+func (d *Dir) create(name string) (*os.File, error) {
+	f, err := d.root.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil || d.ordinary || os.Geteuid() != 0 {
 		return f, err
 	}

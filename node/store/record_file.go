@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
@@ -41,10 +40,7 @@ func encodeRecords(b []byte, records [][]byte) []byte {
 
 // saveRecords replaces the file atomically.
 func (d *Dir) saveRecords(format recordFormat, records [][]byte) error {
-	if err := d.writeAtomic(format.name, 0o600, true, contents(encodeRecords([]byte(format.header), records))); err != nil {
-		return fmt.Errorf("save %s: %w", format.name, wrapDiskError(err))
-	}
-	return nil
+	return saveError(format.name, d.writeAtomic(format.name, true, contents(encodeRecords([]byte(format.header), records))))
 }
 
 // appendRecords adds records to an existing file. A crash can leave the last one truncated.
@@ -58,10 +54,7 @@ func (d *Dir) appendRecords(format recordFormat, records [][]byte) error {
 		_, err = f.Write(encodeRecords(nil, records))
 		err = errors.Join(err, syncFile(f), f.Close())
 	}
-	if err != nil {
-		return fmt.Errorf("save %s: %w", format.name, wrapDiskError(err))
-	}
-	return nil
+	return saveError(format.name, err)
 }
 
 // readUpTo returns the first limit bytes of a file.

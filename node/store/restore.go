@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -125,7 +124,7 @@ func restoreInto(ctx context.Context, path string, archive io.Reader, now time.T
 	if err := r.target.sweep(); err != nil {
 		return Restored{}, err
 	}
-	staging := "restore." + rand.Text() + temporarySuffix
+	staging := temporaryName("restore")
 	defer func() { _ = root.RemoveAll(staging) }()
 	if r.staging, err = r.target.subdirectory(staging); err != nil {
 		return Restored{}, err
@@ -203,7 +202,7 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 		if name != StateFile {
 			r.staged = append(r.staged, name)
 		}
-		return wrapDiskError(r.staging.writeAtomic(name, 0o600, false, func(f *os.File) error {
+		return wrapDiskError(r.staging.writeAtomic(name, false, func(f *os.File) error {
 			_, err := io.Copy(contextWriter{ctx, f}, contents)
 			return err
 		}))

@@ -150,7 +150,7 @@ func copyFile(to, from *Dir, name string) error {
 		return err
 	}
 	defer source.Close()
-	return to.writeAtomic(name, 0o600, false, func(f *os.File) error {
+	return to.writeAtomic(name, false, func(f *os.File) error {
 		_, err := io.Copy(f, source)
 		return err
 	})

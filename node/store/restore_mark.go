@@ -49,5 +49,5 @@ func (r *restore) markRestored() error {
 	r.addStaged(QueriesFile)
 	r.addStaged(restoredFile)
 	return errors.Join(r.staging.SaveQueryMarks(marks),
-		r.staging.writeAtomic(restoredFile, 0o600, true, contents(fmt.Appendln(nil, now))))
+		r.staging.writeAtomic(restoredFile, true, contents(fmt.Appendln(nil, now))))
 }

@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -31,7 +30,7 @@ func (d *Dir) SaveSeeds(network pki.NetworkID, seeds []gossip.Seed) error {
 		}
 		fmt.Fprintf(&b, "%s %s\n", kind, s.Address)
 	}
-	if err := d.writeAtomic(SeedsFile, 0o600, true, contents([]byte(b.String()))); err != nil {
+	if err := d.writeAtomic(SeedsFile, true, contents([]byte(b.String()))); err != nil {
 		return fmt.Errorf("save %s: %w", SeedsFile, err)
 	}
 	return nil
@@ -40,12 +39,7 @@ func (d *Dir) SaveSeeds(network pki.NetworkID, seeds []gossip.Seed) error {
 // Seeds returns the seeds saved for network. It ignores anything missing, damaged or from another
 // network, because a node can work without seeds.
 func (d *Dir) Seeds(network pki.NetworkID) (seeds []gossip.Seed) {
-	f, err := d.root.Open(SeedsFile)
-	if err != nil {
-		return nil
-	}
-	b, _ := io.ReadAll(io.LimitReader(f, maxSeedsFile)) // use whatever can be read
-	_ = f.Close()
+	b, _ := d.readUpTo(SeedsFile, maxSeedsFile) // use whatever can be read
 	ours := false
 	for line := range strings.Lines(string(b)) {
 		words := strings.Fields(line)

@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -56,9 +55,9 @@ func (s *Samples) detachSnapshots() {
 
 func (s *snapshot) detach() (err error) {
 	d := s.samples.dir
-	s.name = SamplesFile + "." + rand.Text() + temporarySuffix
+	s.name = temporaryName(SamplesFile)
 	if err = d.step("copy %s", SamplesFile); err == nil {
-		s.temporary, err = d.create(s.name, 0o600)
+		s.temporary, err = d.create(s.name)
 	}
 	var size int64
 	for n := int64(batchBytes); n == batchBytes && err == nil; size += n {

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -61,12 +60,12 @@ var keys = map[string][]string{
 // createState creates a database with the given schema version and empty buckets. If another
 // process creates the file first, that file is kept.
 func (d *Dir) createState(file string, layout uint32, buckets []string) error {
-	temporary := file + "." + rand.Text() + temporarySuffix
+	temporary := temporaryName(file)
 	defer func() { _ = d.root.Remove(temporary) }() // already gone on success
 	if err := d.step("make %s", file); err != nil {
 		return err
 	}
-	db, err := bbolt.Open(temporary, 0o600, d.options(temporary, os.O_EXCL, nil))
+	db, err := openBolt(temporary, func(int) (*os.File, error) { return d.create(temporary) })
 	if err != nil {
 		return err
 	}
@@ -90,26 +89,16 @@ func (d *Dir) createState(file string, layout uint32, buckets []string) error {
 	return d.syncDir(file)
 }
 
-// options returns bbolt options that open only the named file, within the directory. The handle is
-// stored in opened, unless that is nil.
-func (d *Dir) options(name string, flags int, opened **os.File) *bbolt.Options {
-	return &bbolt.Options{
+// openBolt opens a database. It calls open once, with the flags for os.OpenFile, to get the file.
+func openBolt(path string, open func(flag int) (*os.File, error)) (*bbolt.DB, error) {
+	return bbolt.Open(path, 0o600, &bbolt.Options{
 		Timeout:         lockWait,
 		FreelistType:    bbolt.FreelistMapType,
 		NoStatistics:    true,
 		NoSync:          noSync.Load(),
 		InitialMmapSize: initialMapping,
-		OpenFile: func(_ string, flag int, mode fs.FileMode) (*os.File, error) {
-			if flags&os.O_EXCL != 0 {
-				return d.create(name, mode)
-			}
-			f, err := d.root.OpenFile(name, flag&^os.O_CREATE, mode)
-			if opened != nil && *opened == nil {
-				*opened = f
-			}
-			return f, err
-		},
-	}
+		OpenFile:        func(_ string, flag int, _ fs.FileMode) (*os.File, error) { return open(flag) },
+	})
 }
 
 func (d *Dir) openState(name string) error {
@@ -119,12 +108,14 @@ func (d *Dir) openState(name string) error {
 
 // openDatabase opens d.database. If file is not nil, bbolt takes it over instead of opening its own.
 func (d *Dir) openDatabase(file *os.File) error {
-	options := d.options(d.database, 0, &file)
-	if file != nil {
-		options.OpenFile = func(string, int, fs.FileMode) (*os.File, error) { return file, nil }
+	open := func(flag int) (_ *os.File, err error) {
+		if file == nil {
+			file, err = d.root.OpenFile(d.database, flag&^os.O_CREATE, 0o600)
+		}
+		return file, err
 	}
 	err := guard(func() (err error) {
-		d.db, err = bbolt.Open(filepath.Join(d.path, d.database), 0o600, options)
+		d.db, err = openBolt(filepath.Join(d.path, d.database), open)
 		return err
 	})
 	switch {
