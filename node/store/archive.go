@@ -36,7 +36,7 @@ func (d *Dir) Archive(now time.Time) ([]string, error) {
 
 func (d *Dir) archive(unix int64) ([]string, error) {
 	if has, err := d.hasNetwork(); err != nil || !has {
-		return nil, errors.Join(err, noNetwork(has))
+		return nil, errors.Join(err, ErrNoNetwork)
 	}
 	for d.hasArchive(unix) { // from a network that was left in the same second
 		unix++
@@ -77,13 +77,6 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 func (d *Dir) hasArchive(unix int64) bool {
 	_, err := d.root.Lstat(fmt.Sprintf("archive-%d.db", unix))
 	return err == nil
-}
-
-func noNetwork(has bool) error {
-	if has {
-		return nil
-	}
-	return ErrNoNetwork
 }
 
 // hasNetwork reports whether the directory belongs to a network. Like Membership, it fails if the

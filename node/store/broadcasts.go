@@ -17,11 +17,7 @@ var broadcastsFile = tableFile{
 	kind:         gossip.Broadcasts, what: "broadcasts",
 	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Broadcasts, wire.EncodeBroadcast) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
-		s, err := gate.ParseBroadcast(record)
-		if err == nil {
-			t.Broadcasts = append(t.Broadcasts, s)
-		}
-		return err
+		return appendParsed(&t.Broadcasts, gate.ParseBroadcast, record)
 	},
 }
 

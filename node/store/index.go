@@ -130,10 +130,5 @@ func (t *sampleTx) dropStaleLabels() (manifest.Set, error) {
 			serials = append(serials, l.serial)
 		}
 	}
-	for _, k := range stale {
-		if err := t.bucket(bucketLabels).Delete(k); err != nil {
-			return nil, err
-		}
-	}
-	return manifest.SetOf(serials), nil
+	return manifest.SetOf(serials), deleteKeys(t.bucket(bucketLabels), stale...)
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -32,7 +33,7 @@ func (d *Dir) Init(random io.Reader, config []byte, found func(identity, founder
 
 func (d *Dir) found(random io.Reader, config []byte, found func(identity, founder *pki.Identity) (Founding, error)) error {
 	if has, err := d.hasNetwork(); err != nil || has {
-		return errors.Join(err, hasNetwork(has))
+		return cmp.Or(err, ErrHasNetwork)
 	}
 	identity, err := d.EnsureIdentity(random)
 	if err != nil {
@@ -62,11 +63,4 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 		}
 		return save(tx, f.Save)
 	})
-}
-
-func hasNetwork(has bool) error {
-	if has {
-		return ErrHasNetwork
-	}
-	return nil
 }

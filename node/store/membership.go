@@ -48,19 +48,15 @@ func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
 	case c == nil:
 		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the admission chain is missing", ErrDamaged)
 	}
-	return verifyMembership(g, c, member)
-}
-
-func verifyMembership(g, c, member []byte) (pki.Genesis, pki.Chain, error) {
 	// Copy the input, because pki retains it beyond the transaction.
-	genesis, err := pki.ParseGenesis(append([]byte(nil), g...))
+	genesis, err := pki.ParseGenesis(bytes.Clone(g))
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketNetwork, keyGenesis, "%w", err)
 	}
 	if id := genesis.Network(); !bytes.Equal(member, id[:]) {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketMeta, keyMember, "stored network ID does not match %s", id)
 	}
-	chain, err := pki.VerifyChain(append([]byte(nil), c...), genesis)
+	chain, err := pki.VerifyChain(bytes.Clone(c), genesis)
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketNetwork, keyChain, "%w", err)
 	}

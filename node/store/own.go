@@ -33,12 +33,9 @@ func saveOwn(tx *bbolt.Tx, o gossip.Own) error {
 }
 
 func loadOwn(tx *bbolt.Tx) (gossip.Own, error) {
-	b, err := get(tx, bucketOwn, keyNumbers)
+	b, err := getFixed(tx, bucketOwn, keyNumbers, 4*8)
 	if err != nil || b == nil {
 		return gossip.Own{}, err
-	}
-	if len(b) != 4*8 {
-		return gossip.Own{}, damaged(bucketOwn, keyNumbers, "value is %d bytes long, expected %d", len(b), 4*8)
 	}
 	return gossip.Own{
 		Sequence:    binary.BigEndian.Uint64(b),
@@ -61,12 +58,9 @@ func (d *Dir) SavePorts(gossip, register uint16) error {
 // Ports returns the ports that SavePorts stored, or zeros if it was never called.
 func (d *Dir) Ports() (gossip, register uint16, err error) {
 	err = d.view(func(tx *bbolt.Tx) error {
-		b, err := get(tx, bucketOwn, keyPorts)
+		b, err := getFixed(tx, bucketOwn, keyPorts, 2*2)
 		if err != nil || b == nil {
 			return err
-		}
-		if len(b) != 2*2 {
-			return damaged(bucketOwn, keyPorts, "value is %d bytes long, expected %d", len(b), 2*2)
 		}
 		gossip, register = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
 		return nil

@@ -47,6 +47,15 @@ func get(tx *bbolt.Tx, bucket, key string) ([]byte, error) {
 	return body(bucket, key, v)
 }
 
+// getFixed is like get for a body that must have the given size.
+func getFixed(tx *bbolt.Tx, bucket, key string, size int) ([]byte, error) {
+	b, err := get(tx, bucket, key)
+	if b != nil && len(b) != size {
+		return nil, damaged(bucket, key, "value is %d bytes long, expected %d", len(b), size)
+	}
+	return b, err
+}
+
 // body verifies a value and returns its body.
 func body(bucket, key string, v []byte) ([]byte, error) {
 	if len(v) < recordExtra {
@@ -104,4 +113,13 @@ func clearBucket(tx *bbolt.Tx, bucket string) error {
 	}
 	_, err := tx.CreateBucket([]byte(bucket))
 	return err
+}
+
+func deleteKeys(b *bbolt.Bucket, keys ...[]byte) error {
+	for _, k := range keys {
+		if err := b.Delete(k); err != nil {
+			return err
+		}
+	}
+	return nil
 }

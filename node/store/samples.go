@@ -327,12 +327,9 @@ func readState(tx *bbolt.Tx) (stat Stat, load uint64, err error) {
 
 // number reads an integer from bucketMeta, or 0 if it is missing.
 func number(tx *bbolt.Tx, key string) (uint64, error) {
-	b, err := get(tx, bucketMeta, key)
+	b, err := getFixed(tx, bucketMeta, key, 8)
 	if err != nil || b == nil {
 		return 0, err
-	}
-	if len(b) != 8 {
-		return 0, damaged(bucketMeta, key, "value is %d bytes long, expected 8", len(b))
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

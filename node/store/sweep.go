@@ -205,8 +205,5 @@ func (t *sampleTx) evict(n int) error {
 }
 
 func (t *sampleTx) endLoad() error {
-	if err := t.bucket(bucketMeta).Delete([]byte(keyCommit)); err != nil {
-		return err
-	}
-	return t.bucket(bucketMeta).Delete([]byte(keyLoading))
+	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyLoading))
 }

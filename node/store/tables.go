@@ -41,11 +41,7 @@ var rulingsFile = tableFile{
 	kind:         gossip.Rulings, what: "revocation records",
 	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Rulings, wire.EncodeRuling) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
-		s, err := gate.ParseRuling(record)
-		if err == nil {
-			t.Rulings = append(t.Rulings, s)
-		}
-		return err
+		return appendParsed(&t.Rulings, gate.ParseRuling, record)
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
 		table := rulings.New(r.identity.Key(), backup.Rulings)
@@ -73,11 +69,7 @@ var revocationsFile = tableFile{
 		if err != nil {
 			return err
 		}
-		c, err := gate.Revocation(e)
-		if err == nil {
-			t.Revocations = append(t.Revocations, c)
-		}
-		return err
+		return appendParsed(&t.Revocations, gate.Revocation, e)
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
 		table := revocations.New()
@@ -93,17 +85,22 @@ var grantsFile = tableFile{
 	kind:         gossip.Grants, what: "grants",
 	encode: func(t gossip.Tables) [][]byte { return lists.Map(t.Grants, wire.EncodeGrant) },
 	decode: func(gate *wire.Gate, record []byte, t *gossip.Tables) error {
-		s, err := gate.ParseGrant(record)
-		if err == nil {
-			t.Grants = append(t.Grants, s)
-		}
-		return err
+		return appendParsed(&t.Grants, gate.ParseGrant, record)
 	},
 	merge: func(r *restore, backup, target gossip.Tables) gossip.Tables {
 		self := r.identity.Key()
 		return gossip.Tables{Grants: roles.New(self, rulings.New(self, nil), slices.Concat(backup.Grants, target.Grants)).All()}
 	},
 	discard: func(t *gossip.Tables) { t.Grants = nil }, // one of the lost grants may have removed a role
+}
+
+// appendParsed appends a record to its table, unless parse rejects it.
+func appendParsed[R, T any](table *[]T, parse func(R) (T, error), record R) error {
+	parsed, err := parse(record)
+	if err == nil {
+		*table = append(*table, parsed)
+	}
+	return err
 }
 
 // secondCopy describes the copy that each of tableFiles has. A node that lost these records would

@@ -31,23 +31,11 @@ func dropNomination(tx *bbolt.Tx, id pki.TokenID) error {
 	}
 	claims := tx.Bucket([]byte(bucketClaims))
 	var drop [][]byte // deleting during iteration would disturb the cursor
-	for c, k := claims.Cursor(), []byte(nil); ; {
-		if k == nil {
-			k, _ = c.Seek(id[:])
-		} else {
-			k, _ = c.Next()
-		}
-		if !bytes.HasPrefix(k, id[:]) {
-			break
-		}
+	c := claims.Cursor()
+	for k, _ := c.Seek(id[:]); bytes.HasPrefix(k, id[:]); k, _ = c.Next() {
 		drop = append(drop, bytes.Clone(k))
 	}
-	for _, k := range drop {
-		if err := claims.Delete(k); err != nil {
-			return err
-		}
-	}
-	return nil
+	return deleteKeys(claims, drop...)
 }
 
 func parseNomination(key string, b []byte, genesis pki.Genesis) (tokens.Sealed, error) {
