@@ -2,6 +2,7 @@ package bench
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,12 +28,9 @@ func (v *nodeProcess) resume() error { return v.process.Process.Signal(syscall.S
 
 // LoadAverage returns the one-minute load average, or 0 if it is not available.
 func LoadAverage() float64 {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return 0
-	}
+	text, _ := os.ReadFile("/proc/loadavg")
 	first, _, _ := strings.Cut(string(text), " ")
-	load, _ := strconv.ParseFloat(first, 64) // 0 if it is malformed
+	load, _ := strconv.ParseFloat(first, 64) // 0 if it is missing or malformed
 	return load
 }
 
@@ -77,15 +75,9 @@ func parseLoopback(text string) (bytes, packets uint64, err error) {
 		if strings.TrimSpace(name) != "lo" {
 			continue
 		}
-		fields := strings.Fields(rest)
-		if len(fields) < 10 {
-			return 0, 0, fmt.Errorf("unexpected format: only %d fields", len(fields))
-		}
-		numbers, err := parseUints(fields[0], fields[1], fields[8], fields[9])
-		if err != nil {
-			return 0, 0, err
-		}
-		return (numbers[0] + numbers[2]) / 2, (numbers[1] + numbers[3]) / 2, nil
+		bytes, err := sumFields(rest, 0, 8) // received and sent
+		packets, errPackets := sumFields(rest, 1, 9)
+		return bytes / 2, packets / 2, cmp.Or(err, errPackets)
 	}
 	return 0, 0, fmt.Errorf("interface lo not found")
 }
@@ -101,15 +93,11 @@ func processorTime(pid int) (time.Duration, error) {
 
 func parseProcessorTime(text string) (time.Duration, error) {
 	end := strings.LastIndexByte(text, ')') // the program's name can contain any character
-	fields := strings.Fields(text[end+1:])
-	if end < 0 || len(fields) < 13 {
-		return 0, fmt.Errorf("unexpected format: only %d fields", len(fields))
+	if end < 0 {
+		return 0, errors.New("unexpected format: no program name")
 	}
-	numbers, err := parseUints(fields[11], fields[12])
-	if err != nil {
-		return 0, err
-	}
-	return time.Duration(numbers[0]+numbers[1]) * ticks, nil //nolint:gosec // far from the bound
+	sum, err := sumFields(text[end+1:], 11, 12)
+	return time.Duration(sum) * ticks, err //nolint:gosec // far from the bound
 }
 
 // wakeupsOf returns the voluntary context switches of the current threads of a process.
@@ -169,13 +157,13 @@ func parseKeyed(text []byte, key string) (uint64, error) {
 	return 0, fmt.Errorf("field %q not found", key)
 }
 
-func parseUints(texts ...string) ([]uint64, error) {
-	numbers := make([]uint64, len(texts))
-	for i, text := range texts {
-		var err error
-		if numbers[i], err = strconv.ParseUint(text, 10, 64); err != nil {
-			return nil, err
-		}
+// sumFields adds the numbers in two fields of a line, where i is less than j.
+func sumFields(line string, i, j int) (uint64, error) {
+	fields := strings.Fields(line)
+	if len(fields) <= j {
+		return 0, fmt.Errorf("unexpected format: only %d fields", len(fields))
 	}
-	return numbers, nil
+	a, errA := strconv.ParseUint(fields[i], 10, 64)
+	b, errB := strconv.ParseUint(fields[j], 10, 64)
+	return a + b, cmp.Or(errA, errB)
 }

@@ -185,7 +185,7 @@ func (o detectOptions) run(ctx context.Context, b *fleet, p *cli.Progress) (rows
 	defer cancel()
 	go t.runApps(inner)
 	p.Step("starting %d nodes", o.nodes)
-	if err := t.start(ctx); err != nil {
+	if _, err := t.launch(ctx, t.rotate(o.nodes)); err != nil {
 		return nil, cli.PreferCause(ctx, err)
 	}
 	for _, name := range o.faults {

@@ -50,8 +50,8 @@ func (t *trial) inject(ctx context.Context, o detectOptions, p *cli.Progress, ro
 	return nil
 }
 
-// victims returns the next n nodes in rotation, so that none is damped for failing too often.
-func (t *trial) victims(n int) (nodes []int) {
+// rotate returns the next n nodes in rotation, so that no victim is damped for failing too often.
+func (t *trial) rotate(n int) (nodes []int) {
 	for range n {
 		nodes = append(nodes, t.next)
 		t.next = (t.next + 1) % len(t.shown)
@@ -60,11 +60,11 @@ func (t *trial) victims(n int) (nodes []int) {
 }
 
 func killRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
-	return t.kill(ctx, t.victims(1), row)
+	return t.kill(ctx, t.rotate(1), row)
 }
 
 func halfRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
-	return t.kill(ctx, t.victims(len(t.shown)/2), row)
+	return t.kill(ctx, t.rotate(len(t.shown)/2), row)
 }
 
 // kill kills nodes simultaneously, waits until all others have detected it, and restarts them.
@@ -92,7 +92,7 @@ func (t *trial) kill(ctx context.Context, nodes []int, row *detectView) error {
 
 // stopRound suspends a node until all others have marked it dead, and then resumes it.
 func stopRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
-	nodes := t.victims(1)
+	nodes := t.rotate(1)
 	v := t.fleet.nodes[nodes[0]]
 	t.mark(nodes, true)
 	at := time.Now()
@@ -133,7 +133,7 @@ func (t *trial) awaitDetection(ctx context.Context, nodes []int, at time.Time, r
 	}
 	row.Victims = len(nodes)
 	row.loads = append(row.loads, LoadAverage())
-	var first, last time.Time
+	var after []int64 // milliseconds until each node's first verdict on each victim
 	seen := map[[2]int]bool{}
 	for _, n := range t.since(at) {
 		key := [2]int{n.node, n.peer}
@@ -141,19 +141,15 @@ func (t *trial) awaitDetection(ctx context.Context, nodes []int, at time.Time, r
 			continue
 		}
 		seen[key] = true
-		if first.IsZero() || n.at.Before(first) {
-			first = n.at
-		}
-		if n.at.After(last) {
-			last = n.at
-		}
+		after = append(after, n.at.Sub(at).Milliseconds())
 	}
 	row.Missed += len(nodes)*(len(t.shown)-len(nodes)) - len(seen)
-	if !first.IsZero() {
-		row.firsts = append(row.firsts, first.Sub(at).Milliseconds())
+	if len(after) == 0 {
+		return nil
 	}
+	row.firsts = append(row.firsts, slices.Min(after))
 	if err == nil {
-		row.alls = append(row.alls, last.Sub(at).Milliseconds())
+		row.alls = append(row.alls, slices.Max(after))
 	}
 	return nil
 }
@@ -186,7 +182,7 @@ func (t *trial) countFalseVerdicts(victims []int, since time.Time, row *detectVi
 
 // pulseRound suspends a node for most of each period, and measures how long it is listed as alive.
 func pulseRound(ctx context.Context, t *trial, o detectOptions, row *detectView) error {
-	nodes := t.victims(1)
+	nodes := t.rotate(1)
 	v := t.fleet.nodes[nodes[0]]
 	at := time.Now()
 	for end := at.Add(time.Duration(o.seconds) * time.Second); time.Now().Before(end); {

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -59,42 +60,25 @@ func (b *fleet) program(ctx context.Context, args ...string) (*exec.Cmd, error) 
 	return c, nil
 }
 
-// call runs this executable and waits for it.
-func (b *fleet) call(ctx context.Context, in string, args ...string) error {
-	c, err := b.program(ctx, args...)
-	if err != nil {
-		return err
-	}
-	var stderr bytes.Buffer
-	c.Stdin, c.Stderr = strings.NewReader(in), &stderr
-	if err := c.Run(); err != nil {
-		return fmt.Errorf("g2g %s: %w: %s", args[0], err, strings.TrimSpace(stderr.String()))
-	}
-	return nil
-}
-
 func (b *fleet) nodeDir(i int) (name, dir string) {
 	name = fmt.Sprintf("node-%d", i+1)
 	return name, filepath.Join(b.dir, name)
 }
 
-var loopback = []string{"--listen", "127.0.0.1:0", "--register", "127.0.0.1:0"}
-
 // found creates the data directories of a network of n members, and leaves no node running.
 func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
-	name, dir := b.nodeDir(0)
-	if err := b.call(ctx, "", append([]string{"init", "-q", "--dir", dir, "--name", name}, loopback...)...); err != nil {
+	if err := b.create(ctx, 0, "", "init"); err != nil {
 		return err
 	}
 	founder, err := b.launch(ctx, 0)
 	if err != nil {
 		return err
 	}
-	defer founder.stop()
+	defer stop(founder)
 	if err := founder.await(ctx); err != nil {
 		return err
 	}
-	node, err := api.Dial(ctx, dir)
+	node, err := api.Dial(ctx, founder.dir)
 	if err != nil {
 		return err
 	}
@@ -105,17 +89,26 @@ func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
 	}
 	for i := 1; i < n; i++ {
 		p.Step("adding node %d of %d", i+1, n)
-		if err := b.join(ctx, i, issued.Token); err != nil {
+		if err := b.create(ctx, i, issued.Token, "join", "-"); err != nil { // it retries at the founder's rate limit
 			return err
 		}
 	}
 	return nil
 }
 
-// join adds one member. g2g join itself retries when it hits the founder's rate limit.
-func (b *fleet) join(ctx context.Context, i int, token string) error {
+// create runs g2g init or g2g join for a node, with in as its standard input.
+func (b *fleet) create(ctx context.Context, i int, in string, command ...string) error {
 	name, dir := b.nodeDir(i)
-	return b.call(ctx, token, append([]string{"join", "-", "-q", "--dir", dir, "--name", name}, loopback...)...)
+	c, err := b.program(ctx, append(command, "-q", "--dir", dir, "--name", name, "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")...)
+	if err != nil {
+		return err
+	}
+	var stderr bytes.Buffer
+	c.Stdin, c.Stderr = strings.NewReader(in), &stderr
+	if err := c.Run(); err != nil {
+		return fmt.Errorf("g2g %s: %w: %s", command[0], err, strings.TrimSpace(stderr.String()))
+	}
+	return nil
 }
 
 // launch starts the process of a node, with settings added to its environment.
@@ -185,33 +178,21 @@ func (v *nodeProcess) lost() error {
 	return fmt.Errorf("%s exited unexpectedly (%s): %s", v.name, v.process.ProcessState, lines[len(lines)-1])
 }
 
-// stop asks the process to end, and waits for that.
-func (v *nodeProcess) stop() {
-	_ = v.process.Process.Signal(syscall.SIGTERM) // it may be gone already
-	v.awaitExit()
-}
-
-func (v *nodeProcess) awaitExit() {
-	select {
-	case <-v.gone:
-	case <-time.After(stopTime):
-		_ = v.process.Process.Kill()
-		<-v.gone
-	}
-}
-
-// stop ends all processes at once.
-func (b *fleet) stop() {
-	for _, v := range b.nodes {
-		if v != nil {
-			_ = v.process.Process.Signal(syscall.SIGTERM)
+// stop asks all processes at once to end, and waits for that. It skips those that are nil.
+func stop(nodes ...*nodeProcess) {
+	var stopping sync.WaitGroup
+	for _, v := range nodes {
+		if v == nil {
+			continue
 		}
+		stopping.Go(func() {
+			_ = v.process.Process.Signal(syscall.SIGTERM) // it may be gone already
+			kill := time.AfterFunc(stopTime, func() { _ = v.process.Process.Kill() })
+			defer kill.Stop()
+			<-v.gone
+		})
 	}
-	for _, v := range b.nodes {
-		if v != nil {
-			v.awaitExit()
-		}
-	}
+	stopping.Wait()
 }
 
 // complete starts all nodes, and returns the milliseconds until half of them, and all of them,
@@ -338,7 +319,7 @@ func withFleet[T any](ctx context.Context, a *cli.App, n int, use func(context.C
 		return none, fmt.Errorf("create temporary directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	defer b.stop()
+	defer func() { stop(b.nodes...) }()
 	p := a.Progress("creating the network")
 	defer p.End()
 	if err := b.found(ctx, n, p); err != nil {

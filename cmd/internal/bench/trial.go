@@ -30,7 +30,7 @@ type trial struct {
 	heard   []stateChange  // in order of arrival
 	down    []bool         // killed, or stopped
 	follow  sync.WaitGroup
-	cancel  []context.CancelFunc
+	cancel  map[int]context.CancelFunc // ends the following of a node
 }
 
 // A stateChange is a change in the state that a node reports for a peer.
@@ -44,20 +44,10 @@ type stateChange struct {
 func newTrial(b *fleet, n int) *trial {
 	t := &trial{
 		fleet: b, began: time.Now(), changed: make(chan struct{}), place: map[string]int{},
-		shown: make([][]string, n), down: make([]bool, n), cancel: make([]context.CancelFunc, n),
+		shown: make([][]string, n), down: make([]bool, n), cancel: map[int]context.CancelFunc{},
 	}
 	b.nodes = make([]*nodeProcess, n)
 	return t
-}
-
-// start starts all nodes and waits until each lists all others.
-func (t *trial) start(ctx context.Context) error {
-	all := make([]int, len(t.shown))
-	for i := range all {
-		all[i] = i
-	}
-	_, err := t.launch(ctx, all)
-	return err
 }
 
 // launch starts some nodes and waits for convergence. It returns when the last of them was ready.
@@ -199,9 +189,7 @@ func (t *trial) mark(nodes []int, down bool) {
 // end stops following the nodes' events.
 func (t *trial) end() {
 	for _, cancel := range t.cancel {
-		if cancel != nil {
-			cancel()
-		}
+		cancel()
 	}
 	t.follow.Wait()
 }
