@@ -12,15 +12,11 @@ import (
 // grace is how long after its end a fault can still justify a verdict.
 const grace = 30 * time.Second
 
-// unseen is the time of something that has not happened yet.
-const unseen = -1
-
 // faults records the injected failures and their detection.
 type faults struct {
 	episodes []*episode
 	open     map[pair]*holding // those whose subject is still down
-	falseDead, falseDeadHealthy, falseLate,
-	falseLateHealthy int
+	mistakes False
 }
 
 // A pair holds the indexes of a node and of a peer in its view.
@@ -74,7 +70,7 @@ func (w *world) episode(a Action, nodes []*node) {
 func (e *episode) hold(w *world, holder, subject *node) {
 	h := &holding{
 		pair: pair{holder.index, subject.index}, life: holder.life, active: holder.machine.Active(subject.id),
-		dropped: unseen, late: unseen, dead: unseen,
+		dropped: never, late: never, dead: never,
 	}
 	e.holdings = append(e.holdings, h)
 	w.open[h.pair] = h
@@ -84,7 +80,7 @@ func (e *episode) hold(w *world, holder, subject *node) {
 func (w *world) voided(n *node) {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
-			if h.holder == n.index && !h.closed && h.dead == unseen {
+			if h.holder == n.index && !h.closed && h.dead == never {
 				h.void = true
 			}
 		}
@@ -124,17 +120,12 @@ func (w *world) onEvent(n *node, ev gossip.Notice) {
 }
 
 func (h *holding) record(now int64, k gossip.Kind) {
-	first := func(at *int64) {
-		if *at == unseen {
-			*at = now
-		}
-	}
-	first(&h.dropped)
+	h.dropped = min(h.dropped, now)
 	if k != gossip.KindUnreached {
-		first(&h.late)
+		h.late = min(h.late, now)
 	}
 	if k == gossip.KindDead || k == gossip.KindLeft {
-		first(&h.dead)
+		h.dead = min(h.dead, now)
 	}
 }
 
@@ -146,14 +137,14 @@ func (w *world) countFalsePositive(observer, subject *node, k gossip.Kind) {
 	healthy := w.well(observer)
 	switch k {
 	case gossip.KindDead:
-		w.falseDead++
+		w.mistakes.Dead++
 		if healthy {
-			w.falseDeadHealthy++
+			w.mistakes.DeadHealthy++
 		}
 	case gossip.KindLate:
-		w.falseLate++
+		w.mistakes.Late++
 		if healthy {
-			w.falseLateHealthy++
+			w.mistakes.LateHealthy++
 		}
 	case gossip.KindLeft:
 		w.checks.fail(observer, "marked %s as left, but that node did not leave", subject.name)
@@ -173,7 +164,7 @@ func (w *world) pollHoldings() {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
 			holder := w.nodes[h.holder]
-			if h.closed || h.void || h.dead != unseen || !holder.up() || holder.life != h.life {
+			if h.closed || h.void || h.dead != never || !holder.up() || holder.life != h.life {
 				continue
 			}
 			h.poll(w.now, holder.machine, w.nodes[h.subject].id)
@@ -188,7 +179,7 @@ func (h *holding) poll(now int64, m *gossip.Machine, subject pki.ID) {
 		h.record(now, gossip.KindDead)
 	case held.State == view.Late:
 		h.record(now, gossip.KindLate)
-	case h.dropped == unseen && !m.Active(subject):
+	case h.dropped == never && !m.Active(subject):
 		h.record(now, gossip.KindUnreached)
 	}
 }

@@ -117,7 +117,7 @@ func (w *world) watch(from, to time.Duration) {
 func (e *episode) verdicts() map[Verdict]time.Duration {
 	dead := map[Verdict]time.Duration{}
 	for _, h := range e.holdings {
-		if !h.void && h.dead != unseen {
+		if !h.void && h.dead != never {
 			dead[Verdict{h.holder, h.subject}] = time.Duration(h.dead - e.at)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -17,7 +18,7 @@ import (
 )
 
 const (
-	never    = math.MaxInt64
+	never    = math.MaxInt64 // the time of something that has not happened yet
 	leafLife = 24 * time.Hour
 	// inboxSize is how many messages a stopped node buffers. It matches the inbox of a real node.
 	inboxSize = 256
@@ -89,12 +90,11 @@ func (n *node) due(t time.Time) int64 {
 	return int64(float64(own)/(1+n.inUse.drift)) + 1
 }
 
-func (w *world) found() error {
-	founder, err := identity("founder")
-	if err != nil {
+func (w *world) found() (err error) {
+	if w.founder, err = identity("founder"); err != nil {
 		return err
 	}
-	if w.genesis, err = pki.Found(secrets{w.r}, founder, "sim", epoch); err != nil {
+	if w.genesis, err = pki.Found(secrets{w.r}, w.founder, "sim", epoch); err != nil {
 		return err
 	}
 	w.network = w.genesis.Network()
@@ -118,7 +118,7 @@ func (w *world) admit() (n *node, err error) {
 	n.id = n.identity.ID()
 	switch {
 	case i == 0:
-		err = n.admitRoot()
+		n.chain, err = pki.AdmitRoot(w.founder, w.genesis, n.identity.Key(), epoch)
 	case w.plan.Token:
 		err = n.admitByToken()
 	default:
@@ -126,14 +126,6 @@ func (w *world) admit() (n *node, err error) {
 	}
 	w.nodes, w.byID[n.id] = append(w.nodes, n), n
 	return n, err
-}
-
-func (n *node) admitRoot() error {
-	founder, err := identity("founder")
-	if err == nil {
-		n.chain, err = pki.AdmitRoot(founder, n.w.genesis, n.identity.Key(), epoch)
-	}
-	return err
 }
 
 func (n *node) admitBelow() (err error) {
@@ -270,10 +262,8 @@ func (n *node) acceptor() *node {
 	if n.parent != nil && n.parent.up() {
 		return n.parent
 	}
-	for _, by := range n.w.nodes {
-		if by != n && by.up() {
-			return by
-		}
+	if i := slices.IndexFunc(n.w.nodes, func(by *node) bool { return by != n && by.up() }); i >= 0 {
+		return n.w.nodes[i]
 	}
 	return nil
 }

@@ -122,22 +122,19 @@ func (g graph) oneSided() (count int) {
 
 func (o *Overlay) degrees(active, held graph) {
 	in := make([]int, len(held))
-	links := 0
+	links, entries := 0, 0
 	o.ActiveMin = len(active)
 	for i := range held {
 		for _, j := range held[i] {
 			in[j]++
 		}
 		links += len(active[i])
+		entries += len(held[i])
 		o.ActiveMin = min(o.ActiveMin, len(active[i]))
 	}
 	o.ActiveMean = float64(links) / float64(len(active))
-	sum := 0
-	for _, n := range in {
-		sum += n
-	}
 	slices.Sort(in)
-	o.InMean, o.InP99, o.InMax = float64(sum)/float64(len(in)), in[(len(in)-1)*99/100], in[len(in)-1]
+	o.InMean, o.InP99, o.InMax = float64(entries)/float64(len(in)), in[(len(in)-1)*99/100], in[len(in)-1]
 }
 
 // reach floods the active links from evenly spaced origins, and records coverage and path lengths.

@@ -27,7 +27,7 @@ func TestGraph(t *testing.T) {
 // Times that never came are last, and no part that reaches into them has come.
 func TestSpread(t *testing.T) {
 	e := &episode{at: 1e9}
-	s := e.spread([]int64{3e9, unseen, 2e9})
+	s := e.spread([]int64{3e9, never, 2e9})
 	if s.Cases != 3 || s.Never != 1 || *s.Median != 2 || s.P99 != nil || s.Max != nil {
 		t.Errorf("%+v", s)
 	}

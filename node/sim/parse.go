@@ -3,11 +3,13 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 )
 
@@ -100,22 +102,15 @@ type word struct {
 	line, column int
 }
 
+var wordPattern = regexp.MustCompile(`[^ \t\r]+`)
+
 // split splits a text into lines of words, dropping comments and empty lines.
 func split(text string) (lines [][]word) {
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		var words []word
-		for at := 0; at < len(line); {
-			if strings.ContainsRune(" \t\r", rune(line[at])) {
-				at++
-				continue
-			}
-			end := at
-			for end < len(line) && !strings.ContainsRune(" \t\r", rune(line[end])) {
-				end++
-			}
-			words = append(words, word{line[at:end], i + 1, at + 1})
-			at = end
+		for _, at := range wordPattern.FindAllStringIndex(line, -1) {
+			words = append(words, word{line[at[0]:at[1]], i + 1, at[0] + 1})
 		}
 		if words != nil {
 			lines = append(lines, words)
@@ -137,9 +132,7 @@ func variants(file string, lines [][]word) (name string, values []string, err er
 			return "", nil, syntaxError(file, words[0], "\"each\" requires a name and 1 to %d values", maxRuns)
 		}
 		name = words[1].text
-		for _, w := range words[2:] {
-			values = append(values, w.text)
-		}
+		values = lists.Map(words[2:], func(w word) string { return w.text })
 	}
 	if name == "" {
 		values = []string{""}

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // A phase is a part of a run, with its traffic counters.
@@ -97,8 +99,8 @@ func (w *world) report(seed uint64) *Report {
 	w.overlays = append(w.overlays, w.overlay())
 	r := &Report{
 		Label: w.plan.Label, Seed: seed, Nodes: w.plan.Nodes, LengthS: w.plan.Length.Seconds(), Settled: w.settled.rows,
-		False:   False{w.falseDead, w.falseDeadHealthy, w.falseLate, w.falseLateHealthy},
-		Overlay: w.overlays, Checks: Checks{w.checks.done, w.checks.failed, w.checks.failures},
+		False:   w.mistakes,
+		Overlay: w.overlays, Checks: Checks{w.checks.done, w.checks.failed, append([]string{}, w.checks.failures...)},
 		Detection: []Detection{},
 	}
 	for i, p := range w.counts {
@@ -110,9 +112,6 @@ func (w *world) report(seed uint64) *Report {
 	}
 	for _, e := range w.episodes {
 		r.Detection = append(r.Detection, e.detection())
-	}
-	if r.Checks.Failures == nil {
-		r.Checks.Failures = []string{}
 	}
 	return r
 }
@@ -138,7 +137,7 @@ func (e *episode) detection() Detection {
 			dropped = append(dropped, h.dropped)
 		}
 		late, dead = append(late, h.late), append(dead, h.dead)
-		if at, ok := first[h.subject]; !ok || at == unseen || h.dead != unseen && h.dead < at {
+		if at, ok := first[h.subject]; !ok || h.dead < at {
 			first[h.subject] = h.dead
 		}
 	}
@@ -149,13 +148,7 @@ func (e *episode) detection() Detection {
 
 // spread summarizes detection times. Undetected cases sort last.
 func (e *episode) spread(at []int64) Spread {
-	s := Spread{Cases: len(at)}
-	for i := range at {
-		if at[i] == unseen {
-			at[i] = never
-			s.Never++
-		}
-	}
+	s := Spread{Cases: len(at), Never: lists.Count(at, func(t int64) bool { return t == never })}
 	slices.Sort(at)
 	part := func(of, all int) *float64 { // the time by which this fraction was detected
 		if len(at) == 0 {

@@ -61,6 +61,7 @@ type world struct {
 	nodes   []*node // in the order of their starts
 	byID    map[pki.ID]*node
 	running int
+	founder *pki.Identity
 	genesis pki.Genesis
 	network pki.NetworkID
 	token   pki.Token                   // of a plan with Token set
