@@ -136,9 +136,6 @@ type record struct {
 // A source returns the nonblank records of a text, followed by io.EOF.
 type source interface {
 	next() (record, error)
-	// keys returns the keys of the JSON objects read so far. Keys that first appear after this call
-	// do not become columns.
-	keys() []string
 }
 
 // Read detects the format of the input and calls yield for each sample. After the first invalid
@@ -267,7 +264,7 @@ func open(in *bufio.Reader, o Options) (records source, separator rune, warning 
 	case o.Separator != "":
 		separator, _ = utf8.DecodeRuneInString(o.Separator)
 	case o.Quoting == "" && o.Decimal == "" && beginsJSON.Match(head):
-		return &values{text: in, line: 1}, 0, "", nil
+		return &values{text: in, line: 1, column: map[string]int{}}, 0, "", nil
 	default:
 		if separator, rival = findSeparator(head, o.Quoting); rival != 0 {
 			warning = separatorWarning(head, o, separator, rival)

@@ -33,14 +33,14 @@ type layout struct {
 // detectLayout infers the layout from the first records. For JSON, separator is 0 and the keys of
 // objects name the columns.
 func detectLayout(first []record, from source, separator rune, o Options) (layout, error) {
-	keys := from.keys()
-	l := layout{names: keys, width: max(len(keys), usualWidth(first))}
+	l := layout{width: usualWidth(first)}
 	l.decimalCommas = o.Decimal == DecimalComma || o.Decimal == "" && separator != ',' && separator != 0
 	if v, ok := from.(*values); ok {
-		l.json, l.inArray = true, v.inArray
+		v.closed = true
+		l.json, l.inArray, l.names, l.width = true, v.inArray, v.names, max(l.width, len(v.names))
 	}
 	for i, r := range first {
-		if n := len(keys) - len(r.cells); n > 0 && r.problem == "" {
+		if n := len(l.names) - len(r.cells); n > 0 && r.problem == "" {
 			first[i].cells = slices.Concat(r.cells, make([]string, n))
 		}
 	}
@@ -168,10 +168,7 @@ func (l *layout) isHeaderRow(r record, place int) bool {
 	if r.problem != "" {
 		return false
 	}
-	if isComment(r, l.width) {
-		return true
-	}
-	if place == 0 && l.isCounts(r) {
+	if isComment(r, l.width) || place == 0 && l.isCounts(r) {
 		return true
 	}
 	var numbers []string
@@ -249,13 +246,7 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 	if err != nil {
 		return nil, err
 	}
-	all := chosen
-	for c := range l.width {
-		if chosen == nil {
-			all = append(all, c)
-		}
-	}
-	for _, c := range all {
+	for _, c := range l.orAll(chosen) {
 		switch held := columnKind(body, c); {
 		case held == vector:
 			vectors = append(vectors, c)
@@ -299,6 +290,16 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 		l.selectVector(vectors[0], numeric)
 	}
 	return candidates, nil
+}
+
+// orAll returns the chosen columns, or all columns if chosen is nil.
+func (l *layout) orAll(chosen []int) []int {
+	if chosen == nil {
+		for c := range l.width {
+			chosen = append(chosen, c)
+		}
+	}
+	return chosen
 }
 
 // selectVector makes the vectors in a column the samples, and skips the numeric columns.

@@ -60,11 +60,7 @@ func (m matrix) selectColumns(l *layout, o Options) (err error) {
 	if l.columns, err = l.parseColumns(o.Columns); err != nil {
 		return err
 	}
-	if l.columns == nil {
-		for c := range m.width {
-			l.columns = append(l.columns, c)
-		}
-	}
+	l.columns = l.orAll(l.columns)
 	return l.checkDimension(o.Dimension)
 }
 

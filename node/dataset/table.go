@@ -26,8 +26,6 @@ type table struct {
 	warning   string   // about the first ambiguous quote
 }
 
-func (t *table) keys() []string { return nil }
-
 func (t *table) next() (record, error) {
 	for {
 		if !t.peek(0) {

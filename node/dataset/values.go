@@ -23,11 +23,6 @@ type values struct {
 	inArray bool // the records are elements of an array
 }
 
-func (v *values) keys() []string {
-	v.closed = true
-	return v.names
-}
-
 func (v *values) next() (record, error) {
 	c, err := v.begin()
 	if errors.Is(err, io.EOF) && v.depth > 0 {
@@ -177,9 +172,6 @@ func (v *values) object(text string) (cells []string, problem string) {
 		case known:
 			cells[i] = scalar(value)
 		case !v.closed:
-			if v.column == nil {
-				v.column = map[string]int{}
-			}
 			v.column[name] = len(v.names)
 			v.names, cells = append(v.names, name), append(cells, scalar(value))
 		case holdsData(scalar(value)): // data in a key that is not a column
