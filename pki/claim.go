@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 )
 
@@ -158,7 +159,7 @@ func Span(seconds int64) string {
 	d := time.Duration(min(max(seconds, -most), most)) * time.Second
 	s := d.String()
 	for _, zero := range []string{"m0s", "h0m"} {
-		if len(s) > len(zero) && s[len(s)-len(zero):] == zero {
+		if strings.HasSuffix(s, zero) {
 			s = s[:len(s)-len(zero)+1]
 		}
 	}

@@ -55,20 +55,9 @@ func (r *reader) u64() uint64   { return binary.BigEndian.Uint64(r.raw(8)) }
 func (r *reader) time() int64   { return int64(r.u64()) } //nolint:gosec // two's complement on the wire
 func (r *reader) short() []byte { return r.raw(int(r.u8())) }
 
-func (r *reader) id() (id ID) {
-	copy(id[:], r.raw(len(id)))
-	return id
-}
-
-func (r *reader) key() (k Key) {
-	copy(k[:], r.raw(len(k)))
-	return k
-}
-
-func (r *reader) network() (n NetworkID) {
-	copy(n[:], r.raw(len(n)))
-	return n
-}
+func (r *reader) id() ID             { return ID(r.raw(len(ID{}))) }
+func (r *reader) key() Key           { return Key(r.raw(len(Key{}))) }
+func (r *reader) network() NetworkID { return NetworkID(r.raw(len(NetworkID{}))) }
 
 // version reads and checks the version byte that starts every record.
 func (r *reader) version(want uint8) {

@@ -1,6 +1,7 @@
 package signature
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,10 +20,7 @@ type Statement struct {
 
 // Newer reports whether s supersedes another statement from the same owner.
 func (s Statement) Newer(other Statement) bool {
-	if s.Incarnation != other.Incarnation {
-		return s.Incarnation > other.Incarnation
-	}
-	return s.Version > other.Version
+	return cmp.Or(cmp.Compare(s.Incarnation, other.Incarnation), cmp.Compare(s.Version, other.Version)) > 0
 }
 
 const (
@@ -89,10 +87,8 @@ func parse(b []byte, limit int) (Statement, error) {
 	return s, nil
 }
 
-func appendNumbers(b []byte, list []float32) []byte {
-	for _, x := range list {
-		b = binary.BigEndian.AppendUint32(b, math.Float32bits(x))
-	}
+func appendNumbers[T float32 | float64 | uint64](b []byte, list []T) []byte {
+	b, _ = binary.Append(b, binary.BigEndian, list) // fails only for a type without a fixed size
 	return b
 }
 
@@ -111,13 +107,7 @@ func (s Sum) AppendBinary(b []byte) []byte {
 	b = append(b, sumVersion)
 	b = binary.BigEndian.AppendUint64(b, s.count)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(s.total))) //nolint:gosec // at most MaxDimension
-	for _, x := range s.total {
-		b = binary.BigEndian.AppendUint64(b, math.Float64bits(x))
-	}
-	for _, n := range s.bins {
-		b = binary.BigEndian.AppendUint64(b, n)
-	}
-	return b
+	return appendNumbers(appendNumbers(b, s.total), s.bins[:])
 }
 
 // ParseSum decodes the output of [Sum.AppendBinary].

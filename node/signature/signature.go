@@ -94,14 +94,12 @@ func (s Signature) check(means int) error {
 }
 
 func checkHistogram(bins []float32) error {
-	total := 0.0
 	for i, x := range bins {
 		if !finite(x) || x < 0 {
 			return fmt.Errorf("histogram[%d] is %v: it must be finite and not negative", i, x)
 		}
-		total += float64(x)
 	}
-	if total == 0 {
+	if total(bins) == 0 {
 		return errors.New("the histogram must have a nonzero bin when the sample count is not 0")
 	}
 	return nil

@@ -4,6 +4,7 @@
 package transfers
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -210,9 +211,5 @@ func (c *Chooser) Misbehaved(now time.Time, with Candidate) {
 
 // Forget drops the state of peers whose backoff ended more than maxBackoff ago.
 func (c *Chooser) Forget(now time.Time) {
-	for id, r := range c.peers { // iteration order does not matter
-		if now.Sub(r.until) > maxBackoff {
-			delete(c.peers, id)
-		}
-	}
+	maps.DeleteFunc(c.peers, func(_ pki.ID, r *backoff) bool { return now.Sub(r.until) > maxBackoff })
 }

@@ -31,11 +31,7 @@ func (r *Replicator) Load(
 	if err != nil {
 		return loaded, orBusy(err)
 	}
-	whole := false
-	defer func() { // next may call runtime.Goexit
-		if whole {
-			return
-		}
+	defer func() { // next may call runtime.Goexit, and Abort does nothing after Commit
 		if err := load.Abort(); err != nil {
 			r.Log.Error("failed to roll back data load", "error", err)
 		}
@@ -45,7 +41,6 @@ func (r *Replicator) Load(
 			return loaded, err
 		}
 	}
-	whole = true // Commit ends the load, even if it fails
 	stat, err := load.Commit()
 	return admin.Loaded{Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Stat: statOf(stat)}, err
 }
