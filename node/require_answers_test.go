@@ -33,6 +33,34 @@ func (a *actor) wantUnanswered(q Query, members, text string) {
 
 func emptyAnswer(context.Context, []byte) ([]byte, error) { return nil, nil }
 
+// The view drops dead members and their tags, but a lasting outage must not turn into a success.
+func TestRequireAnswersInLongOutage(t *testing.T) {
+	inWorld(t, time.Millisecond, func(w *world) {
+		nodes, web := w.network(5), map[string]string{"role": "web"}
+		defer haltAll(nodes[:3])
+		a, disk := nodes[0], Query{Name: "disk", Tags: web}
+		for _, n := range nodes[2:] {
+			testutil.NoError(t, errors.Join(n.SetTags(t.Context(), web), n.HandleQuery("disk", emptyAnswer)))
+		}
+		w.pass(20 * time.Second)
+		a.wantUnanswered(disk, "", "")
+		third, fourth := nodes[3].ID(), nodes[4].ID()
+		nodes[3].kill()
+		nodes[4].kill()
+		w.pass(time.Minute)
+		a.wantUnanswered(disk, "n3 (dead), n4 (dead)", "")
+		w.pass(a.cfg.Dead.Keep)
+		a.wantUnanswered(disk, "", "cannot tell which members match: n3, n4 went silent")
+		a.halt()
+		a.start()
+		w.allAlive(30*time.Second, nodes[:3], 2)
+		a.wantUnanswered(disk, "", "cannot tell which members match: n3, n4 went silent")
+		a.forget(third)
+		a.forget(fourth)
+		a.wantUnanswered(disk, "", "")
+	})
+}
+
 func TestRequireAnswers(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		ctx, nodes, web := context.Background(), w.network(5), map[string]string{"role": "web"}

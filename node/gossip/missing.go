@@ -22,9 +22,9 @@ type Missing struct {
 	Since time.Time // of its last heartbeat
 }
 
-// missing returns the missing members, the most recently heard first. There are none while the network
+// Missing returns the missing members, the most recently heard first. There are none while the network
 // is larger than the view, because a member that returns may find no place in it.
-func (m *Machine) missing(now time.Time) (list []Missing) {
+func (m *Machine) Missing(now time.Time) (list []Missing) {
 	silent := slices.DeleteFunc(m.admissions.Silent(), func(r admissions.Record) bool { return m.checkChain(now, r.Chain) != nil })
 	if len(silent) == 0 || !m.Whole(now) {
 		return nil
@@ -73,7 +73,7 @@ func (m *Machine) reportMissing(now time.Time) {
 	}
 	a.nextReport = now.Add(missingSpacing)
 	m.watchMembers(now)
-	missing := m.missing(now)
+	missing := m.Missing(now)
 	if len(missing) == 0 {
 		if now.Sub(a.lastMissing) > view.Forget {
 			a.Dismiss(now.Add(-view.Forget))

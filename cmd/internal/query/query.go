@@ -166,10 +166,10 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	for _, f := range p.Self.Status.Findings {
 		switch {
 		case f.Kind != health.Partitioned && f.Kind != health.Outage:
-		case o.requireAnswers:
-			a.Warn("--require-answers covers dead members only until they are forgotten, and %s", f.Message)
-		default:
+		case !o.requireAnswers:
 			a.Warn("--require-all covers only live members, and %s", f.Message)
+		case v.MatchingCount == nil:
+			a.Warn("%s", f.Message)
 		}
 	}
 	if o.links {
@@ -184,7 +184,11 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 		return noAnswers(v, q)
 	}
 	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
-		return &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
+		failure := &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
+		if v.MatchingCount == nil && v.Coverage == api.Complete {
+			failure.Hint = "g2g peers --admitted lists the absent members; run g2g forget for those that are gone for good"
+		}
+		return failure
 	}
 	a.Note("%s", describeQuery(v, q))
 	return queryError(v, o.requireAll)

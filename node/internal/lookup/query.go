@@ -1,0 +1,113 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Query runs a query, and implements its RequireAnswers. A query's result does not say which members
+// match or are dead, so Query lists the matching members at the same time.
+func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
+	if !q.RequireAnswers || q.Fanout != 0 {
+		return f.engine.Query(ctx, q)
+	}
+	s, err := f.directory.peers.Get(ctx)
+	if err != nil {
+		return fanout.Result{}, err
+	}
+	var missing []gossip.Missing
+	if err := f.loop(ctx, func(now time.Time, m *gossip.Machine) { missing = m.Missing(now) }); err != nil {
+		return fanout.Result{}, err
+	}
+	listCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var listing Listing
+	l, listed := wire.Lookup{Tags: pki.TagList(q.Tags)}, make(chan error, 1)
+	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
+	go func() {
+		var err error
+		listing, err = f.list(listCtx, l, budget)
+		listed <- err
+	}()
+	q.RequireAnswers = false
+	r, err := f.engine.Query(ctx, q)
+	if err != nil && len(r.Reached)+len(r.Missed) == 0 { // it was not sent
+		return r, err
+	}
+	why, lost := <-listed, unlisted(missing, s, listing, r)
+	r.Unanswered, r.Exhaustive = unanswered(s, l, listing, r), listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
+	switch {
+	case len(r.Unanswered) > 0:
+		why = errors.New("no answer from " + nameMissed(r.Unanswered))
+	case why != nil:
+	case len(lost) > 0:
+		why = errors.New("cannot tell which members match: " + nameSome(lost) + " went silent and did not return")
+	case !r.Exhaustive:
+		why = errors.New("cannot tell which members match: " + gap(s, fanout.Result{Coverage: listing.Coverage, Missed: listing.Missed}))
+	case !slices.ContainsFunc(r.Answers, func(a fanout.Answer) bool { return !a.Unknown }):
+		why = errors.New("no member matches")
+	default:
+		return r, err
+	}
+	if err != nil {
+		why = fmt.Errorf("%w; %w", why, err)
+	}
+	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
+}
+
+// unlisted returns the names of the missing members whose tags are unknown, because a partition or
+// an outage has outlasted their entries in the view.
+func unlisted(missing []gossip.Missing, s *overlay.Snapshot, listing Listing, r fanout.Result) (names []string) {
+	for _, m := range missing {
+		e, _ := s.Get(m.ID)
+		if !e.Listed && !slices.ContainsFunc(listing.Records, func(o wire.Record) bool { return o.ID == m.ID }) &&
+			!slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
+			names = append(names, cmp.Or(m.Name, m.ID.Short()))
+		}
+	}
+	return names
+}
+
+// unanswered returns the members that match l and have no successful answer in r, sorted by name.
+func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
+	due, gone := map[pki.ID]fanout.Member{}, map[pki.ID]bool{}
+	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead}
+	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
+		gone[m.ID] = m.State == view.Left || m.State == view.Evicted
+		if m.Mode == pki.Server && !gone[m.ID] && matches(l, m.Contact) {
+			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
+		}
+	}
+	for _, m := range slices.Concat(r.Reached, r.Missed) {
+		e, known := s.Get(m.ID)
+		missed := m.Reason != 0 && !gone[m.ID] && (len(l.Tags) == 0 || known && matches(l, e.Contact))
+		if _, listed := due[m.ID]; listed || missed {
+			m.Reason = cmp.Or(m.Reason, fanout.NoHandler)
+			due[m.ID] = m
+		}
+	}
+	for _, a := range r.Answers {
+		switch {
+		case strings.HasPrefix(a.Error, "refused: "): // see fanout.Refusal
+			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.Refused}
+		case a.Error != "":
+			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.HandlerFailed}
+		case !a.Unknown:
+			delete(due, a.ID)
+		}
+	}
+	return slices.SortedFunc(maps.Values(due), func(a, b fanout.Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
+}
