@@ -159,7 +159,10 @@ func existingFiles(dir string) string {
 }
 
 func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) error {
-	fields := []cli.Field{{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID}, {Label: "network", Value: cli.Named(m.Network, m.NetworkName)}}
+	fields := []cli.Field{
+		{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID},
+		{Label: "network", Value: m.Network}, {Label: "network name", Value: m.NetworkName},
+	}
 	for _, file := range m.Files {
 		fields = append(fields, cli.Field{Label: "file", Value: file})
 	}
@@ -168,7 +171,7 @@ func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) err
 		fields = append(fields, cli.Field{Label: "server token", Value: m.ServerToken}, cli.Field{Label: "client token", Value: m.ClientToken})
 	}
 	if m.DryRun {
-		fields = fields[3:] // keys are random, so a dry run has no IDs
+		fields = fields[4:] // keys are random, so a dry run has no IDs
 	}
 	out := a.Out
 	if m.KeyOut == "-" {

@@ -203,7 +203,11 @@ func writeSim(a *cli.App, format string, view simView) error {
 	if format == cli.AsJSON {
 		return cli.WriteJSON(a.Out, view)
 	}
-	for i, section := range simSections(view) {
+	sections := simSections(view)
+	if format == cli.AsTable {
+		sections = narrow(sections, view.labeled())
+	}
+	for i, section := range sections {
 		if section.rows == nil {
 			continue
 		}

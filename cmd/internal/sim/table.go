@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -44,6 +45,39 @@ func simSections(v simView) []section {
 		}
 	}
 	return sections
+}
+
+// narrow splits each section that is wider than a terminal, because a report needs all of its columns.
+// Each part repeats the first column, and the name of the run if there is one.
+func narrow(sections []section, labeled bool) (parts []section) {
+	keys := 1
+	if labeled {
+		keys++
+	}
+	for _, s := range sections {
+		for from, to := keys, 0; from < len(s.header); from = to {
+			to = len(s.header)
+			for to > from+1 && !s.part(keys, from, to).fits() {
+				to--
+			}
+			parts = append(parts, s.part(keys, from, to))
+		}
+	}
+	return parts
+}
+
+// part returns the first keys columns of s, followed by those in [from, to).
+func (s section) part(keys, from, to int) section {
+	cut := func(row []string) []string { // the row of a failed check has only the keys
+		return slices.Concat(row[:keys], row[from:min(to, len(row))])
+	}
+	return section{cut(s.header), cli.Map(s.rows, cut)}
+}
+
+func (s section) fits() bool {
+	var text strings.Builder
+	_ = cli.Table(&text, s.header, s.rows) // a Builder cannot fail
+	return !slices.ContainsFunc(strings.Split(text.String(), "\n"), func(line string) bool { return len(line) > cli.TableWidth })
 }
 
 // simTime formats a simulated time or duration.
