@@ -40,7 +40,7 @@ func TestRequireAnswersInLongOutage(t *testing.T) {
 		defer haltAll(nodes[:3])
 		a, disk := nodes[0], Query{Name: "disk", Tags: web}
 		for _, n := range nodes[2:] {
-			testutil.NoError(t, errors.Join(n.SetTags(t.Context(), web), n.HandleQuery("disk", emptyAnswer)))
+			testutil.NoError(t, errors.Join(n.SetTags(context.Background(), web), n.HandleQuery("disk", emptyAnswer)))
 		}
 		w.pass(20 * time.Second)
 		a.wantUnanswered(disk, "", "")
