@@ -55,12 +55,13 @@ func narrow(sections []section, labeled bool) (parts []section) {
 		keys++
 	}
 	for _, s := range sections {
-		for from, to := keys, 0; from < len(s.header); from = to {
-			to = len(s.header)
+		for from := keys; from < len(s.header); {
+			to := len(s.header)
 			for to > from+1 && !s.part(keys, from, to).fits() {
 				to--
 			}
 			parts = append(parts, s.part(keys, from, to))
+			from = to
 		}
 	}
 	return parts
