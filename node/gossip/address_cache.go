@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -34,16 +35,10 @@ func newAddressCache(saved []Address, now time.Time) addressCache {
 		latest = max(latest, a.Heard)
 	}
 	latest = min(latest, now.Unix())
-	for _, a := range saved {
-		if latest-a.Heard <= int64(ReserveLife/time.Second) {
-			r.entries = append(r.entries, a)
-		}
-	}
+	r.entries = lists.Filter(saved, func(a Address) bool { return latest-a.Heard <= int64(ReserveLife/time.Second) })
 	slices.SortFunc(r.entries, func(a, b Address) int { return a.ID.Compare(b.ID) })
 	r.saved = len(r.entries)
-	for i := range r.entries {
-		r.prefixes = append(r.prefixes, r.entries[i].ID.Prefix())
-	}
+	r.prefixes = lists.Map(r.entries, func(a Address) uint64 { return a.ID.Prefix() })
 	return r
 }
 

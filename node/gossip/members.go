@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -225,10 +226,8 @@ func (m *Machine) drawCandidates(now time.Time) {
 			}
 		}
 	}
-	m.active.candidates, m.active.drawnAt = make([]pki.ID, 0, min(len(candidates), candidatesAtOnce)), now
-	for _, i := range candidates[:cap(m.active.candidates)] {
-		m.active.candidates = append(m.active.candidates, all[i])
-	}
+	m.active.candidates = lists.Map(candidates[:min(len(candidates), candidatesAtOnce)], func(i int) pki.ID { return all[i] })
+	m.active.drawnAt = now
 }
 
 // shuffleActive periodically drops an active peer if all slots are taken and the view is full.
@@ -376,10 +375,7 @@ func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bo
 			first = first[:min(most, len(first))]
 		}
 	}
-	for _, c := range first {
-		ids = append(ids, c.id)
-	}
-	return ids, recent, fallen
+	return lists.Map(first, func(c candidate) pki.ID { return c.id }), recent, fallen
 }
 
 // Introduce stores the member records that an acceptor gave this joining node. They are saved at

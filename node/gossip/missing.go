@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -24,7 +25,7 @@ type Missing struct {
 
 // Missing returns the missing members, the most recently heard first. There are none while the network
 // is larger than the view, because a member that returns may find no place in it.
-func (m *Machine) Missing(now time.Time) (list []Missing) {
+func (m *Machine) Missing(now time.Time) []Missing {
 	silent := slices.DeleteFunc(m.admissions.Silent(), func(r admissions.Record) bool { return m.checkChain(now, r.Chain) != nil })
 	if len(silent) == 0 || !m.Whole(now) {
 		return nil
@@ -35,10 +36,9 @@ func (m *Machine) Missing(now time.Time) (list []Missing) {
 			live = append(live, admissionOf(e.Contact, now))
 		}
 	}
-	for _, r := range admissions.Missing(now, silent, live) {
-		list = append(list, Missing{r.Chain.Subject().ID(), r.Name, time.UnixMilli(r.Absence.Since)})
-	}
-	return list
+	return lists.Map(admissions.Missing(now, silent, live), func(r admissions.Record) Missing {
+		return Missing{r.Chain.Subject().ID(), r.Name, time.UnixMilli(r.Absence.Since)}
+	})
 }
 
 func running(e *view.Entry) bool { return e != nil && (e.State == view.Alive || e.State == view.Late) }

@@ -24,13 +24,9 @@ type outbox struct {
 
 // queue schedules a push of a member's record and heartbeat.
 func (m *Machine) queue(now time.Time, id pki.ID) {
-	if m.mode() == pki.Client || len(m.outbox.pending) >= maxPending {
+	queued := func(p pending) bool { return p.id == id }
+	if m.mode() == pki.Client || len(m.outbox.pending) >= maxPending || slices.ContainsFunc(m.outbox.pending, queued) {
 		return
-	}
-	for _, p := range m.outbox.pending {
-		if p.id == id {
-			return
-		}
 	}
 	m.outbox.pending = append(m.outbox.pending, pending{id: id})
 	if m.outbox.next.IsZero() {

@@ -1,9 +1,11 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -153,18 +155,13 @@ func (m *Machine) secondWitness(now time.Time, first *view.Entry, others []*view
 	}
 	paths := m.distances.Paths(now)
 	elsewhere := func(e *view.Entry) bool { return plain(e) && paths[e.ID].Group != paths[first.ID].Group }
-	for _, fits := range []func(*view.Entry) bool{elsewhere, plain} {
-		if i := slices.IndexFunc(others, fits); i >= 0 {
-			return others[i]
-		}
+	if e := cmp.Or(lists.Find(others, elsewhere), lists.Find(others, plain)); e != nil {
+		return e
 	}
-	if inactive := slices.DeleteFunc(slices.Clone(m.view.Entries()), func(e *view.Entry) bool { return !plain(e) }); len(inactive) > 0 {
+	if inactive := lists.Filter(m.view.Entries(), plain); len(inactive) > 0 {
 		return inactive[m.cfg.Random.IntN(len(inactive))]
 	}
-	if len(others) == 0 {
-		return nil
-	}
-	return others[0]
+	return cmp.Or(others...)
 }
 
 // likelyFailure returns the peer that failed before or has caused a doubt, or else one that may have
@@ -186,12 +183,7 @@ func (m *Machine) otherFamily(e *view.Entry) bool {
 }
 
 func (m *Machine) otherFamilyPeer() *view.Entry {
-	for _, e := range m.view.Entries() {
-		if e.State == view.Alive && m.otherFamily(e) {
-			return e
-		}
-	}
-	return nil
+	return lists.Find(m.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && m.otherFamily(e) })
 }
 
 // beginTrial asks a peer to dial the first address, which usually settles the matter. If that fails,

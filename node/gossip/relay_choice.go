@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -153,12 +154,7 @@ func (m *Machine) whyNotNamed(use string) string {
 
 // namedRelay returns the live peer that an entry of relay.use names, or nil.
 func (m *Machine) namedRelay(use string) *view.Entry {
-	for _, e := range m.view.Entries() {
-		if e.State == view.Alive && names(use, e.Contact) {
-			return e
-		}
-	}
-	return nil
+	return lists.Find(m.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && names(use, e.Contact) })
 }
 
 // MissingRelays returns the entries of relay.use that the driver should look up beyond the view.

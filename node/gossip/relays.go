@@ -89,15 +89,10 @@ func (l *relayLink) throttled(now time.Time) bool {
 }
 
 func (r *relays) find(id pki.ID) *relayLink {
-	if i := slices.IndexFunc(r.links, func(l *relayLink) bool { return l.record.ID == id }); i >= 0 {
-		return r.links[i]
-	}
-	return nil
+	return lists.Find(r.links, func(l *relayLink) bool { return l.record.ID == id })
 }
 
-func (r *relays) working() []*relayLink {
-	return slices.DeleteFunc(slices.Clone(r.links), func(l *relayLink) bool { return !l.up() })
-}
+func (r *relays) working() []*relayLink { return lists.Filter(r.links, (*relayLink).up) }
 
 // WantedRelays returns the relays to which the driver should keep a stream open. Effects.Relays
 // reports a change.
@@ -293,8 +288,8 @@ func (m *Machine) keepDirectPeers(now time.Time) {
 	if !m.lacksDirectPeers() || m.joining() > 0 {
 		return
 	}
-	direct := slices.DeleteFunc(slices.Clone(m.view.Entries()), func(e *view.Entry) bool {
-		return len(e.Relays) > 0 || e.Unreachable || m.Active(e.ID) || !m.joinable(now, e, m.peerStates[e.ID])
+	direct := lists.Filter(m.view.Entries(), func(e *view.Entry) bool {
+		return len(e.Relays) == 0 && !e.Unreachable && !m.Active(e.ID) && m.joinable(now, e, m.peerStates[e.ID])
 	})
 	if len(direct) > 0 {
 		m.join(now, direct[m.cfg.Random.IntN(len(direct))].ID)
@@ -305,13 +300,8 @@ func (m *Machine) lacksDirectPeers() bool {
 	return len(m.relays.announced) > 0 && len(m.active.ids)-len(m.relayedPeers()) < directPeers
 }
 
-func (m *Machine) relayedPeers() (ids []pki.ID) {
-	for i, id := range m.active.ids {
-		if e := m.linked(i); e != nil && len(e.Relays) > 0 {
-			ids = append(ids, id)
-		}
-	}
-	return ids
+func (m *Machine) relayedPeers() []pki.ID {
+	return lists.Filter(m.active.ids, func(id pki.ID) bool { return len(m.Relays(id)) > 0 })
 }
 
 // freeSlotForDirect drops a relayed active peer if e is a direct one that this node lacks.

@@ -56,14 +56,11 @@ func (m *Machine) crossCheckRulings(now time.Time) {
 		return
 	}
 	m.rulings.nextCrossCheck = now.Add(m.jittered(crossCheckEvery))
-	var others []pki.ID
-	for _, e := range m.view.Entries() {
-		if e.Server() && e.State == view.Alive && !e.Unreachable && e.Features&view.FeatureRulings != 0 && !m.Active(e.ID) {
-			others = append(others, e.ID)
-		}
-	}
+	others := lists.Filter(m.view.Entries(), func(e *view.Entry) bool {
+		return e.Server() && e.State == view.Alive && !e.Unreachable && e.Features&view.FeatureRulings != 0 && !m.Active(e.ID)
+	})
 	if len(others) > 0 {
-		m.pull(now, Rulings, others[m.cfg.Random.IntN(len(others))], Records{})
+		m.pull(now, Rulings, others[m.cfg.Random.IntN(len(others))].ID, Records{})
 	}
 }
 

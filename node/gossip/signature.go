@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -92,10 +93,7 @@ func (m *Machine) OtherDimensions() (own int, peers []*view.Entry) {
 	if s == nil || s.Count == 0 || m.mode() != pki.Server {
 		return 0, nil
 	}
-	for _, e := range m.view.Entries() {
-		if e.State == view.Alive && e.Summary != nil && e.Summary.Count > 0 && e.Summary.Dimension != s.Dimension {
-			peers = append(peers, e)
-		}
-	}
-	return s.Dimension, peers
+	return s.Dimension, lists.Filter(m.view.Entries(), func(e *view.Entry) bool {
+		return e.State == view.Alive && e.Summary != nil && e.Summary.Count > 0 && e.Summary.Dimension != s.Dimension
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/signature"
@@ -119,11 +120,10 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		s.Peers = append(s.Peers, p)
 	}
 	alive := m.alive()
-	for _, id := range m.active.ids {
-		if e := m.view.Get(id); e != nil && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at)) {
-			s.Disagree = append(s.Disagree, id)
-		}
-	}
+	s.Disagree = lists.Filter(m.active.ids, func(id pki.ID) bool {
+		e := m.view.Get(id)
+		return e != nil && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
+	})
 	s.Isolated, s.PartialView = m.Isolated(), !m.Whole(now)
 	s.Converged = len(s.Disagree) == 0 && !s.Isolated
 	return s
@@ -146,12 +146,9 @@ func (m *Machine) tokenExpiry() int64 {
 	if !ok {
 		return 0
 	}
-	for _, r := range m.rulings.All() {
-		if r.Token == token && !r.Out && r.Sealer.ID() == m.cfg.Chain.Nominator() {
-			return r.Joins
-		}
-	}
-	return 0
+	return lists.Find(m.rulings.All(), func(r rulings.Sealed) bool {
+		return r.Token == token && !r.Out && r.Sealer.ID() == m.cfg.Chain.Nominator()
+	}).Joins
 }
 
 // Evicted returns why this node has lost its membership, or "" if it has not.

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -223,9 +224,7 @@ func (j *Detector) Named(now time.Time) (hints []Hint) {
 		e := j.cfg.View.Get(v.hint.ID)
 		return !now.Before(v.until) || e == nil || e.State != view.Dead
 	})
-	for _, v := range j.outbox.verdicts {
-		hints = append(hints, v.hint)
-	}
+	hints = lists.Map(j.outbox.verdicts, func(v verdict) Hint { return v.hint })
 	for _, s := range j.suspects {
 		if s.failures >= enough || s.reporters > 0 {
 			hints = append(hints, s.hint(false))

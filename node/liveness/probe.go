@@ -43,12 +43,7 @@ func (j *Detector) Stop() { j.control, j.outbox.next, j.suspects = time.Time{}, 
 // probe asks a suspect for its latest heartbeat. It also schedules a control probe, which is
 // skipped if another peer answers first.
 func (j *Detector) probe(now time.Time, s *suspicion) {
-	probing := 0
-	for _, o := range j.suspects {
-		if o.probing {
-			probing++
-		}
-	}
+	probing := lists.Count(j.suspects, func(o *suspicion) bool { return o.probing })
 	if s.probing || probing >= maxProbing || !j.allowProbe(now, s) {
 		return
 	}
@@ -76,12 +71,7 @@ func (j *Detector) sendControl(now time.Time, except pki.ID) {
 		return
 	}
 	fits := func(e *view.Entry) bool { return Monitored(e) && e.ID != except && j.suspicion(e.ID) == nil }
-	var known []*view.Entry
-	for _, id := range j.cfg.Node.Active() {
-		if e := j.cfg.View.Get(id); fits(e) {
-			known = append(known, e)
-		}
-	}
+	known := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), fits)
 	if len(known) == 0 {
 		known = lists.Filter(j.cfg.View.Entries(), fits)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -146,10 +147,5 @@ func compressionFor(ctx context.Context, up *upstream) string {
 
 // offerOf returns a peer's offer of a service, or the zero offer.
 func offerOf(p gossip.Place, service string) view.Offer {
-	for _, o := range p.Offers {
-		if o.Name == service {
-			return o
-		}
-	}
-	return view.Offer{}
+	return lists.Find(p.Offers, func(o view.Offer) bool { return o.Name == service })
 }

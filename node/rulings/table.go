@@ -169,10 +169,8 @@ func (t *Table) makeSpace(s Sealed, all *victims) bool {
 	if old, ok := t.entries[keyOf(s.Ruling)]; ok {
 		count, bytes = count-1, bytes-old.Size()
 	}
-	if count > Max || bytes > MaxBytes {
-		if *all == nil {
-			*all = t.victims()
-		}
+	if *all == nil && (count > Max || bytes > MaxBytes) {
+		*all = t.victims()
 	}
 	// Choose all victims before dropping any, so that a rejected record changes nothing.
 	rest := *all

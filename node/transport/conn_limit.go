@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // Limits on inbound connections. A connection is unproven, or unauthenticated, until the client has
@@ -209,12 +211,7 @@ func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
 func (g *Gate) evictFor(conn *gated) *gated {
 	candidates := *g.list(conn.state)
 	if conn.state == stateUnknown {
-		var same []*gated
-		for _, c := range candidates {
-			if c.source == conn.source {
-				same = append(same, c)
-			}
-		}
+		same := lists.Filter(candidates, func(c *gated) bool { return c.source == conn.source })
 		if len(same) >= MaxUnprovenPerAddress {
 			return g.dropOne(same)
 		}
@@ -271,14 +268,9 @@ func (g *Gate) leave(conn *gated) {
 			g.joiners--
 		}
 	} else if list := g.list(conn.state); list != nil {
-		for i, c := range *list {
-			if c == conn {
-				last := len(*list) - 1
-				(*list)[i], (*list)[last] = (*list)[last], nil
-				*list = (*list)[:last]
-				break
-			}
-		}
+		i, last := slices.Index(*list, conn), len(*list)-1
+		(*list)[i], (*list)[last] = (*list)[last], nil
+		*list = (*list)[:last]
 	}
 	conn.state = stateGone
 	conn.timer.Stop()

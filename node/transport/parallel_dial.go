@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // dialStagger is the delay between starting parallel connection attempts (RFC 8305, section 5).
@@ -12,13 +14,7 @@ const dialStagger = 250 * time.Millisecond
 // failures holds the errors of parallel connection attempts.
 type failures []error
 
-func (f failures) Error() string {
-	var texts []string
-	for _, err := range f {
-		texts = append(texts, err.Error())
-	}
-	return strings.Join(texts, "; ")
-}
+func (f failures) Error() string { return strings.Join(lists.Map(f, error.Error), "; ") }
 
 func (f failures) Unwrap() []error { return f }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -76,10 +77,7 @@ func (s Services) None() bool { return len(s.list) == 0 }
 
 // Names returns the full names of the services, sorted.
 func (s Services) Names() []string {
-	var names []string
-	for _, service := range s.list {
-		names = append(names, service.desc.ServiceName)
-	}
+	names := lists.Map(s.list, func(s service) string { return s.desc.ServiceName })
 	slices.Sort(names)
 	return names
 }

@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 // Programs is the method name under which Traffic counts all application methods.
@@ -72,18 +74,11 @@ func (r *Registry) Traffic() Traffic {
 		Dialled: t.dialled.Load(), Accepted: t.accepted.Load(), Failed: t.failed.Load(),
 		Handshake: t.handshake.load(), Socket: t.socket.load(),
 	}
-	for _, name := range append(methodNames(), Programs) {
+	for _, name := range append(lists.Map(Table(), func(r Rule) string { return r.Method }), Programs) {
 		m := t.methods[name]
 		out.Methods = append(out.Methods, MethodTraffic{Method: name, Asked: m.asked.load(), Answered: m.answered.load()})
 	}
 	return out
-}
-
-func methodNames() (names []string) {
-	for _, rule := range Table() {
-		names = append(names, rule.Method)
-	}
-	return names
 }
 
 func (c *calls) load() Calls {

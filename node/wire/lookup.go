@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -76,9 +77,9 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects, Role: l.Role,
 	}
 	pb.Service, pb.ServiceEscaped = escapeService(l.Service)
-	for _, v := range l.Known {
-		pb.Known = append(pb.Known, &gossippb.RecordVersion{Node: v.Node, Sequence: v.Sequence})
-	}
+	pb.Known = lists.Map(l.Known, func(v Version) *gossippb.RecordVersion {
+		return &gossippb.RecordVersion{Node: v.Node, Sequence: v.Sequence}
+	})
 	return proto.Marshal(pb)
 }
 
@@ -105,9 +106,7 @@ func ParseLookup(payload []byte) (Lookup, error) {
 	default:
 		return Lookup{}, fmt.Errorf("read lookup: a node or token ID cannot be %d bytes long", len(through))
 	}
-	for _, v := range pb.GetKnown() {
-		l.Known = append(l.Known, Version{v.GetNode(), v.GetSequence()})
-	}
+	l.Known = lists.Map(pb.GetKnown(), func(v *gossippb.RecordVersion) Version { return Version{v.GetNode(), v.GetSequence()} })
 	if err := l.Check(); err != nil {
 		return Lookup{}, fmt.Errorf("read lookup: %w", err)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
@@ -168,12 +169,7 @@ func sameAs(r pki.Ruling) func(pki.Ruling) bool {
 
 // held returns a signer's record about a subject, or the zero record.
 func (n *Network) held(signer pki.Key, s subject) pki.Ruling {
-	for _, r := range n.about[s] {
-		if r.Sealer == signer {
-			return r.Ruling
-		}
-	}
-	return pki.Ruling{}
+	return lists.Find(n.about[s], func(r rulings.Sealed) bool { return r.Sealer == signer }).Ruling
 }
 
 // hasAuthority reports whether the records of signer apply to l.
@@ -304,12 +300,8 @@ func (n *Network) member(l *link) Member {
 func (n *Network) isCurrent(l *link) bool { return !l.standing && n.current(l.id) == l }
 
 // List returns the known members, sorted by name and then by ID.
-func (n *Network) List() (members []Member) {
-	for _, l := range n.links {
-		if n.isCurrent(l) {
-			members = append(members, n.member(l))
-		}
-	}
+func (n *Network) List() []Member {
+	members := lists.Map(lists.Filter(n.links, n.isCurrent), n.member)
 	slices.SortFunc(members, byName)
 	return members
 }

@@ -49,12 +49,9 @@ func (n *Network) Describe(g pki.Grant, why roles.Reason) Grant {
 }
 
 // GrantsOf returns the grants about a known member and its token, in order of precedence.
-func (n *Network) GrantsOf(id pki.ID) (grants []Grant) {
+func (n *Network) GrantsOf(id pki.ID) []Grant {
 	_, verdicts := n.explain(n.Granted, n.current(id))
-	for _, v := range verdicts {
-		grants = append(grants, n.Describe(v.Grant, v.Why))
-	}
-	return grants
+	return lists.Map(verdicts, func(v roles.Verdict) Grant { return n.Describe(v.Grant, v.Why) })
 }
 
 // explain returns a link's roles, and the verdicts about that link or about its standing token.
@@ -69,10 +66,7 @@ func (n *Network) explain(set *roles.Set, l *link) (roles.Result, []roles.Verdic
 // decision returns the verdict that decides on a link, or the zero verdict.
 func (n *Network) decision(set *roles.Set, l *link) roles.Verdict {
 	_, verdicts := n.explain(set, l)
-	if i := slices.IndexFunc(verdicts, func(v roles.Verdict) bool { return v.Decides }); i >= 0 {
-		return verdicts[i]
-	}
-	return roles.Verdict{}
+	return lists.Find(verdicts, func(v roles.Verdict) bool { return v.Decides })
 }
 
 // runOn advises to repeat a request with another signer.

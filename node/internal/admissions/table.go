@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -239,11 +240,7 @@ func (t *Table) Prune(now time.Time, rulings *pki.Rulings) {
 
 // All returns a copy of the whole table.
 func (t *Table) All() Log {
-	l := Log{Records: make([]Record, len(t.entries)), Since: t.since, Rewrite: true}
-	for i, e := range t.entries {
-		l.Records[i] = e.Record
-	}
-	return l
+	return Log{Records: lists.Map(t.entries, func(e *entry) Record { return e.Record }), Since: t.since, Rewrite: true}
 }
 
 // Len returns the number of records.

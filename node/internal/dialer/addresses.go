@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/membership"
 )
 
@@ -185,15 +186,9 @@ func advertisedAddresses(configured []string, bound string, hosts func() []netip
 	if ip := a.Addr().Unmap(); !ip.IsUnspecified() {
 		return []string{netip.AddrPortFrom(ip.WithZone(""), a.Port()).String()}
 	}
-	if all := hosts(); len(all) > 0 {
-		return withPort(all, a.Port())
+	all := hosts()
+	if len(all) == 0 {
+		all = []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
 	}
-	return withPort([]netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}, a.Port())
-}
-
-func withPort(hosts []netip.Addr, port uint16) (out []string) {
-	for _, h := range hosts {
-		out = append(out, netip.AddrPortFrom(h, port).String())
-	}
-	return out
+	return lists.Map(all, func(h netip.Addr) string { return netip.AddrPortFrom(h, a.Port()).String() })
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 const (
@@ -66,10 +68,7 @@ func (c *dnsCache) expand(ctx context.Context, address string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	addresses := make([]string, len(found))
-	for i, a := range found {
-		addresses[i] = net.JoinHostPort(a.String(), port)
-	}
+	addresses := lists.Map(found, func(a netip.Addr) string { return net.JoinHostPort(a.String(), port) })
 	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
 	return addresses, nil
 }

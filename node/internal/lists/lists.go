@@ -32,3 +32,11 @@ func Count[T any](list []T, match func(T) bool) (n int) {
 	}
 	return n
 }
+
+// Find returns the first element of list for which match is true, or the zero value.
+func Find[T any](list []T, match func(T) bool) (found T) {
+	if i := slices.IndexFunc(list, match); i >= 0 {
+		return list[i]
+	}
+	return found
+}

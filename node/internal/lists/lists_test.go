@@ -19,6 +19,9 @@ func TestOperationsKeepTheOrderAndTheInput(t *testing.T) {
 	if got := Count(list, odd); got != 2 {
 		t.Errorf("Count returned %d", got)
 	}
+	if first, none := Find(list, odd), Find([]int{2}, odd); first != 3 || none != 0 {
+		t.Errorf("Find returned %d and %d", first, none)
+	}
 	if !slices.Equal(list, []int{3, 2, 1}) {
 		t.Errorf("the input changed to %v", list)
 	}

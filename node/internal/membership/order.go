@@ -54,7 +54,7 @@ func (q *queryOrder) providers(service string) []gossip.Place {
 	return part
 }
 
-func onlyServing(places []gossip.Place, service string) (out []gossip.Place) {
+func onlyServing(places []gossip.Place, service string) []gossip.Place {
 	want, err := pki.ParseSelector(service)
 	if err != nil {
 		return nil
@@ -66,10 +66,7 @@ func onlyServing(places []gossip.Place, service string) (out []gossip.Place) {
 		_, ok := slices.BinarySearch(p.Serves, want.Service)
 		return ok && pki.HasTags(p.Tags, want.Tags)
 	}
-	for _, p := range order.Only(all, serves) {
-		out = append(out, p.Peer)
-	}
-	return out
+	return lists.Map(order.Only(all, serves), func(p order.Place[gossip.Place]) gossip.Place { return p.Peer })
 }
 
 // A publishedOrder holds the current order. Any goroutine may load it, but the event loop owns the
