@@ -38,6 +38,7 @@ var layers = map[string]int{
 	"node/internal/summary":     3,
 	"node/internal/revocations": 3,
 	"node/internal/lists":       0,
+	"node/internal/chans":       0,
 	"node/internal/records":     0,
 	"node/internal/admissions":  1,
 	"node/internal/roles":       1,

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -95,17 +96,17 @@ func (r *route) nextCheck(ctx context.Context) error {
 		}
 	case last == nil:
 	case last.failures > 0:
-		sleep(ctx, recheckEvery)
+		chans.Sleep(ctx, recheckEvery)
 	default:
-		sleep(ctx, checkEvery)
+		chans.Sleep(ctx, checkEvery)
 	}
 	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 	defer cancel()
 	go func() { // a busy server queues the check behind its calls
 		defer cancel()
 		trusted := last.health() != Unhealthy && (r.TCP() || last.health() != Failing)
-		for sleep(ctx, checkTimeout); trusted && ctx.Err() == nil && r.rule.Running() > 0; {
-			sleep(ctx, checkTimeout)
+		for chans.Sleep(ctx, checkTimeout); trusted && ctx.Err() == nil && r.rule.Running() > 0; {
+			chans.Sleep(ctx, checkTimeout)
 		}
 	}()
 	served, check := r.served.Load(), r.checkGRPC
@@ -204,14 +205,4 @@ func dialError(err error) string {
 		return strings.TrimSuffix(cause, `"`)
 	}
 	return text
-}
-
-// sleep pauses for d or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -110,7 +111,7 @@ func newFallbackConn(f *forward, conn *clientConn) net.Conn {
 	conn.release = func() { cancel(); release() }
 	c := fallbackConn{conn, newFilter(func(data net.Buffers) error { _, err := data.WriteTo(conn); return err })}
 	go func() {
-		for sleep(ctx, upgradeEvery); ctx.Err() == nil; sleep(ctx, upgradeEvery) {
+		for chans.Sleep(ctx, upgradeEvery); ctx.Err() == nil; chans.Sleep(ctx, upgradeEvery) {
 			if up := f.upstreams.current(); len(up.providers()) > 0 && up.fallback() == "" && up.failure.Load() == nil {
 				c.responses.goAway()
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/view"
@@ -162,7 +163,7 @@ func (u *upstream) remember(checks []health.Check) []health.Check {
 // forward that gets no calls. It returns when the upstream is closed.
 func (u *upstream) retest() {
 	for pause := firstRetest; u.ctx.Err() == nil; {
-		if sleep(u.ctx, pause); u.failure.Load() == nil {
+		if chans.Sleep(u.ctx, pause); u.failure.Load() == nil {
 			pause = firstRetest
 		} else if u.ctx.Err() == nil {
 			checks := u.test(u.ctx)

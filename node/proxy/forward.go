@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
@@ -55,7 +56,7 @@ func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt
 		case again && ctx.Err() != nil:
 			return status.FromContextError(ctx.Err()).Err()
 		case wait && status.Code(err) != codes.PermissionDenied:
-			sleep(ctx, pause)
+			chans.Sleep(ctx, pause)
 		case denied:
 			return f.rule.Deny(excluded)
 		default:

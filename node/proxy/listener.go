@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -156,7 +157,7 @@ var errProviderStopping = status.New(codes.Unavailable, "the provider is stoppin
 func endWhenIdle(ctx, stopping context.Context, p *pipe, undelivered func() bool, end func()) (stop func() bool) {
 	return context.AfterFunc(stopping, func() {
 		for d := p.idle(); (d < idleTime || undelivered()) && ctx.Err() == nil; d = p.idle() {
-			sleep(ctx, idleTime-d%idleTime)
+			chans.Sleep(ctx, idleTime-d%idleTime)
 		}
 		if ctx.Err() == nil {
 			end()

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
@@ -160,9 +161,7 @@ func (l *clientListener) Accept() (net.Conn, error) {
 		if leave == nil {
 			continue
 		}
-		select {
-		case l.slots <- struct{}{}:
-		default:
+		if !chans.TrySend(l.slots, struct{}{}) {
 			leave()
 			_ = conn.Close()
 			continue

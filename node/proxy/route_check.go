@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -61,9 +62,6 @@ func (r *route) checkNow(ctx context.Context) error {
 // noteDial reports a failed connection to the route's watcher, unless the caller gave up.
 func (r *route) noteDial(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		select {
-		case r.dialFailed <- err:
-		default:
-		}
+		chans.TrySend(r.dialFailed, err)
 	}
 }

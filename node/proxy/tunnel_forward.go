@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -60,7 +61,7 @@ func (s *tunnelServer) Serve(l net.Listener) {
 		for _, f := range *s.table.Load() { // there is one
 			if err != nil {
 				f.logFailure(err)
-				sleep(s.ctx, acceptPause)
+				chans.Sleep(s.ctx, acceptPause)
 			} else if leave := s.gate.admit(conn); leave != nil {
 				s.running.Go(func() {
 					defer leave()

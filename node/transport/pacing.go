@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
 const (
@@ -90,10 +92,7 @@ func (c *paced) acknowledged(frame []byte) {
 	}
 	c.active = true
 	c.window.deliver(time.Now(), receipt{binary.BigEndian.Uint32(fields), binary.BigEndian.Uint16(fields[4:])})
-	select {
-	case c.arrived <- struct{}{}:
-	default:
-	}
+	chans.TrySend(c.arrived, struct{}{})
 }
 
 // sendReceipt sends the receipt that is due. If gRPC is in the middle of a frame, Write does that later.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -182,10 +183,7 @@ func (l *RelayLink) receive(stream relayClientStream, from relayConn, throttled 
 			return err
 		}
 		if throttled.Swap(resp.GetThrottled()) != resp.GetThrottled() {
-			select {
-			case changed <- struct{}{}:
-			default:
-			}
+			chans.TrySend(changed, struct{}{})
 		}
 		l.queue(resp, from)
 	}
@@ -246,10 +244,7 @@ func (l *RelayLink) queue(resp *gossippb.RelayResponse, from relayConn) {
 	}
 	caller, _ := netip.AddrFromSlice(resp.GetCaller())
 	offer := relay.Offer{Ticket: relay.Ticket(resp.GetTicket()), Caller: plain(caller)}
-	select {
-	case l.pickups <- pickup{offer, from.dialed, from.address, time.Now().Add(relay.PickupTime)}:
-	default:
-	}
+	chans.TrySend(l.pickups, pickup{offer, from.dialed, from.address, time.Now().Add(relay.PickupTime)})
 }
 
 func (l *RelayLink) pickUpAll(ctx context.Context) {

@@ -24,6 +24,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/membership"
@@ -214,12 +215,10 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	if req.Observed == "" && d.CheckAddress(req.Address, "") != nil {
 		return transport.ErrBusy // a relayed caller may be on this host, so a refusal would mislead it
 	}
-	select {
-	case d.reachTests <- struct{}{}:
-		defer func() { <-d.reachTests }()
-	default:
+	if !chans.TrySend(d.reachTests, struct{}{}) {
 		return transport.ErrBusy
 	}
+	defer func() { <-d.reachTests }()
 	_, proxied, _ := d.connector(req.Address)
 	limit := Timeout
 	if proxied {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
@@ -120,20 +121,11 @@ func (c *dnsCache) start(host string) (done <-chan struct{}, old bool) {
 		known = &dnsEntry{}
 		c.known[host] = known
 	}
-	if known.done == nil || ended(known.done) && time.Since(known.began) >= lookUpAgain {
+	if known.done == nil || chans.Closed(known.done) && time.Since(known.began) >= lookUpAgain {
 		known.began, known.done = time.Now(), make(chan struct{})
 		go c.lookUp(host, known)
 	}
 	return known.done, len(known.addresses) > 0
-}
-
-func ended(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
 }
 
 // evictOldest removes the name that was looked up longest ago, if the cache is full.

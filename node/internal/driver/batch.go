@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
 // A batch is one write of the node's state, together with everything that waits for it.
@@ -32,14 +33,7 @@ type batch struct {
 
 func newBatch() *batch { return &batch{written: make(chan struct{}), done: make(chan struct{})} }
 
-func (b *batch) completed() bool {
-	select {
-	case <-b.done:
-		return true
-	default:
-		return false
-	}
-}
+func (b *batch) completed() bool { return chans.Closed(b.done) }
 
 // wait blocks until the batch is complete, and returns the result of its write. A nil batch is
 // complete. The event loop must not call wait.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -103,34 +104,18 @@ func newWorkers() workers {
 }
 
 // begin takes a slot for a call, and reports whether there was one.
-func (w workers) begin() bool {
-	select {
-	case w.slots <- struct{}{}:
-		return true
-	default:
-		return false
-	}
-}
+func (w workers) begin() bool { return chans.TrySend(w.slots, struct{}{}) }
 
 func (w workers) end() { <-w.slots }
 
 func (w workers) inFlight() int { return len(w.slots) }
 
 // give hands a call to an idle worker, and reports whether there was one.
-func (w workers) give(s gossip.Send) bool {
-	select {
-	case w.calls <- s:
-		return true
-	default:
-		return false
-	}
-}
+func (w workers) give(s gossip.Send) bool { return chans.TrySend(w.calls, s) }
 
 // next waits for another call. It reports false if enough workers are idle or the node has stopped.
 func (w workers) next(stopped <-chan struct{}) (s gossip.Send, ok bool) {
-	select {
-	case w.idle <- struct{}{}:
-	default:
+	if !chans.TrySend(w.idle, struct{}{}) {
 		return s, false
 	}
 	defer func() { <-w.idle }()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -50,9 +51,7 @@ func Try(ctx context.Context, submit Submit, op Operation) error {
 // machine is nil without a network. Do fails if the inbox is full. If ctx ends first, f never runs.
 func (l *Loop) Do(ctx context.Context, f Func) error {
 	j := newJob(f)
-	select {
-	case l.inbox <- j:
-	default:
+	if !chans.TrySend(l.inbox, j) {
 		return nodeerr.ErrFull
 	}
 	return l.await(ctx, j)
@@ -109,12 +108,7 @@ func (l *Loop) Post(f Func) {
 }
 
 // Offer queues f without blocking. It drops f if the inbox is full.
-func (l *Loop) Offer(f Func) {
-	select {
-	case l.inbox <- newJob(f):
-	default:
-	}
-}
+func (l *Loop) Offer(f Func) { chans.TrySend(l.inbox, newJob(f)) }
 
 // Receive passes a member's request to the machine, and returns the response.
 func (l *Loop) Receive(ctx context.Context, from pki.ID, req gossip.Message) (resp gossip.Message, err error) {

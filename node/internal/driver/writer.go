@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/store"
 )
@@ -117,15 +118,13 @@ func (l *Loop) SaveSeeds() {
 func (l *Loop) advanceWriter() {
 	w, now := &l.disk, time.Now()
 	if b := w.writing; b != nil {
-		select {
-		case <-b.written:
-			w.writing = nil
-			l.recordResult(now, b)
-			l.complete(b, b.err)
-		default:
+		if !chans.Closed(b.written) {
 			l.deliverExpired(now)
 			return
 		}
+		w.writing = nil
+		l.recordResult(now, b)
+		l.complete(b, b.err)
 	}
 	failure := w.err()
 	if l.fatal != nil || failure != nil && (now.Before(w.again) || l.machine == nil) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/outbound"
@@ -166,9 +167,7 @@ func (e *Enroller) joinAt(ctx context.Context, token pki.Token, addresses []stri
 			return joined, err
 		}
 		e.noteJoinRetry(err)
-		select {
-		case <-time.After(CrowdedPause/2 + rand.N(CrowdedPause)):
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, CrowdedPause/2+rand.N(CrowdedPause)) {
 			return joined, err
 		}
 	}

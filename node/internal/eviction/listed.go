@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -33,12 +34,7 @@ func (e *Evictor) Hooks() driver.Hooks {
 }
 
 // ListsChanged wakes [Evictor.WatchListed]. It does not block.
-func (e *Evictor) ListsChanged() {
-	select {
-	case e.wake <- struct{}{}:
-	default:
-	}
-}
+func (e *Evictor) ListsChanged() { chans.TrySend(e.wake, struct{}{}) }
 
 // WatchListed collects the admissions of the IDs in this node's allow lists, until the node stops.
 // A list refuses an evicted ID that has joined again only with proof that the ID used the evicted

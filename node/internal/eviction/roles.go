@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
@@ -106,10 +107,8 @@ func (e *Evictor) leadWithGrants(ctx context.Context, req admin.RuleRequest, fou
 	if err != nil || len(led)+len(req.SignedGrants) == 0 {
 		return nil, err
 	}
-	select {
-	case <-time.After(grantLead):
-		return led, nil
-	case <-ctx.Done():
+	if !chans.Sleep(ctx, grantLead) {
 		return nil, fmt.Errorf("change membership: %w", ctx.Err())
 	}
+	return led, nil
 }

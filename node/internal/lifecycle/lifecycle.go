@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 )
 
@@ -18,14 +19,7 @@ const settleTime = 5 * time.Second
 type Stage chan struct{}
 
 // Reached reports whether the node has reached the stage. It does not block.
-func (s Stage) Reached() bool {
-	select {
-	case <-s:
-		return true
-	default:
-		return false
-	}
-}
+func (s Stage) Reached() bool { return chans.Closed(s) }
 
 // A Life holds the stages of one node. It is safe for concurrent use.
 type Life struct {

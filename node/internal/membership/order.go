@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/order"
@@ -165,9 +166,7 @@ func (s *Self) Await(ctx context.Context, every time.Duration, done func(time.Ti
 		if err := s.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) { ok = done(now, m) }); err != nil || ok {
 			return err
 		}
-		select {
-		case <-time.After(every):
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, every) {
 			return ctx.Err()
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/wire"
@@ -105,14 +106,7 @@ func (s *Self) CurrentRoles(chain pki.Chain) pki.Roles {
 
 // RolesSynchronized reports whether the node has fetched the grants that it missed before it started,
 // or has stopped waiting for them.
-func (s *Self) RolesSynchronized() bool {
-	select {
-	case <-s.rolesSynchronized:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Self) RolesSynchronized() bool { return chans.Closed(s.rolesSynchronized) }
 
 // AwaitRoles blocks until RolesSynchronized is true, which takes a member at most 10 s from its start.
 func (s *Self) AwaitRoles(ctx context.Context) error {

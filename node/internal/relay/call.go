@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -158,12 +159,10 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 
 // await returns the edge's end of a call.
 func (c *call) await() (net.Conn, error) {
-	timer := time.NewTimer(PickupTime)
-	defer timer.Stop()
 	select {
 	case conn := <-c.pickup:
 		return conn, nil
-	case <-timer.C:
+	case <-time.After(PickupTime):
 		return nil, errNoPickup
 	case <-c.ctx.Done():
 		return nil, c.ctx.Err()
@@ -184,14 +183,7 @@ func (h *Hub) finish(c *call) {
 	}
 }
 
-func (c *call) isProven() bool {
-	select {
-	case <-c.proven:
-		return true
-	default:
-		return false
-	}
-}
+func (c *call) isProven() bool { return chans.Closed(c.proven) }
 
 // copy relays one direction. If budget is not nil, it pauses after that many bytes until the caller
 // is proven: a member's first call can arrive before the edge's report.

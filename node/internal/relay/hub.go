@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -291,10 +292,7 @@ func (e *edge) setThrottled(throttled bool) {
 		return
 	}
 	e.throttled = throttled
-	select {
-	case e.session.Changed <- struct{}{}:
-	default:
-	}
+	chans.TrySend(e.session.Changed, struct{}{})
 }
 
 // Idle reports whether the hub has no edges, so that no connection can be for it.

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
 const (
@@ -83,10 +85,8 @@ func (p *pacer) take(s *share, c class, size int, done <-chan struct{}) time.Dur
 	s.waiting[c] = append(s.waiting[c], r)
 	p.dispatch()
 	p.mu.Unlock()
-	select {
-	case <-r.granted:
+	if chans.Closed(r.granted) {
 		return 0
-	default:
 	}
 	began := time.Now()
 	select {

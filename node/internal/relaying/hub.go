@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
@@ -80,12 +81,8 @@ func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
 // of programs, which they do once their calls have ended.
 func (r *Relays) Drain(ctx context.Context) {
 	r.Hub.Stop()
-	poll := time.NewTicker(drainPoll)
-	defer poll.Stop()
 	for r.Hub.Stats().Programs > 0 {
-		select {
-		case <-poll.C:
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, drainPoll) {
 			return
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+
+	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
 // listener is an open port.
@@ -17,10 +19,8 @@ type listener struct {
 
 // Accept waits for the next connection.
 func (l *listener) Accept() (net.Conn, error) {
-	select {
-	case <-l.closed:
+	if chans.Closed(l.closed) {
 		return nil, l.gone()
-	default:
 	}
 	select {
 	case c := <-l.queue:

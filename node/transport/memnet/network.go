@@ -16,6 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
 const (
@@ -86,8 +88,8 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	n := h.network
 	there := func() time.Duration { return n.latency(h.address, to) }
 	back := func() time.Duration { return n.latency(to, h.address) }
-	if err := wait(ctx, there()+back()); err != nil {
-		return nil, h.fail("dial", address, err)
+	if rtt := there() + back(); ctx.Err() != nil || rtt > 0 && !chans.Sleep(ctx, rtt) {
+		return nil, h.fail("dial", address, ctx.Err())
 	}
 	n.mu.Lock()
 	l := n.listeners[netip.AddrPortFrom(to, port)]
@@ -130,18 +132,4 @@ func split(address string) (netip.Addr, uint16, error) {
 	}
 	at, err := netip.ParseAddrPort(address)
 	return at.Addr().Unmap(), at.Port(), err
-}
-
-func wait(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

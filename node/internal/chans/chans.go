@@ -1,0 +1,38 @@
+// Package chans has the select statements that recur in the node, as functions. It must not know
+// what a channel carries.
+package chans
+
+import (
+	"context"
+	"time"
+)
+
+// TrySend sends v unless that would block, and reports whether it did.
+func TrySend[T any](c chan<- T, v T) bool {
+	select {
+	case c <- v:
+		return true
+	default:
+		return false
+	}
+}
+
+// Closed reports whether c, on which nothing is ever sent, is closed. It does not block.
+func Closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// Sleep pauses for d, and reports false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

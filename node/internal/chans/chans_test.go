@@ -1,0 +1,33 @@
+package chans
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestTrySendAndClosedDoNotBlock(t *testing.T) {
+	c := make(chan int, 1)
+	if !TrySend(c, 1) || TrySend(c, 2) || <-c != 1 {
+		t.Error("TrySend did not send exactly the value that fits")
+	}
+	done := make(chan struct{})
+	if Closed(done) {
+		t.Error("an open channel counts as closed")
+	}
+	if close(done); !Closed(done) {
+		t.Error("a closed channel counts as open")
+	}
+}
+
+func TestSleepEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		began := time.Now()
+		if !Sleep(ctx, 2*time.Second) || Sleep(ctx, 2*time.Second) || time.Since(began) != 3*time.Second {
+			t.Errorf("wrong results after %s", time.Since(began))
+		}
+	})
+}
