@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/refusal"
@@ -46,91 +49,54 @@ type GossipService struct {
 	Relaying Relaying
 }
 
-// AddTo registers the service with a server from NewGossipServer.
+// AddTo registers the service with a server from NewGossipServer. Ping, Reach and Claim have methods
+// of their own. The state machine answers all other unary calls.
 func (s *GossipService) AddTo(server grpc.ServiceRegistrar) {
-	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, s.Registry), s)
+	desc := gossippb.Gossip_ServiceDesc
+	desc.Methods = slices.Clone(desc.Methods)
+	for i, m := range desc.Methods {
+		if !slices.Contains([]string{"Ping", "Reach", "Claim"}, m.MethodName) {
+			desc.Methods[i].Handler = withHandler(m.Handler, s.serve)
+		}
+	}
+	server.RegisterService(bounded(desc, s.Registry), s)
 }
 
-// Join handles the Join RPC.
-func (s *GossipService) Join(ctx context.Context, pb *gossippb.JoinRequest) (*gossippb.JoinResponse, error) {
-	return serve[*gossippb.JoinResponse](ctx, s, pb)
-}
-
-// Exchange handles the Exchange RPC.
-func (s *GossipService) Exchange(ctx context.Context, pb *gossippb.ExchangeRequest) (*gossippb.ExchangeResponse, error) {
-	return serve[*gossippb.ExchangeResponse](ctx, s, pb)
-}
-
-// Push handles the Push RPC.
-func (s *GossipService) Push(ctx context.Context, pb *gossippb.PushRequest) (*gossippb.PushResponse, error) {
-	return serve[*gossippb.PushResponse](ctx, s, pb)
-}
-
-// Nominations handles the Nominations RPC.
-func (s *GossipService) Nominations(ctx context.Context, pb *gossippb.NominationsRequest) (*gossippb.NominationsResponse, error) {
-	return serve[*gossippb.NominationsResponse](ctx, s, pb)
-}
-
-// Probe handles the Probe RPC.
-func (s *GossipService) Probe(ctx context.Context, pb *gossippb.ProbeRequest) (*gossippb.ProbeResponse, error) {
-	return serve[*gossippb.ProbeResponse](ctx, s, pb)
-}
-
-// Hint handles the Hint RPC.
-func (s *GossipService) Hint(ctx context.Context, pb *gossippb.HintRequest) (*gossippb.HintResponse, error) {
-	return serve[*gossippb.HintResponse](ctx, s, pb)
-}
-
-// Rulings handles the Rulings RPC, which exchanges revocation records.
-func (s *GossipService) Rulings(ctx context.Context, pb *gossippb.RulingsRequest) (*gossippb.RulingsResponse, error) {
-	return serve[*gossippb.RulingsResponse](ctx, s, pb)
-}
-
-// Grants returns the grants that the caller lacks.
-func (s *GossipService) Grants(ctx context.Context, pb *gossippb.GrantsRequest) (*gossippb.GrantsResponse, error) {
-	return serve[*gossippb.GrantsResponse](ctx, s, pb)
-}
-
-// Revocations handles the Revocations RPC.
-func (s *GossipService) Revocations(ctx context.Context, pb *gossippb.RevocationsRequest) (*gossippb.RevocationsResponse, error) {
-	return serve[*gossippb.RevocationsResponse](ctx, s, pb)
-}
-
-// Broadcasts handles the Broadcasts RPC.
-func (s *GossipService) Broadcasts(ctx context.Context, pb *gossippb.BroadcastsRequest) (*gossippb.BroadcastsResponse, error) {
-	return serve[*gossippb.BroadcastsResponse](ctx, s, pb)
-}
-
-// Signature handles the Signature RPC.
-func (s *GossipService) Signature(ctx context.Context, pb *gossippb.SignatureRequest) (*gossippb.SignatureResponse, error) {
-	return serve[*gossippb.SignatureResponse](ctx, s, pb)
+// withHandler changes a generated method to call handle in place of the service's method. It still
+// decodes the request and runs the server's interceptors.
+func withHandler(generated grpc.MethodHandler, handle grpc.UnaryHandler) grpc.MethodHandler {
+	return func(impl any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+		return generated(impl, ctx, decode, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+			return intercept(ctx, req, info, handle)
+		})
+	}
 }
 
 // serve validates a request, passes it to the handler and encodes the response.
-func serve[R proto.Message](ctx context.Context, s *GossipService, pb proto.Message) (none R, err error) {
+func (s *GossipService) serve(ctx context.Context, pb any) (any, error) {
 	member, ok := MemberFrom(ctx)
 	if !ok {
-		return none, status.Error(codes.PermissionDenied, "members only")
+		return nil, status.Error(codes.PermissionDenied, "members only")
 	}
-	req, err := s.Gate.Request(time.Now(), pb)
+	req, err := s.Gate.Request(time.Now(), pb.(proto.Message))
 	if err != nil {
-		return none, status.Error(codes.InvalidArgument, err.Error())
+		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	if join, ok := req.(gossip.JoinRequest); ok {
 		if join.Contact.ID != member.ID {
-			return none, status.Error(codes.InvalidArgument, "read join: the contact is not the caller's")
+			return nil, status.Error(codes.InvalidArgument, "read join: the contact is not the caller's")
 		}
 		join.Observed = ObservedHost(ctx)
 		req = join
 	}
 	if exchange, ok := req.(gossip.ExchangeRequest); ok && len(exchange.Hints) > 0 && member.Mode() == pki.Client {
-		return none, status.Error(codes.InvalidArgument, "read exchange: a client-mode member hints at nobody") // as for the Hint RPC
+		return nil, status.Error(codes.InvalidArgument, "read exchange: a client-mode member hints at nobody") // as for the Hint RPC
 	}
 	resp, err := s.Handler.Receive(ctx, member.ID, req)
 	if err != nil {
-		return none, handlerError(err)
+		return nil, handlerError(err)
 	}
-	return wire.Encode(resp).(R), nil
+	return wire.Encode(resp), nil
 }
 
 func handlerError(err error) error {
@@ -185,40 +151,32 @@ func (s *GossipService) Claim(ctx context.Context, pb *gossippb.ClaimRequest) (*
 	return &gossippb.ClaimResponse{Chain: chain.Bytes()}, nil
 }
 
+// A method is one RPC of the gossip service.
+type method struct {
+	name     string // in full
+	response protoreflect.MessageType
+}
+
+// methods holds the methods of the gossip service by the type of their request.
+var methods = func() map[protoreflect.MessageDescriptor]method {
+	byRequest, service := map[protoreflect.MessageDescriptor]method{}, gossippb.File_gossippb_gossip_proto.Services().ByName("Gossip")
+	for i := range service.Methods().Len() {
+		m := service.Methods().Get(i)
+		response, _ := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName()) // gossippb has registered it
+		byRequest[m.Input()] = method{fmt.Sprintf("/%s/%s", service.FullName(), m.Name()), response}
+	}
+	return byRequest
+}()
+
 // Ask sends a request on conn and returns the validated response.
 func Ask(ctx context.Context, conn grpc.ClientConnInterface, gate *wire.Gate, req gossip.Message, options ...grpc.CallOption) (gossip.Message, error) {
-	client := gossippb.NewGossipClient(conn)
-	var pb proto.Message
-	var err error
-	switch encoded := wire.Encode(req).(type) {
-	case *gossippb.JoinRequest:
-		pb, err = client.Join(ctx, encoded, options...)
-	case *gossippb.ExchangeRequest:
-		pb, err = client.Exchange(ctx, encoded, options...)
-	case *gossippb.PushRequest:
-		pb, err = client.Push(ctx, encoded, options...)
-	case *gossippb.NominationsRequest:
-		pb, err = client.Nominations(ctx, encoded, options...)
-	case *gossippb.ProbeRequest:
-		pb, err = client.Probe(ctx, encoded, options...)
-	case *gossippb.HintRequest:
-		pb, err = client.Hint(ctx, encoded, options...)
-	case *gossippb.GrantsRequest:
-		pb, err = client.Grants(ctx, encoded, options...)
-	case *gossippb.RulingsRequest:
-		pb, err = client.Rulings(ctx, encoded, options...)
-	case *gossippb.RevocationsRequest:
-		pb, err = client.Revocations(ctx, encoded, options...)
-	case *gossippb.BroadcastsRequest:
-		pb, err = client.Broadcasts(ctx, encoded, options...)
-	case *gossippb.SignatureRequest:
-		pb, err = client.Signature(ctx, encoded, options...)
-	case *gossippb.ReachRequest:
-		pb, err = client.Reach(ctx, encoded, options...)
-	default:
+	encoded := wire.Encode(req)
+	m, ok := methods[encoded.ProtoReflect().Descriptor()]
+	if !ok {
 		return nil, fmt.Errorf("send request: unsupported request type %T", req)
 	}
-	if err != nil {
+	pb := m.response.New().Interface()
+	if err := conn.Invoke(ctx, m.name, encoded, pb, append([]grpc.CallOption{grpc.StaticMethod()}, options...)...); err != nil {
 		return nil, err
 	}
 	return gate.Response(time.Now(), pb, req)
