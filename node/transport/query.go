@@ -46,9 +46,7 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	late := time.NewTimer(r.Budget + queryGrace)
-	defer late.Stop()
-	taken := false
+	deadline, taken := time.Now().Add(r.Budget+queryGrace), false
 	response, err := s.Queries.Serve(stream.Context(), member.ID, r, func(seen bool) error {
 		taken = !seen
 		return stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Accepted{Accepted: &gossippb.QueryAccepted{Seen: seen}}})
@@ -61,15 +59,10 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 	case !taken:
 		return nil
 	}
-	sent := make(chan error, 1)
-	go func() { sent <- sendAnswers(stream, response) }() // it ends with the call
-	select {
-	case err := <-sent:
-		return err
-	case <-late.C:
-		return status.Error(codes.DeadlineExceeded, "the answers were not read in time")
-	}
+	return within(time.Until(deadline), errUnread, func() error { return sendAnswers(stream, response) })
 }
+
+var errUnread = status.Error(codes.DeadlineExceeded, "the answers were not read in time")
 
 func sendAnswers(stream grpc.ServerStreamingServer[gossippb.QueryResponse], r fanout.Response) error {
 	for answers := range wire.EncodeQueryAnswers(r) {

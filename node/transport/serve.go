@@ -99,6 +99,19 @@ func (s *GossipService) serve(ctx context.Context, pb any) (any, error) {
 	return wire.Encode(resp), nil
 }
 
+// within runs an operation on a server's stream, and returns late if the caller makes it take longer
+// than limit. The handler must then return, which ends the operation.
+func within(limit time.Duration, late error, operation func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- operation() }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(limit):
+		return late
+	}
+}
+
 func handlerError(err error) error {
 	switch {
 	case errors.Is(err, ErrBusy):

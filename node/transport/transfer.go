@@ -33,6 +33,8 @@ const (
 // ErrOffer means that the peer was reached but could not provide its data.
 var ErrOffer = errors.New("the peer failed to offer its data")
 
+var errTransferTimeout = status.FromContextError(context.DeadlineExceeded).Err()
+
 // responseTime returns how long to allow for one step and for sending size bytes.
 func responseTime(size int) time.Duration {
 	return TransferTime + time.Second/2 + time.Duration(size)*time.Second/slowestLink
@@ -61,36 +63,14 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	requests := make(chan *gossippb.TransferRequest)
-	go func() { // it ends with the call
-		defer close(requests)
-		for {
-			req, err := stream.Recv()
-			if err != nil {
-				return
-			}
-			select {
-			case requests <- req:
-			case <-ctx.Done():
-				return
-			}
+	var req *gossippb.TransferRequest
+	receive := func() (err error) {
+		if req, err = stream.Recv(); err != nil {
+			return status.Error(codes.Canceled, "the caller went away")
 		}
-	}()
-	next := func(timeout time.Duration) (*gossippb.TransferRequest, error) {
-		select {
-		case req, open := <-requests:
-			if !open {
-				return nil, status.Error(codes.Canceled, "the caller went away")
-			}
-			return req, nil
-		case <-ctx.Done():
-			return nil, status.FromContextError(ctx.Err()).Err()
-		case <-time.After(timeout):
-			return nil, status.FromContextError(context.DeadlineExceeded).Err()
-		}
+		return nil
 	}
-	req, err := next(responseTime(MaxHave))
-	if err != nil {
+	if err := within(responseTime(MaxHave), errTransferTimeout, receive); err != nil {
 		return err
 	}
 	if n, limit := len(req.GetHave()), int(req.GetRoom()); n > MaxHave || limit > transfers.MaxBulk {
@@ -106,12 +86,12 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	taken := false
 	defer func() { done(taken) }()
 	if firstMessage(items) < len(items) {
-		return sendBulk(stream, items)
+		return within(TransferTime, errTransferTimeout, func() error { return sendBulk(stream, items) })
 	}
 	if err := stream.Send(&gossippb.TransferResponse{Items: items}); err != nil {
 		return err
 	}
-	if req, err = next(responseTime(itemBytes(items))); err != nil {
+	if err := within(responseTime(itemBytes(items)), errTransferTimeout, receive); err != nil {
 		return err
 	}
 	taken = req.GetAccepted()
@@ -129,25 +109,15 @@ func firstMessage(items [][]byte) int {
 	return len(items)
 }
 
-// sendBulk sends items in several messages, and fails if the caller does not read them in time. It
-// waits for no acknowledgment, which saves a round trip per batch.
-func sendBulk(stream gossippb.Gossip_TransferServer, items [][]byte) error {
-	sent := make(chan error, 1)
-	go func() { // it ends with the call
-		var err error
-		for err == nil && len(items) > 0 {
-			n := firstMessage(items)
-			err = stream.Send(&gossippb.TransferResponse{Items: items[:n], More: n < len(items)})
-			items = items[n:]
-		}
-		sent <- err
-	}()
-	select {
-	case err := <-sent:
-		return err
-	case <-time.After(TransferTime):
-		return status.FromContextError(context.DeadlineExceeded).Err()
+// sendBulk sends items in several messages. It waits for no acknowledgment, which saves a round trip
+// per batch.
+func sendBulk(stream gossippb.Gossip_TransferServer, items [][]byte) (err error) {
+	for err == nil && len(items) > 0 {
+		n := firstMessage(items)
+		err = stream.Send(&gossippb.TransferResponse{Items: items[:n], More: n < len(items)})
+		items = items[n:]
 	}
+	return err
 }
 
 // AskTransfer pulls up to limit bytes of items from the peer on conn, and passes them to take. If
@@ -192,14 +162,6 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 	return nil
 }
 
-// busy adds ErrBusy to err if the peer is busy rather than failing.
-func busy(err error) error {
-	if status.Code(err) == codes.ResourceExhausted {
-		return errors.Join(ErrBusy, err)
-	}
-	return err
-}
-
 // transferError classifies the failure of a request whose deadline is enforced by a timer.
 func transferError(err error, deadline *time.Timer) error {
 	switch {
@@ -207,6 +169,8 @@ func transferError(err error, deadline *time.Timer) error {
 		return fmt.Errorf("request data: %w", context.DeadlineExceeded)
 	case status.Code(err) == codes.Aborted:
 		return fmt.Errorf("%w: %s", ErrOffer, status.Convert(err).Message())
+	case status.Code(err) == codes.ResourceExhausted: // the peer is busy rather than failing
+		return errors.Join(ErrBusy, err)
 	}
-	return busy(err)
+	return err
 }
