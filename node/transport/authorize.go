@@ -54,18 +54,15 @@ func (r Rule) allows(m pki.Mode) bool {
 
 // authorizer checks every call on one port before its handler runs.
 type authorizer struct {
-	source   Source
-	registry *Registry
-	rules    map[string]Rule
-	evicted  func(chain []byte)
-	accepted func(pki.Chain)
+	ServerConfig
+	byMethod map[string]Rule
 	admit    func(ctx context.Context, rule Rule, open *connection) (context.Context, error)
 }
 
 func newAuthorizer(c ServerConfig) *authorizer {
-	a := &authorizer{source: c.Source, registry: c.Registry, evicted: c.Evicted, accepted: c.Accepted, rules: make(map[string]Rule)}
+	a := &authorizer{ServerConfig: c, byMethod: make(map[string]Rule)}
 	for _, rule := range Table() {
-		a.rules[rule.Method] = rule
+		a.byMethod[rule.Method] = rule
 	}
 	a.admit = a.admitMember
 	return a
@@ -99,18 +96,18 @@ func (s streamWith) Context() context.Context { return s.ctx }
 // authorize checks a call against the current trust data. A refused caller receives the reason, and
 // then its connection is closed.
 func (a *authorizer) authorize(ctx context.Context, method string) (context.Context, error) {
-	open, err := a.registry.find(ctx)
+	open, err := a.Registry.find(ctx)
 	if err != nil {
 		if errors.Is(err, errClosed) { // not a refusal: the call was never processed
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
-		a.registry.refused()
+		a.Registry.refused()
 		return nil, refuse(method, err.Error())
 	}
 	rule := a.rule(method)
 	ctx, err = a.admit(ctx, rule, open)
 	if err != nil {
-		a.registry.refused()
+		a.Registry.refused()
 		open.endSoon()
 		return nil, err
 	}
@@ -120,7 +117,7 @@ func (a *authorizer) authorize(ctx context.Context, method string) (context.Cont
 // rule returns the rule for a method. Every member may call an application's method. Nobody may
 // call a reserved method that is not in the table.
 func (a *authorizer) rule(method string) Rule {
-	rule, listed := a.rules[method]
+	rule, listed := a.byMethod[method]
 	rule.Method = method
 	if !listed && !reserved(method) {
 		rule.Client, rule.Server = true, true
@@ -132,18 +129,18 @@ func (a *authorizer) rule(method string) Rule {
 func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connection) (context.Context, error) {
 	now := time.Now()
 	open.lastCall.Store(now.UnixNano())
-	member, err := open.verifyMember(a.source.Trust(), now)
+	member, err := open.verifyMember(a.Source.Trust(), now)
 	if _, revoked := errors.AsType[*pki.RevokedLeaf](err); revoked {
 		return nil, refusal.Status(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // a newer certificate would be accepted
 	}
 	if err != nil {
-		if lostMembership(err) && a.evicted != nil {
-			a.evicted(open.claims.Chain)
+		if lostMembership(err) && a.Evicted != nil {
+			a.Evicted(open.claims.Chain)
 		}
 		return nil, refusal.Status(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
 	}
-	if a.accepted != nil {
-		open.announced.Do(func() { a.accepted(member.Chain) })
+	if a.Accepted != nil {
+		open.announced.Do(func() { a.Accepted(member.Chain) })
 	}
 	if !rule.allows(member.Mode()) {
 		return nil, refuse(rule.Method, "not allowed in "+member.Mode().String()+" mode")

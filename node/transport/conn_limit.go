@@ -366,9 +366,6 @@ func sourceOf(host netip.Addr) netip.Prefix {
 	if host.Is6() {
 		bits = 64
 	}
-	p, err := host.Prefix(bits)
-	if err != nil {
-		return netip.Prefix{} // connections without an IP address share one prefix
-	}
+	p, _ := host.Prefix(bits) // connections without an IP address share the zero prefix
 	return p
 }

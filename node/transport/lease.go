@@ -29,20 +29,13 @@ type Loan struct {
 // Lend leases a slot for a connection to a peer. redial is called when the connection should be
 // replaced, and must not block.
 func (p *Pool) Lend(id pki.ID, addresses []string, redial func()) (*Loan, error) {
-	l, evicted, err := p.lease(id, addresses, redial)
-	closeAll(evicted)
-	if err != nil {
-		return nil, fmt.Errorf("connect to node %s: %w", id, err)
-	}
-	return l, nil
-}
-
-func (p *Pool) lease(id pki.ID, addresses []string, redial func()) (*Loan, []*grpc.ClientConn, error) {
+	var evicted []*grpc.ClientConn
+	defer func() { closeAll(evicted) }()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer, evicted, err := p.slot(id, addresses)
 	if err != nil {
-		return nil, nil, err
+		return nil, fmt.Errorf("connect to node %s: %w", id, err)
 	}
 	l := &Loan{pool: p, id: id, peer: peer, redial: redial}
 	if peer.leases == nil {
@@ -51,7 +44,7 @@ func (p *Pool) lease(id pki.ID, addresses []string, redial func()) (*Loan, []*gr
 	peer.leases[l] = struct{}{}
 	p.peers[id] = peer
 	peer.conns[forServices].ask()
-	return l, evicted, nil
+	return l, nil
 }
 
 // Return releases the lease. Calls in flight are still counted until they end.

@@ -11,15 +11,10 @@ import (
 // ObservedHost returns the caller's IP address as this node sees it, without a zone or IPv4
 // mapping. It returns "" if the connection has no IP address.
 func ObservedHost(ctx context.Context) string {
-	p, ok := peer.FromContext(ctx)
-	if !ok {
-		return ""
+	if p, ok := peer.FromContext(ctx); ok && hostOf(p.Addr).IsValid() {
+		return hostOf(p.Addr).String()
 	}
-	host := hostOf(p.Addr)
-	if !host.IsValid() {
-		return ""
-	}
-	return host.String()
+	return ""
 }
 
 // hostOf returns the IP address in a, or the zero Addr if there is none.
@@ -30,10 +25,7 @@ func hostOf(a net.Addr) netip.Addr {
 	if t, ok := a.(*net.TCPAddr); ok {
 		return plain(t.AddrPort().Addr())
 	}
-	at, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return netip.Addr{}
-	}
+	at, _ := netip.ParseAddrPort(a.String()) // zero on error
 	return plain(at.Addr())
 }
 

@@ -114,30 +114,20 @@ func (p *Pool) Conn(id pki.ID, addresses []string) (*grpc.ClientConn, error) {
 }
 
 func (p *Pool) get(id pki.ID, u use, addresses []string) (*grpc.ClientConn, error) {
-	conn, evicted, err := p.conn(id, u, addresses)
-	closeAll(evicted)
-	if err != nil {
-		return nil, fmt.Errorf("connect to node %s: %w", id, err)
-	}
-	return conn, nil
-}
-
-func (p *Pool) conn(id pki.ID, u use, addresses []string) (_ *grpc.ClientConn, evicted []*grpc.ClientConn, err error) {
+	var evicted []*grpc.ClientConn
+	defer func() { closeAll(evicted) }()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer, evicted, err := p.slot(id, addresses)
+	if err == nil && peer.conns[u].conn == nil {
+		err = p.open(id, u, peer)
+	}
 	if err != nil {
-		return nil, nil, err
+		return nil, fmt.Errorf("connect to node %s: %w", id, err)
 	}
-	l := &peer.conns[u]
-	if l.conn == nil {
-		if err := p.open(id, u, peer); err != nil {
-			return nil, evicted, err
-		}
-		p.peers[id] = peer
-	}
-	l.ask()
-	return l.conn, evicted, nil
+	p.peers[id] = peer
+	peer.conns[u].ask()
+	return peer.conns[u].conn, nil
 }
 
 // slot returns the peer's entry, or a new one that the caller must add to the pool. The caller must

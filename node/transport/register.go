@@ -67,22 +67,20 @@ func Peek(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, netwo
 	return welcome, err
 }
 
-type registerStream = grpc.BidiStreamingClient[gossippb.RegisterRequest, gossippb.RegisterResponse]
-
 // sendHello sends the hello, which reveals nothing sensitive, and verifies the acceptor. It checks
 // the genesis record against the pin, the chain against the genesis record, the certificate against
 // the chain, and the member record against the certificate.
-func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, network pki.Pin) (registerStream, wire.Welcome, error) {
+func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, network pki.Pin) (gossippb.Registration_RegisterClient, wire.Welcome, error) {
 	stream, err := gossippb.NewRegistrationClient(conn).Register(ctx)
 	if err != nil {
-		return nil, wire.Welcome{}, markCrowded(remote("register", err))
+		return nil, wire.Welcome{}, remote(err)
 	}
 	hello := &gossippb.RegisterHello{ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion}
 	// Send can fail only with io.EOF. Recv returns the reason.
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Hello{Hello: hello}})
 	resp, err := stream.Recv()
 	if err != nil {
-		return nil, wire.Welcome{}, markCrowded(remote("register", err))
+		return nil, wire.Welcome{}, remote(err)
 	}
 	welcome, err := wire.ParseWelcome(time.Now(), resp.GetWelcome(), network)
 	if err != nil {
@@ -138,7 +136,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j
 
 // claim signs the transcript with the token and the identity key, sends it and returns the
 // decision.
-func claim(stream registerStream, welcome wire.Welcome, j Joining) (Admission, error) {
+func claim(stream gossippb.Registration_RegisterClient, welcome wire.Welcome, j Joining) (Admission, error) {
 	record, err := j.Contact(welcome.Genesis)
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
@@ -156,7 +154,7 @@ func claim(stream registerStream, welcome wire.Welcome, j Joining) (Admission, e
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: wire.EncodeRegisterClaim(c, record, j.Token)}})
 	resp, err := stream.Recv()
 	if err != nil {
-		return Admission{}, markCrowded(remote("register", err))
+		return Admission{}, remote(err)
 	}
 	gate := wire.NewGate(welcome.Genesis)
 	admitted, err := gate.Admitted(time.Now(), resp.GetAdmitted(), j.Identity.Key(), j.Token.Mode, j.Token.Nominator)
@@ -166,30 +164,25 @@ func claim(stream registerStream, welcome wire.Welcome, j Joining) (Admission, e
 	return Admission{Genesis: welcome.Genesis, Acceptor: welcome.Contact, Admitted: admitted}, nil
 }
 
-// remote converts a call's status to an error that callers can match.
-func remote(what string, err error) error {
+// remote converts the status of a registration to an error that callers can match.
+func remote(err error) error {
 	s := status.Convert(err)
 	switch s.Code() {
 	case codes.PermissionDenied, codes.InvalidArgument, codes.FailedPrecondition:
 		if reason, undecided := strings.CutPrefix(s.Message(), undecidedPrefix); undecided && s.Message() != pki.ErrUniform {
-			return fmt.Errorf("%s: %w: %s", what, ErrUndecided, reason)
+			return fmt.Errorf("register: %w: %s", ErrUndecided, reason)
 		}
-		return fmt.Errorf("%s: %w: %s", what, ErrRefused, strings.TrimPrefix(s.Message(), undecidedPrefix))
+		return fmt.Errorf("register: %w: %s", ErrRefused, strings.TrimPrefix(s.Message(), undecidedPrefix))
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted,
 		codes.Canceled, codes.Internal, codes.Unknown: // gRPC also uses these for a connection that broke
-		return fmt.Errorf("%s: %w: %s", what, ErrUnreachable, s.Message())
+		return markCrowded(fmt.Errorf("register: %w: %s", ErrUnreachable, s.Message()))
 	}
-	return fmt.Errorf("%s: %w", what, err)
+	return fmt.Errorf("register: %w", err)
 }
 
 // markCrowded adds ErrCrowded to an ErrUnreachable. It is for connections that the remote node
 // accepted and then abandoned.
-func markCrowded(err error) error {
-	if errors.Is(err, ErrUnreachable) {
-		return fmt.Errorf("%w (%w)", err, ErrCrowded)
-	}
-	return err
-}
+func markCrowded(err error) error { return fmt.Errorf("%w (%w)", err, ErrCrowded) }
 
 // explainClock adds both nodes' times to err if their clocks differ by more than pki.Tolerance.
 func explainClock(err error, theirs time.Time) error {

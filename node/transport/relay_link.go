@@ -59,8 +59,6 @@ type RelayLink struct {
 	tested  atomic.Bool
 }
 
-type relayClientStream = grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse]
-
 // A RelayError is why a [RelayLink] ended.
 type RelayError struct {
 	Reason string
@@ -176,7 +174,7 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 }
 
 // receive handles the relay's messages until the stream ends.
-func (l *RelayLink) receive(stream relayClientStream, from relayConn, throttled *atomic.Bool, changed chan<- struct{}) error {
+func (l *RelayLink) receive(stream gossippb.Gossip_RelayClient, from relayConn, throttled *atomic.Bool, changed chan<- struct{}) error {
 	for {
 		resp, err := stream.Recv()
 		if err != nil {

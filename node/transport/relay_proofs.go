@@ -52,7 +52,7 @@ func (p *proofs) after(sent int) (tickets [][]byte, total int, added <-chan stru
 }
 
 // send reports tickets to the relay until the stream ends.
-func (p *proofs) send(ctx context.Context, stream relayClientStream) {
+func (p *proofs) send(ctx context.Context, stream gossippb.Gossip_RelayClient) {
 	for sent := 0; ; {
 		tickets, total, added := p.after(sent)
 		if sent = total; len(tickets) > 0 {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -25,10 +24,8 @@ type Relaying struct {
 	Detached func(pki.ID)
 }
 
-type relayServerStream = grpc.BidiStreamingServer[gossippb.RelayRequest, gossippb.RelayResponse]
-
 // Relay passes connections on to the caller until either end closes the stream.
-func (s *GossipService) Relay(stream relayServerStream) error {
+func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	member, ok := MemberFrom(stream.Context())
 	if !ok || s.Relaying.Hub == nil {
 		return status.Error(codes.FailedPrecondition, relay.ErrNotOffered.Error())
@@ -68,7 +65,7 @@ func (s *GossipService) Relay(stream relayServerStream) error {
 	return s.Relaying.serve(stream, session)
 }
 
-func (r Relaying) serve(stream relayServerStream, session *relay.Session) error {
+func (r Relaying) serve(stream gossippb.Gossip_RelayServer, session *relay.Session) error {
 	// A member that does not read can block a send, which must not keep the stream from ending.
 	ended := make(chan error, 2)
 	go func() { ended <- receiveProofs(stream, session) }()
@@ -81,7 +78,7 @@ func (r Relaying) serve(stream relayServerStream, session *relay.Session) error 
 	}
 }
 
-func receiveProofs(stream relayServerStream, session *relay.Session) error {
+func receiveProofs(stream gossippb.Gossip_RelayServer, session *relay.Session) error {
 	for {
 		req, err := stream.Recv()
 		if err != nil {
@@ -96,7 +93,7 @@ func receiveProofs(stream relayServerStream, session *relay.Session) error {
 	}
 }
 
-func (r Relaying) sendOffers(stream relayServerStream, session *relay.Session) error {
+func (r Relaying) sendOffers(stream gossippb.Gossip_RelayServer, session *relay.Session) error {
 	for next := (&gossippb.RelayResponse{RegisterPort: uint32(r.RegisterPort)}); ; {
 		next.Throttled = session.Throttled()
 		if err := stream.Send(next); err != nil {

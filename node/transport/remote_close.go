@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -14,15 +14,13 @@ import (
 type watched struct {
 	raw
 	broken func()
-
-	mu     sync.Mutex
-	closed bool
+	closed atomic.Bool
 }
 
 // Read calls w.broken once when it reaches EOF.
 func (w *watched) Read(b []byte) (int, error) {
 	n, err := w.raw.Read(b)
-	if errors.Is(err, io.EOF) && w.end() {
+	if errors.Is(err, io.EOF) && !w.closed.Swap(true) {
 		w.broken()
 	}
 	return n, err
@@ -30,17 +28,8 @@ func (w *watched) Read(b []byte) (int, error) {
 
 // Close closes the connection without calling w.broken.
 func (w *watched) Close() error {
-	w.end()
+	w.closed.Store(true)
 	return w.raw.Close()
-}
-
-// end marks the connection closed and reports whether it was open.
-func (w *watched) end() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	open := !w.closed
-	w.closed = true
-	return open
 }
 
 // refusedOnWindows is WSAECONNREFUSED, for which package syscall has no portable name.

@@ -23,9 +23,6 @@ func Slow(c net.Conn, there, back Latency) net.Conn {
 }
 
 func addressOf(a net.Addr) netip.AddrPort {
-	at, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return netip.AddrPort{}
-	}
+	at, _ := netip.ParseAddrPort(a.String()) // zero on error
 	return at
 }
