@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"math"
 	"math/big"
 	"strings"
 	"testing"
@@ -39,7 +40,7 @@ func (a *attacker) denied(victim *actor, method, reason string) {
 		a.w.t.Errorf("got  %v\nwant %s", err, reason)
 	}
 	a.w.pass(time.Second) // the connection is closed
-	if n := a.registry.Counts().Outbound; n > 0 && a.registry.Close(victim.ID()) > 0 {
+	if n := a.registry.CloseBelow(victim.ID(), math.MaxUint64); n > 0 {
 		a.w.t.Errorf("%d connections are still open after %s", n, method)
 	}
 }
@@ -146,7 +147,7 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 		n1.start()
 		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
 		w.until(100*time.Millisecond, "the thief hears that his open connection was closed", func() bool {
-			return thief.registry.Counts().Outbound == 0
+			return len(thief.registry.Chains()) == 0
 		})
 		_, err = thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{})
 		contains(t, err, "is revoked, ")
@@ -222,7 +223,7 @@ func TestForgedLeaves(t *testing.T) {
 			_, err := joiner.Join(context.Background(), token, thief.serve(fake))
 			contains(t, err, c.reason)
 			fake.sawHellosOnly(t, 0)
-			thief.pool.Drop(f.ID())
+			thief.pool.Keep(func(id pki.ID) bool { return id != f.ID() })
 		}
 		check()
 		thief.leaf.Store(live)

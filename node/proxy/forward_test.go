@@ -150,8 +150,6 @@ func (c *inTurn) Serving(service string) (places []gossip.Place) {
 	return places
 }
 
-func (c *inTurn) EvictedID(pki.ID) bool { return false }
-
 func (c *inTurn) Connect(Selection) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(c.open))
 }

@@ -27,11 +27,6 @@ type Network interface {
 	Order() []gossip.Place
 	Serving(selector string) []gossip.Place
 
-	// EvictedID reports whether lists of IDs must refuse an available peer.
-	//
-	// Deprecated: Forwards do not call it. They ask ForwardsConfig.Calls, as routes do.
-	EvictedID(pki.ID) bool
-
 	// Connect returns a load-balanced connection to the providers that s describes.
 	Connect(s Selection) (*grpc.ClientConn, error)
 }

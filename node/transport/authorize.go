@@ -101,13 +101,13 @@ func (a *authorizer) authorize(ctx context.Context, method string) (context.Cont
 		if errors.Is(err, errClosed) { // not a refusal: the call was never processed
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
-		a.Registry.refused()
+		a.Registry.refused.Add(1)
 		return nil, refuse(method, err.Error())
 	}
 	rule := a.rule(method)
 	ctx, err = a.admit(ctx, rule, open)
 	if err != nil {
-		a.Registry.refused()
+		a.Registry.refused.Add(1)
 		open.endSoon()
 		return nil, err
 	}

@@ -79,16 +79,8 @@ type Gate struct {
 	recent  map[netip.Addr]uint64 // value of turn at the address's last authentication
 	turn    uint64
 	proven  int
-	joiners int // how many of the proven connections are registrations
-	dropped uint64
-}
-
-// GateCounts holds the number of connections in each state: unauthenticated from unknown addresses
-// (Unknown) or from members' addresses (Known), and authenticated (Proven). Dropped counts the
-// unauthenticated connections that the gate has closed.
-type GateCounts struct {
-	Unknown, Known, Proven int
-	Dropped                uint64
+	joiners int    // how many of the proven connections are registrations
+	dropped uint64 // unauthenticated connections that the gate has closed
 }
 
 // NewGate returns an empty Gate.
@@ -105,13 +97,6 @@ func NewGate(c GateConfig) *Gate {
 // Listen returns a listener whose connections pass through the gate. One gate can guard several
 // listeners.
 func (g *Gate) Listen(l net.Listener) net.Listener { return gateListener{Listener: l, gate: g} }
-
-// Counts returns the current counts.
-func (g *Gate) Counts() GateCounts {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return GateCounts{Unknown: len(g.unknown), Known: len(g.known), Proven: g.proven, Dropped: g.dropped}
-}
 
 type gateListener struct {
 	net.Listener

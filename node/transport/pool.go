@@ -388,9 +388,6 @@ func (p *Pool) freshen(id pki.ID) (failed []*grpc.ClientConn) {
 	return failed
 }
 
-// Drop closes the connections to a peer, which fails its calls.
-func (p *Pool) Drop(id pki.ID) { p.Keep(func(other pki.ID) bool { return other != id }) }
-
 // Keep drops every peer that is not wanted.
 func (p *Pool) Keep(wanted func(pki.ID) bool) {
 	p.keep(func(id pki.ID, _ use, _ *peerConn) bool { return wanted(id) })
@@ -428,13 +425,6 @@ func closeAll(conns []*grpc.ClientConn) {
 	for _, c := range conns {
 		_ = c.Close()
 	}
-}
-
-// Len returns the number of peers in the pool.
-func (p *Pool) Len() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.peers)
 }
 
 // Lent returns the number of outstanding leases.

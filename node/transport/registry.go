@@ -9,11 +9,13 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 const (
@@ -50,18 +52,11 @@ type Registry struct {
 	certs  map[pki.ID]pki.LeafClaims
 	order  []pki.ID
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
-	counts Counts
-	lost   []*gated // relayed connections that CloseFrom has closed, until their relay is told
+	lost   []*gated                     // relayed connections that CloseFrom has closed, until their relay is told
 
+	refused atomic.Uint64 // calls
 	traffic *traffic
 	dials   dialLog
-}
-
-// Counts holds the numbers of open connections, of distinct nodes that they lead to, and of calls
-// refused so far.
-type Counts struct {
-	Inbound, Outbound, Peers int
-	Refused                  uint64
 }
 
 // NewRegistry returns an empty registry.
@@ -78,11 +73,6 @@ func NewRegistry() *Registry {
 		traffic: newTraffic(),
 		dials:   dialLog{peers: map[pki.ID]*Dials{}},
 	}
-}
-
-// Close closes all connections of a node, including their streams, and returns their number.
-func (r *Registry) Close(id pki.ID) int {
-	return r.end(func(c *connection) bool { return c.claims.ID == id })
 }
 
 // CloseCalls closes the connections that carry application calls to a node, which fails those calls
@@ -180,18 +170,6 @@ func (r *Registry) Chains() (chains []pki.Chain) {
 	return chains
 }
 
-// Counts returns the current counts.
-func (r *Registry) Counts() Counts {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	counts := r.counts
-	counts.Peers = len(r.peers)
-	if r.peers[pki.ID{}] != nil {
-		counts.Peers-- // registrations
-	}
-	return counts
-}
-
 // add registers a connection until it closes. If its peer has too many, add closes an older one.
 func (r *Registry) add(c *connection) {
 	c.lastCall.Store(time.Now().UnixNano())
@@ -213,19 +191,11 @@ func (r *Registry) enter(c *connection) (oldest *connection) {
 	if c.key != nil {
 		r.calls[c.key] = c
 	}
-	*r.counter(c)++
 	oldest = r.overBound(c)
 	if oldest != nil {
 		r.remove(oldest)
 	}
 	return oldest
-}
-
-func (r *Registry) counter(c *connection) *int {
-	if c.inbound {
-		return &r.counts.Inbound
-	}
-	return &r.counts.Outbound
 }
 
 // overBound returns the connection to close if added is one too many for its peer.
@@ -309,7 +279,6 @@ func (r *Registry) remove(c *connection) {
 	if i < 0 {
 		return
 	}
-	*r.counter(c)--
 	if len(of) == 1 {
 		delete(r.peers, c.claims.ID)
 	} else {
@@ -318,13 +287,6 @@ func (r *Registry) remove(c *connection) {
 	if c.key != nil {
 		delete(r.calls, c.key)
 	}
-}
-
-// refused counts a refused call.
-func (r *Registry) refused() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.counts.Refused++
 }
 
 // errClosed means that a call outlived its connection.

@@ -67,9 +67,6 @@ func (c providers) WhyNone(service string) error {
 	return nil
 }
 
-// EvictedID implements [proxy.Network].
-func (c providers) EvictedID(id pki.ID) bool { return c.services.Calls.Provider(id).EvictedAt != 0 }
-
 // Connect returns the connection of a forward.
 func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
 	options, err := c.services.dialOptions(providers{services: c.services, forward: &s})
