@@ -11,21 +11,8 @@ import (
 
 // Active reports whether id is an active peer.
 func (m *Machine) Active(id pki.ID) bool {
-	return m.link(id) != nil
-}
-
-// ascending is a sorted list that is searched in ascending order, in one pass along with the view.
-type ascending []pki.ID
-
-func (a *ascending) has(id pki.ID) bool {
-	for len(*a) > 0 {
-		c := (*a)[0].Compare(id)
-		if c >= 0 {
-			return c == 0
-		}
-		*a = (*a)[1:]
-	}
-	return false
+	_, ok := m.active.find(id)
+	return ok
 }
 
 // A link caches the lookups for an active peer.
@@ -52,22 +39,6 @@ func (p *activePeers) find(id pki.ID) (int, bool) {
 	return slices.BinarySearchFunc(p.ids, id, pki.ID.Compare)
 }
 
-func (p *activePeers) insert(i int, id pki.ID, l link) {
-	p.ids, p.links = slices.Insert(p.ids, i, id), slices.Insert(p.links, i, l)
-}
-
-func (p *activePeers) remove(i int) {
-	p.ids, p.links = slices.Delete(p.ids, i, i+1), slices.Delete(p.links, i, i+1)
-}
-
-// link returns an active peer's link, or nil. It is valid until the active peers change.
-func (m *Machine) link(id pki.ID) *link {
-	if i, ok := m.active.find(id); ok {
-		return &m.active.links[i]
-	}
-	return nil
-}
-
 // linked returns the view's entry for the active peer at index i, or nil.
 func (m *Machine) linked(i int) *view.Entry {
 	l := &m.active.links[i]
@@ -84,7 +55,7 @@ func (m *Machine) activate(id pki.ID) {
 	}
 	a := m.peerState(id)
 	a.mutual, a.linked = false, time.Time{}
-	m.active.insert(i, id, link{state: a})
+	m.active.ids, m.active.links = slices.Insert(m.active.ids, i, id), slices.Insert(m.active.links, i, link{state: a})
 	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = true
@@ -96,7 +67,7 @@ func (m *Machine) deactivate(id pki.ID) {
 	if !ok {
 		return
 	}
-	m.active.remove(i)
+	m.active.ids, m.active.links = slices.Delete(m.active.ids, i, i+1), slices.Delete(m.active.links, i, i+1)
 	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = false

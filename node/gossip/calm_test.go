@@ -59,7 +59,7 @@ func TestExchangesOfACalmView(t *testing.T) {
 				t.Fatal(err)
 			}
 			a.send(w.now, a.active.ids[0], PullRequest{Kind: Nominations})
-			a.Reply(w.now, a.calls.last, PullResponse{Kind: Nominations, Records: Records{Nominations: []tokens.Sealed{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}}})
+			a.Reply(w.now, a.lastCall, PullResponse{Kind: Nominations, Records: Records{Nominations: []tokens.Sealed{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}}})
 		},
 	} {
 		w, a := calm(true)

@@ -135,8 +135,8 @@ func (a *actor) check() {
 	if len(a.active.ids) > MaxActive || len(a.outbox.pending) > maxPending || len(a.cache.entries) > MaxReserve {
 		t.Fatalf("%s: %d active, %d pending, %d in reserve", a.name, len(a.active.ids), len(a.outbox.pending), len(a.cache.entries))
 	}
-	if bound := 3*(view.MaxServers+view.MaxClients) + MaxReserve; len(a.peerStates) > bound || len(a.calls.open) > bound {
-		t.Fatalf("%s: %d attempts and %d calls are remembered", a.name, len(a.peerStates), len(a.calls.open))
+	if bound := 3*(view.MaxServers+view.MaxClients) + MaxReserve; len(a.peerStates) > bound || len(a.calls) > bound {
+		t.Fatalf("%s: %d attempts and %d calls are remembered", a.name, len(a.peerStates), len(a.calls))
 	}
 	for _, e := range a.view.Entries() {
 		old, is := a.seen[e.ID], version{e.Sequence, e.Incarnation, e.BeatSequence}

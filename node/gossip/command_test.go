@@ -136,7 +136,7 @@ func pushCommand(s *script, a *actor, args []string) {
 func lieCommand(s *script, a *actor, args []string) {
 	b, c := s.node(args[0]), s.node(args[1])
 	e := b.view.Get(c.ID())
-	own := a.ownHeartbeat(s.w.now)
+	own := a.Beat(s.w.now)
 	own.Sequence++
 	own.Link = a.hashChain.Link(own.Sequence)
 	req := PushRequest{
@@ -157,7 +157,7 @@ func joinCommand(s *script, a *actor, args []string) {
 	var resp Message
 	b.do(func() {
 		resp = b.Receive(s.w.now, a.ID(), JoinRequest{
-			Contact: a.Contact(), Beat: a.ownHeartbeat(s.w.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
+			Contact: a.Contact(), Beat: a.Beat(s.w.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
 		})
 	})
 	r := resp.(JoinResponse)

@@ -111,7 +111,7 @@ func (s Send) CarriesRecords() bool {
 // RestartCall records that the driver makes a call only now, so that the delay does not count
 // toward the peer's response time.
 func (m *Machine) RestartCall(now time.Time, call uint64) {
-	if c := m.calls.open[call]; c != nil {
+	if c := m.calls[call]; c != nil {
 		c.begun = now
 	}
 }

@@ -60,7 +60,7 @@ func TestStalledIsFoundByItsOwnWord(t *testing.T) {
 func TestOldOwnWordHurtsNobody(t *testing.T) {
 	w, liar, honest := liarWorld(t)
 	lies(w, time.Minute, liar, honest, func(*actor) Message {
-		b := liar.ownHeartbeat(w.now)
+		b := liar.Beat(w.now)
 		b.Age += 10 * time.Second
 		return JoinRequest{Contact: liar.ownRecord, Beat: b}
 	})

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -57,10 +58,7 @@ func (m *Machine) alarmDuplicate(now time.Time, a, b *view.Contact) {
 
 // addressList formats a member record's addresses for a message.
 func addressList(c *view.Contact) string {
-	if len(c.Addresses) == 0 {
-		return "an unknown address"
-	}
-	return strings.Join(c.Addresses, ", ")
+	return cmp.Or(strings.Join(c.Addresses, ", "), "an unknown address")
 }
 
 // learnOwn handles a member record with this node's own ID. It is from an earlier run if it is

@@ -243,12 +243,16 @@ func (m *Machine) alarm(now time.Time, last *time.Time, spacing time.Duration, k
 // send queues a request to a peer.
 func (m *Machine) send(now time.Time, to pki.ID, req Message) *call {
 	c := &call{to: to, req: req, begun: now}
-	number := m.calls.add(c)
+	m.lastCall++
+	m.calls[m.lastCall] = c
 	if m.effects.Sends == nil {
-		m.effects.Sends = m.cfg.Spare.list()
+		m.effects.Sends = last(&m.spare.sends)
 	}
 	m.effects.Sends = append(m.effects.Sends, Send{
-		Call: number, To: to, Addresses: m.Addresses(to), Request: req, Timeout: CallTimeout, Fresh: m.peerState(to).failures > 0,
+		Call: m.lastCall, To: to, Addresses: m.Addresses(to), Request: req, Timeout: CallTimeout, Fresh: m.peerState(to).failures > 0,
 	})
 	return c
 }
+
+// lastSend returns the request that was queued last, for the caller of send to adjust.
+func (m *Machine) lastSend() *Send { return &m.effects.Sends[len(m.effects.Sends)-1] }

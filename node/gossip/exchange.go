@@ -104,7 +104,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	if e := m.view.Get(to); e != nil && e.Features&view.FeatureDigests != 0 {
 		most = view.MaxLongDigest
 	}
-	digest, held, whole := m.view.Digest(salt, m.ownRecord, m.heartbeat.Sequence, most, m.cfg.Spare.digest(), m.cfg.Spare.entries())
+	digest, held, whole := m.view.Digest(salt, m.ownRecord, m.heartbeat.Sequence, most, last(&m.spare.digests), last(&m.spare.held))
 	c := m.send(now, to, ExchangeRequest{
 		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, a.lastPulled),
 		AliveHash: m.alive(), Hashes: m.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
@@ -113,7 +113,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	})
 	c.held = held
 	if a.warm { // a new connection needs longer, and an abandoned dial must be repeated
-		m.effects.Sends[len(m.effects.Sends)-1].Timeout = m.responseTimeout(to)
+		m.lastSend().Timeout = m.responseTimeout(to)
 	}
 }
 
@@ -124,7 +124,7 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 		heartbeats = append(heartbeats, own)
 	}
 	if m.mode() == pki.Client {
-		return append(m.cfg.Spare.heartbeats(len(heartbeats)), heartbeats...) // a client gossips only about itself
+		held = nil // a client gossips only about itself
 	}
 	start := 1
 	if len(held) > 1 {
@@ -134,7 +134,7 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 		i := 1 + (start-1+k)%(len(held)-1)
 		e := held[i]
 		if e.Seen.After(since) && e.Age(now) < m.cfg.Period && (e.State == view.Alive || e.State == view.Late) && e.BeatSequence > 0 {
-			heartbeats = append(heartbeats, IndexedBeat{Index: i, Contact: uint16(e.Sequence), Beat: e.Beat(now)}) //nolint:gosec // low bits are meant
+			heartbeats = append(heartbeats, indexed(i, e.Contact, e.Beat(now)))
 			if len(heartbeats) == MaxBeats {
 				break
 			}

@@ -69,7 +69,7 @@ func (m *Machine) collectGrants(now time.Time, c *call, in Records) (changed, do
 		return m.takeGrants(now, c.to, all.grants, true), true
 	}
 	total := len(all.grants)
-	for _, other := range m.calls.open { // the order does not matter
+	for _, other := range m.calls { // the order does not matter
 		if other.collected != nil {
 			total += len(other.collected.grants)
 		}

@@ -57,8 +57,8 @@ func (m *Machine) advanceHeartbeat(now time.Time) error {
 	return nil
 }
 
-// ownHeartbeat returns this node's latest heartbeat with its current age.
-func (m *Machine) ownHeartbeat(now time.Time) view.Beat {
+// Beat returns this node's latest heartbeat with its current age. Its sequence is 0 before the first.
+func (m *Machine) Beat(now time.Time) view.Beat {
 	b := m.heartbeat
 	if b.Sequence > 0 {
 		b.Age = now.Sub(m.published)

@@ -25,7 +25,7 @@ func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, asked bool, heartb
 			continue
 		}
 		left -= cost
-		switch m.applyHeartbeatTo(now, from, asked, e, b) {
+		switch m.applyHeartbeat(now, from, asked, e, b) {
 		case view.Advanced, view.Revived:
 			news++
 		case view.FalseLink, view.Known, view.Unheld:
@@ -34,13 +34,8 @@ func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, asked bool, heartb
 	return news
 }
 
-// applyHeartbeat handles one heartbeat.
-func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, asked bool, id pki.ID, b IndexedBeat) view.BeatVerdict {
-	return m.applyHeartbeatTo(now, from, asked, m.view.Get(id), b)
-}
-
-// applyHeartbeatTo is applyHeartbeat for a view entry, which may be nil.
-func (m *Machine) applyHeartbeatTo(now time.Time, from pki.ID, asked bool, e *view.Entry, b IndexedBeat) view.BeatVerdict {
+// applyHeartbeat handles one heartbeat of the peer e, which may be nil.
+func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, asked bool, e *view.Entry, b IndexedBeat) view.BeatVerdict {
 	if e == nil || !e.Server() && e.ID != from {
 		return view.Unheld
 	}

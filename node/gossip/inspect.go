@@ -1,8 +1,6 @@
 package gossip
 
 import (
-	"time"
-
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -21,6 +19,3 @@ func (m *Machine) ActivePeers() []pki.ID { return m.active.ids }
 
 // Reserve returns the address cache, sorted by ID.
 func (m *Machine) Reserve() []Address { return m.cache.entries }
-
-// Beat returns this node's latest heartbeat. Its sequence is 0 before the first.
-func (m *Machine) Beat(now time.Time) view.Beat { return m.ownHeartbeat(now) }

@@ -9,7 +9,7 @@ import (
 
 // receiveJoin answers a member that introduces itself.
 func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Message {
-	resp := JoinResponse{Contact: m.ownRecord, Beat: m.ownHeartbeat(now), Observed: req.Observed}
+	resp := JoinResponse{Contact: m.ownRecord, Beat: m.Beat(now), Observed: req.Observed}
 	if req.Contact.ID != from {
 		return resp // already checked; a join introduces only the caller
 	}
@@ -23,7 +23,7 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 		m.admitToFullView(now, from, req.Contact)
 	}
 	if req.Beat.Sequence > 0 {
-		m.applyHeartbeat(now, from, false, from, IndexedBeat{Contact: uint16(req.Contact.Sequence), Beat: req.Beat}) //nolint:gosec // low bits are meant
+		m.applyHeartbeat(now, from, false, m.view.Get(from), indexed(0, req.Contact, req.Beat))
 		m.met(now, from, req.Beat)
 	}
 	if e := m.view.Get(from); e != nil {
@@ -72,7 +72,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	m.observe(c.to, resp.Observed)
 	m.learn(now, c.to, resp.Contact)
 	if resp.Beat.Sequence > 0 {
-		m.applyHeartbeat(now, c.to, true, c.to, IndexedBeat{Contact: uint16(resp.Contact.Sequence), Beat: resp.Beat}) //nolint:gosec // low bits are meant
+		m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), indexed(0, resp.Contact, resp.Beat))
 		if !m.detector.Outdated(now, c.begun) {
 			m.met(now, c.to, resp.Beat)
 		}

@@ -50,7 +50,7 @@ func (m *Machine) measure(now time.Time) {
 	for _, p := range m.distances.Pings(now, m.active.ids, m.busy(now), dialable) {
 		m.send(now, p.To, PingRequest{Count: p.Count})
 		if p.Count > 1 {
-			m.effects.Sends[len(m.effects.Sends)-1].Timeout = measureTimeout
+			m.lastSend().Timeout = measureTimeout
 		}
 	}
 }

@@ -42,14 +42,14 @@ func (m detectorHost) Active() []pki.ID { return m.active.ids }
 func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 	m.sendProbe(now, e)
 	if failed && len(e.Relays) == 0 { // it has already been silent for one full timeout
-		last := &m.effects.Sends[len(m.effects.Sends)-1]
+		last := m.lastSend()
 		last.Timeout = max(ProbeTimeout, last.Timeout/2, m.connectTime(now, e))
 	}
 }
 
 func (m detectorHost) Suspect(now time.Time, to pki.ID, hints []Hint) {
 	m.send(now, to, HintRequest{Hints: hints})
-	m.effects.Sends[len(m.effects.Sends)-1].Timeout = m.responseTimeout(to)
+	m.lastSend().Timeout = m.responseTimeout(to)
 }
 
 func (m detectorHost) Refute(now time.Time, to pki.ID, live []pki.ID) {
@@ -62,10 +62,7 @@ func (m detectorHost) Refute(now time.Time, to pki.ID, live []pki.ID) {
 	}
 }
 
-func (m detectorHost) Drop(now time.Time, e *view.Entry) {
-	m.view.Drop(e.ID)
-	m.forget(now, e.ID)
-}
+func (m detectorHost) Drop(now time.Time, e *view.Entry) { m.drop(now, e.ID) }
 
 func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 	m.aliveChanged(now)
@@ -89,7 +86,7 @@ func (r *PushRequest) addHeartbeat(now time.Time, e *view.Entry) {
 	if e == nil || e.State.Fallen() || e.BeatSequence == 0 || !e.Current(now) || len(r.Contacts) == MaxPushed || full(r.Contacts) {
 		return
 	}
-	r.Beats = append(r.Beats, IndexedBeat{Index: len(r.Contacts), Contact: uint16(e.Sequence), Beat: e.Beat(now)}) //nolint:gosec // low bits are meant
+	r.Beats = append(r.Beats, indexed(len(r.Contacts), e.Contact, e.Beat(now)))
 	r.Contacts = append(r.Contacts, e.Contact)
 }
 
@@ -134,13 +131,13 @@ func (m *Machine) Broken(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); liveness.Monitored(e) && m.Connected(id) && now.Sub(a.broken) >= probeSpacing {
 		a.broken = now
 		m.sendProbe(now, e)
-		m.effects.Sends[len(m.effects.Sends)-1].Fresh = true
+		m.lastSend().Fresh = true
 	}
 }
 
 func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 	m.send(now, e.ID, ProbeRequest{Contact: uint16(e.Sequence), Beat: m.ownIndexedHeartbeat(now)}) //nolint:gosec // low bits are meant
-	m.effects.Sends[len(m.effects.Sends)-1].Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
+	m.lastSend().Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
 }
 
 // connectTime returns how long a probe needs if it has to connect first, which takes three round trips
@@ -194,7 +191,7 @@ func (m *Machine) probed(now time.Time, c *call, resp ProbeResponse) {
 		m.learn(now, c.to, resp.Contact)
 	}
 	if resp.Beat.Sequence > 0 {
-		m.applyHeartbeat(now, c.to, true, c.to, resp.Beat)
+		m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), resp.Beat)
 	}
 	switch e := m.view.Get(c.to); {
 	case e == nil:
@@ -209,7 +206,7 @@ func (m *Machine) probed(now time.Time, c *call, resp ProbeResponse) {
 // the caller has a different one.
 func (m *Machine) receiveProbe(now time.Time, from pki.ID, req ProbeRequest) Message {
 	if req.Beat.Sequence > 0 {
-		switch m.applyHeartbeat(now, from, false, from, req.Beat) {
+		switch m.applyHeartbeat(now, from, false, m.view.Get(from), req.Beat) {
 		case view.Advanced, view.Revived, view.Known:
 			m.met(now, from, req.Beat.Beat)
 		case view.Unheld, view.FalseLink: // forged or for another member record, so it proves nothing
@@ -225,7 +222,7 @@ func (m *Machine) receiveProbe(now time.Time, from pki.ID, req ProbeRequest) Mes
 // ownIndexedHeartbeat returns this node's latest heartbeat at index 0, or zero if it has none.
 func (m *Machine) ownIndexedHeartbeat(now time.Time) (b IndexedBeat) {
 	if m.heartbeat.Sequence > 0 {
-		b = IndexedBeat{Contact: uint16(m.ownRecord.Sequence), Beat: m.ownHeartbeat(now)} //nolint:gosec // low bits are meant
+		b = indexed(0, m.ownRecord, m.Beat(now))
 	}
 	return b
 }
@@ -276,7 +273,7 @@ func (r *HintResponse) refute(now time.Time, i, hints int, h Hint, e *view.Entry
 	if len(r.Beats) >= MaxBeats {
 		return
 	}
-	b := IndexedBeat{Index: i, Contact: uint16(e.Sequence), Beat: e.Beat(now)} //nolint:gosec // low bits are meant
+	b := indexed(i, e.Contact, e.Beat(now))
 	if e.Incarnation != h.Incarnation && !full(r.Contacts) && e.Current(now) {
 		b.Index = hints + len(r.Contacts)
 		r.Contacts = append(r.Contacts, e.Contact)

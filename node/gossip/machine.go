@@ -11,6 +11,7 @@
 package gossip
 
 import (
+	"cmp"
 	"io"
 	"math/rand/v2"
 	"time"
@@ -146,11 +147,13 @@ type Machine struct {
 	view       *view.View
 	active     activePeers
 	peerStates map[pki.ID]*peerState
-	calls      calls
+	calls      map[uint64]*call // the requests in flight, by number
+	lastCall   uint64
 	cache      addressCache
 
 	outbox  outbox
 	early   earlyExchanges
+	spare   *Spare // stays empty unless it is Config.Spare
 	scratch *scratch
 
 	detector   *liveness.Detector
@@ -196,32 +199,13 @@ type call struct {
 	collected *collected // for a pull of grants that continues an earlier one
 }
 
-// calls holds the requests in flight by number.
-type calls struct {
-	open map[uint64]*call
-	last uint64
-}
-
-func (cs *calls) add(c *call) (number uint64) {
-	cs.last++
-	cs.open[cs.last] = c
-	return cs.last
-}
-
-// end removes and returns a call. It returns nil if the call has already ended.
-func (cs *calls) end(number uint64) *call {
-	c := cs.open[number]
-	delete(cs.open, number)
-	return c
-}
-
 // New returns the machine of a member that starts now. Its first Effects save the new incarnation.
 func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
-	shared := cfg.Spare.shared()
+	spare := cmp.Or(cfg.Spare, &Spare{})
 	m := &Machine{
-		scratch: shared,
-		cfg:     cfg, id: cfg.Identity.ID(), addresses: ownAddresses{base: cfg.Addresses}, own: saved.Own, view: view.New(cfg.Identity.ID()),
-		peerStates: map[pki.ID]*peerState{}, calls: calls{open: map[uint64]*call{}},
+		spare: spare, scratch: &spare.work,
+		cfg: cfg, id: cfg.Identity.ID(), addresses: ownAddresses{base: cfg.Addresses}, own: saved.Own, view: view.New(cfg.Identity.ID()),
+		peerStates: map[pki.ID]*peerState{}, calls: map[uint64]*call{},
 		cache:    newAddressCache(saved.Reserve, now),
 		services: newServices(cfg.Services, saved.Services, now),
 		aliveSet: aliveSet{at: now},
@@ -240,7 +224,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.records = m.newRecordTables()
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
-	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &shared.distances}, now)
+	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
 	m.seeds.add(saved.Seeds)
 	m.reach.started, m.relays.offered = now, m.offersRelay()
 	m.rebuildTrust()

@@ -171,8 +171,8 @@ func TestFloodOfCallers(t *testing.T) {
 		}
 	}
 	w.run(3 * time.Second)
-	if len(a.peerStates) > 2*(view.MaxServers+view.MaxClients) || len(a.calls.open) > 10 || a.view.Get(b.ID()).State != view.Alive {
-		t.Errorf("%d attempts, %d calls", len(a.peerStates), len(a.calls.open))
+	if len(a.peerStates) > 2*(view.MaxServers+view.MaxClients) || len(a.calls) > 10 || a.view.Get(b.ID()).State != view.Alive {
+		t.Errorf("%d attempts, %d calls", len(a.peerStates), len(a.calls))
 	}
 }
 
@@ -303,7 +303,7 @@ func TestLeftIsStill(t *testing.T) {
 		a.Leave(w.now)
 	})
 	a.sent, a.advances = map[string]int{}, 0
-	last := a.calls.last
+	last := a.lastCall
 	for i := range 50 {
 		a.do(func() {
 			a.Receive(w.now, b.ID(), PushRequest{Contacts: []*view.Contact{b.invented(i)}})
@@ -322,9 +322,9 @@ func TestDeclinedWaits(t *testing.T) {
 	w, a, b := pair(t)
 	a.deactivate(b.ID())
 	a.join(w.now, b.ID())
-	a.Reply(w.now, a.calls.last, JoinResponse{Contact: b.Contact()})
+	a.Reply(w.now, a.lastCall, JoinResponse{Contact: b.Contact()})
 	a.exchange(w.now, b.ID())
-	a.Reply(w.now, a.calls.last, ExchangeResponse{})
+	a.Reply(w.now, a.lastCall, ExchangeResponse{})
 	a.Effects()
 	if a.Active(b.ID()) || a.peerState(b.ID()).next.Sub(w.now) < firstRetry/2 {
 		t.Errorf("active: %t, asked again after %s", a.Active(b.ID()), a.peerState(b.ID()).next.Sub(w.now))
@@ -396,7 +396,7 @@ func TestBeatsOfOneMessageAreBounded(t *testing.T) {
 	}
 	tell := func(lies []IndexedBeat) (heard bool) {
 		a.timerHeartbeat(w.now)
-		own := IndexedBeat{Index: len(lies), Contact: uint16(a.Contact().Sequence), Beat: a.ownHeartbeat(w.now)}
+		own := IndexedBeat{Index: len(lies), Contact: uint16(a.Contact().Sequence), Beat: a.Beat(w.now)}
 		req := PushRequest{Contacts: append(slices.Clone(contacts[:len(lies)]), a.Contact()), Beats: append(slices.Clone(lies), own)}
 		b.do(func() { b.Receive(w.now, a.ID(), req) })
 		return b.view.Get(a.ID()).BeatSequence == own.Sequence

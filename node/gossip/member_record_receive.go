@@ -68,9 +68,14 @@ func (m *Machine) resolveConflict(now time.Time, c *view.Contact) {
 		m.deactivate(c.ID)
 	}
 	m.aliveChanged(now)
+	m.enforceMinEpoch(now, c)
+}
+
+// enforceMinEpoch revokes the certificates of c's owner if c raises its minimum epoch.
+func (m *Machine) enforceMinEpoch(now time.Time, c *view.Contact) {
 	if c.MinEpoch > m.trust.MinEpoch[c.ID] {
 		m.effects.Trust = true
-		m.saveCache(now)
+		m.saveCache(now) // the revocation must survive a crash
 		m.markChanged(now)
 	}
 }
@@ -123,10 +128,6 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 			m.saveCache(now) // so that the node can rejoin after a crash
 		}
 	}
-	if c.MinEpoch > m.trust.MinEpoch[c.ID] {
-		m.effects.Trust = true
-		m.saveCache(now) // the revocation must survive a crash
-		m.markChanged(now)
-	}
+	m.enforceMinEpoch(now, c)
 	return e
 }

@@ -120,6 +120,12 @@ func (m *Machine) hashAlive() uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
+// drop removes a peer from the view, together with its state.
+func (m *Machine) drop(now time.Time, id pki.ID) {
+	m.view.Drop(id)
+	m.forget(now, id)
+}
+
 // forget drops the state of a peer that was removed from the view.
 func (m *Machine) forget(now time.Time, id pki.ID) {
 	m.deactivate(id)
@@ -161,7 +167,7 @@ func (m *Machine) seekActive(now time.Time) {
 
 // joining returns the number of joins in flight to peers in the view.
 func (m *Machine) joining() (n int) {
-	for _, c := range m.calls.open {
+	for _, c := range m.calls {
 		if _, join := c.req.(JoinRequest); join && m.view.Get(c.to) != nil {
 			n++
 		}
@@ -182,24 +188,17 @@ func (m *Machine) nextCandidate(now time.Time) (pki.ID, bool) {
 	return m.takeCandidate(now)
 }
 
-// takeCandidate removes and returns the first candidate that may still be joined.
+// takeCandidate removes and returns the first candidate that may still be joined, and discards those
+// before it.
 func (m *Machine) takeCandidate(now time.Time) (pki.ID, bool) {
-	return takeFirst(&m.active.candidates, func(id pki.ID) bool {
-		e := m.view.Get(id)
-		return e != nil && !m.Active(id) && m.joinable(now, e, m.peerStates[id])
-	})
-}
-
-// takeFirst removes and returns the first good element, and discards those before it.
-func takeFirst[T any](list *[]T, good func(T) bool) (one T, ok bool) {
-	for len(*list) > 0 {
-		one, *list = (*list)[0], (*list)[1:]
-		if good(one) {
-			return one, true
+	for len(m.active.candidates) > 0 {
+		id := m.active.candidates[0]
+		m.active.candidates = m.active.candidates[1:]
+		if e := m.view.Get(id); e != nil && !m.Active(id) && m.joinable(now, e, m.peerStates[id]) {
+			return id, true
 		}
 	}
-	var none T
-	return none, false
+	return pki.ID{}, false
 }
 
 func (m *Machine) joinable(now time.Time, e *view.Entry, a *peerState) bool {
@@ -209,9 +208,9 @@ func (m *Machine) joinable(now time.Time, e *view.Entry, a *peerState) bool {
 // drawCandidates draws up to candidatesAtOnce peers that may be joined.
 func (m *Machine) drawCandidates(now time.Time) {
 	candidates := m.scratch.indexes[:0] // indexes into the view
-	active, all := ascending(m.active.ids), m.view.IDs()
+	all := m.view.IDs()
 	for i, e := range m.view.Entries() {
-		if !active.has(all[i]) && m.joinable(now, e, m.peerStates[all[i]]) {
+		if !m.Active(all[i]) && m.joinable(now, e, m.peerStates[all[i]]) {
 			candidates = append(candidates, i)
 		}
 	}
@@ -286,7 +285,7 @@ func (m *Machine) join(now time.Time, id pki.ID) {
 	a.joining, a.tried = true, now
 	m.send(now, id, m.Greeting(now))
 	if m.busy(now) {
-		m.effects.Sends[len(m.effects.Sends)-1].Timeout = busyTimeout
+		m.lastSend().Timeout = busyTimeout
 	}
 }
 
@@ -407,7 +406,7 @@ func (m *Machine) Meet(now time.Time, record *view.Contact, resp JoinResponse) {
 
 // Greeting returns the request with which this node introduces itself.
 func (m *Machine) Greeting(now time.Time) JoinRequest {
-	return JoinRequest{Contact: m.ownRecord, Beat: m.ownHeartbeat(now), Active: m.mode() == pki.Server, Urgent: len(m.active.ids) < fewActive}
+	return JoinRequest{Contact: m.ownRecord, Beat: m.Beat(now), Active: m.mode() == pki.Server, Urgent: len(m.active.ids) < fewActive}
 }
 
 // Introduction returns the member records for a joining node: this node's and some random peers'.
@@ -440,8 +439,8 @@ func (m *Machine) Hosts() map[netip.Addr]struct{} {
 	hosts := map[netip.Addr]struct{}{}
 	add := func(addresses []string) {
 		for _, a := range addresses {
-			if p, err := netip.ParseAddrPort(a); err == nil {
-				hosts[p.Addr().Unmap()] = struct{}{}
+			if ip, ok := ipOf(a); ok {
+				hosts[ip] = struct{}{}
 			}
 		}
 	}

@@ -31,6 +31,11 @@ type IndexedBeat struct {
 	view.Beat
 }
 
+// indexed returns a heartbeat of the owner of c, at an index.
+func indexed(index int, c *view.Contact, b view.Beat) IndexedBeat {
+	return IndexedBeat{Index: index, Contact: uint16(c.Sequence), Beat: b} //nolint:gosec // low bits are meant
+}
+
 // JoinRequest introduces the caller.
 type JoinRequest struct {
 	Contact  *view.Contact

@@ -30,14 +30,6 @@ type scratch struct {
 	me        view.Entry // this node's own record
 }
 
-// shared returns the scratch memory of all machines, or a new one.
-func (s *Spare) shared() *scratch {
-	if s == nil {
-		return &scratch{}
-	}
-	return &s.work
-}
-
 // Done recycles a turn's list of sends, once the driver has copied each of them.
 func (s *Spare) Done(sends []Send) {
 	if s == nil {
@@ -45,14 +37,6 @@ func (s *Spare) Done(sends []Send) {
 	}
 	clear(sends)
 	s.sends = kept(s.sends, sends)
-}
-
-// list returns an empty buffer for sends, or nil.
-func (s *Spare) list() []Send {
-	if s == nil {
-		return nil
-	}
-	return last(&s.sends)
 }
 
 // Take recycles the buffers of a completed exchange. No copy of either message may remain.
@@ -77,22 +61,6 @@ func last[T any](all *[][]T) (one []T) {
 		one, *all = (*all)[n], (*all)[:n]
 	}
 	return one
-}
-
-// digest returns an empty buffer for a digest, or nil.
-func (s *Spare) digest() []view.Version {
-	if s == nil {
-		return nil
-	}
-	return last(&s.digests)
-}
-
-// entries returns an empty buffer for the peers of a digest, or nil.
-func (s *Spare) entries() []*view.Entry {
-	if s == nil {
-		return nil
-	}
-	return last(&s.held)
 }
 
 // recycle takes back a buffer from entries.

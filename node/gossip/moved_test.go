@@ -43,7 +43,7 @@ func TestStrainedNodeRepeatsItsNewsOnce(t *testing.T) {
 	a.send(late, peer, PushRequest{Contacts: []*view.Contact{a.ownRecord}})
 	a.Effects()
 	for i, want := range []int{1, 0} {
-		a.Fail(late, a.calls.last, Unanswered)
+		a.Fail(late, a.lastCall, Unanswered)
 		again := 0
 		for _, s := range a.Effects().Sends {
 			if _, ok := s.Request.(PushRequest); ok && s.To == peer {

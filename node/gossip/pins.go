@@ -109,7 +109,7 @@ func (m *Machine) Responsive(now time.Time, id pki.ID) bool {
 
 // Probing reports whether a probe of the peer is in flight.
 func (m *Machine) Probing(id pki.ID) bool {
-	for _, c := range m.calls.open { // the order does not matter
+	for _, c := range m.calls { // the order does not matter
 		if _, probe := c.req.(ProbeRequest); probe && c.to == id {
 			return true
 		}

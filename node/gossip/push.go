@@ -92,7 +92,7 @@ func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
 	for _, t := range items {
 		if e := t.entry; !slices.Contains(t.by, to) {
 			if e.BeatSequence > 0 && e.State != view.Left {
-				req.Beats = append(req.Beats, IndexedBeat{Index: len(req.Contacts), Contact: uint16(e.Sequence), Beat: e.Beat(now)}) //nolint:gosec // low bits are meant
+				req.Beats = append(req.Beats, indexed(len(req.Contacts), e.Contact, e.Beat(now)))
 			}
 			req.Contacts = append(req.Contacts, e.Contact)
 		}
@@ -104,17 +104,10 @@ func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
 // are the main cost when a whole network starts at once.
 func (m *Machine) pushTo(now time.Time) []pki.ID {
 	drawn := lists.Map(m.cfg.Random.Perm(len(m.active.ids)), func(k int) pki.ID { return m.active.ids[k] })
-	slices.SortStableFunc(drawn, func(a, b pki.ID) int { return coldness(m.peerState(a)) - coldness(m.peerState(b)) })
-	drawn = drawn[:min(fanOut, len(drawn))]
-	if m.busy(now) && len(drawn) > 0 && m.peerState(drawn[0]).warm {
-		drawn = slices.DeleteFunc(drawn, func(id pki.ID) bool { return !m.peerState(id).warm })
+	isWarm := func(id pki.ID) bool { return m.peerState(id).warm }
+	targets := lists.Filter(drawn, isWarm)
+	if len(targets) == 0 || !m.busy(now) {
+		targets = append(targets, slices.DeleteFunc(drawn, isWarm)...)
 	}
-	return drawn
-}
-
-func coldness(a *peerState) int {
-	if a.warm {
-		return 0
-	}
-	return 1
+	return targets[:min(fanOut, len(targets))]
 }

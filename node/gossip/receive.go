@@ -61,10 +61,11 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 // Reply handles the response to a call.
 func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	m.tick(now)
-	c := m.calls.end(id)
+	c := m.calls[id]
 	if c == nil {
 		return
 	}
+	delete(m.calls, id)
 	m.NoteContact(now)
 	m.renewal.accepted = true
 	m.clearRejection(now, c.to)
@@ -102,10 +103,11 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 // Fail handles a failed call.
 func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	m.tick(now)
-	c := m.calls.end(id)
+	c := m.calls[id]
 	if c == nil {
 		return
 	}
+	delete(m.calls, id)
 	a := m.peerState(c.to)
 	switch req := c.req.(type) {
 	case JoinRequest:

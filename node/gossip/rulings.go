@@ -66,11 +66,7 @@ func (m *Machine) crossCheckRulings(now time.Time) {
 
 // checkChain returns an error if a chain is revoked or has expired.
 func (m *Machine) checkChain(now time.Time, c pki.Chain) error {
-	return checkChainAgainst(m.rulings.Set(), now, c)
-}
-
-func checkChainAgainst(set *pki.Rulings, now time.Time, c pki.Chain) error {
-	ends, err := set.Judge(c)
+	ends, err := m.rulings.Set().Judge(c)
 	if err == nil {
 		err = pki.Over(ends, now)
 	}
@@ -144,8 +140,7 @@ func (m *Machine) enforceRulings(now time.Time) {
 	}
 	for _, e := range back {
 		m.emit(KindVouched, Info, e.ID, "membership restored")
-		m.view.Drop(e.ID)
-		m.forget(now, e.ID)
+		m.drop(now, e.ID)
 	}
 	m.withholdBroadcasts(now)
 	m.enforceOwn(now)

@@ -106,7 +106,7 @@ func (m *Machine) dialService(now time.Time, s *Service) {
 
 // seedDialPause returns a random time until the next seed dial.
 func (m *Machine) seedDialPause() time.Duration {
-	if m.alivePeers() >= enoughAlive {
+	if lists.Count(m.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && e.Mode == pki.Server }) >= enoughAlive {
 		return m.jittered(seedDialLater)
 	}
 	return m.jittered(seedDialSoon)
@@ -114,10 +114,6 @@ func (m *Machine) seedDialPause() time.Duration {
 
 func (m *Machine) seedDial(now time.Time, address string) Visit {
 	return Visit{Address: address, Request: m.Greeting(now), Timeout: CallTimeout}
-}
-
-func (m *Machine) alivePeers() int {
-	return lists.Count(m.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && e.Mode == pki.Server })
 }
 
 // recordSeedDial stores the result of a seed dial.

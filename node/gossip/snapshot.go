@@ -96,9 +96,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
 	}
-	if m.heartbeat.Sequence > 0 {
-		s.Age = now.Sub(m.published)
-	}
+	s.Age = m.Beat(now).Age
 	evaluated := map[pki.ID]stale.Age{}
 	bound, ages := m.detector.Judgement()
 	s.Bound, s.StallLimit = bound, m.stallLimit()
@@ -136,7 +134,7 @@ func (m *Machine) stallLimit() time.Duration {
 
 // Overdue reports whether this node has published no heartbeat yet, or none within its stall limit.
 func (m *Machine) Overdue(now time.Time) bool {
-	heartbeat := m.ownHeartbeat(now)
+	heartbeat := m.Beat(now)
 	return heartbeat.Sequence == 0 || heartbeat.Age > m.stallLimit()
 }
 

@@ -14,7 +14,7 @@ func TestBeatOfBeforeTheDeathBringsNobodyBack(t *testing.T) {
 	w.run(5 * time.Second)
 	w.strict = false // it is told beats that were never made
 	a, b, dead := w.nodes[0], w.nodes[1], w.nodes[3]
-	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.ownHeartbeat(w.now)}
+	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.Beat(w.now)}
 	last.Sequence++
 	last.Link = dead.hashChain.Link(last.Sequence) // made at its last moment
 	made := w.now
@@ -57,7 +57,7 @@ func TestSleeperHoldsNobodyUnreachable(t *testing.T) {
 	for range failuresAllowed {
 		a.send(w.now, peer, PushRequest{})
 	}
-	last := a.calls.last
+	last := a.lastCall
 	a.Effects() // nobody gets them
 	woke := w.now.Add(10 * time.Second)
 	for i := range failuresAllowed {
@@ -85,7 +85,7 @@ func TestStrainedNodeBlamesNobody(t *testing.T) {
 	}
 	for range failuresAllowed {
 		a.send(late, peer, PushRequest{})
-		a.Fail(late, a.calls.last, Unanswered)
+		a.Fail(late, a.lastCall, Unanswered)
 	}
 	if e := a.view.Get(peer); e.Unreachable || a.detector.Suspects(peer) || a.peerState(peer).failures != 0 {
 		t.Errorf("unreachable %t, %d failures, suspected: %t", e.Unreachable, a.peerState(peer).failures, a.detector.Suspects(peer))
@@ -106,7 +106,7 @@ func TestStrainedNodeBlamesNobody(t *testing.T) {
 		}
 	}
 	a.send(late, peer, PushRequest{})
-	a.Fail(late, a.calls.last, Absent)
+	a.Fail(late, a.lastCall, Absent)
 	if !a.detector.Suspects(peer) && a.view.Get(peer).State != view.Dead {
 		t.Error("a refusal counts for nothing")
 	}

@@ -36,8 +36,7 @@ func (m *Machine) resurrect(now time.Time, e *view.Entry) (was view.State, ok bo
 	}
 	switch {
 	case !ok:
-		m.view.Drop(e.ID)
-		m.forget(now, e.ID)
+		m.drop(now, e.ID)
 	case !dropped.IsZero():
 		m.forget(now, dropped)
 	}
@@ -53,8 +52,7 @@ func (m *Machine) readmit(now time.Time, c *view.Contact) view.Verdict {
 		return view.Full
 	}
 	if now.Before(m.active.nextDisplace) || !m.makeSpace(now, c) {
-		m.view.Drop(c.ID)
-		m.forget(now, c.ID)
+		m.drop(now, c.ID)
 		return view.Full
 	}
 	m.active.nextDisplace = now.Add(urgentSpacing)

@@ -151,7 +151,7 @@ func TestFullViewTellsFewNewcomersOn(t *testing.T) {
 		a.outbox.pending = nil
 		told := c
 		a.learn(w.now, from, &told)
-		a.applyHeartbeat(w.now, from, false, id, beat())
+		a.applyHeartbeat(w.now, from, false, a.view.Get(id), beat())
 		if e := a.view.Get(id); e == nil || e.State != view.Alive || !a.view.Full() {
 			t.Fatalf("it is not held: %+v", e)
 		}
