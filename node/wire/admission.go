@@ -2,7 +2,6 @@ package wire
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -69,6 +68,7 @@ func ParseStoredAdmission(body []byte, genesis pki.Genesis) (Admission, error) {
 func parseAdmission(
 	body []byte, chainOf func([]byte) (pki.Chain, error), open func(pki.Envelope) (string, pki.Chain, error),
 ) (a Admission, err error) {
+	defer reject(&a, &err, "read admission record")
 	var pb gossippb.AdmissionRecord
 	switch {
 	case proto.Unmarshal(body, &pb) != nil:
@@ -85,13 +85,10 @@ func parseAdmission(
 			a.Name, a.Chain, err = open(a.Signed)
 		}
 	}
-	if err != nil {
-		return Admission{}, fmt.Errorf("read admission record: %w", err)
-	}
 	a.Seen, a.Running, a.Witnessed, a.Since = pb.GetSeenMs(), pb.GetRunning(), pb.GetWitnessed(), pb.GetCompleteSinceMs()
 	a.Former = pb.GetFormerNames()
 	a.Absence, a.Watched = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}, pb.GetWatched()
-	return a, nil
+	return a, err
 }
 
 func absenceMessage(r admissions.Report) *gossippb.Absence {

@@ -29,20 +29,15 @@ func Bind(network pki.NetworkID, acceptor pki.ID, exporter [pki.ExporterSize]byt
 // Claim validates, at the nominator, a claim that an acceptor forwarded. It checks only the length
 // of the two signatures. pki.Claim.Verify checks them, because its result decides what the joiner
 // may learn.
-func (g *Gate) Claim(now time.Time, pb *gossippb.ClaimRequest, acceptor pki.ID, nominator pki.Pin) (pki.Claim, *view.Contact, error) {
+func (g *Gate) Claim(now time.Time, pb *gossippb.ClaimRequest, acceptor pki.ID, nominator pki.Pin) (c pki.Claim, _ *view.Contact, err error) {
+	defer reject(&c, &err, "read claim")
 	if n := len(pb.GetExporter()); n != pki.ExporterSize {
-		return pki.Claim{}, nil, fmt.Errorf("read claim: TLS exporter value is %d bytes long, expected %d",
-			n, pki.ExporterSize)
+		return c, nil, fmt.Errorf("TLS exporter value is %d bytes long, expected %d", n, pki.ExporterSize)
 	}
 	if n := len(pb.GetNonce()); n != pki.NonceSize {
-		return pki.Claim{}, nil, fmt.Errorf("read claim: nonce is %d bytes long, expected %d", n, pki.NonceSize)
+		return c, nil, fmt.Errorf("nonce is %d bytes long, expected %d", n, pki.NonceSize)
 	}
-	exporter, nonce := [pki.ExporterSize]byte(pb.GetExporter()), [pki.NonceSize]byte(pb.GetNonce())
-	claim, record, err := g.claim(now, pb, acceptor, nominator, exporter, nonce)
-	if err != nil {
-		return pki.Claim{}, nil, fmt.Errorf("read claim: %w", err)
-	}
-	return claim, record, nil
+	return g.claim(now, pb, acceptor, nominator, [pki.ExporterSize]byte(pb.GetExporter()), [pki.NonceSize]byte(pb.GetNonce()))
 }
 
 // claimer is what the two messages that carry a claim have in common.
@@ -96,19 +91,14 @@ func EncodeClaim(c pki.Claim, record *view.Contact) *gossippb.ClaimRequest {
 // Decision validates, at the acceptor, the nominator's response to a claim. Exactly one result is
 // not zero. A refusal's reason comes from the nominator, and is checked only to be short and
 // printable.
-func (g *Gate) Decision(pb *gossippb.ClaimResponse, claim pki.Claim, nominator pki.ID) (pki.Chain, *pki.Refusal, error) {
+func (g *Gate) Decision(pb *gossippb.ClaimResponse, claim pki.Claim, nominator pki.ID) (chain pki.Chain, refusal *pki.Refusal, err error) {
+	defer reject(&refusal, &err, "read nominator's response")
 	if len(pb.GetChain()) == 0 {
 		reason, err := text("refusal", pb.GetRefusal())
-		if err != nil {
-			return pki.Chain{}, nil, fmt.Errorf("read nominator's response: %w", err)
-		}
-		return pki.Chain{}, &pki.Refusal{Reason: reason, Proven: pb.GetProven()}, nil
+		return chain, &pki.Refusal{Reason: reason, Proven: pb.GetProven()}, err
 	}
-	chain, err := g.admission(pb.GetChain(), claim.JoinerKey, claim.Binding.Mode, nominator.Pin())
-	if err != nil {
-		return pki.Chain{}, nil, fmt.Errorf("read nominator's response: %w", err)
-	}
-	return chain, nil, nil
+	chain, err = g.admission(pb.GetChain(), claim.JoinerKey, claim.Binding.Mode, nominator.Pin())
+	return chain, nil, err
 }
 
 // admission verifies the chain of a newly admitted node.

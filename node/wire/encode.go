@@ -17,11 +17,11 @@ func Encode(m gossip.Message) proto.Message {
 	switch m := m.(type) {
 	case gossip.JoinRequest:
 		return &gossippb.JoinRequest{
-			Contact: Envelope(m.Contact.Sealed), Beat: ownHeartbeatBytes(m.Beat, m.Contact), Active: m.Active, Urgent: m.Urgent,
+			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact), Active: m.Active, Urgent: m.Urgent,
 		}
 	case gossip.JoinResponse:
 		return &gossippb.JoinResponse{
-			Contact: Envelope(m.Contact.Sealed), Beat: ownHeartbeatBytes(m.Beat, m.Contact), Active: m.Active,
+			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact), Active: m.Active,
 			ObservedAddress: m.Observed, Contacts: envelopes(m.Contacts),
 		}
 	case gossip.ExchangeRequest:
@@ -48,7 +48,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PullResponse:
 		return encodePullResponse(m)
 	case gossip.ProbeRequest:
-		return &gossippb.ProbeRequest{Contact: uint32(m.Contact), Beat: probeHeartbeatBytes(m.Beat)}
+		return &gossippb.ProbeRequest{Contact: uint32(m.Contact), Beat: ownHeartbeatBytes(m.Beat)}
 	case gossip.ProbeResponse:
 		return probeResponseBytes(m)
 	case gossip.HintRequest:
@@ -76,4 +76,8 @@ func Encode(m gossip.Message) proto.Message {
 
 func envelopes(records []*view.Contact) []*gossippb.Envelope {
 	return lists.Map(records, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
+}
+
+func joinHeartbeatBytes(heartbeat view.Beat, c *view.Contact) []byte {
+	return ownHeartbeatBytes(gossip.IndexedBeat{Contact: low(c), Beat: heartbeat})
 }

@@ -25,14 +25,12 @@ func (g *Gate) grants(list []*gossippb.Grant) ([]roles.Signed, error) {
 }
 
 func (g *Gate) grant(e pki.Envelope, chain []byte) (s roles.Signed, err error) {
+	defer reject(&s, &err, "grant")
 	signer, err := g.signerChain(chain, e.Key)
-	if err == nil {
-		s, err = roles.Open(e, signer, g.network)
-	}
 	if err != nil {
-		return s, fmt.Errorf("grant: %w", err)
+		return s, err
 	}
-	return s, nil
+	return roles.Open(e, signer, g.network)
 }
 
 func grantMessage(s roles.Signed) *gossippb.Grant {

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -111,23 +112,25 @@ func ageUnits(age time.Duration) uint16 {
 	return uint16(min(units, math.MaxUint16))
 }
 
-// parseOwnHeartbeat parses the optional heartbeat that accompanies a sender's own member record.
-func parseOwnHeartbeat(b []byte, c *view.Contact) (view.Beat, error) {
+// parseOwnHeartbeat parses the optional heartbeat of a message's sender. Sequence is 0 for none.
+func parseOwnHeartbeat(b []byte) (gossip.IndexedBeat, error) {
 	heartbeats, err := parseHeartbeats(b, 1)
-	if err != nil || len(heartbeats) == 0 {
-		return view.Beat{}, err
-	}
-	if err := checkIndexes(heartbeats, 0, []*view.Contact{c}); err != nil {
-		return view.Beat{}, err
-	}
-	return heartbeats[0].Beat, nil
+	return cmp.Or(heartbeats...), err
 }
 
-func ownHeartbeatBytes(heartbeat view.Beat, c *view.Contact) []byte {
+// checkOwnHeartbeat returns an error if there is a heartbeat and it does not match c.
+func checkOwnHeartbeat(heartbeat gossip.IndexedBeat, c *view.Contact) error {
 	if heartbeat.Sequence == 0 {
 		return nil
 	}
-	return heartbeatBytes([]gossip.IndexedBeat{{Contact: low(c), Beat: heartbeat}})
+	return checkIndexes([]gossip.IndexedBeat{heartbeat}, 0, []*view.Contact{c})
+}
+
+func ownHeartbeatBytes(heartbeat gossip.IndexedBeat) []byte {
+	if heartbeat.Sequence == 0 {
+		return nil
+	}
+	return heartbeatBytes([]gossip.IndexedBeat{heartbeat})
 }
 
 func parseDigest(b []byte) ([]view.Version, error) {

@@ -81,10 +81,7 @@ func hintRequest(pb *gossippb.HintRequest) (m gossip.HintRequest, err error) {
 }
 
 func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hints int) (m gossip.HintResponse, err error) {
-	if m.Beats, err = parseHeartbeats(pb.GetBeats(), hints+len(pb.GetContacts())); err != nil {
-		return m, err
-	}
-	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, m.Beats, hints, pb.GetContacts(), gossip.MaxContacts); err != nil {
+	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), hints, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}
 	m.Hints, err = parseHints(pb.GetHints(), pb.GetExited())
@@ -96,41 +93,22 @@ func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) 
 		return m, fmt.Errorf("member record sequence %d does not fit in 16 bits", pb.GetContact())
 	}
 	m.Contact = uint16(pb.GetContact()) //nolint:gosec // checked above
-	m.Beat, err = parseProbeHeartbeat(pb.GetBeat())
+	m.Beat, err = parseOwnHeartbeat(pb.GetBeat())
 	return m, err
 }
 
 func (g *Gate) probeResponse(now time.Time, pb *gossippb.ProbeResponse) (m gossip.ProbeResponse, err error) {
-	if m.Beat, err = parseProbeHeartbeat(pb.GetBeat()); err != nil {
+	if m.Beat, err = parseOwnHeartbeat(pb.GetBeat()); err != nil || pb.GetContact() == nil {
 		return m, err
 	}
-	if pb.GetContact() == nil {
-		return m, nil
-	}
-	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil || m.Beat.Sequence == 0 {
+	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil {
 		return m, err
 	}
-	return m, checkIndexes([]gossip.IndexedBeat{m.Beat}, 0, []*view.Contact{m.Contact})
-}
-
-// parseProbeHeartbeat parses the heartbeat of a probe or its response. Sequence is 0 for none.
-func parseProbeHeartbeat(b []byte) (heartbeat gossip.IndexedBeat, err error) {
-	heartbeats, err := parseHeartbeats(b, 1)
-	if err == nil && len(heartbeats) > 0 {
-		heartbeat = heartbeats[0]
-	}
-	return heartbeat, err
-}
-
-func probeHeartbeatBytes(heartbeat gossip.IndexedBeat) []byte {
-	if heartbeat.Sequence == 0 {
-		return nil
-	}
-	return heartbeatBytes([]gossip.IndexedBeat{heartbeat})
+	return m, checkOwnHeartbeat(m.Beat, m.Contact)
 }
 
 func probeResponseBytes(m gossip.ProbeResponse) *gossippb.ProbeResponse {
-	pb := &gossippb.ProbeResponse{Beat: probeHeartbeatBytes(m.Beat)}
+	pb := &gossippb.ProbeResponse{Beat: ownHeartbeatBytes(m.Beat)}
 	if m.Contact != nil {
 		pb.Contact = Envelope(m.Contact.Sealed)
 	}

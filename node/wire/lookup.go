@@ -84,17 +84,18 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 }
 
 // ParseLookup validates the payload of a lookup.
-func ParseLookup(payload []byte) (Lookup, error) {
+func ParseLookup(payload []byte) (l Lookup, err error) {
+	defer reject(&l, &err, "read lookup")
 	var pb gossippb.LookupRequest
 	if proto.Unmarshal(payload, &pb) != nil {
-		return Lookup{}, errors.New("read lookup: malformed protobuf payload")
+		return l, errors.New("malformed protobuf payload")
 	}
-	l := Lookup{
+	l = Lookup{
 		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
 		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(), Role: pb.GetRole(),
 	}
 	if strings.Contains(l.Service, "-") { // Check would accept a hyphen, but the wire form has none
-		return Lookup{}, fmt.Errorf("read lookup: service name %.80q is not escaped", l.Service)
+		return l, fmt.Errorf("service name %.80q is not escaped", l.Service)
 	}
 	if pb.GetServiceEscaped() {
 		l.Service, _ = unescapeService(l.Service)
@@ -104,13 +105,10 @@ func ParseLookup(payload []byte) (Lookup, error) {
 	case len(pki.ID{}), len(pki.TokenID{}):
 		l.Subjects = append(l.Subjects, binary.BigEndian.Uint64(through))
 	default:
-		return Lookup{}, fmt.Errorf("read lookup: a node or token ID cannot be %d bytes long", len(through))
+		return l, fmt.Errorf("a node or token ID cannot be %d bytes long", len(through))
 	}
 	l.Known = lists.Map(pb.GetKnown(), func(v *gossippb.RecordVersion) Version { return Version{v.GetNode(), v.GetSequence()} })
-	if err := l.Check(); err != nil {
-		return Lookup{}, fmt.Errorf("read lookup: %w", err)
-	}
-	return l, nil
+	return l, l.Check()
 }
 
 // A Record is what one node knows about a member.
@@ -146,40 +144,30 @@ func EncodeRecord(r Record, signed bool) []byte {
 
 // ParseRecord validates the body of an answer about the member with the given ID and name. If
 // verify is not nil, the answer must carry that member's signed record.
-func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) (*view.Contact, error)) (Record, error) {
+func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) (*view.Contact, error)) (r Record, err error) {
+	defer reject(&r, &err, "read lookup result")
 	var pb gossippb.LookupRecord
 	if proto.Unmarshal(body, &pb) != nil {
-		return Record{}, errors.New("read lookup result: malformed protobuf payload")
+		return r, errors.New("malformed protobuf payload")
 	}
 	if pb.GetState() < uint32(view.Alive) || pb.GetState() > uint32(view.Evicted) {
-		return Record{}, fmt.Errorf("read lookup result: unknown state %d", pb.GetState())
+		return r, fmt.Errorf("unknown state %d", pb.GetState())
 	}
-	r := Record{
+	r = Record{
 		State: view.State(pb.GetState()), Stalled: pb.GetStalled(), Own: pb.GetOwn(), //nolint:gosec // checked above
 		Age:   time.Duration(min(pb.GetAgeMs(), uint64(maxRecordAge/time.Millisecond))) * time.Millisecond,
 		Depth: int(min(pb.GetDepth(), pki.MaxDepth)),
 	}
-	var err error
+	var signed pki.Envelope
 	if verify == nil {
 		r.Contact, err = parseSummary(id, name, pb.GetSummary())
-	} else {
-		r.Contact, err = parseSigned(pb.GetContact(), verify)
+	} else if signed, err = ParseEnvelope(pb.GetContact()); err == nil {
+		r.Contact, err = verify(signed)
 	}
 	if err == nil && r.ID != id {
 		err = errors.New("the member record belongs to another node")
 	}
-	if err != nil {
-		return Record{}, fmt.Errorf("read lookup result: %w", err)
-	}
-	return r, nil
-}
-
-func parseSigned(pb *gossippb.Envelope, verify func(pki.Envelope) (*view.Contact, error)) (*view.Contact, error) {
-	e, err := ParseEnvelope(pb)
-	if err != nil {
-		return nil, err
-	}
-	return verify(e)
+	return r, err
 }
 
 func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.Contact, error) {

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -94,12 +95,17 @@ func accept(what string, read func() (gossip.Message, error)) (gossip.Message, e
 	return m, nil
 }
 
+// reject is deferred by a function with named results. If that fails, reject adds a prefix to the
+// error and clears the partly parsed value.
+func reject[T any](value *T, err *error, prefix string) {
+	if *err != nil {
+		*value, *err = *new(T), fmt.Errorf("%s: %w", prefix, *err)
+	}
+}
+
 func (g *Gate) joinRequest(now time.Time, pb *gossippb.JoinRequest) (m gossip.JoinRequest, err error) {
 	m.Active, m.Urgent = pb.GetActive(), pb.GetUrgent()
-	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil {
-		return m, err
-	}
-	m.Beat, err = parseOwnHeartbeat(pb.GetBeat(), m.Contact)
+	m.Contact, m.Beat, err = g.sender(now, pb.GetContact(), pb.GetBeat())
 	return m, err
 }
 
@@ -111,11 +117,18 @@ func (g *Gate) joinResponse(now time.Time, pb *gossippb.JoinResponse) (m gossip.
 	if m.Contacts, err = g.introduced(now, pb.GetContacts()); err != nil {
 		return m, err
 	}
-	if m.Contact, err = g.Contact(now, pb.GetContact()); err != nil {
-		return m, err
-	}
-	m.Beat, err = parseOwnHeartbeat(pb.GetBeat(), m.Contact)
+	m.Contact, m.Beat, err = g.sender(now, pb.GetContact(), pb.GetBeat())
 	return m, err
+}
+
+// sender verifies the member record of a message's sender, and parses its optional heartbeat.
+func (g *Gate) sender(now time.Time, record *gossippb.Envelope, heartbeat []byte) (*view.Contact, view.Beat, error) {
+	c, err := g.Contact(now, record)
+	if err != nil {
+		return nil, view.Beat{}, err
+	}
+	b, err := parseOwnHeartbeat(heartbeat)
+	return c, b.Beat, cmp.Or(err, checkOwnHeartbeat(b, c))
 }
 
 // ParseObserved validates a caller's address as a peer observed it. It must be empty, or a
@@ -135,18 +148,13 @@ func ParseObserved(s string) error {
 // is invalid only by the local clock or by the limits of a standing token yields nil. Neither clock
 // skew nor a member that an older version accepts may cost the rest of the message.
 func (g *Gate) memberRecords(now time.Time, list []*gossippb.Envelope, bound int) ([]*view.Contact, error) {
-	if len(list) > bound {
-		return nil, fmt.Errorf("too many member records: %d (maximum %d)", len(list), bound)
-	}
-	records := make([]*view.Contact, 0, len(list))
-	for _, pb := range list {
+	return parseAll(list, bound, "member records", func(pb *gossippb.Envelope) (*view.Contact, error) {
 		c, err := g.Contact(now, pb)
-		if _, late := errors.AsType[untimely](err); err != nil && !late && !errors.Is(err, pki.ErrBeyondToken) {
-			return nil, err
+		if _, late := errors.AsType[untimely](err); late || errors.Is(err, pki.ErrBeyondToken) {
+			return nil, nil
 		}
-		records = append(records, c)
-	}
-	return records, nil
+		return c, err
+	})
 }
 
 // introduced verifies the member records that a newcomer receives, which have no heartbeats.
@@ -155,9 +163,13 @@ func (g *Gate) introduced(now time.Time, list []*gossippb.Envelope) ([]*view.Con
 	return records, err
 }
 
-// recordsWithHeartbeats verifies up to bound member records, and that they match the heartbeats
-// from index first on.
-func (g *Gate) recordsWithHeartbeats(now time.Time, heartbeats []gossip.IndexedBeat, first int, list []*gossippb.Envelope, bound int) ([]gossip.IndexedBeat, []*view.Contact, error) {
+// recordsWithHeartbeats parses heartbeats, and verifies up to bound member records. Those must match
+// the heartbeats from index first on.
+func (g *Gate) recordsWithHeartbeats(now time.Time, encoded []byte, first int, list []*gossippb.Envelope, bound int) ([]gossip.IndexedBeat, []*view.Contact, error) {
+	heartbeats, err := parseHeartbeats(encoded, first+len(list))
+	if err != nil {
+		return nil, nil, err
+	}
 	records, err := g.memberRecords(now, list, bound)
 	if err != nil {
 		return nil, nil, err
@@ -212,10 +224,7 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digest int) (m gossip.ExchangeResponse, err error) {
 	m.AliveHash, m.Hashes, m.DataHash = pb.GetAliveHash(), recordHashes(pb), pb.GetDataHash()
 	m.SummaryHeld, m.Passive, m.Gives = pb.GetSignatureHeld(), pb.GetPassive(), pb.GetGives()
-	if m.Beats, err = parseHeartbeats(pb.GetBeats(), digest+len(pb.GetContacts())); err != nil {
-		return m, err
-	}
-	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, m.Beats, digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
+	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}
 	if m.Hints, err = parseHints(pb.GetHints(), pb.GetExited()); err != nil {
@@ -233,10 +242,7 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 	if m.Records, err = g.pushedRecords(now, pb); err != nil {
 		return m, err
 	}
-	if m.Beats, err = parseHeartbeats(pb.GetBeats(), len(pb.GetContacts())); err != nil {
-		return m, err
-	}
-	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, m.Beats, 0, pb.GetContacts(), gossip.MaxPushed)
+	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), 0, pb.GetContacts(), gossip.MaxPushed)
 	return m, err
 }
 

@@ -18,22 +18,19 @@ import (
 const linkSize = 8 + 4
 
 // Query validates a query that a peer forwarded.
-func Query(pb *gossippb.QueryRequest) (fanout.Request, error) {
+func Query(pb *gossippb.QueryRequest) (r fanout.Request, err error) {
+	defer reject(&r, &err, "read query")
 	if len(pb.GetId()) != len(fanout.ID{}) {
-		return fanout.Request{}, fmt.Errorf("read query: query ID is %d bytes long, expected %d",
-			len(pb.GetId()), len(fanout.ID{}))
+		return r, fmt.Errorf("query ID is %d bytes long, expected %d", len(pb.GetId()), len(fanout.ID{}))
 	}
-	r := fanout.Request{
+	r = fanout.Request{
 		Query: fanout.Query{
 			Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Budget: microseconds(pb.GetBudgetUs()), Links: pb.GetLinks(),
 		},
 		ID: fanout.ID(pb.GetId()), Hops: int(pb.GetHops()), Room: int(min(pb.GetRoom(), fanout.MaxRoom)),
 		All: pb.GetAll(), Direct: pb.GetDirect(), Proof: pb.GetProof(),
 	}
-	if err := r.Check(); err != nil {
-		return fanout.Request{}, fmt.Errorf("read query: %w", err)
-	}
-	return r, nil
+	return r, r.Check()
 }
 
 // microseconds converts n to a duration, saturating on overflow.
@@ -82,31 +79,23 @@ func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
 	if len(pb.GetNode()) == 0 {
 		return into.Extend(pb.GetBody())
 	}
-	a, err := queryAnswer(pb)
-	if err != nil {
-		return err
-	}
-	return into.Add(a)
-}
-
-func queryAnswer(pb *gossippb.QueryAnswer) (fanout.Answer, error) {
 	a := fanout.Answer{
 		Name: pb.GetName(), Hops: int(pb.GetHops()), Elapsed: microseconds(pb.GetElapsedUs()), Body: pb.GetBody(), Error: pb.GetError(), Unknown: pb.GetUnknown(),
 	}
 	if len(pb.GetNode()) != len(pki.ID{}) {
-		return a, fmt.Errorf("node ID is %d bytes long, expected %d", len(pb.GetNode()), len(pki.ID{}))
+		return fmt.Errorf("node ID is %d bytes long, expected %d", len(pb.GetNode()), len(pki.ID{}))
 	}
 	a.ID = pki.ID(pb.GetNode())
 	links := pb.GetLinks()
 	if len(links)%linkSize != 0 || len(links)/linkSize > fanout.MaxLinks {
-		return a, fmt.Errorf("invalid link list length %d: expected %d bytes per link and at most %d links",
+		return fmt.Errorf("invalid link list length %d: expected %d bytes per link and at most %d links",
 			len(links), linkSize, fanout.MaxLinks)
 	}
 	for ; len(links) > 0; links = links[linkSize:] {
 		latency := time.Duration(binary.BigEndian.Uint32(links[8:])) * time.Microsecond
 		a.Links = append(a.Links, fanout.Link{Peer: [8]byte(links), Latency: latency})
 	}
-	return a, nil
+	return into.Add(a)
 }
 
 // EncodeQueryAnswers returns the messages of a response. There is only one if all answers fit, as

@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -153,6 +154,7 @@ func parseAll[P proto.Message, V any](list []P, limit int, what string, parse fu
 	if len(list) > limit {
 		return nil, fmt.Errorf("too many %s: %d (maximum %d)", what, len(list), limit)
 	}
+	out = slices.Grow(out, len(list))
 	for _, pb := range list {
 		v, err := parse(pb)
 		if err != nil {
@@ -164,10 +166,7 @@ func parseAll[P proto.Message, V any](list []P, limit int, what string, parse fu
 }
 
 func hashBytes(hashes []uint64) []byte {
-	b := make([]byte, 0, 8*len(hashes))
-	for _, h := range hashes {
-		b = binary.BigEndian.AppendUint64(b, h)
-	}
+	b, _ := binary.Append(nil, binary.BigEndian, hashes) // fails only for other types
 	return b
 }
 

@@ -33,15 +33,8 @@ type Welcome struct {
 
 // ParseWelcome verifies, at the joiner, that the acceptor belongs to the token's network. The
 // caller must check that the member record belongs to the connection's peer.
-func ParseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) (Welcome, error) {
-	w, err := parseWelcome(now, pb, network)
-	if err != nil {
-		return Welcome{}, fmt.Errorf("read welcome: %w", err)
-	}
-	return w, nil
-}
-
-func parseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) (w Welcome, err error) {
+func ParseWelcome(now time.Time, pb *gossippb.RegisterWelcome, network pki.Pin) (w Welcome, err error) {
+	defer reject(&w, &err, "read welcome")
 	if pb.GetProtocol() != ProtocolVersion {
 		return w, fmt.Errorf("the remote node chose protocol version %d, but this node uses version %d",
 			pb.GetProtocol(), ProtocolVersion)
@@ -74,18 +67,17 @@ type Registration struct {
 
 // RegisterClaim validates a joiner's request, given the acceptor's own exporter value and nonce for
 // this connection.
-func (g *Gate) RegisterClaim(now time.Time, pb *gossippb.RegisterClaim, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, acceptor pki.ID) (Registration, error) {
+func (g *Gate) RegisterClaim(now time.Time, pb *gossippb.RegisterClaim, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte, acceptor pki.ID) (r Registration, err error) {
+	defer reject(&r, &err, "read claim")
 	if n := len(pb.GetNominator()); n != pki.PinSize {
-		return Registration{}, fmt.Errorf("read claim: nominator pin is %d bytes long, expected %d", n, pki.PinSize)
+		return r, fmt.Errorf("nominator pin is %d bytes long, expected %d", n, pki.PinSize)
 	}
-	if err := checkAddresses("nominator addresses", pb.GetNominatorAddresses(), pki.MaxTokenAddresses); err != nil {
-		return Registration{}, fmt.Errorf("read claim: %w", err)
+	r.Addresses = pb.GetNominatorAddresses()
+	if err := checkAddresses("nominator addresses", r.Addresses, pki.MaxTokenAddresses); err != nil {
+		return r, err
 	}
-	claim, record, err := g.claim(now, pb, acceptor, pki.Pin(pb.GetNominator()), exporter, nonce)
-	if err != nil {
-		return Registration{}, fmt.Errorf("read claim: %w", err)
-	}
-	return Registration{Claim: claim, Contact: record, Addresses: pb.GetNominatorAddresses()}, nil
+	r.Claim, r.Contact, err = g.claim(now, pb, acceptor, pki.Pin(pb.GetNominator()), exporter, nonce)
+	return r, err
 }
 
 // EncodeRegisterClaim returns the message that carries a joiner's claim to the acceptor.
@@ -106,15 +98,8 @@ type Admitted struct {
 
 // Admitted verifies, at the joiner, that an admission has the token's mode and is signed by the
 // token's nominator. The acceptor is not trusted.
-func (g *Gate) Admitted(now time.Time, pb *gossippb.RegisterAdmitted, joiner pki.Key, mode pki.Mode, nominator pki.Pin) (Admitted, error) {
-	a, err := g.admitted(now, pb, joiner, mode, nominator)
-	if err != nil {
-		return Admitted{}, fmt.Errorf("read admission: %w", err)
-	}
-	return a, nil
-}
-
-func (g *Gate) admitted(now time.Time, pb *gossippb.RegisterAdmitted, joiner pki.Key, mode pki.Mode, nominator pki.Pin) (a Admitted, err error) {
+func (g *Gate) Admitted(now time.Time, pb *gossippb.RegisterAdmitted, joiner pki.Key, mode pki.Mode, nominator pki.Pin) (a Admitted, err error) {
+	defer reject(&a, &err, "read admission")
 	if a.Chain, err = g.admission(pb.GetChain(), joiner, mode, nominator); err != nil {
 		return a, err
 	}
@@ -127,15 +112,12 @@ func (g *Gate) admitted(now time.Time, pb *gossippb.RegisterAdmitted, joiner pki
 }
 
 // ParseDone returns why the acceptor could not dial the joiner back, or "" if it could.
-func ParseDone(pb *gossippb.RegisterDone) (string, error) {
+func ParseDone(pb *gossippb.RegisterDone) (why string, err error) {
+	defer reject(&why, &err, "read registration result")
 	if pb.GetDialBackError() == "" {
 		return "", nil
 	}
-	why, err := text("dial-back error", pb.GetDialBackError())
-	if err != nil {
-		return "", fmt.Errorf("read registration result: %w", err)
-	}
-	return why, nil
+	return text("dial-back error", pb.GetDialBackError())
 }
 
 // text validates a line that is shown to a user. It must be non-empty, short and printable.

@@ -13,9 +13,9 @@ import (
 
 // Revocation verifies a member record that revokes certificates. The record may have expired,
 // because the revocation outlives it.
-func (g *Gate) Revocation(e pki.Envelope) (*view.Contact, error) {
+func (g *Gate) Revocation(e pki.Envelope) (c *view.Contact, err error) {
+	defer reject(&c, &err, "certificate revocation")
 	c, known := g.contacts.get(e.Key)
-	var err error
 	if !known || !sameEnvelope(c.Sealed, e) {
 		c, err = g.open(e)
 	}
@@ -25,10 +25,7 @@ func (g *Gate) Revocation(e pki.Envelope) (*view.Contact, error) {
 	if err == nil && c.MinEpoch == 0 {
 		err = errors.New("the member record revokes nothing")
 	}
-	if err != nil {
-		return nil, fmt.Errorf("certificate revocation: %w", err)
-	}
-	return c, nil
+	return c, err
 }
 
 // revocations verifies a list of revocations. Like memberRecords, it skips the records that are

@@ -17,10 +17,8 @@ const maxRulings = rulings.MaxBatchBytes / 160
 // member that may nominate, so that others cannot fill the table.
 func (g *Gate) rulings(list []*gossippb.Ruling) ([]rulings.Sealed, error) {
 	return parseAll(list, maxRulings, "revocation records", func(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
-		if s, err = g.ruling(pb); err != nil {
-			err = fmt.Errorf("revocation record: %w", err)
-		}
-		return s, err
+		defer reject(&s, &err, "revocation record")
+		return g.ruling(pb)
 	})
 }
 
@@ -60,16 +58,13 @@ func rulingMessage(s rulings.Sealed) *gossippb.Ruling {
 }
 
 // ParseRuling verifies a record from EncodeRuling as strictly as one from a peer.
-func (g *Gate) ParseRuling(b []byte) (rulings.Sealed, error) {
+func (g *Gate) ParseRuling(b []byte) (s rulings.Sealed, err error) {
+	defer reject(&s, &err, "read revocation record")
 	e, chain, err := cutEnvelope(b)
 	if err != nil {
-		return rulings.Sealed{}, fmt.Errorf("read revocation record: %w", err)
+		return s, err
 	}
-	s, err := g.ruling(&gossippb.Ruling{Statement: Envelope(e), Chain: chain})
-	if err != nil {
-		return rulings.Sealed{}, fmt.Errorf("read revocation record: %w", err)
-	}
-	return s, nil
+	return g.ruling(&gossippb.Ruling{Statement: Envelope(e), Chain: chain})
 }
 
 // EncodeRuling encodes a revocation record for a file: the envelope's length in two bytes, the

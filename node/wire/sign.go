@@ -15,15 +15,12 @@ import (
 
 // SealContact signs a node's own member record, and returns it with ID, Key and Sealed set. It
 // rejects what a gate would reject, apart from the checks against the clock.
-func SealContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
-	signed, err := payload(identity, network, c)
-	if err != nil {
-		return nil, fmt.Errorf("sign member record: %w", err)
+func SealContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (signed *view.Contact, err error) {
+	defer reject(&signed, &err, "sign member record")
+	if signed, err = payload(identity, network, c); err == nil {
+		signed.Sealed, err = identity.Seal(pki.DomainContact, network, signed.Sealed.Payload)
 	}
-	if signed.Sealed, err = identity.Seal(pki.DomainContact, network, signed.Sealed.Payload); err != nil {
-		return nil, fmt.Errorf("sign member record: %w", err)
-	}
-	return signed, nil
+	return signed, err
 }
 
 // payload returns the member record, complete except for its signature.
