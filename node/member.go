@@ -122,13 +122,10 @@ func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Save
 	s := n.settings(m, *cfg)
 	n.dialer.SetAdvertised(cfg, m, s.Addresses)
 	return gossip.New(gossip.Config{
-		Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
-		Name: s.Name, Addresses: s.Addresses, Services: s.Services, Serves: s.Serves,
-		Offers: s.Offers, Gives: s.Gives, Tags: s.Tags, Observe: s.Observe, Interval: s.Interval,
+		Settings: s, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
 		Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
-		DeadKeep: s.DeadKeep, ViewSize: s.ViewSize,
 		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random,
-		OnlyPublish: true, Relay: s.Relay,
+		OnlyPublish: true,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {
 			return wire.SealSummary(n.self.Identity, m.Genesis.Network(), s)
 		},

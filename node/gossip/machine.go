@@ -79,29 +79,17 @@ const (
 
 // Config describes the node that a [Machine] runs for.
 type Config struct {
-	Identity  *pki.Identity
-	Genesis   pki.Genesis
-	Chain     pki.Chain
-	Name      string
-	Addresses []string // gossip addresses to advertise; none in client mode
-	Services  []string
-	Serves    []string      // sorted full names of the gRPC services; none in client mode
-	Offers    []view.Offer  // see view.Contact
-	Tags      []string      // as in view.Contact
-	Gives     bool          // whether peers may replicate data from this node
-	Observe   bool          // advertise the addresses at which peers see and can reach this node
-	Interval  time.Duration // between this node's exchanges; see exchangeInterval
-	Period    time.Duration // between heartbeats
-	LeafLife  time.Duration
-	Strict    bool          // use the plain staleness rule, without the corrections for few peers or mass failures
-	ViewSize  int           // as Settings.ViewSize
-	DeadKeep  time.Duration // as Settings.DeadKeep
-	Rebuild   time.Duration // between rebuilds of the order and, with few peers, the groups; 0 for 30 s
-	Stacks    bool          // keep the members of a group in their order of arrival
-	Random    *rand.Rand    // for all random choices; the same seed reproduces a run
-	Secrets   io.Reader     // for tokens and hash chains; crypto/rand except in tests and simulations
-
-	Relay RelaySettings
+	Settings
+	Identity *pki.Identity
+	Genesis  pki.Genesis
+	Chain    pki.Chain
+	Period   time.Duration // between heartbeats
+	LeafLife time.Duration
+	Strict   bool          // use the plain staleness rule, without the corrections for few peers or mass failures
+	Rebuild  time.Duration // between rebuilds of the order and, with few peers, the groups; 0 for 30 s
+	Stacks   bool          // keep the members of a group in their order of arrival
+	Random   *rand.Rand    // for all random choices; the same seed reproduces a run
+	Secrets  io.Reader     // for tokens and hash chains; crypto/rand except in tests and simulations
 
 	// OnlyPublish makes Publish the only source of heartbeats, as in every real node. Otherwise,
 	// Advance produces one each Period, for simulated nodes that have no work.

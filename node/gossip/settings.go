@@ -11,14 +11,14 @@ import (
 // Settings are the part of Config that may change while the machine runs.
 type Settings struct {
 	Name      string
-	Addresses []string
+	Addresses []string // gossip addresses to advertise; none in client mode
 	Services  []string
-	Serves    []string // sorted
-	Offers    []view.Offer
-	Tags      []string
-	Gives     bool // as in Config
-	Observe   bool
-	Interval  time.Duration
+	Serves    []string      // sorted full names of the gRPC services; none in client mode
+	Offers    []view.Offer  // see view.Contact
+	Tags      []string      // as in view.Contact
+	Gives     bool          // whether peers may replicate data from this node
+	Observe   bool          // advertise the addresses at which peers see and can reach this node
+	Interval  time.Duration // between this node's exchanges; see exchangeInterval
 	ViewSize  int           // server-mode peers in the view; at least view.MaxServers
 	DeadKeep  time.Duration // how long dead peers stay listed; 0 for view.Forget
 	Relay     RelaySettings
@@ -32,12 +32,12 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	if err != nil {
 		return fmt.Errorf("configure: %w", err)
 	}
-	m.services = configured
-	if s.Observe != cfg.Observe || !slices.Equal(s.Addresses, m.addresses.base) { // otherwise, keep the observed addresses
-		m.addresses.base, m.cfg.Addresses, m.addresses.observed = s.Addresses, s.Addresses, nil
+	m.services, m.cfg.Settings = configured, s
+	if s.Observe == cfg.Observe && slices.Equal(s.Addresses, base) {
+		m.cfg.Addresses = cfg.Addresses // keeps the observed ones
+	} else {
+		m.addresses.base, m.addresses.observed = s.Addresses, nil
 	}
-	m.cfg.Name, m.cfg.Observe, m.cfg.Interval, m.cfg.Serves, m.cfg.Gives, m.cfg.Tags = s.Name, s.Observe, s.Interval, s.Serves, s.Gives, s.Tags
-	m.cfg.Offers, m.cfg.Relay = s.Offers, s.Relay
 	if m.recordOutdated(m.ownRecord) {
 		if err := m.publish(now); err != nil {
 			m.cfg, m.addresses.base, m.services = cfg, base, services

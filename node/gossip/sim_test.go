@@ -130,7 +130,7 @@ func (w *world) first() *actor {
 func (a *actor) start() {
 	w := a.w
 	cfg := Config{
-		Identity: a.identity, Genesis: w.genesis, Chain: a.chain, Name: a.name, Interval: time.Second, Period: time.Second,
+		Identity: a.identity, Genesis: w.genesis, Chain: a.chain, Settings: Settings{Name: a.name, Interval: time.Second}, Period: time.Second,
 		LeafLife: 24 * time.Hour,
 		Random:   rand.New(rand.NewPCG(w.r.Uint64(), 2)), Secrets: secrets{w.r}, Seal: a.seal,
 	}

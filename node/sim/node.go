@@ -176,8 +176,8 @@ func (w *world) start(n *node) {
 	n.inUse = n.skew
 	random := rand.New(rand.NewPCG(w.r.Uint64(), 2))
 	m, err := gossip.New(gossip.Config{
-		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Name: n.name, Serves: n.serves, Addresses: []string{n.host + ":7401"},
-		Interval: w.plan.Interval, Period: w.plan.Period, LeafLife: leafLife, Strict: w.plan.Strict, ViewSize: w.plan.View,
+		Settings: gossip.Settings{Name: n.name, Serves: n.serves, Addresses: []string{n.host + ":7401"}, Interval: w.plan.Interval, ViewSize: w.plan.View},
+		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Period: w.plan.Period, LeafLife: leafLife, Strict: w.plan.Strict,
 		Random: random, Secrets: secrets{random}, Seal: n.signRecord, SealSummary: n.signSummary, OnlyPublish: true, Terse: true, NoAdmissions: true, Spare: w.spare,
 	}, n.clock(), n.disk)
 	if err != nil {
