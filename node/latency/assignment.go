@@ -55,44 +55,33 @@ func (a assignment) groups() int {
 	return n
 }
 
-// labels returns the mean distance of each group.
-func (a assignment) labels(peers []Peer) []time.Duration {
-	sums, sizes := make([]time.Duration, a.groups()), make([]time.Duration, a.groups())
+// groupMeans returns the mean of value in each group, or empty for a group without peers.
+func groupMeans[T time.Duration | float64](a assignment, peers []Peer, groups int, empty T, value func(Peer) T) []T {
+	sums, sizes := make([]T, groups), make([]T, groups)
 	for i, group := range a {
-		sums[group] += peers[i].Distance
-		sizes[group]++
+		if group != noGroup {
+			sums[group] += value(peers[i])
+			sizes[group]++
+		}
 	}
-	for group := range sums {
-		if sizes[group] > 0 {
-			sums[group] /= sizes[group]
+	for group, size := range sizes {
+		if size == 0 {
+			sums[group] = empty
+		} else {
+			sums[group] /= size
 		}
 	}
 	return sums
 }
 
-// meanLogs returns the mean log distance of each group, or infinity for an empty group. It returns
-// nil if no peer has a group.
+// labels returns the mean distance of each group.
+func (a assignment) labels(peers []Peer) []time.Duration {
+	return groupMeans(a, peers, a.groups(), 0, func(p Peer) time.Duration { return p.Distance })
+}
+
+// meanLogs returns the mean log distance of each group, or infinity for an empty group.
 func (a assignment) meanLogs(peers []Peer, groups int) []float64 {
-	sums, sizes := make([]float64, groups), make([]float64, groups)
-	any := false
-	for i, group := range a {
-		if group != noGroup {
-			sums[group] += peers[i].log()
-			sizes[group]++
-			any = true
-		}
-	}
-	if !any {
-		return nil
-	}
-	for group := range sums {
-		if sizes[group] == 0 {
-			sums[group] = math.Inf(1)
-			continue
-		}
-		sums[group] /= sizes[group]
-	}
-	return sums
+	return groupMeans(a, peers, groups, math.Inf(1), Peer.log)
 }
 
 func nearest(means []float64, x float64) int {
@@ -122,25 +111,12 @@ func (a assignment) numbered(peers []Peer) assignment {
 	return lists.Map(a, func(group int) int { return number[group] })
 }
 
-// uncertainties returns the mean standard error of the distances in each group.
-func (a assignment) uncertainties(peers []Peer) []float64 {
-	sums, sizes := make([]float64, a.groups()), make([]float64, a.groups())
-	for i, group := range a {
-		sums[group] += peers[i].uncertainty()
-		sizes[group]++
-	}
-	for group := range sums {
-		sums[group] /= sizes[group]
-	}
-	return sums
-}
-
 // merged repeatedly merges adjacent groups whose labels differ by less than Alike, or by less than
 // times their combined uncertainty.
 func (a assignment) merged(peers []Peer, times float64) assignment {
 	out := slices.Clone(a)
 	for {
-		labels, unsure := out.labels(peers), out.uncertainties(peers)
+		labels, unsure := out.labels(peers), groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
 		near := -1
 		for group := 1; group < len(labels) && near < 0; group++ {
 			apart := times * (unsure[group] + unsure[group-1])

@@ -177,10 +177,10 @@ func (g *Grouping) carried(peers []Peer) assignment {
 			known[i] = group
 		}
 	}
-	means := known.meanLogs(peers, g.groups)
-	if len(means) == 0 {
+	if known.groups() == 0 {
 		return nil
 	}
+	means := known.meanLogs(peers, g.groups)
 	for i, p := range peers {
 		if known[i] == noGroup {
 			known[i] = nearest(means, p.log())
