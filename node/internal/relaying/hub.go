@@ -3,7 +3,6 @@ package relaying
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -20,20 +19,10 @@ const drainPoll = 100 * time.Millisecond
 // limitWarningEvery is the least time between two events about the same limit of a relay.
 const limitWarningEvery = time.Minute
 
-// limitWarnings records when each limit was last reported.
-type limitWarnings struct {
-	mu sync.Mutex
-	at map[relay.Limit]time.Time
-}
-
-func (w *limitWarnings) due(limit relay.Limit) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if time.Since(w.at[limit]) < limitWarningEvery {
-		return false
-	}
-	w.at[limit] = time.Now()
-	return true
+var limitWarnings = [...]string{
+	relay.LimitEdges:       fmt.Sprintf("cannot relay for this peer: this node is full with %d members; add another relay", relay.MaxEdges),
+	relay.LimitConnections: "refused to relay a connection to this peer: too many are open or new",
+	relay.LimitRate:        gossip.ThrottledAdvice("connections to this peer", "this node"),
 }
 
 // configureHub makes the hub follow the settings, and the offer in the node's member record.
@@ -57,23 +46,14 @@ func (r *Relays) Service() transport.Relaying {
 }
 
 func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
-	if !r.warned.due(limit) {
-		return
-	}
-	event := gossip.Notice{Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: edge}
-	switch limit {
-	case relay.LimitEdges:
-		event.Detail = fmt.Sprintf("cannot relay for this peer: this node is full with %d members; add another relay", relay.MaxEdges)
-	case relay.LimitConnections:
-		event.Detail = "refused to relay a connection to this peer: too many are open or new"
-	case relay.LimitRate:
-		event.Detail = gossip.ThrottledAdvice("connections to this peer", "this node")
-	}
-	r.Loop.Offer(func(_ time.Time, m *gossip.Machine) {
-		if e := m.Held(edge); e != nil {
-			event.Name = e.Name
-		}
-		r.Events.Emit(event)
+	event := gossip.Notice{Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: edge, Detail: limitWarnings[limit]}
+	r.warned[limit].Do(func() {
+		r.Loop.Offer(func(_ time.Time, m *gossip.Machine) {
+			if e := m.Held(edge); e != nil {
+				event.Name = e.Name
+			}
+			r.Events.Emit(event)
+		})
 	})
 }
 

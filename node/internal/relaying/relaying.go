@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
@@ -57,7 +59,7 @@ type Relays struct {
 	Config
 	Hub    relay.Hub
 	moved  meter.Meter
-	warned limitWarnings
+	warned [len(limitWarnings)]rate.Sometimes
 
 	// Where the node accepts relayed connections. Set them before it serves.
 	Port         *transport.Port
@@ -87,7 +89,9 @@ type relayedPeer struct {
 // New returns the state of a node without relays. It starts no goroutines.
 func New(cfg Config) *Relays {
 	r := &Relays{Config: cfg, links: map[pki.ID]*relayLink{}}
-	r.warned.at = map[relay.Limit]time.Time{}
+	for i := range r.warned {
+		r.warned[i].Interval = limitWarningEvery
+	}
 	r.Hub.Moved, r.Hub.Reached = r.moved.Add, r.reportLimit
 	return r
 }
