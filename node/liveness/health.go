@@ -46,15 +46,8 @@ type answer struct {
 
 // Starting reports whether the node started so recently that failures may be due to its own startup
 // or that of the whole network.
-func (h *Health) Starting(now time.Time) bool { return now.Before(h.Settled()) }
-
-// Settled returns the time at which Starting becomes false.
-func (h *Health) Settled() time.Time {
-	settled := h.came.Add(settleIn)
-	if most := h.began.Add(settleAtMost); settled.After(most) {
-		settled = most
-	}
-	return latest(h.began.Add(settleIn), settled)
+func (h *Health) Starting(now time.Time) bool {
+	return now.Before(h.began.Add(settleIn)) || now.Before(h.came.Add(settleIn)) && now.Before(h.began.Add(settleAtMost))
 }
 
 // Came records that a new peer has appeared.

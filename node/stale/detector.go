@@ -138,10 +138,7 @@ func (d *Detector) Own(id pki.ID, declared time.Duration) time.Duration {
 	if at, known := d.index[id]; known && d.peers[at].settled() {
 		return d.peers[at].own
 	}
-	if declared <= 0 {
-		declared = d.cfg.Period
-	}
-	return max(minPace, declared, d.common.median())
+	return d.atLeast(d.common.median(), declared)
 }
 
 // A pool derives a tolerance factor from the ratios of all peers.

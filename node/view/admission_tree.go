@@ -13,20 +13,12 @@ func (v *View) findSlot(c *Contact) (victim *Entry, ok bool) {
 	case c.Left:
 		return nil, true
 	case c.Mode == pki.Client:
-		return nil, v.live(pki.Client) < MaxClients
-	case v.live(pki.Server) < v.size:
+		return nil, v.clients < MaxClients
+	case v.servers < v.size:
 		return nil, true
 	}
 	victim = v.victimFor(c)
 	return victim, victim != nil
-}
-
-// live returns the number of entries of the given mode that have not fallen.
-func (v *View) live(mode pki.Mode) int {
-	if mode == pki.Server {
-		return v.servers
-	}
-	return v.clients
 }
 
 // victimFor returns the entry that the new peer c replaces in a full view, or nil. It descends the

@@ -114,7 +114,7 @@ func TestReturnOfTheFallen(t *testing.T) {
 		}
 		checkBounds(t, v)
 	}
-	if n := v.live(pki.Server); n != MaxServers {
+	if n := v.servers; n != MaxServers {
 		t.Errorf("%d live ones", n)
 	}
 }

@@ -189,7 +189,7 @@ func (r *Reader) Lacks() bool {
 	if r.position(r.v.self.Prefix()) >= 0 {
 		known++
 	}
-	return known < r.index.keys && r.v.live(pki.Server) < r.v.size
+	return known < r.index.keys && r.v.servers < r.v.size
 }
 
 // LimitUnknown limits the number of records that Delta returns for members missing from the digest.

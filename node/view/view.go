@@ -396,7 +396,7 @@ func (v *View) Evict(now time.Time, id pki.ID) {
 func (v *View) Full() bool { return v.FreeSlots() <= 0 }
 
 // FreeSlots returns the number of free slots for server-mode peers.
-func (v *View) FreeSlots() int { return v.size - v.live(pki.Server) }
+func (v *View) FreeSlots() int { return v.size - v.servers }
 
 // Expire drops the fallen and unheard entries that have expired, and returns their IDs.
 func (v *View) Expire(now time.Time) (gone []pki.ID) {

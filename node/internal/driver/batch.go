@@ -56,12 +56,6 @@ func (b *batch) merge(s gossip.Save) {
 	}
 }
 
-// cloneState copies the parts of a machine's state that the machine changes in place.
-func cloneState(s gossip.Saved) gossip.Saved {
-	s.Reserve = slices.Clone(s.Reserve)
-	return s
-}
-
 // moveIf moves the elements that match from one slice to the end of another, keeping their order.
 func moveIf[T any](to, from *[]T, match func(T) bool) {
 	*from = slices.DeleteFunc(*from, func(v T) bool {

@@ -82,20 +82,17 @@ func (l *Loop) DoWhenFree(ctx context.Context, f Func) error {
 func (l *Loop) await(ctx context.Context, j *job) error {
 	select {
 	case <-j.done:
-		return j.err
 	case <-ctx.Done():
 		if j.take() {
 			return ctx.Err()
 		}
-		<-j.done // its turn has begun
-		return j.err
 	case <-l.Life.Stopped:
 		if j.take() {
 			return nodeerr.ErrStopped
 		}
-		<-j.done
-		return j.err
 	}
+	<-j.done // its turn has begun
+	return j.err
 }
 
 // Post queues f and returns without waiting for it to run. It blocks while the inbox is full, so use

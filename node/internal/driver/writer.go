@@ -73,12 +73,7 @@ func (w *writer) pending() []*batch {
 }
 
 // last returns the newest batch that is not saved yet, or nil.
-func (w *writer) last() *batch {
-	if w.queued != nil {
-		return w.queued
-	}
-	return w.writing
-}
+func (w *writer) last() *batch { return cmp.Or(w.queued, w.writing) }
 
 // DiskErr returns why the disk is not writable, or nil if it is.
 func (l *Loop) DiskErr() error { return l.disk.err() }
@@ -146,7 +141,8 @@ func (l *Loop) advanceWriter() {
 func (l *Loop) startWrite(now time.Time, b *batch) {
 	save := func() error { return l.Dir.Save(b.save) }
 	if b.whole {
-		state := cloneState(l.machine.Saved())
+		state := l.machine.Saved()
+		state.Reserve = slices.Clone(state.Reserve) // the machine changes it in place
 		save = func() error { return l.Dir.SaveAll(state) }
 	}
 	l.saves.Add(1)

@@ -208,10 +208,7 @@ func (e *Enroller) joinOnce(ctx context.Context, token pki.Token, addresses []st
 		}
 	}
 	err := errors.Join(errs...)
-	if errors.Is(err, transport.ErrOtherNetwork) {
-		return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)
-	}
-	if errors.Is(err, transport.ErrUnreachable) || ctx.Err() != nil {
+	if !errors.Is(err, transport.ErrOtherNetwork) && (errors.Is(err, transport.ErrUnreachable) || ctx.Err() != nil) {
 		if e.Settings().Outbound.Proxy == "" && outbound.Variable() != "" {
 			err = fmt.Errorf("%w (the proxy in the environment applies only if %s is env)", err, outbound.Setting)
 		}

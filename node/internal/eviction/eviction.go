@@ -190,7 +190,11 @@ func (e *Evictor) Revoke(ctx context.Context, id string) (pki.Nomination, error)
 	if _, err := e.Self.Require(); err != nil {
 		return pki.Nomination{}, fmt.Errorf("revoke: %w", err)
 	}
-	nomination, err := e.revoke(ctx, id)
+	var nomination pki.Nomination // which a standing token does not have
+	err := e.Loop.Durably(ctx, e.Loop.Do, func(now time.Time, m *gossip.Machine) (err error) {
+		nomination, err = m.Revoke(now, id)
+		return err
+	})
 	if errors.Is(err, tokens.ErrNoToken) {
 		if standing, err := e.revokeStanding(ctx, id); !errors.Is(err, tokens.ErrNoToken) {
 			return standing, err
@@ -200,15 +204,6 @@ func (e *Evictor) Revoke(ctx context.Context, id string) (pki.Nomination, error)
 		return pki.Nomination{}, err
 	}
 	return nomination, nil
-}
-
-// revoke revokes a token that has a nomination, which a standing token does not.
-func (e *Evictor) revoke(ctx context.Context, id string) (nomination pki.Nomination, err error) {
-	err = e.Loop.Durably(ctx, e.Loop.Do, func(now time.Time, m *gossip.Machine) (err error) {
-		nomination, err = m.Revoke(now, id)
-		return err
-	})
-	return nomination, err
 }
 
 // revokeStanding stops a standing token from admitting nodes, and keeps its members.

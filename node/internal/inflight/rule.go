@@ -90,11 +90,11 @@ func (r *Rule) checkCapacity(peer pki.ID) error {
 	case r.retired:
 		return r.removed().Err()
 	case r.side == Client && len(r.calls) >= MaxPerForward:
-		return overloaded("forward %s: too many concurrent calls (maximum %d)", r.service, MaxPerForward)
+		return status.Errorf(codes.ResourceExhausted, "forward %s: too many concurrent calls (maximum %d)", r.service, MaxPerForward)
 	case r.side == Server && t.byMember[peer] >= MaxPerMember:
-		return overloaded("%s: too many concurrent calls from one member (maximum %d)", r.service, MaxPerMember)
+		return status.Errorf(codes.ResourceExhausted, "%s: too many concurrent calls from one member (maximum %d)", r.service, MaxPerMember)
 	case r.side == Server && t.running[Server] >= MaxInbound:
-		return overloaded("%s: the provider has too many concurrent calls (maximum %d)", r.service, MaxInbound)
+		return status.Errorf(codes.ResourceExhausted, "%s: the provider has too many concurrent calls (maximum %d)", r.service, MaxInbound)
 	}
 	return nil
 }

@@ -167,12 +167,10 @@ func (c *Conn) Closed() {
 	delete(c.tracker.conns, c)
 }
 
-// Enter counts a call until [Conn.Leave], and returns how many are counted. [Rule.Begin] calls it
-// for the calls of applications.
-func (c *Conn) Enter() int {
-	n := c.calls.Add(1)
+// Enter counts a call until [Conn.Leave]. [Rule.Begin] calls it for the calls of applications.
+func (c *Conn) Enter() {
+	c.calls.Add(1)
 	c.tracker.watch()
-	return int(n)
 }
 
 // Leave undoes [Conn.Enter].
@@ -384,8 +382,4 @@ type Attempt struct {
 
 	Last atomic.Bool // set by the balancer: no other healthy provider is left
 	More atomic.Bool // set by the balancer: another attempt could have another result
-}
-
-func overloaded(format string, args ...any) error {
-	return status.Errorf(codes.ResourceExhausted, format, args...)
 }
