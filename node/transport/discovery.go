@@ -40,9 +40,6 @@ func (e slowHandshake) Unwrap() error { return e.error }
 // answered. That can be any server-mode member, including this node. The connection is new and
 // never reconnects, so the ID stays accurate.
 func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn, pki.ID, error) {
-	if c.Dial == nil {
-		c.Dial = dialTCP
-	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	raw, err := c.Dial(ctx, address)

@@ -54,11 +54,11 @@ var (
 // A Dialer opens a raw connection to host:port.
 type Dialer func(ctx context.Context, address string) (net.Conn, error)
 
-// PoolConfig holds the dependencies of a [Pool]. Source and Registry are required.
+// PoolConfig holds the dependencies of a [Pool]. Source, Registry and Dial are required.
 type PoolConfig struct {
 	Source   Source
 	Registry *Registry
-	Dial     Dialer // nil means TCP; it must resolve host names itself, which may take long
+	Dial     Dialer // it must resolve host names itself, which may take long
 	// DialTimesOut says that Dial limits the time to connect. Otherwise, an IP address gets one second.
 	DialTimesOut bool
 	// Broken, if set, is called when the remote host closes a gossip connection that the pool still
@@ -95,15 +95,8 @@ type pooled struct {
 
 // NewPool returns an empty pool.
 func NewPool(c PoolConfig) *Pool {
-	if c.Dial == nil {
-		c.Dial = dialTCP
-	}
 	c.Limits = c.Limits.withDefaults()
 	return &Pool{config: c, peers: make(map[pki.ID]*pooled)}
-}
-
-func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
 // Conn returns the gossip connection to a peer, creating it if necessary. addresses are the

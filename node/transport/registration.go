@@ -37,12 +37,9 @@ var (
 
 // DialRegistration connects anonymously to a registration port, and returns the remote node's
 // certificate. It verifies that certificate and its network, but the caller must check membership.
-// The connection never reconnects, so the result stays accurate. A nil dial means TCP. ctx and
-// helloTimeout bound only the dial and handshake.
+// The connection never reconnects, so the result stays accurate. ctx and helloTimeout bound only the
+// dial and handshake.
 func DialRegistration(ctx context.Context, dial Dialer, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error) {
-	if dial == nil {
-		dial = dialTCP
-	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	raw, err := dial(ctx, address)
