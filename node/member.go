@@ -125,7 +125,6 @@ func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Save
 		Settings: s, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
 		Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
 		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random,
-		OnlyPublish: true,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {
 			return wire.SealSummary(n.self.Identity, m.Genesis.Network(), s)
 		},

@@ -10,12 +10,9 @@ import (
 )
 
 // stall ends what makes a node's beats: it goes on to answer.
-func (a *actor) stall() { a.cfg.OnlyPublish, a.nextHeartbeat = true, time.Time{} }
+func (a *actor) stall() { a.nextHeartbeat = time.Time{} }
 
-func (a *actor) proceed() {
-	a.cfg.OnlyPublish = false
-	a.do(func() { a.scheduleHeartbeat(a.w.now) })
-}
+func (a *actor) proceed() { a.do(func() { a.nextHeartbeat = a.w.now }) }
 
 // everywhereStalled tells who does not hold a node for stalled.
 func (w *world) everywhereStalled(victim *actor) func() string {

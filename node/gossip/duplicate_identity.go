@@ -86,7 +86,5 @@ func (m *Machine) learnOwn(now time.Time, from pki.ID, c *view.Contact) {
 	m.own.MinEpoch = max(m.own.MinEpoch, c.MinEpoch)
 	if err := m.newIncarnation(now); err != nil {
 		m.emit(KindClone, Error, m.ID(), "%v", err)
-		return
 	}
-	m.scheduleHeartbeat(now)
 }

@@ -6,36 +6,6 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// scheduleHeartbeat sets when Advance produces the next heartbeat, unless only Publish may.
-func (m *Machine) scheduleHeartbeat(at time.Time) {
-	if !m.cfg.OnlyPublish {
-		m.nextHeartbeat = at
-	}
-}
-
-// extraHeartbeat produces and pushes a heartbeat when contact with a peer is restored. That peer
-// and others behind it may have declared this node dead, and ignore earlier heartbeats. It does
-// nothing if only Publish may produce heartbeats.
-func (m *Machine) extraHeartbeat(now time.Time) {
-	if m.nextHeartbeat.IsZero() || now.Sub(m.published) < extraHeartbeatSpacing || m.left {
-		return
-	}
-	m.nextHeartbeat = now
-	m.timerHeartbeat(now)
-	m.queue(now, m.ID())
-}
-
-// timerHeartbeat produces the heartbeat of a node without work. A late call produces only one.
-func (m *Machine) timerHeartbeat(now time.Time) {
-	m.nextHeartbeat = m.nextHeartbeat.Add(m.cfg.Period)
-	if m.nextHeartbeat.Before(now) {
-		m.nextHeartbeat = now.Add(m.cfg.Period)
-	}
-	if err := m.advanceHeartbeat(now); err != nil {
-		m.emit(KindMisbehaved, Error, m.ID(), "%v", err)
-	}
-}
-
 // advanceHeartbeat produces the next heartbeat, unless the process is paused most of the time.
 func (m *Machine) advanceHeartbeat(now time.Time) error {
 	if m.detector.Halted(now) {

@@ -91,7 +91,7 @@ func (r *PushRequest) addHeartbeat(now time.Time, e *view.Entry) {
 }
 
 // tick detects that the process was paused. Failures during the pause may be this node's own, and
-// peers may have declared it dead, so it produces a heartbeat before it answers any request.
+// peers may have declared it dead, so it pushes its latest heartbeat.
 func (m *Machine) tick(now time.Time) {
 	if !m.Overslept(now) {
 		return
@@ -102,9 +102,6 @@ func (m *Machine) tick(now time.Time) {
 			"heartbeats are suspended until it runs steadily again")
 	}
 	m.halted = halted
-	if !m.nextHeartbeat.IsZero() && !now.Before(m.nextHeartbeat) {
-		m.timerHeartbeat(now)
-	}
 	if !m.Overloaded() { // otherwise, nearly every turn would push
 		m.queue(now, m.ID())
 	}

@@ -30,51 +30,50 @@ import (
 
 // Protocol limits and timing. None of them is configurable.
 const (
-	MaxActive             = 16   // peers with open connections
-	MaxReserve            = 1000 // entries in the address cache
-	ReserveLife           = 30 * 24 * time.Hour
-	CallTimeout           = 2 * time.Second
-	busyTimeout           = 8 * time.Second        // for joins at startup, and all calls in an overload, where abandoned work must be repeated
-	fanOut                = 3                      // peers that a push goes to
-	pushDelay             = 50 * time.Millisecond  // how long a push waits for more updates
-	checkInterval         = time.Second            // between checks while no peer is late
-	roundSlack            = checkInterval / 5      // how far a maintenance round may move to coincide with a heartbeat
-	pushSpacing           = 200 * time.Millisecond // between pushes, so that updates are batched
-	soonDelay             = 20 * time.Millisecond  // before an early exchange
-	soonSpacing           = 200 * time.Millisecond // between early exchanges with one peer
-	lastSoonWait          = 10 * time.Second       // limit of soonSpacing for a peer whose exchanges bring nothing
-	cacheDialInterval     = time.Second            // between dials of cached addresses
-	cacheDialLater        = 10 * time.Second       // the same, if all were lost more than recentlyLost ago
-	cacheDialCalm         = 30 * time.Second       // the same, in a calm view without dead peers
-	recentlyLost          = time.Hour
-	isolatedDials         = 3                     // per check, while there is no active peer
-	saveSpacing           = 5 * time.Second       // between saves of the address cache, or of a table that peers changed
-	fewAddresses          = 8                     // below this many saved addresses, each doubling is saved at once
-	syncSpacing           = 2 * time.Second       // between pulls of one table from one peer
-	emptySyncSpacing      = time.Minute           // the same, while neither side has changed since an empty pull
-	alarmSpacing          = time.Minute           // between alarms about invalid data from one peer
-	renewalSpacing        = 2 * time.Second       // between rotations because peers reject the certificate
-	reclaimSpacing        = 5 * time.Second       // between attempts to reclaim the identity, so that two holders do not race
-	maxPending            = 64                    // member records waiting to be pushed
-	maxHashes             = 8 * view.LadderLength // hashes that the heartbeats in one message may cost
-	unknownPeerEvery      = 10                    // one in this many responses to a full view brings an unknown member
-	jitter                = 0.2                   // fraction by which an interval varies in each direction
-	firstRetry            = time.Second           // after a failed call; doubles up to lastRetry
-	lastRetry             = 30 * time.Second
-	extraHeartbeatSpacing = time.Second      // between a heartbeat and an extra one for recovered peers
-	urgentSpacing         = 2 * time.Second  // between urgent joins that displace an active peer
-	soonActive            = 4                // active peers that are sought at once
-	topUpEvery            = 12 * time.Second // between later attempts to add one, ±50%
-	enoughActive          = 12               // active peers above which more are rarely sought
-	shuffleEvery          = 5 * time.Minute  // between drops of an active peer, if all slots and the view are full, ±50%
-	candidatesAtOnce      = 8                // peers to join that are drawn at once
-	candidateLife         = 30 * time.Second // how long such a draw stays valid
-	ClientServers         = 3                // server-mode peers that a client-mode member exchanges with
-	fewActive             = 2                // active peers, below which joining is urgent
-	firstDials            = 4                // concurrent joins, so that a network that starts at once is not flooded with handshakes
-	isolatedRetry         = 5 * time.Second  // longest backoff while there is no active peer
-	failuresAllowed       = 2                // in a row, before a peer counts as unreachable
-	recordLifetimes       = 3                // lifetime of a member record, in certificate lifetimes
+	MaxActive         = 16   // peers with open connections
+	MaxReserve        = 1000 // entries in the address cache
+	ReserveLife       = 30 * 24 * time.Hour
+	CallTimeout       = 2 * time.Second
+	busyTimeout       = 8 * time.Second        // for joins at startup, and all calls in an overload, where abandoned work must be repeated
+	fanOut            = 3                      // peers that a push goes to
+	pushDelay         = 50 * time.Millisecond  // how long a push waits for more updates
+	checkInterval     = time.Second            // between checks while no peer is late
+	roundSlack        = checkInterval / 5      // how far a maintenance round may move to coincide with a heartbeat
+	pushSpacing       = 200 * time.Millisecond // between pushes, so that updates are batched
+	soonDelay         = 20 * time.Millisecond  // before an early exchange
+	soonSpacing       = 200 * time.Millisecond // between early exchanges with one peer
+	lastSoonWait      = 10 * time.Second       // limit of soonSpacing for a peer whose exchanges bring nothing
+	cacheDialInterval = time.Second            // between dials of cached addresses
+	cacheDialLater    = 10 * time.Second       // the same, if all were lost more than recentlyLost ago
+	cacheDialCalm     = 30 * time.Second       // the same, in a calm view without dead peers
+	recentlyLost      = time.Hour
+	isolatedDials     = 3                     // per check, while there is no active peer
+	saveSpacing       = 5 * time.Second       // between saves of the address cache, or of a table that peers changed
+	fewAddresses      = 8                     // below this many saved addresses, each doubling is saved at once
+	syncSpacing       = 2 * time.Second       // between pulls of one table from one peer
+	emptySyncSpacing  = time.Minute           // the same, while neither side has changed since an empty pull
+	alarmSpacing      = time.Minute           // between alarms about invalid data from one peer
+	renewalSpacing    = 2 * time.Second       // between rotations because peers reject the certificate
+	reclaimSpacing    = 5 * time.Second       // between attempts to reclaim the identity, so that two holders do not race
+	maxPending        = 64                    // member records waiting to be pushed
+	maxHashes         = 8 * view.LadderLength // hashes that the heartbeats in one message may cost
+	unknownPeerEvery  = 10                    // one in this many responses to a full view brings an unknown member
+	jitter            = 0.2                   // fraction by which an interval varies in each direction
+	firstRetry        = time.Second           // after a failed call; doubles up to lastRetry
+	lastRetry         = 30 * time.Second
+	urgentSpacing     = 2 * time.Second  // between urgent joins that displace an active peer
+	soonActive        = 4                // active peers that are sought at once
+	topUpEvery        = 12 * time.Second // between later attempts to add one, ±50%
+	enoughActive      = 12               // active peers above which more are rarely sought
+	shuffleEvery      = 5 * time.Minute  // between drops of an active peer, if all slots and the view are full, ±50%
+	candidatesAtOnce  = 8                // peers to join that are drawn at once
+	candidateLife     = 30 * time.Second // how long such a draw stays valid
+	ClientServers     = 3                // server-mode peers that a client-mode member exchanges with
+	fewActive         = 2                // active peers, below which joining is urgent
+	firstDials        = 4                // concurrent joins, so that a network that starts at once is not flooded with handshakes
+	isolatedRetry     = 5 * time.Second  // longest backoff while there is no active peer
+	failuresAllowed   = 2                // in a row, before a peer counts as unreachable
+	recordLifetimes   = 3                // lifetime of a member record, in certificate lifetimes
 )
 
 // Config describes the node that a [Machine] runs for.
@@ -90,10 +89,6 @@ type Config struct {
 	Stacks   bool          // keep the members of a group in their order of arrival
 	Random   *rand.Rand    // for all random choices; the same seed reproduces a run
 	Secrets  io.Reader     // for tokens and hash chains; crypto/rand except in tests and simulations
-
-	// OnlyPublish makes Publish the only source of heartbeats, as in every real node. Otherwise,
-	// Advance produces one each Period, for simulated nodes that have no work.
-	OnlyPublish bool
 
 	// Terse omits query order events and all Info events except leaves, for simulations.
 	Terse bool
@@ -172,7 +167,7 @@ type Machine struct {
 	effects     Effects
 	aliveSet    aliveSet
 
-	nextHeartbeat, nextExchange, nextCheck, nextPrune, nextRound time.Time
+	nextExchange, nextCheck, nextPrune, nextRound time.Time
 }
 
 // call is a request in flight.
@@ -223,7 +218,6 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 		return nil, err
 	}
 	m.takeRevocations(now, m.id, m.ownRecord) // may come from a version that had no table
-	m.scheduleHeartbeat(now)
 	m.nextCheck, m.cache.nextDial, m.nextPrune = now, now, now
 	m.nextExchange = now.Add(m.interval(now))
 	m.cache.nextSave = now.Add(saveSpacing) // the cache matches the disk
@@ -250,7 +244,7 @@ func (m *Machine) Deadline() time.Time {
 	if !m.left {
 		next = earliest(next, m.distances.NextRound())
 	}
-	for _, t := range [...]time.Time{m.nextHeartbeat, m.nextExchange, m.outbox.next, m.early.next, m.detector.Deadline()} {
+	for _, t := range [...]time.Time{m.nextExchange, m.outbox.next, m.early.next, m.detector.Deadline()} {
 		if !t.IsZero() && t.Before(next) {
 			next = t
 		}
@@ -264,12 +258,9 @@ func (m *Machine) Advance(now time.Time) {
 	m.tick(now)
 	if m.left {
 		m.nextCheck = now.Add(checkInterval)
-		m.nextHeartbeat, m.nextExchange, m.outbox.next, m.early.next = time.Time{}, time.Time{}, time.Time{}, time.Time{}
+		m.nextExchange, m.outbox.next, m.early.next = time.Time{}, time.Time{}, time.Time{}
 		m.detector.Stop()
 		return
-	}
-	if !m.nextHeartbeat.IsZero() && !now.Before(m.nextHeartbeat) {
-		m.timerHeartbeat(now)
 	}
 	if !now.Before(m.nextCheck) {
 		m.check(now)

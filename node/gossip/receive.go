@@ -15,9 +15,6 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.NoteContact(now)
 	m.detector.Heard(now, from)
 	m.calledBy(now, from)
-	if e := m.view.Get(from); e != nil && (e.Unreachable || e.State == view.Dead) {
-		m.extraHeartbeat(now)
-	}
 	switch req := req.(type) {
 	case JoinRequest:
 		return m.receiveJoin(now, from, req)
@@ -162,7 +159,6 @@ func (m *Machine) jittered(d time.Duration) time.Duration {
 
 func (m *Machine) reached(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); e != nil && e.Unreachable {
-		m.extraHeartbeat(now)
 		e.Unreachable = false
 		m.distances.PeersChanged()
 		m.emit(KindReachable, Info, id, "connection restored")

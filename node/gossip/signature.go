@@ -16,9 +16,9 @@ const publishSpacing = 50 * time.Millisecond // half of the shortest signature.p
 // ErrHasty means that a data signature was published too soon after the last. Nothing was changed.
 var ErrHasty = fmt.Errorf("the previous data signature was published less than %s ago", publishSpacing)
 
-// Publish sets this node's data signature, produces a heartbeat and returns its sequence. With
-// Config.OnlyPublish, nothing else produces heartbeats. An unchanged data signature is not sent to
-// peers again. On error, nothing changes.
+// Publish sets this node's data signature, produces a heartbeat and returns its sequence. Nothing
+// else produces heartbeats. An unchanged data signature is not sent to peers again. On error, nothing
+// changes.
 func (m *Machine) Publish(now time.Time, s signature.Signature) (sequence uint64, err error) {
 	m.tick(now) // before coalesceTimers moves the deadline
 	if err := m.publishSignature(now, s); err != nil {

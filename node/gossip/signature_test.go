@@ -19,7 +19,7 @@ func (a *actor) sealSummary(s signature.Statement) (*view.Summary, error) {
 
 // works makes an actor one whose beats come from Publish alone.
 func (a *actor) works() {
-	a.cfg.OnlyPublish, a.cfg.SealSummary, a.nextHeartbeat = true, a.sealSummary, time.Time{}
+	a.cfg.SealSummary, a.nextHeartbeat = a.sealSummary, time.Time{}
 }
 
 func of(mean ...float64) signature.Signature {

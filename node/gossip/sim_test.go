@@ -62,6 +62,8 @@ type actor struct {
 	tellings int // of its signature
 	advances int
 	seen     map[pki.ID]version // when it was last looked at, since the start
+
+	nextHeartbeat time.Time // zero while it is stalled, or if the test calls Publish
 }
 
 type event struct {
@@ -138,7 +140,35 @@ func (a *actor) start() {
 		cfg.Addresses = []string{a.name + ":7401"}
 	}
 	a.Machine, a.sent, a.seen = testutil.Must(New(cfg, w.now, clone(a.disk))), map[string]int{}, map[pki.ID]version{}
+	a.nextHeartbeat = w.now
 	a.flush()
+}
+
+// timerHeartbeat stands in for a driver that publishes once a period. A late call produces only one heartbeat.
+func (a *actor) timerHeartbeat(now time.Time) {
+	if a.nextHeartbeat = a.nextHeartbeat.Add(a.cfg.Period); !a.nextHeartbeat.After(now) {
+		a.nextHeartbeat = now.Add(a.cfg.Period)
+	}
+	if err := a.advanceHeartbeat(now); err != nil {
+		a.emit(KindMisbehaved, Error, a.ID(), "%v", err) // a strict world fails the test
+	}
+}
+
+// Deadline adds the next heartbeat to the machine's deadline.
+func (a *actor) Deadline() time.Time {
+	if a.left || a.nextHeartbeat.IsZero() {
+		return a.Machine.Deadline()
+	}
+	return earliest(a.Machine.Deadline(), a.nextHeartbeat)
+}
+
+// Advance produces the heartbeat that is due before it advances the machine.
+func (a *actor) Advance(now time.Time) {
+	if !a.left && !a.nextHeartbeat.IsZero() && !now.Before(a.nextHeartbeat) {
+		a.tick(now)
+		a.timerHeartbeat(now)
+	}
+	a.Machine.Advance(now)
 }
 
 // secrets is chance as an io.Reader.

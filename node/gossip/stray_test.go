@@ -128,29 +128,18 @@ func TestTimeAloneIsNobodysPace(t *testing.T) {
 	}
 }
 
-// A node that meets a peer again which it had lost makes a beat at once, but no more than one a extraHeartbeatSpacing: a peer that comes and goes
-// cannot drive it. An application's sign of life is never made for it.
-func TestLostPeersAreShownLife(t *testing.T) {
+// A node that meets a peer again which it had lost makes no beat for that: only the application gives a sign of life.
+func TestLostPeersCauseNoBeat(t *testing.T) {
 	w := newWorld(t, 5)
 	w.network(4)
 	w.run(20 * time.Second)
 	a, peer := w.nodes[0], w.nodes[1].ID()
-	meet := func(now time.Time) (beats uint64) {
-		before := a.heartbeat.Sequence
-		a.unreached(now, peer)
-		a.Receive(now, peer, ProbeRequest{})
-		a.reached(now, peer)
-		return a.heartbeat.Sequence - before
-	}
-	now := latest(w.now, a.published.Add(extraHeartbeatSpacing))
-	if got := meet(now); got != 1 {
-		t.Errorf("%d beats for a peer that is met again", got)
-	}
-	if got := meet(now.Add(extraHeartbeatSpacing - 1)); got != 0 {
-		t.Errorf("%d more within %s", got, extraHeartbeatSpacing)
-	}
-	a.cfg.OnlyPublish, a.nextHeartbeat = true, time.Time{}
-	if got := meet(now.Add(time.Minute)); got != 0 {
+	a.stall()
+	before, now := a.heartbeat.Sequence, w.now.Add(time.Minute)
+	a.unreached(now, peer)
+	a.Receive(now, peer, ProbeRequest{})
+	a.reached(now, peer)
+	if got := a.heartbeat.Sequence - before; got != 0 {
 		t.Errorf("%d beats that are the application's to make", got)
 	}
 }

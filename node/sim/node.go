@@ -178,7 +178,7 @@ func (w *world) start(n *node) {
 	m, err := gossip.New(gossip.Config{
 		Settings: gossip.Settings{Name: n.name, Serves: n.serves, Addresses: []string{n.host + ":7401"}, Interval: w.plan.Interval, ViewSize: w.plan.View},
 		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Period: w.plan.Period, LeafLife: leafLife, Strict: w.plan.Strict,
-		Random: random, Secrets: secrets{random}, Seal: n.signRecord, SealSummary: n.signSummary, OnlyPublish: true, Terse: true, NoAdmissions: true, Spare: w.spare,
+		Random: random, Secrets: secrets{random}, Seal: n.signRecord, SealSummary: n.signSummary, Terse: true, NoAdmissions: true, Spare: w.spare,
 	}, n.clock(), n.disk)
 	if err != nil {
 		w.checks.fail(n, "failed to start: %v", err)
