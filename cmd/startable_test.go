@@ -296,7 +296,7 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 	}
 
 	own := silentListeners(t, 2)
-	founded := run(t, "", nil, "init", "-q", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", own[0], "--register", own[1])
+	founded := run(t, "", nil, "init", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", own[0], "--register", own[1])
 	_, token, _ := strings.Cut(founded.out, "server token")
 	token = strings.Fields(strings.TrimPrefix(token, ":"))[0]
 	var routes []string

@@ -36,7 +36,10 @@ func emptyAnswer(context.Context, []byte) ([]byte, error) { return nil, nil }
 // The view drops dead members and their tags, but a lasting outage must not turn into a success.
 func TestRequireAnswersInLongOutage(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
-		nodes, web := w.network(5), map[string]string{"role": "web"}
+		nodes, web := []*actor{w.founder(forgetsSoon)}, map[string]string{"role": "web"}
+		for i := 1; i < 5; i++ {
+			nodes = append(nodes, w.joinerWith(i, nodes[0], forgetsSoon))
+		}
 		defer haltAll(nodes[:3])
 		a, disk := nodes[0], Query{Name: "disk", Tags: web}
 		for _, n := range nodes[2:] {
@@ -47,7 +50,7 @@ func TestRequireAnswersInLongOutage(t *testing.T) {
 		third, fourth := nodes[3].ID(), nodes[4].ID()
 		nodes[3].kill()
 		nodes[4].kill()
-		w.pass(time.Minute)
+		w.pass(30 * time.Second)
 		a.wantUnanswered(disk, "n3 (dead), n4 (dead)", "")
 		w.pass(a.cfg.Dead.Keep)
 		a.wantUnanswered(disk, "", "cannot tell which members match: n3, n4 went silent")

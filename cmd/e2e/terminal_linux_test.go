@@ -113,6 +113,18 @@ func TestEvictAsksForTheName(t *testing.T) {
 	}
 }
 
+func TestInitShowsTokensOnlyOnRequest(t *testing.T) {
+	parallel(t)
+	for format, want := range map[string]string{"table": `state\.db\s+g2g: `, "wide": `server token +g2gs1_`} {
+		term := ptytest.Open(t, 160, 36)
+		c := onTerminal(t, term, t.TempDir(), "init", "--advertise", "192.0.2.7:7401", "-o", format, "--dir", t.TempDir())
+		term.Until(want, terminalTime)
+		if err := c.Wait(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 // On a terminal, vouch lists the affected members and prompts, even with --quiet.
 func TestVouchAsksAfterThePreview(t *testing.T) {
 	parallel(t)

@@ -25,8 +25,8 @@ an identity key, the network's founder key and a commented g2g.toml. Run "g2g se
 start the node.
 
 If the node's addresses are already known, the command also issues two join tokens, one for server
-mode and one for client mode. It prints them only with -o wide, -o json or --quiet. Tokens are not
-stored and cannot be shown again; "g2g nominate" issues more.
+mode and one for client mode. On a terminal, it prints them only with -o wide, -o json or --quiet.
+Tokens are not stored and cannot be shown again; "g2g nominate" issues more.
 
 Anyone who has the founder key can evict any member. The node runs without this key, so move
 founder.key to a safe place, or use --founder-key-out to save it outside the data directory. With
@@ -166,7 +166,7 @@ func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) err
 	for _, file := range m.Files {
 		fields = append(fields, cli.Field{Label: "file", Value: file})
 	}
-	withTokens := f != cli.AsTable || a.Quiet // tokens are secrets, which a reader has not asked for
+	withTokens := f != cli.AsTable || a.Quiet || !cli.IsTerminal(a.Out) // keep secrets off a screen, but not from a script
 	if m.ServerToken != "" && withTokens {
 		fields = append(fields, cli.Field{Label: "server token", Value: m.ServerToken}, cli.Field{Label: "client token", Value: m.ClientToken})
 	}
