@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // wantUnanswered checks the members that a query with RequireAnswers names, and the text of its error.
@@ -33,34 +34,63 @@ func (a *actor) wantUnanswered(q Query, members, text string) {
 
 func emptyAnswer(context.Context, []byte) ([]byte, error) { return nil, nil }
 
-// The view drops dead members and their tags, but a lasting outage must not turn into a success.
-func TestRequireAnswersInLongOutage(t *testing.T) {
+// A view drops dead members and their tags, but that must not turn a failure into a success.
+func TestRequireAnswersFromLostMembers(t *testing.T) {
 	inWorld(t, time.Millisecond, func(w *world) {
 		nodes, web := []*actor{w.founder(forgetsSoon)}, map[string]string{"role": "web"}
 		for i := 1; i < 5; i++ {
 			nodes = append(nodes, w.joinerWith(i, nodes[0], forgetsSoon))
 		}
-		defer haltAll(nodes[:3])
-		a, disk := nodes[0], Query{Name: "disk", Tags: web}
-		for _, n := range nodes[2:] {
+		a, client, disk := nodes[0], w.actor(5), Query{Name: "disk", Tags: web}
+		forgetsSoon(client)
+		client.start()
+		testutil.Must(client.Join(context.Background(), a.token(NominateRequest{Mode: pki.Client}), ""))
+		serve := func(n *actor) {
 			testutil.NoError(t, errors.Join(n.SetTags(context.Background(), web), n.HandleQuery("disk", emptyAnswer)))
 		}
+		restart := func(running ...*actor) {
+			for _, n := range running {
+				n.halt()
+				n.start()
+				w.pass(3 * time.Second)
+			}
+			serve(nodes[1])
+		}
+		want := func(members, text string) {
+			t.Helper()
+			a.wantUnanswered(disk, members, text)
+			client.wantUnanswered(disk, members, text)
+		}
+		for _, n := range nodes[1:] {
+			serve(n)
+		}
+		ids := []pki.ID{nodes[2].ID(), nodes[3].ID(), nodes[4].ID()}
 		w.pass(20 * time.Second)
-		a.wantUnanswered(disk, "", "")
-		third, fourth := nodes[3].ID(), nodes[4].ID()
-		nodes[3].kill()
+		want("", "")
+
 		nodes[4].kill()
-		w.pass(30 * time.Second)
-		a.wantUnanswered(disk, "n3 (dead), n4 (dead)", "")
+		w.pass(20 * time.Second)
+		want("n4 (dead)", "")
+		restart(a, nodes[1], nodes[2], nodes[3], client)
+		serve(nodes[2])
+		serve(nodes[3])
+		want("", "cannot tell which members match: n4 went silent")
 		w.pass(a.cfg.Dead.Keep)
-		a.wantUnanswered(disk, "", "cannot tell which members match: n3, n4 went silent")
-		a.halt()
-		a.start()
-		w.allAlive(30*time.Second, nodes[:3], 2)
-		a.wantUnanswered(disk, "", "cannot tell which members match: n3, n4 went silent")
-		a.forget(third)
-		a.forget(fourth)
-		a.wantUnanswered(disk, "", "")
+		want("", "") // it died alone
+
+		nodes[2].kill()
+		nodes[3].kill()
+		w.pass(30 * time.Second)
+		want("n2 (dead), n3 (dead)", "")
+		w.pass(a.cfg.Dead.Keep)
+		want("", "cannot tell which members match: n2, n3 went silent")
+		restart(a, nodes[1], client)
+		want("", "cannot tell which members match: n2, n3 went silent")
+		for _, id := range ids {
+			a.forget(id)
+		}
+		want("", "")
+		haltAll([]*actor{a, nodes[1], client})
 	})
 }
 

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -23,11 +24,10 @@ type Missing struct {
 	Since time.Time // of its last heartbeat
 }
 
-// Missing returns the missing members, the most recently heard first. There are none while the network
-// is larger than the view, because a member that returns may find no place in it.
-func (m *Machine) Missing(now time.Time) []Missing {
-	silent := slices.DeleteFunc(m.admissions.Silent(), func(r admissions.Record) bool { return m.checkChain(now, r.Chain) != nil })
-	if len(silent) == 0 || !m.Whole(now) {
+// missing returns the missing members, the most recently heard first.
+func (m *Machine) missing(now time.Time) []Missing {
+	silent := m.silent(now)
+	if len(silent) == 0 {
 		return nil
 	}
 	var live []admissions.Record
@@ -36,8 +36,31 @@ func (m *Machine) Missing(now time.Time) []Missing {
 			live = append(live, admissionOf(e.Contact, now))
 		}
 	}
-	return lists.Map(admissions.Missing(now, silent, live), func(r admissions.Record) Missing {
-		return Missing{r.Chain.Subject().ID(), r.Name, time.UnixMilli(r.Absence.Since)}
+	return lists.Map(admissions.Missing(now, silent, live), missingOf)
+}
+
+// silent returns the records of the members that went silent. There are none while the network is
+// larger than the view, because a member that returns may find no place in it.
+func (m *Machine) silent(now time.Time) []admissions.Record {
+	if !m.Whole(now) {
+		return nil
+	}
+	return slices.DeleteFunc(m.admissions.Silent(), func(r admissions.Record) bool { return m.checkChain(now, r.Chain) != nil })
+}
+
+func missingOf(r admissions.Record) Missing {
+	return Missing{r.Chain.Subject().ID(), r.Name, time.UnixMilli(r.Absence.Since)}
+}
+
+// Lost returns the members that are missing or went silent within Settings.DeadKeep, but that the view
+// does not list, because of a restart or their age. A member can occur more than once.
+func (m *Machine) Lost(now time.Time) []Missing {
+	recent := lists.Filter(lists.Map(m.silent(now), missingOf), func(p Missing) bool {
+		return now.Sub(p.Since) < cmp.Or(m.cfg.DeadKeep, view.Forget)
+	})
+	return slices.DeleteFunc(append(recent, m.missing(now)...), func(p Missing) bool {
+		e := m.view.Get(p.ID)
+		return e != nil && e.Listed()
 	})
 }
 
@@ -73,7 +96,7 @@ func (m *Machine) reportMissing(now time.Time) {
 	}
 	a.nextReport = now.Add(missingSpacing)
 	m.watchMembers(now)
-	missing := m.Missing(now)
+	missing := m.missing(now)
 	if len(missing) == 0 {
 		if now.Sub(a.lastMissing) > view.Forget {
 			a.Dismiss(now.Add(-view.Forget))

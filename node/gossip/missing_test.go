@@ -211,7 +211,7 @@ func TestAbsencesAreChecked(t *testing.T) {
 	}
 	a.do(func() { a.Receive(w.now, liar.ID(), PushRequest{Absences: lies}) })
 	expectMissing(t, "after a report of running members", w.nodes[:1], gone)
-	if since := a.Missing(w.now)[0].Since; since.After(w.now) {
+	if since := a.missing(w.now)[0].Since; since.After(w.now) {
 		t.Errorf("a member is missing since %s, which is in the future", since)
 	}
 	for i := range view.MaxServers {

@@ -92,7 +92,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.MemberFrom, s.MemberUntil = m.Membership()
 	own := m.grants.Set().Of(m.cfg.Chain)
 	s.Roles, s.MayGrant, s.RolesSynchronized = own.Roles, own.MayGrant, m.RolesSynchronized()
-	s.Evicted, s.Missing = m.Evicted(now), m.Missing(now)
+	s.Evicted, s.Missing = m.Evicted(now), m.missing(now)
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
 	}

@@ -37,6 +37,9 @@ type Lookup struct {
 	Known   []Version // only newer records of these members match
 	Signed  bool      // records must be signed
 
+	// Lost also asks for the members that went silent and whose member records a node has dropped.
+	Lost bool
+
 	// Admissions asks for admission records instead of member records. Only Peer and Subjects apply.
 	Admissions bool
 
@@ -74,7 +77,7 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 		return nil, err
 	}
 	pb := &gossippb.LookupRequest{
-		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects, Role: l.Role,
+		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects, Role: l.Role, Lost: l.Lost,
 	}
 	pb.Service, pb.ServiceEscaped = escapeService(l.Service)
 	pb.Known = lists.Map(l.Known, func(v Version) *gossippb.RecordVersion {
@@ -92,7 +95,7 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 	}
 	l = Lookup{
 		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
-		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(), Role: pb.GetRole(),
+		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(), Role: pb.GetRole(), Lost: pb.GetLost(),
 	}
 	if strings.Contains(l.Service, "-") { // Check would accept a hyphen, but the wire form has none
 		return l, fmt.Errorf("service name %.80q is not escaped", l.Service)
@@ -123,6 +126,14 @@ type Record struct {
 	Own     bool          // the member itself reported this
 	Depth   int           // length of the admission chain
 }
+
+// LostRecord returns the answer to [Lookup.Lost] about a member.
+func LostRecord(id pki.ID, name string) Record {
+	return Record{Contact: &view.Contact{ID: id, Name: name, Mode: pki.Server}, State: view.Dead}
+}
+
+// Lost reports whether r comes from LostRecord. The sequence of a member record starts at 1.
+func (r Record) Lost() bool { return r.Sequence == 0 }
 
 // EncodeRecord returns the body of an answer to a lookup.
 func EncodeRecord(r Record, signed bool) []byte {

@@ -3820,7 +3820,10 @@ type LookupRequest struct {
 	ServiceEscaped bool `protobuf:"varint,9,opt,name=service_escaped,json=serviceEscaped,proto3" json:"service_escaped,omitempty"`
 	// In g2g.find, a role that the member must hold according to the grants of the node that answers
 	// or relays. Older nodes ignore it.
-	Role          string `protobuf:"bytes,10,opt,name=role,proto3" json:"role,omitempty"`
+	Role string `protobuf:"bytes,10,opt,name=role,proto3" json:"role,omitempty"`
+	// In g2g.list without signed, also asks for the members that went silent and whose member records
+	// the node has dropped. Each is reported as dead, with sequence 0 and no tags. Older nodes ignore it.
+	Lost          bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3923,6 +3926,13 @@ func (x *LookupRequest) GetRole() string {
 		return x.Role
 	}
 	return ""
+}
+
+func (x *LookupRequest) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
 }
 
 // AdmissionRecord is the body of an answer to g2g.list, if the request asked for admissions. The
@@ -4577,7 +4587,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vQueryMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xb0\x02\n" +
+	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xc4\x02\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
@@ -4591,7 +4601,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bsubjects\x18\b \x03(\x06R\bsubjects\x12'\n" +
 	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\x12\x12\n" +
 	"\x04role\x18\n" +
-	" \x01(\tR\x04role\"\xd4\x02\n" +
+	" \x01(\tR\x04role\x12\x12\n" +
+	"\x04lost\x18\v \x01(\bR\x04lost\"\xd4\x02\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +

@@ -10,6 +10,7 @@
 package lookup
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -123,6 +124,11 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 			records.Answers = append(records.Answers, answer(recordOf(e, false), l.Signed))
 		}
 	}
+	if l.Lost && !l.Signed {
+		for _, m := range s.Lost {
+			records.Answers = append(records.Answers, answer(wire.LostRecord(m.ID, cmp.Or(m.Name, "unknown")), false))
+		}
+	}
 	return records, nil
 }
 
@@ -148,7 +154,7 @@ func (d *Directory) read(l wire.Lookup, a fanout.Answer) (wire.Record, bool) {
 		verify = nil
 	}
 	r, err := wire.ParseRecord(a.ID, a.Name, a.Body, verify)
-	return r, err == nil && d.matches(l, r.Contact)
+	return r, err == nil && (l.Lost && r.Lost() || d.matches(l, r.Contact))
 }
 
 // matches is like the function of that name, but also requires the role, according to this node's grants.

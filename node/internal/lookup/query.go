@@ -8,10 +8,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -28,14 +27,10 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	if err != nil {
 		return fanout.Result{}, err
 	}
-	var missing []gossip.Missing
-	if err := f.loop(ctx, func(now time.Time, m *gossip.Machine) { missing = m.Missing(now) }); err != nil {
-		return fanout.Result{}, err
-	}
 	listCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var listing Listing
-	l, listed := wire.Lookup{Tags: pki.TagList(q.Tags)}, make(chan error, 1)
+	l, listed := wire.Lookup{Tags: pki.TagList(q.Tags), Lost: true}, make(chan error, 1)
 	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
 	go func() {
 		var err error
@@ -47,7 +42,8 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	if err != nil && len(r.Reached)+len(r.Missed) == 0 { // it was not sent
 		return r, err
 	}
-	why, lost := <-listed, unlisted(missing, s, listing, r)
+	why := <-listed
+	lost := takeLost(&listing, s, r)
 	r.Unanswered, r.Exhaustive = unanswered(s, l, listing, r), listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
 	switch {
 	case len(r.Unanswered) > 0:
@@ -68,16 +64,15 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
 }
 
-// unlisted returns the names of the missing members whose tags are unknown, because a partition or
-// an outage has outlasted their entries in the view.
-func unlisted(missing []gossip.Missing, s *overlay.Snapshot, listing Listing, r fanout.Result) (names []string) {
-	for _, m := range missing {
-		e, _ := s.Get(m.ID)
-		if !e.Listed && !slices.ContainsFunc(listing.Records, func(o wire.Record) bool { return o.ID == m.ID }) &&
-			!slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
-			names = append(names, cmp.Or(m.Name, m.ID.Short()))
+// takeLost removes the records of lost members from a listing. It returns the names of those that may
+// match, because the view does not have their tags either and the query did not reach them.
+func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []string) {
+	for _, m := range lists.Filter(listing.Records, wire.Record.Lost) {
+		if e, _ := s.Get(m.ID); !e.Listed && !slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
+			names = append(names, m.Name)
 		}
 	}
+	listing.Records = slices.DeleteFunc(listing.Records, wire.Record.Lost)
 	return names
 }
 
