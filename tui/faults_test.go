@@ -90,3 +90,19 @@ func TestClickOnATab(t *testing.T) {
 		}
 	}
 }
+
+// The start of a command can be another command: g2g roles set removes the roles that it omits.
+func TestFieldsNeverCutACommand(t *testing.T) {
+	fields := []field{textField("error", plain, "denied"), textField("fix", plain, "run g2g roles set web-1 first second third fourth last")}
+	for height := 1; height < 6; height++ {
+		c := newCanvas(30, height)
+		drawFields(c.area(), fields)
+		var text strings.Builder
+		for _, cell := range c.cells {
+			text.WriteRune(cell.r)
+		}
+		if strings.Contains(text.String(), "g2g") != strings.Contains(text.String(), "last") {
+			t.Errorf("%d lines: %s", height, text.String())
+		}
+	}
+}

@@ -93,6 +93,8 @@ func laneWord(lanes []lane, i int) string {
 	switch {
 	case math.IsNaN(lanes[i].ms):
 		return "new"
+	case lanes[i].down() && !slices.ContainsFunc(lanes[i].skipped, func(p *adminpb.Peer) bool { return p.GetState() == "dead" }):
+		return "gone" // its peers have left or were evicted
 	case lanes[i].down():
 		return "down"
 	case nearer && !farther:

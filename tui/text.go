@@ -59,11 +59,19 @@ func wrapFields(fields []field, w int) (lines []field) {
 }
 
 // drawFields draws fields and returns the number of lines that they take. If they do not fit, the last
-// line says so.
+// line says so. A field with a command is never cut, because its start could be a different command.
 func drawFields(a area, fields []field) int {
 	lines := wrapFields(fields, a.w)
-	if more := len(lines) - a.h + 1; more > 1 && a.h > 0 {
-		lines = append(lines[:a.h-1], field{"…", []word{{dim, count(more, "more line")}}})
+	if len(lines) > a.h && a.h > 0 {
+		kept, start := a.h-1, 0
+		for _, f := range fields {
+			end := start + len(wrapFields([]field{f}, a.w))
+			if start < kept && kept < end && strings.Contains(f.words[0].text, "g2g ") {
+				kept = start
+			}
+			start = end
+		}
+		lines = append(lines[:kept], field{"…", []word{{dim, count(len(lines)-kept, "more line")}}})
 	}
 	for y, f := range lines {
 		a.put(0, y, dim, f.label)
