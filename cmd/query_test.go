@@ -162,6 +162,7 @@ func TestQueryRequireAnswers(t *testing.T) {
 	inexhaustive.Matching.Exhaustive = false
 	bystander.Coverage, bystander.MissedCount = "partial", 1
 	bystander.Missed = []*adminpb.QueryMember{{Id: clitest.FakeID(9), Name: "db", Reason: "late"}}
+	withoutAnswers := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = nil; return r }
 	for _, c := range []struct {
 		reply        *adminpb.QueryResponse
 		said         string
@@ -177,6 +178,8 @@ func TestQueryRequireAnswers(t *testing.T) {
 		{withoutWeb1(matchingReply("refused")), "0 of 1 matching member answered; web2 refused the query\n", 0, cli.ExitFailed},
 		{withoutWeb1(matchingReply("no handler", "no handler")), "web2, web3 have no handler\ng2g: hint: check the spelling", cli.ExitNobody, cli.ExitNobody},
 		{withoutWeb1(matchingReply()), "no server-mode member matches the filter\n", cli.ExitNobody, cli.ExitNobody},
+		{withoutAnswers(matchingReply("dead")), "web2 is dead\n", cli.ExitNobody, cli.ExitUnreachable},
+		{withoutAnswers(matchingReply("timeout")), "web2 timed out\ng2g: hint: if the handler needs more time", cli.ExitNobody, cli.ExitUnreachable},
 		{inexhaustive, "1 of at least 1 matching member answered, but this node cannot tell", 0, cli.ExitUnreachable},
 		{&adminpb.QueryResponse{Answers: matchingReply().GetAnswers(), Coverage: "complete"}, "1 answer; complete", 0, cli.ExitUnreachable}, // from an older node
 	} {
@@ -190,6 +193,14 @@ func TestQueryRequireAnswers(t *testing.T) {
 			len(v.Unanswered) != len(c.reply.GetMatching().GetUnanswered()) || (v.MatchingCount != nil) != c.reply.GetMatching().GetExhaustive() {
 			t.Errorf("want %q with --require-answers: exit %d, %v, %s%s", c.said, got.code, err, got.out, got.err)
 		}
+	}
+}
+
+// An unset shell variable must not pass for a handler that every member ran.
+func TestQueryRequiresAName(t *testing.T) {
+	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: matchingReply()})
+	if got := run(t, "", nil, "query", "", "--require-answers", "--dir", f.Dir); got.code != cli.ExitUsage {
+		t.Errorf("exit %d: %s", got.code, got.err)
 	}
 }
 

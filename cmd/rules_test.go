@@ -76,6 +76,8 @@ func ruleEdits() []ruleEdit {
 		{deploy + "from = ['$A']\n", "handler add broadcast:deploy --replace --timeout 5m", 0, deploy + "from = ['$A']\ntimeout = \"5m\"\n", ""},
 		{deploy + "timeout = '5m'\n", "handler add broadcast:deploy --replace --allow $A", 0, deploy + "timeout = '5m'\n" + onlyA, ""},
 		{deploy, "handler add dead -- $P.missing", cli.ExitFailed, "", "name an executable file"},
+		{"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = ['/a']\n", "handler add query:a --replace -- $P", 0,
+			"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = [\"$P\"]\n", "the sender gets its output"},
 		{deploy, "handler add dead $P", cli.ExitUsage, "", "missing PROGRAM"},
 		{deploy, "handler add ded -- $P", cli.ExitUsage, "", `unknown event "ded"`},
 		{deploy, "handler add dead -- $P \xff", cli.ExitUsage, "", "UTF-8"},

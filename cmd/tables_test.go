@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -193,4 +194,27 @@ func TestRelayedNodeReportsAWrongAdvertisedAddress(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestDoctorTestsTheAdvertisedPortsOfThisMachine(t *testing.T) {
+	closed, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, open := serveBusyNode(t), silentListeners(t, 1)[0]
+	self := f.Shows[0].Self
+	self.GossipAddress, self.RegisterAddress, self.Routes, self.Relay = open, open, nil, nil
+	self.Advertised = []string{open, closed.Addr().String()}
+	closed.Close()
+	got := run(t, "", nil, "doctor", "--dir", f.Dir)
+	if strings.Count(got.out, "nothing listens") != 1 || !strings.Contains(got.out, closed.Addr().String()+" belongs to this machine") {
+		t.Errorf("doctor prints\n%s", got.out)
+	}
+}
+
+func TestPeersShowsWhatTellsThemApart(t *testing.T) {
+	f := serveBusyNode(t)
+	peers := f.Shows[0].Peers
+	peers[0].Mode, peers[1].Name = "client", peers[0].GetName()
+	clitest.WantContains(t, run(t, "", nil, "peers", "--dir", f.Dir).out, " client ", cli.ShortID(peers[1].GetId()))
 }

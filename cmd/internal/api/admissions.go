@@ -125,8 +125,8 @@ func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView]
 			}
 			return m.State
 		}},
-		{Title: "LAST SEEN", Spare: 1, Cell: func(m AdmissionView) string { return lastSeen(m, now) }},
-		{Title: "ADMITTED BY", Spare: 2, Cell: func(m AdmissionView) string {
+		{Title: "LAST SEEN", Spare: 2, Cell: func(m AdmissionView) string { return lastSeen(m, now) }},
+		{Title: "ADMITTED BY", Spare: 1, Cell: func(m AdmissionView) string {
 			if m.TokenID == "" {
 				return "the founder key"
 			}

@@ -26,6 +26,7 @@ type Column[T any] struct {
 	Brief func(T) string // replaces Cell
 	Wide  bool           // never shown
 	Spare int            // if positive, shown only if it has a value and there is room; 1 gets room first
+	Need  func([]T) bool // reports whether these rows need it, despite Wide and Spare
 	List  bool           // a comma-separated list, which may be shortened
 	Text  bool           // a sentence in the last column, which a terminal wraps
 }
@@ -56,6 +57,9 @@ func (l Listing[T]) table(rows []T, wide bool, terminal int) string {
 	for _, c := range l.Columns {
 		if c.Brief != nil && !wide {
 			c.Cell = c.Brief
+		}
+		if c.Need != nil && c.Need(rows) {
+			c.Wide, c.Spare = false, 0
 		}
 		cells := Map(rows, c.Cell)
 		unused := cmp.Or(cells...) == "" && (c.Optional || !wide && c.Spare > 0 && len(rows) > 0)

@@ -56,8 +56,12 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	d.membership(p)
 	d.revocations(ctx, node)
 	d.bound(ctx, p.Self.Status)
-	for _, wrong := range node.WrongAddresses(ctx, p.Self.Status) {
-		d.warn("addresses", api.AddressAdvice, "%s", wrong)
+	wrong := node.WrongAddresses(ctx, p.Self.Status)
+	if wrong == nil {
+		wrong = refusedAtHome(ctx, p.Self.Status.Advertised)
+	}
+	for _, text := range wrong {
+		d.warn("addresses", api.AddressAdvice, "%s", text)
 	}
 	if c.Config.Outbound.Proxy != "" {
 		p.Self.Status.Observed = nil // peers see the proxy's address

@@ -2,12 +2,15 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -103,6 +106,25 @@ func seenElsewhere(host string, advertised []string) bool {
 		other, err := netip.ParseAddr(h)
 		return err != nil || other.Unmap() == ip.Unmap()
 	})
+}
+
+// refusedAtHome describes each advertised address of this machine that refuses connections. It needs
+// no peer, so it also works on a first node that nobody can reach.
+func refusedAtHome(ctx context.Context, advertised []string) (found []string) {
+	own, _ := net.InterfaceAddrs() // without them, nothing is tested
+	for _, address := range advertised {
+		host, _, _ := net.SplitHostPort(address)
+		if !slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host+"/") }) {
+			continue
+		}
+		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", address)
+		if err == nil {
+			_ = conn.Close()
+		} else if errors.Is(err, syscall.ECONNREFUSED) {
+			found = append(found, "the advertised address "+address+" belongs to this machine, but nothing listens on that port")
+		}
+	}
+	return found
 }
 
 // peers checks whether this node can reach its peers.

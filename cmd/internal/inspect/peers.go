@@ -242,13 +242,23 @@ func withoutMeasurements(p api.PeerView) api.PeerView {
 	return p
 }
 
+func hasClients(peers []api.PeerView) bool {
+	return slices.ContainsFunc(peers, func(p api.PeerView) bool { return p.Mode == api.ModeClient })
+}
+
+// hasNamesakes reports whether two peers have the same name.
+func hasNamesakes(peers []api.PeerView) bool {
+	names := slices.Sorted(slices.Values(cli.Map(peers, func(p api.PeerView) string { return p.Name })))
+	return len(slices.Compact(names)) < len(peers)
+}
+
 // PeerListing is the output of g2g peers.
 var PeerListing = cli.Listing[api.PeerView]{
 	Name: func(p api.PeerView) string { return p.Name },
 	Columns: []cli.Column[api.PeerView]{
 		{Title: "NAME", Cell: func(p api.PeerView) string { return p.Name }},
 		{Title: "STATE", Cell: api.Describe},
-		{Title: "MODE", Spare: 4, Cell: func(p api.PeerView) string { return p.Mode }},
+		{Title: "MODE", Spare: 4, Need: hasClients, Cell: func(p api.PeerView) string { return p.Mode }},
 		{Title: "ROLES", Optional: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Roles) }},
 		{Title: "AGE", Spare: 5, Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
 		{Title: "DIVERGENCE", Wide: true, Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
@@ -261,6 +271,6 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: "SEEDS", Wide: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
 		{Title: "TAGS", List: true, Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},
 		{Title: "DEPTH", Wide: true, Cell: func(p api.PeerView) string { return fmt.Sprint(p.Depth) }},
-		{Title: "ID", Wide: true, Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},
+		{Title: "ID", Wide: true, Need: hasNamesakes, Cell: func(p api.PeerView) string { return cli.ShortID(p.ID) }},
 	},
 }

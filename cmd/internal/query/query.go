@@ -82,7 +82,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 	var timeout time.Duration
 	cli.DurationFlag(c, &timeout, "timeout", fanout.DefaultBudget,
 		fmt.Sprintf("how long to wait for answers (at most %s)", fanout.MaxBudget))
-	question := c.Flags().String("question", "", "payload for the query handler (at most 64 KiB), or - to read standard input")
+	question := c.Flags().String("question", "", "payload for the query handler (at most 64 KiB together with the filters), or - to read standard input")
 	c.Flags().BoolVar(&o.links, "map", false, "also report the connections between nodes and the connected components")
 	tags := c.Flags().StringArrayP("filter", "f", nil,
 		"request answers only from nodes that match tag:KEY=VALUE (repeatable)")
@@ -92,6 +92,8 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 		switch {
 		case (o.requireAll || o.requireAnswers) && c.Flags().Changed("fanout"):
 			return cli.WrongUsage("--require-all and --require-answers cannot be used with --fanout", "omit --fanout to query every member")
+		case o.requireAnswers && len(args) > 0 && args[0] == "":
+			return cli.WrongUsage("NAME is empty", "to ask every node for its identity, omit it")
 		case o.summary && (f.Value == cli.AsName || f.Value == asText):
 			return cli.WrongUsage("--summary cannot be used with -o "+f.Value, "")
 		case c.Flags().Changed("fanout") && (*sample < 1 || *sample > fanout.MaxFanout):
@@ -181,7 +183,11 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 		}
 	}
 	if v.Answered() == 0 && !v.Busy && (!o.requireAll || v.Coverage == api.Complete) {
-		return noAnswers(v, q)
+		failure := noAnswers(v, q)
+		if o.requireAnswers && unansweredCode(v) == cli.ExitUnreachable {
+			failure.Code = cli.ExitUnreachable // an outage is not a misspelling
+		}
+		return failure
 	}
 	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
 		failure := &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error

@@ -173,7 +173,7 @@ func queryError(v api.QueryView, requireAll bool) error {
 }
 
 // noAnswers returns the error for a query that no node answered.
-func noAnswers(v api.QueryView, q *adminpb.QueryRequest) error {
+func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
 	what, tags, hint := "the query", "", "run g2g peers --all to check the members' states and tags"
 	if q.GetName() != "" {
 		what = fmt.Sprintf("query %q", q.GetName())
@@ -188,8 +188,13 @@ func noAnswers(v api.QueryView, q *adminpb.QueryRequest) error {
 	case v.MatchingCount != nil:
 		cause = ": no server-mode member matches the filter"
 	}
-	switch noHandler := func(m api.MemberView) bool { return m.Reason == fanout.NoHandler.String() }; {
-	case slices.ContainsFunc(v.Unanswered, noHandler) || !v.Counted && q.GetName() != "" && v.Coverage != api.Partial:
+	some := func(reason fanout.Reason) bool {
+		return slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == reason.String() })
+	}
+	switch {
+	case some(fanout.Timeout):
+		hint = "if the handler needs more time, increase --timeout"
+	case some(fanout.NoHandler) || !v.Counted && q.GetName() != "" && v.Coverage != api.Partial:
 		hint = "check the spelling of the query's name; g2g handler lists a node's handlers"
 	case len(otherMissed(v)) > 0 || v.Counted && v.Coverage == api.Unknown:
 		hint = describeCoverage(v, q)

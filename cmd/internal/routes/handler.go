@@ -145,12 +145,18 @@ func reportHandler(ctx context.Context, a *cli.App, h config.Handler, applied bo
 		return strings.HasPrefix(event, "broadcast") || strings.HasPrefix(event, "user")
 	})
 	if _, everyone := h.AllowList().IDs(); everyone && onRequest {
-		a.Warn("every member can run this handler; to restrict it, run g2g handler add %s --replace --allow MEMBER", api.CommandLine(h.Event))
+		a.Warn("every member can run this handler; to restrict it, run g2g handler allow %s MEMBER", cli.ShellWord(h.Event[0]))
+	}
+	if h.FailureOutput {
+		a.Warn("if this handler fails, the sender gets its output; to prevent that, add --replace --failure-output=false")
 	}
 	if !applied {
 		return writeForScripts(a, f, nil, handlerView.events) // nothing is in effect
 	}
 	return api.Call(ctx, a, func(node *api.Client) error {
+		if p, _ := node.Picture(ctx); p.Self.Status.Mode == api.ModeClient && len(h.Queries()) > 0 {
+			a.Warn("this node is in client mode, so the queries of other members do not reach it")
+		}
 		return handlerListing(ctx, node).Write(a.Out, f.Value, []handlerView{viewOfHandler(h)})
 	})
 }
@@ -303,6 +309,12 @@ func handlerListing(ctx context.Context, node *api.Client) cli.Listing[handlerVi
 			{Title: "EVENT", List: true, Cell: handlerView.events},
 			{Title: "TIMEOUT", Spare: 1, Cell: func(h handlerView) string { return cli.Milliseconds(h.TimeoutMS) }},
 			allowColumn(ctx, node, func(h handlerView) []string { return h.Allow }),
+			{Title: "ON FAILURE", Optional: true, Cell: func(h handlerView) string {
+				if h.FailureOutput {
+					return "sends output"
+				}
+				return ""
+			}},
 			{Title: "RUN", Cell: func(h handlerView) string { return api.CommandLine(h.Run) }},
 		},
 	}
