@@ -345,6 +345,7 @@ func TestFreshenMakesAConnection(t *testing.T) {
 		if err := ask(); status.Code(err) != codes.Unavailable {
 			t.Errorf("by what failed before: %v", err)
 		}
+		synctest.Wait() // gRPC fails calls a moment before it reports the failure in its state
 		pool.Freshen(w.root.ID())
 		expect(t, ask(), codes.OK, "")
 		for range 5 {
