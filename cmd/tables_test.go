@@ -3,7 +3,6 @@ package cmd
 import (
 	"context"
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -197,17 +196,13 @@ func TestRelayedNodeReportsAWrongAdvertisedAddress(t *testing.T) {
 }
 
 func TestDoctorTestsTheAdvertisedPortsOfThisMachine(t *testing.T) {
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	const closed = "127.0.0.1:9"
 	f, open := serveBusyNode(t), silentListeners(t, 1)[0]
 	self := f.Shows[0].Self
 	self.GossipAddress, self.RegisterAddress, self.Routes, self.Relay = open, open, nil, nil
-	self.Advertised = []string{open, closed.Addr().String()}
-	closed.Close()
+	self.Advertised = []string{open, closed}
 	got := run(t, "", nil, "doctor", "--dir", f.Dir)
-	if strings.Count(got.out, "nothing listens") != 1 || !strings.Contains(got.out, closed.Addr().String()+" belongs to this machine") {
+	if strings.Count(got.out, "nothing listens") != 1 || !strings.Contains(got.out, closed+" belongs to this machine") {
 		t.Errorf("doctor prints\n%s", got.out)
 	}
 }
