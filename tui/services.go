@@ -165,7 +165,7 @@ func (svc *service) status() word {
 	return word{good, "● up"}
 }
 
-// problem says what is wrong with the service and with whom, or returns "". In a partial view, a
+// problem describes the failure of the service and its node, or returns "". In a partial view, a
 // provider may exist that this node does not see.
 func (svc *service) problem(partialView bool) string {
 	var failure health.Check

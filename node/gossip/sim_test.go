@@ -144,7 +144,7 @@ func (a *actor) start() {
 	a.flush()
 }
 
-// timerHeartbeat stands in for a driver that publishes once a period. A late call produces only one heartbeat.
+// timerHeartbeat simulates a driver that publishes once per period. A late call produces only one heartbeat.
 func (a *actor) timerHeartbeat(now time.Time) {
 	if a.nextHeartbeat = a.nextHeartbeat.Add(a.cfg.Period); !a.nextHeartbeat.After(now) {
 		a.nextHeartbeat = now.Add(a.cfg.Period)

@@ -192,7 +192,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
 		failure := &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
 		if v.MatchingCount == nil && v.Coverage == api.Complete {
-			failure.Hint = "g2g peers --admitted lists the absent members; run g2g forget for those that are gone for good"
+			failure.Hint = "g2g peers --admitted lists the absent members; run g2g forget for those that will not return"
 		}
 		return failure
 	}
