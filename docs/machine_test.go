@@ -40,8 +40,8 @@ func TestOnlyTheDriverHoldsTheMachine(t *testing.T) {
 	const complaint = ":1: only driver.Loop may hold the state machine"
 	bites(t, holdsMachine, []sample{
 		{"node/a.go", with("*gossip.Machine"), []string{"node/a.go" + complaint}},
-		{"node/internal/certs/a.go", with("[]*gossip.Machine"), []string{"node/internal/certs/a.go" + complaint}},
-		{"node/internal/certs/a.go", with("func(*gossip.Machine)"), nil},
+		{"node/internal/subsystem/certs/a.go", with("[]*gossip.Machine"), []string{"node/internal/subsystem/certs/a.go" + complaint}},
+		{"node/internal/subsystem/certs/a.go", with("func(*gossip.Machine)"), nil},
 		{"node/internal/driver/a.go", with("*gossip.Machine"), nil},
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/replication"
+	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/ports"
+	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/lookup"
-	"github.com/g2g-net/g2g/node/internal/queries"
+	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"

@@ -7,10 +7,10 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/dialer"
 	"github.com/g2g-net/g2g/node/internal/driver"
-	"github.com/g2g-net/g2g/node/internal/enroll"
 	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/dialer"
+	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/transport"
 )
 

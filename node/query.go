@@ -5,7 +5,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/queries"
+	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/outbound"
-	"github.com/g2g-net/g2g/node/internal/relaying"
-	"github.com/g2g-net/g2g/node/internal/services"
+	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/dialer"
+	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/node/view"
