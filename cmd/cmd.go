@@ -1,6 +1,7 @@
 // Package cmd implements the g2g command line. It owns the command tree, the help topics and the
 // commands about the binary itself (version, completion and docs). Every other command belongs in a
 // package under cmd/internal; this package never calls a node.
+// This package is not meant for programs to import.
 package cmd
 
 import (

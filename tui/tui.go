@@ -1,5 +1,6 @@
 // Package tui implements the terminal dashboard of g2g top and g2g demo. It displays snapshots and
 // events from a node's admin API or from a recording.
+// This package is not meant for programs to import.
 //
 // The package owns drawing, key handling and the recording format. It must not import node or pki.
 // Changes that need a command's checks, such as an eviction, go through the [Console] that package

@@ -1,6 +1,7 @@
 // Package admin serves a node's admin API on a Unix socket in its data directory. The g2g commands
 // and local programs use this API to inspect and control a running node. Requests for the node's
 // state are answered from immutable snapshots.
+// This package is not meant for programs to import.
 //
 // The package owns the socket, the validation of requests, the conversion to protobuf messages, and
 // the types that hold the recent events and the history of peers. It must not make protocol

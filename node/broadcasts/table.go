@@ -1,6 +1,7 @@
 // Package broadcasts stores recent broadcasts so that a node can pass them to members that missed
 // them and can discard duplicates. It does no I/O. Package wire verifies broadcasts, and gossip
 // spreads and delivers them.
+// This package is not meant for programs to import.
 package broadcasts
 
 import (

@@ -1,5 +1,6 @@
 // Package distance owns a node's RTT samples, latency groups and virtual query order, and decides
 // which peers to measure and when. The algorithms are in packages latency and order.
+// This package is not meant for programs to import.
 //
 // The package is part of the state machine, so it must not perform I/O or read a clock. It reads
 // the view but must not modify it.

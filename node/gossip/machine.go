@@ -1,5 +1,6 @@
 // Package gossip implements a node's gossip protocol as a deterministic state machine. It decides
 // which peers to contact, what to send them and which of their updates to accept.
+// This package is not meant for programs to import.
 //
 // A [Machine] owns the view, the active peers, the address cache, the choice of relays and the
 // tables of signed records. Its driver, such as a node's event loop or the simulator, passes in the

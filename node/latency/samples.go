@@ -1,6 +1,7 @@
 // Package latency estimates each peer's RTT from measurements and clusters peers into latency
 // groups. It only computes: it must not perform I/O or read a clock. Package distance decides when
 // to measure and when to regroup.
+// This package is not meant for programs to import.
 package latency
 
 import (

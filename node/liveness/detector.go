@@ -1,6 +1,7 @@
 // Package liveness is the failure detector. It owns suspicions, probes, the reports that members
 // exchange about suspects, and the decision that a peer is late or dead. Package stale computes the
 // failure threshold that it applies.
+// This package is not meant for programs to import.
 //
 // The package is part of the state machine, so it must not perform I/O or read a clock, and it is
 // not safe for concurrent use. The caller supplies timestamped observations and sends the probes

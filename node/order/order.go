@@ -1,6 +1,7 @@
 // Package order builds the virtual query order by alternating between distant and nearby latency
 // groups, and derives variants of it for particular callers. It only rearranges lists: it must not
 // perform I/O, or decide which peers are eligible or how they are grouped.
+// This package is not meant for programs to import.
 package order
 
 import (

@@ -1,5 +1,6 @@
 // Package preflight tells the g2g command whether a node could start with given settings. It must not
-// open a port. Its API is not stable.
+// open a port.
+// This package is not meant for programs to import.
 package preflight
 
 import (

@@ -1,6 +1,7 @@
 // Package rulings maintains a node's table of revocation records, which list the network's
 // evictions and standing tokens. It decides which records to keep, and does no I/O. Package wire
 // verifies the records, pki evaluates chains against them, and gossip spreads and enforces them.
+// This package is not meant for programs to import.
 package rulings
 
 import (

@@ -1,4 +1,5 @@
 // Package sim simulates g2g networks in virtual time.
+// This package is not meant for programs to import.
 //
 // Each simulated node runs a [gossip.Machine], the same state machine as a real node. The simulator
 // drives the nodes from a single event queue, using a seeded random number generator and a model of

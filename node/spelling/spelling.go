@@ -1,5 +1,6 @@
 // Package spelling computes edit distances for "did you mean" suggestions. It must not choose or
 // word a suggestion; its callers do.
+// This package is not meant for programs to import.
 package spelling
 
 // maxGap limits the work for a long, untrusted word.

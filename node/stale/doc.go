@@ -1,4 +1,5 @@
 // Package stale computes the failure threshold from the heartbeat ages of all peers.
+// This package is not meant for programs to import.
 //
 // A peer's age is the time since its latest known heartbeat, measured on the observer's clock. The
 // basic rule (Config.Strict) suspects any peer whose age exceeds the mean of all ages plus two

@@ -1,6 +1,7 @@
 // Package store owns a node's data directory: its lock, bbolt databases, key files, record files,
 // samples and backups. It must not use the network or make gossip decisions. The caller decides
 // what to save and when.
+// This package is not meant for programs to import.
 //
 // Writes are durable: when a function returns without an error, any state that must survive a crash
 // is on disk. Each file is updated atomically, so a process that is killed during a write leaves

@@ -1,6 +1,7 @@
 // Package testenv checks what g2g's own tests need from the machine: programs, privileges and time.
+// This package is not meant for programs to import.
 //
-// It is not public API. It lives outside an internal directory only because tests below cmd, docs,
+// It lives outside an internal directory only because tests below cmd, docs,
 // node and tui all use it.
 package testenv
 

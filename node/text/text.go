@@ -1,5 +1,6 @@
 // Package text reads text files, normalizing byte order marks, UTF-16 and line endings, and quotes
 // words for a shell. It must not interpret their contents.
+// This package is not meant for programs to import.
 package text
 
 import (

@@ -1,6 +1,7 @@
 // Package tokens maintains the public records (nominations) of the network's join tokens. It also
 // issues this node's tokens and admits the nodes that present them. It does no I/O and must not
 // keep a token's secret. The records of standing tokens are in package rulings.
+// This package is not meant for programs to import.
 package tokens
 
 import (

@@ -1,5 +1,6 @@
 // Package health diagnoses a node from a snapshot of its state. It is the single source of the
 // findings in g2g doctor, g2g status, g2g top, the readiness check and the metrics.
+// This package is not meant for programs to import.
 //
 // The package owns the rules and texts of findings. It works on admin API messages, so that
 // commands can also diagnose recordings and nodes that run an older version. It must not do I/O or

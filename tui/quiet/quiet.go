@@ -1,5 +1,6 @@
 // Package quiet prevents bubbletea from querying the terminal's background color at program
 // startup. It must import nothing but os.
+// This package is not meant for programs to import.
 //
 // bubbletea v1 sends the query from an init function (tea_init.go). Every command in a program that
 // links bubbletea would therefore write to the terminal and wait up to five seconds for a reply,

@@ -1,5 +1,6 @@
 // Package memnet provides an in-memory network for tests, with hosts, listeners and connections
 // that have configurable latency.
+// This package is not meant for programs to import.
 //
 // It never opens a real socket and is not for use outside tests. A Network starts no goroutines and
 // blocks only on timers, channels and condition variables, so it works inside a [testing/synctest]

@@ -1,4 +1,5 @@
 // Package memberlist runs hashicorp/memberlist and Serf between the members of a g2g network.
+// This package is not meant for programs to import.
 //
 // memberlist insists on IP addresses, so the transport packs the first 120 bits of a node's ID into a
 // private IPv6 address. That address never reaches a socket.

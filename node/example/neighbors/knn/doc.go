@@ -1,5 +1,6 @@
 // Package knn is a replicated nearest-neighbor store built on the public g2g API. It is an example
-// to copy and adapt, not a stable library.
+// to copy and adapt.
+// This package is not meant for programs to import.
 //
 // With error handling omitted:
 //
