@@ -92,15 +92,15 @@ func (a *attacker) welcomesWith(contact *gossippb.Envelope) *gossippb.RegisterWe
 // The attack: somebody who is no server-mode member of the token's network waits for joiners at an address that he has got into
 // a token, or taken over. The joiner finds out before it has said anything but hello.
 func TestFakeAcceptor(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		w.settle()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		nw.settle()
 		theirs := wire.Envelope(n1.self.Contact().Sealed) // anybody can get it at a Registration port
-		other := w.other(f)
-		stranger, client, server := w.stranger("10.0.9.2", f), w.member("10.0.9.3", f, pki.Client), w.member("10.0.9.4", f, pki.Server)
-		joiner := w.outsider(2)
+		other := nw.other(f)
+		stranger, client, server := nw.unauthenticatedAttacker("10.0.9.2", f), nw.admittedAttacker("10.0.9.3", f, pki.Client), nw.admittedAttacker("10.0.9.4", f, pki.Server)
+		joiner := nw.startUnjoined(2)
 		for _, c := range []struct {
 			what    string
 			who     *attacker
@@ -134,7 +134,7 @@ func TestFakeAcceptor(t *testing.T) {
 			}
 			fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome { return c.welcome(c.who) }}
 			at := c.who.serve(fake)
-			check := unchanged(f, n1, joiner)
+			check := expectUnchanged(f, n1, joiner)
 			_, err := joiner.Join(context.Background(), token, at)
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.reason) {
 				t.Errorf("%s: %v\nwant %s", c.what, err, c.reason)
@@ -146,14 +146,14 @@ func TestFakeAcceptor(t *testing.T) {
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Errorf("at the nominator itself: %v", err)
 		}
-		haltAll([]*actor{f, n1, joiner})
+		stopAll([]*testNode{f, n1, joiner})
 	})
 }
 
-// other is the founder of another network, whom no node of this world has heard of.
-func (w *world) other(of *actor) *attacker {
-	w.t.Helper()
-	a := w.stranger("10.0.9.9", of)
+// other is the founder of another network, whom no node of this test network has heard of.
+func (nw *testNetwork) other(of *testNode) *attacker {
+	nw.t.Helper()
+	a := nw.unauthenticatedAttacker("10.0.9.9", of)
 	founder, err := pki.NewIdentity(rand.Reader)
 	if err == nil {
 		a.genesis, err = pki.Found(rand.Reader, founder, "other", time.Now())
@@ -162,7 +162,7 @@ func (w *world) other(of *actor) *attacker {
 		a.chain, err = pki.AdmitRoot(founder, a.genesis, a.identity.Key(), time.Now())
 	}
 	if err != nil {
-		w.t.Fatal(err)
+		nw.t.Fatal(err)
 	}
 	a.mint(1, time.Hour)
 	return a
@@ -172,7 +172,7 @@ func (w *world) other(of *actor) *attacker {
 func (a *attacker) leafOf(network pki.NetworkID, chain pki.Chain) {
 	leaf, err := pki.MintLeaf(rand.Reader, a.identity, network, chain, 1, time.Now(), time.Hour)
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	a.leaf.Store(leaf)
 }
@@ -183,7 +183,7 @@ func wearing(chain pki.Chain) func(*attacker) {
 	return func(a *attacker) { a.leafOf(a.genesis.Network(), chain) }
 }
 
-func disguised(as *actor, a *attacker) func(*attacker) {
+func disguised(as *testNode, a *attacker) func(*attacker) {
 	return func(*attacker) { a.leafOf(as.genesis().Network(), a.chain) }
 }
 

@@ -45,14 +45,14 @@ func (l modelLists) list() AllowList {
 }
 
 // withRules gives a node every kind of rule, with an empty list.
-func (m *accessModel) withRules(a *actor) {
-	forgetsSoon(a)
-	withEcho(a)
-	forwarding(a)
-	routing(m.backend)(a)
-	a.cfg.Routes[0].Allow, a.cfg.Routes[0].NoHealthCheck, a.cfg.Forwards[0].Allow = Allow(), true, Allow()
-	a.options = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": a.cfg.Routes[0].Allow} }
-	a.started = func(n *Node) { _ = handleFor(n, n.cfg.Load().Routes[0].Allow) } // checkLists notices a failure
+func (m *accessModel) withRules(tn *testNode) {
+	forgetsSoon(tn)
+	withEcho(tn)
+	forwarding(tn)
+	routing(m.backend)(tn)
+	tn.cfg.Routes[0].Allow, tn.cfg.Routes[0].NoHealthCheck, tn.cfg.Forwards[0].Allow = Allow(), true, Allow()
+	tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": tn.cfg.Routes[0].Allow} }
+	tn.onStart = func(n *Node) { _ = handleFor(n, n.cfg.Load().Routes[0].Allow) } // checkLists notices a failure
 }
 
 func handleFor(n *Node, list AllowList) error {
@@ -60,7 +60,7 @@ func handleFor(n *Node, list AllowList) error {
 }
 
 // behindNAT makes a node advertise an address that leads nowhere, so that it needs relays.
-func behindNAT(a *actor) { a.cfg.Gossip.Advertise = []string{"192.168.0.2:7401"} }
+func behindNAT(tn *testNode) { tn.cfg.Gossip.Advertise = []string{"192.168.0.2:7401"} }
 
 // editList adds a member to the list of a running server or removes it, as g2g route allow does.
 func (m *accessModel) editList(target *modelMember) {
@@ -125,16 +125,16 @@ func (m *accessModel) rejoin() {
 		return m.isActive(i) && i.chain.MayNominate() && !below && len(i.cfg.Gossip.Advertise) == 0
 	})
 	if x.running {
-		x.halt()
+		x.stop()
 	}
 	before := x.dir
 	x.loseState()
 	x.start()
-	err := x.joins(issuer.token(gossip.NominateRequest{Mode: x.chain.Mode()}).Reveal(), issuer.actor)
+	err := x.joinVia(issuer.newToken(gossip.NominateRequest{Mode: x.chain.Mode()}).Reveal(), issuer.testNode)
 	m.note("%s joins again at %s: %v", x.name, issuer.name, err)
 	if x.running = err == nil; !x.running { // the issuer is at or below the evictor
-		x.halt()
-		x.dir, x.backup = before, copyFolder(m.t, before)
+		x.stop()
+		x.dir, x.backup = before, copyDataDir(m.t, before)
 		return
 	}
 	x.chain, x.stolen, x.backup, x.rejoined = x.self.Member().Chain(), x.self.Leaf(), "", true
@@ -185,7 +185,7 @@ func (m *accessModel) checkLists() {
 			want := m.allows(server, x)
 			// A node that has just reconnected refuses queries until it has fetched the evictions.
 			for tries := 0; answers[x] == nil || want && tries < 8 && answerOf(server, answers[x]) != nil; tries++ {
-				m.pass(time.Duration(tries) * time.Second)
+				m.advance(time.Duration(tries) * time.Second)
 				result, _ := x.Query(context.Background(), fanout.Query{Name: "deploy", Budget: 5 * time.Second})
 				answers[x] = append([]fanout.Answer{}, result.Answers...)
 			}
@@ -207,9 +207,9 @@ func (m *accessModel) allows(server, x *modelMember) bool {
 func (m *accessModel) use(x, server *modelMember, answers []fanout.Answer) map[string]error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	conn := x.program(server.id.String())
+	conn := x.dialPeer(server.id.String())
 	_, routed := ask(ctx, conn, say, "hello", grpc.WaitForReady(true))
-	return map[string]error{"route": routed, "Go service": shoutAt(ctx, conn, grpc.WaitForReady(true)), "handler": answerOf(server, answers)}
+	return map[string]error{"route": routed, "Go service": callEchoContext(ctx, conn, grpc.WaitForReady(true)), "handler": answerOf(server, answers)}
 }
 
 // answerOf returns nil if a server's handler ran.
@@ -227,7 +227,7 @@ func answerOf(server *modelMember, answers []fanout.Answer) error {
 // checkForward checks that the forward of a member offers its calls to no provider that it must refuse.
 func (m *accessModel) checkForward(x *modelMember) {
 	calls := func(p *modelMember) (n uint64) {
-		for _, s := range p.fullPicture().ServiceStats {
+		for _, s := range p.adminSnapshot().ServiceStats {
 			if s.Service == backendName && s.Side == "server" {
 				n = s.Calls
 			}
@@ -239,7 +239,7 @@ func (m *accessModel) checkForward(x *modelMember) {
 	for i, p := range refused {
 		before[i] = calls(p)
 	}
-	conn := m.plain(x.Info().Forwards[0])
+	conn := m.dialForward(x.Info().Forwards[0])
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()

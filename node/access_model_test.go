@@ -25,7 +25,7 @@ var modelSeeds = flag.Uint64("model-seeds", 4, "number of random networks in eac
 
 // A modelMember is a node of TestAccessModel, with the credentials that outlive its process.
 type modelMember struct {
-	*actor
+	*testNode
 	modelLists
 	id      pki.ID
 	chain   pki.Chain
@@ -35,7 +35,7 @@ type modelMember struct {
 }
 
 type accessModel struct {
-	*world
+	*testNetwork
 	backend   *backend
 	random    *rand.Rand
 	members   []*modelMember // the first is never evicted, stopped or restored
@@ -66,9 +66,9 @@ func TestAccessModel(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			inWorld(t, time.Millisecond, func(w *world) {
-				m := &accessModel{world: w, backend: w.backend(), random: rand.New(rand.NewPCG(seed, 33)), grants: map[grantKey]modelGrant{}}
-				m.enroll(w.founder(m.withRules))
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				m := &accessModel{testNetwork: nw, backend: nw.backend(), random: rand.New(rand.NewPCG(seed, 33)), grants: map[grantKey]modelGrant{}}
+				m.enroll(nw.startFounder(m.withRules))
 				for step := 0; step < 48 && !t.Failed(); step++ {
 					m.step(step)
 				}
@@ -76,7 +76,7 @@ func TestAccessModel(t *testing.T) {
 					t.Log(strings.Join(m.trace, "\n"))
 				}
 				for _, x := range m.choices(isRunning) {
-					x.halt()
+					x.stop()
 				}
 				m.backend.close()
 			})
@@ -84,7 +84,7 @@ func TestAccessModel(t *testing.T) {
 	}
 }
 
-func forgetsSoon(a *actor) { a.cfg.Dead.Keep = time.Minute }
+func forgetsSoon(tn *testNode) { tn.cfg.Dead.Keep = time.Minute }
 
 func isRunning(x *modelMember) bool { return x.running }
 
@@ -92,10 +92,10 @@ func (m *accessModel) note(format string, args ...any) {
 	m.trace = append(m.trace, fmt.Sprintf(format, args...))
 }
 
-func (m *accessModel) enroll(a *actor) {
+func (m *accessModel) enroll(tn *testNode) {
 	m.members = append(m.members, &modelMember{
-		actor: a, id: a.ID(), chain: a.self.Member().Chain(), stolen: a.self.Leaf(), running: true,
-		modelLists: modelLists{entries: map[*modelMember]string{}, again: map[*modelMember]bool{}, names: []string{a.name}},
+		testNode: tn, id: tn.ID(), chain: tn.self.Member().Chain(), stolen: tn.self.Leaf(), running: true,
+		modelLists: modelLists{entries: map[*modelMember]string{}, again: map[*modelMember]bool{}, names: []string{tn.name}},
 	})
 	if x := m.members[len(m.members)-1]; len(m.members)%2 == 1 && x.chain.Mode() == pki.Server {
 		x.namesRole = true
@@ -148,7 +148,7 @@ func (m *accessModel) step(step int) {
 		m.note("the stopped nodes are forgotten")
 		m.members[0].kill()
 		m.members[0].start()
-		m.pass(90 * time.Second)
+		m.advance(90 * time.Second)
 	default:
 		m.change(other)
 	}
@@ -173,7 +173,7 @@ func (m *accessModel) admit() {
 	if m.random.IntN(5) == 0 {
 		req.Mode = pki.Client
 	}
-	token := issuer.token(req)
+	token := issuer.newToken(req)
 	if text := token.Reveal(); req.Standing {
 		chain := testutil.Must(token.Admit(issuer.self.Member().Genesis, testutil.Identity("newcomer").Key(), time.Now()))
 		m.tokens, m.newcomers = append(m.tokens, text), append(m.newcomers, chain)
@@ -182,9 +182,9 @@ func (m *accessModel) admit() {
 			token = parsed(m.t, m.tokens[i])
 		}
 	}
-	a, err := m.pod(len(m.members), token.Reveal(), issuer.actor, m.withRules, func(a *actor) {
+	a, err := m.joinWithToken(len(m.members), token.Reveal(), issuer.testNode, m.withRules, func(tn *testNode) {
 		if token.Mode == pki.Server && m.random.IntN(4) == 0 {
-			behindNAT(a)
+			behindNAT(tn)
 		}
 	})
 	testutil.NoError(m.t, err)
@@ -198,23 +198,23 @@ func (m *accessModel) disturb(x *modelMember) {
 	m.note("%s: running %t, restored %t", x.name, !x.running, restore)
 	switch {
 	case x.running && m.random.IntN(2) == 0:
-		x.halt()
+		x.stop()
 	case x.running:
 		x.kill()
 	case restore:
-		x.dir = copyFolder(m.t, x.backup)
+		x.dir = copyDataDir(m.t, x.backup)
 		fallthrough
 	default:
 		x.start()
 	}
 	if x.running = !x.running; x.backup == "" {
-		x.backup = copyFolder(m.t, x.dir)
+		x.backup = copyDataDir(m.t, x.dir)
 	}
 }
 
 // settleDown waits until the running members hold the same revocation records and grants, and list each other.
 func (m *accessModel) settleDown() {
-	m.pass(3 * time.Second)
+	m.advance(3 * time.Second)
 	root := m.members[0]
 	var unsettled []*modelMember
 	for range 120 {
@@ -222,18 +222,18 @@ func (m *accessModel) settleDown() {
 			if x == root || !m.isActive(x) {
 				return false
 			}
-			s := x.snapshot()
-			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.snapshot().Rulings) ||
+			s := x.gossipSnapshot()
+			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.gossipSnapshot().Rulings) ||
 				!s.RolesSynchronized || x.grantsHash() != root.grantsHash() ||
-				x.chain.Mode() == pki.Server && (!listed(root.actor, x.actor) || !listed(x.actor, root.actor))
+				x.chain.Mode() == pki.Server && (!seesAlive(root.testNode, x.testNode) || !seesAlive(x.testNode, root.testNode))
 		})
 		if len(unsettled) == 0 {
 			return
 		}
-		m.pass(time.Second)
+		m.advance(time.Second)
 	}
 	for _, x := range unsettled {
-		s := x.snapshot()
+		s := x.gossipSnapshot()
 		m.t.Errorf("%s does not settle: evicted %q, isolated %t, %d records", x.name, s.Evicted, s.Isolated, len(s.Rulings))
 	}
 }
@@ -311,7 +311,7 @@ func (m *accessModel) checkListing() {
 		caller := thief{m.members[0].self, x.stolen}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: x.host.Dial})
 		for _, server := range m.choices(func(s *modelMember) bool { return m.isActive(s) && s.chain.Mode() == pki.Server }) {
-			err := caller.call(server.actor, pool)
+			err := caller.call(server.testNode, pool)
 			if _, refused := transport.Rejected(err); !refused {
 				m.t.Errorf("%s is listed as evicted, but %s does not refuse it: %v", x.name, server.name, err)
 			}

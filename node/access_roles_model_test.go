@@ -105,7 +105,7 @@ func (m *accessModel) changeRoles() {
 // replaceToken has a pod switch to a new standing token of the first member.
 func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
 	root := m.members[0]
-	token := root.token(gossip.NominateRequest{Mode: x.chain.Mode(), Life: 24 * time.Hour, Standing: true, Roles: roles})
+	token := root.newToken(gossip.NominateRequest{Mode: x.chain.Mode(), Life: 24 * time.Hour, Standing: true, Roles: roles})
 	m.grants[grantKey{signer: root.chain.Subject(), token: token.ID()}] = modelGrant{holds: !roles.IsZero()}
 	testutil.NoError(m.t, x.enroller.UseToken(context.Background(), token.Reveal(), ""))
 	m.note("%s switches to token %s with roles %q", x.name, token.ID(), roles)
@@ -124,7 +124,7 @@ func (m *accessModel) checkRoles() {
 }
 
 func (x *modelMember) grantsHash() (hash uint64) {
-	testutil.NoError(x.w.t, x.loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
+	testutil.NoError(x.nw.t, x.loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
 		for _, g := range machine.Roles().All() {
 			hash ^= g.Hash()
 		}

@@ -20,7 +20,7 @@ import (
 )
 
 // ask relays a joiner's claim to the nominator, as an honest acceptor does.
-func (a *attacker) ask(nominator *actor, c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
+func (a *attacker) ask(nominator *testNode, c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
 	resp, err := a.gossip(nominator).Claim(context.Background(), &gossippb.ClaimRequest{
 		TokenKey: c.GetTokenKey(), Mode: c.GetMode(), Contact: c.GetContact(), TokenSeal: c.GetTokenSeal(), IdentitySeal: c.GetIdentitySeal(),
 		Exporter: exporter[:], Nonce: welcome.GetNonce(),
@@ -35,14 +35,14 @@ func (a *attacker) ask(nominator *actor, c *gossippb.RegisterClaim, welcome *gos
 // not seal, or one that is somebody else's, in another mode or of another network. The joiner believes the nominator's seal
 // and nothing else, stays without a network, and its token stays good.
 func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		w.settle()
-		mallory, other := w.member("10.0.9.1", f, pki.Server), w.other(f)
-		joiner := w.outsider(2)
-		root, rootChain := w.root(f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		nw.settle()
+		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.other(f)
+		joiner := nw.startUnjoined(2)
+		root, rootChain := nw.root(f)
 		server := pki.Nomination{Mode: pki.Server, MayNominate: true}
 		admit := func(nominator *pki.Identity, by pki.Chain, subject pki.Key, n pki.Nomination) []byte {
 			t.Helper()
@@ -73,25 +73,25 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 				return &gossippb.RegisterAdmitted{Chain: c.chain}, nil
 			}
 			t.Log(c.what)
-			joiner.refused(token, mallory.serve(fake), "register: refused: read admission: "+c.reason, f, n1)
+			joiner.expectJoinRefused(token, mallory.serve(fake), "register: refused: read admission: "+c.reason, f, n1)
 		}
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Error(err)
 		}
-		haltAll([]*actor{f, n1, joiner})
+		stopAll([]*testNode{f, n1, joiner})
 	})
 }
 
 // The attack: an acceptor has the nominator decide, and keeps the admission, bends what goes with it or goes away. The use is the
 // joiner's: it joins elsewhere with the same token, counted once. The acceptor can do nothing with what it kept.
 func TestAcceptorKeepsTheAdmission(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		w.settle()
-		mallory := w.member("10.0.9.1", f, pki.Server)
-		joiner := w.outsider(2)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		nw.settle()
+		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
+		joiner := nw.startUnjoined(2)
 		var kept atomic.Pointer[gossippb.RegisterAdmitted]
 		for _, answer := range []func() (*gossippb.RegisterAdmitted, error){
 			func() (*gossippb.RegisterAdmitted, error) { return nil, errors.New("it goes away") },
@@ -111,47 +111,47 @@ func TestAcceptorKeepsTheAdmission(t *testing.T) {
 				}
 				return answer()
 			}
-			check := unchanged(joiner)
+			check := expectUnchanged(joiner)
 			if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil || kept.Load() == nil {
 				t.Errorf("joined at a false acceptor, or the nominator refused: %v", err)
 			}
 			check()
 		}
-		thief := w.outsider(3)
-		w.settle()
-		thief.refused(token, "", "the token is used up: 1 of 1, last by "+joiner.ID().String(), f, n1)
-		stranger := w.stranger("10.0.9.2", f)
+		thief := nw.startUnjoined(3)
+		nw.settle()
+		thief.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+joiner.ID().String(), f, n1)
+		stranger := nw.unauthenticatedAttacker("10.0.9.2", f)
 		stolen, err := pki.VerifyChain(kept.Load().GetChain(), f.genesis())
 		if err != nil {
 			t.Fatal(err)
 		}
 		wearing(stolen)(stranger)
 		_, err = stranger.gossip(f).Join(context.Background(), &gossippb.JoinRequest{})
-		contains(t, err, "not a member of this network: the chain is "+joiner.ID().Short()+"'s")
+		expectErrorContains(t, err, "not a member of this network: the chain is "+joiner.ID().Short()+"'s")
 		if _, err := joiner.Join(context.Background(), token, n1.Info().Register); err != nil {
 			t.Error(err)
 		}
 		if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
 			t.Errorf("used %d, version %d", n.Used, n.Version)
 		}
-		haltAll([]*actor{f, n1, joiner, thief})
+		stopAll([]*testNode{f, n1, joiner, thief})
 	})
 }
 
 // The attack: a tarpit stands at the first address of the token, takes the connection and never says a word. The joiner gives
 // it a while and goes on to the next.
 func TestTarpitDoesNotKeepAJoiner(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		silent, err := w.net.Host("10.0.9.1").Listen(":0")
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		silent, err := nw.net.Host("10.0.9.1").Listen(":0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer silent.Close()
-		mallory := w.member("10.0.9.2", f, pki.Server)
+		mallory := nw.admittedAttacker("10.0.9.2", f, pki.Server)
 		slow := mallory.serve(&silentAcceptor{})
-		token := f.token(gossip.NominateRequest{Addresses: []string{silent.Addr().String(), slow, f.Info().Register}})
-		joiner := w.outsider(1)
+		token := f.newToken(gossip.NominateRequest{Addresses: []string{silent.Addr().String(), slow, f.Info().Register}})
+		joiner := nw.startUnjoined(1)
 		began := time.Now()
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Error(err)
@@ -159,7 +159,7 @@ func TestTarpitDoesNotKeepAJoiner(t *testing.T) {
 		if took := time.Since(began); took > 30*time.Second {
 			t.Errorf("it took %s", took)
 		}
-		haltAll([]*actor{f, joiner})
+		stopAll([]*testNode{f, joiner})
 	})
 }
 
@@ -175,12 +175,12 @@ func (silentAcceptor) Register(s grpc.BidiStreamingServer[gossippb.RegisterReque
 
 // Where too many join at once a joiner waits for its turn by itself.
 func TestJoinsWhereTooManyDo(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
-		f := w.founder()
-		joiner := w.actor(1)
+	runNetwork(t, 0, func(nw *testNetwork) {
+		f := nw.startFounder()
+		joiner := nw.newNode(1)
 		joiner.start()
-		token := f.token(gossip.NominateRequest{})
-		others := w.stranger("10.0.0.2", f) // at the joiner's own address
+		token := f.newToken(gossip.NominateRequest{})
+		others := nw.unauthenticatedAttacker("10.0.0.2", f) // at the joiner's own address
 		for range transport.RegistrationBurst {
 			others.register(f.Info().Register)
 		}
@@ -191,6 +191,6 @@ func TestJoinsWhereTooManyDo(t *testing.T) {
 		if time.Since(before) < enroll.CrowdedPause/2 {
 			t.Error("it was not refused at first")
 		}
-		haltAll([]*actor{f, joiner})
+		stopAll([]*testNode{f, joiner})
 	})
 }

@@ -22,28 +22,28 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func (a *actor) admissions(peer string) admin.Admissions {
-	return testutil.Must(adminBackend{a.Node}.Admissions(context.Background(), peer))
+func (tn *testNode) admissions(peer string) admin.Admissions {
+	return testutil.Must(adminBackend{tn.Node}.Admissions(context.Background(), peer))
 }
 
 // A laptop is switched off and forgotten, and its servers crash. It can still be listed by name,
 // evicted and reinstated, but only by an ancestor. A node that joins later learns of it from others.
 func TestAbsentMember(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		nodes := w.network(2)
+		nodes := nw.startServers(2)
 		root, sibling := nodes[0], nodes[1]
-		laptop := testutil.Must(w.pod(2, root.token(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
+		laptop := testutil.Must(nw.joinWithToken(2, root.newToken(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
 		id := laptop.ID()
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		laptop.kill()
-		w.pass(11 * time.Minute)
+		nw.advance(11 * time.Minute)
 		for _, a := range nodes {
 			a.kill()
 			a.start()
 		}
-		nodes = append(nodes, w.joiner(3, root))
-		w.allAlive(time.Minute, nodes, 2)
+		nodes = append(nodes, nw.joinServer(3, root))
+		nw.waitForAlivePeers(time.Minute, nodes, 2)
 		for _, a := range nodes {
 			got := a.admissions(laptop.name)
 			if len(got.Members) != 1 || got.Members[0].ID != id || got.Members[0].State != access.Absent ||
@@ -58,13 +58,13 @@ func TestAbsentMember(t *testing.T) {
 		}
 		testutil.NoError(t, root.Evict(ctx, id, ""))
 		laptop.start()
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		laptop.refusedBy("evicted by", nodes...)
-		laptop.halt()
+		laptop.stop()
 		testutil.NoError(t, root.Vouch(ctx, id))
 		laptop.start()
-		w.until(time.Minute, "it is back", func() bool { return states([]*actor{sibling}, laptop)[0] == view.Alive })
-		haltAll(append(nodes, laptop))
+		nw.waitFor(time.Minute, "it is back", func() bool { return peerStates([]*testNode{sibling}, laptop)[0] == view.Alive })
+		stopAll(append(nodes, laptop))
 	})
 }
 
@@ -72,14 +72,14 @@ func TestAbsentMember(t *testing.T) {
 // and from the members that it refuses, and says that it may be incomplete.
 func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 	for _, content := range []string{"", "g2g admissions 1\ndamaged"} {
-		inWorld(t, time.Millisecond, func(w *world) {
+		runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 			ctx := context.Background()
-			nodes := w.network(2)
+			nodes := nw.startServers(2)
 			root, claimed := nodes[0], nodes[1]
-			text := root.standing(time.Hour)
-			pod := w.pods(2, 1, text, root)[0]
+			text := root.newStandingToken(time.Hour)
+			pod := nw.joinManyWithToken(2, 1, text, root)[0]
 			claimedID, podID := claimed.ID(), pod.ID()
-			haltAll([]*actor{pod, claimed, root})
+			stopAll([]*testNode{pod, claimed, root})
 			file := filepath.Join(root.dir, store.AdmissionsFile)
 			testutil.NoError(t, os.Remove(file))
 			if content != "" {
@@ -92,11 +92,11 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 					len(got.Incomplete) != 1 || !strings.Contains(got.Incomplete[0], "this node") {
 					t.Errorf("listed %+v", got)
 				}
-				root.halt()
+				root.stop()
 			}
 			log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 			defer log.Close()
-			root.options = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
+			root.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
 			root.start()
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("evicting an unknown ID: %v", err)
@@ -117,10 +117,10 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 				t.Error("an isolated node claims to have verified its records")
 			}
 			pod.start()
-			w.until(time.Minute, "the pod is refused", func() bool { return pod.snapshot().Evicted != "" })
+			nw.waitFor(time.Minute, "the pod is refused", func() bool { return pod.gossipSnapshot().Evicted != "" })
 			testutil.NoError(t, root.Vouch(ctx, podID))
-			w.allAlive(time.Minute, []*actor{root, pod}, 1)
-			haltAll([]*actor{root, pod})
+			nw.waitForAlivePeers(time.Minute, []*testNode{root, pod}, 1)
+			stopAll([]*testNode{root, pod})
 		})
 	}
 }
@@ -128,12 +128,12 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 // A node that has been told of its eviction admits nobody, because no member would accept them.
 // Nor can it deliver an eviction by the founder key.
 func TestEvictedIssuerAdmitsNobody(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := w.network(2)
-		token := nodes[1].token(gossip.NominateRequest{})
-		nodes[0].evicts(nodes[1], nodes[0])
-		w.until(time.Minute, "it is told", func() bool { return nodes[1].snapshot().Evicted != "" })
-		late, err := w.pod(2, token.Reveal(), nodes[1])
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		token := nodes[1].newToken(gossip.NominateRequest{})
+		nodes[0].evictAndWait(nodes[1], nodes[0])
+		nw.waitFor(time.Minute, "it is told", func() bool { return nodes[1].gossipSnapshot().Evicted != "" })
+		late, err := nw.joinWithToken(2, token.Reveal(), nodes[1])
 		if !errors.Is(err, ErrRefused) {
 			t.Errorf("joining: %v", err)
 		}
@@ -143,21 +143,21 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 				t.Errorf("with the founder key, vouch %t: %v", founder.Vouch, err)
 			}
 		}
-		haltAll(append(nodes, late))
+		stopAll(append(nodes, late))
 	})
 }
 
 // A client that signs only the main record of a plan must not reinstate what the target had evicted.
 func TestFounderKeyMustSignAllRecords(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		root := w.founder()
-		b := w.joiner(1, root)
-		c := w.joiner(2, b)
-		stolen := w.joiner(3, c)
-		nodes := []*actor{root, b, c, stolen}
-		w.allAlive(time.Minute, nodes, 3)
-		b.evicts(stolen, root)
+		root := nw.startFounder()
+		b := nw.joinServer(1, root)
+		c := nw.joinServer(2, b)
+		stolen := nw.joinServer(3, c)
+		nodes := []*testNode{root, b, c, stolen}
+		nw.waitForAlivePeers(time.Minute, nodes, 3)
+		b.evictAndWait(stolen, root)
 		rule := adminBackend{root.Node}.Rule
 		plan := testutil.Must(rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: b.ID(), KeepOthers: true, Founder: true}}))
 		var signed [][]byte
@@ -168,52 +168,52 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 			t.Errorf("with one record: %v", err)
 		}
 		testutil.Must(rule(ctx, admin.RuleRequest{Sealed: signed}))
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		stolen.refusedBy("evicted by the founder key", root, c)
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
 // A node that is restored from a backup fetches its own later records before it keeps anyone.
 func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		nodes := w.network(3)
+		nodes := nw.startServers(3)
 		root, informed, stale := nodes[0], nodes[1], nodes[2]
-		text := root.standing(time.Hour)
-		id, pod := parsed(t, text).ID().String(), w.pods(3, 1, text, root)[0]
-		w.allAlive(time.Minute, append(nodes, pod), 3)
-		haltAll([]*actor{pod, stale, root})
-		backup := copyFolder(t, root.dir)
+		text := root.newStandingToken(time.Hour)
+		id, pod := parsed(t, text).ID().String(), nw.joinManyWithToken(3, 1, text, root)[0]
+		nw.waitForAlivePeers(time.Minute, append(nodes, pod), 3)
+		stopAll([]*testNode{pod, stale, root})
+		backup := copyDataDir(t, root.dir)
 		root.start()
 		testutil.Must(adminBackend{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id}}))
-		w.pass(time.Minute)
-		root.halt()
+		nw.advance(time.Minute)
+		root.stop()
 		root.dir = backup
-		informed.cut.Store(true)
-		time.AfterFunc(3*time.Second, func() { informed.cut.Store(false) })
+		informed.offline.Store(true)
+		time.AfterFunc(3*time.Second, func() { informed.offline.Store(false) })
 		stale.start()
 		root.start()
 		testutil.Must(root.Revoke(ctx, id))
-		w.pass(time.Minute)
+		nw.advance(time.Minute)
 		pod.start()
 		pod.refusedBy("was evicted", nodes...)
-		haltAll(append(nodes, pod))
+		stopAll(append(nodes, pod))
 	})
 }
 
 // An evicted identity makes one call with a chain from another branch, and does not gossip. It must
 // not be reported as evicted.
 func TestRejoinedCallerIsNoticed(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		root := w.founder()
-		b := w.joiner(1, root)
-		pod := w.joiner(2, b)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		b := nw.joinServer(1, root)
+		pod := nw.joinServer(2, b)
 		identity := pod.self.Identity
-		w.allAlive(time.Minute, []*actor{root, b, pod}, 2)
-		b.evicts(pod, root, b)
-		pod.halt()
-		chain := testutil.Must(parsed(t, root.standing(time.Hour)).Admit(root.genesis(), identity.Key(), time.Now()))
+		nw.waitForAlivePeers(time.Minute, []*testNode{root, b, pod}, 2)
+		b.evictAndWait(pod, root, b)
+		pod.stop()
+		chain := testutil.Must(parsed(t, root.newStandingToken(time.Hour)).Admit(root.genesis(), identity.Key(), time.Now()))
 		leaf := testutil.Must(pki.MintLeaf(rand.Reader, identity, root.genesis().Network(), chain, 1<<40, time.Now(), time.Hour))
 		caller := thief{root.self, leaf}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: pod.host.Dial})
@@ -222,6 +222,6 @@ func TestRejoinedCallerIsNoticed(t *testing.T) {
 		if err := b.Evict(context.Background(), identity.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("evicting it again: %v", err)
 		}
-		haltAll([]*actor{root, b})
+		stopAll([]*testNode{root, b})
 	})
 }

@@ -21,7 +21,7 @@ import (
 
 // attacker speaks the protocol by hand, with whatever identity, chain and leaf the test gives him. It is a transport.Source.
 type attacker struct {
-	w        *world
+	nw       *testNetwork
 	identity *pki.Identity
 	genesis  pki.Genesis // of the network under attack: anybody can read it at a Registration port
 	chain    pki.Chain   // zero for a stranger
@@ -35,66 +35,64 @@ func (a *attacker) Leaf() *pki.Leaf   { return a.leaf.Load() }
 func (a *attacker) Trust() *pki.Trust { return &pki.Trust{Genesis: a.genesis} }
 func (a *attacker) ID() pki.ID        { return a.identity.ID() }
 
-// stranger has an identity, knows the network, and is no member. His leaf says that he is of the network, which anybody's can.
-func (w *world) stranger(ip string, of *actor) *attacker {
-	w.t.Helper()
+// unauthenticatedAttacker has an identity, knows the network, and is no member. His leaf says that he is of the network, which anybody's can.
+func (nw *testNetwork) unauthenticatedAttacker(ip string, of *testNode) *attacker {
+	nw.t.Helper()
 	identity := testutil.RandomIdentity()
-	a := &attacker{w: w, identity: identity, genesis: of.genesis(), host: w.net.Host(ip), registry: transport.NewRegistry()}
+	a := &attacker{nw: nw, identity: identity, genesis: of.genesis(), host: nw.net.Host(ip), registry: transport.NewRegistry()}
 	a.pool = transport.NewPool(transport.PoolConfig{Source: a, Registry: a.registry, Dial: a.host.Dial})
-	w.t.Cleanup(a.pool.Close)
+	nw.t.Cleanup(a.pool.Close)
 	a.mint(1, time.Hour)
 	return a
 }
 
-// member is an admitted stranger: the founder's key, which the test reads from the founder's folder, admits him directly. No
+// admittedAttacker is an admitted stranger: the founder's key, which the test reads from the founder's folder, admits him directly. No
 // node has heard of him.
-func (w *world) member(ip string, of *actor, mode pki.Mode) *attacker {
-	w.t.Helper()
-	a := w.stranger(ip, of)
-	root, chain := w.root(of)
+func (nw *testNetwork) admittedAttacker(ip string, of *testNode, mode pki.Mode) *attacker {
+	nw.t.Helper()
+	a := nw.unauthenticatedAttacker(ip, of)
+	root, chain := nw.root(of)
 	nomination := pki.Nomination{Mode: mode, MayNominate: mode == pki.Server}
 	var err error
 	if a.chain, err = chain.Admit(root, a.identity.Key(), nomination, time.Now()); err != nil {
-		w.t.Fatal(err)
+		nw.t.Fatal(err)
 	}
 	a.mint(1, time.Hour)
 	return a
 }
 
 // root is the identity and the chain of a node whose folder the test reads while it runs.
-func (w *world) root(of *actor) (*pki.Identity, pki.Chain) {
+func (nw *testNetwork) root(of *testNode) (*pki.Identity, pki.Chain) {
 	return of.self.Identity, of.self.Member().Chain()
 }
 
-func (a *actor) genesis() pki.Genesis { return a.self.Member().Genesis }
-
 // mint gives the attacker an honest leaf of his own.
 func (a *attacker) mint(epoch uint64, life time.Duration) {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	leaf, err := pki.MintLeaf(rand.Reader, a.identity, a.genesis.Network(), a.chain, epoch, time.Now(), life)
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	a.leaf.Store(leaf)
 }
 
 // to is a connection to the node's Gossip port.
-func (a *attacker) to(victim *actor) *grpc.ClientConn {
-	a.w.t.Helper()
+func (a *attacker) to(victim *testNode) *grpc.ClientConn {
+	a.nw.t.Helper()
 	conn, err := a.pool.Conn(victim.ID(), []string{victim.Info().Gossip})
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	return conn
 }
 
-func (a *attacker) gossip(victim *actor) gossippb.GossipClient {
+func (a *attacker) gossip(victim *testNode) gossippb.GossipClient {
 	return gossippb.NewGossipClient(a.to(victim))
 }
 
 // contact seals one of the attacker's own. Change may put anything into it that the gate at home would let through.
 func (a *attacker) contact(change ...func(*view.Contact)) *view.Contact {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	c := view.Contact{
 		Name: "mallory", Mode: pki.Server, Sequence: uint64(time.Now().UnixMilli()), NotAfter: time.Now().Add(time.Hour).Unix(),
 		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: time.Second, Chain: a.chain,
@@ -107,7 +105,7 @@ func (a *attacker) contact(change ...func(*view.Contact)) *view.Contact {
 	}
 	out, err := wire.SealContact(a.identity, a.genesis.Network(), c)
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	return out
 }
@@ -127,17 +125,17 @@ func (a *attacker) serveGossip(service gossippb.GossipServer) string {
 }
 
 func (a *attacker) listen(server *grpc.Server) string {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	l, err := a.host.Listen(":0")
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		_ = server.Serve(l)
 	}()
-	a.w.t.Cleanup(func() {
+	a.nw.t.Cleanup(func() {
 		server.Stop()
 		<-done
 	})
@@ -153,25 +151,25 @@ type registration struct {
 
 // register begins a registration by hand and says hello.
 func (a *attacker) register(at string) registration {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	conn, _, err := transport.DialRegistration(context.Background(), a.host.Dial, at, a.genesis.Network().Pin())
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
-	a.w.t.Cleanup(func() { _ = conn.Close() })
+	a.nw.t.Cleanup(func() { _ = conn.Close() })
 	stream, err := gossippb.NewRegistrationClient(conn).Register(context.Background())
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	r := registration{Registration_RegisterClient: stream}
 	resp, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Hello{
 		Hello: &gossippb.RegisterHello{ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion},
 	}})
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	if r.exporter, err = transport.Exporter(stream.Context()); err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	r.welcome = resp.GetWelcome()
 	return r
@@ -192,15 +190,15 @@ func (r registration) say(c *gossippb.RegisterClaim) error {
 
 // claim seals, with a token and an identity, what this connection asks for.
 func (r registration) claim(a *attacker, token pki.Token, contact *view.Contact) *gossippb.RegisterClaim {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	acceptor, err := pki.KeyFrom(r.welcome.GetContact().GetKey())
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	binding := wire.Bind(a.genesis.Network(), acceptor.ID(), r.exporter, [pki.NonceSize]byte(r.welcome.GetNonce()), token.ID(), contact)
 	tokenSeal, identitySeal, err := token.Claim(a.identity, binding)
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	return wire.EncodeRegisterClaim(pki.Claim{
 		Binding: binding, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: a.identity.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal,

@@ -11,11 +11,11 @@ import (
 )
 
 // heard gathers the broadcasts that a node tells of from now on.
-func (a *actor) heard() func() []string {
+func (tn *testNode) heard() func() []string {
 	ctx, cancel := context.WithCancel(context.Background())
 	var names []string
 	done := make(chan struct{})
-	events := a.Events(ctx)
+	events := tn.Events(ctx)
 	go func() {
 		defer close(done)
 		for e := range events {
@@ -29,83 +29,83 @@ func (a *actor) heard() func() []string {
 
 // Every member gets a broadcast once: also one in client mode, one that was away, and one that joins within ten minutes.
 func TestBroadcastReachesEachOnce(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1, n2 := w.joiner(1, f), w.joiner(2, f)
-		client := w.actor(3)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
+		client := nw.newNode(3)
 		client.start()
-		if _, err := client.Join(context.Background(), f.token(gossip.NominateRequest{Mode: pki.Client}), ""); err != nil {
+		if _, err := client.Join(context.Background(), f.newToken(gossip.NominateRequest{Mode: pki.Client}), ""); err != nil {
 			t.Fatal(err)
 		}
-		w.allAlive(time.Minute, []*actor{f, n1, n2}, 2)
-		w.pass(5 * time.Second)
-		n2.halt()
-		heard := map[*actor]func() []string{f: f.heard(), n1: n1.heard(), client: client.heard()}
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2}, 2)
+		nw.advance(5 * time.Second)
+		n2.stop()
+		heard := map[*testNode]func() []string{f: f.heard(), n1: n1.heard(), client: client.heard()}
 		if err := n1.Broadcast(context.Background(), "deploy", []byte("v2")); err != nil {
 			t.Fatal(err)
 		}
 		if err := client.Broadcast(context.Background(), "hello", nil); err != nil {
 			t.Fatal(err)
 		}
-		w.pass(10 * time.Second)
+		nw.advance(10 * time.Second)
 		n2.start()
 		heard[n2] = n2.heard()
-		late := w.joiner(4, n1)
+		late := nw.joinServer(4, n1)
 		heard[late] = late.heard()
-		w.pass(20 * time.Second)
+		nw.advance(20 * time.Second)
 		for n, names := range heard {
 			if got := names(); len(got) != 2 {
 				t.Errorf("%s heard %q", n.name, got)
 			}
 		}
-		haltAll([]*actor{f, n1, n2, client, late})
+		stopAll([]*testNode{f, n1, n2, client, late})
 	})
 }
 
 // The fault: the disk fills up just when a node says something. Members hear it, so it is no error, for whoever gets one says it again.
 func TestBroadcastThatFindsTheDiskFull(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n := w.joiner(1, f)
-		w.allAlive(time.Minute, []*actor{f, n}, 1)
-		w.pass(10 * time.Second)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n := nw.joinServer(1, f)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
+		nw.advance(10 * time.Second)
 		heard := f.heard()
 		full, undo := n.fills(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
 		for n.Broadcast(context.Background(), "deploy", nil) != nil {
-			w.pass(time.Second)
+			nw.advance(time.Second)
 			full.Store(false)
 		}
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		if got := heard(); len(got) != 1 {
 			t.Errorf("heard %q", got)
 		}
 		full.Store(false)
-		haltAll([]*actor{f, n})
+		stopAll([]*testNode{f, n})
 	})
 }
 
 // Tags are seen by peers at once, and choose among those that serve.
 func TestTags(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.allAlive(time.Minute, []*actor{f, n1}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1}, 1)
 		if err := n1.SetTags(context.Background(), map[string]string{"zone": "eu", "role": "web"}); err != nil {
 			t.Fatal(err)
 		}
 		if err := n1.SetTags(context.Background(), map[string]string{"rack=7": ""}); err == nil {
 			t.Error("a key with = is taken: peers see another tag than the node")
 		}
-		w.until(time.Second, "the other sees them", func() bool { return len(f.peer(n1.ID()).Tags) == 2 })
+		nw.waitFor(time.Second, "the other sees them", func() bool { return len(f.peer(n1.ID()).Tags) == 2 })
 		if err := n1.RemoveTags(context.Background(), "role"); err != nil {
 			t.Fatal(err)
 		}
 		if err := n1.RemoveTags(context.Background(), "role"); err == nil {
 			t.Error("a tag that is not there was removed")
 		}
-		w.until(3*time.Second, "one is gone", func() bool { return len(f.peer(n1.ID()).Tags) == 1 })
-		haltAll([]*actor{f, n1})
+		nw.waitFor(3*time.Second, "one is gone", func() bool { return len(f.peer(n1.ID()).Tags) == 1 })
+		stopAll([]*testNode{f, n1})
 	})
 }

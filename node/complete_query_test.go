@@ -20,66 +20,56 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// network starts count nodes that all list each other.
-func (w *world) network(count int) []*actor {
-	nodes := []*actor{w.founder()}
-	for i := 1; i < count; i++ {
-		nodes = append(nodes, w.joiner(i, nodes[0]))
-	}
-	w.allAlive(30*time.Second, nodes, count-1)
-	return nodes
-}
-
 // mustReach fails the test unless a default query is complete and reaches want members.
-func (a *actor) mustReach(want int) {
-	a.w.t.Helper()
-	if r, err := a.Query(context.Background(), Query{RequireAll: true}); err != nil || len(r.Answers) != want {
-		a.w.t.Errorf("query from %s: %d answers, want %d: %v", a.name, len(r.Answers), want, err)
+func (tn *testNode) mustReach(want int) {
+	tn.nw.t.Helper()
+	if r, err := tn.Query(context.Background(), Query{RequireAll: true}); err != nil || len(r.Answers) != want {
+		tn.nw.t.Errorf("query from %s: %d answers, want %d: %v", tn.name, len(r.Answers), want, err)
 	}
 }
 
 // A query is complete from the moment that a node has joined or restarted, on either side (M17).
 func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
-	inWorld(t, 40*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, 40*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		nodes[0].mustReach(1)
 		for i := 1; i < 6; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[i/2]))
+			nodes = append(nodes, nw.joinServer(i, nodes[i/2]))
 			nodes[0].mustReach(i + 1)
 			nodes[i].mustReach(i + 1)
 		}
-		w.pass(10 * time.Second)
+		nw.advance(10 * time.Second)
 		nodes[3].kill()
 		r, err := nodes[0].Query(context.Background(), Query{})
 		if err != nil || r.Coverage != fanout.Partial || len(r.Missed) != 1 || r.Missed[0].Name != "n3" || len(r.Reached) != 5 {
 			t.Errorf("right after a crash: %v, %s, missed %v", err, r.Coverage, r.Missed)
 		}
-		w.allAlive(30*time.Second, slices.Concat(nodes[:3], nodes[4:]), 4) // a member that still lists n3 reports it as missed
+		nw.waitForAlivePeers(30*time.Second, slices.Concat(nodes[:3], nodes[4:]), 4) // a member that still lists n3 reports it as missed
 		nodes[0].mustReach(5)
-		w.pass(20 * time.Second) // failed connections now wait for seconds between attempts
+		nw.advance(20 * time.Second) // failed connections now wait for seconds between attempts
 		nodes[3].start()
 		nodes[3].mustReach(6)
-		w.allAlive(30*time.Second, nodes, 5)
+		nw.waitForAlivePeers(30*time.Second, nodes, 5)
 		for _, a := range nodes {
 			a.mustReach(6)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 		nodes[0].start()
 		if r, err := nodes[0].Query(context.Background(), Query{}); err != nil || r.Coverage != fanout.Unknown || len(r.Answers) != 1 {
 			t.Errorf("on an isolated node: %v, %s, %d answers", err, r.Coverage, len(r.Answers))
 		}
-		nodes[0].halt()
+		nodes[0].stop()
 	})
 }
 
 // One slow handler costs one answer, also over new connections with long round trips.
 func TestOneSlowHandler(t *testing.T) {
-	inWorld(t, 40*time.Millisecond, func(w *world) {
-		nodes := w.network(8)
+	runNetwork(t, 40*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(8)
 		for i, a := range nodes {
 			if err := a.HandleQuery("load", func(context.Context, []byte) ([]byte, error) {
 				if i == 7 {
-					w.pass(3 * time.Second)
+					nw.advance(3 * time.Second)
 				}
 				return nil, nil
 			}); err != nil {
@@ -92,20 +82,20 @@ func TestOneSlowHandler(t *testing.T) {
 				t.Errorf("from %s: %v, %d answers, missed %v", a.name, err, len(r.Answers), r.Missed)
 			}
 		}
-		w.pass(3 * time.Second)
-		haltAll(nodes)
+		nw.advance(3 * time.Second)
+		stopAll(nodes)
 	})
 }
 
 func TestQueriesUnderLoad(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := w.network(2)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
 		for i := range 2 * fanout.MaxSeenPeer { //nolint:staticcheck // the former limit
 			if _, err := nodes[0].Query(context.Background(), Query{Budget: fanout.MaxBudget, RequireAll: true}); err != nil {
 				t.Fatalf("sequential query %d: %v", i, err)
 			}
 		}
-		if err := nodes[1].HandleQuery("slow", func(context.Context, []byte) ([]byte, error) { w.pass(time.Second); return nil, nil }); err != nil {
+		if err := nodes[1].HandleQuery("slow", func(context.Context, []byte) ([]byte, error) { nw.advance(time.Second); return nil, nil }); err != nil {
 			t.Fatal(err)
 		}
 		for budget, wantBusy := range map[time.Duration]bool{10 * time.Second: false, 1500 * time.Millisecond: true} {
@@ -123,51 +113,51 @@ func TestQueriesUnderLoad(t *testing.T) {
 			if all.Wait(); (errors.Join(errs...) != nil) != wantBusy {
 				t.Errorf("with a budget of %s: %v", budget, errors.Join(errs...))
 			}
-			w.pass(2 * time.Second)
+			nw.advance(2 * time.Second)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
 // An evicted node says so, whether it was running or stopped at the time.
 func TestQueryOnAnEvictedNode(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := w.network(4)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(4)
 		running, stopped := nodes[2], nodes[3]
 		id := stopped.ID()
-		stopped.halt()
+		stopped.stop()
 		if err := errors.Join(nodes[0].Evict(context.Background(), running.ID(), ""), nodes[0].Evict(context.Background(), id, "")); err != nil {
 			t.Fatal(err)
 		}
-		w.pass(100 * time.Millisecond)
-		check := func(a *actor) {
+		nw.advance(100 * time.Millisecond)
+		check := func(tn *testNode) {
 			t.Helper()
-			_, err := a.Query(context.Background(), Query{})
-			_, listErr := a.AllPeers(context.Background(), nil)
+			_, err := tn.Query(context.Background(), Query{})
+			_, listErr := tn.AllPeers(context.Background(), nil)
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no longer a member") || !errors.Is(listErr, ErrRefused) {
-				t.Errorf("%s: %v; %v", a.name, err, listErr)
+				t.Errorf("%s: %v; %v", tn.name, err, listErr)
 			}
-			if err := a.Broadcast(context.Background(), "deploy", nil); !errors.Is(err, ErrRefused) || errors.Is(err, ErrInvalid) {
-				t.Errorf("%s broadcasts: %v", a.name, err)
+			if err := tn.Broadcast(context.Background(), "deploy", nil); !errors.Is(err, ErrRefused) || errors.Is(err, ErrInvalid) {
+				t.Errorf("%s broadcasts: %v", tn.name, err)
 			}
 		}
 		check(running)
-		running.halt()
+		running.stop()
 		stopped.start()
 		check(stopped)
 		nodes[0].mustReach(2)
-		haltAll([]*actor{nodes[0], nodes[1], stopped})
+		stopAll([]*testNode{nodes[0], nodes[1], stopped})
 	})
 }
 
 // AllPeers includes a client that is connected only to other nodes.
 func TestAllPeers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := w.network(6)
-		guest := w.client(9, nodes[0], func(a *actor) { a.cfg.Tags = []string{"role=laptop"} })
-		w.pass(2 * time.Minute)
-		nodes[5].halt()
-		w.pass(time.Second)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(6)
+		guest := nw.joinClient(9, nodes[0], func(tn *testNode) { tn.cfg.Tags = []string{"role=laptop"} })
+		nw.advance(2 * time.Minute)
+		nodes[5].stop()
+		nw.advance(time.Second)
 		for _, a := range nodes[:5] {
 			list, err := a.AllPeers(context.Background(), nil)
 			var got []string
@@ -184,7 +174,7 @@ func TestAllPeers(t *testing.T) {
 		if _, err := nodes[0].AllPeers(context.Background(), map[string]string{"": "x"}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("with an invalid tag: %v", err)
 		}
-		haltAll(append(nodes[:5], guest))
+		stopAll(append(nodes[:5], guest))
 	})
 }
 
@@ -193,25 +183,25 @@ func TestFleetJoinsFromOneAddress(t *testing.T) {
 	testenv.Long(t)
 	const count = 50
 	for _, req := range []NominateRequest{{Standing: true, Life: time.Hour}, {Uses: count}} {
-		inWorld(t, time.Millisecond, func(w *world) {
-			nodes := []*actor{w.founder()}
-			token, host := nodes[0].token(req).Reveal(), w.net.Host("10.9.0.1")
+		runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+			nodes := []*testNode{nw.startFounder()}
+			token, host := nodes[0].newToken(req).Reveal(), nw.net.Host("10.9.0.1")
 			var all sync.WaitGroup
 			for i := range count {
-				a := w.actor(1 + i)
+				a := nw.newNode(1 + i)
 				a.host, a.bind, a.dial = host, host.Listen, host.Dial
 				a.cfg.Gossip.Listen, a.cfg.Register.Listen = "10.9.0.1:0", "10.9.0.1:0"
 				nodes = append(nodes, a)
 				all.Go(func() {
 					ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 					defer cancel()
-					if err := a.begin(ctx, Options{Token: token}); err != nil {
+					if err := a.startWith(ctx, Options{Token: token}); err != nil {
 						t.Errorf("standing %t: %s: %v", req.Standing, a.name, err)
 					}
 				})
 			}
 			if all.Wait(); !t.Failed() {
-				w.allAlive(time.Minute, nodes[:1], count)
+				nw.waitForAlivePeers(time.Minute, nodes[:1], count)
 			}
 			for _, a := range nodes[1:] {
 				if a.Node != nil {
@@ -219,23 +209,23 @@ func TestFleetJoinsFromOneAddress(t *testing.T) {
 				}
 			}
 			all.Wait()
-			nodes[0].halt()
+			nodes[0].stop()
 		})
 	}
 }
 
 // Start waits for a token's nominator that is down, although Join reports a refusal.
 func TestStartWaitsForTheNominator(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := w.network(2)
-		token := nodes[0].token(NominateRequest{})
-		w.pass(10 * time.Second)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		token := nodes[0].newToken(NominateRequest{})
+		nw.advance(10 * time.Second)
 		nodes[0].kill()
-		a, started := w.actor(2), make(chan error, 1)
+		a, started := nw.newNode(2), make(chan error, 1)
 		go func() {
-			started <- a.begin(context.Background(), Options{Token: token.Reveal(), At: nodes[1].Info().Register})
+			started <- a.startWith(context.Background(), Options{Token: token.Reveal(), At: nodes[1].Info().Register})
 		}()
-		w.pass(20 * time.Second)
+		nw.advance(20 * time.Second)
 		nodes[0].start()
 		if err := <-started; err != nil {
 			t.Error(err)
@@ -246,20 +236,20 @@ func TestStartWaitsForTheNominator(t *testing.T) {
 			nodes[0].self.Member().Genesis.Network(), nodes[0].ID(), token.Addresses))
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if err := w.actor(3).begin(ctx, Options{Token: unknown.Reveal()}); !errors.Is(err, ErrRefused) || ctx.Err() != nil {
+		if err := nw.newNode(3).startWith(ctx, Options{Token: unknown.Reveal()}); !errors.Is(err, ErrRefused) || ctx.Err() != nil {
 			t.Errorf("a token that nobody issued must be refused at once: %v", err)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
 // Revoking a standing token keeps a client that its issuer does not list.
 func TestRevokedTokenKeepsUnlistedMembers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := w.network(2)
-		token := nodes[0].token(NominateRequest{Standing: true, Mode: pki.Client, Life: time.Hour})
-		w.pass(time.Second)
-		guest, blocked := w.actor(2), nodes[0].Info().Gossip
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		token := nodes[0].newToken(NominateRequest{Standing: true, Mode: pki.Client, Life: time.Hour})
+		nw.advance(time.Second)
+		guest, blocked := nw.newNode(2), nodes[0].Info().Gossip
 		dial := guest.dial
 		guest.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if address == blocked {
@@ -269,26 +259,26 @@ func TestRevokedTokenKeepsUnlistedMembers(t *testing.T) {
 		}
 		guest.start()
 		testutil.Must(guest.Join(context.Background(), token, nodes[1].Info().Register))
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		if peers := testutil.Must(nodes[0].Peers(context.Background())); len(peers) != 1 {
 			t.Fatalf("the issuer lists %v", peers)
 		}
 		guest.mustReach(3) // itself, and the issuer through its only peer
 		testutil.Must(nodes[0].Revoke(context.Background(), token.ID().String()))
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		guest.mustReach(3)
-		haltAll(append(nodes, guest))
+		stopAll(append(nodes, guest))
 	})
 }
 
 // Members are never dropped because they could not be listed, and an eviction by ID needs no list.
 func TestEvictionsWithoutAList(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		founder := w.founder()
-		token := founder.token(NominateRequest{Standing: true, Life: time.Hour})
-		parent := w.joiner(1, founder)
-		child, id := w.joiner(2, parent), parent.ID()
-		haltAll([]*actor{founder, parent, child})
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder()
+		token := founder.newToken(NominateRequest{Standing: true, Life: time.Hour})
+		parent := nw.joinServer(1, founder)
+		child, id := nw.joinServer(2, parent), parent.ID()
+		stopAll([]*testNode{founder, parent, child})
 		founder.dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
@@ -296,36 +286,36 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		if !errors.Is(err, ErrUnreachable) || !errors.Is(keepErr, ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v", err, keepErr)
 		}
-		founder.halt()
+		founder.stop()
 		founder.start()
 		ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 		defer cancel()
 		if err := founder.Evict(ctx, id, ""); err != nil {
 			t.Errorf("evict by ID: %v", err)
 		}
-		founder.halt()
+		founder.stop()
 	})
 }
 
 // A node that keeps crashing stays marked dead for a while after each restart. Queries include it.
 func TestQueriesIncludeAFlappingNode(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes, held := w.network(4), 0
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes, held := nw.startServers(4), 0
 		for range 7 {
 			nodes[3].kill()
-			w.pass(3 * time.Second)
+			nw.advance(3 * time.Second)
 			nodes[3].start()
-			w.pass(time.Second)
-			if nodes[0].alive() == 2 {
+			nw.advance(time.Second)
+			if nodes[0].alivePeers() == 2 {
 				held++
 			}
 			nodes[0].mustReach(4)
-			w.allAlive(time.Minute, nodes, 3)
-			w.pass(2 * time.Second)
+			nw.waitForAlivePeers(time.Minute, nodes, 3)
+			nw.advance(2 * time.Second)
 		}
 		if held == 0 {
 			t.Error("the node was never held as dead, so the test shows nothing")
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func (a *attacker) push(victim *actor, beats []byte, contacts ...*gossippb.Envelope) error {
+func (a *attacker) push(victim *testNode, beats []byte, contacts ...*gossippb.Envelope) error {
 	_, err := a.gossip(victim).Push(context.Background(), &gossippb.PushRequest{Contacts: contacts, Beats: beats})
 	return err
 }
@@ -34,11 +34,11 @@ func invalid(t *testing.T, err error, reason string) {
 // The attack: a server-mode member tells of others what they never said: contacts with a bent seal, sealed by itself in their
 // name, of another network, or with a chain that was not given to them; and it introduces itself with somebody else's.
 func TestMemberForgesContacts(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.settle()
-		mallory, other := w.member("10.0.9.1", f, pki.Server), w.other(f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.settle()
+		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.other(f)
 		real := n1.self.Contact()
 		theirs := wire.Envelope(real.Sealed)
 		// The same payload, sealed by mallory.
@@ -47,10 +47,10 @@ func TestMemberForgesContacts(t *testing.T) {
 			t.Fatal(err)
 		}
 		// A stranger's contact, to which mallory lends its own chain, and one that is past its life.
-		stranger := w.stranger("10.0.9.2", f)
+		stranger := nw.unauthenticatedAttacker("10.0.9.2", f)
 		lent := stranger.bent(func(pb *gossippb.Contact) { pb.Chain = mallory.chain.Bytes() })
 		expired := mallory.contact(func(c *view.Contact) { c.NotAfter = time.Now().Add(-time.Hour).Unix() })
-		check := unchanged(f, n1)
+		check := expectUnchanged(f, n1)
 		for _, c := range []struct {
 			contact *gossippb.Envelope
 			reason  string
@@ -74,25 +74,25 @@ func TestMemberForgesContacts(t *testing.T) {
 		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: theirs})
 		invalid(t, err, "read join: the contact is not the caller's")
 		check()
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // bent is the attacker's contact after a change that the gate at home would not let through, with a seal that fits.
 func (a *attacker) bent(change func(*gossippb.Contact)) *gossippb.Envelope {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	var pb gossippb.Contact
 	if err := proto.Unmarshal(a.contact().Sealed.Payload, &pb); err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	change(&pb)
 	payload, err := proto.Marshal(&pb)
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	envelope, err := a.identity.Seal(pki.DomainContact, a.genesis.Network(), payload)
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	return wire.Envelope(envelope)
 }
@@ -101,17 +101,17 @@ func (a *attacker) bent(change func(*gossippb.Contact)) *gossippb.Envelope {
 // itself when it is long gone.
 func TestReplayedContactsBringNobodyBack(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1, n2 := w.joiner(1, f), w.joiner(2, f)
-		nodes := []*actor{f, n1, n2}
-		w.allAlive(10*time.Second, nodes, 2)
-		mallory := w.member("10.0.9.1", f, pki.Server)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
+		nodes := []*testNode{f, n1, n2}
+		nw.waitForAlivePeers(10*time.Second, nodes, 2)
+		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		old := wire.Envelope(n2.self.Contact().Sealed)
 		id := n2.ID()
-		n2.halt()
+		n2.stop()
 		n2.start() // a new contact
-		w.allAlive(10*time.Second, nodes, 2)
+		nw.waitForAlivePeers(10*time.Second, nodes, 2)
 		sequence := f.peer(id).Sequence
 		if err := mallory.push(f, nil, old); err != nil {
 			t.Error(err)
@@ -121,14 +121,14 @@ func TestReplayedContactsBringNobodyBack(t *testing.T) {
 		}
 		last, beat := wire.Envelope(n2.self.Contact().Sealed), mallory.lastBeat(f, n2)
 		n2.kill()
-		w.until(time.Minute, "n2 is dead", func() bool { return f.peer(id) != nil && f.peer(id).State == view.Dead })
+		nw.waitFor(time.Minute, "n2 is dead", func() bool { return f.peer(id) != nil && f.peer(id).State == view.Dead })
 		if err := mallory.push(f, beat, last); err != nil {
 			t.Error(err)
 		}
 		if p := f.peer(id); p.State != view.Dead {
 			t.Errorf("a replayed beat made it %s", p.State)
 		}
-		w.pass(view.Forget + time.Minute)
+		nw.advance(view.Forget + time.Minute)
 		if p := f.peer(id); p != nil {
 			t.Fatalf("it is still listed: %s", p.State)
 		}
@@ -136,41 +136,41 @@ func TestReplayedContactsBringNobodyBack(t *testing.T) {
 			if err := mallory.push(f, beat, contact); err != nil {
 				t.Error(err)
 			}
-			w.settle()
-			if f.alive() != 1 || f.peer(id) != nil {
-				t.Errorf("a replay brought it back: %d alive", f.alive())
+			nw.settle()
+			if f.alivePeers() != 1 || f.peer(id) != nil {
+				t.Errorf("a replay brought it back: %d alive", f.alivePeers())
 			}
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // lastBeat asks the victim, as an exchange does, for the newest beat of a peer, and turns it into one for a push.
-func (a *attacker) lastBeat(victim, of *actor) []byte {
-	a.w.t.Helper()
+func (a *attacker) lastBeat(victim, of *testNode) []byte {
+	a.nw.t.Helper()
 	c := of.self.Contact()
 	asked := wire.Encode(gossip.ExchangeRequest{Salt: 1, Digest: []view.Version{{Hash: view.SaltedHash(1, of.ID()), Contact: uint32(c.Sequence)}}})
 	resp, err := a.gossip(victim).Exchange(context.Background(), asked.(*gossippb.ExchangeRequest))
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	for b := resp.GetBeats(); len(b) >= 24; b = b[24:] {
 		if binary.BigEndian.Uint16(b) == 0 {
 			return b[:24]
 		}
 	}
-	a.w.t.Fatalf("no beat of %s", of.name)
+	a.nw.t.Fatalf("no beat of %s", of.name)
 	return nil
 }
 
 // The attack: a member makes up beats, to keep a peer alive that has stopped, or to run ahead of one that lives. Only the peer
 // itself knows the next rung of its ladder; the liar is named to the operator.
 func TestMemberMakesUpBeats(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		mallory := w.member("10.0.9.1", f, pki.Server)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		beat := mallory.lastBeat(f, n1)
 		id := n1.ID()
 		before := f.peer(id).BeatSequence
@@ -185,9 +185,9 @@ func TestMemberMakesUpBeats(t *testing.T) {
 		if after := f.peer(id).BeatSequence; after > before+1 { // its own next may have come
 			t.Errorf("it went from %d to %d", before, after)
 		}
-		if got := f.notices(gossip.KindMisbehaved); len(got) != 1 || got[0] != "sent a heartbeat for n1 that failed hash chain verification" {
+		if got := f.eventDetails(gossip.KindMisbehaved); len(got) != 1 || got[0] != "sent a heartbeat for n1 that failed hash chain verification" {
 			t.Errorf("the operator is told %q", got)
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }

@@ -23,7 +23,7 @@ type valueSet map[float32]bool
 
 // A dataOrigin is a node and what the model knows about the samples that it loaded.
 type dataOrigin struct {
-	*actor
+	*testNode
 	id      ID
 	must    valueSet // every member has these
 	may     valueSet // a superset of must: a restore can lose changes that had not reached a peer
@@ -37,7 +37,7 @@ type dataOrigin struct {
 }
 
 type dataModel struct {
-	*world
+	*testNetwork
 	random  *rand.Rand
 	origins []*dataOrigin
 	evicted *dataOrigin // it is stopped, and its samples are purged
@@ -50,24 +50,24 @@ func TestDataModel(t *testing.T) {
 	testenv.Long(t)
 	for seed := range *modelSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inWorld(t, 20*time.Millisecond, func(w *world) {
-				m := &dataModel{world: w, random: rand.New(rand.NewPCG(seed, 4))}
-				f := w.founder()
-				for _, a := range []*actor{f, w.joiner(1, f), w.joiner(2, f), w.joiner(3, f)} {
-					o := &dataOrigin{actor: a, id: a.ID(), must: valueSet{}, may: valueSet{}, ever: valueSet{}, deleted: valueSet{}}
+			runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
+				m := &dataModel{testNetwork: nw, random: rand.New(rand.NewPCG(seed, 4))}
+				f := nw.startFounder()
+				for _, a := range []*testNode{f, nw.joinServer(1, f), nw.joinServer(2, f), nw.joinServer(3, f)} {
+					o := &dataOrigin{testNode: a, id: a.ID(), must: valueSet{}, may: valueSet{}, ever: valueSet{}, deleted: valueSet{}}
 					m.origins = append(m.origins, o)
 					m.change(o)
 					m.backUp(o)
 				}
 				for range 20 {
 					m.step()
-					w.pass(time.Duration(m.random.IntN(3000)) * time.Millisecond)
+					nw.advance(time.Duration(m.random.IntN(3000)) * time.Millisecond)
 				}
 				m.settle()
-				if w.pass(30 * time.Second); m.problem() != "" {
+				if nw.advance(30 * time.Second); m.problem() != "" {
 					t.Errorf("after settling, %s", m.problem())
 				}
-				haltAll(m.actors())
+				stopAll(m.nodes())
 			})
 		})
 	}
@@ -77,11 +77,11 @@ func (m *dataModel) members() []*dataOrigin {
 	return slices.DeleteFunc(slices.Clone(m.origins), func(o *dataOrigin) bool { return o == m.evicted })
 }
 
-func (m *dataModel) actors() (actors []*actor) {
+func (m *dataModel) nodes() (nodes []*testNode) {
 	for _, o := range m.members() {
-		actors = append(actors, o.actor)
+		nodes = append(nodes, o.testNode)
 	}
-	return actors
+	return nodes
 }
 
 func (m *dataModel) step() {
@@ -90,7 +90,7 @@ func (m *dataModel) step() {
 	case op < 8:
 		m.change(o)
 	case op < 11:
-		m.disturb(m.random, m.actors())
+		m.disturb(m.random, m.nodes())
 	case op < 14:
 		m.backUp(o)
 	case op < 18:
@@ -176,19 +176,19 @@ func (m *dataModel) evictAndPurge() {
 	m.settle()
 	ctx, order := context.Background(), m.random.Perm(3)
 	signer, target, cutOff, other := m.origins[0], m.origins[1+order[0]], m.origins[1+order[1]], m.origins[1+order[2]]
-	haltAll([]*actor{target.actor, cutOff.actor})
-	m.allAlive(time.Minute, []*actor{signer.actor, other.actor}, 1)
+	stopAll([]*testNode{target.testNode, cutOff.testNode})
+	m.waitForAlivePeers(time.Minute, []*testNode{signer.testNode, other.testNode}, 1)
 	testutil.NoError(m.t, signer.Evict(ctx, target.id, "stolen"))
-	m.until(time.Minute, "the eviction spreads", func() bool { return other.holds(target.id) })
+	m.waitFor(time.Minute, "the eviction spreads", func() bool { return other.hasRevocation(target.id) })
 	testutil.Must([]*dataOrigin{signer, other}[m.random.IntN(2)].PurgeData(ctx, target.id))
-	m.pass(time.Duration(m.random.IntN(3000)) * time.Millisecond)
-	haltAll([]*actor{signer.actor, other.actor})
+	m.advance(time.Duration(m.random.IntN(3000)) * time.Millisecond)
+	stopAll([]*testNode{signer.testNode, other.testNode})
 	target.start()
 	cutOff.start()
 	target.file = [][]float32{{float32(1000 + len(target.ever))}}
 	m.load(target)
-	m.until(2*time.Minute, "the member that is cut off fetches the new sample", func() bool { return m.held(cutOff)[target.file[0][0]] })
-	target.halt()
+	m.waitFor(2*time.Minute, "the member that is cut off fetches the new sample", func() bool { return m.held(cutOff)[target.file[0][0]] })
+	target.stop()
 	signer.start()
 	other.start()
 	m.evicted, target.purged = target, true
@@ -226,14 +226,14 @@ func (m *dataModel) problem() string {
 
 func (m *dataModel) settle() {
 	m.t.Helper()
-	m.allAlive(2*time.Minute, m.actors(), len(m.members())-1)
-	for deadline, matches := time.Now().Add(3*time.Minute), 0; matches < 2; m.pass(2 * time.Second) { // hashes lag behind
+	m.waitForAlivePeers(2*time.Minute, m.nodes(), len(m.members())-1)
+	for deadline, matches := time.Now().Add(3*time.Minute), 0; matches < 2; m.advance(2 * time.Second) { // hashes lag behind
 		problem := m.problem()
 		if matches++; problem != "" {
 			matches = 0
 		}
 		if problem != "" && time.Now().After(deadline) {
-			haltAll(m.actors())
+			stopAll(m.nodes())
 			m.t.Fatal(problem)
 		}
 	}
@@ -244,29 +244,29 @@ func (m *dataModel) settle() {
 
 // A purged node that joins again can load, although the purging node never saw it rejoin.
 func TestRejoinedOriginLoadsAgain(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		ctx, f := context.Background(), w.founder()
-		purger := w.joiner(1, f)
-		origin := w.joiner(2, purger)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		ctx, f := context.Background(), nw.startFounder()
+		purger := nw.joinServer(1, f)
+		origin := nw.joinServer(2, purger)
 		id := origin.ID()
-		origin.load(1, 30, 0)
-		w.allHave(time.Minute, []*actor{f, purger}, 30)
-		purger.evicts(origin, f, purger)
+		origin.loadSamples(1, 30, 0)
+		nw.waitForSamples(time.Minute, []*testNode{f, purger}, 30)
+		purger.evictAndWait(origin, f, purger)
 		testutil.Must(purger.PurgeData(ctx, id))
-		w.allHave(time.Minute, []*actor{f, purger}, 0)
-		haltAll([]*actor{purger, origin})
+		nw.waitForSamples(time.Minute, []*testNode{f, purger}, 0)
+		stopAll([]*testNode{purger, origin})
 
 		key := testutil.Must(os.ReadFile(filepath.Join(origin.dir, store.IdentityFile)))
 		origin.dir = t.TempDir()
 		testutil.NoError(t, os.WriteFile(filepath.Join(origin.dir, store.IdentityFile), key, 0o600))
 		origin.start()
-		testutil.Must(origin.Join(ctx, f.token(gossip.NominateRequest{}), ""))
-		origin.load(2, 10, 0)
-		w.allHave(time.Minute, []*actor{f}, 10)
-		haltAll([]*actor{origin, f})
+		testutil.Must(origin.Join(ctx, f.newToken(gossip.NominateRequest{}), ""))
+		origin.loadSamples(2, 10, 0)
+		nw.waitForSamples(time.Minute, []*testNode{f}, 10)
+		stopAll([]*testNode{origin, f})
 		f.start() // its view no longer lists the origin
 		purger.start()
-		w.allHave(time.Minute, []*actor{f, purger}, 10)
-		haltAll([]*actor{f, purger})
+		nw.waitForSamples(time.Minute, []*testNode{f, purger}, 10)
+		stopAll([]*testNode{f, purger})
 	})
 }

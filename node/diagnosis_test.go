@@ -16,11 +16,11 @@ import (
 )
 
 // diagnosis returns the kinds of the node's findings, and whether the node is ready.
-func (a *actor) diagnosis() (kinds []health.Kind, ready bool) {
-	a.w.t.Helper()
-	p, err := a.Picture(context.Background())
+func (tn *testNode) diagnosis() (kinds []health.Kind, ready bool) {
+	tn.nw.t.Helper()
+	p, err := tn.Picture(context.Background())
 	if err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	findings := admin.Findings(p)
 	for _, f := range findings {
@@ -29,24 +29,24 @@ func (a *actor) diagnosis() (kinds []health.Kind, ready bool) {
 	return kinds, health.Blocking(findings) == nil
 }
 
-func (a *actor) awaitFindings(limit time.Duration, want ...health.Kind) {
-	a.w.t.Helper()
+func (tn *testNode) awaitFindings(limit time.Duration, want ...health.Kind) {
+	tn.nw.t.Helper()
 	deadline := time.Now().Add(limit)
-	for got, _ := a.diagnosis(); !slices.Equal(got, want); got, _ = a.diagnosis() {
+	for got, _ := tn.diagnosis(); !slices.Equal(got, want); got, _ = tn.diagnosis() {
 		if time.Now().After(deadline) {
-			a.w.t.Fatalf("%s reports %v after %s, want %v", a.name, got, limit, want)
+			tn.nw.t.Fatalf("%s reports %v after %s, want %v", tn.name, got, limit, want)
 		}
-		a.w.pass(250 * time.Millisecond)
+		tn.nw.advance(250 * time.Millisecond)
 	}
 }
 
 // keepFindings checks that the nodes stay ready and report exactly the given findings.
-func (w *world) keepFindings(d time.Duration, nodes []*actor, want ...health.Kind) {
-	w.t.Helper()
-	for end := time.Now().Add(d); time.Now().Before(end); w.pass(time.Second) {
+func (nw *testNetwork) keepFindings(d time.Duration, nodes []*testNode, want ...health.Kind) {
+	nw.t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); nw.advance(time.Second) {
 		for _, a := range nodes {
 			if got, ready := a.diagnosis(); !ready || !slices.Equal(got, want) {
-				w.t.Fatalf("%s reports %v and ready = %t, want %v", a.name, got, ready, want)
+				nw.t.Fatalf("%s reports %v and ready = %t, want %v", a.name, got, ready, want)
 			}
 		}
 	}
@@ -70,26 +70,25 @@ func (p firewalledPort) Accept() (net.Conn, error) {
 }
 
 func TestNodeFindsItselfUnreachable(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var blocked atomic.Bool
-		root := w.founder()
-		other := w.joiner(1, root)
-		hidden := w.joinerWith(2, root, func(a *actor) {
-			a.cfg.Relay.Use = nil
-			a.bind = func(address string) (net.Listener, error) {
-				l, err := a.host.Listen(address)
+		root := nw.startFounder()
+		other := nw.joinServer(1, root)
+		hidden := nw.joinServer(2, root, func(tn *testNode) {
+			tn.cfg.Relay.Use = nil
+			tn.bind = func(address string) (net.Listener, error) {
+				l, err := tn.host.Listen(address)
 				return firewalledPort{l, &blocked}, err
 			}
 		})
-		nodes := []*actor{root, other, hidden}
-		defer haltAll(nodes)
-		w.allAlive(time.Minute, nodes, 2)
+		nodes := []*testNode{root, other, hidden}
+		nw.waitForAlivePeers(time.Minute, nodes, 2)
 
-		hidden.halt()
+		hidden.stop()
 		blocked.Store(true)
 		hidden.start()
 		hidden.awaitFindings(30*time.Second, health.Unreachable)
-		w.keepFindings(time.Minute, nodes[:2])
+		nw.keepFindings(time.Minute, nodes[:2])
 		if got, ready := hidden.diagnosis(); ready {
 			t.Errorf("the node is ready behind its firewall, and reports %v", got)
 		}
@@ -100,46 +99,43 @@ func TestNodeFindsItselfUnreachable(t *testing.T) {
 
 // Silence alone must not make a node unready: its only peer may just gossip rarely.
 func TestRarelyCalledNodeIsReachable(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		root := w.founder()
-		quiet := w.joinerWith(1, root, func(a *actor) { a.cfg.Gossip.Interval, a.cfg.Signature.Period = time.Minute, time.Minute })
-		nodes := []*actor{root, quiet}
-		defer haltAll(nodes)
-		w.allAlive(time.Minute, nodes, 1)
-		w.keepFindings(3*time.Minute, nodes)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		quiet := nw.joinServer(1, root, func(tn *testNode) { tn.cfg.Gossip.Interval, tn.cfg.Signature.Period = time.Minute, time.Minute })
+		nodes := []*testNode{root, quiet}
+		nw.waitForAlivePeers(time.Minute, nodes, 1)
+		nw.keepFindings(3*time.Minute, nodes)
 	})
 }
 
 func TestLostPeersLeaveNodesReady(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 6; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		defer haltAll(nodes[:1])
-		w.allAlive(time.Minute, nodes, 5)
-		w.keepFindings(20*time.Second, nodes)
+		nw.waitForAlivePeers(time.Minute, nodes, 5)
+		nw.keepFindings(20*time.Second, nodes)
 
 		nodes[5].kill()
-		w.keepFindings(30*time.Second, nodes[:5])
+		nw.keepFindings(30*time.Second, nodes[:5])
 		for _, a := range nodes[2:5] {
 			a.kill()
 		}
 		nodes[0].awaitFindings(20*time.Second, health.Partitioned)
-		w.keepFindings(30*time.Second, nodes[:1], health.Partitioned)
+		nw.keepFindings(30*time.Second, nodes[:1], health.Partitioned)
 		nodes[1].kill()
 		nodes[0].awaitFindings(20*time.Second, health.Isolated)
-		w.keepFindings(time.Minute, nodes[:1], health.Isolated)
+		nw.keepFindings(time.Minute, nodes[:1], health.Isolated)
 	})
 }
 
 func TestNodeFindsItselfStalled(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		root := w.founder()
-		app := w.joinerWith(1, root, func(a *actor) { a.cfg.Signature.Source = config.SourceApplication })
-		defer haltAll([]*actor{root, app})
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		app := nw.joinServer(1, root, func(tn *testNode) { tn.cfg.Signature.Source = config.SourceApplication })
 		app.awaitFindings(5 * time.Second)
-		w.keepFindings(health.FirstHeartbeat-10*time.Second, []*actor{app})
+		nw.keepFindings(health.FirstHeartbeat-10*time.Second, []*testNode{app})
 		app.awaitFindings(15*time.Second, health.Stalled)
 		checkListed := func(wantAlive bool) {
 			list, err := root.AllPeers(context.Background(), nil)
@@ -152,7 +148,7 @@ func TestNodeFindsItselfStalled(t *testing.T) {
 			if _, err := app.Publish(context.Background(), []float64{1}, []float64{1}, 1); err != nil {
 				t.Fatal(err)
 			}
-			w.keepFindings(2*time.Second, []*actor{app})
+			nw.keepFindings(2*time.Second, []*testNode{app})
 		}
 		checkListed(true)
 		app.awaitFindings(10*time.Second, health.Stalled)
@@ -162,21 +158,20 @@ func TestNodeFindsItselfStalled(t *testing.T) {
 
 // The direct threshold that is shown for a healthy peer is the one that later detects its stall.
 func TestDirectLimitPredictsTheVerdict(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(8) // in a smaller one, gossip has too little delay
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(8) // in a smaller one, gossip has too little delay
 		root := nodes[0]
-		app := w.joinerWith(8, root, func(a *actor) { a.cfg.Signature.Source = config.SourceApplication })
-		defer haltAll(append(nodes, app))
+		app := nw.joinServer(8, root, func(tn *testNode) { tn.cfg.Signature.Source = config.SourceApplication })
 		for range 60 {
 			testutil.Must(app.Publish(context.Background(), []float64{1}, []float64{1}, 1))
-			w.pass(time.Second)
+			nw.advance(time.Second)
 		}
 		seen := func() gossip.Peer {
 			peers := testutil.Must(root.Picture(context.Background())).Gossip.Peers
 			return peers[slices.IndexFunc(peers, func(p gossip.Peer) bool { return p.ID == app.ID() })]
 		}
 		healthy := seen()
-		w.until(time.Minute, "the stall is detected", func() bool { return seen().Verdict != nil })
+		nw.waitFor(time.Minute, "the stall is detected", func() bool { return seen().Verdict != nil })
 		if v := seen().Verdict; (v.Limit - healthy.DirectLimit).Abs() > 250*time.Millisecond {
 			t.Errorf("got %+v, after thresholds of %s direct and %s via gossip", v, healthy.DirectLimit, healthy.Limit)
 		}
@@ -186,19 +181,18 @@ func TestDirectLimitPredictsTheVerdict(t *testing.T) {
 // A node that joins late in its token's TTL must warn before the token expires, although its own
 // membership is still far from its last third.
 func TestWarningPrecedesTokenExpiry(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		root := w.founder()
-		token := root.token(gossip.NominateRequest{Standing: true, Life: 3 * time.Minute})
-		w.pass(2 * time.Minute)
-		pod := w.actor(1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		token := root.newToken(gossip.NominateRequest{Standing: true, Life: 3 * time.Minute})
+		nw.advance(2 * time.Minute)
+		pod := nw.newNode(1)
 		pod.start()
-		defer haltAll([]*actor{root, pod})
 		if _, err := pod.Join(context.Background(), token, ""); err != nil {
 			t.Fatal(err)
 		}
 		pod.awaitFindings(5 * time.Second)
-		w.keepFindings(30*time.Second, []*actor{root, pod})
+		nw.keepFindings(30*time.Second, []*testNode{root, pod})
 		pod.awaitFindings(15*time.Second, health.Expiring)
-		w.keepFindings(30*time.Second, []*actor{pod}, health.Expiring)
+		nw.keepFindings(30*time.Second, []*testNode{pod}, health.Expiring)
 	})
 }

@@ -12,11 +12,10 @@ import (
 )
 
 func TestPeerOfAnotherDimensionIsReported(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		a := w.founder(func(a *actor) { a.cfg.Data.Rate = 0 })
-		b := w.joinerWith(1, a, func(b *actor) { b.cfg.Data.Rate = 0 })
-		defer haltAll([]*actor{a, b})
+		a := nw.startFounder(func(tn *testNode) { tn.cfg.Data.Rate = 0 })
+		b := nw.joinServer(1, a, func(b *testNode) { b.cfg.Data.Rate = 0 })
 		var last Event
 		wantAfter := func(d time.Duration, want string) {
 			t.Helper()
@@ -32,7 +31,7 @@ func TestPeerOfAnotherDimensionIsReported(t *testing.T) {
 				t.Fatalf("got events %q, want %q", got, want)
 			}
 		}
-		replace := func(n *actor, dimension int) {
+		replace := func(n *testNode, dimension int) {
 			_, err := n.ReplaceData(ctx, func() ([][]float32, bool, error) { return [][]float32{make([]float32, dimension)}, false, nil })
 			testutil.NoError(t, err)
 		}

@@ -19,17 +19,14 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// returnLimit bounds how long a node that has failed time and again, as in these tests, is held back before it is listed again.
-const returnLimit = time.Minute
-
 var errDisk = errors.New("the disk is gone")
 
 // A disk is that of one folder. It fails at one step that would change the folder, or the process dies there: then it writes
 // and dials no more, and the folder as it was is put aside.
 type disk struct {
 	t      *testing.T
-	actor  *actor
-	folder string // the actor's when the faults began: the folders of others ask too
+	node   *testNode
+	folder string // the node's when the faults began: the folders of others ask too
 	dies   bool
 	at     int // the step, from 1
 
@@ -40,9 +37,9 @@ type disk struct {
 	undo func()
 }
 
-// breaks begins to count the steps of an actor's folder.
-func (a *actor) breaks(at int, dies bool) *disk {
-	d := &disk{t: a.w.t, actor: a, folder: a.dir, dies: dies, at: at}
+// breaks begins to count the steps of a node's folder.
+func (tn *testNode) breaks(at int, dies bool) *disk {
+	d := &disk{t: tn.nw.t, node: tn, folder: tn.dir, dies: dies, at: at}
 	d.undo = store.InjectFaults(d.folder, d.ask)
 	return d
 }
@@ -58,8 +55,8 @@ func (d *disk) ask(folder, step string) error {
 	case d.n == d.at:
 		d.what = step
 		if d.dies {
-			d.left = copyFolder(d.t, d.folder)
-			d.actor.cut.Store(true)
+			d.left = copyDataDir(d.t, d.folder)
+			d.node.offline.Store(true)
 		}
 		return errDisk
 	case d.dies && d.n > d.at:
@@ -68,79 +65,79 @@ func (d *disk) ask(folder, step string) error {
 	return nil
 }
 
-// mended ends the faults, and gives the actor the folder that there is now. It tells whether there was a fault at all.
+// mended ends the faults, and gives the node the folder that there is now. It tells whether there was a fault at all.
 func (d *disk) mended() (failed bool) {
 	d.undo()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.left != "" {
-		d.actor.dir = d.left
+		d.node.dir = d.left
 	}
-	d.actor.cut.Store(false)
+	d.node.offline.Store(false)
 	return d.what != ""
 }
 
 func (d *disk) String() string { return fmt.Sprintf("step %d (%s), dies %t", d.at, d.what, d.dies) }
 
 // during runs the node for as long as a story of it takes. What failed is the story or the node.
-func (a *actor) during(story func() error) error {
-	if err := a.open(); err != nil {
+func (tn *testNode) during(story func() error) error {
+	if err := tn.startAsync(); err != nil {
 		return err
 	}
-	defer func() { a.Node = nil }()
+	defer func() { tn.Node = nil }()
 	select {
-	case <-a.Ready():
-	case err := <-a.done:
-		a.stop()
+	case <-tn.Ready():
+	case err := <-tn.runErr:
+		tn.cancel()
 		return fmt.Errorf("it did not start: %w", err)
 	}
 	err := story()
-	a.stop()
-	return errors.Join(err, <-a.done)
+	tn.cancel()
+	return errors.Join(err, <-tn.runErr)
 }
 
 // own reads a node's own numbers off its disk, while it does not run.
-func (a *actor) own() gossip.Own {
-	a.w.t.Helper()
-	d, err := store.Open(a.dir)
+func (tn *testNode) own() gossip.Own {
+	tn.nw.t.Helper()
+	d, err := store.Open(tn.dir)
 	if err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	saved, err := d.Load()
 	if err := errors.Join(err, d.Close()); err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	return saved.Own
 }
 
 // heardNothingUnsaved compares what a peer holds of a node that does not run with that node's disk.
-func (a *actor) heardNothingUnsaved(id pki.ID, peers ...*actor) {
-	a.w.t.Helper()
-	own := a.own()
+func (tn *testNode) heardNothingUnsaved(id pki.ID, peers ...*testNode) {
+	tn.nw.t.Helper()
+	own := tn.own()
 	for _, p := range peers {
 		if e := p.peer(id); e != nil {
 			c := e.Contact
 			if c.Sequence > own.Sequence || c.Incarnation > own.Incarnation || c.Epoch > own.Epoch || c.MinEpoch > own.MinEpoch {
-				a.w.t.Errorf("%s holds sequence %d, incarnation %d, epochs %d and %d; on its disk is %+v", p.name, c.Sequence, c.Incarnation, c.Epoch, c.MinEpoch, own)
+				tn.nw.t.Errorf("%s holds sequence %d, incarnation %d, epochs %d and %d; on its disk is %+v", p.name, c.Sequence, c.Incarnation, c.Epoch, c.MinEpoch, own)
 			}
 		}
 		if leaf, ok := p.self.Member().Registry.Leaf(id); ok && leaf.Epoch > own.Epoch {
-			a.w.t.Errorf("%s was shown a leaf of epoch %d; on its disk is %+v", p.name, leaf.Epoch, own)
+			tn.nw.t.Errorf("%s was shown a leaf of epoch %d; on its disk is %+v", p.name, leaf.Epoch, own)
 		}
 	}
 }
 
 // everyStep tells a story once for each step at which the disk can break, in both ways, until none is left.
-func everyStep(t *testing.T, tell func(w *world, step int, dies bool) (broke bool)) {
+func everyStep(t *testing.T, tell func(nw *testNetwork, step int, dies bool) (broke bool)) {
 	parallel(t)
 	for _, dies := range []bool{false, true} {
 		t.Run(fmt.Sprintf("dies %t", dies), func(t *testing.T) {
-			inWorld(t, 5*time.Millisecond, func(w *world) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				step, stride := 1, 1
 				if testenv.Race || testing.Short() {
 					stride = 5 // only the full run tries every step
 				}
-				for tell(w, step, dies) {
+				for tell(nw, step, dies) {
 					step += stride
 				}
 				t.Logf("%d steps", step-1)
@@ -167,8 +164,8 @@ func (d *disk) said(err error) {
 // The fault: the disk fails, or the process dies, at each step of founding a network. Founding again goes on with the keys that are
 // there, or says that the network is founded; then the node serves.
 func TestFoundingBreaksAnywhere(t *testing.T) {
-	everyStep(t, func(w *world, step int, dies bool) bool {
-		a := w.actor(0)
+	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
+		a := nw.newNode(0)
 		a.cfg = config.Default() // its ports are settled, so that there are tokens
 		d := a.breaks(step, dies)
 		_, err := Found(a.dir, a.cfg, "test")
@@ -189,10 +186,10 @@ func TestFoundingBreaksAnywhere(t *testing.T) {
 			t.Fatalf("%s: founding again: %v", d, err)
 		}
 		a.start()
-		if !a.Info().Member || err == nil && (f.ID != a.ID().String() || f.ServerToken == "" || len(a.picture().Nominations) != 2) {
+		if !a.Info().Member || err == nil && (f.ID != a.ID().String() || f.ServerToken == "" || len(a.gossipSnapshot().Nominations) != 2) {
 			t.Errorf("%s: member %t, founded %+v", d, a.Info().Member, f)
 		}
-		a.halt()
+		a.stop()
 		for name, data := range keys {
 			if got, err := os.ReadFile(filepath.Join(a.dir, name)); err != nil || string(got) != data {
 				t.Errorf("%s: another %s (%v)", d, name, err)
@@ -206,21 +203,21 @@ func TestFoundingBreaksAnywhere(t *testing.T) {
 // from what is there it is the member that it was, or it joins with the same token, whose one use is counted once.
 func TestJoiningBreaksAnywhere(t *testing.T) {
 	testenv.Long(t)
-	var f, acceptor *actor
-	everyStep(t, func(w *world, step int, dies bool) bool {
+	var f, acceptor *testNode
+	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
 		if step == 1 {
-			f = w.founder()
-			acceptor = w.joiner(1, f)
+			f = nw.startFounder()
+			acceptor = nw.joinServer(1, f)
 		}
-		token := f.token(gossip.NominateRequest{})
-		joiner := w.actor(10 + step)
+		token := f.newToken(gossip.NominateRequest{})
+		joiner := nw.newNode(10 + step)
 		d := joiner.breaks(step, dies)
 		var id pki.ID
 		err := joiner.during(func() error {
 			id = joiner.ID()
 			_, err := joiner.Join(context.Background(), token, acceptor.Info().Register)
 			if err == nil {
-				w.pass(time.Second)
+				nw.advance(time.Second)
 			}
 			return err
 		})
@@ -248,10 +245,12 @@ func TestJoiningBreaksAnywhere(t *testing.T) {
 		if n := f.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
 			t.Errorf("%s: used %d times", d, n.Used)
 		}
-		w.until(20*time.Second, "all list the joiner", func() bool { return listed(f, joiner) && listed(acceptor, joiner) && listed(joiner, f, acceptor) })
-		joiner.halt()
+		nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+			return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+		})
+		joiner.stop()
 		if !broke {
-			haltAll([]*actor{f, acceptor})
+			stopAll([]*testNode{f, acceptor})
 		}
 		return broke
 	})
@@ -261,16 +260,16 @@ func TestJoiningBreaksAnywhere(t *testing.T) {
 // for good or not at all, and then joins with the same token once the nominator is back.
 func TestNominatorBreaksAnywhere(t *testing.T) {
 	testenv.Long(t)
-	var acceptor, f *actor
+	var acceptor, f *testNode
 	var id pki.ID
-	everyStep(t, func(w *world, step int, dies bool) bool {
+	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
 		if step == 1 {
-			acceptor = w.founder()
-			f = w.joiner(1, acceptor)
+			acceptor = nw.startFounder()
+			f = nw.joinServer(1, acceptor)
 			id = f.ID()
-			f.halt()
+			f.stop()
 		}
-		joiner := w.outsider(10 + step)
+		joiner := nw.startUnjoined(10 + step)
 		var token pki.Token
 		minted := false
 		d := f.breaks(step, dies)
@@ -281,9 +280,9 @@ func TestNominatorBreaksAnywhere(t *testing.T) {
 				return err
 			}
 			minted = true
-			w.pass(3 * time.Second) // the acceptor hears of it
+			nw.advance(3 * time.Second) // the acceptor hears of it
 			_, joined = joiner.Join(context.Background(), token, acceptor.Info().Register)
-			w.pass(6 * time.Second)
+			nw.advance(6 * time.Second)
 			return nil
 		})
 		broke := d.mended()
@@ -294,13 +293,13 @@ func TestNominatorBreaksAnywhere(t *testing.T) {
 		}
 		f.heardNothingUnsaved(id, acceptor)
 		f.start()
-		w.until(returnLimit, "the nominator is back", func() bool { return listed(acceptor, f) && listed(f, acceptor) })
+		nw.waitFor(rejoinTimeout, "the nominator is back", func() bool { return seesAlive(acceptor, f) && seesAlive(f, acceptor) })
 		switch {
 		case !minted:
-			haltAll([]*actor{joiner, f})
+			stopAll([]*testNode{joiner, f})
 			return broke
 		case joined != nil: // the acceptor may wait a moment before it dials the nominator again
-			w.until(10*time.Second, "it joins with the same token", func() bool {
+			nw.waitFor(10*time.Second, "it joins with the same token", func() bool {
 				_, err := joiner.Join(context.Background(), token, acceptor.Info().Register)
 				return err == nil
 			})
@@ -308,10 +307,12 @@ func TestNominatorBreaksAnywhere(t *testing.T) {
 		if n := f.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
 			t.Errorf("%s: used %d times", d, n.Used)
 		}
-		w.until(20*time.Second, "all list the joiner", func() bool { return listed(f, joiner) && listed(acceptor, joiner) && listed(joiner, f, acceptor) })
-		haltAll([]*actor{joiner, f})
+		nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+			return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+		})
+		stopAll([]*testNode{joiner, f})
 		if !broke {
-			acceptor.halt()
+			acceptor.stop()
 		}
 		return broke
 	})
@@ -326,7 +327,7 @@ type promises struct {
 }
 
 // serve does all that a member keeps on its disk, and takes down what it was told is done.
-func (p *promises) serve(w *world, a *actor) (err error) {
+func (p *promises) serve(nw *testNetwork, a *testNode) (err error) {
 	ctx := context.Background()
 	token, _, err := a.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Client})
 	if err != nil {
@@ -342,12 +343,12 @@ func (p *promises) serve(w *world, a *actor) (err error) {
 		return err
 	}
 	p.epoch = rotated.Leaf.Epoch
-	w.pass(2 * time.Second) // the peers hear of it
+	nw.advance(2 * time.Second) // the peers hear of it
 	if rotated, err = a.Rotate(ctx, true); err != nil {
 		return err
 	}
 	p.minEpoch = rotated.MinEpoch
-	w.pass(2 * time.Second)
+	nw.advance(2 * time.Second)
 	if _, err = a.Revoke(ctx, p.token.String()); err != nil {
 		return err
 	}
@@ -355,29 +356,29 @@ func (p *promises) serve(w *world, a *actor) (err error) {
 	p.services = nil
 	err = a.RemoveService(ctx, "mesh.example:7401")
 	if err == nil {
-		w.pass(6 * time.Second) // the reserve is saved
+		nw.advance(6 * time.Second) // the reserve is saved
 	}
 	return err
 }
 
 // kept compares them with what the node knows after its next start.
-func (p *promises) kept(d *disk, a *actor) {
-	a.w.t.Helper()
+func (p *promises) kept(d *disk, a *testNode) {
+	a.nw.t.Helper()
 	if !p.token.IsZero() {
 		if n := a.nomination(p.token); p.revoked && n.RevokedAt == 0 {
-			a.w.t.Errorf("%s: a token that was taken back counts again", d)
+			a.nw.t.Errorf("%s: a token that was taken back counts again", d)
 		}
 	}
 	if c := a.self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
-		a.w.t.Errorf("%s: epochs %d and %d, promised were %d and %d", d, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
+		a.nw.t.Errorf("%s: epochs %d and %d, promised were %d and %d", d, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}
 	list, err := a.Services(context.Background())
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	for _, s := range p.services {
 		if !slices.ContainsFunc(list, func(e gossip.Service) bool { return e.Address == s && e.Origin == "added" }) {
-			a.w.t.Errorf("%s: service %s is forgotten", d, s)
+			a.nw.t.Errorf("%s: service %s is forgotten", d, s)
 		}
 	}
 }
@@ -387,20 +388,20 @@ func (p *promises) kept(d *disk, a *actor) {
 // is ahead of it.
 func TestServingBreaksAnywhere(t *testing.T) {
 	testenv.Long(t)
-	var f, n1, n2 *actor
+	var f, n1, n2 *testNode
 	var id pki.ID
-	everyStep(t, func(w *world, step int, dies bool) bool {
+	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
 		if step == 1 {
-			f = w.founder()
-			n1, n2 = w.joiner(1, f), w.joiner(2, f)
+			f = nw.startFounder()
+			n1, n2 = nw.joinServer(1, f), nw.joinServer(2, f)
 			id = n2.ID()
-			n2.halt()
+			n2.stop()
 		}
 		var p promises
 		d := n2.breaks(step, dies)
 		err := n2.during(func() error {
-			w.pass(2 * time.Second) // it is listed
-			return p.serve(w, n2)
+			nw.advance(2 * time.Second) // it is listed
+			return p.serve(nw, n2)
 		})
 		broke := d.mended()
 		if broke {
@@ -414,13 +415,13 @@ func TestServingBreaksAnywhere(t *testing.T) {
 			t.Errorf("%s: %s, member %t", d, n2.ID(), n2.Info().Member)
 		}
 		p.kept(d, n2)
-		w.until(returnLimit, "all list it", func() bool { return listed(f, n2) && listed(n1, n2) && listed(n2, f, n1) })
-		if told := n2.notices(gossip.KindClone); len(told) > 0 {
+		nw.waitFor(rejoinTimeout, "all list it", func() bool { return seesAlive(f, n2) && seesAlive(n1, n2) && seesAlive(n2, f, n1) })
+		if told := n2.eventDetails(gossip.KindClone); len(told) > 0 {
 			t.Errorf("%s: peers knew more than it did: %q", d, told)
 		}
-		n2.halt()
+		n2.stop()
 		if !broke {
-			haltAll([]*actor{f, n1})
+			stopAll([]*testNode{f, n1})
 		}
 		return broke
 	})

@@ -31,9 +31,9 @@ func resolver(takes time.Duration, addresses ...string) func(context.Context, st
 }
 
 // silentAt has dials to some hosts hear nothing.
-func (a *actor) silentAt(hosts ...string) {
-	dial := a.dial
-	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+func (tn *testNode) silentAt(hosts ...string) {
+	dial := tn.dial
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		for _, h := range hosts {
 			if host, _, _ := net.SplitHostPort(address); host == h {
 				<-ctx.Done()
@@ -47,67 +47,67 @@ func (a *actor) silentAt(hosts ...string) {
 // A node joins, visits a service, and finds a peer that tells a name for its address, where the first name server is dead, so that a look-up
 // takes longer than a call, and some addresses behind the name are silent.
 func TestSlowNamesWithSilentAddresses(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		slow := func(a *actor) {
-			a.resolve = resolver(5*time.Second, "10.99.0.1", "10.99.0.2", "10.0.0.1")
-			a.silentAt("10.99.0.1", "10.99.0.2")
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		slow := func(tn *testNode) {
+			tn.resolve = resolver(5*time.Second, "10.99.0.1", "10.99.0.2", "10.0.0.1")
+			tn.silentAt("10.99.0.1", "10.99.0.2")
 		}
-		f := w.founder(slow)
+		f := nw.startFounder(slow)
 		named := func(bound string) string {
 			_, port, _ := net.SplitHostPort(bound)
 			return "mesh.example:" + port
 		}
 		f.cfg.Gossip.Advertise = []string{named(f.Info().Gossip)}
 		f.reload(f.cfg)
-		n := w.actor(1)
+		n := nw.newNode(1)
 		slow(n)
 		n.start()
-		if _, err := n.Join(context.Background(), f.token(gossip.NominateRequest{}), named(f.Info().Register)); err != nil {
+		if _, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), named(f.Info().Register)); err != nil {
 			t.Fatal(err)
 		}
-		w.allAlive(20*time.Second, []*actor{f, n}, 1)
-		n.halt()
+		nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
+		n.stop()
 		forgetAddresses(t, n)
 		n.cfg.Services = f.cfg.Gossip.Advertise
 		n.start()
-		w.until(15*time.Second, "the service leads to the founder", func() bool {
+		nw.waitFor(15*time.Second, "the service leads to the founder", func() bool {
 			list, err := n.Services(context.Background())
 			return err == nil && list[0].Last == f.ID()
 		})
-		w.allAlive(20*time.Second, []*actor{f, n}, 1)
-		haltAll([]*actor{f, n})
+		nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
+		stopAll([]*testNode{f, n})
 	})
 }
 
 // Two nodes that know nothing but a name which leads to both of them meet, though each is nearer to itself.
 func TestSharedNameLeadsToOthers(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		at := func(own, other string) func(*actor) {
-			return func(a *actor) {
-				a.resolve = resolver(time.Millisecond, own, other)
-				a.cfg.Gossip.Listen = own + ":7401"
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		at := func(own, other string) func(*testNode) {
+			return func(tn *testNode) {
+				tn.resolve = resolver(time.Millisecond, own, other)
+				tn.cfg.Gossip.Listen = own + ":7401"
 			}
 		}
-		f := w.founder(at("10.0.0.1", "10.0.0.2"))
-		n := w.joinerWith(1, f, at("10.0.0.2", "10.0.0.1"))
-		nodes := []*actor{f, n}
-		w.allAlive(10*time.Second, nodes, 1)
-		haltAll(nodes)
+		f := nw.startFounder(at("10.0.0.1", "10.0.0.2"))
+		n := nw.joinServer(1, f, at("10.0.0.2", "10.0.0.1"))
+		nodes := []*testNode{f, n}
+		nw.waitForAlivePeers(10*time.Second, nodes, 1)
+		stopAll(nodes)
 		for _, a := range nodes {
 			forgetAddresses(t, a)
 			a.cfg.Services = []string{"mesh.example:7401"}
 			a.start()
 		}
-		t.Logf("they meet after %s", w.allAlive(3*time.Second, nodes, 1))
-		f.halt()
+		t.Logf("they meet after %s", nw.waitForAlivePeers(3*time.Second, nodes, 1))
+		f.stop()
 		if err := n.AddService(context.Background(), "10.0.0.2:7401"); err != nil {
 			t.Fatal(err)
 		}
-		w.until(2*time.Minute, "a node that is alone finds itself, and says that the other address behind the name fails", func() bool {
+		nw.waitFor(2*time.Minute, "a node that is alone finds itself, and says that the other address behind the name fails", func() bool {
 			list, err := n.Services(context.Background())
 			return err == nil && list[0].Self && !list[1].Self && list[1].Error != ""
 		})
-		n.halt()
+		n.stop()
 	})
 }
 
@@ -122,28 +122,28 @@ func TestIsolationNamesDNS(t *testing.T) {
 	} {
 		for _, of := range []string{"peer", "seed"} {
 			t.Run(name+" "+of, func(t *testing.T) {
-				inWorld(t, 5*time.Millisecond, func(w *world) {
-					resolves := func(a *actor) { a.resolve = resolver(time.Millisecond, "10.0.0.1") }
-					f := w.founder(resolves)
+				runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+					resolves := func(tn *testNode) { tn.resolve = resolver(time.Millisecond, "10.0.0.1") }
+					f := nw.startFounder(resolves)
 					_, port, _ := net.SplitHostPort(f.Info().Gossip)
 					named := []string{"mesh.example:" + port}
 					if of == "peer" {
 						f.cfg.Gossip.Advertise = named
 						f.reload(f.cfg)
 					}
-					n := w.joinerWith(1, f, resolves)
-					w.allAlive(20*time.Second, []*actor{f, n}, 1)
-					haltAll([]*actor{n, f})
+					n := nw.joinServer(1, f, resolves)
+					nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
+					stopAll([]*testNode{n, f})
 					if of == "seed" {
 						n.cfg.Services = named
 					}
 					n.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) { return nil, failure(ctx, host) }
 					n.start()
-					w.pass(3 * time.Minute)
-					if told := n.notices(gossip.KindIsolated); len(told) != 1 || !strings.HasSuffix(told[0], admin.DNSAdvice) {
+					nw.advance(3 * time.Minute)
+					if told := n.eventDetails(gossip.KindIsolated); len(told) != 1 || !strings.HasSuffix(told[0], admin.DNSAdvice) {
 						t.Errorf("got %q", told)
 					}
-					n.halt()
+					n.stop()
 				})
 			})
 		}

@@ -10,19 +10,19 @@ import (
 
 // A program that takes Events and then lists Peers misses none that comes, goes or dies, and can tell near from far.
 func TestEventsTellOfPeers(t *testing.T) {
-	inWorld(t, 20*time.Millisecond, func(w *world) {
+	runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		f := w.founder()
+		f := nw.startFounder()
 		events := f.Events(ctx)
-		n := w.joiner(1, f)
+		n := nw.joinServer(1, f)
 		id := n.ID()
 		go func() {
-			w.pass(10 * time.Second)
-			n.halt()
-			w.pass(10 * time.Second)
+			nw.advance(10 * time.Second)
+			n.stop()
+			nw.advance(10 * time.Second)
 			n.start()
-			w.pass(10 * time.Second)
+			nw.advance(10 * time.Second)
 			n.kill()
 		}()
 		want := []string{EventAlive, EventLeft, EventAlive, EventDead}
@@ -44,21 +44,21 @@ func TestEventsTellOfPeers(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("told %v, want %v", got, want)
 		}
-		f.halt()
-		w.pass(time.Minute)
+		f.stop()
+		nw.advance(time.Minute)
 	})
 }
 
 // What a caller may branch on stands in package node.
 func TestErrorsOfNode(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		f := w.founder()
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		if _, err := f.Query(context.Background(), Query{Fanout: 1000}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("a invalid query: %v", err)
 		}
 		if _, err := f.Revoke(context.Background(), "abcdefgh"); !errors.Is(err, ErrNoToken) {
 			t.Errorf("a token that is none of its: %v", err)
 		}
-		f.halt()
+		f.stop()
 	})
 }

@@ -23,57 +23,25 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// states are what the nodes hold of a peer.
-func states(nodes []*actor, of *actor) (out []view.State) {
-	for _, n := range nodes {
-		state := view.Unheard
-		for _, p := range n.snapshot().Peers {
-			if p.ID == of.ID() {
-				state = p.State
-			}
-		}
-		out = append(out, state)
-	}
-	return out
-}
-
-func all(states []view.State, want view.State) bool {
-	for _, s := range states {
-		if s != want {
-			return false
-		}
-	}
-	return true
-}
-
 // keyOf is who has the key and the leaf of a node, and calls with them from another machine.
-func keyOf(of *actor) thief { return thief{of.self, of.self.Leaf()} }
+func keyOf(of *testNode) thief { return thief{of.self, of.self.Leaf()} }
 
 // refusedBy has the holder of a node's key call others anew, and wants each to say why it does not answer.
-func (a *actor) refusedBy(why string, others ...*actor) {
-	a.w.t.Helper()
-	pool := transport.NewPool(transport.PoolConfig{Source: keyOf(a), Registry: transport.NewRegistry(), Dial: a.host.Dial})
+func (tn *testNode) refusedBy(why string, others ...*testNode) {
+	tn.nw.t.Helper()
+	pool := transport.NewPool(transport.PoolConfig{Source: keyOf(tn), Registry: transport.NewRegistry(), Dial: tn.host.Dial})
 	defer pool.Close()
 	for _, other := range others {
-		if err := keyOf(a).call(other, pool); err == nil || !strings.Contains(err.Error(), why) {
-			a.w.t.Errorf("%s answers %s: %v", other.name, a.name, err)
+		if err := keyOf(tn).call(other, pool); err == nil || !strings.Contains(err.Error(), why) {
+			tn.nw.t.Errorf("%s answers %s: %v", other.name, tn.name, err)
 		}
 	}
-}
-
-// evicts has a node evict another, and waits until others have heard.
-func (a *actor) evicts(of *actor, others ...*actor) {
-	a.w.t.Helper()
-	if err := a.Evict(context.Background(), of.ID(), "laptop stolen"); err != nil {
-		a.w.t.Fatal(err)
-	}
-	a.w.until(2*time.Second, "the evicted is out everywhere", func() bool { return all(states(others, of), view.Evicted) })
 }
 
 // talk opens a stream to a peer's program, and tells its end.
-func (a *actor) talk(to *actor) (ended chan error) {
-	a.w.t.Helper()
-	s, err := a.program(to.ID().String()).NewStream(context.Background(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, echoStream)
+func (tn *testNode) talk(to *testNode) (ended chan error) {
+	tn.nw.t.Helper()
+	s, err := tn.dialPeer(to.ID().String()).NewStream(context.Background(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, echoStream)
 	if err == nil {
 		err = s.SendMsg(durationpb.New(0))
 	}
@@ -81,7 +49,7 @@ func (a *actor) talk(to *actor) (ended chan error) {
 		err = s.RecvMsg(new(durationpb.Duration))
 	}
 	if err != nil {
-		a.w.t.Fatalf("%s talks to %s: %v", a.name, to.name, err)
+		tn.nw.t.Fatalf("%s talks to %s: %v", tn.name, to.name, err)
 	}
 	ended = make(chan error, 1)
 	go func() { ended <- s.RecvMsg(new(durationpb.Duration)) }()
@@ -91,26 +59,26 @@ func (a *actor) talk(to *actor) (ended chan error) {
 // The attack: a member is evicted, and whoever has its key goes on: on open streams, which end both ways, and with calls to each member there is: one that
 // heard of it, one that was away, one that starts again, one that joins later, one that was set back to a backup. All are members again once it is vouched for.
 func TestEvictedIsShutOut(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder(withEcho)
-		n1 := w.joinerWith(1, f, withEcho)
-		n2 := w.joiner(2, n1)
-		n3, n4, n5 := w.joiner(3, f), w.joiner(4, f), w.joiner(5, f)
-		guest := w.client(6, f)
-		w.allAlive(time.Minute, []*actor{f, n1, n2, n3, n4, n5}, 5)
-		w.pass(20 * time.Second) // all of it is on disk
-		n4.halt()
-		n5.halt()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, f, withEcho)
+		n2 := nw.joinServer(2, n1)
+		n3, n4, n5 := nw.joinServer(3, f), nw.joinServer(4, f), nw.joinServer(5, f)
+		guest := nw.joinClient(6, f)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3, n4, n5}, 5)
+		nw.advance(20 * time.Second) // all of it is on disk
+		n4.stop()
+		n5.stop()
 		n5.dir = n5.backup()
 		if err := n3.Evict(context.Background(), n1.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("sideways: %v", err)
 		}
 		streams := map[string]chan error{"to it": f.talk(n1), "of it": n1.talk(f), "of who it let in": n2.talk(f), "of a client to it": guest.talk(n1)}
-		f.evicts(n1, f, n3)
-		w.until(10*time.Second, "who it let in is out, and a client hears of both", func() bool {
-			return all(states([]*actor{f, n3, guest}, n2), view.Evicted) && all(states([]*actor{guest}, n1), view.Evicted)
+		f.evictAndWait(n1, f, n3)
+		nw.waitFor(10*time.Second, "who it let in is out, and a client hears of both", func() bool {
+			return allInState(peerStates([]*testNode{f, n3, guest}, n2), view.Evicted) && allInState(peerStates([]*testNode{guest}, n1), view.Evicted)
 		})
-		w.pass(100 * time.Millisecond)
+		nw.advance(100 * time.Millisecond)
 		for what, ended := range streams {
 			select {
 			case <-ended:
@@ -118,14 +86,14 @@ func TestEvictedIsShutOut(t *testing.T) {
 				t.Fatalf("a stream %s goes on", what)
 			}
 		}
-		w.until(2*time.Second, "no program is sent to it", func() bool {
+		nw.waitFor(2*time.Second, "no program is sent to it", func() bool {
 			serving := n3.Serving("test.Echo")
 			return len(serving) == 1 && serving[0].ID == f.ID()
 		})
 		const why = "evicted by g2gn1_"
 		n1.refusedBy(why, f, n3)
 		n2.refusedBy("its ancestor n1 was "+why, f, n3)
-		for _, a := range []*actor{f, n3, guest} {
+		for _, a := range []*testNode{f, n3, guest} {
 			if _, err := a.self.Ping(context.Background(), n1.ID()); err == nil || !strings.Contains(err.Error(), why) {
 				t.Errorf("%s calls the evicted: %v", a.name, err)
 			}
@@ -133,83 +101,83 @@ func TestEvictedIsShutOut(t *testing.T) {
 
 		n4.start()
 		n5.start()
-		n7 := w.joiner(7, n3)
-		honest := []*actor{f, n3, n4, n5, n7}
-		w.until(20*time.Second, "who was away, was set back or is new has heard of it", func() bool {
+		n7 := nw.joinServer(7, n3)
+		honest := []*testNode{f, n3, n4, n5, n7}
+		nw.waitFor(20*time.Second, "who was away, was set back or is new has heard of it", func() bool {
 			for _, a := range honest {
-				if len(a.snapshot().Rulings) != 1 {
+				if len(a.gossipSnapshot().Rulings) != 1 {
 					return false
 				}
 			}
 			return true
 		})
 		n1.refusedBy(why, honest...)
-		haltAll(honest)
+		stopAll(honest)
 		for _, a := range honest {
 			a.start()
 			n1.refusedBy(why, a) // before it has talked to anybody
 		}
-		w.allAlive(20*time.Second, honest, len(honest)-1)
+		nw.waitForAlivePeers(20*time.Second, honest, len(honest)-1)
 
 		if err := f.Vouch(context.Background(), n1.ID()); err != nil {
 			t.Fatal(err)
 		}
-		w.allAlive(time.Minute, append([]*actor{n1, n2}, honest...), len(honest)+1)
-		haltAll(append([]*actor{n1, n2, guest}, honest...))
+		nw.waitForAlivePeers(time.Minute, append([]*testNode{n1, n2}, honest...), len(honest)+1)
+		stopAll(append([]*testNode{n1, n2, guest}, honest...))
 	})
 }
 
 // The attack: a client-mode member is evicted and goes on calling.
 func TestEvictedClientIsShutOut(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder(withEcho)
-		n1 := w.joinerWith(1, f, withEcho)
-		guest := w.client(2, f)
-		w.settle()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, f, withEcho)
+		guest := nw.joinClient(2, f)
+		nw.settle()
 		ended := guest.talk(n1)
 		if err := f.Evict(context.Background(), guest.ID(), ""); err != nil {
 			t.Fatal(err)
 		}
-		w.until(2*time.Second, "its stream ends", func() bool { return len(ended) > 0 })
+		nw.waitFor(2*time.Second, "its stream ends", func() bool { return len(ended) > 0 })
 		guest.refusedBy("evicted by g2gn1_", f, n1)
-		haltAll([]*actor{f, n1, guest})
+		stopAll([]*testNode{f, n1, guest})
 	})
 }
 
 // The attack: a token for several nodes leaked. Evicting it shuts out all that came by it, with those that they let in, and it is good for nobody more.
 func TestEvictedTokenTakesAllAlong(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		token := f.token(gossip.NominateRequest{Uses: 3})
-		n1, n2, n3, late := w.outsider(1), w.outsider(2), w.joiner(3, f), w.outsider(9)
-		for _, a := range []*actor{n1, n2} {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		token := f.newToken(gossip.NominateRequest{Uses: 3})
+		n1, n2, n3, late := nw.startUnjoined(1), nw.startUnjoined(2), nw.joinServer(3, f), nw.startUnjoined(9)
+		for _, a := range []*testNode{n1, n2} {
 			if _, err := a.Join(context.Background(), token, ""); err != nil {
 				t.Fatal(err)
 			}
 		}
-		n4 := w.joiner(4, n1)
-		w.allAlive(time.Minute, []*actor{f, n1, n2, n3, n4}, 4)
+		n4 := nw.joinServer(4, n1)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3, n4}, 4)
 		if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}); err != nil {
 			t.Fatal(err)
 		}
-		for _, out := range []*actor{n1, n2, n4} {
-			w.until(2*time.Second, out.name+" is out", func() bool { return all(states([]*actor{f, n3}, out), view.Evicted) })
+		for _, out := range []*testNode{n1, n2, n4} {
+			nw.waitFor(2*time.Second, out.name+" is out", func() bool { return allInState(peerStates([]*testNode{f, n3}, out), view.Evicted) })
 		}
-		late.refused(token, "", "its token "+token.ID().String()+" was evicted by "+f.ID().Short(), f, n3)
-		w.allAlive(time.Second, []*actor{f, n3}, 1)
-		haltAll([]*actor{f, n1, n2, n3, n4, late})
+		late.expectJoinRefused(token, "", "its token "+token.ID().String()+" was evicted by "+f.ID().Short(), f, n3)
+		nw.waitForAlivePeers(time.Second, []*testNode{f, n3}, 1)
+		stopAll([]*testNode{f, n1, n2, n3, n4, late})
 	})
 }
 
 // The attack: the machine of the first member is stolen, above which there is the founder key alone. Any member has that key evict it and keep the others: the
 // network goes on without it. What the thief then rules on those below him counts for nothing.
 func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		key := f.founderKey()
-		n1, n2 := w.joiner(1, f), w.joiner(2, f)
-		n3 := w.joiner(3, n2)
-		w.allAlive(time.Minute, []*actor{f, n1, n2, n3}, 3)
+		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
+		n3 := nw.joinServer(3, n2)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3}, 3)
 		req := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: f.ID(), KeepOthers: true, Founder: true}}
 		planned, err := adminBackend{n1.Node}.Rule(context.Background(), req)
 		if err != nil {
@@ -222,17 +190,17 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if _, err := (adminBackend{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: [][]byte{sealed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
-		honest := []*actor{n1, n2, n3}
-		w.until(2*time.Second, "the first member is out everywhere", func() bool { return all(states(honest, f), view.Evicted) })
+		honest := []*testNode{n1, n2, n3}
+		nw.waitFor(2*time.Second, "the first member is out everywhere", func() bool { return allInState(peerStates(honest, f), view.Evicted) })
 		f.refusedBy("evicted by the founder key", honest...)
 		for _, below := range honest {
 			if err := f.Evict(context.Background(), below.ID(), "revenge"); err != nil && !errors.Is(err, gossip.ErrNotAbove) {
 				t.Error(err)
 			}
 		}
-		honest = append(honest, w.joiner(4, n3))
-		w.allAlive(20*time.Second, honest, 3)
-		haltAll(append(honest, f))
+		honest = append(honest, nw.joinServer(4, n3))
+		nw.waitForAlivePeers(20*time.Second, honest, 3)
+		stopAll(append(honest, f))
 	})
 }
 
@@ -240,36 +208,36 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 func TestEvictedIsListedWhileItCalls(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1, n2 := w.joiner(1, f), w.joiner(2, f)
-		w.allAlive(10*time.Second, []*actor{f, n1, n2}, 2)
-		f.evicts(n1, f)
-		f.evicts(n2, f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1, n2}, 2)
+		f.evictAndWait(n1, f)
+		f.evictAndWait(n2, f)
 		gone := n2.ID()
 		n2.kill()
-		w.pass(15 * time.Minute)
+		nw.advance(15 * time.Minute)
 		if p := f.peer(n1.ID()); p == nil || p.State != view.Evicted || f.peer(gone) != nil {
 			t.Errorf("it lists the one that calls as %v, the one that is gone as %v", p, f.peer(gone))
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // accomplice is a stranger whom the key of a node lets in by hand, with a date of its choice.
-func (a *actor) accomplice(ip string, at time.Time) *attacker {
-	a.w.t.Helper()
-	out := a.w.stranger(ip, a)
-	key, chain := a.w.root(a)
+func (tn *testNode) accomplice(ip string, at time.Time) *attacker {
+	tn.nw.t.Helper()
+	out := tn.nw.unauthenticatedAttacker(ip, tn)
+	key, chain := tn.nw.root(tn)
 	var err error
 	if out.chain, err = chain.Admit(key, out.identity.Key(), pki.Nomination{Mode: pki.Server, MayNominate: true}, at); err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	out.mint(1, time.Hour)
 	return out
 }
 
-func (a *attacker) ping(victim *actor) error {
+func (a *attacker) ping(victim *testNode) error {
 	_, err := transport.Ping(context.Background(), a.to(victim))
 	return err
 }
@@ -279,107 +247,102 @@ func (a *attacker) ping(victim *actor) error {
 func TestEvictedKeyAdmitsNobody(t *testing.T) {
 	testenv.Long(t)
 	for _, keep := range []bool{false, true} {
-		inWorld(t, 5*time.Millisecond, func(w *world) {
-			f := w.founder()
-			n1 := w.joiner(1, f)
-			n2, n3 := w.joiner(2, n1), w.joiner(3, f)
-			w.allAlive(time.Minute, []*actor{f, n1, n2, n3}, 3)
+		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+			f := nw.startFounder()
+			n1 := nw.joinServer(1, f)
+			n2, n3 := nw.joinServer(2, n1), nw.joinServer(3, f)
+			nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3}, 3)
 			year := 365 * 24 * time.Hour
 			before := n1.accomplice("10.0.9.1", time.Now().Add(-year))
 			if err := before.ping(f); err != nil {
 				t.Fatal(err)
 			}
-			token := n1.token(gossip.NominateRequest{})
-			w.settle()
+			token := n1.newToken(gossip.NominateRequest{})
+			nw.settle()
 			if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keep}}); err != nil {
 				t.Fatal(err)
 			}
-			w.until(2*time.Second, "the evicted is out everywhere", func() bool { return all(states([]*actor{f, n3}, n1), view.Evicted) })
+			nw.waitFor(2*time.Second, "the evicted is out everywhere", func() bool { return allInState(peerStates([]*testNode{f, n3}, n1), view.Evicted) })
 			const why = "its ancestor n1 was evicted by g2gn1_"
 			for _, a := range []*attacker{before, n1.accomplice("10.0.9.2", time.Now().Add(-year)), n1.accomplice("10.0.9.3", time.Now())} {
-				for _, victim := range []*actor{f, n3} {
-					contains(t, a.ping(victim), why)
+				for _, victim := range []*testNode{f, n3} {
+					expectErrorContains(t, a.ping(victim), why)
 				}
 			}
-			joiner := w.outsider(4)
+			joiner := nw.startUnjoined(4)
 			if _, err := joiner.Join(context.Background(), token, f.Info().Register); err == nil {
 				t.Error("a token of the evicted is good")
 			}
-			honest := []*actor{f, n3}
+			honest := []*testNode{f, n3}
 			if keep {
-				honest = append(honest, n2, w.joiner(5, n2))
+				honest = append(honest, n2, nw.joinServer(5, n2))
 			} else {
 				n2.refusedBy(why, f, n3)
 			}
-			w.allAlive(time.Minute, honest, len(honest)-1)
+			nw.waitForAlivePeers(time.Minute, honest, len(honest)-1)
 			if !keep {
 				honest = append(honest, n2)
 			}
-			haltAll(append(honest, n1, joiner))
+			stopAll(append(honest, n1, joiner))
 		})
 	}
 }
 
 // The attack: an evicted node joins again with its identity. Who evicted it refuses, and all below; a member elsewhere can let it in.
 func TestEvictedIsNotAdmitted(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1, n2 := w.joiner(1, f), w.joiner(2, f)
-		n3, n4, used := w.joiner(3, n1), w.outsider(4), n1.token(gossip.NominateRequest{})
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
+		n3, n4, used := nw.joinServer(3, n1), nw.startUnjoined(4), n1.newToken(gossip.NominateRequest{})
 		if _, err := n4.Join(context.Background(), used, ""); err != nil {
 			t.Fatal(err)
 		}
-		w.allAlive(time.Minute, []*actor{f, n1, n2, n3, n4}, 4)
-		n1.evicts(n4, f, n1, n2, n3)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3, n4}, 4)
+		n1.evictAndWait(n4, f, n1, n2, n3)
 		key, err := os.ReadFile(filepath.Join(n4.dir, store.IdentityFile))
 		if err != nil {
 			t.Fatal(err)
 		}
-		n4.halt()
+		n4.stop()
 		n4.dir = t.TempDir()
 		if err := os.WriteFile(filepath.Join(n4.dir, store.IdentityFile), key, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		n4.start()
-		fresh, below := n1.token(gossip.NominateRequest{}), n3.token(gossip.NominateRequest{})
+		fresh, below := n1.newToken(gossip.NominateRequest{}), n3.newToken(gossip.NominateRequest{})
 		for _, token := range []pki.Token{used, fresh, below} {
 			_, err := n4.Join(context.Background(), token, "")
-			contains(t, err, "evicted by "+n1.ID().Short()+": laptop stolen; with a new identity it can join")
+			expectErrorContains(t, err, "evicted by "+n1.ID().Short()+": laptop stolen; with a new identity it can join")
 		}
 		if n1.nomination(fresh.ID()).Used+n3.nomination(below.ID()).Used != 0 {
 			t.Error("the refusal uses tokens up")
 		}
-		if _, err := n4.Join(context.Background(), n2.token(gossip.NominateRequest{}), ""); err != nil {
+		if _, err := n4.Join(context.Background(), n2.newToken(gossip.NominateRequest{}), ""); err != nil {
 			t.Errorf("elsewhere: %v", err)
 		}
-		nodes := []*actor{f, n1, n2, n3, n4}
-		t.Log(w.allAlive(20*time.Second, nodes, 4))
-		haltAll(nodes)
+		nodes := []*testNode{f, n1, n2, n3, n4}
+		t.Log(nw.waitForAlivePeers(20*time.Second, nodes, 4))
+		stopAll(nodes)
 	})
 }
 
-// holds tells whether a node that runs holds a ruling on another.
-func (a *actor) holds(id pki.ID) bool {
-	return slices.ContainsFunc(a.snapshot().Rulings, func(s rulings.Sealed) bool { return s.Node == id })
-}
-
 // kept tells whether one is on the disk of a node that does not run.
-func (a *actor) kept(id pki.ID, genesis pki.Genesis) bool {
-	a.w.t.Helper()
-	d, err := store.Open(a.dir)
+func (tn *testNode) kept(id pki.ID, genesis pki.Genesis) bool {
+	tn.nw.t.Helper()
+	d, err := store.Open(tn.dir)
 	if err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	list, err := d.Rulings(genesis)
 	if err := errors.Join(err, d.Close()); err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	return slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == id })
 }
 
 // force evicts an ID that nobody knows.
-func (a *actor) force(id pki.ID) error {
-	_, err := adminBackend{a.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+func (tn *testNode) force(id pki.ID) error {
+	_, err := adminBackend{tn.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
 	return err
 }
 
@@ -387,13 +350,13 @@ func (a *actor) force(id pki.ID) error {
 // it is back both hold the same.
 func TestRulingsSurviveKills(t *testing.T) {
 	testenv.Long(t)
-	var f, a *actor
-	everyStep(t, func(w *world, step int, dies bool) bool {
+	var f, a *testNode
+	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
 		if step == 1 {
-			f = w.founder()
-			a = w.joiner(1, f)
-			w.allAlive(10*time.Second, []*actor{f, a}, 1)
-			a.halt()
+			f = nw.startFounder()
+			a = nw.joinServer(1, f)
+			nw.waitForAlivePeers(10*time.Second, []*testNode{f, a}, 1)
+			a.stop()
 		}
 		id := pki.ID{1, byte(step)}
 		d := a.breaks(step, dies)
@@ -401,7 +364,7 @@ func TestRulingsSurviveKills(t *testing.T) {
 		err := a.during(func() error {
 			err := errors.Join(a.force(pki.ID{2, byte(step)}), a.force(id))
 			done = err == nil
-			w.pass(3 * time.Second)
+			nw.advance(3 * time.Second)
 			return err
 		})
 		broke := d.mended()
@@ -410,17 +373,17 @@ func TestRulingsSurviveKills(t *testing.T) {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		if kept := a.kept(id, f.genesis()); !kept && (done || f.holds(id)) {
-			t.Errorf("%s: the ruling is not on its disk: done %t, told %t", d, done, f.holds(id))
+		if kept := a.kept(id, f.genesis()); !kept && (done || f.hasRevocation(id)) {
+			t.Errorf("%s: the ruling is not on its disk: done %t, told %t", d, done, f.hasRevocation(id))
 		}
 		a.start()
-		w.until(returnLimit, "both hold the same", func() bool { return listed(f, a) && listed(a, f) && f.holds(id) == a.holds(id) })
-		if done && !f.holds(id) {
+		nw.waitFor(rejoinTimeout, "both hold the same", func() bool { return seesAlive(f, a) && seesAlive(a, f) && f.hasRevocation(id) == a.hasRevocation(id) })
+		if done && !f.hasRevocation(id) {
 			t.Errorf("%s: the ruling is lost", d)
 		}
-		a.halt()
+		a.stop()
 		if !broke {
-			f.halt()
+			f.stop()
 		}
 		return broke
 	})
@@ -428,17 +391,17 @@ func TestRulingsSurviveKills(t *testing.T) {
 
 // If both copies of the revocation records are damaged, the node starts, says so, and gets them from its peers.
 func TestDamagedRulings(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		for i := range 5 {
 			if err := f.force(pki.ID{1, byte(i)}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.settle()
-		n1.halt()
+		nw.settle()
+		n1.stop()
 		file := filepath.Join(n1.dir, store.RulingsFile)
 		for what, damage := range map[string]func([]byte) []byte{
 			"emptied": func([]byte) []byte { return nil },
@@ -456,24 +419,23 @@ func TestDamagedRulings(t *testing.T) {
 			}
 			log := n1.logged()
 			n1.start()
-			w.until(returnLimit, "it holds all again", func() bool { return len(n1.snapshot().Rulings) == 5 })
-			n1.halt()
+			nw.waitFor(rejoinTimeout, "it holds all again", func() bool { return len(n1.gossipSnapshot().Rulings) == 5 })
+			n1.stop()
 			if !strings.Contains(log.String(), "rulings.db is damaged after ") {
 				t.Errorf("%s: it says nothing: %s", what, log)
 			}
 		}
-		f.halt()
+		f.stop()
 	})
 }
 
 func TestEvictWithoutAuthorityIsRefused(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		f := w.founder()
-		pods := w.pods(1, 2, f.standing(time.Hour), f)
-		all := []*actor{f, pods[0], pods[1]}
-		defer haltAll(all)
-		w.allAlive(20*time.Second, all, 2)
+		f := nw.startFounder()
+		pods := nw.joinManyWithToken(1, 2, f.newStandingToken(time.Hour), f)
+		all := []*testNode{f, pods[0], pods[1]}
+		nw.waitForAlivePeers(20*time.Second, all, 2)
 		refused := func(what string, err error) {
 			t.Helper()
 			if !errors.Is(err, ErrRefused) || !errors.Is(err, gossip.ErrNotAbove) {
@@ -486,7 +448,7 @@ func TestEvictWithoutAuthorityIsRefused(t *testing.T) {
 		if err := f.Evict(ctx, pods[1].ID(), ""); err != nil {
 			t.Fatal(err)
 		}
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		refused("undo the issuer's eviction", pods[0].Vouch(ctx, pods[1].ID()))
 	})
 }

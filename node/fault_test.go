@@ -91,23 +91,23 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 		{"joiner and nominator killed", false, true, true},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			inWorld(t, 5*time.Millisecond, func(w *world) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				cut := &scissors{}
 				cut.off()
-				f := w.founder()
-				acceptor := w.actor(1)
+				f := nw.startFounder()
+				acceptor := nw.newNode(1)
 				if c.nominee {
 					acceptor.dial = cut.wrap(acceptor.dial, "10.0.0.1")
 				}
 				acceptor.start()
-				if _, err := acceptor.Join(context.Background(), f.token(gossip.NominateRequest{}), ""); err != nil {
+				if _, err := acceptor.Join(context.Background(), f.newToken(gossip.NominateRequest{}), ""); err != nil {
 					t.Fatal(err)
 				}
 				failed, whole := 0, false
 				for step := 0; !whole; step++ {
-					token := f.token(gossip.NominateRequest{Label: fmt.Sprint("step ", step)})
-					w.settle()
-					joiner := w.actor(10 + step)
+					token := f.newToken(gossip.NominateRequest{Label: fmt.Sprint("step ", step)})
+					nw.settle()
+					joiner := nw.newNode(10 + step)
 					if !c.nominee {
 						joiner.dial = cut.wrap(joiner.dial, "10.0.0.2")
 					}
@@ -119,8 +119,8 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 					if err != nil {
 						failed++
 					}
-					if (err == nil) != joiner.folder() {
-						t.Errorf("step %d: %v, and the folder says member: %t", step, err, joiner.folder())
+					if (err == nil) != joiner.isMemberOnDisk() {
+						t.Errorf("step %d: %v, and the folder says member: %t", step, err, joiner.isMemberOnDisk())
 					}
 					if c.restart {
 						joiner.kill()
@@ -129,10 +129,10 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 					if c.lose {
 						f.kill()
 						f.start()
-						w.settle()
+						nw.settle()
 					}
 					if !joiner.Info().Member {
-						w.pass(6 * time.Second) // the acceptor's way to the nominator is there again
+						nw.advance(6 * time.Second) // the acceptor's way to the nominator is there again
 						if _, err := joiner.Join(context.Background(), token, acceptor.Info().Register); err != nil {
 							t.Errorf("step %d: again: %v", step, err)
 						}
@@ -141,11 +141,13 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 					if n.Used != 1 || n.Version != 2 || n.Users[0].Joiner != joiner.ID() {
 						t.Errorf("step %d: used %d, version %d", step, n.Used, n.Version)
 					}
-					w.until(20*time.Second, "all list the joiner", func() bool { return listed(f, joiner) && listed(acceptor, joiner) && listed(joiner, f, acceptor) })
-					joiner.halt()
+					nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+						return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+					})
+					joiner.stop()
 				}
 				t.Logf("%d attempts failed", failed)
-				haltAll([]*actor{f, acceptor})
+				stopAll([]*testNode{f, acceptor})
 			})
 		})
 	}
@@ -158,14 +160,14 @@ func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
 	testenv.Long(t)
 	for _, killed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("acceptor killed %t", killed), func(t *testing.T) {
-			inWorld(t, 5*time.Millisecond, func(w *world) {
-				f := w.founder()
-				acceptor := w.joiner(1, f)
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				f := nw.startFounder()
+				acceptor := nw.joinServer(1, f)
 				failed := 0
 				for moment := time.Duration(0); moment < 80*time.Millisecond; moment += 4 * time.Millisecond {
-					token := f.token(gossip.NominateRequest{})
-					w.settle()
-					joiner := w.outsider(10 + int(moment/time.Millisecond))
+					token := f.newToken(gossip.NominateRequest{})
+					nw.settle()
+					joiner := nw.startUnjoined(10 + int(moment/time.Millisecond))
 					at := acceptor.Info().Register
 					ctx, cancel := context.WithCancel(context.Background())
 					done := make(chan error)
@@ -173,7 +175,7 @@ func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
 						_, err := joiner.Join(ctx, token, at)
 						done <- err
 					}()
-					w.pass(moment)
+					nw.advance(moment)
 					if killed {
 						acceptor.kill()
 					} else {
@@ -184,8 +186,8 @@ func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
 					if err != nil {
 						failed++
 					}
-					if member := joiner.Info().Member; (err == nil) != member || joiner.folder() != member {
-						t.Errorf("after %s: %v, member %t, folder %t", moment, err, member, joiner.folder())
+					if member := joiner.Info().Member; (err == nil) != member || joiner.isMemberOnDisk() != member {
+						t.Errorf("after %s: %v, member %t, folder %t", moment, err, member, joiner.isMemberOnDisk())
 					}
 					if killed {
 						acceptor.start()
@@ -199,11 +201,13 @@ func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
 					if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
 						t.Errorf("after %s: used %d, version %d", moment, n.Used, n.Version)
 					}
-					w.until(20*time.Second, "all list the joiner", func() bool { return listed(f, joiner) && listed(acceptor, joiner) && listed(joiner, f, acceptor) })
-					joiner.halt()
+					nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+						return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+					})
+					joiner.stop()
 				}
 				t.Logf("%d attempts failed", failed)
-				haltAll([]*actor{f, acceptor})
+				stopAll([]*testNode{f, acceptor})
 			})
 		})
 	}

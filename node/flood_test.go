@@ -96,11 +96,11 @@ func TestMemberPushesInventedRecords(t *testing.T) {
 	if testenv.Race {
 		records /= 10
 	}
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		mallory := w.founded("10.0.9.1", f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		mallory := nw.founded("10.0.9.1", f)
 		heap := measure(t)
 		for range rounds {
 			var all sync.WaitGroup
@@ -119,34 +119,24 @@ func TestMemberPushesInventedRecords(t *testing.T) {
 			heap.look()
 		}
 		heap.done(fmt.Sprintf("%d invented records", records))
-		if n := len(f.picture().Peers); n > view.MaxServers+view.MaxClients+view.MaxFallen {
+		if n := len(f.gossipSnapshot().Peers); n > view.MaxServers+view.MaxClients+view.MaxFallen {
 			t.Errorf("%d peers are listed", n)
 		}
-		n2 := w.joiner(2, n1)
-		w.until(time.Minute, "the honest ones list each other", func() bool {
-			return listed(f, n1, n2) && listed(n1, f, n2) && listed(n2, f, n1)
+		n2 := nw.joinServer(2, n1)
+		nw.waitFor(time.Minute, "the honest ones list each other", func() bool {
+			return seesAlive(f, n1, n2) && seesAlive(n1, f, n2) && seesAlive(n2, f, n1)
 		})
-		haltAll([]*actor{f, n1, n2})
+		stopAll([]*testNode{f, n1, n2})
 	})
 }
 
-// listed tells whether a node lists all of the others as alive.
-func listed(a *actor, others ...*actor) bool {
-	for _, o := range others {
-		if p := a.peer(o.ID()); p == nil || p.State != view.Alive {
-			return false
-		}
-	}
-	return true
-}
-
 // founded is a member that the founder key itself admitted.
-func (w *world) founded(ip string, of *actor) *attacker {
-	w.t.Helper()
-	a := w.stranger(ip, of)
+func (nw *testNetwork) founded(ip string, of *testNode) *attacker {
+	nw.t.Helper()
+	a := nw.unauthenticatedAttacker(ip, of)
 	var err error
 	if a.chain, err = pki.AdmitRoot(of.founderKey(), a.genesis, a.identity.Key(), time.Now()); err != nil {
-		w.t.Fatal(err)
+		nw.t.Fatal(err)
 	}
 	a.mint(1, time.Hour)
 	return a
@@ -155,10 +145,10 @@ func (w *world) founded(ip string, of *actor) *attacker {
 // The attack: a member sends one message of 1 GB, to each method of the Gossip port. The node reads the length and no more.
 func TestMemberSendsAHugeMessage(t *testing.T) {
 	serial(t)
-	inWorld(t, 0, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		mallory := w.member("10.0.9.1", f, pki.Server)
+	runNetwork(t, 0, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		heap := measure(t)
 		for _, method := range gossipMethods() {
 			err := mallory.to(f).Invoke(context.Background(), method, huge(1<<30), &emptypb.Empty{}, grpc.ForceCodecV2(hugeCodec{}), grpc.MaxCallSendMsgSize(2<<30))
@@ -168,8 +158,8 @@ func TestMemberSendsAHugeMessage(t *testing.T) {
 			heap.look()
 		}
 		heap.done("5 messages of 1 GB")
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		haltAll([]*actor{f, n1})
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		stopAll([]*testNode{f, n1})
 	})
 }
 
@@ -195,10 +185,10 @@ func (hugeCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 func TestStrangerOpensConnections(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		heap := measure(t)
 		var open []net.Conn
 		defer func() {
@@ -208,7 +198,7 @@ func TestStrangerOpensConnections(t *testing.T) {
 		}()
 		info := f.Info()
 		for i := range 5000 {
-			host := w.net.Host(fmt.Sprintf("10.%d.%d.%d", 20+i%4, i/4%250, 1+i%100))
+			host := nw.net.Host(fmt.Sprintf("10.%d.%d.%d", 20+i%4, i/4%250, 1+i%100))
 			conn, err := host.Dial(context.Background(), []string{info.Gossip, info.Register}[i%2])
 			if err != nil {
 				t.Fatal(err)
@@ -225,10 +215,10 @@ func TestStrangerOpensConnections(t *testing.T) {
 				heap.look()
 			}
 		}
-		n2 := w.joiner(2, f)
+		n2 := nw.joinServer(2, f)
 		heap.done("5,000 connections")
-		w.allAlive(10*time.Second, []*actor{f, n1, n2}, 2)
-		haltAll([]*actor{f, n1, n2})
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1, n2}, 2)
+		stopAll([]*testNode{f, n1, n2})
 	})
 }
 
@@ -236,17 +226,17 @@ func TestStrangerOpensConnections(t *testing.T) {
 func TestStrangerLeavesConnectionsHalfOpen(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		heap := measure(t)
 		info := f.Info()
-		nodes := []*actor{f, n1}
+		nodes := []*testNode{f, n1}
 		for round := range 6 {
 			var open []net.Conn
 			for i := range 400 {
-				conn, err := w.net.Host(fmt.Sprintf("10.20.%d.1", i/2)).Dial(context.Background(), []string{info.Gossip, info.Register}[i%2])
+				conn, err := nw.net.Host(fmt.Sprintf("10.20.%d.1", i/2)).Dial(context.Background(), []string{info.Gossip, info.Register}[i%2])
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -254,14 +244,14 @@ func TestStrangerLeavesConnectionsHalfOpen(t *testing.T) {
 				open = append(open, conn)
 			}
 			heap.look()
-			nodes = append(nodes, w.joiner(2+round, f))
-			w.pass(10 * time.Second)
+			nodes = append(nodes, nw.joinServer(2+round, f))
+			nw.advance(10 * time.Second)
 			for _, c := range open {
 				_ = c.Close()
 			}
 		}
 		heap.done("200 half-open connections a port")
-		w.allAlive(10*time.Second, nodes, len(nodes)-1)
-		haltAll(nodes)
+		nw.waitForAlivePeers(10*time.Second, nodes, len(nodes)-1)
+		stopAll(nodes)
 	})
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func (a *actor) forget(id pki.ID) admin.Forgotten {
-	t := a.w.t
+func (tn *testNode) forget(id pki.ID) admin.Forgotten {
+	t := tn.nw.t
 	t.Helper()
-	f, err := adminBackend{a.Node}.Forget(t.Context(), []pki.ID{id})
+	f, err := adminBackend{tn.Node}.Forget(t.Context(), []pki.ID{id})
 	testutil.NoError(t, err)
 	return f
 }
 
-func (w *world) untilListedAs(state view.State, id pki.ID, observers ...*actor) {
+func (nw *testNetwork) untilListedAs(state view.State, id pki.ID, observers ...*testNode) {
 	for _, a := range observers {
-		w.until(time.Minute, "the peer is "+state.String(), func() bool {
+		nw.waitFor(time.Minute, "the peer is "+state.String(), func() bool {
 			p := a.peer(id)
 			return p != nil && p.State == state
 		})
@@ -30,55 +30,54 @@ func (w *world) untilListedAs(state view.State, id pki.ID, observers ...*actor) 
 }
 
 func TestForgetRemovesOnlyFallenPeers(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		b, c := w.joiner(1, f), w.joiner(2, f)
-		all, id := []*actor{f, b, c}, c.ID()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		b, c := nw.joinServer(1, f), nw.joinServer(2, f)
+		all, id := []*testNode{f, b, c}, c.ID()
 		for round, stop := range []struct {
 			do    func()
 			state view.State
-		}{{c.kill, view.Dead}, {c.halt, view.Left}} {
-			w.allAlive(returnLimit, all, 2)
-			w.pass(10 * time.Second)
-			if got := f.forget(id); got.Forgot != 0 || len(got.Failed) != 3 || f.alive() != 2 || b.alive() != 2 {
-				w.t.Fatalf("a live peer was forgotten: %+v", got)
+		}{{c.kill, view.Dead}, {c.stop, view.Left}} {
+			nw.waitForAlivePeers(rejoinTimeout, all, 2)
+			nw.advance(10 * time.Second)
+			if got := f.forget(id); got.Forgot != 0 || len(got.Failed) != 3 || f.alivePeers() != 2 || b.alivePeers() != 2 {
+				nw.t.Fatalf("a live peer was forgotten: %+v", got)
 			}
 			stop.do()
-			w.untilListedAs(stop.state, id, f, b)
+			nw.untilListedAs(stop.state, id, f, b)
 			if got := b.forget(id); got.Forgot != 2 || len(got.Failed) != 0 || got.Coverage != fanout.Complete {
 				t.Errorf("forget: %+v", got)
 			}
-			w.pass(time.Minute)
+			nw.advance(time.Minute)
 			if got := f.forget(id); got.Unlisted != 2 || len(got.Failed) != 0 {
 				t.Errorf("second forget: %+v", got)
 			}
-			list, err := f.AllPeers(w.t.Context(), nil)
+			list, err := f.AllPeers(nw.t.Context(), nil)
 			if err != nil || len(list.Peers) != 1 || f.peer(id) != nil || b.peer(id) != nil {
 				t.Errorf("the %s peer is still listed: %+v, %v", stop.state, list, err)
 			}
-			if events := f.notices(gossip.KindForgotten); len(events) != round+1 {
+			if events := f.eventDetails(gossip.KindForgotten); len(events) != round+1 {
 				t.Errorf("events: %q", events)
 			}
 			c.start()
 		}
-		w.allAlive(returnLimit, all, 2)
-		haltAll(all)
+		nw.waitForAlivePeers(rejoinTimeout, all, 2)
+		stopAll(all)
 	})
 }
 
 func TestClientsCannotClearAlerts(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		b, dies, client := w.joiner(1, f), w.joiner(2, f), w.actor(3)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		b, dies, client := nw.joinServer(1, f), nw.joinServer(2, f), nw.newNode(3)
 		id := dies.ID()
 		client.start()
-		defer haltAll([]*actor{f, b, client})
-		_, err := client.Join(w.t.Context(), f.token(gossip.NominateRequest{Mode: pki.Client}), "")
-		testutil.NoError(w.t, err)
-		w.allAlive(returnLimit, []*actor{client}, 3)
-		w.pass(10 * time.Second)
+		_, err := client.Join(nw.t.Context(), f.newToken(gossip.NominateRequest{Mode: pki.Client}), "")
+		testutil.NoError(nw.t, err)
+		nw.waitForAlivePeers(rejoinTimeout, []*testNode{client}, 3)
+		nw.advance(10 * time.Second)
 		dies.kill()
-		w.untilListedAs(view.Dead, id, f, b, client)
+		nw.untilListedAs(view.Dead, id, f, b, client)
 
 		if got := client.forget(id); len(got.Failed) != 2 || f.peer(id) == nil || b.peer(id) == nil || client.peer(id) != nil {
 			t.Errorf("a client must forget a peer only locally: %+v", got)
@@ -92,22 +91,22 @@ func TestClientsCannotClearAlerts(t *testing.T) {
 
 // A node that still lists the peer as dead must not bring it back to one with a short dead.keep.
 func TestShortDeadKeep(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		brief := w.joinerWith(1, f, func(a *actor) { a.cfg.Dead.Keep = 30 * time.Second })
-		dies := w.joiner(2, f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		brief := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Dead.Keep = 30 * time.Second })
+		dies := nw.joinServer(2, f)
 		id := dies.ID()
-		w.allAlive(10*time.Second, []*actor{f, brief, dies}, 2)
-		w.pass(10 * time.Second)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, brief, dies}, 2)
+		nw.advance(10 * time.Second)
 		dies.kill()
-		w.untilListedAs(view.Dead, id, brief)
-		if took := w.until(35*time.Second, "it is unlisted", func() bool { return brief.peer(id) == nil }); took < 25*time.Second {
+		nw.untilListedAs(view.Dead, id, brief)
+		if took := nw.waitFor(35*time.Second, "it is unlisted", func() bool { return brief.peer(id) == nil }); took < 25*time.Second {
 			t.Errorf("unlisted after %s", took)
 		}
-		w.pass(time.Minute)
-		if brief.peer(id) != nil || f.peer(id) == nil || len(brief.notices(gossip.KindForgotten)) != 1 {
-			t.Errorf("listed again, or the events are %q", brief.notices(gossip.KindForgotten))
+		nw.advance(time.Minute)
+		if brief.peer(id) != nil || f.peer(id) == nil || len(brief.eventDetails(gossip.KindForgotten)) != 1 {
+			t.Errorf("listed again, or the events are %q", brief.eventDetails(gossip.KindForgotten))
 		}
-		haltAll([]*actor{f, brief})
+		stopAll([]*testNode{f, brief})
 	})
 }

@@ -32,7 +32,7 @@ type stream struct {
 	calls map[string]outcome
 }
 
-func (s *stream) run(w *world, conn grpc.ClientConnInterface, n int) {
+func (s *stream) run(nw *testNetwork, conn grpc.ClientConnInterface, n int) {
 	if s.calls == nil {
 		s.calls = map[string]outcome{}
 	}
@@ -48,7 +48,7 @@ func (s *stream) run(w *world, conn grpc.ClientConnInterface, n int) {
 			defer s.mu.Unlock()
 			s.calls[id] = outcome{err, strings.Join(append(head.Get("g2g-peer-id"), trail.Get("g2g-peer-id")...), " and ")}
 		})
-		w.pass(time.Millisecond)
+		nw.advance(time.Millisecond)
 	}
 }
 
@@ -84,26 +84,26 @@ func (s *stream) check(t *testing.T, lost string, backends map[string]*backend) 
 }
 
 // inPair is a program that calls a service which two peers serve.
-func inPair(t *testing.T, f func(w *world, conn *grpc.ClientConn, first, second *actor, backends map[string]*backend)) {
+func inPair(t *testing.T, f func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend)) {
 	t.Helper()
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b0, b1 := w.backend(), w.backend()
-		n0 := w.founder(routing(b0))
-		n1 := w.joinerWith(1, n0, routing(b1))
-		own := w.joinerWith(2, n0, func(a *actor) { forwarding(a); a.cfg.Order.Rebuild = time.Hour })
-		w.until(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
-		w.pass(20 * time.Second) // both are measured, and the order stands
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b0, b1 := nw.backend(), nw.backend()
+		n0 := nw.startFounder(routing(b0))
+		n1 := nw.joinServer(1, n0, routing(b1))
+		own := nw.joinServer(2, n0, func(tn *testNode) { forwarding(tn); tn.cfg.Order.Rebuild = time.Hour })
+		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
+		nw.advance(20 * time.Second) // both are measured, and the order stands
 		first, second := n0, n1
 		if own.Serving(backendName)[0].ID != n0.ID() {
 			first, second = n1, n0
 		}
-		conn := w.plain(own.Info().Forwards[0])
-		f(w, conn, first, second, map[string]*backend{n0.ID().String(): b0, n1.ID().String(): b1})
+		conn := nw.dialForward(own.Info().Forwards[0])
+		f(nw, conn, first, second, map[string]*backend{n0.ID().String(): b0, n1.ID().String(): b1})
 		_ = conn.Close()
-		own.halt()
-		for _, a := range []*actor{n0, n1} {
+		own.stop()
+		for _, a := range []*testNode{n0, n1} {
 			if a.Node != nil {
-				a.halt()
+				a.stop()
 			}
 		}
 		b0.close()
@@ -114,13 +114,13 @@ func inPair(t *testing.T, f func(w *world, conn *grpc.ClientConn, first, second 
 // The preferred peer dies under 1,000 calls a second. The calls that were on a connection to it fail, and say so; every other is
 // answered by the next peer, and none is sent twice.
 func TestForwardWhosePreferredPeerDies(t *testing.T) {
-	inPair(t, func(w *world, conn *grpc.ClientConn, first, second *actor, backends map[string]*backend) {
+	inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 		lost := first.ID().String()
 		var s stream
-		s.run(w, conn, 200)
+		s.run(nw, conn, 200)
 		killed := make(chan struct{})
 		go func() { defer close(killed); first.kill() }()
-		s.run(w, conn, 200)
+		s.run(nw, conn, 200)
 		<-killed
 		failed := s.check(t, lost, backends)
 		if failed == 0 || failed > 40 { // 5 ms one way and a call each millisecond
@@ -134,13 +134,13 @@ func TestForwardWhosePreferredPeerDies(t *testing.T) {
 
 // A peer that says goodbye costs no call at all.
 func TestForwardWhosePreferredPeerLeaves(t *testing.T) {
-	inPair(t, func(w *world, conn *grpc.ClientConn, first, second *actor, backends map[string]*backend) {
+	inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 		var s stream
-		s.run(w, conn, 100)
+		s.run(nw, conn, 100)
 		halted := make(chan struct{})
 		lost := first.ID().String()
-		go func() { defer close(halted); first.halt() }()
-		s.run(w, conn, 300)
+		go func() { defer close(halted); first.stop() }()
+		s.run(nw, conn, 300)
 		<-halted
 		if failed := s.check(t, lost, backends); failed != 0 {
 			t.Errorf("%d calls failed", failed)
@@ -153,7 +153,7 @@ func TestForwardWhosePreferredPeerLeaves(t *testing.T) {
 
 // When no peer can be reached a call fails, without a word of any that could have seen it.
 func TestForwardWhosePeersAreAllAway(t *testing.T) {
-	inPair(t, func(w *world, conn *grpc.ClientConn, first, second *actor, backends map[string]*backend) {
+	inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 		first.kill()
 		second.kill()
 		var trail metadata.MD
@@ -165,25 +165,25 @@ func TestForwardWhosePeersAreAllAway(t *testing.T) {
 			if trail.Get("g2g-peer-id") != nil {
 				t.Errorf("trailers %v", trail)
 			}
-			w.pass(100 * time.Millisecond)
+			nw.advance(100 * time.Millisecond)
 		}
 	})
 }
 
 // A port that is taken ends the start, with the name of the service.
 func TestForwardAtAPortThatIsTaken(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		a := w.actor(0)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		a := nw.newNode(0)
 		local(a)
-		l, err := w.net.Host("127.0.0.1").Listen(":0")
+		l, err := nw.net.Host("127.0.0.1").Listen(":0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		a.cfg.Forwards = []config.Passage{{Service: "a.B", Address: "127.0.0.1:0"}, {Service: backendName, Address: l.Addr().String()}}
-		if err := a.open(); err != nil {
+		if err := a.startAsync(); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-a.done; err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
+		if err := <-a.runErr; err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
 			t.Errorf("got %v", err)
 		}
 		_ = l.Close()
@@ -226,16 +226,16 @@ func (s silent) Close() error {
 // A cable is cut: nobody closes the connection. New calls go elsewhere as soon as that is noticed, and a call without a deadline that was
 // on it ends.
 func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b0, b1 := w.backend(), w.backend()
-		n0 := w.founder(routing(b0))
-		n1 := w.joinerWith(1, n0, routing(b1))
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b0, b1 := nw.backend(), nw.backend()
+		n0 := nw.startFounder(routing(b0))
+		n1 := nw.joinServer(1, n0, routing(b1))
 		var hushed sync.Map // by the dialled address
-		own := w.joinerWith(2, n0, func(a *actor) {
-			forwarding(a)
-			a.cfg.Order.Rebuild = time.Hour
-			dial := a.dial
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		own := nw.joinServer(2, n0, func(tn *testNode) {
+			forwarding(tn)
+			tn.cfg.Order.Rebuild = time.Hour
+			dial := tn.dial
+			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				on, _ := hushed.LoadOrStore(address, &atomic.Bool{})
 				if on.(*atomic.Bool).Load() {
 					<-ctx.Done()
@@ -249,22 +249,22 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 				return silent{c, on.(*atomic.Bool), closed, end}, nil
 			}
 		})
-		w.until(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
-		w.pass(20 * time.Second)
+		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
+		nw.advance(20 * time.Second)
 		first := own.Serving(backendName)[0]
-		conn := w.plain(own.Info().Forwards[0])
+		conn := nw.dialForward(own.Info().Forwards[0])
 		ended := make(chan error, 1)
 		go func() {
 			_, err := ask(context.Background(), conn, say, "wait")
 			ended <- err
 		}()
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		for _, address := range first.Addresses {
 			on, _ := hushed.Load(address)
 			on.(*atomic.Bool).Store(true)
 		}
 		began := time.Now()
-		took := w.until(10*time.Second, "a call is answered by the other", func() bool {
+		took := nw.waitFor(10*time.Second, "a call is answered by the other", func() bool {
 			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 			defer cancel()
 			_, err := ask(ctx, conn, say, "hello")
@@ -280,7 +280,7 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 			t.Error("a call on a dead connection has not ended after a minute")
 		}
 		_ = conn.Close()
-		haltAll([]*actor{own, n0, n1})
+		stopAll([]*testNode{own, n0, n1})
 		b0.close()
 		b1.close()
 	})
@@ -289,12 +289,12 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 // A node that stops lets the calls end that go through it, for as long as stop.timeout; then it cuts them, and stops.
 func TestStopOfANodeThatCarriesCalls(t *testing.T) {
 	for _, stops := range []string{"the forward's", "the route's"} {
-		inPair(t, func(w *world, conn *grpc.ClientConn, first, second *actor, backends map[string]*backend) {
+		inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 			own := first
 			if stops == "the forward's" {
-				own = w.joinerWith(3, second, forwarding)
-				w.until(10*time.Second, "both are in its order", func() bool { return len(own.Serving(backendName)) == 2 })
-				conn = w.plain(own.Info().Forwards[0])
+				own = nw.joinServer(3, second, forwarding)
+				nw.waitFor(10*time.Second, "both are in its order", func() bool { return len(own.Serving(backendName)) == 2 })
+				conn = nw.dialForward(own.Info().Forwards[0])
 				defer conn.Close()
 			}
 			cfg := own.cfg
@@ -307,9 +307,9 @@ func TestStopOfANodeThatCarriesCalls(t *testing.T) {
 					ended <- err
 				}()
 			}
-			w.pass(100 * time.Millisecond)
+			nw.advance(100 * time.Millisecond)
 			began := time.Now()
-			own.halt()
+			own.stop()
 			t.Logf("%s node stops: %s", stops, time.Since(began))
 			if err := <-short; err != nil {
 				t.Errorf("%s node: a call that takes 300 ms: %v", stops, err)

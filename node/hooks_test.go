@@ -20,18 +20,18 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 )
 
-// logged has the actor's node log to a buffer, which may be read once the node has ended.
-func (a *actor) logged() *bytes.Buffer {
+// logged has the node log to a buffer, which may be read once the node has ended.
+func (tn *testNode) logged() *bytes.Buffer {
 	b := new(bytes.Buffer)
-	a.options = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(b, nil)) }
+	tn.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(b, nil)) }
 	return b
 }
 
 // What next does wrong is an error, and the next load works.
 func TestLoadsOutliveTheirReader(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var log *bytes.Buffer
-		f := w.founder(func(a *actor) { log = a.logged() })
+		f := nw.startFounder(func(tn *testNode) { log = tn.logged() })
 		load := func(next func() ([][]float32, bool, error)) (int, error) {
 			loaded, err := f.LoadData(context.Background(), next)
 			return loaded.Added, err
@@ -57,7 +57,7 @@ func TestLoadsOutliveTheirReader(t *testing.T) {
 		if stat, err := f.DataStat(context.Background()); stat.Count != 2 || err != nil {
 			t.Errorf("%+v, %v", stat, err)
 		}
-		f.halt()
+		f.stop()
 		if !strings.Contains(log.String(), "hooks_test.go") {
 			t.Errorf("logged %s", log)
 		}
@@ -66,7 +66,7 @@ func TestLoadsOutliveTheirReader(t *testing.T) {
 
 // Whatever function of a program panics, its node lives, and works again when the function does.
 func TestNodesOutliveTheirProgram(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var broken atomic.Bool
 		fails := func() {
 			if broken.Load() {
@@ -74,11 +74,11 @@ func TestNodesOutliveTheirProgram(t *testing.T) {
 			}
 		}
 		var log *bytes.Buffer
-		f := w.founder()
-		n1 := w.joinerWith(1, f, func(a *actor) {
-			log = a.logged()
-			logs := a.options
-			a.options = func(o *Options) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f, func(tn *testNode) {
+			log = tn.logged()
+			logs := tn.editOptions
+			tn.editOptions = func(o *Options) {
 				logs(o)
 				dial := o.Dial
 				o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -87,10 +87,10 @@ func TestNodesOutliveTheirProgram(t *testing.T) {
 					return brittle{c, fails}, err
 				}
 				o.Stalled = func() bool { fails(); return false }
-				o.Services = (&echo{heard: func(Caller) { fails() }}).register
+				o.Services = (&echoService{onCaller: func(Caller) { fails() }}).register
 			}
 		})
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		if err := n1.HandleQuery("break", func(_ context.Context, q []byte) ([]byte, error) { return q[:1], nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -101,16 +101,16 @@ func TestNodesOutliveTheirProgram(t *testing.T) {
 			t.Errorf("a panic of tell: %v", err)
 		}
 		broken.Store(true)
-		if err := shout(f.program("n1"), 0); err == nil {
+		if err := callEcho(f.dialPeer("n1"), 0); err == nil {
 			t.Error("the broken service answered")
 		}
-		w.pass(30 * time.Second)
+		nw.advance(30 * time.Second)
 		broken.Store(false)
-		w.allAlive(time.Minute, []*actor{f, n1}, 1)
-		if err := shout(f.program("n1"), 0); err != nil {
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1}, 1)
+		if err := callEcho(f.dialPeer("n1"), 0); err != nil {
 			t.Error(err)
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 		for _, what := range []string{"Options.Dial", "connection from Options.Dial or Options.Listen", "Options.Stalled", echoUnary, "query break", "Ping callback"} {
 			if !strings.Contains(log.String(), what) {
 				t.Errorf("the log has nothing of %s", what)
@@ -141,9 +141,9 @@ func (deafLog) Handle(context.Context, slog.Record) error { panic("the log is fu
 
 // A folder that cannot be opened for a panic is free again.
 func TestOptionsThatPanic(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		f := w.founder()
-		f.halt()
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		f.stop()
 		for what, o := range map[string]Options{
 			"Options.Services panicked":  {Services: func(grpc.ServiceRegistrar) { panic("no service") }},
 			"Options.Random panicked":    {Random: reader(func([]byte) (int, error) { panic("no chance") })},
@@ -160,24 +160,24 @@ func TestOptionsThatPanic(t *testing.T) {
 				t.Errorf("got %v, want %s", err, what)
 			}
 		}
-		f.options = func(o *Options) { o.Log = slog.New(deafLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
+		f.editOptions = func(o *Options) { o.Log = slog.New(deafLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
 		f.resolve = func(context.Context, string) ([]netip.Addr, error) { panic("no names") }
 		f.start()
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		if _, err := f.dialer.Dial(context.Background(), "mesh.example:7401"); err == nil || !strings.Contains(err.Error(), "Options.Resolve panicked") {
 			t.Errorf("a resolver that panics: %v", err)
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // A program's interceptors know the caller, and see calls of its own services only.
 func TestInterceptorsKnowTheCaller(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var seen []string
-		f := w.founder(withEcho, func(a *actor) {
-			a.options = func(o *Options) {
+		f := nw.startFounder(withEcho, func(tn *testNode) {
+			tn.editOptions = func(o *Options) {
 				o.UnaryInterceptors = []grpc.UnaryServerInterceptor{func(ctx context.Context, in any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 					caller, _ := CallerFrom(ctx)
 					seen = append(seen, info.FullMethod+" by "+caller.ID.String())
@@ -190,12 +190,12 @@ func TestInterceptorsKnowTheCaller(t *testing.T) {
 				}}
 			}
 		})
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		if err := shout(n1.program("n0"), 0); err != nil {
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		if err := callEcho(n1.dialPeer("n0"), 0); err != nil {
 			t.Error(err)
 		}
-		s, err := n1.program("n0").NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true}, echoStream)
+		s, err := n1.dialPeer("n0").NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true}, echoStream)
 		if err == nil {
 			err = s.RecvMsg(nil)
 		}
@@ -205,6 +205,6 @@ func TestInterceptorsKnowTheCaller(t *testing.T) {
 		if want := []string{echoUnary + " by " + n1.ID().String(), echoStream + " by " + n1.ID().String()}; !slices.Equal(seen, want) {
 			t.Errorf("got %q, want %q", seen, want)
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
@@ -58,17 +57,17 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 	var logged defaultLog
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
-	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, net: memnet.New(func(netip.Addr, netip.Addr) time.Duration { return 40 * time.Millisecond })}
-		ctx, a, b, c := context.Background(), w.actor(0), w.actor(1), w.actor(2)
-		restart := func(a *actor, opt Options) {
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := &testNetwork{t: t, net: memnet.New(func(netip.Addr, netip.Addr) time.Duration { return 40 * time.Millisecond })}
+		ctx, a, b, c := context.Background(), nw.newNode(0), nw.newNode(1), nw.newNode(2)
+		restart := func(a *testNode, opt Options) {
 			t.Helper()
 			testutil.NoError(t, a.Close())
-			testutil.NoError(t, a.begin(ctx, opt))
+			testutil.NoError(t, a.startWith(ctx, opt))
 		}
-		testutil.NoError(t, a.begin(ctx, Options{Found: "forest"}))
-		token := a.token(NominateRequest{}).Reveal()
-		testutil.NoError(t, b.begin(ctx, Options{Token: token}))
+		testutil.NoError(t, a.startWith(ctx, Options{Found: "forest"}))
+		token := a.newToken(NominateRequest{}).Reveal()
+		testutil.NoError(t, b.startWith(ctx, Options{Token: token}))
 		restart(b, Options{Token: token})
 		restart(b, Options{Found: "forest"})
 		testutil.NoError(t, b.Membership())
@@ -76,11 +75,11 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 		restart(b, Options{Found: "meadow"})
 		logged.expect(t, "ignoring Options.Found")
 
-		w.allAlive(10*time.Second, []*actor{a, b}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
 		testutil.NoError(t, a.Evict(ctx, b.ID(), "stolen"))
-		w.until(10*time.Second, "the node knows of its eviction", func() bool { return errors.Is(b.Membership(), ErrRefused) })
+		nw.waitFor(10*time.Second, "the node knows of its eviction", func() bool { return errors.Is(b.Membership(), ErrRefused) })
 		logged.expect(t, "stolen")
-		restart(b, Options{Token: a.token(NominateRequest{}).Reveal()})
+		restart(b, Options{Token: a.newToken(NominateRequest{}).Reveal()})
 		if err := b.Membership(); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "stolen") {
 			t.Errorf("right after the start of an evicted node: %v", err)
 		}
@@ -90,13 +89,13 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 			t.Errorf("after Close: %v", err)
 		}
 
-		testutil.NoError(t, c.begin(ctx, Options{Unjoined: true}))
+		testutil.NoError(t, c.startWith(ctx, Options{Unjoined: true}))
 		if err := c.Membership(); !errors.Is(err, ErrNoNetwork) {
 			t.Errorf("before a join: %v", err)
 		}
 		c.cfg.Services = []string{a.Info().Gossip}
 		restart(c, Options{Found: "forest"})
-		w.pass(time.Minute)
+		nw.advance(time.Minute)
 		logged.expect(t, "a seed address leads to a node outside this network")
 
 		testutil.NoError(t, os.WriteFile(filepath.Join(a.dir, store.ConfigFile), []byte("name = 'old'\ntags = ['a=b']\n"), 0o600))
@@ -108,11 +107,11 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 		restart(a, Options{})
 		logged.expect(t)
 
-		token = a.token(NominateRequest{}).Reveal()
+		token = a.newToken(NominateRequest{}).Reveal()
 		testutil.NoError(t, errors.Join(a.Close(), c.Close()))
 		short, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
 		defer cancel()
-		if err := w.actor(3).begin(short, Options{Token: token}); !errors.Is(err, ErrUnreachable) {
+		if err := nw.newNode(3).startWith(short, Options{Token: token}); !errors.Is(err, ErrUnreachable) {
 			t.Errorf("with no member up: %v", err)
 		}
 		logged.expect(t, "cannot reach any member to join")
@@ -121,24 +120,24 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 
 // Start gives up on a join that cannot succeed, and otherwise ends with the last real cause.
 func TestStartExplainsAFailedJoin(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes, joiner := w.network(2), w.actor(2)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes, joiner := nw.startServers(2), nw.newNode(2)
 		fails := func(limit time.Duration, token pki.Token, at string, kind error, text string) error {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(context.Background(), limit)
 			defer cancel()
-			err := joiner.begin(ctx, Options{Token: token.Reveal(), At: at, Log: slog.New(slog.DiscardHandler)})
+			err := joiner.startWith(ctx, Options{Token: token.Reveal(), At: at, Log: slog.New(slog.DiscardHandler)})
 			if !errors.Is(err, kind) || !strings.Contains(err.Error(), text) || errors.Is(err, context.DeadlineExceeded) != (limit < time.Hour) {
 				t.Errorf("got %v, want %v with %q", err, kind, text)
 			}
 			return err
 		}
-		token, orphan := nodes[0].token(NominateRequest{Life: time.Minute}), nodes[1].token(NominateRequest{})
+		token, orphan := nodes[0].newToken(NominateRequest{Life: time.Minute}), nodes[1].newToken(NominateRequest{})
 		fails(time.Hour, token, nodes[0].Info().Gossip, ErrUnreachable, "this is a gossip port")
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		testutil.NoError(t, nodes[0].Evict(context.Background(), nodes[1].ID(), "stolen"))
 		fails(time.Hour, orphan, nodes[0].Info().Register, ErrRefused, "issuer is no longer a member")
-		haltAll(nodes)
+		stopAll(nodes)
 
 		dial, hangAt := joiner.dial, time.Now().Add(100*time.Millisecond)
 		joiner.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -159,22 +158,22 @@ func TestStartExplainsAFailedJoin(t *testing.T) {
 
 // A token names the host that registration is bound to, if that is not the gossip port's.
 func TestJoinWithPortsOnDifferentHosts(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		founder := w.founder(func(a *actor) {
-			second := w.net.Host("10.9.9.9")
-			a.cfg.Register.Listen = "10.9.9.9:0"
-			a.bind = func(address string) (net.Listener, error) {
-				if address == a.cfg.Register.Listen {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder(func(tn *testNode) {
+			second := nw.net.Host("10.9.9.9")
+			tn.cfg.Register.Listen = "10.9.9.9:0"
+			tn.bind = func(address string) (net.Listener, error) {
+				if address == tn.cfg.Register.Listen {
 					return second.Listen(address)
 				}
-				return a.host.Listen(address)
+				return tn.host.Listen(address)
 			}
 		})
-		nodes := []*actor{founder, w.joiner(1, founder)}
-		w.allAlive(10*time.Second, nodes, 1)
+		nodes := []*testNode{founder, nw.joinServer(1, founder)}
+		nw.waitForAlivePeers(10*time.Second, nodes, 1)
 		if port := founder.Node.relays.RegisterPort; port != 0 {
 			t.Errorf("relayed members would name port %d at the gossip host", port)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }

@@ -42,10 +42,10 @@ func (r *interceptor) sent(what []byte) bool {
 
 // relayTo listens with the attacker's leaf before the real acceptor, until the test ends.
 func (a *attacker) relayTo(acceptor string) (*interceptor, string) {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	l, err := a.host.Listen(":0")
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	r := &interceptor{}
 	var carriers sync.WaitGroup
@@ -58,7 +58,7 @@ func (a *attacker) relayTo(acceptor string) (*interceptor, string) {
 			carriers.Go(func() { a.carry(in, acceptor, r) })
 		}
 	})
-	a.w.t.Cleanup(func() {
+	a.nw.t.Cleanup(func() {
 		_ = l.Close()
 		carriers.Wait()
 	})
@@ -85,11 +85,11 @@ func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
 // and as a stranger who writes the network into his leaf. The joiner finds another node than the one whose contact it is
 // shown, and says nothing but hello.
 func TestRelayThatTerminatesTLS(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		token := f.token(gossip.NominateRequest{})
-		member, stranger := w.member("10.0.9.1", f, pki.Server), w.stranger("10.0.9.2", f)
-		joiner := w.outsider(1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		token := f.newToken(gossip.NominateRequest{})
+		member, stranger := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", f)
+		joiner := nw.startUnjoined(1)
 		for _, c := range []struct {
 			who    *attacker
 			reason string
@@ -98,7 +98,7 @@ func TestRelayThatTerminatesTLS(t *testing.T) {
 			{stranger, "register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
 		} {
 			r, at := c.who.relayTo(f.Info().Register)
-			joiner.refused(token, at, c.reason, f)
+			joiner.expectJoinRefused(token, at, c.reason, f)
 			hello, _ := proto.Marshal(&gossippb.RegisterHello{ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion})
 			if !r.sent(hello) {
 				t.Error("the relay did not even see the hello")
@@ -113,89 +113,89 @@ func TestRelayThatTerminatesTLS(t *testing.T) {
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Error(err)
 		}
-		haltAll([]*actor{f, joiner})
+		stopAll([]*testNode{f, joiner})
 	})
 }
 
 // The attack: a member takes a registration as an acceptor may, and uses what it was sent to register elsewhere: as it is, and
 // with its own contact in it. Both seals name the connection they were made for.
 func TestReplayedRegistration(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		w.settle()
-		mallory := w.member("10.0.9.1", f, pki.Server)
-		accomplice := w.stranger("10.0.9.2", f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		nw.settle()
+		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
+		accomplice := nw.unauthenticatedAttacker("10.0.9.2", f)
 		var caught *gossippb.RegisterClaim
 		fake := &fakeAcceptor{welcome: mallory.welcomes}
 		fake.decide = func(c *gossippb.RegisterClaim, _ *gossippb.RegisterWelcome, _ [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
 			caught = c
 			return nil, errors.New("nothing comes back")
 		}
-		joiner := w.outsider(2)
-		check := unchanged(f, n1, joiner)
+		joiner := nw.startUnjoined(2)
+		check := expectUnchanged(f, n1, joiner)
 		if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil {
 			t.Error("joined at a fake acceptor")
 		}
 		bent := proto.Clone(caught).(*gossippb.RegisterClaim)
 		bent.Contact = wire.Envelope(accomplice.contact().Sealed)
 		for what, claim := range map[string]*gossippb.RegisterClaim{"as it was": caught, "with another contact": bent} {
-			for _, at := range []*actor{f, n1} {
+			for _, at := range []*testNode{f, n1} {
 				err := accomplice.register(at.Info().Register).say(claim)
 				if err == nil || !strings.HasSuffix(err.Error(), pki.ErrUniform) {
 					t.Errorf("%s, at %s: %v", what, at.name, err)
 				}
 			}
 		}
-		w.claimBy(mallory, f, caught, "the token's seal does not fit this connection")
+		nw.claimBy(mallory, f, caught, "the token's seal does not fit this connection")
 		check()
 		if _, err := joiner.Join(context.Background(), token, n1.Info().Register); err != nil {
 			t.Error(err)
 		}
-		haltAll([]*actor{f, n1, joiner})
+		stopAll([]*testNode{f, n1, joiner})
 	})
 }
 
 // claimBy asks a nominator to decide on a claim that was caught, over a connection that was never the joiner's.
-func (w *world) claimBy(a *attacker, nominator *actor, c *gossippb.RegisterClaim, refusal string) {
-	w.t.Helper()
+func (nw *testNetwork) claimBy(a *attacker, nominator *testNode, c *gossippb.RegisterClaim, refusal string) {
+	nw.t.Helper()
 	resp, err := a.gossip(nominator).Claim(context.Background(), &gossippb.ClaimRequest{
 		TokenKey: c.GetTokenKey(), Mode: c.GetMode(), Contact: c.GetContact(), TokenSeal: c.GetTokenSeal(), IdentitySeal: c.GetIdentitySeal(),
 		Exporter: make([]byte, pki.ExporterSize), Nonce: make([]byte, pki.NonceSize),
 	})
 	if err != nil || resp.GetRefusal() != refusal || len(resp.GetChain()) > 0 || resp.GetProven() {
-		w.t.Errorf("%v, %v", resp, err)
+		nw.t.Errorf("%v, %v", resp, err)
 	}
 }
 
 // The attack: an acceptor's own words are sent back to it: its contact as the joiner's, and a claim that another acceptor's
 // joiner made. Nothing that an acceptor says has the form of a joiner's word.
 func TestReflectedRegistration(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		token := f.token(gossip.NominateRequest{})
-		mallory := w.stranger("10.0.9.1", f)
-		check := unchanged(f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		token := f.newToken(gossip.NominateRequest{})
+		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
+		check := expectUnchanged(f)
 		r := mallory.register(f.Info().Register)
 		claim := r.claim(mallory, token, mallory.contact())
 		claim.Contact = r.welcome.GetContact()
-		contains(t, r.say(claim), "InvalidArgument desc = read claim: read member record of "+f.ID().Short()+": a joining node must not already have an admission chain")
+		expectErrorContains(t, r.say(claim), "InvalidArgument desc = read claim: read member record of "+f.ID().Short()+": a joining node must not already have an admission chain")
 		r = mallory.register(f.Info().Register)
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: &gossippb.RegisterReady{Contact: r.welcome.GetContact()}}})
-		contains(t, err, "InvalidArgument desc = register: the claim follows the hello")
+		expectErrorContains(t, err, "InvalidArgument desc = register: the claim follows the hello")
 		check()
-		haltAll([]*actor{f})
+		stopAll([]*testNode{f})
 	})
 }
 
 // The attack: a member that a joiner comes to asks another acceptor for admission in the joiner's place, forwards that one's nonce
 // to the joiner, and the joiner's claim to it. The seals name another connection and another acceptor.
 func TestRelayOfAClaim(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		token := f.token(gossip.NominateRequest{})
-		mallory := w.member("10.0.9.1", f, pki.Server)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		token := f.newToken(gossip.NominateRequest{})
+		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		var toReal registration
 		fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome {
 			toReal = mallory.register(f.Info().Register)
@@ -206,8 +206,8 @@ func TestRelayOfAClaim(t *testing.T) {
 		fake.decide = func(c *gossippb.RegisterClaim, _ *gossippb.RegisterWelcome, _ [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
 			return nil, toReal.say(c)
 		}
-		joiner := w.outsider(1)
-		joiner.refused(token, mallory.serve(fake), pki.ErrUniform, f)
-		haltAll([]*actor{f, joiner})
+		joiner := nw.startUnjoined(1)
+		joiner.expectJoinRefused(token, mallory.serve(fake), pki.ErrUniform, f)
+		stopAll([]*testNode{f, joiner})
 	})
 }

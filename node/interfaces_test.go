@@ -34,20 +34,20 @@ func (e everywhere) Addr() net.Addr {
 
 // A node whose host gets another address while it runs tells it within seconds, in tokens as well. One that has none for a while stays with the last.
 func TestOtherAddressIsTold(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var now atomic.Pointer[[]netip.Addr]
 		at := func(texts ...string) { list := ips(texts...); now.Store(&list) }
 		at("10.0.0.2")
-		f := w.founder()
-		n := w.joinerWith(1, f, func(a *actor) {
-			bind := a.bind
-			a.bind = func(address string) (net.Listener, error) {
+		f := nw.startFounder()
+		n := nw.joinServer(1, f, func(tn *testNode) {
+			bind := tn.bind
+			tn.bind = func(address string) (net.Listener, error) {
 				l, err := bind(address)
 				return everywhere{l}, err
 			}
-			a.hosts = func() []netip.Addr { return *now.Load() }
+			tn.hosts = func() []netip.Addr { return *now.Load() }
 		})
-		w.allAlive(10*time.Second, []*actor{f, n}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
 		_, port, _ := net.SplitHostPort(n.Info().Gossip)
 		tells := func(hosts ...string) func() bool {
 			var want []string
@@ -56,30 +56,30 @@ func TestOtherAddressIsTold(t *testing.T) {
 			}
 			return func() bool { p := f.peer(n.ID()); return p != nil && slices.Equal(p.Addresses, want) }
 		}
-		w.until(time.Second, "the address of the start", tells("10.0.0.2"))
+		nw.waitFor(time.Second, "the address of the start", tells("10.0.0.2"))
 		at("10.0.0.2", "10.3.0.2")
 		// Other changes to the member record must not hide this one.
-		testutil.NoError(w.t, n.SetTags(w.t.Context(), map[string]string{"zone": "eu"}))
-		testutil.NoError(w.t, n.Reload(w.t.Context(), n.cfg))
-		w.until(5*time.Second, "one more", tells("10.0.0.2", "10.3.0.2"))
+		testutil.NoError(nw.t, n.SetTags(nw.t.Context(), map[string]string{"zone": "eu"}))
+		testutil.NoError(nw.t, n.Reload(nw.t.Context(), n.cfg))
+		nw.waitFor(5*time.Second, "one more", tells("10.0.0.2", "10.3.0.2"))
 		at()
-		w.pass(10 * time.Second)
+		nw.advance(10 * time.Second)
 		at("10.0.0.2")
-		w.until(5*time.Second, "the first alone", tells("10.0.0.2"))
+		nw.waitFor(5*time.Second, "the first alone", tells("10.0.0.2"))
 		if hosts := n.dialer.TokenAddresses(); len(hosts) != 1 || hosts[0][:9] != "10.0.0.2:" {
 			t.Errorf("tokens carry %v", hosts)
 		}
-		if told := n.notices("address"); len(told) != 2 {
+		if told := n.eventDetails("address"); len(told) != 2 {
 			t.Errorf("told %s", fmt.Sprint(told))
 		}
-		haltAll([]*actor{f, n})
+		stopAll([]*testNode{f, n})
 	})
 }
 
 // A laptop is a host that changes networks. Its connections from the old one vanish.
 type laptop struct{ moved atomic.Bool }
 
-func (l *laptop) configure(a *actor) {
+func (l *laptop) configure(tn *testNode) {
 	var stays atomic.Bool
 	at := func() (ip string, gone *atomic.Bool) {
 		if l.moved.Load() {
@@ -87,10 +87,10 @@ func (l *laptop) configure(a *actor) {
 		}
 		return "198.18.1.2", &l.moved
 	}
-	a.hosts = func() []netip.Addr { ip, _ := at(); return ips(ip) }
-	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+	tn.hosts = func() []netip.Addr { ip, _ := at(); return ips(ip) }
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		ip, gone := at()
-		conn, err := a.w.net.Host(ip).Dial(ctx, address)
+		conn, err := tn.nw.net.Host(ip).Dial(ctx, address)
 		if err != nil {
 			return nil, err
 		}
@@ -99,24 +99,24 @@ func (l *laptop) configure(a *actor) {
 }
 
 func TestLaptopChangesNetworks(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		var l laptop
 		relay, other, edge := n.public[0], n.edges[0], n.addEdge(l.configure)
 		n.settle(1)
-		client := n.client(50, relay, l.configure)
+		client := n.joinClient(50, relay, l.configure)
 		n.others = append(n.others, client)
-		n.pass(10 * time.Second)
+		n.advance(10 * time.Second)
 		paths := []grpc.ClientConnInterface{
-			edge.program(other.name), other.program(edge.name), relay.program(edge.name), client.program(relay.name),
+			edge.dialPeer(other.name), other.dialPeer(edge.name), relay.dialPeer(edge.name), client.dialPeer(relay.name),
 		}
 		for _, conn := range paths {
-			testutil.NoError(n.t, shout(conn, 0))
+			testutil.NoError(n.t, callEcho(conn, 0))
 		}
 		l.moved.Store(true)
-		n.until(6*time.Second, "calls work in all directions", func() bool {
+		n.waitFor(6*time.Second, "calls work in all directions", func() bool {
 			ctx, cancel := context.WithTimeout(n.t.Context(), 500*time.Millisecond)
 			defer cancel()
-			return !slices.ContainsFunc(paths, func(conn grpc.ClientConnInterface) bool { return shoutAt(ctx, conn) != nil })
+			return !slices.ContainsFunc(paths, func(conn grpc.ClientConnInterface) bool { return callEchoContext(ctx, conn) != nil })
 		})
 		n.expectNoAlarm(gossip.KindDead)
 	})
@@ -125,13 +125,13 @@ func TestLaptopChangesNetworks(t *testing.T) {
 // A host with two networks loses the address that a stream uses. As with TCP, the stream survives if the
 // address returns soon.
 func TestStreamSurvivesABriefLossOfItsAddress(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var gone atomic.Bool
 		var missed atomic.Int32
 		var received atomic.Int64
-		server := w.founder(withEcho, serveBulk(&received))
-		n := w.joinerWith(1, server, func(a *actor) {
-			a.hosts = func() []netip.Addr {
+		server := nw.startFounder(withEcho, serveBulk(&received))
+		n := nw.joinServer(1, server, func(tn *testNode) {
+			tn.hosts = func() []netip.Addr {
 				if gone.Load() {
 					missed.Add(1)
 					return ips("10.9.9.9")
@@ -139,11 +139,10 @@ func TestStreamSurvivesABriefLossOfItsAddress(t *testing.T) {
 				return ips("10.0.0.2", "10.9.9.9")
 			}
 		})
-		defer haltAll([]*actor{n, server})
-		w.pass(10 * time.Second)
-		s, err := n.program(server.name).NewStream(w.t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/Up")
+		nw.advance(10 * time.Second)
+		s, err := n.dialPeer(server.name).NewStream(nw.t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/Up")
 		if err != nil {
-			w.t.Fatal(err)
+			nw.t.Fatal(err)
 		}
 		var ended atomic.Bool
 		go func() {
@@ -151,12 +150,12 @@ func TestStreamSurvivesABriefLossOfItsAddress(t *testing.T) {
 			ended.Store(true)
 		}()
 		gone.Store(true)
-		w.until(10*time.Second, "the node misses the address", func() bool { return missed.Load() > 0 })
+		nw.waitFor(10*time.Second, "the node misses the address", func() bool { return missed.Load() > 0 })
 		gone.Store(false)
-		if w.pass(10 * time.Second); ended.Load() {
+		if nw.advance(10 * time.Second); ended.Load() {
 			t.Error("a brief loss ended the stream")
 		}
 		gone.Store(true)
-		w.until(7*time.Second, "a lasting loss ends the stream", ended.Load)
+		nw.waitFor(7*time.Second, "a lasting loss ends the stream", ended.Load)
 	})
 }

@@ -33,39 +33,39 @@ func gossipMethods() (names []string) {
 }
 
 // denied calls a method with an empty message and wants the refusal.
-func (a *attacker) denied(victim *actor, method, reason string) {
-	a.w.t.Helper()
+func (a *attacker) denied(victim *testNode, method, reason string) {
+	a.nw.t.Helper()
 	err := a.to(victim).Invoke(context.Background(), method, &emptypb.Empty{}, &emptypb.Empty{})
 	if status.Code(err) != codes.PermissionDenied || status.Convert(err).Message() != "refused "+method+": "+reason {
-		a.w.t.Errorf("got  %v\nwant %s", err, reason)
+		a.nw.t.Errorf("got  %v\nwant %s", err, reason)
 	}
-	a.w.pass(time.Second) // the connection is closed
+	a.nw.advance(time.Second) // the connection is closed
 	if n := a.registry.CloseBelow(victim.ID(), math.MaxUint64); n > 0 {
-		a.w.t.Errorf("%d connections are still open after %s", n, method)
+		a.nw.t.Errorf("%d connections are still open after %s", n, method)
 	}
 }
 
 // The attack: somebody who is no member calls the Gossip port, with every leaf that a stranger can make. No method answers.
 func TestStrangersAtTheGossipPort(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.settle()
-		other := w.other(f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.settle()
+		other := nw.other(f)
 		other.genesis = f.genesis() // so that his own connection does not refuse the victim
 		theirs := n1.self.Member().Chain()
-		check := unchanged(f, n1)
+		check := expectUnchanged(f, n1)
 		for _, c := range []struct {
 			what   string
 			who    *attacker
 			leaf   func(a *attacker)
 			reason string
 		}{
-			{"without a network", w.stranger("10.0.9.1", f), bare, "its leaf is for another network"},
-			{"without a chain", w.stranger("10.0.9.2", f), nil, "parse chain: truncated input: 0 bytes left, need 1"},
-			{"of another network", w.other(f), nil, "its leaf is for another network"},
+			{"without a network", nw.unauthenticatedAttacker("10.0.9.1", f), bare, "its leaf is for another network"},
+			{"without a chain", nw.unauthenticatedAttacker("10.0.9.2", f), nil, "parse chain: truncated input: 0 bytes left, need 1"},
+			{"of another network", nw.other(f), nil, "its leaf is for another network"},
 			{"with a chain of another network", other, wearing(other.chain), "verify chain: link 1: belongs to network"},
-			{"with a member's chain", w.stranger("10.0.9.3", f), wearing(theirs), "the chain is " + n1.ID().Short() + "'s"},
+			{"with a member's chain", nw.unauthenticatedAttacker("10.0.9.3", f), wearing(theirs), "the chain is " + n1.ID().Short() + "'s"},
 		} {
 			if c.leaf != nil {
 				c.leaf(c.who)
@@ -80,7 +80,7 @@ func TestStrangersAtTheGossipPort(t *testing.T) {
 			}
 		}
 		check()
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
@@ -88,12 +88,12 @@ func chainNetwork(a *attacker) string { return a.chain.Links()[0].Network.String
 
 // The attack: a client-mode member does what server-mode members alone may do.
 func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.settle()
-		client := w.member("10.0.9.1", f, pki.Client)
-		check := unchanged(f, n1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.settle()
+		client := nw.admittedAttacker("10.0.9.1", f, pki.Client)
+		check := expectUnchanged(f, n1)
 		for _, rule := range transport.Table() {
 			if !rule.Client && !rule.Anonymous {
 				client.denied(f, rule.Method, "not allowed in client mode")
@@ -101,7 +101,7 @@ func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 		}
 		hint := wire.Encode(gossip.ExchangeRequest{Hints: []gossip.Hint{{ID: n1.ID(), Incarnation: 1 << 40, Sequence: 1}}})
 		_, err := client.gossip(f).Exchange(context.Background(), hint.(*gossippb.ExchangeRequest))
-		contains(t, err, "read exchange: a client-mode member hints at nobody")
+		expectErrorContains(t, err, "read exchange: a client-mode member hints at nobody")
 		// The Registration port has nothing for members either.
 		conn, _, err := transport.DialRegistration(context.Background(), client.host.Dial, f.Info().Register, client.genesis.Network().Pin())
 		if err != nil {
@@ -113,23 +113,23 @@ func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 		}
 		_ = conn.Close()
 		check()
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // The attack: a leaf key was stolen and its owner has raised its lowest accepted epoch since. The leaf is refused by every node
 // that has heard of it, also on a connection that was open before.
 func TestRevokedEpochIsRefused(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		w.settle()
-		thief := w.stranger("10.0.9.1", f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		nw.settle()
+		thief := nw.unauthenticatedAttacker("10.0.9.1", f)
 		thief.leaf.Store(n1.self.Leaf()) // certificate and key, as from its memory
 		if _, err := thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Fatalf("before the revocation: %v", err)
 		}
-		n1.halt()
+		n1.stop()
 		d, err := store.Open(n1.dir)
 		if err != nil {
 			t.Fatal(err)
@@ -145,23 +145,23 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 		}
 		_ = d.Close()
 		n1.start()
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		w.until(100*time.Millisecond, "the thief hears that his open connection was closed", func() bool {
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		nw.waitFor(100*time.Millisecond, "the thief hears that his open connection was closed", func() bool {
 			return len(thief.registry.Chains()) == 0
 		})
 		_, err = thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{})
-		contains(t, err, "is revoked, ")
-		haltAll([]*actor{f, n1})
+		expectErrorContains(t, err, "is revoked, ")
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // forge makes a certificate with somebody's leaf key and extensions, and a life of the forger's choice. A change may bend the
 // identity extension.
 func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, bend func(vouch []byte)) *pki.Leaf {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	old, err := x509.ParseCertificate(of.Certificate.Certificate[0])
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: old.Subject, NotBefore: notBefore, NotAfter: notAfter, KeyUsage: old.KeyUsage,
@@ -178,7 +178,7 @@ func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, bend func(
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, old.PublicKey, of.Certificate.PrivateKey)
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	return &pki.Leaf{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: of.Certificate.PrivateKey}}
 }
@@ -186,13 +186,13 @@ func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, bend func(
 // The attack: a member's leaf is shown after its life, re-dated by whoever stole its key, with a seal that does not fit, or with a
 // signature that is not by its own key. The handshake refuses it, both where it is shown by a caller and where by an acceptor.
 func TestForgedLeaves(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		w.settle()
-		joiner := w.outsider(2)
-		thief := w.stranger("10.0.9.1", f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		nw.settle()
+		joiner := nw.startUnjoined(2)
+		thief := nw.unauthenticatedAttacker("10.0.9.1", f)
 		expired, err := pki.MintLeaf(rand.Reader, n1.self.Identity, f.genesis().Network(), n1.self.Member().Chain(), 1, time.Now().Add(-48*time.Hour), 24*time.Hour)
 		if err != nil {
 			t.Fatal(err)
@@ -200,7 +200,7 @@ func TestForgedLeaves(t *testing.T) {
 		now, live := time.Now(), n1.self.Leaf()
 		seal := func(b []byte) { b[len(b)-1] ^= 1 }
 		epoch := func(b []byte) { b[1+32+32+7]++ }
-		check := unchanged(f, n1, joiner)
+		check := expectUnchanged(f, n1, joiner)
 		for _, c := range []struct {
 			what, reason string
 			leaf         *pki.Leaf
@@ -221,7 +221,7 @@ func TestForgedLeaves(t *testing.T) {
 			}
 			fake := &fakeAcceptor{welcome: thief.welcomes}
 			_, err := joiner.Join(context.Background(), token, thief.serve(fake))
-			contains(t, err, c.reason)
+			expectErrorContains(t, err, c.reason)
 			fake.sawHellosOnly(t, 0)
 			thief.pool.Keep(func(id pki.ID) bool { return id != f.ID() })
 		}
@@ -230,7 +230,7 @@ func TestForgedLeaves(t *testing.T) {
 		if _, err := thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Errorf("the leaf as it is: %v", err)
 		}
-		haltAll([]*actor{f, n1, joiner})
+		stopAll([]*testNode{f, n1, joiner})
 	})
 }
 

@@ -16,33 +16,33 @@ import (
 
 // The fault: the link of a node goes down, or all others have moved, and its log says nothing. It says so once, and why, and once that it is over.
 func TestIsolatedNodeSaysWhy(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		var down atomic.Bool
-		n := w.joinerWith(1, f, func(a *actor) {
-			dial := a.dial
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		n := nw.joinServer(1, f, func(tn *testNode) {
+			dial := tn.dial
+			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				if down.Load() {
 					return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ENETUNREACH}
 				}
 				return dial(ctx, address)
 			}
 		})
-		w.allAlive(10*time.Second, []*actor{f, n}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
 		down.Store(true)
 		n.self.Member().Registry.CloseAll()
 		f.kill()
-		w.pass(5 * time.Minute)
+		nw.advance(5 * time.Minute)
 		down.Store(false)
-		w.pass(5 * time.Minute)
+		nw.advance(5 * time.Minute)
 		f.start()
-		w.allAlive(returnLimit, []*actor{f, n}, 1)
-		w.until(10*time.Second, "it says that it is over", func() bool { return len(n.notices(gossip.KindIsolated)) == 3 })
-		told := n.notices(gossip.KindIsolated)
-		contains(t, errors.New(told[0]), "cannot reach any peer: Error while dialing: dial tcp: network is unreachable; check this machine's network connection")
-		contains(t, errors.New(told[1]), "g2g seeds add")
-		contains(t, errors.New(told[2]), "reconnected to a peer")
-		haltAll([]*actor{f, n})
+		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, n}, 1)
+		nw.waitFor(10*time.Second, "it says that it is over", func() bool { return len(n.eventDetails(gossip.KindIsolated)) == 3 })
+		told := n.eventDetails(gossip.KindIsolated)
+		expectErrorContains(t, errors.New(told[0]), "cannot reach any peer: Error while dialing: dial tcp: network is unreachable; check this machine's network connection")
+		expectErrorContains(t, errors.New(told[1]), "g2g seeds add")
+		expectErrorContains(t, errors.New(told[2]), "reconnected to a peer")
+		stopAll([]*testNode{f, n})
 	})
 }
 
@@ -63,11 +63,11 @@ func (c *narrowConn) Write(b []byte) (int, error) {
 // Behind an MTU black hole, both a join and an isolated member name the MTU. Both recover with the
 // link.
 func TestMTUBlackHoleIsNamed(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var narrow atomic.Bool
-		behindLink := func(a *actor) {
-			dial := a.dial
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		behindLink := func(tn *testNode) {
+			dial := tn.dial
+			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				c, err := dial(ctx, address)
 				if err != nil || !narrow.Load() {
 					return c, err
@@ -75,26 +75,26 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 				return &narrowConn{Conn: c}, nil
 			}
 		}
-		f := w.founder(behindLink)
-		n := w.joinerWith(1, f, behindLink)
-		w.allAlive(10*time.Second, []*actor{f, n}, 1)
-		n.halt()
+		f := nw.startFounder(behindLink)
+		n := nw.joinServer(1, f, behindLink)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
+		n.stop()
 		narrow.Store(true)
 		n.start()
 
-		_, _, err := n.dialer.DialRegistration(w.t.Context(), f.token(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
+		_, _, err := n.dialer.DialRegistration(nw.t.Context(), f.newToken(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
 		if !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrCrowded) {
 			t.Errorf("a join would be retried or reported as refused: %v", err)
 		}
-		contains(t, err, "TCP connected, but the TLS handshake timed out")
-		contains(t, err, "MTU")
+		expectErrorContains(t, err, "TCP connected, but the TLS handshake timed out")
+		expectErrorContains(t, err, "MTU")
 
-		w.until(20*time.Second, "it reports its isolation", func() bool { return len(n.notices(gossip.KindIsolated)) > 0 })
-		contains(t, errors.New(n.notices(gossip.KindIsolated)[0]),
+		nw.waitFor(20*time.Second, "it reports its isolation", func() bool { return len(n.eventDetails(gossip.KindIsolated)) > 0 })
+		expectErrorContains(t, errors.New(n.eventDetails(gossip.KindIsolated)[0]),
 			"cannot reach any peer: "+transport.ErrHandshakeTimeout.Error()+"; if the peers are running, check the path MTU "+
 				"with ping -M do -s 1472 HOST, and lower this machine's MTU if only smaller packets get through")
 		narrow.Store(false)
-		w.allAlive(returnLimit, []*actor{f, n}, 1)
-		haltAll([]*actor{f, n})
+		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, n}, 1)
+		stopAll([]*testNode{f, n})
 	})
 }

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
@@ -38,52 +38,43 @@ func (m *regions) latency(from, to netip.Addr) time.Duration {
 	return time.Duration(rtt / 2 * max(0.5, 1+m.jitter*m.random.NormFloat64()))
 }
 
-func (m *regions) move(a *actor, region int) {
+func (m *regions) move(a *testNode, region int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.of[m.host(a)] = region
 }
 
-func (m *regions) host(a *actor) netip.Addr {
-	return netip.MustParseAddrPort(a.cfg.Gossip.Listen).Addr()
+func (m *regions) host(tn *testNode) netip.Addr {
+	return netip.MustParseAddrPort(tn.cfg.Gossip.Listen).Addr()
 }
 
 // inRegions runs n nodes, of which the i-th is in region of(i).
-func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(w *world, m *regions, nodes []*actor)) {
+func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(nw *testNetwork, m *regions, nodes []*testNode)) {
 	t.Helper()
 	if testenv.Race {
 		n = max(8, n/2)
 	}
 	parallel(t)
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		m := &regions{of: map[netip.Addr]int{}, jitter: jitter, random: rand.New(rand.NewPCG(1, 1))}
-		w := &world{t: t, net: memnet.New(m.latency), hosts: map[string]*memnet.Host{}}
-		var nodes []*actor
+		nw := &testNetwork{t: t, net: memnet.New(m.latency)}
+		var nodes []*testNode
 		for i := range n {
-			place := func(a *actor) { m.move(a, of(i)) }
+			place := func(tn *testNode) { m.move(tn, of(i)) }
 			if i == 0 {
-				nodes = append(nodes, w.founder(place))
+				nodes = append(nodes, nw.startFounder(place))
 				continue
 			}
-			nodes = append(nodes, w.joinerWith(i, nodes[0], place))
+			nodes = append(nodes, nw.joinServer(i, nodes[0], place))
 		}
-		f(w, m, nodes)
-		haltAll(nodes)
-		w.pass(time.Second) // what is under way in the network arrives
+		f(nw, m, nodes)
+		stopAll(nodes)
+		nw.advance(time.Second) // what is under way in the network arrives
 	})
 }
 
-func (a *actor) snapshot() *gossip.Snapshot {
-	a.w.t.Helper()
-	p, err := a.Picture(context.Background())
-	if err != nil {
-		a.w.t.Fatal(err)
-	}
-	return p.Gossip
-}
-
 // wrong says what is not true about a node's groups, or nothing.
-func (m *regions) wrong(a *actor, nodes []*actor) string {
+func (m *regions) wrong(a *testNode, nodes []*testNode) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	want := map[time.Duration][]string{}
@@ -93,7 +84,7 @@ func (m *regions) wrong(a *actor, nodes []*actor) string {
 			want[band] = append(want[band], b.name)
 		}
 	}
-	s := a.snapshot()
+	s := a.gossipSnapshot()
 	var got, wanted []string
 	for _, g := range s.Groups {
 		var names []string
@@ -117,8 +108,8 @@ func (m *regions) wrong(a *actor, nodes []*actor) string {
 	return ""
 }
 
-func (m *regions) allRight(w *world, limit time.Duration, nodes []*actor) time.Duration {
-	w.t.Helper()
+func (m *regions) allRight(nw *testNetwork, limit time.Duration, nodes []*testNode) time.Duration {
+	nw.t.Helper()
 	began := time.Now()
 	for {
 		var wrong string
@@ -131,7 +122,7 @@ func (m *regions) allRight(w *world, limit time.Duration, nodes []*actor) time.D
 			return time.Since(began)
 		}
 		if time.Since(began) > limit {
-			w.t.Fatalf("not within %s: %s", limit, wrong)
+			nw.t.Fatalf("not within %s: %s", limit, wrong)
 		}
 		time.Sleep(2 * time.Second) // virtual
 	}
@@ -149,29 +140,29 @@ func minutes(few int) time.Duration {
 func TestGroupsAreTheRegions(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	inRegions(t, 24, .10, func(i int) int { return i % 4 }, func(w *world, m *regions, nodes []*actor) {
-		t.Logf("every node has the true groups %s after the last join", m.allRight(w, time.Minute, nodes))
+	inRegions(t, 24, .10, func(i int) int { return i % 4 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
+		t.Logf("every node has the true groups %s after the last join", m.allRight(nw, time.Minute, nodes))
 		seen := make([]uint64, len(nodes))
 		for i, a := range nodes {
 			seen[i] = a.regroupings(0)
 		}
-		w.pass(minutes(2))
+		nw.advance(minutes(2))
 		for i, a := range nodes {
 			if n := a.regroupings(seen[i]); n > 0 {
 				t.Errorf("%s regrouped %d times and nobody had moved", a.name, n)
 			}
 		}
-		m.allRight(w, 0, nodes)
+		m.allRight(nw, 0, nodes)
 
 		far := nodes[5] // from region 1 to region 2: 200 ms further from those it was among
 		m.move(far, 2)
-		t.Logf("a node that moved is regrouped by all after %s", m.allRight(w, 6*time.Minute, nodes))
+		t.Logf("a node that moved is regrouped by all after %s", m.allRight(nw, 6*time.Minute, nodes))
 	})
 }
 
 // regroupings counts events beyond those seen.
-func (a *actor) regroupings(seen uint64) (n uint64) {
-	for _, e := range a.events.Ring.Since(0, time.Now()) {
+func (tn *testNode) regroupings(seen uint64) (n uint64) {
+	for _, e := range tn.events.Ring.Since(0, time.Now()) {
 		if e.Kind == gossip.KindRegrouped {
 			n++
 		}
@@ -181,10 +172,10 @@ func (a *actor) regroupings(seen uint64) (n uint64) {
 
 func TestOneSiteIsOneGroup(t *testing.T) {
 	testenv.Long(t)
-	inRegions(t, 8, .10, func(int) int { return 0 }, func(w *world, m *regions, nodes []*actor) {
-		m.allRight(w, time.Minute, nodes)
-		w.pass(minutes(2))
-		m.allRight(w, 0, nodes)
+	inRegions(t, 8, .10, func(int) int { return 0 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
+		m.allRight(nw, time.Minute, nodes)
+		nw.advance(minutes(2))
+		m.allRight(nw, 0, nodes)
 	})
 }
 
@@ -193,21 +184,21 @@ func TestOneSiteIsOneGroup(t *testing.T) {
 func TestNoSampleHasAHandshake(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	inRegions(t, 20, 0, func(i int) int { return i % 2 }, func(w *world, m *regions, nodes []*actor) {
-		w.pass(time.Minute)
+	inRegions(t, 20, 0, func(i int) int { return i % 2 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
+		nw.advance(time.Minute)
 		for _, a := range nodes[:2] {
 			if _, err := a.Rotate(context.Background(), true); err != nil {
 				t.Error(err)
 			}
-			w.pass(10 * time.Second)
+			nw.advance(10 * time.Second)
 		}
-		w.pass(time.Minute)
+		nw.advance(time.Minute)
 		for i, a := range nodes {
 			of := map[string]int{}
 			for j, b := range nodes {
 				of[b.name] = (i ^ j) & 1
 			}
-			for _, p := range a.snapshot().Peers {
+			for _, p := range a.gossipSnapshot().Peers {
 				if p.ID == a.ID() {
 					t.Errorf("%s measures itself", a.name)
 				}

@@ -55,9 +55,9 @@ var uses = map[string]func(context.Context, *Node) error{
 
 // Close stops a node that runs and waits for it: the folder is free, Run has returned, and every method says that the node is stopped.
 func TestCloseStopsTheNode(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		a := w.founder(func(a *actor) { a.cfg.Signature.Source = "application" })
+		a := nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Source = "application" })
 		changes := a.Events(ctx)
 		if err := a.Run(ctx); !errors.Is(err, ErrRunning) {
 			t.Errorf("a second Run: %v", err)
@@ -70,7 +70,7 @@ func TestCloseStopsTheNode(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if err := <-a.done; err != nil {
+		if err := <-a.runErr; err != nil {
 			t.Errorf("Run: %v", err)
 		}
 		for range changes {
@@ -85,7 +85,7 @@ func TestCloseStopsTheNode(t *testing.T) {
 			t.Errorf("Leave of a stopped node: %v", err)
 		}
 		a.start() // in the same folder
-		a.halt()
+		a.stop()
 	})
 }
 
@@ -123,29 +123,29 @@ func TestEndOfANodeThatNeverRan(t *testing.T) {
 
 // Info may be asked at any time; the race detector watches.
 func TestInfoWhileItStarts(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		a := w.founder()
-		a.halt()
-		if err := a.open(); err != nil {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
+		a.stop()
+		if err := a.startAsync(); err != nil {
 			t.Fatal(err)
 		}
 		for !a.Info().Member {
-			w.pass(time.Microsecond)
+			nw.advance(time.Microsecond)
 		}
-		a.halt()
+		a.stop()
 	})
 }
 
 // A stop lets the calls of a program that are under way end, each kind of them. Who watches the node is told that it leaves.
 func TestStopLetsCallsEnd(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder(withEcho)
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		conn := n1.program("n0")
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		conn := n1.dialPeer("n0")
 		const takes = 10 * time.Second
 		unary, stream := make(chan error, 1), make(chan error, 1)
-		go func() { unary <- shout(conn, takes) }()
+		go func() { unary <- callEcho(conn, takes) }()
 		go func() {
 			s, err := conn.NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, echoStream)
 			if err == nil {
@@ -153,14 +153,14 @@ func TestStopLetsCallsEnd(t *testing.T) {
 			}
 			stream <- err
 		}()
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		leaving := make(chan bool, 1)
 		time.AfterFunc(takes/2, func() {
 			p, err := f.Picture(context.Background())
 			leaving <- err == nil && p.Leaving && p.Gossip != nil
 		})
 		began := time.Now()
-		f.halt()
+		f.stop()
 		if !<-leaving {
 			t.Error("while calls end it does not show that it leaves")
 		}
@@ -172,16 +172,16 @@ func TestStopLetsCallsEnd(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		n1.halt()
+		n1.stop()
 	})
 }
 
 // A handler whose stream would last learns that its node stops, and does not hold it up.
 func TestStreamsThatLastEndWithTheNode(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		var f *actor
-		f = w.founder(func(a *actor) {
-			a.options = func(o *Options) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		var f *testNode
+		f = nw.startFounder(func(tn *testNode) {
+			tn.editOptions = func(o *Options) {
 				o.Services = func(r grpc.ServiceRegistrar) {
 					r.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Watch", Streams: []grpc.StreamDesc{{
 						StreamName: "Stream", ServerStreams: true, Handler: func(any, grpc.ServerStream) error { <-f.Stopping(); return nil },
@@ -189,24 +189,24 @@ func TestStreamsThatLastEndWithTheNode(t *testing.T) {
 				}
 			}
 		})
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		s, err := n1.program("n0").NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true}, "/test.Watch/Stream")
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		s, err := n1.dialPeer("n0").NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true}, "/test.Watch/Stream")
 		if err == nil {
 			err = errors.Join(s.SendMsg(new(durationpb.Duration)), s.CloseSend())
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		began := time.Now()
-		f.halt()
+		f.stop()
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("it stopped after %s", took)
 		}
 		if err := s.RecvMsg(new(durationpb.Duration)); !errors.Is(err, io.EOF) {
 			t.Errorf("the stream ended with %v", err)
 		}
-		n1.halt()
+		n1.stop()
 	})
 }

@@ -23,43 +23,43 @@ import (
 )
 
 // connect returns both ends of a new connection to l. It cancels the dial's context at once.
-func (a *actor) connect(address string, l net.Listener) (dialed, accepted net.Conn) {
-	a.w.t.Helper()
+func (tn *testNode) connect(address string, l net.Listener) (dialed, accepted net.Conn) {
+	tn.nw.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	dialed, err := a.DialContext(ctx, "tcp", address)
-	testutil.NoError(a.w.t, err)
+	dialed, err := tn.DialContext(ctx, "tcp", address)
+	testutil.NoError(tn.nw.t, err)
 	return dialed, testutil.Must(l.Accept())
 }
 
-func (a *actor) expectDial(address string, want error, text string) {
-	a.w.t.Helper()
-	conn, err := a.DialContext(context.Background(), "tcp", address)
+func (tn *testNode) expectDial(address string, want error, text string) {
+	tn.nw.t.Helper()
+	conn, err := tn.DialContext(context.Background(), "tcp", address)
 	if !errors.Is(err, want) || conn != nil {
-		a.w.t.Errorf("dial %s: got %v, want %v", address, err, want)
+		tn.nw.t.Errorf("dial %s: got %v, want %v", address, err, want)
 	}
-	wantText(a.w.t, "dial "+address, fmt.Sprint(err), text)
+	expectContains(tn.nw.t, "dial "+address, fmt.Sprint(err), text)
 }
 
 // expectExchange sends a byte each way.
-func (w *world) expectExchange(what string, a, b net.Conn) {
-	w.t.Helper()
+func (nw *testNetwork) expectExchange(what string, a, b net.Conn) {
+	nw.t.Helper()
 	for _, ends := range [][2]net.Conn{{a, b}, {b, a}} {
 		_, sent := ends[0].Write([]byte{1})
 		_, received := ends[1].Read(make([]byte, 1))
 		if err := errors.Join(sent, received); err != nil {
-			w.t.Fatalf("%s: %v", what, err)
+			nw.t.Fatalf("%s: %v", what, err)
 		}
 	}
 }
 
 // expectReset waits for each connection to break, and closes it.
-func (w *world) expectReset(what string, conns ...net.Conn) {
-	w.t.Helper()
+func (nw *testNetwork) expectReset(what string, conns ...net.Conn) {
+	nw.t.Helper()
 	for _, c := range conns {
 		_ = c.SetReadDeadline(time.Now().Add(time.Minute))
 		if _, err := io.ReadAll(c); !errors.Is(err, syscall.ECONNRESET) {
-			w.t.Errorf("%s: %s read %v, want a reset", what, c.LocalAddr(), err)
+			nw.t.Errorf("%s: %s read %v, want a reset", what, c.LocalAddr(), err)
 		}
 		_ = c.Close()
 	}
@@ -68,9 +68,8 @@ func (w *world) expectReset(what string, conns ...net.Conn) {
 // Whatever either end writes before Close arrives, even if the reader is slow, sends data of its own,
 // or the writer's node stops at once.
 func TestCloseDeliversWrittenData(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes, random := w.network(2), rand.New(rand.NewPCG(57, 1))
-		defer haltAll(nodes)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes, random := nw.startServers(2), rand.New(rand.NewPCG(57, 1))
 		l := testutil.Must(nodes[0].Listen("sink", Allow("*")))
 		source := make([]byte, 256<<10)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(source)
@@ -90,7 +89,7 @@ func TestCloseDeliversWrittenData(t *testing.T) {
 				if talks {
 					_, _ = reader.Write([]byte("never read"))
 				}
-				w.pass(pause)
+				nw.advance(pause)
 				if got, err := io.ReadAll(reader); err != nil || !bytes.Equal(got, source) {
 					t.Errorf("round %d (pause %s, talks %t): read %d bytes, %v", round, pause, talks, len(got), err)
 				}
@@ -98,9 +97,9 @@ func TestCloseDeliversWrittenData(t *testing.T) {
 			testutil.Must(writer.Write(source))
 			testutil.NoError(t, writer.Close())
 			if round >= 100 {
-				from.halt()
+				from.stop()
 				from.start()
-				if w.allAlive(time.Minute, nodes, 1); from == nodes[0] {
+				if nw.waitForAlivePeers(time.Minute, nodes, 1); from == nodes[0] {
 					l = testutil.Must(from.Listen("sink", Allow("*")))
 				}
 			}
@@ -110,9 +109,8 @@ func TestCloseDeliversWrittenData(t *testing.T) {
 }
 
 func TestBrokenConnectionIsNotEOF(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(3)
-		defer haltAll(nodes[:1])
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(3)
 		for i, victim := range nodes[1:] {
 			from, to := nodes[0], victim
 			if i == 1 {
@@ -120,19 +118,18 @@ func TestBrokenConnectionIsNotEOF(t *testing.T) {
 			}
 			l := testutil.Must(to.Listen("pipe", Allow("*")))
 			dialed, accepted := from.connect(to.name+":pipe", l)
-			w.expectExchange("before the crash", dialed, accepted)
+			nw.expectExchange("before the crash", dialed, accepted)
 			victim.kill()
-			w.expectReset("after the crash", dialed, accepted)
+			nw.expectReset("after the crash", dialed, accepted)
 		}
 	})
 }
 
 func TestHTTPThroughRotations(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		short := func(a *actor) { a.cfg.Leaf.Life = time.Minute }
-		server := w.founder(short)
-		client := w.joinerWith(1, server, short)
-		defer haltAll([]*actor{client, server})
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		short := func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute }
+		server := nw.startFounder(short)
+		client := nw.joinServer(1, server, short)
 		server.grants(client.ID(), "web")
 		web := &http.Server{ConnContext: ConnContext, Handler: http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 			caller, _ := CallerFrom(r.Context())
@@ -147,13 +144,13 @@ func TestHTTPThroughRotations(t *testing.T) {
 		defer transport.CloseIdleConnections()
 		for i := range 400 {
 			if i%20 == 0 {
-				go func() { _, _ = []*actor{server, client}[i/20%2].Rotate(w.t.Context(), false) }()
+				go func() { _, _ = []*testNode{server, client}[i/20%2].Rotate(nw.t.Context(), false) }()
 			}
 			if i == 201 { // the connection stays open
 				roles = "ops"
 				server.grants(client.ID(), roles)
 			}
-			request := testutil.Must(http.NewRequestWithContext(w.t.Context(), http.MethodPost, "http://n0/", nil)) // never retried
+			request := testutil.Must(http.NewRequestWithContext(nw.t.Context(), http.MethodPost, "http://n0/", nil)) // never retried
 			request.Close = i%3 == 0
 			response, err := transport.RoundTrip(request)
 			testutil.NoError(t, err)
@@ -161,16 +158,15 @@ func TestHTTPThroughRotations(t *testing.T) {
 			if _ = response.Body.Close(); string(got) != want {
 				t.Fatalf("request %d: got %q, want %q", i, got, want)
 			}
-			w.pass(400 * time.Millisecond)
+			nw.advance(400 * time.Millisecond)
 		}
-		w.expectExchange("after its certificates expired", dialed, accepted)
+		nw.expectExchange("after its certificates expired", dialed, accepted)
 	})
 }
 
 func TestLosingAccessEndsConnections(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(4)
-		defer haltAll(nodes)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(4)
 		root, server, client, other := nodes[0], nodes[1], nodes[2], nodes[3]
 		l := testutil.Must(server.Listen("db", Allow(client.ID().String())))
 		other.expectDial("n1:db", ErrRefused, "is not in the provider's allow list")
@@ -188,8 +184,8 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 		}
 		testutil.NoError(t, server.SetAllow("db", Allow("role:web")))
 		_, err := dialed.Read(make([]byte, 1))
-		wantText(t, "the reason for the reset", fmt.Sprint(err), "which accepts role:web")
-		w.expectReset("after SetAllow", dialed, accepted)
+		expectContains(t, "the reason for the reset", fmt.Sprint(err), "which accepts role:web")
+		nw.expectReset("after SetAllow", dialed, accepted)
 		if err := server.SetAllow("db", AllowList{}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("SetAllow without a list: %v", err)
 		}
@@ -199,44 +195,43 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 		root.grants(server.ID(), "db")
 		dialed, accepted = client.connect("[role:db]:db", l)
 		root.grants(server.ID())
-		w.expectReset("after the provider lost its role", dialed, accepted)
+		nw.expectReset("after the provider lost its role", dialed, accepted)
 
 		dialed, accepted = client.connect("*:db", l)
 		evicted, fromEvicted := other.connect("n1:db", l)
 		testutil.NoError(t, l.Close())
-		w.pass(time.Hour / 30)
-		w.expectExchange("after the listener was closed", dialed, accepted)
+		nw.advance(time.Hour / 30)
+		nw.expectExchange("after the listener was closed", dialed, accepted)
 		root.grants(client.ID())
-		w.expectReset("after the caller lost its role", dialed, accepted)
-		testutil.NoError(t, root.Evict(w.t.Context(), other.ID(), "stolen"))
-		w.expectReset("after the caller was evicted", evicted, fromEvicted)
+		nw.expectReset("after the caller lost its role", dialed, accepted)
+		testutil.NoError(t, root.Evict(nw.t.Context(), other.ID(), "stolen"))
+		nw.expectReset("after the caller was evicted", evicted, fromEvicted)
 
 		l = testutil.Must(server.Listen("db", Allow("*")))
 		dialed, accepted = client.connect("n1:db", l)
-		testutil.NoError(t, root.Evict(w.t.Context(), server.ID(), "stolen"))
-		w.expectReset("after the provider was evicted", dialed, accepted)
+		testutil.NoError(t, root.Evict(nw.t.Context(), server.ID(), "stolen"))
+		nw.expectReset("after the provider was evicted", dialed, accepted)
 		client.expectDial(l.Addr().String(), ErrUnreachable, "evicted")
 	})
 }
 
 // A program that lags behind must not act on what a member sent before it lost access.
 func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(4)
-		defer haltAll(nodes)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(4)
 		root, unlisted, evicted, kept := nodes[0], nodes[1], nodes[2], nodes[3]
 		l := testutil.Must(root.Listen("db", Allow("*")))
 		var accepted []net.Conn
-		for i, caller := range []*actor{unlisted, evicted, unlisted, evicted, kept} {
-			conn := testutil.Must(caller.DialContext(w.t.Context(), "tcp", "n0:db"))
+		for i, caller := range []*testNode{unlisted, evicted, unlisted, evicted, kept} {
+			conn := testutil.Must(caller.DialContext(nw.t.Context(), "tcp", "n0:db"))
 			testutil.Must(io.WriteString(conn, caller.name))
 			if testutil.NoError(t, conn.Close()); i < 2 {
 				accepted = append(accepted, testutil.Must(l.Accept()))
 			}
 		}
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		testutil.NoError(t, root.SetAllow("db", Allow(kept.ID().String(), evicted.ID().String())))
-		testutil.NoError(t, root.Evict(w.t.Context(), evicted.ID(), "stolen"))
+		testutil.NoError(t, root.Evict(nw.t.Context(), evicted.ID(), "stolen"))
 		for _, conn := range accepted {
 			if got, err := io.ReadAll(conn); len(got) > 0 || !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("read %q, %v", got, err)
@@ -245,16 +240,15 @@ func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
 		if got, err := io.ReadAll(testutil.Must(l.Accept())); string(got) != kept.name || err != nil {
 			t.Errorf("accepted a connection with %q, %v", got, err)
 		}
-		w.pass(30 * time.Second)
+		nw.advance(30 * time.Second)
 		evicted.expectDial("n0:db", ErrRefused, "evicted by")
 		evicted.expectDial("n2:db", ErrRefused, "evicted by")
 	})
 }
 
 func TestCloseReportsUndeliveredData(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(2)
-		defer haltAll(nodes[1:])
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
 		dialed, reader := nodes[0].connect("n1:a", testutil.Must(nodes[1].Listen("a", Allow("*"))))
 		other, accepted := nodes[1].connect("n0:a", testutil.Must(nodes[0].Listen("a", Allow("*"))))
 		for _, writer := range []net.Conn{dialed, accepted} {
@@ -262,26 +256,25 @@ func TestCloseReportsUndeliveredData(t *testing.T) {
 			_, _ = writer.Write(make([]byte, 16<<20)) // more than the window
 			testutil.NoError(t, writer.Close())
 		}
-		wantText(t, "Close", fmt.Sprint(nodes[0].Close()), "before all data was delivered; closed connections affected: 2")
-		w.expectReset("after the stop", reader, other)
+		expectContains(t, "Close", fmt.Sprint(nodes[0].Close()), "before all data was delivered; closed connections affected: 2")
+		nw.expectReset("after the stop", reader, other)
 	})
 }
 
 func TestDialReachesOnlyWhomItNames(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		root := w.founder()
-		ops := w.joiner(1, root)
-		stolen := w.joiner(2, ops)
-		defer haltAll([]*actor{stolen, ops, root})
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		ops := nw.joinServer(1, root)
+		stolen := nw.joinServer(2, ops)
 		id := stolen.ID()
-		stolen.halt()
-		testutil.NoError(t, ops.Evict(w.t.Context(), id, "stolen"))
-		w.pass(15 * time.Minute)
+		stolen.stop()
+		testutil.NoError(t, ops.Evict(nw.t.Context(), id, "stolen"))
+		nw.advance(15 * time.Minute)
 		stolen.loseState()
 		stolen.start()
-		testutil.NoError(t, stolen.joins(root.token(gossip.NominateRequest{}).Reveal(), root))
+		testutil.NoError(t, stolen.joinVia(root.newToken(gossip.NominateRequest{}).Reveal(), root))
 		testutil.Must(stolen.Listen("db", Allow("*")))
-		w.pass(10 * time.Second)
+		nw.advance(10 * time.Second)
 		root.expectDial(id.String()+":db", ErrRefused, "its ID is evicted")
 		root.expectDial("role:db:db", ErrUnreachable, "no other member that matches provides db")
 		root.expectDial(ops.ID().String()+":db", syscall.ECONNREFUSED, "")
@@ -290,32 +283,31 @@ func TestDialReachesOnlyWhomItNames(t *testing.T) {
 
 // The bubble fails the test if a goroutine remains.
 func TestIdleConnectionsDoNotDelayClose(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(2)
-		defer haltAll(nodes[1:])
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
 		var conns []net.Conn
 		listeners := []net.Listener{testutil.Must(nodes[0].Listen("a", Allow("*"))), testutil.Must(nodes[1].Listen("a", Allow("*")))}
 		for _, path := range [][2]int{{0, 0}, {0, 1}, {1, 0}} {
 			dialed, accepted := nodes[path[0]].connect(listeners[path[1]].Addr().String(), listeners[path[1]])
-			w.expectExchange("before the stop", dialed, accepted)
+			nw.expectExchange("before the stop", dialed, accepted)
 			conns = append(conns, dialed, accepted)
 		}
 		forgotten, closed := nodes[1].connect("n0:a", listeners[0])
 		defer forgotten.Close()
-		conns = append(conns, testutil.Must(nodes[1].DialContext(w.t.Context(), "tcp", "n0:a"))) // never accepted
+		conns = append(conns, testutil.Must(nodes[1].DialContext(nw.t.Context(), "tcp", "n0:a"))) // never accepted
 		testutil.NoError(t, closed.Close())
-		w.pass(2 * time.Second)
+		nw.advance(2 * time.Second)
 		stopped, began := nodes[0].Node, time.Now()
-		nodes[0].halt()
+		nodes[0].stop()
 		if took := time.Since(began); took > time.Second/2 {
 			t.Errorf("the node took %s to stop", took)
 		}
-		w.expectReset("after the stop", conns...)
+		nw.expectReset("after the stop", conns...)
 		if _, err := listeners[0].Accept(); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Accept: %v", err)
 		}
 		_, listened := stopped.Listen("b", Allow("*"))
-		_, dialed := stopped.DialContext(w.t.Context(), "tcp", listeners[1].Addr().String())
+		_, dialed := stopped.DialContext(nw.t.Context(), "tcp", listeners[1].Addr().String())
 		if !errors.Is(listened, ErrStopped) || !errors.Is(dialed, ErrStopped) {
 			t.Errorf("on a stopped node: %v; %v", listened, dialed)
 		}
@@ -323,19 +315,18 @@ func TestIdleConnectionsDoNotDelayClose(t *testing.T) {
 }
 
 func TestTransferFinishesBeforeClose(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(2)
-		defer haltAll(nodes[1:])
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
 		l := testutil.Must(nodes[0].Listen("a", Allow("*")))
 		dialed, accepted := nodes[1].connect("n0:a", l)
 		go func() {
 			defer accepted.Close()
 			for range 10 {
 				_, _ = accepted.Write([]byte{1})
-				w.pass(time.Second / 2)
+				nw.advance(time.Second / 2)
 			}
 		}()
-		nodes[0].halt()
+		nodes[0].stop()
 		if got, err := io.ReadAll(dialed); len(got) != 10 || err != nil {
 			t.Errorf("read %d bytes, %v", len(got), err)
 		}
@@ -346,15 +337,15 @@ func TestTransferFinishesBeforeClose(t *testing.T) {
 // What is still on its way through a slow relay arrives although the writer's node stops, also if the
 // caller has finished writing, and if several connections share the link.
 func TestCloseWaitsForASlowLink(t *testing.T) {
-	slow := func(a *actor) { a.cfg.Relay.Rate, a.cfg.Stop.Timeout = 32<<10, 2*time.Minute }
+	slow := func(tn *testNode) { tn.cfg.Relay.Rate, tn.cfg.Stop.Timeout = 32<<10, 2*time.Minute }
 	for _, c := range []struct {
 		conns      int
 		halfClosed bool
 	}{{1, false}, {1, true}, {4, false}, {4, true}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			inNAT(t, natWorld{changes: []func(*actor){slow}}, 1, 1, func(n *natWorld) {
-				caller := n.joiner(1, n.public[0])
-				defer caller.halt()
+			runNATNetwork(t, natNetwork{changes: []func(*testNode){slow}}, 1, 1, func(n *natNetwork) {
+				caller := n.joinServer(1, n.public[0])
+				defer caller.stop()
 				l := testutil.Must(n.edges[0].Listen("a", Allow("*")))
 				var reading, writing sync.WaitGroup
 				for range c.conns {
@@ -376,7 +367,7 @@ func TestCloseWaitsForASlowLink(t *testing.T) {
 					})
 				}
 				writing.Wait()
-				n.edges[0].halt()
+				n.edges[0].stop()
 				reading.Wait()
 			})
 		})
@@ -385,26 +376,25 @@ func TestCloseWaitsForASlowLink(t *testing.T) {
 
 // A caller that does not confirm the last data of a connection makes Close fail.
 func TestCloseReportsUnconfirmedData(t *testing.T) {
-	inNAT(t, natWorld{}, 2, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 2, 0, func(n *natNetwork) {
 		server, caller := n.public[0], n.public[1]
 		dialed, accepted := caller.connect("n0:a", testutil.Must(server.Listen("a", Allow("*"))))
 		n.frozen[server].Store(true)
 		n.frozen[caller].Store(true)
 		testutil.Must(accepted.Write(make([]byte, 128<<10)))
 		testutil.NoError(t, accepted.Close())
-		wantText(t, "Close", fmt.Sprint(server.Close()), "before all data was delivered")
+		expectContains(t, "Close", fmt.Sprint(server.Close()), "before all data was delivered")
 		server.Node = nil
 		n.expectReset("after the stop", dialed)
 	})
 }
 
 func TestDialWaitsForTheRolesOfAProvider(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(2)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
 		a := nodes[1]
-		defer a.halt()
 		nodes[0].grants(a.ID(), "web")
-		haltAll(nodes)
+		stopAll(nodes)
 		a.start() // with no peer to fetch grants from
 		l := testutil.Must(a.Listen("a", Allow("role:web")))
 		a.connect(l.Addr().String(), l)
@@ -413,17 +403,16 @@ func TestDialWaitsForTheRolesOfAProvider(t *testing.T) {
 }
 
 func TestListenAndDialReportMistakes(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		root := w.founder(withEcho)
-		twin := w.joinerWith(1, root, func(a *actor) { a.cfg.Name = "twin" })
-		other := w.joinerWith(2, root, func(a *actor) { a.cfg.Name = "twin" })
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder(withEcho)
+		twin := nw.joinServer(1, root, func(tn *testNode) { tn.cfg.Name = "twin" })
+		other := nw.joinServer(2, root, func(tn *testNode) { tn.cfg.Name = "twin" })
 		other.expectDial("twin:80", ErrAmbiguous, "")
-		laptop := w.actor(3)
+		laptop := nw.newNode(3)
 		laptop.start()
 		early := testutil.Must(laptop.Listen("early", Allow("*")))
 		laptop.expectDial("n0:80", ErrNoNetwork, "")
-		testutil.Must(laptop.Join(w.t.Context(), root.token(gossip.NominateRequest{Mode: pki.Client}), ""))
-		defer haltAll([]*actor{laptop, other, root})
+		testutil.Must(laptop.Join(nw.t.Context(), root.newToken(gossip.NominateRequest{Mode: pki.Client}), ""))
 		_, accepted := early.Accept()
 		if _, listened := laptop.Listen("late", Allow("*")); !errors.Is(listened, ErrNoPort) || !errors.Is(accepted, ErrNoPort) {
 			t.Errorf("in client mode: %v; %v", accepted, listened)
@@ -443,13 +432,13 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		}
 		cfg := root.cfg
 		cfg.Routes = []config.Passage{{Service: "port_80", Address: "127.0.0.1:80", Protocol: config.ProtocolTCP, Allow: Allow("*")}}
-		wantText(t, "a route with the listener's name", fmt.Sprint(root.Reload(w.t.Context(), cfg)), "already serves it")
-		testutil.NoError(t, root.Reload(w.t.Context(), root.cfg))
+		expectContains(t, "a route with the listener's name", fmt.Sprint(root.Reload(nw.t.Context(), cfg)), "already serves it")
+		testutil.NoError(t, root.Reload(nw.t.Context(), root.cfg))
 		dialed, end := laptop.connect("*:80", l)
-		w.expectExchange("after a reload", dialed, end)
+		nw.expectExchange("after a reload", dialed, end)
 		_, _ = dialed.Close(), end.Close()
 
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		for _, address := range []string{"", "n0", ":80", "n0:", "n0:a b", "role:A:80", "n0:80?a=b"} {
 			twin.expectDial(address, ErrInvalid, "")
 		}
@@ -461,7 +450,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		twin.expectDial("*:80?zone=eu", ErrUnreachable, "provides port_80?zone=eu")
 		twin.expectDial("n0:test.Echo", ErrUnreachable, "")
 		id := twin.ID()
-		twin.halt()
+		twin.stop()
 		root.expectDial(id.String()+":80", ErrUnreachable, "")
 
 		var err error
@@ -471,63 +460,62 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 			}
 		}
 		testutil.NoError(t, l.Close())
-		w.until(10*time.Second, "the service is withdrawn", func() bool { return len(other.Serving("port_80")) == 0 })
+		nw.waitFor(10*time.Second, "the service is withdrawn", func() bool { return len(other.Serving("port_80")) == 0 })
 		other.expectDial("n0:80", syscall.ECONNREFUSED, "")
 	})
 }
 
 func TestListenerThatDoesNotAccept(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
-		root := w.founder()
-		peer := w.joiner(1, root)
-		defer haltAll([]*actor{peer, root})
+	runNetwork(t, 0, func(nw *testNetwork) {
+		root := nw.startFounder()
+		peer := nw.joinServer(1, root)
 		l := testutil.Must(root.Listen("a", Allow("*")))
 		var conns []net.Conn
 		for range 1024 {
-			conns = append(conns, testutil.Must(peer.DialContext(w.t.Context(), "tcp", l.Addr().String())))
+			conns = append(conns, testutil.Must(peer.DialContext(nw.t.Context(), "tcp", l.Addr().String())))
 		}
 		peer.expectDial("n0:a", ErrUnreachable, "is not accepting connections")
 		peer.expectDial(l.Addr().String(), ErrBusy, "maximum 1024")
-		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
+		ctx, cancel := context.WithTimeout(nw.t.Context(), time.Second)
 		defer cancel()
 		_, err := peer.DialContext(ctx, "tcp", "n0:a")
 		if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a dial with a deadline: %v", err)
 		}
 		testutil.NoError(t, l.Close())
-		w.expectReset("after the listener was closed", conns...)
+		nw.expectReset("after the listener was closed", conns...)
 	})
 }
 
 // A member that returns at another address is reached under the same ID, with a listener from Setup.
 func TestDialFollowsAMember(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := w.network(2)
-		defer haltAll(nodes)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
 		dialed, accepted := nodes[0].connect("n1:a", testutil.Must(nodes[1].Listen("a", Allow("*"))))
-		nodes[1].halt()
-		w.expectReset("after the stop", dialed, accepted)
-		moved := w.actor(7)
+		nodes[1].stop()
+		nw.expectReset("after the stop", dialed, accepted)
+		moved := nw.newNode(7)
 		var l net.Listener
-		moved.Node = testutil.Must(Start(w.t.Context(), nodes[1].dir, moved.cfg, Options{
-			Listen: moved.listen, Dial: moved.dial, hosts: moved.hosts, NoAdmin: true,
+		moved.dir = nodes[1].dir
+		testutil.NoError(nw.t, moved.startWith(nw.t.Context(), Options{
+			hosts: moved.hosts,
 			Setup: func(n *Node) (err error) {
 				l, err = n.Listen("a", Allow("*"))
 				return err
 			},
 		}))
-		moved.stop, moved.done, nodes[1] = func() { moved.done <- moved.Close() }, make(chan error, 1), moved
-		w.allAlive(time.Minute, nodes, 1)
+		nodes[1] = moved
+		nw.waitForAlivePeers(time.Minute, nodes, 1)
 		dialed, accepted = nodes[0].connect(l.Addr().String(), l)
-		w.expectExchange("at the new address", dialed, accepted)
+		nw.expectExchange("at the new address", dialed, accepted)
 	})
 }
 
 func TestMembers(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		expect := func(a *actor, wantComplete bool, want ...string) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		expect := func(a *testNode, wantComplete bool, want ...string) {
 			t.Helper()
-			members, complete, err := a.Members(w.t.Context())
+			members, complete, err := a.Members(nw.t.Context())
 			var names []string
 			for _, m := range members {
 				names = append(names, m.Name)
@@ -536,27 +524,27 @@ func TestMembers(t *testing.T) {
 				t.Errorf("%s lists %q, complete %t, %v; want %q, %t", a.name, names, complete, err, want, wantComplete)
 			}
 		}
-		root := w.founder()
+		root := nw.startFounder()
 		expect(root, true, "n0")
-		nodes := []*actor{root, w.joiner(1, root), w.joiner(2, root), w.joiner(3, root)}
-		for began := time.Now(); time.Since(began) < 6*time.Second; w.pass(5 * time.Millisecond) {
-			if members, complete, _ := nodes[3].Members(w.t.Context()); complete && len(members) != 4 {
+		nodes := []*testNode{root, nw.joinServer(1, root), nw.joinServer(2, root), nw.joinServer(3, root)}
+		for began := time.Now(); time.Since(began) < 6*time.Second; nw.advance(5 * time.Millisecond) {
+			if members, complete, _ := nodes[3].Members(nw.t.Context()); complete && len(members) != 4 {
 				t.Fatalf("a new member lists %d members as complete", len(members))
 			}
 		}
-		laptop := testutil.Must(w.pod(4, root.token(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
-		nodes[3].halt()
-		w.pass(10 * time.Second)
+		laptop := testutil.Must(nw.joinWithToken(4, root.newToken(gossip.NominateRequest{Mode: pki.Client}).Reveal(), root))
+		nodes[3].stop()
+		nw.advance(10 * time.Second)
 		expect(root, true, "n0", "n1", "n2")
 		expect(laptop, true, "n0", "n1", "n2", "n4")
-		testutil.NoError(t, root.Evict(w.t.Context(), nodes[2].ID(), "stolen"))
-		w.pass(30 * time.Second)
-		if _, _, err := nodes[2].Members(w.t.Context()); !errors.Is(err, ErrRefused) {
+		testutil.NoError(t, root.Evict(nw.t.Context(), nodes[2].ID(), "stolen"))
+		nw.advance(30 * time.Second)
+		if _, _, err := nodes[2].Members(nw.t.Context()); !errors.Is(err, ErrRefused) {
 			t.Errorf("on an evicted node: %v", err)
 		}
-		haltAll([]*actor{laptop, nodes[2], nodes[1]})
-		w.pass(10 * time.Second)
+		stopAll([]*testNode{laptop, nodes[2], nodes[1]})
+		nw.advance(10 * time.Second)
 		expect(root, false, "n0")
-		root.halt()
+		root.stop()
 	})
 }

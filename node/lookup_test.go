@@ -32,14 +32,14 @@ func (c staleCarrier) Ask(_ context.Context, _ pki.ID, r fanout.Request, accepte
 
 // A record that matches a search, but that its member has since replaced, is not a result.
 func TestLookupIgnoresOutdatedRecords(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		nodes := w.network(2)
+		nodes := nw.startServers(2)
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "primary"}))
 		outdated := nodes[1].self.Contact()
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "replica"}))
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		n := nodes[0].Node
 		directory := lookup.NewDirectory(n.queries.Cache, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
 		engine := fanout.New(fanout.Config{
@@ -49,6 +49,6 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		if len(outdated.Tags) != 1 || !errors.Is(err, lookup.ErrNotFound) {
 			t.Errorf("found %d members with %v: %v", len(found), outdated.Tags, err)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }

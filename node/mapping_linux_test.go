@@ -14,9 +14,8 @@ import (
 )
 
 func TestNodeStopsIfSamplesCannotBeReopened(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		a := w.founder()
-		defer a.stop()
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
 		_, err := a.loads([]float32{1}, []float32{2})
 		testutil.NoError(t, err)
 		defer store.InjectFaults(a.dir, func(path, step string) error {

@@ -16,12 +16,12 @@ import (
 // gossip, and asks that one to decide, as it is or with its own pin in the token. Only the nominator counts uses, so nobody else may
 // admit.
 func TestOnlyTheNominatorDecides(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		w.settle() // the nomination is synced
-		mallory, joiner := w.member("10.0.9.1", f, pki.Server), w.stranger("10.0.9.2", f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		nw.settle() // the nomination is synced
+		mallory, joiner := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", f)
 		contact := joiner.contact()
 		bent := token
 		bent.Nominator = n1.ID().Pin()
@@ -47,19 +47,19 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 			t.Errorf("it counted %d uses", used)
 		}
 		mallory.pool.Close()
-		w.pass(time.Second) // the close arrives
-		haltAll([]*actor{f, n1})
+		nw.advance(time.Second) // the close arrives
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // The attack: a joiner that was admitted says that it is ready with the contact of another member, to have the acceptor dial
 // that one and spread what it likes in its name.
 func TestReadyIsWhoWasAdmitted(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		mallory := w.stranger("10.0.9.1", f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
 		r := mallory.register(f.Info().Register)
 		if err := r.say(r.claim(mallory, token, mallory.contact())); err != nil {
 			t.Fatalf("an honest claim: %v", err)
@@ -71,7 +71,7 @@ func TestReadyIsWhoWasAdmitted(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "register: another node is ready than was admitted") {
 			t.Errorf("ready with another's contact: %v", err)
 		}
-		w.pass(time.Second)
-		haltAll([]*actor{f, n1})
+		nw.advance(time.Second)
+		stopAll([]*testNode{f, n1})
 	})
 }

@@ -9,17 +9,17 @@ import (
 )
 
 // move starts a node again at another port: its old one is taken meanwhile.
-func (a *actor) move() (free func()) {
-	a.w.t.Helper()
-	at := a.Info().Gossip
-	a.halt()
-	taken, err := a.host.Listen(at)
+func (tn *testNode) move() (free func()) {
+	tn.nw.t.Helper()
+	at := tn.Info().Gossip
+	tn.stop()
+	taken, err := tn.host.Listen(at)
 	if err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
-	a.start()
-	if a.Info().Gossip == at {
-		a.w.t.Fatalf("%s did not move from %s", a.name, at)
+	tn.start()
+	if tn.Info().Gossip == at {
+		tn.nw.t.Fatalf("%s did not move from %s", tn.name, at)
 	}
 	return func() { _ = taken.Close() }
 }
@@ -45,22 +45,22 @@ func TestAllOthersMoved(t *testing.T) {
 }
 
 func allOthersMoved(t *testing.T, goodbye, moves bool, away time.Duration) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 6; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		w.allAlive(30*time.Second, nodes, 5)
-		w.pass(10 * time.Second) // the addresses are on disk
-		gone, others := nodes[3], append(append([]*actor{}, nodes[:3]...), nodes[4:]...)
+		nw.waitForAlivePeers(30*time.Second, nodes, 5)
+		nw.advance(10 * time.Second) // the addresses are on disk
+		gone, others := nodes[3], append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
 		was := gone.Info().Gossip
 		if goodbye {
-			gone.halt()
+			gone.stop()
 		} else {
 			gone.kill()
 		}
 		for range 10 {
-			w.pass(away / 10)
+			nw.advance(away / 10)
 			for _, a := range others {
 				if _, err := a.Rotate(context.Background(), false); err != nil {
 					t.Fatal(err)
@@ -70,32 +70,32 @@ func allOthersMoved(t *testing.T, goodbye, moves bool, away time.Duration) {
 		var frees []func()
 		for _, a := range others {
 			frees = append(frees, a.move())
-			w.allAlive(20*time.Second, others, 4)
+			nw.waitForAlivePeers(20*time.Second, others, 4)
 		}
-		w.pass(time.Minute) // nobody has started just now
+		nw.advance(time.Minute) // nobody has started just now
 		if moves {
-			stop := w.lead(gone, was, others)
+			stop := nw.lead(gone, was, others)
 			defer stop()
 		}
 		gone.start()
 		if (gone.Info().Gossip != was) != moves {
 			t.Fatalf("it is at %s, and was at %s", gone.Info().Gossip, was)
 		}
-		t.Logf("back after %s", w.allAlive(time.Minute, nodes, 5))
-		haltAll(nodes)
+		t.Logf("back after %s", nw.waitForAlivePeers(time.Minute, nodes, 5))
+		stopAll(nodes)
 		for _, free := range frees {
 			free()
 		}
-		w.pass(time.Second)
+		nw.advance(time.Second)
 	})
 }
 
 // lead takes the port of a node that is away, and gives it a service that leads to the others.
-func (w *world) lead(gone *actor, was string, others []*actor) (stop func()) {
-	w.t.Helper()
+func (nw *testNetwork) lead(gone *testNode, was string, others []*testNode) (stop func()) {
+	nw.t.Helper()
 	taken, err := gone.host.Listen(was)
 	if err != nil {
-		w.t.Fatal(err)
+		nw.t.Fatal(err)
 	}
 	var backends []string
 	for _, a := range others {
@@ -103,7 +103,7 @@ func (w *world) lead(gone *actor, was string, others []*actor) (stop func()) {
 	}
 	const shared = "10.8.0.3:7401"
 	gone.cfg.Services = []string{shared}
-	end := balance(w.t, w, shared, backends)
+	end := balance(nw.t, nw, shared, backends)
 	return func() {
 		end()
 		_ = taken.Close()

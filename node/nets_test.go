@@ -4,8 +4,6 @@ import (
 	"context"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 
@@ -14,23 +12,8 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// copyFolder is a backup of a node that does not run.
-func copyFolder(t *testing.T, dir string) string {
-	t.Helper()
-	to := filepath.Join(t.TempDir(), "backup")
-	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range []string{store.IdentityFile, store.FounderFile} {
-		if err := os.Chmod(filepath.Join(to, name), 0o600); err != nil && !os.IsNotExist(err) {
-			t.Fatal(err)
-		}
-	}
-	return to
-}
-
 // forgetAddresses leaves a node that does not run with nothing but its admission.
-func forgetAddresses(t *testing.T, a *actor) {
+func forgetAddresses(t *testing.T, a *testNode) {
 	t.Helper()
 	d, err := store.Open(a.dir)
 	if err == nil {
@@ -45,13 +28,13 @@ func forgetAddresses(t *testing.T, a *actor) {
 }
 
 // balance leads each connection to the next backend, as a TCP load balancer does, until stop.
-func balance(t *testing.T, w *world, address string, backends []string) (stop func()) {
+func balance(t *testing.T, nw *testNetwork, address string, backends []string) (stop func()) {
 	t.Helper()
 	ip, _, err := net.SplitHostPort(address)
 	if err != nil {
 		t.Fatal(err)
 	}
-	host := w.net.Host(ip)
+	host := nw.net.Host(ip)
 	l, err := host.Listen(address)
 	if err != nil {
 		t.Fatal(err)
@@ -92,8 +75,8 @@ func pipeTo(c net.Conn, dial func(context.Context, string) (net.Conn, error), ba
 
 // translate puts a node behind an address translator: its dials come from the outside address, and with a forwarded port
 // what reaches that is led to the node. Nobody can reach its own address.
-func translate(w *world, a *actor, outside string, forwarded bool) {
-	out := w.net.Host(outside)
+func translate(nw *testNetwork, a *testNode, outside string, forwarded bool) {
+	out := nw.net.Host(outside)
 	bind := a.bind
 	a.dial = out.Dial
 	a.bind = func(address string) (net.Listener, error) {

@@ -9,13 +9,13 @@ import (
 
 // TestGrow founds a network and joins four more by tokens of different members: every node lists the other four.
 func TestGrow(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 5; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[i-1]))
+			nodes = append(nodes, nw.joinServer(i, nodes[i-1]))
 		}
-		t.Logf("complete after %s", w.allAlive(10*time.Second, nodes, 4))
-		haltAll(nodes)
+		t.Logf("complete after %s", nw.waitForAlivePeers(10*time.Second, nodes, 4))
+		stopAll(nodes)
 	})
 }
 
@@ -23,15 +23,15 @@ func TestGrow(t *testing.T) {
 // first beat, at a latency of 20 ms.
 func TestPushedContactIsListed(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 10*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, 10*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 16; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		w.allAlive(30*time.Second, nodes, 15)
-		late := w.joiner(16, nodes[3])
-		took := w.allAlive(time.Second, nodes, 16)
+		nw.waitForAlivePeers(30*time.Second, nodes, 15)
+		late := nw.joinServer(16, nodes[3])
+		took := nw.waitForAlivePeers(time.Second, nodes, 16)
 		t.Logf("listed by all after %s", took)
-		haltAll(append(nodes, late))
+		stopAll(append(nodes, late))
 	})
 }

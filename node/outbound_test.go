@@ -30,11 +30,11 @@ type connectProxy struct {
 	asked []string
 }
 
-func (w *world) connectProxy(delay time.Duration) *connectProxy {
-	host := w.net.Host("10.0.8.1")
+func (nw *testNetwork) connectProxy(delay time.Duration) *connectProxy {
+	host := nw.net.Host("10.0.8.1")
 	l, err := host.Listen(proxyAddress)
-	testutil.NoError(w.t, err)
-	ctx, stop := context.WithCancel(w.t.Context())
+	testutil.NoError(nw.t, err)
+	ctx, stop := context.WithCancel(nw.t.Context())
 	context.AfterFunc(ctx, func() { _ = l.Close() })
 	p := &connectProxy{stop: stop}
 	serve := func(c net.Conn) {
@@ -47,7 +47,7 @@ func (w *world) connectProxy(delay time.Duration) *connectProxy {
 		p.asked = append(p.asked, req.Host)
 		p.mu.Unlock()
 		pipeTo(c, func(ctx context.Context, address string) (net.Conn, error) {
-			w.pass(delay)
+			nw.advance(delay)
 			to, err := host.Dial(ctx, address)
 			if err == nil {
 				_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\n")
@@ -64,18 +64,18 @@ func (w *world) connectProxy(delay time.Duration) *connectProxy {
 }
 
 // behindProxy lets a node connect to nothing but the proxy, and resolve no name but localhost.example.
-func behindProxy(a *actor) {
-	dial := a.dial
-	a.cfg.Outbound.Proxy = "http://" + proxyAddress
-	a.resolve = func(_ context.Context, host string) ([]netip.Addr, error) {
+func behindProxy(tn *testNode) {
+	dial := tn.dial
+	tn.cfg.Outbound.Proxy = "http://" + proxyAddress
+	tn.resolve = func(_ context.Context, host string) ([]netip.Addr, error) {
 		if host == "localhost.example" {
 			return ips("127.0.0.1"), nil
 		}
 		return nil, errors.New("no name server")
 	}
-	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		if address != proxyAddress {
-			a.w.t.Errorf("%s dials %s directly", a.name, address)
+			tn.nw.t.Errorf("%s dials %s directly", tn.name, address)
 		}
 		return dial(ctx, address)
 	}
@@ -83,40 +83,40 @@ func behindProxy(a *actor) {
 
 // The proxy takes longer to connect than a direct dial may.
 func TestMemberBehindASlowProxy(t *testing.T) {
-	named := func(a *actor) { a.cfg.Gossip.Advertise = []string{"vm.example:443"} }
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		proxy := w.connectProxy(1200 * time.Millisecond)
-		vm := w.founder(onePort, withEcho, named)
-		edge := w.joinerWith(1, vm, func(a *actor) {
-			behindProxy(a)
-			withEcho(a)
-			a.cfg.Gossip.Advertise, a.cfg.Services = []string{"192.168.1.2:7401"}, []string{"vm.example:443"}
+	named := func(tn *testNode) { tn.cfg.Gossip.Advertise = []string{"vm.example:443"} }
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		proxy := nw.connectProxy(1200 * time.Millisecond)
+		vm := nw.startFounder(onePort, withEcho, named)
+		edge := nw.joinServer(1, vm, func(tn *testNode) {
+			behindProxy(tn)
+			withEcho(tn)
+			tn.cfg.Gossip.Advertise, tn.cfg.Services = []string{"192.168.1.2:7401"}, []string{"vm.example:443"}
 		})
 		edge.awaitRelayEvent(time.Minute, "now reachable through relay")
-		w.pass(5 * time.Second)
-		testutil.NoError(t, shout(edge.program(vm.name), 0))
-		testutil.NoError(t, shout(vm.program(edge.name), 0))
-		if seeds, _ := edge.dialer.Seeds(w.t.Context()); len(seeds) != 1 || seeds[0].Error != "" {
+		nw.advance(5 * time.Second)
+		testutil.NoError(t, callEcho(edge.dialPeer(vm.name), 0))
+		testutil.NoError(t, callEcho(vm.dialPeer(edge.name), 0))
+		if seeds, _ := edge.dialer.Seeds(nw.t.Context()); len(seeds) != 1 || seeds[0].Error != "" {
 			t.Errorf("the seeds are %+v", seeds)
 		}
-		haltAll([]*actor{edge, vm})
+		stopAll([]*testNode{edge, vm})
 		proxy.stop()
-		w.pass(time.Minute)
+		nw.advance(time.Minute)
 	})
 }
 
 func TestProxyIsNoWitness(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		proxy := w.connectProxy(0)
-		vm := w.founder()
-		n := w.joinerWith(1, vm, behindProxy)
-		defer haltAll([]*actor{n, vm})
-		w.allAlive(10*time.Second, []*actor{n, vm}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		proxy := nw.connectProxy(0)
+		vm := nw.startFounder()
+		n := nw.joinServer(1, vm, behindProxy)
+		defer stopAll([]*testNode{n, vm})
+		nw.waitForAlivePeers(10*time.Second, []*testNode{n, vm}, 1)
 		reach := func(address string) error {
-			return n.dialer.Reach(w.t.Context(), vm.ID(), gossip.ReachRequest{Address: address, Observed: "10.0.0.1"})
+			return n.dialer.Reach(nw.t.Context(), vm.ID(), gossip.ReachRequest{Address: address, Observed: "10.0.0.1"})
 		}
 		testutil.NoError(t, reach(vm.Info().Gossip))
-		contains(t, reach("localhost.example:443"), "refusing to dial loopback address")
+		expectErrorContains(t, reach("localhost.example:443"), "refusing to dial loopback address")
 		if err := reach("vm.example:443"); !errors.Is(err, transport.ErrBusy) {
 			t.Errorf("a name that only the proxy resolves: %v", err)
 		}
@@ -127,25 +127,25 @@ func TestProxyIsNoWitness(t *testing.T) {
 		proxy.mu.Unlock()
 
 		proxy.stop()
-		w.pass(30 * time.Second)
+		nw.advance(30 * time.Second)
 		if err := reach(vm.Info().Gossip); !errors.Is(err, transport.ErrBusy) {
 			t.Errorf("while the proxy is down: %v", err)
 		}
-		if dead := n.notices(gossip.KindDead); len(dead) > 0 { // the peer's own calls still arrive
+		if dead := n.eventDetails(gossip.KindDead); len(dead) > 0 { // the peer's own calls still arrive
 			t.Errorf("the proxy's outage killed the peer: %v", dead)
 		}
 	})
 }
 
 func TestWrongProxyShowsAtOnce(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		vm := w.founder()
-		n := w.joinerWith(1, vm, func(*actor) {})
-		defer haltAll([]*actor{n, vm})
-		w.allAlive(10*time.Second, []*actor{n, vm}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		vm := nw.startFounder()
+		n := nw.joinServer(1, vm, func(*testNode) {})
+		defer stopAll([]*testNode{n, vm})
+		nw.waitForAlivePeers(10*time.Second, []*testNode{n, vm}, 1)
 		n.cfg.Outbound.Proxy = "http://" + proxyAddress
 		n.reload(n.cfg)
-		w.until(30*time.Second, "a finding blames the proxy", func() bool {
+		nw.waitFor(30*time.Second, "a finding blames the proxy", func() bool {
 			return strings.Contains(strings.Join(n.findings(), "\n"), "check the proxy and the setting outbound.proxy: cannot connect")
 		})
 	})
@@ -153,13 +153,13 @@ func TestWrongProxyShowsAtOnce(t *testing.T) {
 
 // A lost SYN is repeated only after a second.
 func TestLostSYNFailsNothing(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var lose atomic.Int32
 		lose.Store(3) // more than one attempt to join has
-		f := w.founder(withEcho)
-		n := w.joinerWith(1, f, func(a *actor) {
-			dial := a.dial
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		f := nw.startFounder(withEcho)
+		n := nw.joinServer(1, f, func(tn *testNode) {
+			dial := tn.dial
+			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				if lose.Add(-1) >= 0 {
 					<-ctx.Done()
 					return nil, ctx.Err()
@@ -167,10 +167,10 @@ func TestLostSYNFailsNothing(t *testing.T) {
 				return dial(ctx, address)
 			}
 		})
-		defer haltAll([]*actor{n, f})
-		w.pass(10 * time.Second)
+		defer stopAll([]*testNode{n, f})
+		nw.advance(10 * time.Second)
 		lose.Store(1)
-		if err := shout(n.program(f.name), 0); err != nil || lose.Load() > 0 {
+		if err := callEcho(n.dialPeer(f.name), 0); err != nil || lose.Load() > 0 {
 			t.Errorf("a call whose first SYN is lost: %v", err)
 		}
 	})

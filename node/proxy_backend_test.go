@@ -20,10 +20,10 @@ import (
 )
 
 // dialing passes the node's dials of a backend through f.
-func dialing(at string, f func(ctx context.Context, dial func() (net.Conn, error)) (net.Conn, error)) func(*actor) {
-	return func(a *actor) {
-		dial := a.dial
-		a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+func dialing(at string, f func(ctx context.Context, dial func() (net.Conn, error)) (net.Conn, error)) func(*testNode) {
+	return func(tn *testNode) {
+		dial := tn.dial
+		tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if address != at {
 				return dial(ctx, address)
 			}
@@ -33,37 +33,37 @@ func dialing(at string, f func(ctx context.Context, dial func() (net.Conn, error
 }
 
 // twoProviders runs f with two routes and one forward, and a client for the latter.
-func twoProviders(t *testing.T, change func(i int, b *backend, a *actor), f func(w *world, backends []*backend, own *actor, conn *grpc.ClientConn)) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		backends := []*backend{w.backend(), w.backend()}
-		first := w.founder(routing(backends[0]), func(a *actor) { change(0, backends[0], a) })
-		second := w.joinerWith(1, first, func(a *actor) { routing(backends[1])(a); change(1, backends[1], a) })
-		own := w.joinerWith(2, first, func(a *actor) { forwarding(a); change(2, nil, a) })
-		w.until(10*time.Second, "both provide it", func() bool { return len(own.Serving(backendName)) == 2 })
-		conn := w.plain(own.Info().Forwards[0])
-		f(w, backends, own, conn)
+func twoProviders(t *testing.T, change func(i int, b *backend, a *testNode), f func(nw *testNetwork, backends []*backend, own *testNode, conn *grpc.ClientConn)) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		backends := []*backend{nw.backend(), nw.backend()}
+		first := nw.startFounder(routing(backends[0]), func(tn *testNode) { change(0, backends[0], tn) })
+		second := nw.joinServer(1, first, func(tn *testNode) { routing(backends[1])(tn); change(1, backends[1], tn) })
+		own := nw.joinServer(2, first, func(tn *testNode) { forwarding(tn); change(2, nil, tn) })
+		nw.waitFor(10*time.Second, "both provide it", func() bool { return len(own.Serving(backendName)) == 2 })
+		conn := nw.dialForward(own.Info().Forwards[0])
+		f(nw, backends, own, conn)
 		_ = conn.Close()
-		haltAll([]*actor{own, second, first})
+		stopAll([]*testNode{own, second, first})
 		backends[0].close()
 		backends[1].close()
 	})
 }
 
 func TestBackendsRestartWithoutAPause(t *testing.T) {
-	twoProviders(t, func(int, *backend, *actor) {}, func(w *world, backends []*backend, own *actor, forward *grpc.ClientConn) {
+	twoProviders(t, func(int, *backend, *testNode) {}, func(nw *testNetwork, backends []*backend, own *testNode, forward *grpc.ClientConn) {
 		program := testutil.Must(own.NewClient("g2g:///" + backendName))
 		defer program.Close()
 		for i, away := range []time.Duration{4 * time.Second, 4 * time.Second, time.Second, 90 * time.Second, 12 * time.Second, time.Second} {
 			b := backends[i%2]
 			b.close()
-			w.pass(time.Millisecond)
+			nw.advance(time.Millisecond)
 			for range 4 {
-				w.expectCall(forward, codes.OK)
-				w.expectCall(program, codes.OK)
-				testutil.NoError(w.t, func() error { c := w.chat(program); defer c.finish(); return c.ping() }())
-				w.pass(away / 4)
+				nw.expectCall(forward, codes.OK)
+				nw.expectCall(program, codes.OK)
+				testutil.NoError(nw.t, func() error { c := nw.chat(program); defer c.finish(); return c.ping() }())
+				nw.advance(away / 4)
 			}
-			b.open(w, b.at)
+			b.open(nw, b.at)
 		}
 	})
 }
@@ -75,13 +75,13 @@ func (c chat) finish() {
 }
 
 func TestCallsToAWithdrawnBackend(t *testing.T) {
-	inPassageTo(t, &backend{health: health.NewServer()}, func(p *passage) {
+	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		program := testutil.Must(p.own.NewClient("g2g:///" + backendName))
 		defer program.Close()
 		p.backend.health.SetServingStatus("", notServing)
-		p.until(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
+		p.waitFor(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 		_, err := ask(context.Background(), p.conn, say, "hello")
-		wantText(t, "the error", fmt.Sprint(err), "no available peer serves test.Backend (the backend behind n0 is unhealthy)")
+		expectContains(t, "the error", fmt.Sprint(err), "no available peer serves test.Backend (the backend behind n0 is unhealthy)")
 		p.expectCall(program, codes.Unavailable)
 		if got := p.backend.all(); len(got) > 0 {
 			t.Errorf("the backend got %q", got)
@@ -91,7 +91,7 @@ func TestCallsToAWithdrawnBackend(t *testing.T) {
 		p.expectCode("a call that waits", err, codes.OK)
 
 		p.backend.health.SetServingStatus("", notServing)
-		p.until(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
+		p.waitFor(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 		p.backend.health.SetServingStatus("", serving)
 		p.own.allow(p.own)
 		p.expectCall(p.conn, codes.Unavailable) // the allow list also applies to a last resort
@@ -103,7 +103,7 @@ func TestBlackHoledBackend(t *testing.T) {
 	for _, protocol := range []string{"grpc", config.ProtocolTCP} {
 		t.Run(protocol, func(t *testing.T) {
 			var delay [2]atomic.Int64
-			twoProviders(t, func(i int, b *backend, a *actor) {
+			twoProviders(t, func(i int, b *backend, a *testNode) {
 				for _, rules := range [][]config.Passage{a.cfg.Routes, a.cfg.Forwards} {
 					for j := range rules {
 						rules[j].Protocol, rules[j].Allow, rules[j].NoHealthCheck = protocol, Allow("*"), b != nil && protocol == "grpc"
@@ -119,23 +119,23 @@ func TestBlackHoledBackend(t *testing.T) {
 						}
 					})(a)
 				}
-			}, func(w *world, backends []*backend, own *actor, _ *grpc.ClientConn) {
+			}, func(nw *testNetwork, backends []*backend, own *testNode, _ *grpc.ClientConn) {
 				call := func(within time.Duration) {
-					conn := w.plain(own.Info().Forwards[0])
+					conn := nw.dialForward(own.Info().Forwards[0])
 					defer conn.Close()
 					ctx, cancel := context.WithTimeout(context.Background(), within)
 					defer cancel()
 					_, err := ask(ctx, conn, say, "hello")
-					w.expectCode(fmt.Sprint("a call within ", within), err, codes.OK)
+					nw.expectCode(fmt.Sprint("a call within ", within), err, codes.OK)
 				}
 				delay[0].Store(int64(time.Hour))
 				for range 8 {
 					call(4 * time.Second)
-					w.pass(time.Second)
+					nw.advance(time.Second)
 				}
 				backends[1].close()
-				backends[1].open(w, backends[1].at)
-				w.pass(time.Minute)
+				backends[1].open(nw, backends[1].at)
+				nw.advance(time.Minute)
 				delay[1].Store(int64(12 * time.Second))
 				if protocol == config.ProtocolTCP { // the other provider is withdrawn, so this one gets time
 					call(13 * time.Second)
@@ -148,27 +148,27 @@ func TestBlackHoledBackend(t *testing.T) {
 func TestRouteLeavesASilentConnection(t *testing.T) {
 	for _, unchecked := range []bool{false, true} {
 		t.Run(fmt.Sprint("unchecked=", unchecked), func(t *testing.T) {
-			inWorld(t, 5*time.Millisecond, func(w *world) {
-				b := w.backend()
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				b := nw.backend()
 				defer b.close()
 				var latest atomic.Pointer[atomic.Bool]
-				far := w.founder(routing(b), func(a *actor) { a.cfg.Routes[0].NoHealthCheck = unchecked },
+				far := nw.startFounder(routing(b), func(tn *testNode) { tn.cfg.Routes[0].NoHealthCheck = unchecked },
 					dialing(b.at, func(_ context.Context, dial func() (net.Conn, error)) (net.Conn, error) {
 						conn, err := dial()
 						latest.Store(new(atomic.Bool))
 						return vanishing{conn, latest.Load()}, err
 					}))
-				own := w.joinerWith(1, far, forwarding)
-				defer haltAll([]*actor{own, far})
-				conn := w.plain(own.Info().Forwards[0])
+				own := nw.joinServer(1, far, forwarding)
+				defer stopAll([]*testNode{own, far})
+				conn := nw.dialForward(own.Info().Forwards[0])
 				defer conn.Close()
-				stream := w.chat(conn)
+				stream := nw.chat(conn)
 				defer stream.finish()
-				testutil.NoError(w.t, stream.ping())
+				testutil.NoError(nw.t, stream.ping())
 				hushed := latest.Load()
 				hushed.Store(true)
 				defer hushed.Store(false)
-				w.until(4*time.Second, "calls use a new connection", func() bool {
+				nw.waitFor(4*time.Second, "calls use a new connection", func() bool {
 					ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 					defer cancel()
 					_, err := ask(ctx, conn, say, "hello")
@@ -184,16 +184,16 @@ func TestRouteLeavesASilentConnection(t *testing.T) {
 }
 
 // serveWith replaces the backend's server with one that handles all methods with f.
-func (p *passage) serveWith(f func(in grpc.ServerStream) error) {
+func (p *proxyFixture) serveWith(f func(in grpc.ServerStream) error) {
 	p.backend.close()
 	l := testutil.Must(p.net.Host("127.0.0.1").Listen(p.backend.at))
 	p.backend.server = grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error { return f(in) }))
 	go func() { p.backend.served <- p.backend.server.Serve(l) }()
-	p.pass(3 * time.Second)
+	p.advance(3 * time.Second)
 }
 
 func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		worker := make(chan struct{}, 1) // health checks wait for it too
 		p.serveWith(func(in grpc.ServerStream) error {
 			request := text("")
@@ -201,7 +201,7 @@ func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 			d, _ := time.ParseDuration(request.GetValue()) // 0 for a health check
 			select {
 			case worker <- struct{}{}:
-				p.pass(d)
+				p.advance(d)
 				<-worker
 			case <-in.Context().Done():
 			}
@@ -217,9 +217,9 @@ func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 					}
 				})
 			}
-			p.pass(time.Second)
-			p.until(5*time.Minute, "the calls end", func() bool {
-				p.pass(time.Second)
+			p.advance(time.Second)
+			p.waitFor(5*time.Minute, "the calls end", func() bool {
+				p.advance(time.Second)
 				withdrawn = withdrawn || len(p.own.Serving(backendName)) == 0
 				return p.own.serviceStats().Running == 0
 			})
@@ -232,15 +232,15 @@ func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 		if !load("25s") { // it looks hung, but there is no other provider
 			t.Error("a backend that completes no call was not withdrawn")
 		}
-		p.until(5*time.Second, "the route is back", func() bool { return len(p.own.Serving(backendName)) == 1 })
-		p.pass(10 * time.Second)
+		p.waitFor(5*time.Second, "the route is back", func() bool { return len(p.own.Serving(backendName)) == 1 })
+		p.advance(10 * time.Second)
 		worker <- struct{}{}
-		p.until(8*time.Second, "an idle backend that hangs is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
+		p.waitFor(8*time.Second, "an idle backend that hangs is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 	})
 }
 
 func TestResponseKeepsItsCompression(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		large := text(strings.Repeat("x", 200<<10))
 		prepared := new(grpc.PreparedMsg)
 		p.serveWith(func(in grpc.ServerStream) error {
@@ -277,7 +277,7 @@ func TestResponseKeepsItsCompression(t *testing.T) {
 
 // The provider is behind a relay, and both lists name roles. The client's first call follows the signal.
 func TestForwardOutlastsTheSignalToStop(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 		b := n.backend()
 		defer b.close()
 		far, own := n.addEdge(allowing(routing(b), "role:web")), n.addEdge(allowing(forwarding, "role:db"))
@@ -294,18 +294,18 @@ func TestForwardOutlastsTheSignalToStop(t *testing.T) {
 			{"a client that goes on", 5, 18 * time.Second, 20 * time.Second},
 		} {
 			n.settle(1)
-			conn := n.plain(own.Info().Forwards[0])
+			conn := n.dialForward(own.Info().Forwards[0])
 			if c.calls >= 0 {
 				conn.Connect()
-				n.pass(time.Second)
+				n.advance(time.Second)
 			}
 			began := time.Now()
-			own.stop()
+			own.cancel()
 			for range c.calls {
-				n.pass(3 * time.Second)
+				n.advance(3 * time.Second)
 				n.expectCall(conn, codes.OK)
 			}
-			own.halt()
+			own.stop()
 			if took := time.Since(began); took < c.least || took > c.most {
 				t.Errorf("with %s, the node stopped after %s", c.name, took)
 			}

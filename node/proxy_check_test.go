@@ -13,29 +13,29 @@ import (
 )
 
 // forwardFailure returns the cause that the node's only forward remembers.
-func (a *actor) forwardFailure() health.Cause {
-	if checks := a.fullPicture().Forwards[0].Checks; checks != nil {
+func (tn *testNode) forwardFailure() health.Cause {
+	if checks := tn.adminSnapshot().Forwards[0].Checks; checks != nil {
 		return (*checks)[0].Cause
 	}
 	return ""
 }
 
 // expectChecks tests a service, and compares the cause at each provider.
-func (a *actor) expectChecks(service string, want ...health.Cause) {
-	a.w.t.Helper()
-	_, forwards, err := a.Node.services.Check(context.Background(), service)
+func (tn *testNode) expectChecks(service string, want ...health.Cause) {
+	tn.nw.t.Helper()
+	_, forwards, err := tn.Node.services.Check(context.Background(), service)
 	if err != nil || len(forwards) != 1 || len(*forwards[0].Checks) != len(want) {
-		a.w.t.Fatalf("%+v, %v", forwards, err)
+		tn.nw.t.Fatalf("%+v, %v", forwards, err)
 	}
 	for i, c := range *forwards[0].Checks {
 		if c.Cause != want[i] || c.Cause == "" && c.Message != "" {
-			a.w.t.Errorf("provider %d: %+v, want %q", i, c, want[i])
+			tn.nw.t.Errorf("provider %d: %+v, want %q", i, c, want[i])
 		}
 	}
 }
 
 func TestForwardRemembersItsFailure(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		expect := func(when string, want health.Cause) {
 			t.Helper()
 			if got := p.own.forwardFailure(); got != want {
@@ -52,34 +52,34 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 		expect("after an error of the application", "")
 		p.backend.sick.Store(false)
 
-		if got := p.own.fullPicture().Forwards[0].InUse; got != p.far.ID().String() {
+		if got := p.own.adminSnapshot().Forwards[0].InUse; got != p.far.ID().String() {
 			t.Errorf("the providers in use are %q", got)
 		}
 
 		deny()
-		if got := p.far.fullPicture().Routes[0].Denied; got != p.own.ID().String() {
+		if got := p.far.adminSnapshot().Routes[0].Denied; got != p.own.ID().String() {
 			t.Errorf("the denied callers are %q", got)
 		}
-		if findings := admin.Findings(p.own.fullPicture()); len(findings) != 1 || findings[0].GetKind() != "forward" || findings[0].GetUnready() {
+		if findings := admin.Findings(p.own.adminSnapshot()); len(findings) != 1 || findings[0].GetKind() != "forward" || findings[0].GetUnready() {
 			t.Errorf("findings: %v", findings)
 		}
-		p.pass(10 * time.Minute)
+		p.advance(10 * time.Minute)
 		expect("while the denial lasts", health.CauseDenied)
-		if ids := p.own.fullPicture().Forwards[0].InUse + p.far.fullPicture().Routes[0].Denied; ids != "" {
+		if ids := p.own.adminSnapshot().Forwards[0].InUse + p.far.adminSnapshot().Routes[0].Denied; ids != "" {
 			t.Errorf("after ten minutes without calls, the rules still report %q", ids)
 		}
 		if own, far := p.own.serviceStats(), p.far.serviceStats(); own.Refused != 1 || own.Denied != 0 || own.Calls != 2 || far.Denied != 1 || far.Calls != 2 {
 			t.Errorf("caller: %+v\nprovider: %+v", own, far)
 		}
-		if findings := admin.Findings(p.own.fullPicture()); len(findings) > 0 {
+		if findings := admin.Findings(p.own.adminSnapshot()); len(findings) > 0 {
 			t.Errorf("the forward has been idle for minutes: %v", findings)
 		}
 		p.expectCall(p.conn, codes.PermissionDenied)
-		if findings := admin.Findings(p.own.fullPicture()); len(findings) != 1 {
+		if findings := admin.Findings(p.own.adminSnapshot()); len(findings) != 1 {
 			t.Errorf("after another call: %v", findings)
 		}
 		p.far.allow(p.own)
-		p.until(31*time.Second, "the failure ends without a call", func() bool { return p.own.forwardFailure() == "" })
+		p.waitFor(31*time.Second, "the failure ends without a call", func() bool { return p.own.forwardFailure() == "" })
 
 		deny()
 		p.far.allow(p.own)
@@ -100,10 +100,10 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 }
 
 func TestCheckTestsEachProvider(t *testing.T) {
-	inPassage(t, func(p *passage) {
-		second := p.joinerWith(2, p.far, routing(p.backend))
-		defer second.halt()
-		p.until(10*time.Second, "both provide it", func() bool { return len(p.own.Serving(backendName)) == 2 })
+	runProxy(t, func(p *proxyFixture) {
+		second := p.joinServer(2, p.far, routing(p.backend))
+		defer second.stop()
+		p.waitFor(10*time.Second, "both provide it", func() bool { return len(p.own.Serving(backendName)) == 2 })
 		p.own.expectChecks(backendName, "", "")
 		p.far.allow()
 		p.own.expectChecks(backendName, "", health.CauseDenied)
@@ -112,22 +112,21 @@ func TestCheckTestsEachProvider(t *testing.T) {
 		}
 		p.backend.close()
 		p.own.expectChecks(backendName, health.CauseBackend, health.CauseDenied)
-		p.backend.open(p.world, p.backend.at)
+		p.backend.open(p.testNetwork, p.backend.at)
 		second.kill()
-		p.pass(30 * time.Second)
+		p.advance(30 * time.Second)
 		p.own.expectChecks(backendName, health.CauseDenied, health.CauseUnreachable)
 		second.start()
 	})
 }
 
 func TestCheckOfGoService(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		provider := w.founder(withEcho, func(a *actor) {
-			a.options = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": Allow()} }
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		provider := nw.startFounder(withEcho, func(tn *testNode) {
+			tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": Allow()} }
 		})
-		caller := w.joiner(1, provider)
-		defer haltAll([]*actor{caller, provider})
-		w.until(10*time.Second, "the service is known", func() bool { return len(caller.Serving("test.Echo")) == 1 })
+		caller := nw.joinServer(1, provider)
+		nw.waitFor(10*time.Second, "the service is known", func() bool { return len(caller.Serving("test.Echo")) == 1 })
 		caller.expectChecks("test.Echo", health.CauseDenied)
 		if err := provider.SetAllow("test.Echo", Allow(config.AnyMember)); err != nil {
 			t.Fatal(err)
@@ -141,9 +140,9 @@ func TestCheckOfGoService(t *testing.T) {
 
 // The caller is behind NAT too, so the provider cannot tell it that the relay is gone.
 func TestCheckThroughADeadRelay(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 2, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		n.public[0].kill()
-		n.pass(time.Second)
+		n.advance(time.Second)
 		n.edges[0].expectChecks("test.Echo", health.CauseRelay, health.CauseUnreachable)
 	})
 }

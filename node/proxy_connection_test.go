@@ -22,18 +22,18 @@ func byConnection(p *config.Passage) { p.Balance = config.BalanceConnection }
 
 // expectMode makes a call, and checks whether it went through a whole connection. Only then does the backend
 // see no user agent.
-func (w *world) expectMode(conn *grpc.ClientConn, b *backend, whole bool) {
-	w.t.Helper()
-	w.expectCall(conn, codes.OK)
+func (nw *testNetwork) expectMode(conn *grpc.ClientConn, b *backend, whole bool) {
+	nw.t.Helper()
+	nw.expectCall(conn, codes.OK)
 	if md := b.last(); (md.Get("user-agent") == nil) != whole {
-		w.t.Errorf("want a whole connection: %t; the backend got %v", whole, md)
+		nw.t.Errorf("want a whole connection: %t; the backend got %v", whole, md)
 	}
 }
 
 func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
-	inPassageTo(t, &backend{health: health.NewServer()}, func(p *passage) {
+	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		p.far.changeRules(byConnection)
-		p.pass(3 * time.Second)
+		p.advance(3 * time.Second)
 		p.own.changeRules(byConnection)
 		p.expectMode(p.conn, p.backend, true)
 		for _, roles := range []string{"app", "app,ops", "app"} {
@@ -56,7 +56,7 @@ func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
 		_, err = ask(p.t.Context(), p.conn, say, "fail")
 		p.expectCode("an error", err, codes.FailedPrecondition)
 		p.expectCode("a stream beside them", open.ping(), codes.OK)
-		for _, a := range []*actor{p.own, p.far} {
+		for _, a := range []*testNode{p.own, p.far} {
 			if s := a.serviceStats(); s.Calls != 8 || len(s.Errors) != 3 || s.Running != 1 || s.Timed != 0 {
 				t.Errorf("%+v", s)
 			}
@@ -70,31 +70,31 @@ func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
 		p.far.changeRules(func(r *config.Passage) { r.Allow = Allow("role:app") })
 		p.expectCode("with the role", open.ping(), codes.OK)
 		p.far.grants(p.own.ID())
-		p.pass(time.Second)
+		p.advance(time.Second)
 		p.expectCode("without it", open.ping(), codes.Unavailable)
 		p.expectCall(p.conn, codes.PermissionDenied)
 	})
 }
 
 func TestConnectionModeFallsBackAndReturns(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		p.own.changeRules(byConnection)
 		p.expectMode(p.conn, p.backend, false)
-		if got := p.own.fullPicture().Forwards[0].Fallback; !strings.Contains(got, "provider n0") {
+		if got := p.own.adminSnapshot().Forwards[0].Fallback; !strings.Contains(got, "provider n0") {
 			t.Errorf("fallback: %q", got)
 		}
 		ctx := metadata.AppendToOutgoingContext(p.t.Context(), "g2g-connection", "true")
-		_, err := ask(ctx, p.own.program("n0"), "/"+backendName+"/g2g.Tunnel", "")
+		_, err := ask(ctx, p.own.dialPeer("n0"), "/"+backendName+"/g2g.Tunnel", "")
 		p.expectCode("a connection to a route that has not opted in", err, codes.Unimplemented)
 
 		p.far.changeRules(byConnection)
-		p.pass(15 * time.Second)
+		p.advance(15 * time.Second)
 		p.expectMode(p.conn, p.backend, true)
 
 		open := p.chat(p.conn)
 		testutil.NoError(t, open.ping())
 		p.own.changeRules(func(r *config.Passage) { r.Balance = "" })
-		p.pass(time.Second)
+		p.advance(time.Second)
 		p.expectMode(p.conn, p.backend, false)
 		p.expectCode("a stream from before the change", open.ping(), codes.OK)
 	})
@@ -102,39 +102,41 @@ func TestConnectionModeFallsBackAndReturns(t *testing.T) {
 
 // Each of these events moves a busy client to another connection, and fails no call.
 func TestConnectionModeDrains(t *testing.T) {
-	for name, event := range map[string]func(own, provider *actor, b *backend){
-		"the provider stops":   func(_, provider *actor, _ *backend) { provider.halt() },
-		"its backend stops":    func(_, _ *actor, b *backend) { b.server.GracefulStop() },
-		"it becomes unhealthy": func(_, _ *actor, b *backend) { b.health.Shutdown() },
-		"its route is removed": func(_, provider *actor, _ *backend) { provider.cfg.Routes = nil; provider.reload(provider.cfg) },
-		"its route changes":    func(_, provider *actor, _ *backend) { provider.changeRules(func(r *config.Passage) { r.Balance = "" }) },
-		"the forward changes":  func(own, _ *actor, _ *backend) { own.changeRules(func(r *config.Passage) { r.Wait = true }) },
+	for name, event := range map[string]func(own, provider *testNode, b *backend){
+		"the provider stops":   func(_, provider *testNode, _ *backend) { provider.stop() },
+		"its backend stops":    func(_, _ *testNode, b *backend) { b.server.GracefulStop() },
+		"it becomes unhealthy": func(_, _ *testNode, b *backend) { b.health.Shutdown() },
+		"its route is removed": func(_, provider *testNode, _ *backend) { provider.cfg.Routes = nil; provider.reload(provider.cfg) },
+		"its route changes": func(_, provider *testNode, _ *backend) {
+			provider.changeRules(func(r *config.Passage) { r.Balance = "" })
+		},
+		"the forward changes": func(own, _ *testNode, _ *backend) { own.changeRules(func(r *config.Passage) { r.Wait = true }) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			var actors [3]*actor
-			twoProviders(t, func(i int, b *backend, a *actor) {
+			var actors [3]*testNode
+			twoProviders(t, func(i int, b *backend, a *testNode) {
 				if actors[i] = a; b == nil {
 					byConnection(&a.cfg.Forwards[0])
 					return
 				}
 				b.close()
 				b.health = health.NewServer()
-				b.open(a.w, b.at)
+				b.open(a.nw, b.at)
 				byConnection(&a.cfg.Routes[0])
-			}, func(w *world, backends []*backend, own *actor, conn *grpc.ClientConn) {
-				w.expectCall(conn, codes.OK)
+			}, func(nw *testNetwork, backends []*backend, own *testNode, conn *grpc.ClientConn) {
+				nw.expectCall(conn, codes.OK)
 				i := slices.IndexFunc(backends, func(b *backend) bool { return len(b.all()) > 0 })
-				w.expectMode(conn, backends[i], true)
+				nw.expectMode(conn, backends[i], true)
 				var s stream
 				var moved atomic.Bool
-				go func() { moved.Store(conn.WaitForStateChange(w.t.Context(), connectivity.Ready)) }()
+				go func() { moved.Store(conn.WaitForStateChange(nw.t.Context(), connectivity.Ready)) }()
 				byID := map[string]*backend{actors[0].ID().String(): backends[0], actors[1].ID().String(): backends[1]}
-				s.run(w, conn, 50)
+				s.run(nw, conn, 50)
 				s.all.Go(func() { event(own, actors[i], backends[i]) })
-				s.run(w, conn, 150)
+				s.run(nw, conn, 150)
 				for range 40 {
-					s.run(w, conn, 1)
-					w.pass(100 * time.Millisecond)
+					s.run(nw, conn, 1)
+					nw.advance(100 * time.Millisecond)
 				}
 				if moved := moved.Load(); s.check(t, "", byID) > 0 || !moved {
 					t.Errorf("calls failed, or the client did not move (%t)", moved)
@@ -152,14 +154,14 @@ func TestConnectionModeDrains(t *testing.T) {
 
 // A stopping forward serves its client as long as it is busy, and does not wait for an idle connection.
 func TestConnectionModeWhenTheForwardStops(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		p.far.changeRules(byConnection)
-		p.pass(3 * time.Second)
+		p.advance(3 * time.Second)
 		p.own.changeRules(byConnection)
 		p.expectMode(p.conn, p.backend, true)
 		began, stopped := time.Now(), make(chan error)
 		go func() { stopped <- p.own.Close() }()
-		p.pass(time.Second)
+		p.advance(time.Second)
 		p.expectMode(p.conn, p.backend, true)
 		if err := <-stopped; err != nil || time.Since(began) < 6*time.Second || time.Since(began) > 7*time.Second {
 			t.Errorf("after %s: %v", time.Since(began), err)

@@ -21,54 +21,54 @@ import (
 
 // The first route replaces the server of the gossip port, which must cost no call and no peer.
 func TestRulesAreAddedAndRemovedByReload(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b := w.backend()
-		far := w.founder(withEcho)
-		own := w.joinerWith(1, far, local)
-		w.allAlive(10*time.Second, []*actor{far, own}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b := nw.backend()
+		far := nw.startFounder(withEcho)
+		own := nw.joinServer(1, far, local)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{far, own}, 1)
 		slow := make(chan error, 1)
-		program := own.program("n0")
-		go func() { slow <- shout(program, 3*time.Second) }()
-		w.pass(time.Second)
+		program := own.dialPeer("n0")
+		go func() { slow <- callEcho(program, 3*time.Second) }()
+		nw.advance(time.Second)
 
 		routing(b)(far)
 		far.reload(far.cfg)
 		forwarding(own)
 		own.reload(own.cfg)
-		w.until(2*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
+		nw.waitFor(2*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
 		at := own.Info().Forwards[0]
-		conn := w.plain(at)
-		w.expectCall(conn, codes.OK)
-		w.expectCode("a call across the change of servers", errors.Join(<-slow, shout(program, 0)), codes.OK)
+		conn := nw.dialForward(at)
+		nw.expectCall(conn, codes.OK)
+		nw.expectCode("a call across the change of servers", errors.Join(<-slow, callEcho(program, 0)), codes.OK)
 
-		for _, a := range []*actor{far, own} {
-			stream := w.chat(conn)
-			w.expectCode("before", stream.ping(), codes.OK)
+		for _, a := range []*testNode{far, own} {
+			stream := nw.chat(conn)
+			nw.expectCode("before", stream.ping(), codes.OK)
 			cfg := a.cfg
 			cfg.Routes, cfg.Forwards = nil, nil
 			a.reload(cfg)
-			w.pass(cfg.Stop.Timeout - time.Second)
-			w.expectCall(conn, codes.Unavailable)
-			w.expectCode("while the rule drains", stream.ping(), codes.OK)
-			w.pass(2 * time.Second)
-			w.expectCode("afterward", stream.ping(), codes.Unavailable)
+			nw.advance(cfg.Stop.Timeout - time.Second)
+			nw.expectCall(conn, codes.Unavailable)
+			nw.expectCode("while the rule drains", stream.ping(), codes.OK)
+			nw.advance(2 * time.Second)
+			nw.expectCode("afterward", stream.ping(), codes.Unavailable)
 			far.reload(far.cfg)
-			w.pass(5 * time.Second)
+			nw.advance(5 * time.Second)
 		}
-		if _, err := w.net.Host("127.0.0.1").Dial(context.Background(), at); err == nil {
+		if _, err := nw.net.Host("127.0.0.1").Dial(context.Background(), at); err == nil {
 			t.Error("the port of the removed forward is open")
 		}
-		if got := slices.Concat(own.notices(gossip.KindLate), own.notices(gossip.KindDead), own.notices(gossip.KindUnreached)); len(got) > 0 {
+		if got := slices.Concat(own.eventDetails(gossip.KindLate), own.eventDetails(gossip.KindDead), own.eventDetails(gossip.KindUnreached)); len(got) > 0 {
 			t.Errorf("the peer was suspected: %q", got)
 		}
 		_ = conn.Close()
-		haltAll([]*actor{own, far})
+		stopAll([]*testNode{own, far})
 		b.close()
 	})
 }
 
 func TestFailedReloadKeepsAllRules(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		var bound []net.Listener
 		bind := p.own.bind
 		p.own.bind = func(address string) (net.Listener, error) {
@@ -82,7 +82,7 @@ func TestFailedReloadKeepsAllRules(t *testing.T) {
 		if err := p.own.Reload(context.Background(), cfg); err == nil || !strings.Contains(err.Error(), "forward a.D") {
 			t.Fatalf("got %v", err)
 		}
-		p.pass(5 * time.Second)
+		p.advance(5 * time.Second)
 		p.expectCall(p.conn, codes.OK)
 		if _, err := bound[0].Accept(); !errors.Is(err, net.ErrClosed) || len(p.far.Serving("a.B")) > 0 || len(p.own.Info().Forwards) != 1 {
 			t.Errorf("part of the change remains: %v", err)
@@ -92,8 +92,8 @@ func TestFailedReloadKeepsAllRules(t *testing.T) {
 
 // A stream to a replaced backend drains, but not for a member that the same reload excludes.
 func TestDrainingRouteFollowsTheNewAllowList(t *testing.T) {
-	inPassage(t, func(p *passage) {
-		next := p.world.backend()
+	runProxy(t, func(p *proxyFixture) {
+		next := p.testNetwork.backend()
 		defer next.close()
 		stream := p.chat(p.conn)
 		p.expectCode("before", stream.ping(), codes.OK)
@@ -108,7 +108,7 @@ func TestDrainingRouteFollowsTheNewAllowList(t *testing.T) {
 	})
 }
 
-func (p *passage) forwardHealth(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
+func (p *proxyFixture) forwardHealth(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
 	p.t.Helper()
 	reply, err := grpc_health_v1.NewHealthClient(p.conn).Check(p.t.Context(), &grpc_health_v1.HealthCheckRequest{Service: service})
 	if err != nil {
@@ -120,23 +120,23 @@ func (p *passage) forwardHealth(service string) grpc_health_v1.HealthCheckRespon
 const serving, notServing = grpc_health_v1.HealthCheckResponse_SERVING, grpc_health_v1.HealthCheckResponse_NOT_SERVING
 
 func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
-	inPassageTo(t, &backend{health: health.NewServer()}, func(p *passage) {
+	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		for _, name := range []string{"", backendName} { // the server's status counts until the service has its own
 			if got := p.forwardHealth(name); got != serving {
 				t.Errorf("the forward reports %s", got)
 			}
 			p.backend.health.SetServingStatus(name, notServing)
-			p.until(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
+			p.waitFor(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 			p.far.awaitFindings(time.Second, findings.Backend)
 			heard := len(p.backend.all())
 			p.expectCall(p.conn, codes.Unavailable)
-			p.expectCall(p.own.program("n0"), codes.Unavailable)
+			p.expectCall(p.own.dialPeer("n0"), codes.Unavailable)
 			if got := p.forwardHealth(name); got != notServing || len(p.backend.all()) != heard {
 				t.Errorf("the forward reports %s, and the backend got %q", got, p.backend.all())
 			}
 			p.backend.health.SetServingStatus(name, serving)
-			p.until(3*time.Second, "the route is back", func() bool { return len(p.own.Serving(backendName)) == 1 })
-			p.pass(time.Second)
+			p.waitFor(3*time.Second, "the route is back", func() bool { return len(p.own.Serving(backendName)) == 1 })
+			p.advance(time.Second)
 			p.expectCall(p.conn, codes.OK)
 		}
 
@@ -144,7 +144,7 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 		for i := range 15 {
 			p.backend.health.SetServingStatus(backendName, []grpc_health_v1.HealthCheckResponse_ServingStatus{notServing, serving}[i%2])
 			for range 8 {
-				p.pass(time.Second / 2)
+				p.advance(time.Second / 2)
 				records[p.far.self.Contact().Sequence] = true
 			}
 		}
@@ -152,13 +152,13 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 			t.Errorf("a flapping backend caused %d member records in a minute", len(records))
 		}
 		p.far.changeRules(func(r *config.Passage) { r.NoHealthCheck = true })
-		p.pass(20 * time.Second)
+		p.advance(20 * time.Second)
 		p.expectCall(p.conn, codes.OK)
 	})
 }
 
 func TestForwardReportsHealthToWatchers(t *testing.T) {
-	inPassageTo(t, &backend{health: health.NewServer()}, func(p *passage) {
+	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
 		defer cancel()
 		watch, err := grpc_health_v1.NewHealthClient(p.conn).Watch(ctx, &grpc_health_v1.HealthCheckRequest{Service: backendName})
@@ -175,11 +175,11 @@ func TestForwardReportsHealthToWatchers(t *testing.T) {
 }
 
 func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		p.own.changeRules(func(r *config.Passage) { r.Wait = true })
 		for i, away := range []time.Duration{time.Second, 20 * time.Second} {
 			p.backend.close()
-			p.pass(100 * time.Millisecond)
+			p.advance(100 * time.Millisecond)
 			answered := make(chan error, 1)
 			go func() {
 				_, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 1<<20))
@@ -189,7 +189,7 @@ func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
 			_, err := ask(short, p.conn, say, "impatient")
 			cancel()
 			p.expectCode("a call with a short deadline", err, codes.DeadlineExceeded)
-			p.backend.open(p.world, p.backend.at)
+			p.backend.open(p.testNetwork, p.backend.at)
 			p.expectCode("a call that waits", <-answered, codes.OK)
 			if got := len(p.backend.all()); got != i+1 {
 				t.Errorf("%d calls were delivered", got)
@@ -201,12 +201,12 @@ func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
 // On a shared port, the health service is that of the server behind the port's other services.
 func TestServicesShareAPort(t *testing.T) {
 	const healthName = "grpc.health.v1.Health"
-	inPassageTo(t, &backend{health: health.NewServer()}, func(p *passage) {
+	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		unrelated := &backend{health: health.NewServer()}
-		unrelated.open(p.world, "127.0.0.1:0")
+		unrelated.open(p.testNetwork, "127.0.0.1:0")
 		defer unrelated.close()
-		other := p.joinerWith(2, p.far, func(a *actor) { a.cfg.Routes = []config.Passage{{Service: healthName, Address: unrelated.at}} })
-		defer other.halt()
+		other := p.joinServer(2, p.far, func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: healthName, Address: unrelated.at}} })
+		defer other.stop()
 		p.far.cfg.Routes = append(p.far.cfg.Routes, config.Passage{Service: healthName, Address: p.backend.at})
 		p.far.reload(p.far.cfg)
 		p.backend.health.SetServingStatus("only.Here", grpc_health_v1.HealthCheckResponse_SERVING)
@@ -219,9 +219,9 @@ func TestServicesShareAPort(t *testing.T) {
 		_ = free.Close()
 		p.own.cfg.Forwards = []config.Passage{{Service: backendName, Address: at}, {Service: healthName, Address: at}}
 		p.own.reload(p.own.cfg)
-		p.until(10*time.Second, "both health services are known", func() bool { return len(p.own.Serving(healthName)) == 2 })
+		p.waitFor(10*time.Second, "both health services are known", func() bool { return len(p.own.Serving(healthName)) == 2 })
 		defer func(old *grpc.ClientConn) { _ = old.Close() }(p.conn)
-		p.conn = p.plain(at)
+		p.conn = p.dialForward(at)
 		for range 20 {
 			p.expectCall(p.conn, codes.OK)
 			p.forwardHealth("only.Here")

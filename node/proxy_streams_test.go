@@ -24,11 +24,11 @@ import (
 // A chat is an open stream to a backend.
 type chat struct{ grpc.ClientStream }
 
-func (w *world) chat(conn grpc.ClientConnInterface) chat {
-	w.t.Helper()
-	s, err := conn.NewStream(w.t.Context(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, talk)
+func (nw *testNetwork) chat(conn grpc.ClientConnInterface) chat {
+	nw.t.Helper()
+	s, err := conn.NewStream(nw.t.Context(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, talk)
 	if err != nil {
-		w.t.Fatal(err)
+		nw.t.Fatal(err)
 	}
 	return chat{s}
 }
@@ -39,25 +39,25 @@ func (c chat) ping() error {
 	return c.RecvMsg(text(""))
 }
 
-func (w *world) expectCode(what string, err error, want codes.Code) {
-	w.t.Helper()
+func (nw *testNetwork) expectCode(what string, err error, want codes.Code) {
+	nw.t.Helper()
 	if status.Code(err) != want {
-		w.t.Errorf("%s: got %v, want %s", what, err, want)
+		nw.t.Errorf("%s: got %v, want %s", what, err, want)
 	}
 }
 
-func (w *world) expectCall(conn grpc.ClientConnInterface, want codes.Code) {
-	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), 10*time.Second)
+func (nw *testNetwork) expectCall(conn grpc.ClientConnInterface, want codes.Code) {
+	nw.t.Helper()
+	ctx, cancel := context.WithTimeout(nw.t.Context(), 10*time.Second)
 	defer cancel()
 	_, err := ask(ctx, conn, say, "hello")
-	w.expectCode("a call", err, want)
+	nw.expectCode("a call", err, want)
 }
 
 // The backend allows 100 streams per connection, as many servers do.
 func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
-	inPassageTo(t, &backend{streams: 100}, func(p *passage) {
-		other, program := p.plain(p.own.Info().Forwards[0]), p.own.newClient(backendName)
+	runProxyTo(t, &backend{streams: 100}, func(p *proxyFixture) {
+		other, program := p.dialForward(p.own.Info().Forwards[0]), p.own.newClient(backendName)
 		defer other.Close()
 		defer program.Close()
 		for _, conn := range []*grpc.ClientConn{p.conn, program} {
@@ -65,7 +65,7 @@ func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
 				p.chat(conn)
 			}
 		}
-		p.until(10*time.Second, "all streams reach the backend", func() bool { return len(p.backend.all()) == 2000 })
+		p.waitFor(10*time.Second, "all streams reach the backend", func() bool { return len(p.backend.all()) == 2000 })
 		p.expectCall(other, codes.OK)
 		p.expectCall(program, codes.OK)
 		for range inflight.MaxPerForward - 1000 {
@@ -76,7 +76,7 @@ func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
 }
 
 func TestLongErrorFailsOnlyItsCall(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		other := p.chat(p.conn)
 		p.expectCode("before", other.ping(), codes.OK)
 		if _, err := ask(context.Background(), p.conn, say, "long"); len(status.Convert(err).Message()) != 9000 {
@@ -91,7 +91,7 @@ func TestLongErrorFailsOnlyItsCall(t *testing.T) {
 }
 
 func TestCompressedCalls(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		before := p.own.self.Member().Registry.Traffic().Socket
 		if got, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 1<<20), grpc.UseCompressor(gzip.Name)); err != nil || len(got) < 1<<20 {
 			t.Fatalf("%d bytes, %v", len(got), err)
@@ -105,11 +105,11 @@ func TestCompressedCalls(t *testing.T) {
 }
 
 func TestMessageLimitOfEachNode(t *testing.T) {
-	inPassage(t, func(p *passage) {
-		p.own.halt()
+	runProxy(t, func(p *proxyFixture) {
+		p.own.stop()
 		p.own.cfg.Proxy.MaxMessage = 8 << 20
 		p.own.start()
-		conn := p.plain(p.own.Info().Forwards[0])
+		conn := p.dialForward(p.own.Info().Forwards[0])
 		defer conn.Close()
 		if _, err := ask(context.Background(), conn, say, strings.Repeat("x", 5<<20)); err == nil || !strings.Contains(err.Error(), "proxy.max_message on both nodes") {
 			t.Errorf("got %v", err)
@@ -120,36 +120,36 @@ func TestMessageLimitOfEachNode(t *testing.T) {
 // Streams outlive many certificates and connections, but not a membership.
 func TestStreamsLastAsLongAsTheMembership(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b, short := w.backend(), func(a *actor) { a.cfg.Leaf.Life, a.cfg.Gossip.Interval = 2*time.Minute, 10*time.Second }
-		far := w.founder(routing(b), short)
-		own, err := w.pod(1, far.standing(9*time.Minute), far, forwarding, short)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b, short := nw.backend(), func(tn *testNode) { tn.cfg.Leaf.Life, tn.cfg.Gossip.Interval = 2*time.Minute, 10*time.Second }
+		far := nw.startFounder(routing(b), short)
+		own, err := nw.joinWithToken(1, far.newStandingToken(9*time.Minute), far, forwarding, short)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.until(20*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
-		conn := w.plain(own.Info().Forwards[0])
-		chats := []chat{w.chat(conn), w.chat(own.program("n0"))}
+		nw.waitFor(20*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
+		conn := nw.dialForward(own.Info().Forwards[0])
+		chats := []chat{nw.chat(conn), nw.chat(own.dialPeer("n0"))}
 		_, until := own.ends()
 		for time.Now().Unix() < until {
 			if err := errors.Join(chats[0].ping(), chats[1].ping()); err != nil {
 				t.Fatalf("%d s before the membership ends: %v", until-time.Now().Unix(), err)
 			}
-			w.pass(30 * time.Second)
+			nw.advance(30 * time.Second)
 		}
-		w.pass(6 * time.Minute) // clocks may differ by five
+		nw.advance(6 * time.Minute) // clocks may differ by five
 		for _, c := range chats {
-			w.expectCode("after the membership", c.ping(), codes.Unavailable)
+			nw.expectCode("after the membership", c.ping(), codes.Unavailable)
 		}
 		_ = conn.Close()
-		haltAll([]*actor{own, far})
+		stopAll([]*testNode{own, far})
 		b.close()
 	})
 }
 
 // Each forward has its own connection to a peer.
 func TestManyForwardsToOnePeer(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		cfg := p.own.cfg
 		for i := range 20 {
 			cfg.Forwards = append(cfg.Forwards, config.Passage{Service: backendName, Address: "127.0.0.1:0", Allow: Allow("*", pki.ID{byte(i)}.String())})
@@ -157,11 +157,11 @@ func TestManyForwardsToOnePeer(t *testing.T) {
 		p.own.reload(cfg)
 		var chats []chat
 		for _, at := range p.own.Info().Forwards {
-			conn := p.plain(at)
+			conn := p.dialForward(at)
 			p.t.Cleanup(func() { _ = conn.Close() })
 			chats = append(chats, p.chat(conn))
 		}
-		p.pass(time.Second)
+		p.advance(time.Second)
 		for _, c := range chats {
 			p.expectCode("a stream", c.ping(), codes.OK)
 		}
@@ -170,12 +170,12 @@ func TestManyForwardsToOnePeer(t *testing.T) {
 
 // After its maximum age, a connection gets no more pings from the server.
 func TestStreamOfAVanishedCallerEnds(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b, hushed := w.backend(), new(atomic.Bool)
-		far := w.founder(routing(b), func(a *actor) { a.cfg.Leaf.Life = time.Minute })
-		own := w.joinerWith(1, far, func(a *actor) {
-			dial := a.dial
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b, hushed := nw.backend(), new(atomic.Bool)
+		far := nw.startFounder(routing(b), func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute })
+		own := nw.joinServer(1, far, func(tn *testNode) {
+			dial := tn.dial
+			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				c, err := dial(ctx, address)
 				if err != nil {
 					return nil, err
@@ -183,13 +183,13 @@ func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 				return vanishing{c, hushed}, nil
 			}
 		})
-		stream := w.chat(own.program("n0"))
-		w.expectCode("at first", stream.ping(), codes.OK)
-		w.pass(2 * membership.SilentCaller)
-		w.expectCode("an idle stream", stream.ping(), codes.OK)
+		stream := nw.chat(own.dialPeer("n0"))
+		nw.expectCode("at first", stream.ping(), codes.OK)
+		nw.advance(2 * membership.SilentCaller)
+		nw.expectCode("an idle stream", stream.ping(), codes.OK)
 		hushed.Store(true)
-		w.until(2*membership.SilentCaller, "the provider ends the stream", func() bool { return far.Node.services.Calls.Running(inflight.Server) == 0 })
-		haltAll([]*actor{far, own})
+		nw.waitFor(2*membership.SilentCaller, "the provider ends the stream", func() bool { return far.Node.services.Calls.Running(inflight.Server) == 0 })
+		stopAll([]*testNode{far, own})
 		b.close()
 	})
 }

@@ -15,7 +15,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
@@ -136,18 +135,18 @@ func (b *backend) forever(_ any, s grpc.ServerStream) error {
 }
 
 // backend starts one.
-func (w *world) backend() *backend {
-	w.t.Helper()
+func (nw *testNetwork) backend() *backend {
+	nw.t.Helper()
 	b := &backend{}
-	b.open(w, "127.0.0.1:0")
+	b.open(nw, "127.0.0.1:0")
 	return b
 }
 
-func (b *backend) open(w *world, at string) {
-	w.t.Helper()
-	l, err := w.net.Host("127.0.0.1").Listen(at)
+func (b *backend) open(nw *testNetwork, at string) {
+	nw.t.Helper()
+	l, err := nw.net.Host("127.0.0.1").Listen(at)
 	if err != nil {
-		w.t.Fatal(err)
+		nw.t.Fatal(err)
 	}
 	b.at, b.server, b.served = l.Addr().String(), grpc.NewServer(grpc.StaticStreamWindowSize(64<<10), grpc.MaxConcurrentStreams(b.streams)), make(chan error, 1)
 	b.server.RegisterService(&grpc.ServiceDesc{ServiceName: backendName, Streams: []grpc.StreamDesc{
@@ -179,61 +178,51 @@ func (b *backend) last() metadata.MD {
 	return b.with.Copy()
 }
 
-// local lets an actor listen on the loopback address too.
-func local(a *actor) {
-	bind := a.bind
-	a.bind = func(address string) (net.Listener, error) {
+// local lets a node listen on the loopback address too.
+func local(tn *testNode) {
+	bind := tn.bind
+	tn.bind = func(address string) (net.Listener, error) {
 		if at, err := netip.ParseAddrPort(address); err == nil && at.Addr().IsLoopback() {
-			return a.w.net.Host("127.0.0.1").Listen(address)
+			return tn.nw.net.Host("127.0.0.1").Listen(address)
 		}
 		return bind(address)
 	}
 }
 
-func routing(b *backend) func(*actor) {
-	return func(a *actor) { a.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at}} }
+func routing(b *backend) func(*testNode) {
+	return func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at}} }
 }
 
-func forwarding(a *actor) {
-	local(a)
-	a.cfg.Forwards = []config.Passage{{Service: backendName, Address: "127.0.0.1:0"}}
+func forwarding(tn *testNode) {
+	local(tn)
+	tn.cfg.Forwards = []config.Passage{{Service: backendName, Address: "127.0.0.1:0"}}
 }
 
-// plain dials a forward as a program does that knows nothing of nodes.
-func (w *world) plain(at string) *grpc.ClientConn {
-	w.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+at, grpc.WithContextDialer(w.net.Host("127.0.0.1").Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	return conn
-}
-
-// passage is a backend that is routed by one node, and a program that calls it over another.
-type passage struct {
-	*world
+// proxyFixture is a backend that is routed by one node, and a program that calls it over another.
+type proxyFixture struct {
+	*testNetwork
 	backend  *backend
-	far, own *actor
+	far, own *testNode
 	conn     *grpc.ClientConn
 }
 
-func inPassage(t *testing.T, f func(p *passage)) {
+func runProxy(t *testing.T, f func(p *proxyFixture)) {
 	t.Helper()
-	inPassageTo(t, &backend{}, f)
+	runProxyTo(t, &backend{}, f)
 }
 
-func inPassageTo(t *testing.T, b *backend, f func(p *passage)) {
+func runProxyTo(t *testing.T, b *backend, f func(p *proxyFixture)) {
 	t.Helper()
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b.open(w, "127.0.0.1:0")
-		p := &passage{world: w, backend: b}
-		p.far = w.founder(routing(p.backend))
-		p.own = w.joinerWith(1, p.far, forwarding)
-		w.until(10*time.Second, "the peer that serves it is in the order", func() bool { return len(p.own.Serving(backendName)) == 1 })
-		p.conn = w.plain(p.own.Info().Forwards[0])
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b.open(nw, "127.0.0.1:0")
+		p := &proxyFixture{testNetwork: nw, backend: b}
+		p.far = nw.startFounder(routing(p.backend))
+		p.own = nw.joinServer(1, p.far, forwarding)
+		nw.waitFor(10*time.Second, "the peer that serves it is in the order", func() bool { return len(p.own.Serving(backendName)) == 1 })
+		p.conn = nw.dialForward(p.own.Info().Forwards[0])
 		f(p)
 		_ = p.conn.Close()
-		haltAll([]*actor{p.own, p.far})
+		stopAll([]*testNode{p.own, p.far})
 		p.backend.close()
 	})
 }
@@ -246,7 +235,7 @@ func ask(ctx context.Context, conn grpc.ClientConnInterface, method, what string
 }
 
 func TestPassageCarriesEveryKindOfCall(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
 		var head, trail metadata.MD
 		got, err := ask(ctx, p.conn, say, "hello", grpc.Header(&head), grpc.Trailer(&trail))
@@ -296,7 +285,7 @@ func TestPassageCarriesEveryKindOfCall(t *testing.T) {
 }
 
 func TestPassageCarriesErrorsDeadlinesAndTheEndOfACall(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
 		var trail metadata.MD
 		_, err := ask(ctx, p.conn, say, "fail", grpc.Trailer(&trail))
@@ -317,7 +306,7 @@ func TestPassageCarriesErrorsDeadlinesAndTheEndOfACall(t *testing.T) {
 		if took := time.Since(began); status.Code(err) != codes.DeadlineExceeded || took != 300*time.Millisecond {
 			t.Errorf("after %s: %v", took, err)
 		}
-		p.until(time.Second, "the backend is told of the deadline", func() bool { return p.backend.ended.Load() == 1 })
+		p.waitFor(time.Second, "the backend is told of the deadline", func() bool { return p.backend.ended.Load() == 1 })
 		cancel()
 
 		ctx, cancel = context.WithCancel(ctx)
@@ -325,18 +314,18 @@ func TestPassageCarriesErrorsDeadlinesAndTheEndOfACall(t *testing.T) {
 		if _, err = ask(ctx, p.conn, say, "wait"); status.Code(err) != codes.Canceled {
 			t.Error(err)
 		}
-		took := p.until(time.Second, "the backend is told that nobody waits", func() bool { return p.backend.ended.Load() == 2 })
+		took := p.waitFor(time.Second, "the backend is told that nobody waits", func() bool { return p.backend.ended.Load() == 2 })
 		t.Logf("told after %s", took)
 	})
 }
 
 // Whatever a caller says of who it is, in whatever spelling, the backend is told by its own node alone.
 func TestPassageStripsForgedIdentity(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		forged := metadata.Pairs("g2g-peer-id", "forged", "G2G-Peer-Mode", "forged", "g2g-peer-id-bin", "forged", "g2g-peer-name", "forged",
 			"g2g_peer_id", "forged", "g2g-peer_id", "forged", "g2g-", "forged", "grpc-internal-x", "forged",
 			"other", "KEPT", "other-bin", "\x00KEPT", "xg2g-peer-id", "KEPT")
-		direct := p.own.program("n0")
+		direct := p.own.dialPeer("n0")
 		for name, conn := range map[string]grpc.ClientConnInterface{"over a forward": p.conn, "as a member": direct} {
 			ctx := metadata.NewOutgoingContext(context.Background(), forged)
 			if got, err := ask(ctx, conn, say, "hello"); err != nil || got != "you said hello" {
@@ -363,8 +352,8 @@ func TestPassageStripsForgedIdentity(t *testing.T) {
 
 // What is not exactly a method of the service goes nowhere, and the node's own methods are never a backend's.
 func TestPassageTakesItsServiceOnly(t *testing.T) {
-	inPassage(t, func(p *passage) {
-		direct := p.own.program("n0")
+	runProxy(t, func(p *proxyFixture) {
+		direct := p.own.dialPeer("n0")
 		for _, method := range []string{
 			"//x", "/", "", "/test.Backend", "/test.Backend/", "//test.Backend/Say", "/test.Backend//Say", "/test.Backend/../x", "/test.Backend/Say/",
 			"/test.Backend/Say/x", "/test.backend/Say", "/test.Backend.X/Say", "/test/Say", "/x/test.Backend/Say", "/./test.Backend/Say", "/test.Backend%2FSay",
@@ -384,7 +373,7 @@ func TestPassageTakesItsServiceOnly(t *testing.T) {
 			if _, err := ask(context.Background(), direct, method, "stray"); err == nil {
 				t.Errorf("route %q: no error", method)
 			}
-			p.pass(time.Second) // a refused connection is closed
+			p.advance(time.Second) // a refused connection is closed
 		}
 		if got := p.backend.all(); len(got) != 0 {
 			t.Errorf("the backend heard %q", got)
@@ -397,7 +386,7 @@ func TestPassageTakesItsServiceOnly(t *testing.T) {
 
 // A backend that is away fails calls at once, without a word of where it is; when it is back it is called.
 func TestRouteWhileItsBackendIsAway(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		at := p.backend.at
 		p.backend.close()
 		for range 3 {
@@ -406,8 +395,8 @@ func TestRouteWhileItsBackendIsAway(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		p.backend.open(p.world, at)
-		took := p.until(5*time.Second, "it is called again", func() bool {
+		p.backend.open(p.testNetwork, at)
+		took := p.waitFor(5*time.Second, "it is called again", func() bool {
 			_, err := ask(context.Background(), p.conn, say, "hello")
 			return err == nil
 		})
@@ -416,28 +405,28 @@ func TestRouteWhileItsBackendIsAway(t *testing.T) {
 }
 
 func TestPassageIsForMembersOnly(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b := w.backend()
-		f := w.founder(routing(b))
-		guest := w.client(1, f, forwarding, routing(b))
-		w.until(10*time.Second, "a client-mode member knows who serves it", func() bool { return len(guest.Serving(backendName)) == 1 })
-		conn := w.plain(guest.Info().Forwards[0])
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b := nw.backend()
+		f := nw.startFounder(routing(b))
+		guest := nw.joinClient(1, f, forwarding, routing(b))
+		nw.waitFor(10*time.Second, "a client-mode member knows who serves it", func() bool { return len(guest.Serving(backendName)) == 1 })
+		conn := nw.dialForward(guest.Info().Forwards[0])
 		if _, err := ask(context.Background(), conn, say, "guest"); err != nil || !slices.Equal(b.last().Get("g2g-peer-mode"), []string{"client"}) {
 			t.Errorf("%v, %v", err, b.last())
 		}
 		if got := f.Serving(backendName); len(got) != 0 {
 			t.Errorf("a client-mode member is asked for services: %+v", got)
 		}
-		lone := w.actor(2)
+		lone := nw.newNode(2)
 		forwarding(lone)
 		lone.start()
-		nobody := w.plain(lone.Info().Forwards[0])
+		nobody := nw.dialForward(lone.Info().Forwards[0])
 		_, err := ask(context.Background(), nobody, say, "alone")
 		if s := status.Convert(err); s.Code() != codes.Unavailable || s.Message() != "forward test.Backend: "+ErrNoNetwork.Error() {
 			t.Errorf("without a network: %v", err)
 		}
 		for _, method := range []string{say, "/test.Backend/Nothing", "/test.Other/Say"} { // a stranger learns nothing of what is served
-			stranger := w.stranger("10.0.9.1", f)
+			stranger := nw.unauthenticatedAttacker("10.0.9.1", f)
 			stranger.genesis = f.genesis()
 			stranger.denied(f, method, "not a member of this network: parse chain: truncated input: 0 bytes left, need 1")
 		}
@@ -445,14 +434,14 @@ func TestPassageIsForMembersOnly(t *testing.T) {
 			t.Errorf("the backend heard %q", got)
 		}
 		_, _ = conn.Close(), nobody.Close()
-		haltAll([]*actor{guest, lone, f})
+		stopAll([]*testNode{guest, lone, f})
 		b.close()
 	})
 }
 
 // A backend that never reads holds its callers up, and nobody else; what waits for it is bounded.
 func TestBackendThatNeverReads(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		ctx, cancel := context.WithCancel(context.Background())
 		var sent atomic.Int64
 		var all sync.WaitGroup
@@ -468,14 +457,14 @@ func TestBackendThatNeverReads(t *testing.T) {
 				}
 			})
 		}
-		p.pass(time.Minute)
+		p.advance(time.Minute)
 		t.Logf("%d KiB were taken from 8 callers", sent.Load()>>10)
 		if sent.Load() > 8*(12<<20) {
 			t.Errorf("%d bytes were taken for a backend that reads none", sent.Load())
 		}
 		cancel()
 		all.Wait()
-		p.until(time.Second, "the backend is rid of them", func() bool { return p.backend.ended.Load() == 8 })
+		p.waitFor(time.Second, "the backend is rid of them", func() bool { return p.backend.ended.Load() == 8 })
 		if _, err := ask(context.Background(), p.conn, say, "hello"); err != nil {
 			t.Error(err)
 		}
@@ -483,13 +472,13 @@ func TestBackendThatNeverReads(t *testing.T) {
 }
 
 func TestPassageBounds(t *testing.T) {
-	inPassage(t, func(p *passage) {
+	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
 		if _, err := ask(ctx, p.conn, say, strings.Repeat("x", 4<<20)); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "proxy.max_message") {
 			t.Errorf("a message over the bound: %v", err)
 		}
 		flood := metadata.NewOutgoingContext(ctx, metadata.Pairs("flood", strings.Repeat("x", 40<<10)))
-		for name, conn := range map[string]grpc.ClientConnInterface{"forward": p.conn, "route": p.own.program("n0")} {
+		for name, conn := range map[string]grpc.ClientConnInterface{"forward": p.conn, "route": p.own.dialPeer("n0")} {
 			if _, err := ask(flood, conn, say, "hello"); err == nil {
 				t.Errorf("%s: 40 KiB of headers were taken", name)
 			}
@@ -507,10 +496,10 @@ func TestPassageBounds(t *testing.T) {
 }
 
 func TestRoutesThatDoNotGoWithTheProgram(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		a := w.actor(1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		a := nw.newNode(1)
 		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9"}}
-		_, err := OpenWith(a.dir, a.cfg, Options{Services: new(echo).register})
+		_, err := OpenWith(a.dir, a.cfg, Options{Services: new(echoService).register})
 		if want := `open node: route "test.Echo": the program already serves it through Options.Services or Node.Listen`; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
@@ -519,18 +508,18 @@ func TestRoutesThatDoNotGoWithTheProgram(t *testing.T) {
 
 // Messages of the node's own services, of the program's and of routes go by one codec.
 func TestRoutesBesideServicesOfTheProgram(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b := w.backend()
-		f := w.founder(routing(b), withEcho)
-		n1 := w.joiner(1, f)
-		w.until(10*time.Second, "both are known", func() bool { return len(n1.Serving("test.Echo")) == 1 && len(n1.Serving(backendName)) == 1 })
-		if err := shout(n1.program("n0"), time.Millisecond); err != nil {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b := nw.backend()
+		f := nw.startFounder(routing(b), withEcho)
+		n1 := nw.joinServer(1, f)
+		nw.waitFor(10*time.Second, "both are known", func() bool { return len(n1.Serving("test.Echo")) == 1 && len(n1.Serving(backendName)) == 1 })
+		if err := callEcho(n1.dialPeer("n0"), time.Millisecond); err != nil {
 			t.Error(err)
 		}
-		if got, err := ask(context.Background(), n1.program("n0"), say, "hello"); err != nil || got != "you said hello" {
+		if got, err := ask(context.Background(), n1.dialPeer("n0"), say, "hello"); err != nil || got != "you said hello" {
 			t.Errorf("%q, %v", got, err)
 		}
-		haltAll([]*actor{n1, f})
+		stopAll([]*testNode{n1, f})
 		b.close()
 	})
 }

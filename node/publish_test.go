@@ -19,9 +19,9 @@ import (
 )
 
 // loads brings samples in, in two batches.
-func (a *actor) loads(samples ...[]float32) (admin.Loaded, error) {
+func (tn *testNode) loads(samples ...[]float32) (admin.Loaded, error) {
 	batches := [][][]float32{samples[:len(samples)/2], samples[len(samples)/2:]}
-	return a.LoadData(context.Background(), func() ([][]float32, bool, error) {
+	return tn.LoadData(context.Background(), func() ([][]float32, bool, error) {
 		if len(batches) == 0 {
 			return nil, false, nil
 		}
@@ -32,9 +32,9 @@ func (a *actor) loads(samples ...[]float32) (admin.Loaded, error) {
 }
 
 // of is what the node knows of a peer; nil where it lists none.
-func (a *actor) of(t *testing.T, id pki.ID) *gossip.Peer {
+func (tn *testNode) of(t *testing.T, id pki.ID) *gossip.Peer {
 	t.Helper()
-	p, err := a.Picture(context.Background())
+	p, err := tn.Picture(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,9 +46,9 @@ func (a *actor) of(t *testing.T, id pki.ID) *gossip.Peer {
 	return nil
 }
 
-func (a *actor) sequence(t *testing.T) uint64 {
+func (tn *testNode) sequence(t *testing.T) uint64 {
 	t.Helper()
-	s, err := a.ShowSignature(context.Background(), pki.ID{})
+	s, err := tn.ShowSignature(context.Background(), pki.ID{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,15 +56,14 @@ func (a *actor) sequence(t *testing.T) uint64 {
 }
 
 func TestDamagedDataStopTheBeat(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		a := w.founder()
-		defer a.halt()
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
 		loaded, err := a.loads([]float32{1, 2}, []float32{1, 2}, []float32{3, 12345.678})
 		if err != nil || loaded.Added != 2 || loaded.Duplicates != 1 || loaded.Stat.Count != 2 {
 			t.Fatalf("%+v, %v", loaded, err)
 		}
 		before := a.sequence(t)
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		if after := a.sequence(t); after < before+4 || after > before+6 {
 			t.Errorf("in 5 s the beat went from %d to %d", before, after)
 		}
@@ -95,9 +94,9 @@ func TestDamagedDataStopTheBeat(t *testing.T) {
 		if err := f.Close(); err != nil {
 			t.Fatal(err)
 		}
-		w.pass(2 * time.Second)
+		nw.advance(2 * time.Second)
 		before = a.sequence(t)
-		w.pass(10 * time.Second)
+		nw.advance(10 * time.Second)
 		if after := a.sequence(t); after != before {
 			t.Errorf("with a sample that is not what was loaded the beat goes from %d to %d", before, after)
 		}
@@ -106,10 +105,9 @@ func TestDamagedDataStopTheBeat(t *testing.T) {
 
 // TestApplicationPublishes: a node whose signature is an application's is what the application makes it.
 func TestApplicationPublishes(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		a := w.founder()
-		b := w.joinerWith(1, a, func(b *actor) { b.cfg.Signature.Source = config.SourceApplication })
-		defer haltAll([]*actor{a, b})
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
+		b := nw.joinServer(1, a, func(b *testNode) { b.cfg.Signature.Source = config.SourceApplication })
 		samples := make([][]float32, 3)
 		for i := range samples {
 			samples[i] = make([]float32, 300)
@@ -118,7 +116,7 @@ func TestApplicationPublishes(t *testing.T) {
 		if _, err := a.loads(samples...); err != nil {
 			t.Fatal(err)
 		}
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		if b.sequence(t) != 0 || a.of(t, b.ID()) != nil {
 			t.Error("it was taken for alive before its application published")
 		}
@@ -131,7 +129,7 @@ func TestApplicationPublishes(t *testing.T) {
 		}
 		for range 10 {
 			publish()
-			w.pass(time.Second)
+			nw.advance(time.Second)
 		}
 		peer := a.of(t, b.ID())
 		if peer == nil || !peer.Comparable || peer.Distance <= 0 || len(peer.Summary.Mean) != 128 {
@@ -141,7 +139,7 @@ func TestApplicationPublishes(t *testing.T) {
 		if err != nil || s.IsShort() || len(s.Mean) != 300 || s.Mean[0] != 3 || s.Count != 9 || !s.Comparable || math.Abs(s.Distance-peer.Distance) > 0.1 {
 			t.Errorf("%+v, %v", s, err)
 		}
-		w.pass(8 * time.Second)
+		nw.advance(8 * time.Second)
 		if peer := a.of(t, b.ID()); peer.Age < 8*time.Second {
 			t.Errorf("8 s after its last publication it is %s old", peer.Age)
 		}
@@ -173,10 +171,9 @@ func TestApplicationPublishes(t *testing.T) {
 // TestContentHashReachesPeers checks the hash that an application node reports in gossip. It is the
 // hash that the application published, even if samples.db holds samples.
 func TestContentHashReachesPeers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		a := w.founder()
-		b := w.joinerWith(1, a, func(b *actor) { b.cfg.Signature.Source = config.SourceApplication })
-		defer haltAll([]*actor{a, b})
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
+		b := nw.joinServer(1, a, func(b *testNode) { b.cfg.Signature.Source = config.SourceApplication })
 		if _, err := b.loads([]float32{1, 2}, []float32{3, 4}); err != nil {
 			t.Fatal(err)
 		}
@@ -190,7 +187,7 @@ func TestContentHashReachesPeers(t *testing.T) {
 			}
 		}
 		for range 3 {
-			w.pass(time.Second)
+			nw.advance(time.Second)
 			if _, err := b.PublishSummary(ctx, Summary{Mean: one, Histogram: one, Count: 1, Hash: 42}); err != nil {
 				t.Fatal(err)
 			}
@@ -199,7 +196,7 @@ func TestContentHashReachesPeers(t *testing.T) {
 			t.Errorf("second call at the same time: got %v, want ErrBusy", err)
 		}
 		wantHash(42)
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		if _, err := b.Publish(ctx, one, one, 1); err != nil {
 			t.Fatal(err)
 		}

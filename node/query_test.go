@@ -33,12 +33,12 @@ func answers(r fanout.Result) string {
 
 // A question gets to every node, over nodes that ask in turn, in time: also to those that were never called before, and past those that die.
 func TestQuery(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder(withEcho)}
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder(withEcho)}
 		for i := 1; i < 7; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		w.allAlive(30*time.Second, nodes, 6)
+		nw.waitForAlivePeers(30*time.Second, nodes, 6)
 		began := time.Now()
 		r, err := nodes[1].Query(context.Background(), fanout.Query{Fanout: 3}) // each tries up to six peers, so chance leaves none out
 		if got, want := answers(r), "n0, n1, n2, n3, n4, n5, n6"; err != nil || got != want || time.Since(began) > fanout.DefaultBudget {
@@ -54,8 +54,8 @@ func TestQuery(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		guest := w.client(9, nodes[0])
-		w.until(30*time.Second, "the guest knows whom to ask", func() bool { return len(guest.Order()) == 7 })
+		guest := nw.joinClient(9, nodes[0])
+		nw.waitFor(30*time.Second, "the guest knows whom to ask", func() bool { return len(guest.Order()) == 7 })
 		r, err = guest.Query(context.Background(), fanout.Query{Name: "double", Question: []byte("ab")})
 		if got := answers(r); err != nil || got != "n2 abab, n4 abab" {
 			t.Errorf("%v, %s: %+v", err, got, r)
@@ -66,12 +66,12 @@ func TestQuery(t *testing.T) {
 		if got, want := answers(r), "n0, n1, n2, n4, n5, n6"; err != nil || got != want || time.Since(began) > fanout.DefaultBudget {
 			t.Errorf("%v, %s, want %s, after %s: %+v", err, got, want, time.Since(began), r)
 		}
-		w.pass(time.Minute) // all are measured, and the order says so
+		nw.advance(time.Minute) // all are measured, and the order says so
 		r, err = nodes[1].Query(context.Background(), fanout.Query{Name: "map", Links: true})
 		if err != nil || len(r.Answers) != 6 || !r.Answers[0].Unknown || len(r.Answers[0].Links) < 2 || r.Answers[0].Links[0].Latency != 10*time.Millisecond {
 			t.Errorf("%v: %+v", err, r)
 		}
-		lone := w.actor(10)
+		lone := nw.newNode(10)
 		lone.start()
 		if _, err := lone.Query(context.Background(), fanout.Query{}); !errors.Is(err, ErrNoNetwork) {
 			t.Errorf("without a network: %v", err)
@@ -79,7 +79,7 @@ func TestQuery(t *testing.T) {
 		if _, err := nodes[1].Query(context.Background(), fanout.Query{Budget: -time.Second}); !errors.Is(err, fanout.ErrQuery) {
 			t.Errorf("a time that is over: %v", err)
 		}
-		haltAll(append(slices.Delete(nodes, 3, 4), guest, lone))
+		stopAll(append(slices.Delete(nodes, 3, 4), guest, lone))
 	})
 }
 
@@ -87,12 +87,12 @@ func TestQuery(t *testing.T) {
 // serve no programs. Who gives no room gets one message of short answers.
 func TestLongQueries(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 7; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		w.allAlive(30*time.Second, nodes, 6)
+		nw.waitForAlivePeers(30*time.Second, nodes, 6)
 		const size = 200 << 10
 		for i, a := range nodes {
 			if err := a.HandleQuery("nearest", func(_ context.Context, q []byte) ([]byte, error) {
@@ -117,7 +117,7 @@ func TestLongQueries(t *testing.T) {
 			}
 		}
 		old := &gossippb.QueryRequest{Id: make([]byte, 16), Name: "nearest", Question: question[:4096], Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
-		stream, err := gossippb.NewGossipClient(nodes[1].program("n0")).Query(context.Background(), old)
+		stream, err := gossippb.NewGossipClient(nodes[1].dialPeer("n0")).Query(context.Background(), old)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,29 +131,29 @@ func TestLongQueries(t *testing.T) {
 				t.Errorf("%s: %s", a.GetName(), got)
 			}
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
 // Answers that their asker does not read are held no longer than a second after its time.
 func TestUnreadAnswers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 4; i++ { // the answers must not fit in the asker's window
-			nodes = append(nodes, w.joinerWith(i, nodes[0], func(a *actor) { a.cfg.Proxy.Window = 1 << 20 }))
+			nodes = append(nodes, nw.joinServer(i, nodes[0], func(tn *testNode) { tn.cfg.Proxy.Window = 1 << 20 }))
 		}
-		w.allAlive(30*time.Second, nodes, 3)
+		nw.waitForAlivePeers(30*time.Second, nodes, 3)
 		for _, a := range nodes {
 			if err := a.HandleQuery("all", func(context.Context, []byte) ([]byte, error) { return make([]byte, fanout.MaxAnswer-100), nil }); err != nil {
 				t.Fatal(err)
 			}
 		}
 		q := &gossippb.QueryRequest{Id: make([]byte, 16), Name: "all", Fanout: 3, BudgetUs: 1_000_000, Hops: 1, Room: math.MaxUint32}
-		stream, err := gossippb.NewGossipClient(nodes[1].program("n0")).Query(context.Background(), q)
+		stream, err := gossippb.NewGossipClient(nodes[1].dialPeer("n0")).Query(context.Background(), q)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.pass(3 * time.Second)
+		nw.advance(3 * time.Second)
 		messages := 0
 		for err == nil {
 			_, err = stream.Recv()
@@ -162,16 +162,16 @@ func TestUnreadAnswers(t *testing.T) {
 		if status.Code(err) != codes.DeadlineExceeded || messages < 10 {
 			t.Errorf("%d messages, then %v", messages, err)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
 // What no honest node sends is refused, with the reason, and costs nothing else.
 func TestHostileQueries(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder(withEcho)
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		good := func() *gossippb.QueryRequest {
 			return &gossippb.QueryRequest{Id: make([]byte, 16), Name: "who", Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
 		}
@@ -190,7 +190,7 @@ func TestHostileQueries(t *testing.T) {
 		} {
 			q := good()
 			change(q)
-			stream, err := gossippb.NewGossipClient(n1.program("n0")).Query(context.Background(), q)
+			stream, err := gossippb.NewGossipClient(n1.dialPeer("n0")).Query(context.Background(), q)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -203,16 +203,16 @@ func TestHostileQueries(t *testing.T) {
 		if err != nil || len(r.Answers) != 2 {
 			t.Errorf("afterwards: %v, %+v", err, r)
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // A peer that brings many queries at once is refused the rest, with the reason.
 func TestFloodOfQueries(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		f := w.founder(withEcho)
-		n1 := w.joiner(1, f)
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		if err := f.HandleQuery("hang", func(ctx context.Context, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -225,7 +225,7 @@ func TestFloodOfQueries(t *testing.T) {
 		for i := range n {
 			go func() {
 				q := &gossippb.QueryRequest{Id: []byte(fmt.Sprintf("%016d", i)), Name: "hang", Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
-				stream, err := gossippb.NewGossipClient(n1.program("n0")).Query(context.Background(), q)
+				stream, err := gossippb.NewGossipClient(n1.dialPeer("n0")).Query(context.Background(), q)
 				for err == nil {
 					_, err = stream.Recv()
 				}
@@ -242,6 +242,6 @@ func TestFloodOfQueries(t *testing.T) {
 		if r, err := f.Query(context.Background(), fanout.Query{}); err != nil || len(r.Answers) != 2 || r.Answers[1].ID == none {
 			t.Errorf("afterwards: %v, %+v", err, r)
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }

@@ -38,16 +38,16 @@ import (
 func pathThrough(relay string) []string { return view.Paths(nil, []view.Relay{{Address: relay}}) }
 
 func (a *attacker) through(relay string, edge pki.ID) *grpc.ClientConn {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	conn, err := a.pool.Conn(edge, pathThrough(relay))
 	if err != nil {
-		a.w.t.Fatal(err)
+		a.nw.t.Fatal(err)
 	}
 	return conn
 }
 
 // rawCall opens a stream to an edge through a relay, and reports its end.
-func (n *natWorld) rawCall(from *attacker, relay, edge *actor) chan error {
+func (n *natNetwork) rawCall(from *attacker, relay, edge *testNode) chan error {
 	n.t.Helper()
 	conn := from.pool.Channel(edge.ID(), pathThrough(relay.Info().Gossip), func(context.Context) []string { return nil })
 	s, err := conn.NewStream(n.t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, echoStream)
@@ -63,8 +63,8 @@ func (n *natWorld) rawCall(from *attacker, relay, edge *actor) chan error {
 }
 
 // attach makes a member an edge of a relay, and returns the relay's first answer.
-func (a *attacker) attach(relay *actor, contact *view.Contact) (grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse], error) {
-	stream, err := a.gossip(relay).Relay(a.w.t.Context())
+func (a *attacker) attach(relay *testNode, contact *view.Contact) (grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse], error) {
+	stream, err := a.gossip(relay).Relay(a.nw.t.Context())
 	if err == nil {
 		_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(contact.Sealed)})
 		_, err = stream.Recv()
@@ -73,9 +73,9 @@ func (a *attacker) attach(relay *actor, contact *view.Contact) (grpc.BidiStreami
 }
 
 func TestWhoMayUseARelay(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		pub := n.public[0]
-		member, client, stranger := n.member("10.9.0.1", pub, pki.Server), n.member("10.9.0.2", pub, pki.Client), n.stranger("10.9.0.3", pub)
+		member, client, stranger := n.admittedAttacker("10.9.0.1", pub, pki.Server), n.admittedAttacker("10.9.0.2", pub, pki.Client), n.unauthenticatedAttacker("10.9.0.3", pub)
 		_, err := client.attach(pub, client.contact())
 		n.expectCode("a client as an edge", err, codes.PermissionDenied)
 		_, err = stranger.attach(pub, stranger.contact())
@@ -96,16 +96,16 @@ func TestWhoMayUseARelay(t *testing.T) {
 }
 
 func TestRelayCannotPoseAsTheEdge(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
-		caller, impostor := n.member("10.9.0.1", n.public[0], pki.Server), n.member("10.9.0.2", n.public[0], pki.Server)
+	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
+		caller, impostor := n.admittedAttacker("10.9.0.1", n.public[0], pki.Server), n.admittedAttacker("10.9.0.2", n.public[0], pki.Server)
 		_, err := transport.Ping(n.t.Context(), caller.through(impostor.serveGossip(gossippb.UnimplementedGossipServer{}), n.edges[0].ID()))
-		contains(t, err, n.edges[0].ID().Short()+" is not connected to this relay")
+		expectErrorContains(t, err, n.edges[0].ID().Short()+" is not connected to this relay")
 	})
 }
 
 // lyingRelay becomes a relay of the edge, and returns an address whose callers it claims come from host.
-func (n *natWorld) lyingRelay(edge *actor, host netip.Addr) string {
-	liar, hub := n.member("10.9.0.9", n.public[0], pki.Server), new(relay.Hub)
+func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
+	liar, hub := n.admittedAttacker("10.9.0.9", n.public[0], pki.Server), new(relay.Hub)
 	hub.Configure(true, 0)
 	listen := func() net.Listener {
 		l, err := liar.host.Listen(":0")
@@ -135,13 +135,13 @@ func (n *natWorld) lyingRelay(edge *actor, host netip.Addr) string {
 	}
 	link.Relay.Store(liar.contact(func(c *view.Contact) { c.Addresses = []string{port.Addr().String()} }))
 	go func() { _ = link.Run(n.t.Context()) }()
-	n.pass(time.Second)
+	n.advance(time.Second)
 	return front.Addr().String()
 }
 
 func TestRelayCannotClaimLoopback(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
-		edge, caller := n.edges[0], n.member("10.9.0.1", n.public[0], pki.Server)
+	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
+		edge, caller := n.edges[0], n.admittedAttacker("10.9.0.1", n.public[0], pki.Server)
 		local, err := n.net.Host("127.0.0.1").Listen(":0")
 		if err != nil {
 			n.t.Fatal(err)
@@ -163,7 +163,7 @@ func TestRelayCannotClaimLoopback(t *testing.T) {
 }
 
 // stillOpen opens count silent connections, and returns how many the other end keeps.
-func (n *natWorld) stillOpen(from, to string, count int) (open int) {
+func (n *natNetwork) stillOpen(from, to string, count int) (open int) {
 	var conns []net.Conn
 	for range count {
 		conn, err := n.net.Host(from).Dial(n.t.Context(), to)
@@ -183,8 +183,8 @@ func (n *natWorld) stillOpen(from, to string, count int) (open int) {
 }
 
 func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
-		edge, caller := n.edges[0], n.member("10.9.0.1", n.public[0], pki.Server)
+	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
+		edge, caller := n.edges[0], n.admittedAttacker("10.9.0.1", n.public[0], pki.Server)
 		if _, err := transport.Ping(n.t.Context(), caller.through(n.lyingRelay(edge, netip.MustParseAddr("10.66.0.1")), edge.ID())); err != nil {
 			n.t.Fatal(err)
 		}
@@ -197,14 +197,14 @@ func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
 // The edge is driven by hand, so it does not close its connections itself.
 func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
 	parallel(t)
-	for name, oust := range map[string]func(n *natWorld, edge *attacker){
-		"evicted": func(n *natWorld, edge *attacker) {
+	for name, oust := range map[string]func(n *natNetwork, edge *attacker){
+		"evicted": func(n *natNetwork, edge *attacker) {
 			if err := n.public[0].Evict(n.t.Context(), edge.ID(), ""); err != nil {
 				n.t.Fatal(err)
 			}
 		},
-		"expired": func(n *natWorld, _ *attacker) { n.pass(10 * time.Minute) },
-		"revoked": func(n *natWorld, edge *attacker) {
+		"expired": func(n *natNetwork, _ *attacker) { n.advance(10 * time.Minute) },
+		"revoked": func(n *natNetwork, edge *attacker) {
 			c := edge.contact(func(c *view.Contact) {
 				c.Epoch, c.MinEpoch, c.Incarnation = math.MaxUint32, math.MaxUint32, math.MaxUint32
 			})
@@ -212,20 +212,20 @@ func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
+			runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 				pub := n.public[0]
-				pod, edge := n.pods(1, 1, pub.standing(2*time.Minute), pub)[0], n.stranger("10.9.0.1", pub)
+				pod, edge := n.joinManyWithToken(1, 1, pub.newStandingToken(2*time.Minute), pub)[0], n.unauthenticatedAttacker("10.9.0.1", pub)
 				edge.identity, edge.chain = n.root(pod)
 				epoch := pod.self.Contact().Epoch
-				pod.halt()
+				pod.stop()
 				edge.mint(epoch, time.Hour)
-				n.pass(time.Second)
+				n.advance(time.Second)
 				n.holdConnection(edge, pub)
-				if n.pass(20 * time.Second); pub.fullPicture().Relaying.Connections != 1 {
+				if n.advance(20 * time.Second); pub.adminSnapshot().Relaying.Connections != 1 {
 					n.t.Fatal("the proven connection was closed")
 				}
 				oust(n, edge)
-				if n.pass(100 * time.Millisecond); pub.fullPicture().Relaying.Connections != 0 {
+				if n.advance(100 * time.Millisecond); pub.adminSnapshot().Relaying.Connections != 0 {
 					t.Error("the connection is still open")
 				}
 			})
@@ -234,12 +234,12 @@ func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
 }
 
 // holdConnection attaches an edge, calls it, and picks up and vouches for that connection.
-func (n *natWorld) holdConnection(edge *attacker, at *actor) {
+func (n *natNetwork) holdConnection(edge *attacker, at *testNode) {
 	stream, err := edge.attach(at, edge.contact())
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	caller := n.member("10.9.0.2", at, pki.Server)
+	caller := n.admittedAttacker("10.9.0.2", at, pki.Server)
 	caller.pool = transport.NewPool(transport.PoolConfig{Source: caller, Registry: caller.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := caller.host.Dial(ctx, address)
 		return unclosable{conn}, err
@@ -265,15 +265,15 @@ type unclosable struct{ net.Conn }
 func (c unclosable) Close() error { return c.SetDeadline(time.Now()) }
 
 func TestFullRelay(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 		pub := n.public[0]
-		n.public = append(n.public, n.joinerWith(1, pub, n.configure), n.joinerWith(2, pub, n.configure))
+		n.public = append(n.public, n.joinServer(1, pub, n.configure), n.joinServer(2, pub, n.configure))
 		for _, a := range n.public[1:] {
 			a.changeRelay(func(c *config.Relay) { c.Offer = false })
 		}
 		var last *attacker
 		for i := range relay.MaxEdges {
-			last = n.member(fmt.Sprint("10.9.0.", i+1), pub, pki.Server)
+			last = n.admittedAttacker(fmt.Sprint("10.9.0.", i+1), pub, pki.Server)
 			if _, err := last.attach(pub, last.contact()); err != nil {
 				n.t.Fatal(err)
 			}
@@ -281,7 +281,7 @@ func TestFullRelay(t *testing.T) {
 		edge := n.addEdge()
 		edge.awaitRelayEvent(10*time.Second, "cannot use relay n0: it already relays for the maximum of 32 members")
 		pub.awaitRelayEvent(0, "this node is full")
-		n.pass(30 * time.Second)
+		n.advance(30 * time.Second)
 		if kinds, ready := edge.diagnosis(); ready || !slices.Contains(kinds, health.Unreachable) {
 			t.Errorf("the edge has the findings %v", kinds)
 		}
@@ -292,10 +292,10 @@ func TestFullRelay(t *testing.T) {
 }
 
 // serveBulk registers streams that move data in one direction only, until the caller ends them.
-func serveBulk(received *atomic.Int64) func(*actor) {
-	return func(a *actor) {
-		echo := a.services
-		a.services = func(r grpc.ServiceRegistrar) {
+func serveBulk(received *atomic.Int64) func(*testNode) {
+	return func(tn *testNode) {
+		echo := tn.services
+		tn.services = func(r grpc.ServiceRegistrar) {
 			echo(r)
 			r.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Bulk", Streams: []grpc.StreamDesc{
 				{StreamName: "Up", ClientStreams: true, ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error { return sink(s, received) }},
@@ -322,8 +322,8 @@ func sink(s interface{ RecvMsg(any) error }, received *atomic.Int64) (err error)
 // While a transfer uses up the burst and then the default rate, calls on its connection stay quick.
 func TestCallsBesideARelayedTransfer(t *testing.T) {
 	var received atomic.Int64
-	inNAT(t, natWorld{changes: []func(*actor){serveBulk(&received)}}, 1, 2, func(n *natWorld) {
-		conn := n.edges[0].program(n.edges[1].name)
+	runNATNetwork(t, natNetwork{changes: []func(*testNode){serveBulk(&received)}}, 1, 2, func(n *natNetwork) {
+		conn := n.edges[0].dialPeer(n.edges[1].name)
 		for _, method := range []string{"Down", "Up"} {
 			ctx, stop := context.WithCancel(n.t.Context())
 			s, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/"+method)
@@ -335,9 +335,9 @@ func TestCallsBesideARelayedTransfer(t *testing.T) {
 			}
 			go func() { _ = sink(s, &received) }()
 			var worst time.Duration
-			for began := time.Now(); time.Since(began) < 20*time.Second; n.pass(100 * time.Millisecond) {
+			for began := time.Now(); time.Since(began) < 20*time.Second; n.advance(100 * time.Millisecond) {
 				start := time.Now()
-				if err := shout(conn, 0); err != nil {
+				if err := callEcho(conn, 0); err != nil {
 					n.t.Fatal(err)
 				}
 				worst = max(worst, time.Since(start))
@@ -358,17 +358,17 @@ func TestSaturatedRelay(t *testing.T) {
 	testenv.Long(t)
 	const rate = 32 << 10
 	var received atomic.Int64
-	slow := func(a *actor) { a.cfg.Relay.Rate = rate }
-	inNAT(t, natWorld{silent: true, changes: []func(*actor){slow, serveBulk(&received)}}, 1, 4, func(n *natWorld) {
+	slow := func(tn *testNode) { tn.cfg.Relay.Rate = rate }
+	runNATNetwork(t, natNetwork{silent: true, changes: []func(*testNode){slow, serveBulk(&received)}}, 1, 4, func(n *natNetwork) {
 		pub, busy := n.public[0], n.edges[0]
-		laptop := n.client(50, pub, n.configure)
+		laptop := n.joinClient(50, pub, n.configure)
 		n.others = append(n.others, laptop)
-		n.pass(3 * time.Second)
+		n.advance(3 * time.Second)
 		ctx, stop := context.WithCancel(n.t.Context())
 		var transfers sync.WaitGroup
-		for i, from := range []*actor{laptop, n.edges[1], n.edges[2]} {
+		for i, from := range []*testNode{laptop, n.edges[1], n.edges[2]} {
 			method := []string{"Up", "Down", "Down"}[i]
-			s, err := from.program(busy.name).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/"+method)
+			s, err := from.dialPeer(busy.name).NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test.Bulk/"+method)
 			if err != nil {
 				n.t.Fatal(err)
 			}
@@ -381,14 +381,14 @@ func TestSaturatedRelay(t *testing.T) {
 				}
 			})
 		}
-		n.pass(30 * time.Second)
-		before := pub.fullPicture().Relaying.Bytes
-		for began := time.Now(); time.Since(began) < 5*time.Minute; n.pass(5 * time.Second) {
-			if start := time.Now(); shout(n.edges[1].program(n.edges[3].name), 0) != nil || time.Since(start) > 3*time.Second {
+		n.advance(30 * time.Second)
+		before := pub.adminSnapshot().Relaying.Bytes
+		for began := time.Now(); time.Since(began) < 5*time.Minute; n.advance(5 * time.Second) {
+			if start := time.Now(); callEcho(n.edges[1].dialPeer(n.edges[3].name), 0) != nil || time.Since(start) > 3*time.Second {
 				t.Errorf("a call to another edge failed or took %s", time.Since(start))
 			}
 		}
-		if got := float64(pub.fullPicture().Relaying.Bytes-before) / 300 / rate; got < 0.95 || got > 1.05 || received.Load() < 500*rate*3/4 {
+		if got := float64(pub.adminSnapshot().Relaying.Bytes-before) / 300 / rate; got < 0.95 || got > 1.05 || received.Load() < 500*rate*3/4 {
 			t.Errorf("the relay carried %.2f times its rate, and %d bytes arrived", got, received.Load())
 		}
 		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
@@ -396,14 +396,14 @@ func TestSaturatedRelay(t *testing.T) {
 		pub.changeRelay(func(c *config.Relay) { c.Rate = 1 << 20 })
 		stop()
 		transfers.Wait()
-		for _, a := range []*actor{pub, busy, laptop} {
+		for _, a := range []*testNode{pub, busy, laptop} {
 			a.awaitFindings(2 * time.Minute)
 		}
 	})
 }
 
 // expectThrottled checks that the relay, an edge and its caller all name the setting and the node.
-func (n *natWorld) expectThrottled(relay *actor, others ...*actor) {
+func (n *natNetwork) expectThrottled(relay *testNode, others ...*testNode) {
 	n.t.Helper()
 	relay.awaitRelayEvent(0, "raise relay.rate on this node")
 	for _, a := range others {
@@ -414,8 +414,8 @@ func (n *natWorld) expectThrottled(relay *actor, others ...*actor) {
 	}
 }
 
-func (a *actor) findings() (all []string) {
-	for _, f := range admin.Findings(a.fullPicture()) {
+func (tn *testNode) findings() (all []string) {
+	for _, f := range admin.Findings(tn.adminSnapshot()) {
 		all = append(all, f.String())
 	}
 	return all
@@ -423,11 +423,11 @@ func (a *actor) findings() (all []string) {
 
 func TestManyCallersAtOnce(t *testing.T) {
 	testenv.Long(t)
-	inNAT(t, natWorld{}, 1, 2, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		pub, edge := n.public[0], n.edges[0]
 		var callers []*attacker
 		for i := range 200 {
-			caller := n.member(fmt.Sprint("10.9.0.", i+1), pub, pki.Server)
+			caller := n.admittedAttacker(fmt.Sprint("10.9.0.", i+1), pub, pki.Server)
 			if _, err := transport.Ping(n.t.Context(), caller.to(pub)); err != nil {
 				n.t.Fatal(err)
 			}
@@ -445,8 +445,8 @@ func TestManyCallersAtOnce(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		n.pass(20 * time.Second)
-		if open := pub.fullPicture().Relaying.Connections; open < len(callers) {
+		n.advance(20 * time.Second)
+		if open := pub.adminSnapshot().Relaying.Connections; open < len(callers) {
 			t.Errorf("%d connections are open", open)
 		}
 		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
@@ -455,9 +455,9 @@ func TestManyCallersAtOnce(t *testing.T) {
 
 // The server name is visible on the wire, so anybody can ask a relay for an edge.
 func TestStrangerFloodsAnEdge(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 1, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		pub, edge := n.public[0], n.edges[0]
-		stranger, member := n.stranger("10.9.0.1", pub), n.member("10.9.0.2", pub, pki.Client)
+		stranger, member := n.unauthenticatedAttacker("10.9.0.1", pub), n.admittedAttacker("10.9.0.2", pub, pki.Client)
 		config := &tls.Config{ServerName: relay.ServerName(edge.ID(), false), InsecureSkipVerify: true}
 		passed, began := 0, time.Now()
 		for range 100 {

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/driver"
@@ -20,25 +19,25 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A natWorld has public nodes, and edges whose advertised addresses lead nowhere.
-type natWorld struct {
-	*world
+// A natNetwork has public nodes, and edges whose advertised addresses lead nowhere.
+type natNetwork struct {
+	*testNetwork
 	silent  bool // whether those addresses drop connections instead of refusing them
-	changes []func(*actor)
-	public  []*actor
-	edges   []*actor
-	others  []*actor
-	frozen  map[*actor]*atomic.Bool
+	changes []func(*testNode)
+	public  []*testNode
+	edges   []*testNode
+	others  []*testNode
+	frozen  map[*testNode]*atomic.Bool
 }
 
-// inNAT runs f once the edges have their relays. All nodes serve test.Echo.
-func inNAT(t *testing.T, n natWorld, public, edges int, f func(*natWorld)) {
+// runNATNetwork runs f once the edges have their relays. All nodes serve test.Echo.
+func runNATNetwork(t *testing.T, n natNetwork, public, edges int, f func(*natNetwork)) {
 	t.Helper()
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		n.world, n.frozen = w, map[*actor]*atomic.Bool{}
-		n.public = []*actor{w.founder(n.configure)}
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		n.testNetwork, n.frozen = nw, map[*testNode]*atomic.Bool{}
+		n.public = []*testNode{nw.startFounder(n.configure)}
 		for i := 1; i < public; i++ {
-			n.public = append(n.public, w.joinerWith(i, n.public[0], n.configure))
+			n.public = append(n.public, nw.joinServer(i, n.public[0], n.configure))
 		}
 		for range edges {
 			n.addEdge()
@@ -49,23 +48,23 @@ func inNAT(t *testing.T, n natWorld, public, edges int, f func(*natWorld)) {
 	})
 }
 
-func (n *natWorld) all() []*actor {
-	return slices.DeleteFunc(slices.Concat(n.public, n.edges, n.others), func(a *actor) bool { return a.Node == nil })
+func (n *natNetwork) all() []*testNode {
+	return slices.DeleteFunc(slices.Concat(n.public, n.edges, n.others), func(tn *testNode) bool { return tn.Node == nil })
 }
 
-func (n *natWorld) close() {
+func (n *natNetwork) close() {
 	for _, frozen := range n.frozen {
 		frozen.Store(false)
 	}
-	haltAll(n.all())
-	n.pass(2 * time.Minute) // for the connections whose close was dropped
+	stopAll(n.all())
+	n.advance(2 * time.Minute) // for the connections whose close was dropped
 }
 
-func (n *natWorld) configure(a *actor) {
-	withEcho(a)
-	frozen, dial, bind := new(atomic.Bool), a.dial, a.bind
-	n.frozen[a] = frozen
-	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+func (n *natNetwork) configure(tn *testNode) {
+	withEcho(tn)
+	frozen, dial, bind := new(atomic.Bool), tn.dial, tn.bind
+	n.frozen[tn] = frozen
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		if n.silent && strings.HasPrefix(address, "192.168.") {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -76,12 +75,12 @@ func (n *natWorld) configure(a *actor) {
 		}
 		return vanishing{conn, frozen}, nil
 	}
-	a.bind = func(address string) (net.Listener, error) {
+	tn.bind = func(address string) (net.Listener, error) {
 		l, err := bind(address)
 		return vanishingListener{l, frozen}, err
 	}
 	for _, change := range n.changes {
-		change(a)
+		change(tn)
 	}
 }
 
@@ -98,17 +97,17 @@ func (l vanishingListener) Accept() (net.Conn, error) {
 	return vanishing{conn, l.hushed}, nil
 }
 
-func (n *natWorld) hide(a *actor) {
-	n.configure(a)
-	a.cfg.Gossip.Advertise = []string{fmt.Sprintf("192.168.%d.2:7401", len(n.edges))}
+func (n *natNetwork) hide(tn *testNode) {
+	n.configure(tn)
+	tn.cfg.Gossip.Advertise = []string{fmt.Sprintf("192.168.%d.2:7401", len(n.edges))}
 }
 
-func (n *natWorld) addEdge(changes ...func(*actor)) *actor {
+func (n *natNetwork) addEdge(changes ...func(*testNode)) *testNode {
 	n.t.Helper()
-	a := n.joinerWith(100+len(n.edges), n.public[0], func(a *actor) {
-		n.hide(a)
+	a := n.joinServer(100+len(n.edges), n.public[0], func(tn *testNode) {
+		n.hide(tn)
 		for _, change := range changes {
-			change(a)
+			change(tn)
 		}
 	})
 	n.edges = append(n.edges, a)
@@ -116,75 +115,66 @@ func (n *natWorld) addEdge(changes ...func(*actor)) *actor {
 }
 
 // settle waits until each edge has the given number of relays, and every node can reach every other.
-func (n *natWorld) settle(relays int) {
+func (n *natNetwork) settle(relays int) {
 	n.t.Helper()
-	n.until(30*time.Second, "the edges have their relays", func() bool {
-		n.pass(200 * time.Millisecond)
-		return !slices.ContainsFunc(n.edges, func(a *actor) bool { return len(a.relayNames()) != relays })
+	n.waitFor(30*time.Second, "the edges have their relays", func() bool {
+		n.advance(200 * time.Millisecond)
+		return !slices.ContainsFunc(n.edges, func(tn *testNode) bool { return len(tn.relayNames()) != relays })
 	})
-	n.pass(3 * time.Second)
+	n.advance(3 * time.Second)
 	nodes := slices.Concat(n.public, n.edges)
-	n.allAlive(10*time.Second, nodes, len(nodes)-1)
+	n.waitForAlivePeers(10*time.Second, nodes, len(nodes)-1)
 }
 
-func (a *actor) relayNames() (names []string) {
-	for _, r := range a.snapshot().Relay.Relays {
+func (tn *testNode) relayNames() (names []string) {
+	for _, r := range tn.gossipSnapshot().Relay.Relays {
 		names = append(names, r.Name)
 	}
 	slices.Sort(names)
 	return names
 }
 
-func (a *actor) fullPicture() admin.Picture {
-	a.w.t.Helper()
-	p, err := a.Picture(context.Background())
-	if err != nil {
-		a.w.t.Fatal(err)
-	}
-	return p
-}
-
 // relayBetween returns the relay of the latest connection from one node to another, or nil.
-func (n *natWorld) relayBetween(from, to *actor) *actor {
-	via := from.fullPicture().Dials[to.ID()].Via
-	if i := slices.IndexFunc(n.all(), func(a *actor) bool { return a.Info().Gossip == via }); i >= 0 {
+func (n *natNetwork) relayBetween(from, to *testNode) *testNode {
+	via := from.adminSnapshot().Dials[to.ID()].Via
+	if i := slices.IndexFunc(n.all(), func(tn *testNode) bool { return tn.Info().Gossip == via }); i >= 0 {
 		return n.all()[i]
 	}
 	return nil
 }
 
 // expectNoAlarm fails if any running node has reported an edge with one of the kinds of event.
-func (n *natWorld) expectNoAlarm(kinds ...gossip.Kind) {
+func (n *natNetwork) expectNoAlarm(kinds ...gossip.Kind) {
 	n.t.Helper()
 	for _, a := range n.all() {
 		for _, e := range a.events.Ring.Since(24*time.Hour, time.Now()) {
-			if slices.Contains(kinds, e.Kind) && slices.ContainsFunc(n.edges, func(edge *actor) bool { return edge.name == e.Name }) {
+			if slices.Contains(kinds, e.Kind) && slices.ContainsFunc(n.edges, func(edge *testNode) bool { return edge.name == e.Name }) {
 				n.t.Errorf("%s reported %s as %s: %s", a.name, e.Name, e.Kind, e.Detail)
 			}
 		}
 	}
 }
 
-func (a *actor) awaitRelayEvent(limit time.Duration, text string) {
-	a.w.t.Helper()
-	a.w.until(limit, a.name+" reports: "+text, func() bool {
-		return slices.ContainsFunc(a.notices(gossip.KindRelay), func(s string) bool { return strings.Contains(s, text) })
+func (tn *testNode) awaitRelayEvent(limit time.Duration, text string) {
+	tn.nw.t.Helper()
+	tn.nw.waitFor(limit, tn.name+" reports: "+text, func() bool {
+		return slices.ContainsFunc(tn.eventDetails(gossip.KindRelay), func(s string) bool { return strings.Contains(s, text) })
 	})
 }
 
-func (a *actor) changeRelay(change func(*config.Relay)) {
-	change(&a.cfg.Relay)
-	a.reload(a.cfg)
+func (tn *testNode) changeRelay(change func(*config.Relay)) {
+	change(&tn.cfg.Relay)
+	tn.reload(tn.cfg)
 }
 
 func TestEverythingWorksThroughARelay(t *testing.T) {
-	inNAT(t, natWorld{silent: true}, 1, 2, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{silent: true}, 1, 2, func(n *natNetwork) {
 		pub, a, b := n.public[0], n.edges[0], n.edges[1]
-		laptop := n.client(50, pub, n.configure)
+		laptop := n.joinClient(50, pub, n.configure)
 		n.others = append(n.others, laptop)
-		n.until(5*time.Second, "the client knows all providers", func() bool { return len(laptop.Serving("test.Echo")) == 3 })
-		for _, from := range []*actor{pub, a, laptop} {
-			if err := shout(from.program(b.name), 0); err != nil || n.relayBetween(from, b) != pub {
+		n.waitFor(5*time.Second, "the client knows all providers", func() bool { return len(laptop.Serving("test.Echo")) == 3 })
+		for _, from := range []*testNode{pub, a, laptop} {
+			if err := callEcho(from.dialPeer(b.name), 0); err != nil || n.relayBetween(from, b) != pub {
 				t.Errorf("%s calls %s: %v", from.name, b.name, err)
 			}
 			if r, err := from.Query(n.t.Context(), Query{RequireAll: true}); err != nil || len(r.Answers) < 3 {
@@ -194,20 +184,20 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 		if err := b.SetTags(n.t.Context(), map[string]string{"role": "db"}); err != nil {
 			n.t.Fatal(err)
 		}
-		n.pass(3 * time.Second)
+		n.advance(3 * time.Second)
 		conn := a.newClient("test.Echo?role=db")
-		if err := shout(conn, 0); err != nil {
+		if err := callEcho(conn, 0); err != nil {
 			t.Errorf("a call of the service: %v", err)
 		}
 		_ = conn.Close()
-		a.load(1, 300, 0)
-		n.allHave(time.Minute, []*actor{pub, a, b}, 300)
+		a.loadSamples(1, 300, 0)
+		n.waitForSamples(time.Minute, []*testNode{pub, a, b}, 300)
 		for _, node := range n.all() {
 			if kinds, ready := node.diagnosis(); len(kinds) > 0 || !ready {
 				t.Errorf("%s has the findings %v", node.name, kinds)
 			}
 		}
-		if failures := a.fullPicture().Dials[b.ID()].Failures; len(failures) != 1 || failures[0].Address != b.cfg.Gossip.Advertise[0] {
+		if failures := a.adminSnapshot().Dials[b.ID()].Failures; len(failures) != 1 || failures[0].Address != b.cfg.Gossip.Advertise[0] {
 			t.Errorf("the failed dials are %v", failures)
 		}
 		n.expectNoAlarm(gossip.KindDead)
@@ -216,24 +206,24 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 
 // The token is made at once, before the new member has found its relay.
 func TestTokenOfARelayedMember(t *testing.T) {
-	inNAT(t, natWorld{silent: true}, 1, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{silent: true}, 1, 0, func(n *natNetwork) {
 		nominator := n.addEdge()
-		n.edges = append(n.edges, n.joinerWith(101, nominator, n.hide))
+		n.edges = append(n.edges, n.joinServer(101, nominator, n.hide))
 		n.settle(1)
-		nominator.halt()
+		nominator.stop()
 		nominator.start()
-		n.edges = append(n.edges, n.joinerWith(102, nominator, n.hide))
+		n.edges = append(n.edges, n.joinServer(102, nominator, n.hide))
 		n.settle(1)
 	})
 }
 
 func TestReachableNetworkUsesNoRelay(t *testing.T) {
-	inNAT(t, natWorld{}, 5, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 5, 0, func(n *natNetwork) {
 		before := n.public[0].self.Contact()
-		n.pass(90 * time.Second)
+		n.advance(90 * time.Second)
 		for _, a := range n.all() {
-			if s := a.snapshot(); s.Relay.Needed || s.Relay.Pending || len(a.notices(gossip.KindRelay)) > 0 || !s.Contact.OffersRelay {
-				t.Errorf("%s: %+v, events %q", a.name, s.Relay, a.notices(gossip.KindRelay))
+			if s := a.gossipSnapshot(); s.Relay.Needed || s.Relay.Pending || len(a.eventDetails(gossip.KindRelay)) > 0 || !s.Contact.OffersRelay {
+				t.Errorf("%s: %+v, events %q", a.name, s.Relay, a.eventDetails(gossip.KindRelay))
 			}
 			for _, m := range a.self.Member().Registry.Traffic().Methods {
 				if strings.HasSuffix(m.Method, "/Reach") && m.Asked.Count != 2 {
@@ -252,28 +242,28 @@ func TestRelayFailureKillsNoEdge(t *testing.T) {
 	parallel(t)
 	for _, c := range []struct {
 		name   string
-		fail   func(n *natWorld, relay *actor)
+		fail   func(n *natNetwork, relay *testNode)
 		outage time.Duration
 	}{
-		{"killed", func(_ *natWorld, relay *actor) { relay.kill() }, 2 * time.Second},
-		{"frozen", func(n *natWorld, relay *actor) { n.frozen[relay].Store(true) }, 10 * time.Second},
-		{"stopped", func(_ *natWorld, relay *actor) { relay.halt() }, 0},
-		{"withdrawn", func(_ *natWorld, relay *actor) { relay.changeRelay(func(c *config.Relay) { c.Offer = false }) }, 0},
+		{"killed", func(_ *natNetwork, relay *testNode) { relay.kill() }, 2 * time.Second},
+		{"frozen", func(n *natNetwork, relay *testNode) { n.frozen[relay].Store(true) }, 10 * time.Second},
+		{"stopped", func(_ *natNetwork, relay *testNode) { relay.stop() }, 0},
+		{"withdrawn", func(_ *natNetwork, relay *testNode) { relay.changeRelay(func(c *config.Relay) { c.Offer = false }) }, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inNAT(t, natWorld{}, 2, 3, func(n *natWorld) {
-				conn := n.edges[0].program(n.edges[1].name)
-				if err := shout(conn, 0); err != nil {
+			runNATNetwork(t, natNetwork{}, 2, 3, func(n *natNetwork) {
+				conn := n.edges[0].dialPeer(n.edges[1].name)
+				if err := callEcho(conn, 0); err != nil {
 					n.t.Fatal(err)
 				}
 				running := make(chan error, 1)
-				go func() { running <- shout(conn, 3*time.Second) }()
-				n.pass(time.Second)
+				go func() { running <- callEcho(conn, 3*time.Second) }()
+				n.advance(time.Second)
 				failed := n.relayBetween(n.edges[0], n.edges[1])
 				c.fail(n, failed)
-				n.pass(c.outage)
+				n.advance(c.outage)
 				for range 100 {
-					if err := shout(conn, 200*time.Millisecond); err != nil {
+					if err := callEcho(conn, 200*time.Millisecond); err != nil {
 						n.t.Fatal(err)
 					}
 				}
@@ -298,34 +288,34 @@ func TestRelayFailureKillsNoEdge(t *testing.T) {
 // With its only relay gone, an edge still has a direct peer that carries its heartbeats.
 func TestEdgeOutlivesItsOnlyRelay(t *testing.T) {
 	testenv.Long(t)
-	onlyFounder := func(a *actor) { a.cfg.Relay.Offer = a.name == "n0" }
-	inNAT(t, natWorld{changes: []func(*actor){onlyFounder}}, 1, 0, func(n *natWorld) {
-		n.public = append(n.public, n.joinerWith(1, n.public[0], n.configure), n.joinerWith(2, n.public[0], n.configure))
+	onlyFounder := func(tn *testNode) { tn.cfg.Relay.Offer = tn.name == "n0" }
+	runNATNetwork(t, natNetwork{changes: []func(*testNode){onlyFounder}}, 1, 0, func(n *natNetwork) {
+		n.public = append(n.public, n.joinServer(1, n.public[0], n.configure), n.joinServer(2, n.public[0], n.configure))
 		a, b := n.addEdge(), n.addEdge()
 		n.settle(1)
-		n.pass(20 * time.Second)
+		n.advance(20 * time.Second)
 		n.public[0].kill()
 		a.awaitRelayEvent(time.Minute, "this node has no relay")
-		n.pass(2 * time.Minute)
+		n.advance(2 * time.Minute)
 		n.expectNoAlarm(gossip.KindDead)
 		n.public[0].start()
 		n.settle(1)
-		if err := shout(a.program(b.name), 0); err != nil {
+		if err := callEcho(a.dialPeer(b.name), 0); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
 func TestKilledEdgeIsFound(t *testing.T) {
-	inNAT(t, natWorld{silent: true}, 2, 2, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{silent: true}, 2, 2, func(n *natNetwork) {
 		victim, id := n.edges[0], n.edges[0].ID()
-		n.pass(20 * time.Second)
+		n.advance(20 * time.Second)
 		victim.kill()
-		took := n.until(10*time.Second, "all find the edge dead", func() bool {
-			return !slices.ContainsFunc(n.all(), func(a *actor) bool { return a.peer(id).State != view.Dead })
+		took := n.waitFor(10*time.Second, "all find the edge dead", func() bool {
+			return !slices.ContainsFunc(n.all(), func(tn *testNode) bool { return tn.peer(id).State != view.Dead })
 		})
 		t.Logf("dead everywhere after %s", took)
-		if edges := n.public[0].fullPicture().Relaying.Edges; slices.Contains(edges, id) {
+		if edges := n.public[0].adminSnapshot().Relaying.Edges; slices.Contains(edges, id) {
 			t.Errorf("the relay still has the edges %v", edges)
 		}
 	})
@@ -333,21 +323,21 @@ func TestKilledEdgeIsFound(t *testing.T) {
 
 func TestReturnToADirectPath(t *testing.T) {
 	testenv.Long(t)
-	inNAT(t, natWorld{}, 1, 2, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		a, b := n.edges[0], n.edges[1]
 		stream := a.talk(b)
-		closePort := balance(n.t, n.world, b.cfg.Gossip.Advertise[0], []string{b.Info().Gossip})
+		closePort := balance(n.t, n.testNetwork, b.cfg.Gossip.Advertise[0], []string{b.Info().Gossip})
 		b.awaitRelayEvent(2*time.Minute, "peers can connect directly again")
-		n.pass(2 * time.Second)
-		if err := shout(a.program(b.name), 0); err != nil || n.relayBetween(a, b) != nil || len(stream) > 0 {
+		n.advance(2 * time.Second)
+		if err := callEcho(a.dialPeer(b.name), 0); err != nil || n.relayBetween(a, b) != nil || len(stream) > 0 {
 			t.Errorf("the call failed with %v or was relayed, or the stream ended", err)
 		}
 		go closePort()
-		n.pass(time.Second)
+		n.advance(time.Second)
 		b.self.Member().Registry.CloseAll()
-		n.until(20*time.Second, "the edge has its relay again", func() bool { return len(b.relayNames()) == 1 })
-		n.pass(5 * time.Second)
-		if err := shout(a.program(b.name), 0); err != nil {
+		n.waitFor(20*time.Second, "the edge has its relay again", func() bool { return len(b.relayNames()) == 1 })
+		n.advance(5 * time.Second)
+		if err := callEcho(a.dialPeer(b.name), 0); err != nil {
 			t.Error(err)
 		}
 	})
@@ -356,23 +346,23 @@ func TestReturnToADirectPath(t *testing.T) {
 // A named relay is used even if the node is reachable, but callers prefer a direct path.
 func TestNamedRelays(t *testing.T) {
 	testenv.Long(t)
-	inNAT(t, natWorld{}, 3, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 3, 0, func(n *natNetwork) {
 		caller := n.public[0]
-		edge := n.addEdge(func(a *actor) { a.cfg.Relay.Use = []string{n.public[2].ID().String(), "nobody"} })
+		edge := n.addEdge(func(tn *testNode) { tn.cfg.Relay.Use = []string{n.public[2].ID().String(), "nobody"} })
 		n.settle(1)
-		if s := edge.snapshot().Relay; s.Relays[0].Name != "n2" || s.Error != "nobody in relay.use is not a live member" {
+		if s := edge.gossipSnapshot().Relay; s.Relays[0].Name != "n2" || s.Error != "nobody in relay.use is not a live member" {
 			t.Errorf("%+v", s)
 		}
 		stream := caller.talk(edge)
-		closePort := balance(n.t, n.world, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
-		n.until(relaying.DirectEvery+time.Minute, "the caller connects directly", func() bool {
-			return shout(caller.program(edge.name), 5*time.Second) == nil && n.relayBetween(caller, edge) == nil
+		closePort := balance(n.t, n.testNetwork, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
+		n.waitFor(relaying.DirectEvery+time.Minute, "the caller connects directly", func() bool {
+			return callEcho(caller.dialPeer(edge.name), 5*time.Second) == nil && n.relayBetween(caller, edge) == nil
 		})
-		if n.pass(time.Minute); len(stream) > 0 || len(edge.relayNames()) != 1 {
+		if n.advance(time.Minute); len(stream) > 0 || len(edge.relayNames()) != 1 {
 			t.Errorf("the stream has ended, or the relays are %v", edge.relayNames())
 		}
 		edge.changeRelay(func(c *config.Relay) { c.Use = []string{config.RelayNone} })
-		if n.pass(time.Second); len(edge.self.Contact().Relays) > 0 || len(n.public[2].fullPicture().Relaying.Edges) > 0 {
+		if n.advance(time.Second); len(edge.self.Contact().Relays) > 0 || len(n.public[2].adminSnapshot().Relaying.Edges) > 0 {
 			t.Error("the relay is still in use")
 		}
 		go closePort()
@@ -381,22 +371,22 @@ func TestNamedRelays(t *testing.T) {
 
 func TestRelayedCallsSurviveRotations(t *testing.T) {
 	testenv.Long(t)
-	shortLife := func(a *actor) { a.cfg.Leaf.Life = time.Minute }
-	inNAT(t, natWorld{silent: true, changes: []func(*actor){shortLife}}, 2, 2, func(n *natWorld) {
+	shortLife := func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute }
+	runNATNetwork(t, natNetwork{silent: true, changes: []func(*testNode){shortLife}}, 2, 2, func(n *natNetwork) {
 		l := &load{t: t, done: make(chan struct{})}
 		for _, from := range n.all() {
 			for _, to := range n.edges {
 				if from != to {
-					conn := from.program(to.name)
+					conn := from.dialPeer(to.name)
 					l.callers.Go(func() { l.call(from.name, to.name, conn) })
 					l.callers.Go(func() { l.stream(from.name, to.name, conn) })
 				}
 			}
 		}
-		n.pass(5 * time.Minute)
+		n.advance(5 * time.Minute)
 		close(l.done)
 		l.callers.Wait()
-		if events := n.edges[0].notices(gossip.KindRelay); l.calls.Load() < 5000 || len(events) != 2 {
+		if events := n.edges[0].eventDetails(gossip.KindRelay); l.calls.Load() < 5000 || len(events) != 2 {
 			t.Errorf("%d calls, events %q", l.calls.Load(), events)
 		}
 		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
@@ -404,15 +394,15 @@ func TestRelayedCallsSurviveRotations(t *testing.T) {
 }
 
 func TestEvictedRelayIsDropped(t *testing.T) {
-	inNAT(t, natWorld{}, 3, 0, func(n *natWorld) {
-		use := func(a *actor) { a.cfg.Relay.Use = []string{"n1", "n2"} }
+	runNATNetwork(t, natNetwork{}, 3, 0, func(n *natNetwork) {
+		use := func(tn *testNode) { tn.cfg.Relay.Use = []string{"n1", "n2"} }
 		a, b := n.addEdge(use), n.addEdge(use)
 		n.settle(2)
 		stream := a.talk(b)
 		evicted := n.relayBetween(a, b)
-		n.public[0].evicts(evicted, a, b)
-		n.until(time.Second, "the stream through the relay ends", func() bool { return len(stream) > 0 })
-		if err := shout(a.program(b.name), 0); err != nil || slices.Contains(b.relayNames(), evicted.name) {
+		n.public[0].evictAndWait(evicted, a, b)
+		n.waitFor(time.Second, "the stream through the relay ends", func() bool { return len(stream) > 0 })
+		if err := callEcho(a.dialPeer(b.name), 0); err != nil || slices.Contains(b.relayNames(), evicted.name) {
 			t.Errorf("%v, relays %v", err, b.relayNames())
 		}
 	})
@@ -420,20 +410,20 @@ func TestEvictedRelayIsDropped(t *testing.T) {
 
 func TestRelayedMemberByStandingToken(t *testing.T) {
 	testenv.Long(t)
-	inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 		pub, next := n.public[0], new(atomic.Pointer[string])
-		next.Store(new(pub.standing(2 * time.Minute)))
-		renewing := func(a *actor) {
-			a.options = func(o *Options) { o.Renew = func() (string, error) { return *next.Load(), nil } }
+		next.Store(new(pub.newStandingToken(2 * time.Minute)))
+		renewing := func(tn *testNode) {
+			tn.editOptions = func(o *Options) { o.Renew = func() (string, error) { return *next.Load(), nil } }
 		}
-		n.edges = n.pods(100, 1, *next.Load(), pub, n.hide)
-		n.edges = append(n.edges, n.pods(101, 1, *next.Load(), pub, n.hide, renewing)...)
+		n.edges = n.joinManyWithToken(100, 1, *next.Load(), pub, n.hide)
+		n.edges = append(n.edges, n.joinManyWithToken(101, 1, *next.Load(), pub, n.hide, renewing)...)
 		n.settle(1)
 		// These callers never learn that a membership has ended, so only the relay can close their connections.
-		expiring, renewed := n.rawCall(n.member("10.9.0.1", pub, pki.Client), pub, n.edges[0]), n.rawCall(n.member("10.9.0.2", pub, pki.Client), pub, n.edges[1])
-		next.Store(new(pub.standing(time.Hour)))
-		n.pass(10 * time.Minute)
-		if edges := pub.fullPicture().Relaying.Edges; len(expiring) == 0 || len(renewed) > 0 || !slices.Equal(edges, []pki.ID{n.edges[1].ID()}) {
+		expiring, renewed := n.rawCall(n.admittedAttacker("10.9.0.1", pub, pki.Client), pub, n.edges[0]), n.rawCall(n.admittedAttacker("10.9.0.2", pub, pki.Client), pub, n.edges[1])
+		next.Store(new(pub.newStandingToken(time.Hour)))
+		n.advance(10 * time.Minute)
+		if edges := pub.adminSnapshot().Relaying.Edges; len(expiring) == 0 || len(renewed) > 0 || !slices.Equal(edges, []pki.ID{n.edges[1].ID()}) {
 			t.Errorf("%d and %d streams have ended, and the edges are %v", len(expiring), len(renewed), edges)
 		}
 	})
@@ -450,16 +440,16 @@ func (c tlsOnly) Write(b []byte) (int, error) {
 }
 
 func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 0, func(n *natWorld) {
-		edge := n.addEdge(func(a *actor) {
-			dial := a.dial
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
+		edge := n.addEdge(func(tn *testNode) {
+			dial := tn.dial
+			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				conn, err := dial(ctx, address)
 				return tlsOnly{conn}, err
 			}
 		})
 		edge.awaitRelayEvent(time.Minute, "this node has no relay: n0: a test connection through it failed")
-		n.pass(time.Minute)
+		n.advance(time.Minute)
 		if _, ready := edge.diagnosis(); ready || len(edge.self.Contact().Relays) > 0 {
 			t.Errorf("the node is ready, or advertises %v", edge.self.Contact().Relays)
 		}
@@ -469,8 +459,8 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 // Three nodes have the least traffic to compare with. Each tests its addresses once in the window.
 func TestIdleCostOfRelaySupport(t *testing.T) {
 	testenv.Long(t)
-	traffic := func(change func(*actor)) (bytes float64) {
-		inNAT(t, natWorld{changes: []func(*actor){change}}, 3, 0, func(n *natWorld) {
+	traffic := func(change func(*testNode)) (bytes float64) {
+		runNATNetwork(t, natNetwork{changes: []func(*testNode){change}}, 3, 0, func(n *natNetwork) {
 			written := func() (sum float64) {
 				for _, a := range n.all() {
 					traffic := a.self.Member().Registry.Traffic()
@@ -478,14 +468,14 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 				}
 				return sum
 			}
-			n.pass(time.Minute)
+			n.advance(time.Minute)
 			before := written()
-			n.pass(10 * time.Minute)
+			n.advance(10 * time.Minute)
 			bytes = written() - before
 		})
 		return bytes
 	}
-	with, without := traffic(func(*actor) {}), traffic(func(a *actor) { a.cfg.Relay = config.Relay{} })
+	with, without := traffic(func(*testNode) {}), traffic(func(tn *testNode) { tn.cfg.Relay = config.Relay{} })
 	if t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1)); with > 1.05*without {
 		t.Error("that is more than 5%")
 	}
@@ -494,47 +484,47 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 // Members of one site reach each other, so only the peer outside can tell them that they need it.
 func TestSiteLearnsThatAPeerCannotCallIt(t *testing.T) {
 	testenv.Long(t)
-	inNAT(t, natWorld{}, 5, 0, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 5, 0, func(n *natNetwork) {
 		outside := n.public[0]
 		n.public, n.edges = n.public[:1], n.public[1:]
-		n.pass(time.Minute)
+		n.advance(time.Minute)
 		outside.kill()
 		for _, a := range n.edges {
 			host, _, _ := net.SplitHostPort(a.Info().Gossip)
 			outside.silentAt(host)
 		}
 		for _, outage := range []time.Duration{0, 2 * time.Minute} {
-			n.pass(outage)
+			n.advance(outage)
 			outside.start()
-			took := n.until(2*time.Minute, "all can be called from outside", func() bool {
-				n.pass(time.Second)
-				return !slices.ContainsFunc(n.edges, func(a *actor) bool { return !slices.Equal(a.relayNames(), []string{"n0"}) })
+			took := n.waitFor(2*time.Minute, "all can be called from outside", func() bool {
+				n.advance(time.Second)
+				return !slices.ContainsFunc(n.edges, func(tn *testNode) bool { return !slices.Equal(tn.relayNames(), []string{"n0"}) })
 			})
 			t.Logf("relayed after %s", took)
-			n.pass(2 * time.Second)
+			n.advance(2 * time.Second)
 			for _, a := range n.edges {
-				if err := shout(outside.program(a.name), 0); err != nil {
+				if err := callEcho(outside.dialPeer(a.name), 0); err != nil {
 					t.Error(err)
 				}
 			}
-			outside.halt()
+			outside.stop()
 		}
 	})
 }
 
 // A relay that has restarted cannot call anybody, so the others must find it.
 func TestOnlyRelayRestarts(t *testing.T) {
-	inNAT(t, natWorld{silent: true}, 1, 2, func(n *natWorld) {
-		pub, laptop := n.public[0], n.client(50, n.public[0], n.configure)
+	runNATNetwork(t, natNetwork{silent: true}, 1, 2, func(n *natNetwork) {
+		pub, laptop := n.public[0], n.joinClient(50, n.public[0], n.configure)
 		n.others = append(n.others, laptop)
 		for _, outage := range []time.Duration{time.Second, 20 * time.Second} {
-			n.pass(10 * time.Second)
-			pub.halt()
-			n.pass(outage)
+			n.advance(10 * time.Second)
+			pub.stop()
+			n.advance(outage)
 			pub.start()
-			took := n.until(20*time.Second, "calls work again", func() bool {
-				n.pass(200 * time.Millisecond)
-				return !slices.ContainsFunc([]*actor{laptop, n.edges[0]}, func(a *actor) bool { return shout(a.program(n.edges[1].name), 0) != nil })
+			took := n.waitFor(20*time.Second, "calls work again", func() bool {
+				n.advance(200 * time.Millisecond)
+				return !slices.ContainsFunc([]*testNode{laptop, n.edges[0]}, func(tn *testNode) bool { return callEcho(tn.dialPeer(n.edges[1].name), 0) != nil })
 			})
 			t.Logf("%s after an outage of %s", took, outage)
 		}
@@ -542,29 +532,29 @@ func TestOnlyRelayRestarts(t *testing.T) {
 }
 
 func TestOptingOutClosesConnections(t *testing.T) {
-	inNAT(t, natWorld{}, 1, 3, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{}, 1, 3, func(n *natNetwork) {
 		pub, caller := n.public[0], n.edges[0]
 		shut, open := caller.talk(n.edges[1]), caller.talk(n.edges[2])
 		n.edges[1].changeRelay(func(c *config.Relay) { c.Use = nil })
 		pub.changeRelay(func(c *config.Relay) { c.Offer = false })
-		if n.pass(time.Second); len(shut) == 0 || shout(pub.program(n.edges[1].name), 0) == nil {
+		if n.advance(time.Second); len(shut) == 0 || callEcho(pub.dialPeer(n.edges[1].name), 0) == nil {
 			t.Error("the node without relays can still be called")
 		}
-		if n.pass(pub.cfg.Stop.Timeout - 2*time.Second); len(open) > 0 {
+		if n.advance(pub.cfg.Stop.Timeout - 2*time.Second); len(open) > 0 {
 			t.Error("the relay did not wait for the stream")
 		}
-		if n.pass(3 * driver.Period); len(open) == 0 {
+		if n.advance(3 * driver.Period); len(open) == 0 {
 			t.Error("the relay still carries the stream")
 		}
 	})
 }
 
 func TestRestartedEdgeIsHealthyOnceItCanBeCalled(t *testing.T) {
-	inNAT(t, natWorld{silent: true}, 1, 2, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{silent: true}, 1, 2, func(n *natNetwork) {
 		edge := n.edges[0]
-		edge.halt()
+		edge.stop()
 		edge.start()
-		n.until(10*time.Second, "the edge is healthy", func() bool { return len(edge.findings()) == 0 })
+		n.waitFor(10*time.Second, "the edge is healthy", func() bool { return len(edge.findings()) == 0 })
 		if len(edge.self.Contact().Relays) == 0 {
 			t.Error("it has no relay yet")
 		}

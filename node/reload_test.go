@@ -16,42 +16,42 @@ import (
 // reloads are the settings that count at once: what each test changes, and how a peer or the operator sees that it did.
 var reloads = map[string]struct {
 	change func(*config.Config)
-	seen   func(f, n *actor) bool
+	seen   func(f, n *testNode) bool
 }{
 	"name": {
 		func(c *config.Config) { c.Name = "renamed" },
-		func(f, n *actor) bool { return f.peer(n.ID()).Name == "renamed" && n.Info().Name == "renamed" },
+		func(f, n *testNode) bool { return f.peer(n.ID()).Name == "renamed" && n.Info().Name == "renamed" },
 	},
 	"services": {
 		func(c *config.Config) { c.Services = []string{"mesh.example:7401"} },
-		func(f, n *actor) bool {
+		func(f, n *testNode) bool {
 			list, err := n.Services(context.Background())
 			return err == nil && len(list) == 1 && list[0].Origin == "config" && list[0].Visits > 0 && len(f.peer(n.ID()).Services) == 1
 		},
 	},
 	"gossip.advertise": {
 		func(c *config.Config) { c.Gossip.Advertise = []string{"outer.example:7401"} },
-		func(f, n *actor) bool {
-			token := n.token(gossip.NominateRequest{})
+		func(f, n *testNode) bool {
+			token := n.newToken(gossip.NominateRequest{})
 			return slices.Equal(f.peer(n.ID()).Addresses, []string{"outer.example:7401"}) && strings.HasPrefix(token.Addresses[0], "outer.example:")
 		},
 	},
 	"outbound.proxy": {
 		func(c *config.Config) { c.Outbound.Proxy = "http://" + proxyAddress },
-		func(f, n *actor) bool {
+		func(f, n *testNode) bool {
 			_, err := n.dialer.Dial(context.Background(), f.Info().Gossip)
 			return err != nil && strings.Contains(err.Error(), "cannot connect to "+proxyAddress)
 		},
 	},
 	"gossip.interval": {
 		func(c *config.Config) { c.Gossip.Interval = 200 * time.Millisecond },
-		func(f, n *actor) bool { // five exchanges are begun where one was
+		func(f, n *testNode) bool { // five exchanges are begun where one was
 			began := n.loop.Counts().Turns
-			n.w.pass(10 * time.Second)
+			n.nw.advance(10 * time.Second)
 			return n.loop.Counts().Turns-began > 10*8
 		},
 	},
-	"tags":         {func(c *config.Config) { c.Tags = []string{"zone=eu"} }, func(f, n *actor) bool { return slices.Equal(f.peer(n.ID()).Tags, []string{"zone=eu"}) }},
+	"tags":         {func(c *config.Config) { c.Tags = []string{"zone=eu"} }, func(f, n *testNode) bool { return slices.Equal(f.peer(n.ID()).Tags, []string{"zone=eu"}) }},
 	"view.size":    {}, // TestLargerViews in node/sim
 	"data.rate":    {}, // TestDataRate
 	"dead.keep":    {}, // TestDeadAreKeptAsLongAsWanted
@@ -79,53 +79,46 @@ func TestReloadedSettingsCount(t *testing.T) {
 			continue
 		}
 		t.Run(key.Path, func(t *testing.T) {
-			inWorld(t, 5*time.Millisecond, func(w *world) {
-				f := w.founder()
-				n := w.joiner(1, f)
-				w.allAlive(10*time.Second, []*actor{f, n}, 1)
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				f := nw.startFounder()
+				n := nw.joinServer(1, f)
+				nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
 				before := *n.self.Contact()
 				cfg := n.cfg
 				reload.change(&cfg)
 				n.reload(cfg)
-				w.until(30*time.Second, "it counts", func() bool { return reload.seen(f, n) })
+				nw.waitFor(30*time.Second, "it counts", func() bool { return reload.seen(f, n) })
 				n.reload(n.cfg)
-				w.pass(2 * time.Second)
+				nw.advance(2 * time.Second)
 				after := f.peer(n.ID()).Contact
 				if after.Name != before.Name || !slices.Equal(after.Addresses, before.Addresses) || !slices.Equal(after.Services, before.Services) {
 					t.Errorf("undone, it tells %+v, before %+v", after, before)
 				}
-				if f.alive() != 1 || n.alive() != 1 {
-					t.Errorf("%d and %d are alive", f.alive(), n.alive())
+				if f.alivePeers() != 1 || n.alivePeers() != 1 {
+					t.Errorf("%d and %d are alive", f.alivePeers(), n.alivePeers())
 				}
-				haltAll([]*actor{f, n})
+				stopAll([]*testNode{f, n})
 			})
 		})
-	}
-}
-
-func (a *actor) reload(cfg config.Config) {
-	a.w.t.Helper()
-	if err := a.Reload(context.Background(), cfg); err != nil {
-		a.w.t.Fatal(err)
 	}
 }
 
 // A configuration that is wrong, or that no contact can carry, changes nothing; what waits for a restart waits; a node without a
 // network joins with what was reloaded.
 func TestReloadRefusals(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		before := *f.self.Contact()
 		wrong := f.cfg
 		wrong.Name = "Not a name"
-		contains(t, f.Reload(context.Background(), wrong), `reload: name = "Not a name"`)
+		expectErrorContains(t, f.Reload(context.Background(), wrong), `reload: name = "Not a name"`)
 		large := f.cfg
 		large.Name = "large"
 		for i := range config.MaxServices {
 			large.Services = append(large.Services, fmt.Sprintf("%sn%d.example:7401", strings.Repeat("a-label-that-is-rather-long.", 7), i))
 		}
-		contains(t, f.Reload(context.Background(), large), "64 seed addresses use")
-		w.pass(2 * time.Second)
+		expectErrorContains(t, f.Reload(context.Background(), large), "64 seed addresses use")
+		nw.advance(2 * time.Second)
 		if now := f.self.Contact(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
 			t.Errorf("a refused configuration counts: %+v", now)
 		}
@@ -144,28 +137,27 @@ func TestReloadRefusals(t *testing.T) {
 		if leaf := f.self.Leaf().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
 			t.Errorf("leaf.life counts before the restart: %s", leaf.NotAfter.Sub(leaf.NotBefore))
 		}
-		n := w.outsider(1)
+		n := nw.startUnjoined(1)
 		cfg := n.cfg
 		cfg.Name = "renamed"
 		n.reload(cfg)
-		if _, err := n.Join(context.Background(), f.token(gossip.NominateRequest{}), ""); err != nil {
+		if _, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), ""); err != nil {
 			t.Fatal(err)
 		}
-		w.until(5*time.Second, "it has its new name", func() bool { p := f.peer(n.ID()); return p != nil && p.Name == "renamed" })
-		haltAll([]*actor{f, n})
+		nw.waitFor(5*time.Second, "it has its new name", func() bool { p := f.peer(n.ID()); return p != nil && p.Name == "renamed" })
+		stopAll([]*testNode{f, n})
 	})
 }
 
 // Without Options.Reloader, g2g reload fails and g2g config view shows the program's live settings.
 func TestEmbeddedNodeReportsSettingsButRefusesReload(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		defer f.halt()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		cfg := f.cfg
 		cfg.Name = "renamed"
 		f.reload(cfg)
 		_, err := adminBackend{f.Node}.ReloadConfig(context.Background())
-		contains(t, err, "does not support reloading")
+		expectErrorContains(t, err, "does not support reloading")
 		got := adminBackend{f.Node}.Config()
 		want := admin.Setting{Key: "name", Value: "renamed", Origin: "program", Live: true}
 		if got.Reloadable || !slices.Contains(got.Settings, want) {

@@ -9,39 +9,39 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
 // withReplicas runs a far peer (40 ms there and back) and some near ones that serve an echo, and a caller that has measured them.
-func withReplicas(t *testing.T, near int, f func(w *world, servers []*actor, caller *actor, h *heard)) {
+func withReplicas(t *testing.T, near int, f func(nw *testNetwork, servers []*testNode, caller *testNode, h *heard)) {
 	t.Helper()
 	parallel(t)
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		far := netip.MustParseAddr("10.0.0.1") // the founder's
-		w := &world{t: t, hosts: map[string]*memnet.Host{}, net: memnet.New(func(a, b netip.Addr) time.Duration {
+		nw := &testNetwork{t: t, net: memnet.New(func(a, b netip.Addr) time.Duration {
 			if a == far || b == far {
 				return 20 * time.Millisecond
 			}
 			return 300 * time.Microsecond
 		})}
-		servers, caller, h := w.balanced(1 + near)
-		w.until(5*time.Minute, "the caller knows who is far", func() bool {
+		servers, caller, h := nw.balanced(1 + near)
+		nw.waitFor(5*time.Minute, "the caller knows who is far", func() bool {
 			order := caller.Near("test.Echo")
 			return order[0].Group == "A" && order[near].Group == "B" && order[near].Name == "n0"
 		})
-		f(w, servers, caller, h)
-		caller.halt()
+		f(nw, servers, caller, h)
+		caller.stop()
 		for _, a := range servers {
 			if a.Node != nil {
-				a.halt()
+				a.stop()
 			}
 		}
 	})
@@ -53,7 +53,7 @@ func (h *heard) calls(t *testing.T, conn grpc.ClientConnInterface, n int, first 
 	got := map[string]int{}
 	for i := range n {
 		takes := first + time.Duration(i)
-		if err := shout(conn, takes); err != nil {
+		if err := callEcho(conn, takes); err != nil {
 			t.Error(err)
 		}
 		got[h.who(takes)]++
@@ -63,7 +63,7 @@ func (h *heard) calls(t *testing.T, conn grpc.ClientConnInterface, n int, first 
 
 // Calls to a service are spread over near peers, and go to a far one when there is no other. A target can ask for the query order instead.
 func TestCallsGoToTheNearest(t *testing.T) {
-	withReplicas(t, 5, func(w *world, servers []*actor, caller *actor, h *heard) {
+	withReplicas(t, 5, func(nw *testNetwork, servers []*testNode, caller *testNode, h *heard) {
 		near, inOrder := caller.newClient("test.Echo"), caller.newClient("test.Echo?pick=order")
 		if got := h.calls(t, near, 200, time.Millisecond); got["n0"] > 0 || len(got) < 3 {
 			t.Errorf("calls went to %v", got)
@@ -72,7 +72,7 @@ func TestCallsGoToTheNearest(t *testing.T) {
 			t.Errorf("calls in query order went to %v", got)
 		}
 		for _, a := range servers[1:] {
-			a.halt()
+			a.stop()
 		}
 		if got := h.calls(t, near, 10, 3*time.Millisecond); got["n0"] != 10 {
 			t.Errorf("without a near peer calls went to %v", got)
@@ -82,37 +82,37 @@ func TestCallsGoToTheNearest(t *testing.T) {
 }
 
 // withBackends runs three programs beside nodes, and one that calls them: through a forward, and by gRPC with and without retries.
-func withBackends(t *testing.T, f func(w *world, backends []*backend, servers []*actor, conns map[string]*grpc.ClientConn), change ...func(*actor)) {
+func withBackends(t *testing.T, f func(nw *testNetwork, backends []*backend, servers []*testNode, conns map[string]*grpc.ClientConn), change ...func(*testNode)) {
 	t.Helper()
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var backends []*backend
-		var servers []*actor
+		var servers []*testNode
 		for i := range 3 {
-			backends = append(backends, w.backend())
-			with := func(a *actor) {
-				routing(backends[i])(a)
+			backends = append(backends, nw.backend())
+			with := func(tn *testNode) {
+				routing(backends[i])(tn)
 				for _, f := range change {
-					f(a)
+					f(tn)
 				}
 			}
 			if i == 0 {
-				servers = append(servers, w.founder(with))
+				servers = append(servers, nw.startFounder(with))
 			} else {
-				servers = append(servers, w.joinerWith(i, servers[0], with))
+				servers = append(servers, nw.joinServer(i, servers[0], with))
 			}
 		}
-		own := w.joinerWith(3, servers[0], forwarding)
-		w.until(10*time.Second, "all are in the order", func() bool { return len(own.Serving(backendName)) == 3 })
+		own := nw.joinServer(3, servers[0], forwarding)
+		nw.waitFor(10*time.Second, "all are in the order", func() bool { return len(own.Serving(backendName)) == 3 })
 		retrying, err := own.NewClient("g2g:///"+backendName, grpc.WithDefaultServiceConfig(strings.ReplaceAll(repeatable, "test.Echo", backendName)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		conns := map[string]*grpc.ClientConn{"forward": w.plain(own.Info().Forwards[0]), "plain": own.newClient(backendName), "retrying": retrying}
-		f(w, backends, servers, conns)
+		conns := map[string]*grpc.ClientConn{"forward": nw.dialForward(own.Info().Forwards[0]), "plain": own.newClient(backendName), "retrying": retrying}
+		f(nw, backends, servers, conns)
 		for _, conn := range conns {
 			_ = conn.Close()
 		}
-		haltAll(append(servers, own))
+		stopAll(append(servers, own))
 		for _, b := range backends {
 			b.close()
 		}
@@ -132,7 +132,7 @@ func failures(n int, call func() error) (failed int, last error) {
 // While the program behind one route is stopped no call fails, of whatever kind: the node there says that it has not passed the call on.
 func TestBackendOfARouteIsStopped(t *testing.T) {
 	testenv.Long(t)
-	withBackends(t, func(w *world, backends []*backend, _ []*actor, conns map[string]*grpc.ClientConn) {
+	withBackends(t, func(nw *testNetwork, backends []*backend, _ []*testNode, conns map[string]*grpc.ClientConn) {
 		ctx := context.Background()
 		for _, b := range backends {
 			at := b.at
@@ -145,8 +145,8 @@ func TestBackendOfARouteIsStopped(t *testing.T) {
 					t.Errorf("%s: %d streams failed: %v", name, n, err)
 				}
 			}
-			b.open(w, at)
-			w.pass(rest)
+			b.open(nw, at)
+			nw.advance(rest)
 		}
 	})
 }
@@ -177,11 +177,11 @@ func countWords(ctx context.Context, conn grpc.ClientConnInterface) error {
 // A program that answers Unavailable gets a call now and then, until it is well. Programs with a retry policy notice nothing.
 func TestProgramThatIsUnavailable(t *testing.T) {
 	testenv.Long(t)
-	withBackends(t, func(w *world, backends []*backend, _ []*actor, conns map[string]*grpc.ClientConn) {
+	withBackends(t, func(nw *testNetwork, backends []*backend, _ []*testNode, conns map[string]*grpc.ClientConn) {
 		backends[0].sick.Store(true)
 		for name, most := range map[string]int{"forward": 8, "plain": 8, "retrying": 0} {
 			call := func() error {
-				w.pass(50 * time.Millisecond)
+				nw.advance(50 * time.Millisecond)
 				_, err := ask(context.Background(), conns[name], say, "hello")
 				return err
 			}
@@ -193,7 +193,7 @@ func TestProgramThatIsUnavailable(t *testing.T) {
 			t.Error("the program that is sick was never called: the test has shown nothing")
 		}
 		backends[0].sick.Store(false)
-		w.pass(rest)
+		nw.advance(rest)
 		before := len(backends[0].all())
 		for name, conn := range conns {
 			if n, err := failures(50, func() error { _, err := ask(context.Background(), conn, say, "hello"); return err }); n > 0 {
@@ -207,21 +207,21 @@ func TestProgramThatIsUnavailable(t *testing.T) {
 }
 
 // frozen has a node do nothing any more once it is set, as a process does that was stopped: its connections stand.
-func frozen(a *actor) *atomic.Bool {
+func frozen(tn *testNode) *atomic.Bool {
 	frozen := new(atomic.Bool)
 	wrap := func(c net.Conn) net.Conn {
 		closed, end := context.WithCancel(context.Background())
 		return silent{c, frozen, closed, end}
 	}
-	dial, bind := a.dial, a.bind
-	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+	dial, bind := tn.dial, tn.bind
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := dial(ctx, address)
 		if err != nil {
 			return nil, err
 		}
 		return wrap(c), nil
 	}
-	a.bind = func(address string) (net.Listener, error) {
+	tn.bind = func(address string) (net.Listener, error) {
 		l, err := bind(address)
 		return wrapping{l, wrap}, err
 	}
@@ -245,7 +245,7 @@ func (l wrapping) Accept() (net.Conn, error) {
 // a retry policy takes them elsewhere.
 func TestCallsToAStoppedProcess(t *testing.T) {
 	stopped := map[string]*atomic.Bool{}
-	withBackends(t, func(w *world, backends []*backend, servers []*actor, conns map[string]*grpc.ClientConn) {
+	withBackends(t, func(nw *testNetwork, backends []*backend, servers []*testNode, conns map[string]*grpc.ClientConn) {
 		for _, conn := range conns {
 			if n, err := failures(20, func() error { _, err := ask(context.Background(), conn, say, "hello"); return err }); n > 0 {
 				t.Error(err)
@@ -261,7 +261,7 @@ func TestCallsToAStoppedProcess(t *testing.T) {
 				}()
 			}
 		}
-		w.pass(100 * time.Millisecond)
+		nw.advance(100 * time.Millisecond)
 		stopped["n1"].Store(true)
 		began := time.Now()
 		for name, errs := range ended {
@@ -277,5 +277,5 @@ func TestCallsToAStoppedProcess(t *testing.T) {
 			}
 		}
 		stopped["n1"].Store(false)
-	}, func(a *actor) { stopped[a.name] = frozen(a) })
+	}, func(tn *testNode) { stopped[tn.name] = frozen(tn) })
 }

@@ -16,8 +16,8 @@ import (
 
 // The attack: a member sends more requests at once than the node lets wait. Its own are refused; those of others find their place.
 func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		f := w.founder()
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		hold := make(chan struct{})
 		f.loop.Post(func(time.Time, *gossip.Machine) { <-hold })
 		synctest.Wait()
@@ -59,6 +59,6 @@ func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
 		if n := answered.Load(); n != 2*driver.MaxWaiting+20 {
 			t.Errorf("%d requests are answered", n)
 		}
-		haltAll([]*actor{f})
+		stopAll([]*testNode{f})
 	})
 }

@@ -14,21 +14,21 @@ import (
 )
 
 // wantUnanswered checks the members that a query with RequireAnswers names, and the text of its error.
-func (a *actor) wantUnanswered(q Query, members, text string) {
-	a.w.t.Helper()
+func (tn *testNode) wantUnanswered(q Query, members, text string) {
+	tn.nw.t.Helper()
 	q.RequireAnswers = true
-	r, err := a.Query(context.Background(), q)
+	r, err := tn.Query(context.Background(), q)
 	var got []string
 	for _, m := range r.Unanswered {
 		got = append(got, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
 	}
 	if r.Exhaustive == strings.HasPrefix(text, "cannot tell") {
-		a.w.t.Errorf("query %q for %v: Exhaustive is %t: %v", q.Name, q.Tags, r.Exhaustive, err)
+		tn.nw.t.Errorf("query %q for %v: Exhaustive is %t: %v", q.Name, q.Tags, r.Exhaustive, err)
 	}
 	text = cmp.Or(text, members)
 	if strings.Join(got, ", ") != members || text == "" && err != nil ||
 		text != "" && (!errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), text)) {
-		a.w.t.Errorf("query %q for %v: unanswered %q, want %q: %v", q.Name, q.Tags, got, members, err)
+		tn.nw.t.Errorf("query %q for %v: unanswered %q, want %q: %v", q.Name, q.Tags, got, members, err)
 	}
 }
 
@@ -36,23 +36,23 @@ func emptyAnswer(context.Context, []byte) ([]byte, error) { return nil, nil }
 
 // A view drops dead members and their tags, but that must not turn a failure into a success.
 func TestRequireAnswersFromLostMembers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes, web := []*actor{w.founder(forgetsSoon)}, map[string]string{"role": "web"}
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes, web := []*testNode{nw.startFounder(forgetsSoon)}, map[string]string{"role": "web"}
 		for i := 1; i < 5; i++ {
-			nodes = append(nodes, w.joinerWith(i, nodes[0], forgetsSoon))
+			nodes = append(nodes, nw.joinServer(i, nodes[0], forgetsSoon))
 		}
-		a, client, disk := nodes[0], w.actor(5), Query{Name: "disk", Tags: web}
+		a, client, disk := nodes[0], nw.newNode(5), Query{Name: "disk", Tags: web}
 		forgetsSoon(client)
 		client.start()
-		testutil.Must(client.Join(context.Background(), a.token(NominateRequest{Mode: pki.Client}), ""))
-		serve := func(n *actor) {
+		testutil.Must(client.Join(context.Background(), a.newToken(NominateRequest{Mode: pki.Client}), ""))
+		serve := func(n *testNode) {
 			testutil.NoError(t, errors.Join(n.SetTags(context.Background(), web), n.HandleQuery("disk", emptyAnswer)))
 		}
-		restart := func(running ...*actor) {
+		restart := func(running ...*testNode) {
 			for _, n := range running {
-				n.halt()
+				n.stop()
 				n.start()
-				w.pass(3 * time.Second)
+				nw.advance(3 * time.Second)
 			}
 			serve(nodes[1])
 		}
@@ -65,24 +65,24 @@ func TestRequireAnswersFromLostMembers(t *testing.T) {
 			serve(n)
 		}
 		ids := []pki.ID{nodes[2].ID(), nodes[3].ID(), nodes[4].ID()}
-		w.pass(20 * time.Second)
+		nw.advance(20 * time.Second)
 		want("", "")
 
 		nodes[4].kill()
-		w.pass(20 * time.Second)
+		nw.advance(20 * time.Second)
 		want("n4 (dead)", "")
 		restart(a, nodes[1], nodes[2], nodes[3], client)
 		serve(nodes[2])
 		serve(nodes[3])
 		want("", "cannot tell which members match: n4 went silent")
-		w.pass(a.cfg.Dead.Keep)
+		nw.advance(a.cfg.Dead.Keep)
 		want("", "") // it died alone
 
 		nodes[2].kill()
 		nodes[3].kill()
-		w.pass(30 * time.Second)
+		nw.advance(30 * time.Second)
 		want("n2 (dead), n3 (dead)", "")
-		w.pass(a.cfg.Dead.Keep)
+		nw.advance(a.cfg.Dead.Keep)
 		want("", "cannot tell which members match: n2, n3 went silent")
 		restart(a, nodes[1], client)
 		want("", "cannot tell which members match: n2, n3 went silent")
@@ -90,13 +90,13 @@ func TestRequireAnswersFromLostMembers(t *testing.T) {
 			a.forget(id)
 		}
 		want("", "")
-		haltAll([]*actor{a, nodes[1], client})
+		stopAll([]*testNode{a, nodes[1], client})
 	})
 }
 
 func TestRequireAnswers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		ctx, nodes, web := context.Background(), w.network(5), map[string]string{"role": "web"}
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		ctx, nodes, web := context.Background(), nw.startServers(5), map[string]string{"role": "web"}
 		a, disk := nodes[0], Query{Name: "disk", Tags: web}
 		a.wantUnanswered(Query{}, "", "")
 		a.wantUnanswered(disk, "", "no member matches")
@@ -111,26 +111,26 @@ func TestRequireAnswers(t *testing.T) {
 		testutil.NoError(t, errors.Join(
 			nodes[2].HandleQuery("disk", emptyAnswer),
 			nodes[1].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("full") }),
-			nodes[2].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { w.pass(3 * time.Second); return nil, nil }),
+			nodes[2].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { nw.advance(3 * time.Second); return nil, nil }),
 		))
 		a.wantUnanswered(Query{Name: "bad", Tags: web}, "n1 (handler failed), n2 (timeout)", "")
 		testutil.NoError(t, errors.Join(nodes[1].HandleSignedQuery("own", emptyAnswer, nodes[1].ID()), nodes[2].HandleQuery("own", emptyAnswer)))
 		a.wantUnanswered(Query{Name: "own", Tags: web}, "n1 (refused)", "")
-		w.pass(5 * time.Second)
+		nw.advance(5 * time.Second)
 		nodes[4].kill()
 		a.wantUnanswered(disk, "", "") // it does not match
 		nodes[2].kill()
 		a.wantUnanswered(disk, "n2 (unreachable)", "")
-		w.pass(time.Minute)
+		nw.advance(time.Minute)
 		a.wantUnanswered(disk, "n2 (dead)", "")
 		nodes[2].start()
-		w.allAlive(30*time.Second, nodes[:4], 3)
-		nodes[2].halt()
-		w.pass(5 * time.Second)
+		nw.waitForAlivePeers(30*time.Second, nodes[:4], 3)
+		nodes[2].stop()
+		nw.advance(5 * time.Second)
 		a.wantUnanswered(disk, "", "") // it has left
-		haltAll([]*actor{a, nodes[1], nodes[3]})
+		stopAll([]*testNode{a, nodes[1], nodes[3]})
 		a.start()
 		a.wantUnanswered(Query{}, "", "cannot tell which members match")
-		a.halt()
+		a.stop()
 	})
 }

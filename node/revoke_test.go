@@ -21,7 +21,7 @@ type thief struct {
 func (t thief) Leaf() *pki.Leaf { return t.stolen }
 
 // call uses the stolen leaf at a node, on a connection that stays open.
-func (t thief) call(victim *actor, pool *transport.Pool) error {
+func (t thief) call(victim *testNode, pool *transport.Pool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	c := victim.self.Contact()
@@ -41,18 +41,18 @@ func (t thief) call(victim *actor, pool *transport.Pool) error {
 // stolen leaf is refused everywhere within two seconds, on the thief's open connections and on new ones, while nobody
 // loses the node. A node that starts again holds to it.
 func TestRevokedLeafIsRefused(t *testing.T) {
-	inWorld(t, 10*time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, 10*time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 8; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		w.allAlive(30*time.Second, nodes, 7)
+		nw.waitForAlivePeers(30*time.Second, nodes, 7)
 		owner := nodes[3]
-		w.pass(2 * time.Second) // past the second that the first epoch was named after
+		nw.advance(2 * time.Second) // past the second that the first epoch was named after
 		th := thief{owner.self, owner.self.Leaf()}
-		pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: w.net.Host("10.9.9.9").Dial})
+		pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.9").Dial})
 		defer pool.Close()
-		others := append(append([]*actor{}, nodes[:3]...), nodes[4:]...)
+		others := append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
 		for _, a := range others {
 			if err := th.call(a, pool); err != nil {
 				t.Fatalf("before: the stolen leaf at %s: %v", a.name, err)
@@ -65,7 +65,7 @@ func TestRevokedLeafIsRefused(t *testing.T) {
 		if out.MinEpoch != out.Leaf.Epoch || out.Redialled == 0 {
 			t.Errorf("rotated to %+v", out)
 		}
-		took := w.until(2*time.Second, "every other refuses the stolen leaf", func() bool {
+		took := nw.waitFor(2*time.Second, "every other refuses the stolen leaf", func() bool {
 			for _, a := range others {
 				if th.call(a, pool) == nil {
 					return false
@@ -74,26 +74,26 @@ func TestRevokedLeafIsRefused(t *testing.T) {
 			return true
 		})
 		t.Logf("refused by all on open connections after %s", took)
-		fresh := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: w.net.Host("10.9.9.10").Dial})
+		fresh := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.10").Dial})
 		for _, a := range others {
 			refused(t, th.call(a, fresh), a)
 		}
 		fresh.Close()
-		w.allAlive(time.Second, nodes, 7)
+		nw.waitForAlivePeers(time.Second, nodes, 7)
 		again := others[0]
-		again.halt()
+		again.stop()
 		again.start()
-		w.allAlive(10*time.Second, nodes, 7)
-		last := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: w.net.Host("10.9.9.11").Dial})
+		nw.waitForAlivePeers(10*time.Second, nodes, 7)
+		last := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.11").Dial})
 		refused(t, th.call(again, last), again)
 		last.Close()
 		pool.Close()
-		w.pass(time.Second) // the closes arrive
-		haltAll(nodes)
+		nw.advance(time.Second) // the closes arrive
+		stopAll(nodes)
 	})
 }
 
-func refused(t *testing.T, err error, by *actor) {
+func refused(t *testing.T, err error, by *testNode) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), "is revoked") {
 		t.Errorf("the stolen leaf at %s: %v", by.name, err)
@@ -102,12 +102,12 @@ func refused(t *testing.T, err error, by *actor) {
 
 // TestRotationIsTold rotates without revoking: the peers hear of the epoch, and nothing else changes.
 func TestRotationIsTold(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		a := w.founder()
-		b := w.joiner(1, a)
-		w.allAlive(10*time.Second, []*actor{a, b}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
+		b := nw.joinServer(1, a)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
 		before := b.self.Leaf().Claims
-		w.pass(2 * time.Second)
+		nw.advance(2 * time.Second)
 		out, err := b.Rotate(context.Background(), false)
 		if err != nil {
 			t.Fatal(err)
@@ -115,42 +115,42 @@ func TestRotationIsTold(t *testing.T) {
 		if out.Leaf.Epoch <= before.Epoch || out.Leaf.Hash == before.Hash || out.MinEpoch != 0 {
 			t.Errorf("from epoch %d to %+v", before.Epoch, out)
 		}
-		w.until(2*time.Second, "the peer hears of the epoch", func() bool {
+		nw.waitFor(2*time.Second, "the peer hears of the epoch", func() bool {
 			p, err := a.Picture(context.Background())
 			return err == nil && p.Gossip.Peers[0].Epoch == out.Leaf.Epoch
 		})
-		if got := a.alive(); got != 1 {
+		if got := a.alivePeers(); got != 1 {
 			t.Errorf("%d peers are alive after a rotation", got)
 		}
-		haltAll([]*actor{a, b})
+		stopAll([]*testNode{a, b})
 	})
 }
 
 // TestRestoredBackup starts a node from a folder as it was ten rotations ago: it works again at once, since peers believe the
 // higher numbers that it takes over from them.
 func TestRestoredBackup(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		a := w.founder()
-		b := w.joiner(1, a)
-		w.allAlive(10*time.Second, []*actor{a, b}, 1)
-		b.halt()
-		backup := copyFolder(t, b.dir)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
+		b := nw.joinServer(1, a)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
+		b.stop()
+		backup := copyDataDir(t, b.dir)
 		b.start()
-		w.allAlive(10*time.Second, []*actor{a, b}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
 		for range 10 {
-			w.pass(3 * time.Second)
+			nw.advance(3 * time.Second)
 			if _, err := b.Rotate(context.Background(), true); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.pass(3 * time.Second)
-		b.halt()
+		nw.advance(3 * time.Second)
+		b.stop()
 		b.dir = backup
 		b.start()
-		t.Logf("alive again after %s", w.allAlive(10*time.Second, []*actor{a, b}, 1))
-		w.pass(time.Minute)
-		w.allAlive(time.Second, []*actor{a, b}, 1)
-		haltAll([]*actor{a, b})
+		t.Logf("alive again after %s", nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1))
+		nw.advance(time.Minute)
+		nw.waitForAlivePeers(time.Second, []*testNode{a, b}, 1)
+		stopAll([]*testNode{a, b})
 	})
 }
 
@@ -158,28 +158,28 @@ func TestRestoredBackup(t *testing.T) {
 // one of them in turn, this very node among them: they find each other, nobody lists itself, and the balancer's address is advertised by nobody.
 func TestServices(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		const shared = "10.8.0.1:7401"
-		nodes := []*actor{w.founder()}
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 6; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		w.allAlive(30*time.Second, nodes, 5)
+		nw.waitForAlivePeers(30*time.Second, nodes, 5)
 		var backends []string
 		for _, a := range nodes {
 			backends = append(backends, a.self.Contact().Addresses[0])
 		}
-		haltAll(nodes)
-		stop := balance(t, w, shared, backends)
+		stopAll(nodes)
+		stop := balance(t, nw, shared, backends)
 		for _, a := range nodes {
 			forgetAddresses(t, a)
 			a.cfg.Services = []string{shared}
 			a.start()
 		}
-		t.Logf("complete after %s", w.allAlive(2*time.Minute, nodes, 5))
+		t.Logf("complete after %s", nw.waitForAlivePeers(2*time.Minute, nodes, 5))
 		self := 0
 		for range 20 {
-			w.pass(30 * time.Second)
+			nw.advance(30 * time.Second)
 			for _, a := range nodes {
 				self += checkService(t, a, shared)
 			}
@@ -187,14 +187,14 @@ func TestServices(t *testing.T) {
 		if self == 0 {
 			t.Error("no visit came home: the balancer did not do its work")
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 		stop()
-		w.pass(time.Second)
+		nw.advance(time.Second)
 	})
 }
 
 // checkService counts visits that came home, and looks for the balancer where it must not be.
-func checkService(t *testing.T, a *actor, shared string) (self int) {
+func checkService(t *testing.T, a *testNode, shared string) (self int) {
 	t.Helper()
 	p, err := a.Picture(context.Background())
 	if err != nil {
@@ -223,12 +223,12 @@ func checkService(t *testing.T, a *actor, shared string) (self int) {
 
 // TestServicesOfTheOperator adds a service to a running node and takes it away: peers list it meanwhile, and it survives a restart.
 func TestServicesOfTheOperator(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		const shared = "10.8.0.2:7401"
-		a := w.founder()
-		b := w.joiner(1, a)
-		nodes := []*actor{a, b}
-		w.allAlive(10*time.Second, nodes, 1)
+		a := nw.startFounder()
+		b := nw.joinServer(1, a)
+		nodes := []*testNode{a, b}
+		nw.waitForAlivePeers(10*time.Second, nodes, 1)
 		if err := a.AddService(context.Background(), shared); err != nil {
 			t.Fatal(err)
 		}
@@ -238,19 +238,19 @@ func TestServicesOfTheOperator(t *testing.T) {
 				return err == nil && len(list) == want && (want == 0 || list[0].Origin == "peers" && list[0].ToldBy[0] == a.ID())
 			}
 		}
-		w.until(3*time.Second, "the peer names the service", named(1))
-		a.halt()
+		nw.waitFor(3*time.Second, "the peer names the service", named(1))
+		a.stop()
 		a.start()
-		w.allAlive(10*time.Second, nodes, 1)
-		w.until(3*time.Second, "the peer names the service after a restart", named(1))
+		nw.waitForAlivePeers(10*time.Second, nodes, 1)
+		nw.waitFor(3*time.Second, "the peer names the service after a restart", named(1))
 		if err := a.RemoveService(context.Background(), shared); err != nil {
 			t.Fatal(err)
 		}
-		w.until(3*time.Second, "the peer no longer names it", named(0))
+		nw.waitFor(3*time.Second, "the peer no longer names it", named(0))
 		if err := a.RemoveService(context.Background(), shared); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
 			t.Errorf("removed twice: %v", err)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
@@ -258,14 +258,14 @@ func TestServicesOfTheOperator(t *testing.T) {
 // back there it advertises that address; one at which nobody can reach it, it does not.
 func TestObservedAddress(t *testing.T) {
 	for _, forwarded := range []bool{true, false} {
-		inWorld(t, 5*time.Millisecond, func(w *world) {
+		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 			const outside = "203.0.113.7"
-			a := w.founder()
-			b := w.joiner(1, a)
-			inner := w.joinerWith(2, a, func(c *actor) { translate(w, c, outside, forwarded) })
-			nodes := []*actor{a, b, inner}
-			w.allAlive(30*time.Second, nodes, 2)
-			w.pass(10 * time.Second)
+			a := nw.startFounder()
+			b := nw.joinServer(1, a)
+			inner := nw.joinServer(2, a, func(c *testNode) { translate(nw, c, outside, forwarded) })
+			nodes := []*testNode{a, b, inner}
+			nw.waitForAlivePeers(30*time.Second, nodes, 2)
+			nw.advance(10 * time.Second)
 			port := inner.self.Contact().Addresses[0]
 			want := outside + port[strings.LastIndexByte(port, ':'):]
 			got := strings.Join(inner.self.Contact().Addresses, " ")
@@ -273,52 +273,52 @@ func TestObservedAddress(t *testing.T) {
 				t.Errorf("forwarded %t: it advertises %s", forwarded, got)
 			}
 			// Its operator can read what failed.
-			told := strings.Join(inner.notices(gossip.KindAddress), "; ")
+			told := strings.Join(inner.eventDetails(gossip.KindAddress), "; ")
 			if missed := want + " is not advertised"; forwarded == strings.Contains(told, missed) || strings.Count(told, missed) > 1 {
 				t.Errorf("forwarded %t: it is told %q", forwarded, told)
 			}
 			if forwarded {
-				w.until(5*time.Second, "a peer holds the outside address", func() bool {
+				nw.waitFor(5*time.Second, "a peer holds the outside address", func() bool {
 					p, err := b.Picture(context.Background())
 					return err == nil && strings.Contains(strings.Join(peerNamed(p, "n2").Addresses, " "), want)
 				})
 			}
-			haltAll(nodes)
-			w.pass(time.Second)
+			stopAll(nodes)
+			nw.advance(time.Second)
 		})
 	}
 }
 
 // A joiner that cannot be dialled back is a member all the same; the operators of both sides are told.
 func TestDialBackFails(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n := w.outsider(1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n := nw.startUnjoined(1)
 		cfg := n.cfg
 		cfg.Gossip.Advertise = []string{"nowhere.example:7401"}
 		n.reload(cfg)
-		joined, err := n.Join(context.Background(), f.token(gossip.NominateRequest{}), "")
+		joined, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), "")
 		if err != nil || !strings.HasPrefix(joined.Warning, "dial back to [nowhere.example:7401]: ") {
 			t.Errorf("%v, warning %q", err, joined.Warning)
 		}
-		told := strings.Join(f.notices(gossip.KindUnreached), "; ")
+		told := strings.Join(f.eventDetails(gossip.KindUnreached), "; ")
 		if !strings.Contains(told, "joined through this node but is not reachable: dial back to [nowhere.example:7401]: ") {
 			t.Errorf("the acceptor is told %q", told)
 		}
-		w.allAlive(10*time.Second, []*actor{f, n}, 1) // it calls by itself
-		haltAll([]*actor{f, n})
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1) // it calls by itself
+		stopAll([]*testNode{f, n})
 	})
 }
 
 // A revocation reaches a node that was offline, even after its author has stopped and been
 // forgotten, and survives restarts. This holds for the certificate of a client too.
 func TestRevocationReachesAnOfflineNode(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := w.network(3)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(3)
 		relay, offline := nodes[0], nodes[1]
-		offline.halt()
-		owners := []*actor{nodes[2], w.client(9, relay)}
-		w.pass(2 * time.Second) // past the second that the first epoch was named after
+		offline.stop()
+		owners := []*testNode{nodes[2], nw.joinClient(9, relay)}
+		nw.advance(2 * time.Second) // past the second that the first epoch was named after
 		var thieves []thief
 		for _, owner := range owners {
 			thieves = append(thieves, thief{owner.self, owner.self.Leaf()})
@@ -326,21 +326,21 @@ func TestRevocationReachesAnOfflineNode(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		w.pass(time.Second)
-		haltAll(owners)
-		relay.halt()
+		nw.advance(time.Second)
+		stopAll(owners)
+		relay.stop()
 		relay.start() // its view is empty now
 		offline.start()
-		w.allAlive(30*time.Second, nodes[:2], 1)
-		w.pass(3 * time.Second)
-		haltAll(nodes[:2])
+		nw.waitForAlivePeers(30*time.Second, nodes[:2], 1)
+		nw.advance(3 * time.Second)
+		stopAll(nodes[:2])
 		offline.start()
 		for _, th := range thieves {
-			pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: w.net.Host("10.9.9.9").Dial})
+			pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.9").Dial})
 			refused(t, th.call(offline, pool), offline)
 			pool.Close()
 		}
-		w.pass(time.Second) // the closes arrive
-		offline.halt()
+		nw.advance(time.Second) // the closes arrive
+		offline.stop()
 	})
 }

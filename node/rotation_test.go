@@ -40,7 +40,7 @@ func (l *load) call(from, to string, conn grpc.ClientConnInterface) {
 	for !l.ended() {
 		takes := 5*time.Millisecond + rand.N(495*time.Millisecond)
 		began := time.Now()
-		err := shout(conn, takes)
+		err := callEcho(conn, takes)
 		l.calls.Add(1)
 		if err != nil && l.failed.Add(1) <= 10 {
 			l.t.Errorf("%s calls %s: %v after %s of %s", from, to, err, time.Since(began), takes)
@@ -86,26 +86,26 @@ func TestRotationCostsNoCall(t *testing.T) {
 	if testenv.Race {
 		long = 2 * time.Minute
 	}
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		l := &load{t: t, done: make(chan struct{})}
-		change := func(a *actor) {
-			withEcho(a)
-			a.cfg.Leaf.Life = time.Minute // the least: a rotation every 40 s, a connection lives for 10 s
-			dial := a.dial
-			a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		change := func(tn *testNode) {
+			withEcho(tn)
+			tn.cfg.Leaf.Life = time.Minute // the least: a rotation every 40 s, a connection lives for 10 s
+			dial := tn.dial
+			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				l.dials.Add(1)
 				return dial(ctx, address)
 			}
 		}
-		nodes := []*actor{w.founder(change)}
+		nodes := []*testNode{nw.startFounder(change)}
 		for i := 1; i < 6; i++ {
-			nodes = append(nodes, w.joinerWith(i, nodes[i-1], change))
+			nodes = append(nodes, nw.joinServer(i, nodes[i-1], change))
 		}
-		w.allAlive(10*time.Second, nodes, 5)
+		nw.waitForAlivePeers(10*time.Second, nodes, 5)
 		for _, a := range nodes {
 			for _, b := range nodes {
 				if a != b {
-					conn := a.program(b.name)
+					conn := a.dialPeer(b.name)
 					l.callers.Go(func() { l.call(a.name, b.name, conn) })
 					l.callers.Go(func() { l.stream(a.name, b.name, conn) })
 				}
@@ -114,7 +114,7 @@ func TestRotationCostsNoCall(t *testing.T) {
 		epochs := make(map[uint64]bool)
 		began := time.Now()
 		for i := 0; time.Since(began) < long; i++ {
-			w.pass(time.Second)
+			nw.advance(time.Second)
 			a := nodes[i%len(nodes)]
 			if _, err := a.Rotate(context.Background(), false); err != nil {
 				t.Error(err)
@@ -126,7 +126,7 @@ func TestRotationCostsNoCall(t *testing.T) {
 				}
 			}
 		}
-		w.allAlive(time.Second, nodes, 5)
+		nw.waitForAlivePeers(time.Second, nodes, 5)
 		close(l.done)
 		l.callers.Wait()
 		t.Logf("%d calls, %d failed, at most %s late; %d messages on streams; %d connections, %d leaves seen",
@@ -135,6 +135,6 @@ func TestRotationCostsNoCall(t *testing.T) {
 		if l.calls.Load() < 5000*minutes || l.dials.Load() < 300*minutes || l.messages.Load() < 600*minutes || int64(len(epochs)) < 20*minutes {
 			t.Error("too little went on to prove anything")
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }

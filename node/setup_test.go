@@ -15,19 +15,19 @@ import (
 )
 
 func TestTagsSetInSetupReachPeers(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		a, b := w.founder(), w.actor(1)
-		defer a.halt()
-		testutil.NoError(t, b.begin(ctx, Options{Token: a.token(NominateRequest{}).Reveal(), Setup: func(n *Node) error {
+		a, b := nw.startFounder(), nw.newNode(1)
+		defer a.stop()
+		testutil.NoError(t, b.startWith(ctx, Options{Token: a.newToken(NominateRequest{}).Reveal(), Setup: func(n *Node) error {
 			if err := n.SetTags(ctx, map[string]string{"a=b": "c"}); !errors.Is(err, ErrInvalid) {
 				t.Errorf("invalid tag: got %v, want ErrInvalid", err)
 			}
 			return errors.Join(n.SetTags(ctx, map[string]string{"zone": "eu", "draft": "yes"}), n.RemoveTags(ctx, "draft"))
 		}}))
 		defer b.Close()
-		w.until(10*time.Second, "the peer sees the tags", func() bool {
+		nw.waitFor(10*time.Second, "the peer sees the tags", func() bool {
 			peers, err := a.Peers(ctx)
 			return err == nil && len(peers) == 1 && maps.Equal(peers[0].Tags, map[string]string{"zone": "eu"})
 		})
@@ -45,10 +45,10 @@ func TestNoMethodBlocksInSetup(t *testing.T) {
 	}
 	maps.Copy(calls, uses)
 	delete(calls, "Run")
-	inWorld(t, time.Millisecond, func(w *world) {
-		a := w.actor(0)
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.newNode(0)
 		a.cfg.Signature.Source = config.SourceApplication
-		testutil.NoError(t, a.begin(context.Background(), Options{Found: "test", Setup: func(n *Node) error {
+		testutil.NoError(t, a.startWith(context.Background(), Options{Found: "test", Setup: func(n *Node) error {
 			for name, call := range calls {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				err := call(ctx, n)

@@ -19,30 +19,29 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func onePort(a *actor) {
-	host, _, _ := net.SplitHostPort(a.cfg.Gossip.Listen)
-	a.cfg.Gossip.Listen, a.cfg.Register.Listen = host+":443", host+":443"
+func onePort(tn *testNode) {
+	host, _, _ := net.SplitHostPort(tn.cfg.Gossip.Listen)
+	tn.cfg.Gossip.Listen, tn.cfg.Register.Listen = host+":443", host+":443"
 }
 
 func TestSharedPortKeepsItsServicesApart(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder(onePort, withEcho)
-		n1 := w.joiner(1, f)
-		defer haltAll([]*actor{f, n1})
-		w.allAlive(10*time.Second, []*actor{f, n1}, 1)
-		testutil.NoError(w.t, shout(n1.program(f.name), 0))
-		stranger, member := w.stranger("10.0.9.1", f), w.member("10.0.9.2", f, pki.Server)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder(onePort, withEcho)
+		n1 := nw.joinServer(1, f)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		testutil.NoError(nw.t, callEcho(n1.dialPeer(f.name), 0))
+		stranger, member := nw.unauthenticatedAttacker("10.0.9.1", f), nw.admittedAttacker("10.0.9.2", f, pki.Server)
 		const register, notMember = gossippb.Registration_Register_FullMethodName,
 			"not a member of this network: parse chain: truncated input: 0 bytes left, need 1"
 		member.denied(f, register, "not allowed in server mode")
 		stranger.denied(f, register, notMember)
 
-		anonymous, _, err := transport.DialRegistration(w.t.Context(), stranger.host.Dial, f.Info().Gossip, f.genesis().Network().Pin())
-		testutil.NoError(w.t, err)
+		anonymous, _, err := transport.DialRegistration(nw.t.Context(), stranger.host.Dial, f.Info().Gossip, f.genesis().Network().Pin())
+		testutil.NoError(nw.t, err)
 		defer anonymous.Close()
 		methods := append(gossipMethods(), gossippb.Gossip_Relay_FullMethodName, "/test.Echo/Shout")
 		for _, method := range methods {
-			if err := anonymous.Invoke(w.t.Context(), method, &emptypb.Empty{}, &emptypb.Empty{}); status.Code(err) != codes.Unimplemented {
+			if err := anonymous.Invoke(nw.t.Context(), method, &emptypb.Empty{}, &emptypb.Empty{}); status.Code(err) != codes.Unimplemented {
 				t.Errorf("%s without a certificate: %v", method, err)
 			}
 		}
@@ -53,22 +52,21 @@ func TestSharedPortKeepsItsServicesApart(t *testing.T) {
 }
 
 func TestSharedPortLimitsRegistrations(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
-		f := w.founder(onePort)
-		defer f.halt()
+	runNetwork(t, 0, func(nw *testNetwork) {
+		f := nw.startFounder(onePort)
 		network := f.genesis().Network().Pin()
-		conn, leaf, err := transport.DialRegistration(w.t.Context(), w.net.Host("10.0.9.1").Dial, f.Info().Register, network)
-		testutil.NoError(w.t, err)
+		conn, leaf, err := transport.DialRegistration(nw.t.Context(), nw.net.Host("10.0.9.1").Dial, f.Info().Register, network)
+		testutil.NoError(nw.t, err)
 		defer conn.Close()
 		for range transport.RegistrationBurst {
-			_, err = transport.Peek(w.t.Context(), conn, leaf, network)
-			testutil.NoError(w.t, err)
+			_, err = transport.Peek(nw.t.Context(), conn, leaf, network)
+			testutil.NoError(nw.t, err)
 		}
-		_, err = transport.Peek(w.t.Context(), conn, leaf, network)
-		contains(t, err, "too many registrations")
+		_, err = transport.Peek(nw.t.Context(), conn, leaf, network)
+		expectErrorContains(t, err, "too many registrations")
 		for range transport.UnprovenLife / time.Second { // calls keep it from idling, so only the gate can close it
-			w.pass(time.Second + time.Millisecond)
-			_, err = transport.Peek(w.t.Context(), conn, leaf, network)
+			nw.advance(time.Second + time.Millisecond)
+			_, err = transport.Peek(nw.t.Context(), conn, leaf, network)
 		}
 		if err == nil {
 			t.Error("the gate did not close an unauthenticated connection")
@@ -77,23 +75,23 @@ func TestSharedPortLimitsRegistrations(t *testing.T) {
 }
 
 func TestRelayOnASharedPort(t *testing.T) {
-	inNAT(t, natWorld{changes: []func(*actor){onePort}}, 1, 1, func(n *natWorld) {
+	runNATNetwork(t, natNetwork{changes: []func(*testNode){onePort}}, 1, 1, func(n *natNetwork) {
 		pub, edge := n.public[0], n.edges[0]
 		// The edge advertises another port than it listens on, as behind port forwarding.
 		want := []string{edge.cfg.Gossip.Advertise[0], pub.Info().Gossip}
-		if got := edge.token(gossip.NominateRequest{}).Addresses; !slices.Equal(got, want) {
+		if got := edge.newToken(gossip.NominateRequest{}).Addresses; !slices.Equal(got, want) {
 			t.Errorf("the token has the addresses %v, want %v", got, want)
 		}
-		caller := n.joinerWith(1, edge, n.configure)
+		caller := n.joinServer(1, edge, n.configure)
 		n.others = append(n.others, caller)
-		n.until(10*time.Second, "a call through the relay", func() bool { return caller.alive() == 2 })
-		testutil.NoError(n.t, shout(caller.program(edge.name), 0))
+		n.waitFor(10*time.Second, "a call through the relay", func() bool { return caller.alivePeers() == 2 })
+		testutil.NoError(n.t, callEcho(caller.dialPeer(edge.name), 0))
 
 		raw, err := caller.host.Dial(n.t.Context(), pub.Info().Gossip)
 		testutil.NoError(n.t, err)
 		conn := tls.Client(raw, &tls.Config{ServerName: relay.ServerName(edge.ID(), false), NextProtos: []string{"h2"}, InsecureSkipVerify: true})
 		defer conn.Close()
 		_, err = conn.Read(make([]byte, 1))
-		contains(t, err, "certificate required") // registration is not offered through a relay
+		expectErrorContains(t, err, "certificate required") // registration is not offered through a relay
 	})
 }

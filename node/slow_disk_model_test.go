@@ -38,7 +38,7 @@ func (d onDisk) evicts(id pki.ID) bool {
 
 // A diskSubject is a node whose disk is slow at random.
 type diskSubject struct {
-	*actor
+	*testNode
 	crashes   []time.Time
 	delivered []string // in earlier runs
 	evictions []pki.ID // attempted
@@ -49,10 +49,10 @@ type diskSubject struct {
 }
 
 type diskModel struct {
-	w       *world
+	nw      *testNetwork
 	random  *rand.Rand
 	nodes   []*diskSubject // the first never crashes
-	joiners []*actor
+	joiners []*testNode
 	running sync.WaitGroup
 }
 
@@ -102,7 +102,7 @@ func (m *diskModel) step(i int) {
 			return func(d onDisk) bool { return d.evicts(id) }, err
 		})
 	case 7:
-		testutil.NoError(m.w.t, s.SetTags(context.Background(), map[string]string{"step": fmt.Sprint(i)}))
+		testutil.NoError(m.nw.t, s.SetTags(context.Background(), map[string]string{"step": fmt.Sprint(i)}))
 	case 8:
 		if s != m.nodes[0] {
 			m.crash(s)
@@ -113,9 +113,9 @@ func (m *diskModel) step(i int) {
 
 // join issues a token on s and, for the first few, has a new node use it.
 func (m *diskModel) join(s *diskSubject, i int) {
-	var joiner *actor
+	var joiner *testNode
 	if len(m.joiners) < 2 {
-		joiner = m.w.outsider(10 + i)
+		joiner = m.nw.startUnjoined(10 + i)
 		m.joiners = append(m.joiners, joiner)
 	}
 	m.run(s, fmt.Sprint("token ", i), func(ctx context.Context, n *Node) (func(onDisk) bool, error) {
@@ -130,7 +130,7 @@ func (m *diskModel) join(s *diskSubject, i int) {
 
 // crash crashes a node, and compares its disk with what its callers and peers have been told.
 func (m *diskModel) crash(s *diskSubject) {
-	t, id, genesis := m.w.t, s.ID(), s.genesis()
+	t, id, genesis := m.nw.t, s.ID(), s.genesis()
 	synctest.Wait()
 	s.mu.Lock()
 	acknowledged := s.acknowledged
@@ -157,12 +157,12 @@ func (m *diskModel) crash(s *diskSubject) {
 		if peer.Node == nil {
 			continue
 		}
-		for _, n := range peer.picture().Nominations {
+		for _, n := range peer.gossipSnapshot().Nominations {
 			if n.Nominator.ID() == id && n.Version > d.nomination(n.TokenID()).Version {
 				t.Errorf("%s has a nomination that %s had not saved", peer.name, s.name)
 			}
 		}
-		if slices.ContainsFunc(s.evictions, func(id pki.ID) bool { return peer.holds(id) && !d.evicts(id) }) {
+		if slices.ContainsFunc(s.evictions, func(id pki.ID) bool { return peer.hasRevocation(id) && !d.evicts(id) }) {
 			t.Errorf("%s has an eviction that %s had not saved", peer.name, s.name)
 		}
 	}
@@ -178,23 +178,23 @@ func (m *diskModel) checkSuspicions(observer *diskSubject) {
 		if !slices.ContainsFunc(m.nodes, func(s *diskSubject) bool {
 			return (s == observer || s.name == e.Name) && slices.ContainsFunc(s.crashes, recent)
 		}) {
-			m.w.t.Errorf("%s reported %s as %s: %s", observer.name, e.Name, e.Kind, e.Detail)
+			m.nw.t.Errorf("%s reported %s as %s: %s", observer.name, e.Name, e.Kind, e.Detail)
 		}
 	}
 }
 
 // finish lets all disks recover, and checks the state that the network settles in.
 func (m *diskModel) finish() {
-	t, all := m.w.t, []*actor{}
+	t, all := m.nw.t, []*testNode{}
 	for _, s := range m.nodes {
 		s.slowDisk(0)
-		all = append(all, s.actor)
+		all = append(all, s.testNode)
 	}
 	m.running.Wait()
-	m.w.until(returnLimit, "the nodes list each other", func() bool {
-		return listed(all[0], all[1], all[2]) && listed(all[1], all[0], all[2]) && listed(all[2], all[0], all[1])
+	m.nw.waitFor(rejoinTimeout, "the nodes list each other", func() bool {
+		return seesAlive(all[0], all[1], all[2]) && seesAlive(all[1], all[0], all[2]) && seesAlive(all[2], all[0], all[1])
 	})
-	m.w.pass(5 * time.Second)
+	m.nw.advance(5 * time.Second)
 	received := m.nodes[0].deliveries()
 	for _, s := range m.nodes {
 		for name := range s.broadcasts {
@@ -203,7 +203,7 @@ func (m *diskModel) finish() {
 			}
 		}
 	}
-	haltAll(m.joiners)
+	stopAll(m.joiners)
 	for _, s := range m.nodes {
 		m.crash(s)
 		slices.Sort(s.delivered)
@@ -223,17 +223,17 @@ func TestRandomDiskDelaysAndCrashes(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inWorld(t, 5*time.Millisecond, func(w *world) {
-				m := &diskModel{w: w, random: rand.New(rand.NewPCG(seed, 1))}
-				f, a, b := w.threeNodes()
-				for _, a := range []*actor{f, a, b} {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				m := &diskModel{nw: nw, random: rand.New(rand.NewPCG(seed, 1))}
+				f, a, b := nw.threeNodes()
+				for _, a := range []*testNode{f, a, b} {
 					m.nodes = append(m.nodes, &diskSubject{
-						actor: a, acknowledged: map[string]func(onDisk) bool{}, broadcasts: map[string]time.Time{},
+						testNode: a, acknowledged: map[string]func(onDisk) bool{}, broadcasts: map[string]time.Time{},
 					})
 				}
 				for i := range 80 {
 					m.step(i)
-					w.pass(time.Duration(m.random.IntN(1500)) * time.Millisecond)
+					nw.advance(time.Duration(m.random.IntN(1500)) * time.Millisecond)
 				}
 				m.finish()
 			})

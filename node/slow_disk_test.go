@@ -32,14 +32,14 @@ type slowDisk struct {
 	changed chan struct{}
 }
 
-// slowDisk makes each of the actor's fsyncs take delay. Call it again to change the delay, which
+// slowDisk makes each of the node's fsyncs take delay. Call it again to change the delay, which
 // also affects an fsync in progress.
-func (a *actor) slowDisk(delay time.Duration) *slowDisk {
-	dir := a.dir
+func (tn *testNode) slowDisk(delay time.Duration) *slowDisk {
+	dir := tn.dir
 	v, known := slowDisks.LoadOrStore(dir, &slowDisk{changed: make(chan struct{})})
 	if !known {
-		a.w.t.Cleanup(func() { slowDisks.Delete(dir) })
-		a.w.t.Cleanup(store.InjectFaults(dir, func(dir, step string) error {
+		tn.nw.t.Cleanup(func() { slowDisks.Delete(dir) })
+		tn.nw.t.Cleanup(store.InjectFaults(dir, func(dir, step string) error {
 			if d, ok := slowDisks.Load(dir); ok {
 				return d.(*slowDisk).step(step)
 			}
@@ -89,29 +89,29 @@ func (d *slowDisk) count() int {
 	return d.syncs
 }
 
-// crash ends the node without letting it send or write anything more. The actor keeps a copy of the
+// crash ends the node without letting it send or write anything more. The node keeps a copy of the
 // data directory as it was. crash returns the broadcasts that the node had delivered.
-func (a *actor) crash() (delivered []string) {
+func (tn *testNode) crash() (delivered []string) {
 	synctest.Wait()
-	a.cut.Store(true)
-	delivered, left := a.deliveries(), copyFolder(a.w.t, a.dir)
-	d := a.slowDisk(hung)
+	tn.offline.Store(true)
+	delivered, left := tn.deliveries(), copyDataDir(tn.nw.t, tn.dir)
+	d := tn.slowDisk(hung)
 	d.change(func() { d.dead = true })
-	a.self.Member().Registry.CloseAll()
-	a.stop()
-	<-a.done
-	a.Node, a.dir = nil, left
-	a.cut.Store(false)
+	tn.self.Member().Registry.CloseAll()
+	tn.cancel()
+	<-tn.runErr
+	tn.Node, tn.dir = nil, left
+	tn.offline.Store(false)
 	return delivered
 }
 
-func (a *actor) diskDelay() time.Duration {
-	return testutil.Must(a.Picture(context.Background())).DiskDelay
+func (tn *testNode) diskDelay() time.Duration {
+	return testutil.Must(tn.Picture(context.Background())).DiskDelay
 }
 
 // deliveries returns the names of the broadcasts that the node has delivered since it started.
-func (a *actor) deliveries() (names []string) {
-	for _, e := range a.events.Ring.Since(0, time.Now()) {
+func (tn *testNode) deliveries() (names []string) {
+	for _, e := range tn.events.Ring.Since(0, time.Now()) {
 		if e.Kind == gossip.KindBroadcast {
 			names = append(names, e.Broadcast)
 		}
@@ -119,20 +119,20 @@ func (a *actor) deliveries() (names []string) {
 	return names
 }
 
-// suspicions returns the events in which the actors reported a peer as late, dead or unreachable.
-func suspicions(actors ...*actor) (events []string) {
-	for _, a := range actors {
-		events = slices.Concat(events, a.notices(gossip.KindLate), a.notices(gossip.KindDead), a.notices(gossip.KindUnreached))
+// suspicions returns the events in which the nodes reported a peer as late, dead or unreachable.
+func suspicions(nodes ...*testNode) (events []string) {
+	for _, a := range nodes {
+		events = slices.Concat(events, a.eventDetails(gossip.KindLate), a.eventDetails(gossip.KindDead), a.eventDetails(gossip.KindUnreached))
 	}
 	return events
 }
 
 // threeNodes starts a founder and two members, and waits until their disks are idle.
-func (w *world) threeNodes() (f, a, b *actor) {
-	f = w.founder()
-	a, b = w.joiner(1, f), w.joiner(2, f)
-	w.allAlive(10*time.Second, []*actor{f, a, b}, 2)
-	w.pass(8 * time.Second)
+func (nw *testNetwork) threeNodes() (f, a, b *testNode) {
+	f = nw.startFounder()
+	a, b = nw.joinServer(1, f), nw.joinServer(2, f)
+	nw.waitForAlivePeers(10*time.Second, []*testNode{f, a, b}, 2)
+	nw.advance(8 * time.Second)
 	return f, a, b
 }
 
@@ -144,25 +144,25 @@ func background(f func() error) <-chan error {
 }
 
 func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f, a, b := w.threeNodes()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, a, b := nw.threeNodes()
 		const delay = 8 * time.Second
 		disk := b.slowDisk(delay)
 		var sent []string
 		for _, name := range strings.Fields("a b c d e f g h i j") {
 			testutil.NoError(t, f.Broadcast(context.Background(), name, nil))
 			sent = append(sent, name)
-			w.pass(time.Second)
+			nw.advance(time.Second)
 			begun := time.Now()
 			testutil.NoError(t, b.SetTags(context.Background(), map[string]string{"last": name}))
-			if b.picture(); time.Since(begun) > 0 {
+			if b.gossipSnapshot(); time.Since(begun) > 0 {
 				t.Errorf("the event loop waited %s", time.Since(begun))
 			}
 		}
 		if got, d := b.deliveries(), b.diskDelay(); len(got) > 0 || d < 9*time.Second {
 			t.Errorf("during the first write: delivered %q, disk delay %s", got, d)
 		}
-		w.until(time.Minute, "the broadcasts are delivered", func() bool { return slices.Equal(b.deliveries(), sent) })
+		nw.waitFor(time.Minute, "the broadcasts are delivered", func() bool { return slices.Equal(b.deliveries(), sent) })
 		if n := disk.count(); n > 7 {
 			t.Errorf("%d fsyncs; want two for the first broadcast and five for all other changes", n)
 		}
@@ -170,24 +170,24 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 			t.Errorf("suspicions: %q", got)
 		}
 		b.slowDisk(0)
-		w.pass(driver.LatencyWindow / 2)
+		nw.advance(driver.LatencyWindow / 2)
 		if d := b.diskDelay(); d != 5*delay {
 			t.Errorf("disk delay %s, want %s", d, 5*delay)
 		}
-		w.pass(driver.LatencyWindow / 2)
+		nw.advance(driver.LatencyWindow / 2)
 		if d := b.diskDelay(); d != 0 {
 			t.Errorf("disk delay %s after the disk has recovered", d)
 		}
-		haltAll([]*actor{f, a, b})
+		stopAll([]*testNode{f, a, b})
 	})
 }
 
 func TestUnsavedStatementsReachNobody(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f, a, b := w.threeNodes()
-		token, joiner := f.token(gossip.NominateRequest{}), w.outsider(3)
-		w.until(10*time.Second, "the token spreads", func() bool { return a.knows(token) })
-		held := len(a.picture().Nominations)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, a, b := nw.threeNodes()
+		token, joiner := f.newToken(gossip.NominateRequest{}), nw.startUnjoined(3)
+		nw.waitFor(10*time.Second, "the token spreads", func() bool { return a.knows(token) })
+		held := len(a.gossipSnapshot().Nominations)
 		f.slowDisk(hung)
 		ctx := context.Background()
 		results := []<-chan error{
@@ -197,7 +197,7 @@ func TestUnsavedStatementsReachNobody(t *testing.T) {
 			background(func() error { return joiner.JoinUntil(ctx, token, a.Info().Register) }),
 		}
 		testutil.NoError(t, b.Broadcast(ctx, "other", nil))
-		w.pass(30 * time.Second)
+		nw.advance(30 * time.Second)
 		for i, result := range results {
 			if len(result) > 0 {
 				t.Fatalf("operation %d returned %v before it was saved", i, <-result)
@@ -205,31 +205,31 @@ func TestUnsavedStatementsReachNobody(t *testing.T) {
 		}
 		progress := func() [4]bool {
 			return [...]bool{
-				len(a.picture().Nominations) > held, a.holds(pki.ID{1}), slices.Contains(a.deliveries(), "own"),
+				len(a.gossipSnapshot().Nominations) > held, a.hasRevocation(pki.ID{1}), slices.Contains(a.deliveries(), "own"),
 				a.nomination(token.ID()).Used > 0,
 			}
 		}
-		if got := progress(); got != [4]bool{} || joiner.Info().Member || len(f.notices(gossip.KindAdmitted)) > 2 {
+		if got := progress(); got != [4]bool{} || joiner.Info().Member || len(f.eventDetails(gossip.KindAdmitted)) > 2 {
 			t.Errorf("a peer knows of nomination, eviction, broadcast, token use: %v; joined: %t", got, joiner.Info().Member)
 		}
 		f.slowDisk(0)
-		w.until(10*time.Second, "the statements spread", func() bool { return progress() == [4]bool{true, true, true, true} })
+		nw.waitFor(10*time.Second, "the statements spread", func() bool { return progress() == [4]bool{true, true, true, true} })
 		for _, result := range results {
 			testutil.NoError(t, <-result)
 		}
 		if got := suspicions(f, a, b); len(got) > 0 {
 			t.Errorf("suspicions: %q", got)
 		}
-		haltAll([]*actor{f, a, b, joiner})
+		stopAll([]*testNode{f, a, b, joiner})
 	})
 }
 
 func TestHungDisk(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		slowHeartbeats := func(a *actor) { a.cfg.Signature.Period, a.cfg.Gossip.Interval = 10*time.Second, 10*time.Second }
-		f := w.founder(slowHeartbeats)
-		a := w.joinerWith(1, f, slowHeartbeats)
-		w.allAlive(time.Minute, []*actor{f, a}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		slowHeartbeats := func(tn *testNode) { tn.cfg.Signature.Period, tn.cfg.Gossip.Interval = 10*time.Second, 10*time.Second }
+		f := nw.startFounder(slowHeartbeats)
+		a := nw.joinServer(1, f, slowHeartbeats)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, a}, 1)
 		a.slowDisk(hung)
 		testutil.NoError(t, f.Broadcast(context.Background(), "old", nil))
 		for i := range driver.MaxUnsaved + 1 {
@@ -240,11 +240,11 @@ func TestHungDisk(t *testing.T) {
 				t.Fatalf("operation %d: got %v, want %v", i, err, want)
 			}
 		}
-		w.pass(9 * time.Minute)
+		nw.advance(9 * time.Minute)
 		if got := a.deliveries(); len(got) > 0 {
 			t.Errorf("delivered %q, which a restart would repeat", got)
 		}
-		w.pass(70 * time.Second)
+		nw.advance(70 * time.Second)
 		if got := a.deliveries(); len(got) != 1 {
 			t.Errorf("delivered %q; want the expired broadcast", got)
 		}
@@ -254,46 +254,46 @@ func TestHungDisk(t *testing.T) {
 		if err := a.Close(); !errors.Is(err, driver.ErrFlushTimeout) {
 			t.Errorf("Close: got %v, want %v", err, driver.ErrFlushTimeout)
 		}
-		if len(f.notices(gossip.KindLeft)) == 0 {
+		if len(f.eventDetails(gossip.KindLeft)) == 0 {
 			t.Error("the peer was not told of the graceful leave")
 		}
 		a.slowDisk(0)
 		synctest.Wait()
 		a.start()
-		haltAll([]*actor{f, a})
+		stopAll([]*testNode{f, a})
 	})
 }
 
 func TestStopFlushesSlowDisk(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f, a, b := w.threeNodes()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, a, b := nw.threeNodes()
 		b.slowDisk(2 * time.Second)
 		testutil.NoError(t, f.Broadcast(context.Background(), "waiting", nil))
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		stopped := b.Node
 		sent := background(func() error { return stopped.Broadcast(context.Background(), "own", nil) })
 		synctest.Wait()
-		b.halt()
+		b.stop()
 		testutil.NoError(t, <-sent)
-		first := (&actor{Node: stopped}).deliveries()
+		first := (&testNode{Node: stopped}).deliveries()
 		b.slowDisk(0)
 		b.start()
-		w.pass(15 * time.Second)
+		nw.advance(15 * time.Second)
 		if second := b.deliveries(); !slices.Equal(first, []string{"own"}) || !slices.Equal(second, []string{"waiting"}) {
 			t.Errorf("delivered %q before the restart and %q after it", first, second)
 		}
 		if got := a.deliveries(); !slices.Contains(got, "own") {
 			t.Errorf("a peer received only %q", got)
 		}
-		haltAll([]*actor{f, a, b})
+		stopAll([]*testNode{f, a, b})
 	})
 }
 
 func TestSlowSampleWritesKeepHeartbeats(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		a := w.joinerWith(1, f, func(a *actor) { a.cfg.Data.Rate = 0 })
-		w.allAlive(10*time.Second, []*actor{f, a}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		a := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 })
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, a}, 1)
 		a.slowDisk(10 * time.Second)
 		_, err := a.loads([]float32{1}, []float32{2})
 		testutil.NoError(t, err)
@@ -302,37 +302,37 @@ func TestSlowSampleWritesKeepHeartbeats(t *testing.T) {
 		}
 		a.slowDisk(hung)
 		loaded := background(func() error { _, err := a.loads([]float32{3}); return err })
-		w.until(2*time.Minute, "a node whose samples stay locked is dead", func() bool { return f.alive() == 0 })
+		nw.waitFor(2*time.Minute, "a node whose samples stay locked is dead", func() bool { return f.alivePeers() == 0 })
 		a.slowDisk(0)
 		testutil.NoError(t, <-loaded)
-		haltAll([]*actor{f, a})
+		stopAll([]*testNode{f, a})
 	})
 }
 
 func TestLearnedAddressesSurviveCrash(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f, a, b := w.threeNodes()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, a, b := nw.threeNodes()
 		saved := func(after time.Duration) (seeds []gossip.Seed, cache []gossip.Address) {
-			w.pass(after)
+			nw.advance(after)
 			synctest.Wait()
-			d := testutil.Must(store.Open(copyFolder(t, b.dir)))
+			d := testutil.Must(store.Open(copyDataDir(t, b.dir)))
 			defer d.Close()
 			return d.Seeds(f.genesis().Network()), testutil.Must(d.Load()).Reserve
 		}
 		for _, ip := range []string{"10.5.0.1", "10.5.0.2", "10.5.0.3", "10.5.0.4"} {
 			seed := gossip.Seed{Address: ip + ":1"}
 			testutil.NoError(t, f.AddService(context.Background(), seed.Address))
-			w.until(10*time.Second, "the seed address spreads", func() bool {
+			nw.waitFor(10*time.Second, "the seed address spreads", func() bool {
 				return slices.Contains(b.peer(f.ID()).Services, seed.Address)
 			})
 			if seeds, _ := saved(1500 * time.Millisecond); !slices.Contains(seeds, seed) {
 				t.Errorf("%v is not among the saved seed addresses %v", seed, seeds)
 			}
-			a.halt()
+			a.stop()
 			a.rehouse(ip)
 			a.start()
 			at := a.Info().Gossip
-			w.until(10*time.Second, "the new address spreads", func() bool {
+			nw.waitFor(10*time.Second, "the new address spreads", func() bool {
 				p := b.peer(a.ID())
 				return p != nil && slices.Contains(p.Addresses, at)
 			})
@@ -341,6 +341,6 @@ func TestLearnedAddressesSurviveCrash(t *testing.T) {
 				t.Errorf("%s is not in the saved address cache %v", at, cache)
 			}
 		}
-		haltAll([]*actor{f, a, b})
+		stopAll([]*testNode{f, a, b})
 	})
 }

@@ -51,13 +51,13 @@ func (l slowListener) Accept() (net.Conn, error) {
 }
 
 // behind makes all of a node's connections receive through a link.
-func (a *actor) behind(link *rate.Limiter) {
-	dial, bind := a.dial, a.bind
-	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+func (tn *testNode) behind(link *rate.Limiter) {
+	dial, bind := tn.dial, tn.bind
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := dial(ctx, address)
 		return newSlowConn(c, link), err
 	}
-	a.bind = func(address string) (net.Listener, error) {
+	tn.bind = func(address string) (net.Listener, error) {
 		l, err := bind(address)
 		return slowListener{l, link}, err
 	}
@@ -66,42 +66,42 @@ func (a *actor) behind(link *rate.Limiter) {
 // A program that always offers its whole set in the same order converges if the set fits in the
 // largest batch, even on a link that calls for smaller ones.
 func TestWholeSetArrivesOnASlowLink(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a, b := &itemSet{items: map[string]bool{}}, &itemSet{items: map[string]bool{}}
 		for i := range 400 {
 			a.items[fmt.Sprintf("%0100d", i)] = true
 		}
-		f, link := w.founder(program(0, a, nil)), rate.NewLimiter(64_000, packetSize)
-		n := w.joinerWith(1, f, func(n *actor) { program(1, b, nil)(n); n.behind(link) })
-		w.until(time.Minute, "all items arrive", func() bool { return len(b.list()) == 400 })
+		f, link := nw.startFounder(program(0, a, nil)), rate.NewLimiter(64_000, packetSize)
+		n := nw.joinServer(1, f, func(n *testNode) { program(1, b, nil)(n); n.behind(link) })
+		nw.waitFor(time.Minute, "all items arrive", func() bool { return len(b.list()) == 400 })
 		link.SetLimit(rate.Inf)
-		haltAll([]*actor{f, n})
-		w.pass(time.Second)
+		stopAll([]*testNode{f, n})
+		nw.advance(time.Second)
 	})
 }
 
 // At 128 kbit/s, samples arrive at a fair share of the link's rate and gossip keeps working.
 func TestSlowLink(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f, link := w.founder(), rate.NewLimiter(rate.Inf, packetSize)
-		slow := w.joinerWith(2, f, func(a *actor) { a.behind(link) })
-		nodes := []*actor{f, w.joiner(1, f), slow}
-		w.allAlive(time.Minute, nodes, 2)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, link := nw.startFounder(), rate.NewLimiter(rate.Inf, packetSize)
+		slow := nw.joinServer(2, f, func(tn *testNode) { tn.behind(link) })
+		nodes := []*testNode{f, nw.joinServer(1, f), slow}
+		nw.waitForAlivePeers(time.Minute, nodes, 2)
 		link.SetLimit(16_000)
-		w.pass(10 * time.Second)
-		f.load(1, 5000, 0)
-		w.pass(40 * time.Second)
-		if got := slow.samples(); got < 500 || got > 2000 { // the link can carry 2,600
+		nw.advance(10 * time.Second)
+		f.loadSamples(1, 5000, 0)
+		nw.advance(40 * time.Second)
+		if got := slow.sampleCount(); got < 500 || got > 2000 { // the link can carry 2,600
 			t.Errorf("%d samples arrived", got)
 		}
 		for _, n := range nodes {
-			if dead := n.notices(gossip.KindDead); len(dead) > 0 {
+			if dead := n.eventDetails(gossip.KindDead); len(dead) > 0 {
 				t.Errorf("%s reported %q", n.name, dead)
 			}
 		}
 		link.SetLimit(rate.Inf)
-		haltAll(nodes)
-		w.pass(time.Second) // for the reads that are still waiting for the link
+		stopAll(nodes)
+		nw.advance(time.Second) // for the reads that are still waiting for the link
 	})
 }

@@ -13,12 +13,12 @@ import (
 func TestMemoryWhilePeersComeAndGo(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
-	inWorld(t, time.Millisecond, func(w *world) {
-		nodes := []*actor{w.founder()}
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 8; i++ {
-			nodes = append(nodes, w.joiner(i, nodes[0]))
+			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
-		w.pass(time.Minute) // until all have the connections that they want
+		nw.advance(time.Minute) // until all have the connections that they want
 		restarts := 0
 		look := func() int {
 			heap := int(heapNow())
@@ -30,11 +30,11 @@ func TestMemoryWhilePeersComeAndGo(t *testing.T) {
 			k := 1 + restarts%7
 			nodes[k].kill()
 			if restarts++; restarts%30 == 0 {
-				nodes[k] = w.joiner(7+restarts/30, nodes[0])
+				nodes[k] = nw.joinServer(7+restarts/30, nodes[0])
 			} else {
 				nodes[k].start()
 			}
-			w.pass(1500 * time.Millisecond)
+			nw.advance(1500 * time.Millisecond)
 			if restarts%100 == 0 {
 				look()
 			}
@@ -42,6 +42,6 @@ func TestMemoryWhilePeersComeAndGo(t *testing.T) {
 		if grown := look() - before; grown > 1_000_000+1000*restarts { // the latest events are kept, and a day's nominations
 			t.Errorf("it grew by %d bytes", grown)
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// fence parts a world: a dial from one side to the other waits until its time is over, as it does where packets are lost, and
+// fence parts a test network: a dial from one side to the other waits until its time is over, as it does where packets are lost, and
 // connections that crossed are gone.
 type fence struct {
 	up    atomic.Bool
@@ -23,7 +23,7 @@ type fence struct {
 }
 
 // around puts a node behind the fence, before it starts.
-func (f *fence) around(a *actor, side int) {
+func (f *fence) around(a *testNode, side int) {
 	here := netip.MustParseAddrPort(a.cfg.Gossip.Listen).Addr()
 	f.sides[here] = side
 	open := a.dial
@@ -55,7 +55,7 @@ func (f *fence) around(a *actor, side int) {
 }
 
 // raise ends all connections: those within a side come back at once. Handshakes may be under way that no registry knows of yet.
-func (f *fence) raise(nodes []*actor) {
+func (f *fence) raise(nodes []*testNode) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.up.Store(true)
@@ -69,17 +69,17 @@ func (f *fence) raise(nodes []*actor) {
 }
 
 // fenced makes a network of n nodes, the last behind of them on the other side of the fence.
-func fenced(w *world, n, behind int) (*fence, []*actor) {
+func fenced(nw *testNetwork, n, behind int) (*fence, []*testNode) {
 	f := &fence{sides: map[netip.Addr]int{}}
-	nodes := []*actor{w.founder(func(a *actor) { f.around(a, 0) })}
+	nodes := []*testNode{nw.startFounder(func(tn *testNode) { f.around(tn, 0) })}
 	for i := 1; i < n; i++ {
 		side := 0
 		if i >= n-behind {
 			side = 1
 		}
-		nodes = append(nodes, w.joinerWith(i, nodes[0], func(a *actor) { f.around(a, side) }))
+		nodes = append(nodes, nw.joinServer(i, nodes[0], func(tn *testNode) { f.around(tn, side) }))
 	}
-	w.allAlive(30*time.Second, nodes, n-1)
+	nw.waitForAlivePeers(30*time.Second, nodes, n-1)
 	return f, nodes
 }
 
@@ -108,24 +108,24 @@ func TestHalvesBecomeWhole(t *testing.T) {
 }
 
 func splitAndHeal(t *testing.T, behind int, cut time.Duration) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f, nodes := fenced(w, 16, behind)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, nodes := fenced(nw, 16, behind)
 		f.raise(nodes)
-		w.pass(cut)
+		nw.advance(cut)
 		if cut > 30*time.Second { // long enough for every verdict
 			for i, a := range nodes {
 				want := 15 - behind
 				if i >= 16-behind {
 					want = behind - 1
 				}
-				if got := a.alive(); got != want {
+				if got := a.alivePeers(); got != want {
 					t.Fatalf("%s lists %d others while the network is split, want %d", a.name, got, want)
 				}
 			}
 		}
 		f.up.Store(false)
-		t.Logf("whole after %s", w.allAlive(3*time.Second, nodes, 15))
-		haltAll(nodes)
+		t.Logf("whole after %s", nw.waitForAlivePeers(3*time.Second, nodes, 15))
+		stopAll(nodes)
 	})
 }
 
@@ -133,14 +133,14 @@ func splitAndHeal(t *testing.T, behind int, cut time.Duration) {
 // every time, since a peer that falls every 40 seconds is no flapping one.
 func TestCutAgainAndAgain(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f, nodes := fenced(w, 16, 8)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, nodes := fenced(nw, 16, 8)
 		for range 3 {
 			f.raise(nodes)
-			w.pass(40 * time.Second)
+			nw.advance(40 * time.Second)
 			f.up.Store(false)
-			t.Logf("whole after %s", w.allAlive(3*time.Second, nodes, 15))
+			t.Logf("whole after %s", nw.waitForAlivePeers(3*time.Second, nodes, 15))
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }

@@ -15,63 +15,55 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// begin is Start with this actor's folder, settings and network.
-func (a *actor) begin(ctx context.Context, opt Options) error {
-	opt.Listen, opt.Dial, opt.NoAdmin = a.listen, a.dial, true
-	n, err := Start(ctx, a.dir, a.cfg, opt)
-	a.Node = n
-	return err
-}
-
 // Start does what the folder needs: it founds, joins, or comes back; and refuses what nobody asked for.
 func TestStart(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		a, b := w.actor(0), w.actor(1)
-		if err := a.begin(ctx, Options{}); !errors.Is(err, ErrNoNetwork) || a.Node != nil {
+		a, b := nw.newNode(0), nw.newNode(1)
+		if err := a.startWith(ctx, Options{}); !errors.Is(err, ErrNoNetwork) || a.Node != nil {
 			t.Errorf("an empty folder: %v", err)
 		}
-		if err := a.begin(ctx, Options{Found: "x", Token: "y"}); !errors.Is(err, ErrInvalid) {
+		if err := a.startWith(ctx, Options{Found: "x", Token: "y"}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("it founds and joins: %v", err)
 		}
 		for what, set := range map[string]func(*Node) error{
 			"no set-up":                    func(*Node) error { return errors.New("no set-up") },
 			"Options.Setup panicked: boom": func(*Node) error { panic("boom") },
 		} {
-			if err := a.begin(ctx, Options{Found: "forest", Setup: set}); err == nil || !strings.Contains(err.Error(), what) {
+			if err := a.startWith(ctx, Options{Found: "forest", Setup: set}); err == nil || !strings.Contains(err.Error(), what) {
 				t.Errorf("got %v, want %s", err, what)
 			}
 		}
 		var early *Node
-		if err := a.begin(ctx, Options{Found: "forest", Setup: func(n *Node) error { early = n; return nil }}); err != nil || early != a.Node {
+		if err := a.startWith(ctx, Options{Found: "forest", Setup: func(n *Node) error { early = n; return nil }}); err != nil || early != a.Node {
 			t.Fatal(err)
 		}
-		token := a.token(NominateRequest{}).Reveal()
-		if err := b.begin(ctx, Options{Token: "g2gs1_nonsense"}); !errors.Is(err, ErrInvalid) {
+		token := a.newToken(NominateRequest{}).Reveal()
+		if err := b.startWith(ctx, Options{Token: "g2gs1_nonsense"}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("it joined with a token that is none: %v", err)
 		}
-		if err := b.begin(ctx, Options{Token: token + "\n"}); err != nil { // as a file has it
+		if err := b.startWith(ctx, Options{Token: token + "\n"}); err != nil { // as a file has it
 			t.Fatal(err)
 		}
-		w.allAlive(10*time.Second, []*actor{a, b}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
 		for _, opt := range []Options{{}, {Token: token}, {Found: "forest"}} {
 			if err := b.Close(); err != nil {
 				t.Error(err)
 			}
-			if err := b.begin(ctx, opt); err != nil {
+			if err := b.startWith(ctx, opt); err != nil {
 				t.Fatalf("it comes back with %+v: %v", opt, err)
 			}
-			w.allAlive(10*time.Second, []*actor{a, b}, 1)
+			nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
 		}
-		other := w.actor(2)
-		if err := other.begin(ctx, Options{Found: "other"}); err != nil {
+		other := nw.newNode(2)
+		if err := other.startWith(ctx, Options{Found: "other"}); err != nil {
 			t.Fatal(err)
 		}
-		foreign := other.token(NominateRequest{}).Reveal()
+		foreign := other.newToken(NominateRequest{}).Reveal()
 		if err := errors.Join(other.Close(), b.Close()); err != nil {
 			t.Error(err)
 		}
-		if err := b.begin(ctx, Options{Token: foreign}); !errors.Is(err, ErrHasNetwork) {
+		if err := b.startWith(ctx, Options{Token: foreign}); !errors.Is(err, ErrHasNetwork) {
 			t.Errorf("a member with another network's token: %v", err)
 		}
 		if err := a.Close(); err != nil {
@@ -82,46 +74,46 @@ func TestStart(t *testing.T) {
 
 // A node that reaches no member tries again until one is up, for as long as its context allows, and takes a refusal for an answer.
 func TestStartWaitsForTheAcceptor(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		a, b := w.founder(), w.actor(1)
-		token := a.token(NominateRequest{}).Reveal()
-		a.halt()
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a, b := nw.startFounder(), nw.newNode(1)
+		token := a.newToken(NominateRequest{}).Reveal()
+		a.stop()
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		var log bytes.Buffer
 		opt := Options{Token: token, Log: slog.New(slog.NewJSONHandler(&log, nil))}
-		if err := b.begin(ctx, opt); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrUnreachable) {
+		if err := b.startWith(ctx, opt); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrUnreachable) {
 			t.Errorf("with no member up: %v", err)
 		}
 		if !regexp.MustCompile(`"after":"[2-4](\.\d+)?s"`).MatchString(log.String()) {
 			t.Errorf("it does not say when it tries again: %s", log.String())
 		}
 		started := make(chan error, 1)
-		go func() { started <- b.begin(context.Background(), Options{Token: token}) }()
-		w.pass(time.Minute)
+		go func() { started <- b.startWith(context.Background(), Options{Token: token}) }()
+		nw.advance(time.Minute)
 		a.start()
 		if err := <-started; err != nil {
 			t.Fatal(err)
 		}
-		c := w.actor(2)
-		if err := c.begin(context.Background(), Options{Token: token}); !errors.Is(err, ErrRefused) {
+		c := nw.newNode(2)
+		if err := c.startWith(context.Background(), Options{Token: token}); !errors.Is(err, ErrRefused) {
 			t.Errorf("with a token that was used: %v", err)
 		}
 		if err := b.Close(); err != nil {
 			t.Error(err)
 		}
-		a.halt()
+		a.stop()
 	})
 }
 
 // The first call of a node that has just started waits until a peer is heard of that serves it; one that no peer serves fails within seconds.
 func TestFirstCallAfterAStart(t *testing.T) {
-	inWorld(t, 20*time.Millisecond, func(w *world) {
-		f := w.founder(withEcho)
-		n := w.actor(1)
-		opt := Options{Token: f.token(NominateRequest{}).Reveal()}
+	runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder(withEcho)
+		n := nw.newNode(1)
+		opt := Options{Token: f.newToken(NominateRequest{}).Reveal()}
 		for range 2 { // it joins, and comes back
-			if err := n.begin(context.Background(), opt); err != nil {
+			if err := n.startWith(context.Background(), opt); err != nil {
 				t.Fatal(err)
 			}
 			for target, want := range map[string]codes.Code{"g2g:///test.Echo": codes.OK, "g2g:///test.Other": codes.Unavailable} {
@@ -130,7 +122,7 @@ func TestFirstCallAfterAStart(t *testing.T) {
 					t.Fatal(err)
 				}
 				began := time.Now()
-				err = shoutAt(context.Background(), conn)
+				err = callEchoContext(context.Background(), conn)
 				if status.Code(err) != want || time.Since(began) > 6*time.Second {
 					t.Errorf("%s after %s: %v", target, time.Since(began), err)
 				}
@@ -142,19 +134,19 @@ func TestFirstCallAfterAStart(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		f.halt()
+		f.stop()
 	})
 }
 
 // Close ends a start that waits for an acceptor, and a network that was asked for meanwhile is not founded once its asker was told that it is not.
 func TestEndOfAStartThatWaits(t *testing.T) {
-	inWorld(t, time.Millisecond, func(w *world) {
-		a, b := w.founder(), w.actor(1)
-		token := a.token(NominateRequest{}).Reveal()
-		a.halt()
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a, b := nw.startFounder(), nw.newNode(1)
+		token := a.newToken(NominateRequest{}).Reveal()
+		a.stop()
 		opened, started := make(chan *Node, 1), make(chan error, 1)
 		go func() {
-			started <- b.begin(context.Background(), Options{Token: token, Setup: func(n *Node) error {
+			started <- b.startWith(context.Background(), Options{Token: token, Setup: func(n *Node) error {
 				if _, err := n.Join(context.Background(), Token{}, "10.0.0.1:1"); !errors.Is(err, ErrInvalid) {
 					t.Errorf("Join before the node runs: %v", err)
 				}

@@ -15,16 +15,16 @@ import (
 
 // A [[forward]] with tags calls only the peers that have them, also once these change.
 func TestForwardWithTags(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		b0, b1 := w.backend(), w.backend()
-		n0 := w.founder(routing(b0), func(a *actor) { a.cfg.Tags = []string{"zone=us"} })
-		n1 := w.joinerWith(1, n0, routing(b1))
-		own := w.joinerWith(2, n0, func(a *actor) {
-			local(a)
-			a.cfg.Forwards = []config.Passage{{Service: backendName + "?zone=eu", Address: "127.0.0.1:0", Pick: config.PickOrder}}
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b0, b1 := nw.backend(), nw.backend()
+		n0 := nw.startFounder(routing(b0), func(tn *testNode) { tn.cfg.Tags = []string{"zone=us"} })
+		n1 := nw.joinServer(1, n0, routing(b1))
+		own := nw.joinServer(2, n0, func(tn *testNode) {
+			local(tn)
+			tn.cfg.Forwards = []config.Passage{{Service: backendName + "?zone=eu", Address: "127.0.0.1:0", Pick: config.PickOrder}}
 		})
-		w.until(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
-		conn := w.plain(own.Info().Forwards[0])
+		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
+		conn := nw.dialForward(own.Info().Forwards[0])
 		call := func(id string) error { _, err := ask(context.Background(), conn, say, id); return err }
 		if err := call("nobody"); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), backendName+"?zone=eu") {
 			t.Errorf("without a peer that fits: %v", err)
@@ -32,7 +32,7 @@ func TestForwardWithTags(t *testing.T) {
 		if err := n1.SetTags(context.Background(), map[string]string{"zone": "eu"}); err != nil {
 			t.Fatal(err)
 		}
-		w.until(time.Second, "one fits", func() bool { return len(own.Serving(backendName+"?zone=eu")) == 1 })
+		nw.waitFor(time.Second, "one fits", func() bool { return len(own.Serving(backendName+"?zone=eu")) == 1 })
 		for range 5 {
 			if err := call("one"); err != nil {
 				t.Error(err)
@@ -42,7 +42,7 @@ func TestForwardWithTags(t *testing.T) {
 			t.Errorf("called %v and %v", b0.all(), b1.all())
 		}
 		_ = conn.Close()
-		haltAll([]*actor{own, n0, n1})
+		stopAll([]*testNode{own, n0, n1})
 		b0.close()
 		b1.close()
 	})

@@ -15,23 +15,9 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// refused has a node join by a token, wants a refusal that ends with the reason, and wants that nothing changed on any side.
-func (a *actor) refused(token pki.Token, at, reason string, others ...*actor) {
-	a.w.t.Helper()
-	check := unchanged(append(others, a)...)
-	_, err := a.Join(context.Background(), token, at)
-	if !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), ": "+strings.TrimPrefix(reason, "registration refused: ")) {
-		a.w.t.Errorf("%s is told\n%v\nwant ErrRefused and\n%s", a.name, err, reason)
-	}
-	check()
-}
-
-// settle lets pushes, exchanges and pulls of nominations end.
-func (w *world) settle() { w.pass(5 * time.Second) }
-
 // claimAt registers by hand up to the decision, and goes away.
 func (a *attacker) claimAt(at string, token pki.Token, contact *view.Contact) error {
-	a.w.t.Helper()
+	a.nw.t.Helper()
 	r := a.register(at)
 	return r.say(r.claim(a, token, contact))
 }
@@ -39,71 +25,71 @@ func (a *attacker) claimAt(at string, token pki.Token, contact *view.Contact) er
 // The attack: a token that was good for one admission is used again, by somebody else, at its nominator and at another
 // member. The thief learns who used it, as the rightful joiner would learn of the thief.
 func TestTokenUsedTwice(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{})
-		rightful, thief := w.outsider(2), w.outsider(3)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{})
+		rightful, thief := nw.startUnjoined(2), nw.startUnjoined(3)
 		if _, err := rightful.Join(context.Background(), token, ""); err != nil {
 			t.Fatal(err)
 		}
-		w.settle()
+		nw.settle()
 		reason := fmt.Sprintf("the token is used up: 1 of 1, last by %s", rightful.ID())
-		thief.refused(token, "", reason, f, n1, rightful)
-		thief.refused(token, n1.Info().Register, reason, f, n1, rightful)
-		thief.refused(token, rightful.Info().Register, reason, f, n1, rightful)
-		haltAll([]*actor{f, n1, rightful, thief})
+		thief.expectJoinRefused(token, "", reason, f, n1, rightful)
+		thief.expectJoinRefused(token, n1.Info().Register, reason, f, n1, rightful)
+		thief.expectJoinRefused(token, rightful.Info().Register, reason, f, n1, rightful)
+		stopAll([]*testNode{f, n1, rightful, thief})
 	})
 }
 
 // The same joiner asks again, as after a crash between its admission and its own save: it is admitted again and counted once,
 // at the nominator and at another acceptor, also when the token has expired and was revoked meanwhile.
 func TestTokenUsedAgainByTheSameNode(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token := f.token(gossip.NominateRequest{Life: time.Minute})
-		joiner := w.stranger("10.0.9.1", f)
-		again := func(at *actor) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token := f.newToken(gossip.NominateRequest{Life: time.Minute})
+		joiner := nw.unauthenticatedAttacker("10.0.9.1", f)
+		again := func(at *testNode) {
 			t.Helper()
 			if err := joiner.claimAt(at.Info().Register, token, joiner.contact()); err != nil {
 				t.Errorf("at %s: %v", at.name, err)
 			}
 		}
 		again(f)
-		w.settle()
-		check := unchanged(f, n1)
+		nw.settle()
+		check := expectUnchanged(f, n1)
 		again(f)
 		again(n1)
 		check()
 		if n := f.nomination(token.ID()); n.Used != 1 || len(n.Users) != 1 || n.Users[0].Joiner != joiner.ID() {
 			t.Errorf("%+v", n)
 		}
-		w.pass(2 * time.Minute) // the token expires
+		nw.advance(2 * time.Minute) // the token expires
 		again(f)
 		if _, err := f.Revoke(context.Background(), token.ID().String()); err != nil {
 			t.Fatal(err)
 		}
 		again(n1)
-		if n := len(f.claims()); n != 2 { // with n1's own
+		if n := len(f.savedClaims()); n != 2 { // with n1's own
 			t.Errorf("%d claims are kept", n)
 		}
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
 // The attack: two joiners use one token at the same moment at two acceptors, neither of which is its nominator. Exactly one
 // is admitted.
 func TestTokenUsedAtOnceAtTwoAcceptors(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1, n2 := w.joiner(1, f), w.joiner(2, f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
 		for round := range 4 {
-			token := f.token(gossip.NominateRequest{})
-			w.settle()
-			winner, loser := w.outsider(10+2*round), w.outsider(11+2*round)
+			token := f.newToken(gossip.NominateRequest{})
+			nw.settle()
+			winner, loser := nw.startUnjoined(10+2*round), nw.startUnjoined(11+2*round)
 			errs := make(chan error)
-			join := func(a, at *actor) {
+			join := func(a, at *testNode) {
 				_, err := a.Join(context.Background(), token, at.Info().Register)
 				errs <- err
 			}
@@ -118,35 +104,35 @@ func TestTokenUsedAtOnceAtTwoAcceptors(t *testing.T) {
 			if (one == nil) == (two == nil) || !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), reason) {
 				t.Errorf("round %d: %v\nand %v", round, one, two)
 			}
-			if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 || !winner.folder() || loser.folder() {
+			if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 || !winner.isMemberOnDisk() || loser.isMemberOnDisk() {
 				t.Errorf("round %d: used %d, version %d", round, n.Used, n.Version)
 			}
-			winner.halt()
-			loser.halt()
+			winner.stop()
+			loser.stop()
 		}
-		haltAll([]*actor{f, n1, n2})
+		stopAll([]*testNode{f, n1, n2})
 	})
 }
 
 // The attacks: a token whose time or permission is over, or that is bent to a purpose it was not made for. Its holder proves
 // it, so he learns the exact reason. Each is tried at the nominator and at another member.
 func TestTokenRefusals(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		thief := w.outsider(2)
-		rightful := w.stranger("10.0.9.1", f).ID()
-		expired := f.token(gossip.NominateRequest{Life: time.Minute})
-		revoked := f.token(gossip.NominateRequest{})
-		client := f.token(gossip.NominateRequest{Mode: pki.Client})
-		server := f.token(gossip.NominateRequest{})
-		strict := f.token(gossip.NominateRequest{For: rightful})
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		thief := nw.startUnjoined(2)
+		rightful := nw.unauthenticatedAttacker("10.0.9.1", f).ID()
+		expired := f.newToken(gossip.NominateRequest{Life: time.Minute})
+		revoked := f.newToken(gossip.NominateRequest{})
+		client := f.newToken(gossip.NominateRequest{Mode: pki.Client})
+		server := f.newToken(gossip.NominateRequest{})
+		strict := f.newToken(gossip.NominateRequest{For: rightful})
 		client.Mode, server.Mode = pki.Server, pki.Client // the holder may write on it what he likes
-		w.pass(2 * time.Minute)
+		nw.advance(2 * time.Minute)
 		if _, err := f.Revoke(context.Background(), revoked.ID().String()); err != nil {
 			t.Fatal(err)
 		}
-		w.settle()
+		nw.settle()
 		for _, c := range []struct {
 			token  pki.Token
 			reason string // %s is a span that grows
@@ -157,44 +143,44 @@ func TestTokenRefusals(t *testing.T) {
 			{server, "the token admits in server mode, client mode was asked for"},
 			{strict, fmt.Sprintf("the token is for node %s, not for %s", rightful, thief.ID())},
 		} {
-			thief.refused(c.token, "", c.reason, f, n1)
-			thief.refused(c.token, n1.Info().Register, c.reason, f, n1)
+			thief.expectJoinRefused(c.token, "", c.reason, f, n1)
+			thief.expectJoinRefused(c.token, n1.Info().Register, c.reason, f, n1)
 		}
-		haltAll([]*actor{f, n1, thief})
+		stopAll([]*testNode{f, n1, thief})
 	})
 }
 
 // The attack: a token of another network. Untouched, the joiner itself turns away from an acceptor of a network that the token
 // does not name. With the pin of this network written into it, nobody here knows it: the refusal tells nothing.
 func TestTokenOfAnotherNetwork(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		other := w.actor(100)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		other := nw.newNode(100)
 		if _, err := Found(other.dir, other.cfg, "other"); err != nil {
 			t.Fatal(err)
 		}
 		other.start()
-		thief := w.outsider(2)
-		token := other.token(gossip.NominateRequest{})
-		thief.refused(token, f.Info().Register, fmt.Sprintf("at %s: register: node %s is a member of another network", f.Info().Register, f.ID()), f, other)
+		thief := nw.startUnjoined(2)
+		token := other.newToken(gossip.NominateRequest{})
+		thief.expectJoinRefused(token, f.Info().Register, fmt.Sprintf("at %s: register: node %s is a member of another network", f.Info().Register, f.ID()), f, other)
 		token.Network = f.genesis().Network().Pin()
-		thief.refused(token, f.Info().Register, pki.ErrUniform, f, other)
+		thief.expectJoinRefused(token, f.Info().Register, pki.ErrUniform, f, other)
 		token.Nominator = f.ID().Pin()
-		thief.refused(token, f.Info().Register, pki.ErrUniform, f, other)
-		haltAll([]*actor{f, other, thief})
+		thief.expectJoinRefused(token, f.Info().Register, pki.ErrUniform, f, other)
+		stopAll([]*testNode{f, other, thief})
 	})
 }
 
 // The attack: a stranger without a token tries to learn which tokens, nominators and nominations there are. Whatever he names,
 // the refusal is the same until a seal proves that he holds the token.
 func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		real := f.token(gossip.NominateRequest{})
-		w.settle()
-		check := unchanged(f, n1)
-		mallory := w.stranger("10.0.9.1", f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		real := f.newToken(gossip.NominateRequest{})
+		nw.settle()
+		check := expectUnchanged(f, n1)
+		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
 		guess := func(nominator pki.ID) pki.Token {
 			token, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), f.genesis().Network(), nominator, nil)
 			if err != nil {
@@ -203,7 +189,7 @@ func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
 			return token
 		}
 		contact := mallory.contact()
-		for _, at := range []*actor{f, n1} {
+		for _, at := range []*testNode{f, n1} {
 			for what, claim := range map[string]func(r registration) error{
 				"a token of the acceptor":     func(r registration) error { return r.say(r.claim(mallory, guess(at.ID()), contact)) },
 				"a token of another member":   func(r registration) error { return r.say(r.claim(mallory, guess(f.ID()), contact)) },
@@ -220,11 +206,11 @@ func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
 				if err == nil || !strings.HasSuffix(err.Error(), "code = PermissionDenied desc = "+pki.ErrUniform) {
 					t.Errorf("%s, at %s: %v", what, at.name, err)
 				}
-				w.pass(time.Second) // the rate is limited
+				nw.advance(time.Second) // the rate is limited
 			}
 		}
 		check()
-		haltAll([]*actor{f, n1})
+		stopAll([]*testNode{f, n1})
 	})
 }
 
@@ -237,26 +223,26 @@ func without(c *gossippb.RegisterClaim) *gossippb.RegisterClaim {
 // The attack: a live token is stolen. The thief becomes one new member, in the token's mode and in the nominator's name, and
 // nobody else; the rightful joiner is told who it was.
 func TestStolenTokenMakesOneNewMember(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n1 := w.joiner(1, f)
-		token, err := pki.ParseToken(f.token(gossip.NominateRequest{NoNominate: true}).Reveal())
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n1 := nw.joinServer(1, f)
+		token, err := pki.ParseToken(f.newToken(gossip.NominateRequest{NoNominate: true}).Reveal())
 		if err != nil {
 			t.Fatal(err)
 		}
-		thief, rightful := w.outsider(2), w.outsider(3)
+		thief, rightful := nw.startUnjoined(2), nw.startUnjoined(3)
 		joined, err := thief.Join(context.Background(), token, n1.Info().Register)
 		if err != nil || joined.Nominator != f.ID() || joined.Mode != pki.Server {
 			t.Fatalf("%+v, %v", joined, err)
 		}
-		w.settle()
+		nw.settle()
 		if p := f.peer(thief.ID()); p == nil || p.Chain.Depth() != 2 || p.Chain.Links()[1].Token != token.ID() || p.Chain.MayNominate() {
 			t.Errorf("the founder lists %+v", p)
 		}
 		if _, _, err := thief.Nominate(context.Background(), gossip.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}); !errors.Is(err, ErrRefused) {
 			t.Errorf("the thief nominates: %v", err)
 		}
-		rightful.refused(token, "", "the token is used up: 1 of 1, last by "+thief.ID().String(), f, n1, thief)
-		haltAll([]*actor{f, n1, thief, rightful})
+		rightful.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+thief.ID().String(), f, n1, thief)
+		stopAll([]*testNode{f, n1, thief, rightful})
 	})
 }

@@ -11,12 +11,12 @@ import (
 // The fault: a load takes many minutes, and peers whose data cannot be taken meanwhile are left alone for as long afterwards.
 func TestDataComeSoonAfterALongLoad(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n := w.joiner(1, f)
-		w.allAlive(time.Minute, []*actor{f, n}, 1)
-		f.load(1, 100, 0)
-		w.allHave(time.Minute, []*actor{f, n}, 100)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n := nw.joinServer(1, f)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
+		f.loadSamples(1, 100, 0)
+		nw.waitForSamples(time.Minute, []*testNode{f, n}, 100)
 		more, done := make(chan struct{}), make(chan error, 1)
 		go func() {
 			first := true
@@ -30,17 +30,17 @@ func TestDataComeSoonAfterALongLoad(t *testing.T) {
 			})
 			done <- err
 		}()
-		w.pass(time.Second)
-		f.load(2, 100, 0)
-		w.pass(20 * time.Minute)
+		nw.advance(time.Second)
+		f.loadSamples(2, 100, 0)
+		nw.advance(20 * time.Minute)
 		before, _ := n.dataRates()
 		close(more)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		if took := w.allHave(time.Hour, []*actor{f, n}, 201); took > 70*time.Second || before > 0 {
+		if took := nw.waitForSamples(time.Hour, []*testNode{f, n}, 201); took > 70*time.Second || before > 0 {
 			t.Errorf("data came %s after the load, and %d B/s in vain during it", took, before)
 		}
-		haltAll([]*actor{f, n})
+		stopAll([]*testNode{f, n})
 	})
 }

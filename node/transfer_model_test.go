@@ -23,7 +23,7 @@ import (
 // An itemSet is a program's durable store. If it moves, it gives away whatever a peer asks for and
 // is slow to delete it.
 type itemSet struct {
-	w        *world
+	nw       *testNetwork
 	mu       sync.Mutex
 	items    map[string]bool
 	moves    bool
@@ -62,7 +62,7 @@ func (s *itemSet) Accepted(_ pki.ID, items [][]byte) {
 	if !s.moves {
 		return
 	}
-	s.w.pass(rand.N(1500 * time.Millisecond))
+	s.nw.advance(rand.N(1500 * time.Millisecond))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, item := range items {
@@ -72,11 +72,11 @@ func (s *itemSet) Accepted(_ pki.ID, items [][]byte) {
 }
 
 // program makes a node exchange items, and publish a data signature that never changes.
-func program(mean float64, items Items, log *slog.Logger) func(*actor) {
-	return func(a *actor) {
-		a.cfg.Signature.Source = config.SourceApplication
-		a.options = func(o *Options) { o.Items, o.Log = items, log }
-		a.started = func(n *Node) {
+func program(mean float64, items Items, log *slog.Logger) func(*testNode) {
+	return func(tn *testNode) {
+		tn.cfg.Signature.Source = config.SourceApplication
+		tn.editOptions = func(o *Options) { o.Items, o.Log = items, log }
+		tn.onStart = func(n *Node) {
 			for {
 				summary := Summary{Mean: []float64{mean}, Histogram: []float64{1}, Count: 1}
 				if s, ok := items.(*itemSet); ok && s.hashed {
@@ -94,16 +94,16 @@ func program(mean float64, items Items, log *slog.Logger) func(*actor) {
 }
 
 // disturb crashes or partitions a random node for a while.
-func (w *world) disturb(random *rand.Rand, nodes []*actor) {
+func (nw *testNetwork) disturb(random *rand.Rand, nodes []*testNode) {
 	n, outage := nodes[random.IntN(len(nodes))], time.Duration(random.IntN(8000))*time.Millisecond
 	if random.IntN(2) == 0 {
 		n.kill()
-		w.pass(outage)
+		nw.advance(outage)
 		n.start()
 		return
 	}
 	n.partitioned.Store(true)
-	w.pass(outage)
+	nw.advance(outage)
 	n.partitioned.Store(false)
 }
 
@@ -111,26 +111,26 @@ func (w *world) disturb(random *rand.Rand, nodes []*actor) {
 func TestMovedItemsSurvive(t *testing.T) {
 	testenv.Long(t)
 	for seed := range *modelSeeds {
-		inWorld(t, 100*time.Millisecond, func(w *world) {
+		runNetwork(t, 100*time.Millisecond, func(nw *testNetwork) {
 			random := rand.New(rand.NewPCG(seed, 3))
-			var nodes []*actor
+			var nodes []*testNode
 			var sets []*itemSet
 			for i := range 3 {
-				s := &itemSet{w: w, items: map[string]bool{}, moves: true}
+				s := &itemSet{nw: nw, items: map[string]bool{}, moves: true}
 				for k := range 50 {
 					s.items[fmt.Sprint(i, "-", k)] = true
 				}
 				if sets = append(sets, s); i == 0 {
-					nodes = append(nodes, w.founder(program(0, s, nil)))
+					nodes = append(nodes, nw.startFounder(program(0, s, nil)))
 				} else {
-					nodes = append(nodes, w.joinerWith(i, nodes[0], program(float64(i), s, nil)))
+					nodes = append(nodes, nw.joinServer(i, nodes[0], program(float64(i), s, nil)))
 				}
 			}
 			for range 6 {
-				w.pass(time.Duration(random.IntN(15_000)) * time.Millisecond)
-				w.disturb(random, nodes)
+				nw.advance(time.Duration(random.IntN(15_000)) * time.Millisecond)
+				nw.disturb(random, nodes)
 			}
-			haltAll(nodes)
+			stopAll(nodes)
 			left, moved := map[string]bool{}, 0
 			for _, s := range sets {
 				maps.Copy(left, s.items)
@@ -148,14 +148,14 @@ func TestMovedItemsSurvive(t *testing.T) {
 func TestEqualSignaturesStillExchange(t *testing.T) {
 	testenv.Long(t)
 	for hashed, limit := range map[bool]time.Duration{true: 10 * time.Second, false: 70 * time.Second} {
-		inWorld(t, 5*time.Millisecond, func(w *world) {
+		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 			a, b := &itemSet{items: map[string]bool{}, hashed: hashed}, &itemSet{items: map[string]bool{}, hashed: hashed}
-			f := w.founder(program(0, a, nil))
-			n := w.joinerWith(1, f, program(0, b, nil))
-			w.pass(5 * time.Minute)
+			f := nw.startFounder(program(0, a, nil))
+			n := nw.joinServer(1, f, program(0, b, nil))
+			nw.advance(5 * time.Minute)
 			_, _ = a.Accept(context.Background(), pki.ID{}, [][]byte{[]byte("a new label")})
-			w.until(limit, "the item arrives", func() bool { return len(b.list()) == 1 })
-			haltAll([]*actor{f, n})
+			nw.waitFor(limit, "the item arrives", func() bool { return len(b.list()) == 1 })
+			stopAll([]*testNode{f, n})
 		})
 	}
 }
@@ -180,17 +180,17 @@ func (s *syncBuffer) count(text string) int {
 
 // An item of the maximum size arrives. A larger one is reported, and does not hold back the others.
 func TestLargeItems(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var log syncBuffer
 		large, tooLarge := strings.Repeat("b", transport.MaxRoom), strings.Repeat("a", transport.MaxRoom+1)
 		a, b := &itemSet{items: map[string]bool{large: true, tooLarge: true}}, &itemSet{items: map[string]bool{}}
-		f := w.founder(program(0, a, slog.New(slog.NewTextHandler(&log, nil))))
-		n := w.joinerWith(1, f, program(1, b, nil))
-		w.until(20*time.Second, "the item arrives", func() bool { return slices.Equal(b.list(), []string{large}) })
+		f := nw.startFounder(program(0, a, slog.New(slog.NewTextHandler(&log, nil))))
+		n := nw.joinServer(1, f, program(1, b, nil))
+		nw.waitFor(20*time.Second, "the item arrives", func() bool { return slices.Equal(b.list(), []string{large}) })
 		if log.count("too large to replicate") != 1 {
 			t.Error("the skipped item was not reported exactly once")
 		}
-		haltAll([]*actor{f, n})
+		stopAll([]*testNode{f, n})
 	})
 }
 
@@ -200,42 +200,42 @@ func TestFailedOffersAreReported(t *testing.T) {
 		"the index is corrupt": {offer: func([]byte, int) ([][]byte, error) { return nil, errors.New("the index is corrupt") }},
 		"deadline exceeded":    {},
 	} {
-		inWorld(t, 5*time.Millisecond, func(w *world) {
+		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 			var sender, receiver syncBuffer
-			f := w.founder(program(0, items, slog.New(slog.NewTextHandler(&sender, nil))))
-			n := w.joinerWith(1, f, func(a *actor) {
-				program(1, &itemSet{}, slog.New(slog.NewTextHandler(&receiver, nil)))(a)
-				a.cfg.Data.Rate = 1 << 10
+			f := nw.startFounder(program(0, items, slog.New(slog.NewTextHandler(&sender, nil))))
+			n := nw.joinServer(1, f, func(tn *testNode) {
+				program(1, &itemSet{}, slog.New(slog.NewTextHandler(&receiver, nil)))(tn)
+				tn.cfg.Data.Rate = 1 << 10
 			})
-			w.until(time.Minute, "the receiver warns", func() bool { return receiver.count(want) > 0 })
-			if w.pass(10 * time.Second); sender.count("data to a peer") != 1 || receiver.count(want) != 1 {
+			nw.waitFor(time.Minute, "the receiver warns", func() bool { return receiver.count(want) > 0 })
+			if nw.advance(10 * time.Second); sender.count("data to a peer") != 1 || receiver.count(want) != 1 {
 				t.Errorf("%s: each node should warn once", want)
 			}
 			if left := n.replicator.InboundBudget(); left > transport.MaxMessage-(4<<10) {
 				t.Errorf("%s: %.0f bytes of the budget are left", want, left)
 			}
-			haltAll([]*actor{f, n})
+			stopAll([]*testNode{f, n})
 		})
 	}
 }
 
 // A purge reaches a node that was away, and is refused wherever it would have no effect.
 func TestPurgeData(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		ctx, f := context.Background(), w.founder()
-		retired, away := w.joiner(1, f), w.joiner(2, f)
-		local := w.joinerWith(3, f, func(a *actor) { a.cfg.Data.Rate = 0 })
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		ctx, f := context.Background(), nw.startFounder()
+		retired, away := nw.joinServer(1, f), nw.joinServer(2, f)
+		local := nw.joinServer(3, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 })
 		id := retired.ID()
-		retired.load(1, 30, 0)
-		f.load(2, 10, 0)
-		w.allHave(time.Minute, []*actor{f, retired, away}, 40)
+		retired.loadSamples(1, 30, 0)
+		f.loadSamples(2, 10, 0)
+		nw.waitForSamples(time.Minute, []*testNode{f, retired, away}, 40)
 		for _, origin := range []ID{id, f.ID()} {
 			if _, err := f.PurgeData(ctx, origin); !errors.Is(err, ErrInvalid) {
 				t.Errorf("purging a running node returned %v", err)
 			}
 		}
-		haltAll([]*actor{retired, away})
-		w.allAlive(time.Minute, []*actor{f, local}, 1)
+		stopAll([]*testNode{retired, away})
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, local}, 1)
 		if _, err := local.PurgeData(ctx, id); !errors.Is(err, ErrInvalid) {
 			t.Errorf("purging on a node that does not replicate returned %v", err)
 		}
@@ -243,17 +243,17 @@ func TestPurgeData(t *testing.T) {
 			t.Errorf("removed %d samples: %v", removed, err)
 		}
 		away.start()
-		w.allHave(time.Minute, []*actor{f, away}, 10)
+		nw.waitForSamples(time.Minute, []*testNode{f, away}, 10)
 		if origins, err := away.DataOrigins(ctx); err != nil || !slices.Equal(origins, []DataOrigin{{ID: f.ID(), Count: 10}}) {
 			t.Errorf("the origins are %v: %v", origins, err)
 		}
 		if err := f.Evict(ctx, away.ID(), "stolen"); err != nil {
 			t.Error(err)
 		}
-		w.until(time.Minute, "the evicted node refuses to purge", func() bool {
+		nw.waitFor(time.Minute, "the evicted node refuses to purge", func() bool {
 			_, err := away.PurgeData(ctx, id)
 			return errors.Is(err, ErrRefused)
 		})
-		haltAll([]*actor{f, away, local})
+		stopAll([]*testNode{f, away, local})
 	})
 }

@@ -27,91 +27,59 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// load gives a node samples around a centre.
-func (a *actor) load(seed uint64, n int, centre float32) {
-	a.w.t.Helper()
-	random := rand.New(rand.NewPCG(seed, 0))
-	samples := make([][]float32, n)
-	for i := range samples {
-		samples[i] = make([]float32, 50)
-		for k := range samples[i] {
-			samples[i][k] = centre + random.Float32()
-		}
-	}
-	if _, err := a.LoadData(context.Background(), func() ([][]float32, bool, error) { return samples, false, nil }); err != nil {
-		a.w.t.Fatal(err)
-	}
-}
-
-func (a *actor) samples() int {
-	a.w.t.Helper()
-	stat, err := a.DataStat(context.Background())
-	if err != nil {
-		a.w.t.Fatal(err)
-	}
-	return stat.Count
-}
-
 // Nodes that were given different data have all of them after a while, and then exchange none.
 func TestDataGrowAlike(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f), w.joiner(3, f)}
-		w.allAlive(time.Minute, nodes, 3)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		nodes := []*testNode{f, nw.joinServer(1, f), nw.joinServer(2, f), nw.joinServer(3, f)}
+		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		for i, n := range nodes {
-			n.load(uint64(i+1), 500, float32(i))
+			n.loadSamples(uint64(i+1), 500, float32(i))
 		}
-		t.Log(w.until(time.Minute, "all have all samples", func() bool {
+		t.Log(nw.waitFor(time.Minute, "all have all samples", func() bool {
 			for _, n := range nodes {
-				if n.samples() != 2000 {
+				if n.sampleCount() != 2000 {
 					return false
 				}
 			}
 			return true
 		}))
-		w.pass(time.Minute)
+		nw.advance(time.Minute)
 		for _, n := range nodes {
 			if taken, given := n.dataRates(); taken+given > 2000 {
 				t.Errorf("%s still takes %d B/s and gives %d B/s", n.name, taken, given)
 			}
 		}
-		haltAll(nodes)
-	})
-}
-
-func (w *world) allHave(limit time.Duration, nodes []*actor, want int) time.Duration {
-	w.t.Helper()
-	return w.until(limit, "all have the same samples", func() bool {
-		return !slices.ContainsFunc(nodes, func(n *actor) bool { return n.samples() != want })
+		stopAll(nodes)
 	})
 }
 
 // Some new samples among thousands that all have reach all soon, and so does their deletion, which leaves a node without any.
 func TestFewNewSamplesSpread(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f)}
-		w.allAlive(time.Minute, nodes, 2)
-		f.load(1, 8000, 0)
-		t.Log(w.allHave(2*time.Minute, nodes, 8000))
-		w.pass(5 * time.Minute)
-		nodes[1].load(2, 3, 0)
-		t.Log(w.allHave(time.Minute, nodes, 8003))
-		if got := f.notices(gossip.KindDiffering); len(got) == 0 {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		nodes := []*testNode{f, nw.joinServer(1, f), nw.joinServer(2, f)}
+		nw.waitForAlivePeers(time.Minute, nodes, 2)
+		f.loadSamples(1, 8000, 0)
+		t.Log(nw.waitForSamples(2*time.Minute, nodes, 8000))
+		nw.advance(5 * time.Minute)
+		nodes[1].loadSamples(2, 3, 0)
+		t.Log(nw.waitForSamples(time.Minute, nodes, 8003))
+		if got := f.eventDetails(gossip.KindDiffering); len(got) == 0 {
 			t.Error("nobody was told that data differ")
 		}
-		w.pass(time.Minute)
-		if got := nodes[2].notices(gossip.KindAlike); len(got) == 0 || !strings.Contains(got[0], "fetched 8000 items") && !strings.Contains(got[0], "fetched 8003 items") {
+		nw.advance(time.Minute)
+		if got := nodes[2].eventDetails(gossip.KindAlike); len(got) == 0 || !strings.Contains(got[0], "fetched 8000 items") && !strings.Contains(got[0], "fetched 8003 items") {
 			t.Errorf("told of %q", got)
 		}
-		for _, n := range []*actor{f, nodes[1]} {
+		for _, n := range []*testNode{f, nodes[1]} {
 			if _, err := n.Node.dir.Samples().Clear(time.Now(), false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		t.Log(w.allHave(2*time.Minute, nodes, 0))
-		haltAll(nodes)
+		t.Log(nw.waitForSamples(2*time.Minute, nodes, 0))
+		stopAll(nodes)
 	})
 }
 
@@ -119,15 +87,15 @@ func TestFewNewSamplesSpread(t *testing.T) {
 // know no transfers: both say nothing of giving.
 func TestDataRate(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n := w.joinerWith(1, f, func(a *actor) { a.cfg.Data.Rate = 0 })
-		w.allAlive(time.Minute, []*actor{f, n}, 1)
-		f.load(1, 3000, 0) // of 200 bytes each
-		n.load(2, 10, 0)
-		w.pass(time.Minute)
-		if f.samples() != 3000 || n.samples() != 10 {
-			t.Errorf("%d and %d samples: data were exchanged", f.samples(), n.samples())
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 })
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
+		f.loadSamples(1, 3000, 0) // of 200 bytes each
+		n.loadSamples(2, 10, 0)
+		nw.advance(time.Minute)
+		if f.sampleCount() != 3000 || n.sampleCount() != 10 {
+			t.Errorf("%d and %d samples: data were exchanged", f.sampleCount(), n.sampleCount())
 		}
 		if givers := f.givers(); len(givers) > 0 {
 			t.Errorf("the node would be asked: %v", givers)
@@ -135,58 +103,58 @@ func TestDataRate(t *testing.T) {
 		slow := n.cfg
 		slow.Data.Rate = 10 << 10
 		n.reload(slow)
-		w.until(time.Minute, "some have come", func() bool { return n.samples() > 10 })
-		before := n.samples()
-		w.pass(20 * time.Second)
-		if got := (n.samples() - before) * 200 / 20; got < 3<<10 || got > 13<<10 {
+		nw.waitFor(time.Minute, "some have come", func() bool { return n.sampleCount() > 10 })
+		before := n.sampleCount()
+		nw.advance(20 * time.Second)
+		if got := (n.sampleCount() - before) * 200 / 20; got < 3<<10 || got > 13<<10 {
 			t.Errorf("it takes %d B/s where 10240 are allowed", got)
 		}
 		slow.Data.Rate = 0
 		n.reload(slow)
-		w.pass(5 * time.Second)
-		before = n.samples()
-		w.pass(time.Minute)
-		if got := n.samples(); got != before {
+		nw.advance(5 * time.Second)
+		before = n.sampleCount()
+		nw.advance(time.Minute)
+		if got := n.sampleCount(); got != before {
 			t.Errorf("it still takes data: %d, then %d", before, got)
 		}
 		n.reload(config.Default())
-		w.allHave(time.Minute, []*actor{f, n}, 3010)
-		haltAll([]*actor{f, n})
+		nw.waitForSamples(time.Minute, []*testNode{f, n}, 3010)
+		stopAll([]*testNode{f, n})
 	})
 }
 
 // givers are the peers that a node would ask.
-func (a *actor) givers() (ids []pki.ID) {
-	a.w.t.Helper()
-	err := a.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
+func (tn *testNode) givers() (ids []pki.ID) {
+	tn.nw.t.Helper()
+	err := tn.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
 		for _, g := range m.Givers() {
 			ids = append(ids, g.ID)
 		}
 	})
 	if err != nil {
-		a.w.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	return ids
 }
 
 // A node of an older version says nothing of giving, and refuses the method: nobody asks it, and it stays alive.
 func TestOldNodesAreNotAsked(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		old, n := w.joinerWith(1, f, func(a *actor) { a.cfg.Data.Rate = 0 }), w.joiner(2, f)
-		nodes := []*actor{f, old, n}
-		w.allAlive(time.Minute, nodes, 2)
-		old.load(1, 50, 3)
-		f.load(2, 50, 0)
-		w.allHave(time.Minute, []*actor{f, n}, 50)
-		w.pass(time.Minute)
-		for _, a := range []*actor{f, n} {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		old, n := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 }), nw.joinServer(2, f)
+		nodes := []*testNode{f, old, n}
+		nw.waitForAlivePeers(time.Minute, nodes, 2)
+		old.loadSamples(1, 50, 3)
+		f.loadSamples(2, 50, 0)
+		nw.waitForSamples(time.Minute, []*testNode{f, n}, 50)
+		nw.advance(time.Minute)
+		for _, a := range []*testNode{f, n} {
 			if slices.Contains(a.givers(), old.ID()) {
 				t.Errorf("%s would ask it", a.name)
 			}
 		}
-		w.allAlive(time.Second, nodes, 2)
-		haltAll(nodes)
+		nw.waitForAlivePeers(time.Second, nodes, 2)
+		stopAll(nodes)
 	})
 }
 
@@ -218,11 +186,11 @@ func (i *traded) Accept(_ context.Context, _ pki.ID, items [][]byte) (int, error
 func (i *traded) Accepted(pki.ID, [][]byte) { i.accepted.Add(1) }
 
 // trader joins a node whose program says what it likes: its signature has the dimension of load's samples.
-func (w *world) trader(i int, f *actor, items *traded) *actor {
-	w.t.Helper()
-	a := w.joinerWith(i, f, func(a *actor) {
-		a.cfg.Signature.Source = config.SourceApplication
-		a.options = func(o *Options) { o.Items = items }
+func (nw *testNetwork) trader(i int, f *testNode, items *traded) *testNode {
+	nw.t.Helper()
+	a := nw.joinServer(i, f, func(tn *testNode) {
+		tn.cfg.Signature.Source = config.SourceApplication
+		tn.editOptions = func(o *Options) { o.Items = items }
 	})
 	mean, histogram := make([]float64, 50), make([]float64, 64)
 	mean[0], histogram[63] = 1000*float64(i), 1
@@ -272,30 +240,30 @@ func TestHostileGiver(t *testing.T) {
 		"a panic":   {func([]byte, int) ([][]byte, error) { panic("in the program") }, 8, false},
 	} {
 		t.Run(what, func(t *testing.T) {
-			inWorld(t, 5*time.Millisecond, func(w *world) {
-				f := w.founder()
-				n := w.joiner(1, f)
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				f := nw.startFounder()
+				n := nw.joinServer(1, f)
 				items := &traded{offer: c.offer}
-				bad := w.trader(2, f, items)
-				w.allAlive(time.Minute, []*actor{f, n, bad}, 2)
-				f.load(1, 500, 0)
-				n.load(2, 500, 1)
-				w.allHave(time.Minute, []*actor{f, n}, 1000)
+				bad := nw.trader(2, f, items)
+				nw.waitForAlivePeers(time.Minute, []*testNode{f, n, bad}, 2)
+				f.loadSamples(1, 500, 0)
+				n.loadSamples(2, 500, 1)
+				nw.waitForSamples(time.Minute, []*testNode{f, n}, 1000)
 				if items.asked.Load() == 0 {
 					t.Error("it was never asked")
 				}
 				before := items.asked.Load()
-				w.pass(2 * time.Minute)
+				nw.advance(2 * time.Minute)
 				if asked := items.asked.Load() - before; asked > 2*c.most { // by two nodes
 					t.Errorf("it was asked %d times more", asked)
 				}
-				if told := len(f.notices(gossip.KindMisbehaved)) > 0; told != c.misbehave {
-					t.Errorf("told of %q", f.notices(gossip.KindMisbehaved))
+				if told := len(f.eventDetails(gossip.KindMisbehaved)) > 0; told != c.misbehave {
+					t.Errorf("told of %q", f.eventDetails(gossip.KindMisbehaved))
 				}
-				if f.samples() != 1000 || n.samples() != 1000 {
-					t.Errorf("%d and %d samples", f.samples(), n.samples())
+				if f.sampleCount() != 1000 || n.sampleCount() != 1000 {
+					t.Errorf("%d and %d samples", f.sampleCount(), n.sampleCount())
 				}
-				haltAll([]*actor{f, n, bad})
+				stopAll([]*testNode{f, n, bad})
 			})
 		})
 	}
@@ -303,27 +271,27 @@ func TestHostileGiver(t *testing.T) {
 
 // The attack: peers seem to be far away, and have nothing new. At most every second transfer goes there while another is due.
 func TestFalseSignatureAttractsLittle(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n := w.joiner(1, f)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n := nw.joinServer(1, f)
 		liar := &traded{offer: func([]byte, int) ([][]byte, error) { return nil, nil }}
-		bad := w.trader(2, f, liar)
-		w.allAlive(time.Minute, []*actor{f, n, bad}, 2)
-		f.load(1, 3000, 0)
-		took := w.allHave(time.Minute, []*actor{f, n}, 3000)
+		bad := nw.trader(2, f, liar)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n, bad}, 2)
+		f.loadSamples(1, 3000, 0)
+		took := nw.waitForSamples(time.Minute, []*testNode{f, n}, 3000)
 		if took > 15*time.Second || liar.asked.Load() > 20 {
 			t.Errorf("after %s, and %d questions to the liar", took, liar.asked.Load())
 		}
-		haltAll([]*actor{f, n, bad})
+		stopAll([]*testNode{f, n, bad})
 	})
 }
 
 // The attack: a member asks for data with questions that are none, takes them and never says so, and holds as many calls open as it can. It is refused,
 // gets no more than data.rate, and others still get theirs.
 func TestHostileAsker(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		items := &traded{offer: func(_ []byte, room int) ([][]byte, error) { return [][]byte{make([]byte, room-4)}, nil }}
-		f := w.trader0(items)
+		f := nw.trader0(items)
 		asks := func(a *attacker, have, room int) (gossippb.Gossip_TransferClient, int, error) {
 			stream, err := a.gossip(f).Transfer(context.Background())
 			if err == nil {
@@ -337,7 +305,7 @@ func TestHostileAsker(t *testing.T) {
 		}
 		var members []*attacker
 		for _, ip := range []string{"10.0.9.1", "10.0.9.2", "10.0.9.3", "10.0.9.4", "10.0.9.5"} {
-			members = append(members, w.member(ip, f, pki.Server))
+			members = append(members, nw.admittedAttacker(ip, f, pki.Server))
 		}
 		a := members[0]
 		for _, c := range []struct{ have, room int }{{transport.MaxHave + 1, 100}, {0, transfers.MaxBulk + 1}} {
@@ -345,7 +313,7 @@ func TestHostileAsker(t *testing.T) {
 				t.Errorf("%+v: %v", c, err)
 			}
 		}
-		w.pass(time.Second)
+		nw.advance(time.Second)
 		for i, m := range members { // each holds a call open
 			if _, _, err := asks(m, 0, 100); i < replication.MaxSending && err != nil || i >= replication.MaxSending && status.Code(err) != codes.ResourceExhausted {
 				t.Errorf("call %d: %v", i+1, err)
@@ -354,7 +322,7 @@ func TestHostileAsker(t *testing.T) {
 				t.Errorf("a second call of one member: %v", err)
 			}
 		}
-		w.pass(transport.TransferTime + time.Second)
+		nw.advance(transport.TransferTime + time.Second)
 		if items.accepted.Load() > 0 {
 			t.Error("data that nobody confirmed were taken for given")
 		}
@@ -366,7 +334,7 @@ func TestHostileAsker(t *testing.T) {
 			if err := errors.Join(stream.Send(&gossippb.TransferRequest{Accepted: accepted}), stream.CloseSend()); err != nil {
 				t.Error(err)
 			}
-			w.pass(time.Second)
+			nw.advance(time.Second)
 			if items.accepted.Load() != int64(i) {
 				t.Errorf("accepted: %t, and the program hears of %d transfers", accepted, items.accepted.Load())
 			}
@@ -378,20 +346,20 @@ func TestHostileAsker(t *testing.T) {
 				_ = stream.CloseSend()
 				_, _ = stream.Recv()
 			}
-			w.pass(10 * time.Millisecond)
+			nw.advance(10 * time.Millisecond)
 		}
 		if most := 32 * int(f.cfg.Data.Rate); got > most || got < most/2 {
 			t.Errorf("it got %d bytes in 30 s", got)
 		}
-		haltAll([]*actor{f})
+		stopAll([]*testNode{f})
 	})
 }
 
 // trader0 is a founder with a program's data.
-func (w *world) trader0(items *traded) *actor {
-	return w.founder(func(a *actor) {
-		a.cfg.Signature.Source = config.SourceApplication
-		a.options = func(o *Options) { o.Items = items }
+func (nw *testNetwork) trader0(items *traded) *testNode {
+	return nw.startFounder(func(tn *testNode) {
+		tn.cfg.Signature.Source = config.SourceApplication
+		tn.editOptions = func(o *Options) { o.Items = items }
 	})
 }
 
@@ -413,13 +381,13 @@ func (e *endless) Transfer(stream gossippb.Gossip_TransferServer) error {
 
 // The attack: an answer is larger than what was asked for, or follows another without end. The first is refused, and only one is read.
 func TestGiverSendsTooMuch(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		for _, c := range []struct {
 			size, taken int
 			why         string
 		}{{100, 1, ""}, {1001, 0, "1001 bytes, more than the requested maximum of 1000"}, {transport.MaxMessage, 0, "larger than max"}} {
-			giver, asker := w.member("10.0.9.1", f, pki.Server), w.member("10.0.9.2", f, pki.Server)
+			giver, asker := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.admittedAttacker("10.0.9.2", f, pki.Server)
 			e := &endless{size: c.size, ended: make(chan error, 1)}
 			conn, err := asker.pool.Conn(giver.ID(), []string{giver.serveGossip(e)})
 			if err != nil {
@@ -434,68 +402,68 @@ func TestGiverSendsTooMuch(t *testing.T) {
 				t.Errorf("it could send for %s", time.Since(start))
 			}
 		}
-		haltAll([]*actor{f})
+		stopAll([]*testNode{f})
 	})
 }
 
 // A panic in a program's Items, and one that says too much, cost transfers and neither the node nor the peer's good name.
 func TestItemsThatPanic(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
 		give := func([]byte, int) ([][]byte, error) { return [][]byte{{1}}, nil }
 		peers := &traded{offer: give}
-		good := w.trader(1, f, peers)
+		good := nw.trader(1, f, peers)
 		var panics atomic.Int64
-		bad := w.trader(2, f, &traded{offer: give, accept: func([][]byte) (int, error) { panics.Add(1); panic("in the program") }})
-		w.until(time.Minute, "it was given data", func() bool { return panics.Load() > 0 })
-		w.pass(10 * time.Second)
-		if got := bad.notices(gossip.KindMisbehaved); len(got) > 0 {
+		bad := nw.trader(2, f, &traded{offer: give, accept: func([][]byte) (int, error) { panics.Add(1); panic("in the program") }})
+		nw.waitFor(time.Minute, "it was given data", func() bool { return panics.Load() > 0 })
+		nw.advance(10 * time.Second)
+		if got := bad.eventDetails(gossip.KindMisbehaved); len(got) > 0 {
 			t.Errorf("the peer is blamed: %q", got)
 		}
-		w.allAlive(time.Second, []*actor{f, good, bad}, 2)
-		haltAll([]*actor{f, good, bad})
+		nw.waitForAlivePeers(time.Second, []*testNode{f, good, bad}, 2)
+		stopAll([]*testNode{f, good, bad})
 	})
 }
 
 // A full disk, or a set that cannot be written, is no fault of the peer that gave data. They come when there is room again.
 func TestFullDiskBlamesNobody(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		n := w.joiner(1, f)
-		w.allAlive(time.Minute, []*actor{f, n}, 1)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		n := nw.joinServer(1, f)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
 		full, undo := n.fills(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
-		f.load(1, 100, 0)
-		w.pass(20 * time.Second)
-		if got := n.notices(gossip.KindMisbehaved); len(got) > 0 || n.samples() > 0 {
-			t.Errorf("%d samples, %q", n.samples(), got)
+		f.loadSamples(1, 100, 0)
+		nw.advance(20 * time.Second)
+		if got := n.eventDetails(gossip.KindMisbehaved); len(got) > 0 || n.sampleCount() > 0 {
+			t.Errorf("%d samples, %q", n.sampleCount(), got)
 		}
 		full.Store(false)
-		w.allHave(time.Minute, []*actor{f, n}, 100)
-		haltAll([]*actor{f, n})
+		nw.waitForSamples(time.Minute, []*testNode{f, n}, 100)
+		stopAll([]*testNode{f, n})
 	})
 }
 
 // A program whose Have says more than fits is told so in the log, and asks nobody in vain.
 func TestProgramSaysTooMuch(t *testing.T) {
-	inWorld(t, 5*time.Millisecond, func(w *world) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		peers := &traded{offer: func([]byte, int) ([][]byte, error) { return [][]byte{{1}}, nil }}
 		var log *bytes.Buffer
-		f := w.founder(func(a *actor) {
-			log = a.logged()
-			logs := a.options
-			a.cfg.Signature.Source = config.SourceApplication
-			a.options = func(o *Options) { logs(o); o.Items = &traded{have: make([]byte, transport.MaxHave+1)} }
+		f := nw.startFounder(func(tn *testNode) {
+			log = tn.logged()
+			logs := tn.editOptions
+			tn.cfg.Signature.Source = config.SourceApplication
+			tn.editOptions = func(o *Options) { logs(o); o.Items = &traded{have: make([]byte, transport.MaxHave+1)} }
 		})
-		n := w.trader(1, f, peers)
+		n := nw.trader(1, f, peers)
 		for range 10 {
 			if _, err := f.Publish(context.Background(), make([]float64, 50), []float64{63: 1}, 1); err != nil {
 				t.Error(err)
 			}
-			w.pass(time.Second)
+			nw.advance(time.Second)
 		}
-		haltAll([]*actor{f, n})
+		stopAll([]*testNode{f, n})
 		if !strings.Contains(log.String(), "Items.Have returned 4097 bytes (limit 4096)") {
 			t.Errorf("the log has nothing of it:\n%s", log)
 		}
@@ -505,10 +473,10 @@ func TestProgramSaysTooMuch(t *testing.T) {
 // A correction of one value, too small for a signature to show, reaches all soon.
 func TestSmallCorrectionSpreads(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f)}
-		w.allAlive(time.Minute, nodes, 2)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		nodes := []*testNode{f, nw.joinServer(1, f), nw.joinServer(2, f)}
+		nw.waitForAlivePeers(time.Minute, nodes, 2)
 		places := make([][]float32, 2000) // latitudes and longitudes
 		for i := range places {
 			places[i] = []float32{52 + float32(i)/4096, 13 + float32(i%7)/64}
@@ -519,45 +487,45 @@ func TestSmallCorrectionSpreads(t *testing.T) {
 			}
 		}
 		replace()
-		w.allHave(time.Minute, nodes, len(places))
-		w.pass(time.Minute)
+		nw.waitForSamples(time.Minute, nodes, len(places))
+		nw.advance(time.Minute)
 		places[7] = []float32{52.0001, 13}
 		replace()
-		t.Log(w.until(time.Minute, "all have the correction", func() bool {
-			return !slices.ContainsFunc(nodes, func(n *actor) bool {
+		t.Log(nw.waitFor(time.Minute, "all have the correction", func() bool {
+			return !slices.ContainsFunc(nodes, func(n *testNode) bool {
 				all, err := n.Node.dir.Samples().Draw(rand.New(rand.NewPCG(1, 1)), len(places))
 				return err != nil || !slices.ContainsFunc(all, func(s []float32) bool { return s[0] == places[7][0] })
 			})
 		}))
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
 // The fault: samples are replaced by those of another model, with another dimension. Peers can no longer compare their copies with the owner's data.
 func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
 	testenv.Long(t)
-	inWorld(t, 5*time.Millisecond, func(w *world) {
-		f := w.founder()
-		nodes := []*actor{f, w.joiner(1, f), w.joiner(2, f)}
-		w.allAlive(time.Minute, nodes, 2)
-		f.load(1, 1500, 0)
-		w.allHave(time.Minute, nodes, 1500)
-		w.pass(10 * time.Second)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		nodes := []*testNode{f, nw.joinServer(1, f), nw.joinServer(2, f)}
+		nw.waitForAlivePeers(time.Minute, nodes, 2)
+		f.loadSamples(1, 1500, 0)
+		nw.waitForSamples(time.Minute, nodes, 1500)
+		nw.advance(10 * time.Second)
 		if _, err := f.ReplaceData(context.Background(), func() ([][]float32, bool, error) { return [][]float32{{1, 2}, {3, 4}}, false, nil }); err != nil {
 			t.Fatal(err)
 		}
-		t.Log(w.allHave(time.Minute, nodes, 2))
+		t.Log(nw.waitForSamples(time.Minute, nodes, 2))
 		for _, n := range nodes {
-			if got := n.notices(gossip.KindMisbehaved); len(got) > 0 {
+			if got := n.eventDetails(gossip.KindMisbehaved); len(got) > 0 {
 				t.Errorf("%s: %q", n.name, got)
 			}
 		}
-		haltAll(nodes)
+		stopAll(nodes)
 	})
 }
 
 // dataRates returns how many bytes per second the node has recently fetched and sent.
-func (a *actor) dataRates() (in, out uint64) {
-	p := a.replication()
+func (tn *testNode) dataRates() (in, out uint64) {
+	p := tn.replication()
 	return p.TakeRate, p.GiveRate
 }
