@@ -1,56 +1,143 @@
 package main
 
 import (
-	"errors"
+	"bytes"
+	"encoding/json"
 	"fmt"
+	"go/ast"
 	"go/importer"
+	"go/parser"
 	"go/token"
 	"go/types"
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// load compiles the packages of a tree, each given as ./DIR, and returns their exported
-// declarations and the path of their module.
-func load(tree string, packages []string) (public []*types.Package, module string, err error) {
-	compiled, err := list(tree, append([]string{"-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, packages...))
-	if err != nil {
-		return nil, "", err
-	}
-	exports := map[string]string{}
-	for _, line := range compiled {
-		path, file, _ := strings.Cut(line, " ")
-		exports[path] = file
-	}
-	named, err := list(tree, append([]string{"-f", "{{.ImportPath}} {{.Module.Path}}"}, packages...))
-	if err != nil {
-		return nil, "", err
-	}
-	reader := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
-	for _, line := range named {
-		path, of, _ := strings.Cut(line, " ")
-		p, err := reader.Import(path)
-		if err != nil {
-			return nil, "", fmt.Errorf("read what %s exports: %w", path, err)
-		}
-		public, module = append(public, p), of
-	}
-	return public, module, nil
+// A tree holds the declarations of one version of a module. Its own packages are type-checked
+// without function bodies, which is much cheaper than compiling them. Its dependencies come from
+// the build cache, which all versions share.
+type tree struct {
+	module     string
+	importable []string // the paths of the requested packages that another module can import
+	fset       *token.FileSet
+	checked    map[string]*types.Package
+	compiled   types.Importer
 }
 
-// list returns the lines that go list prints.
-func list(tree string, args []string) ([]string, error) {
+// A listing is a package as go list describes it.
+type listing struct {
+	ImportPath, Name, Dir, Export string
+	GoFiles, Deps                 []string
+	DepOnly                       bool
+	Module                        struct {
+		Path    string
+		Main    bool
+		Replace *struct{}
+	}
+}
+
+func internal(path string) bool { return strings.Contains(path+"/", "/internal/") }
+
+// load reads the importable packages that match the patterns. It fails if there are none.
+func load(dir string, patterns ...string) (*tree, error) {
+	all, err := list(dir, append([]string{"-deps", "-json=ImportPath,Name,Dir,GoFiles,Deps,DepOnly,Module"}, patterns...))
+	if err != nil {
+		return nil, err
+	}
+	t := &tree{fset: token.NewFileSet(), checked: map[string]*types.Package{}}
+	var needed, dependencies []string
+	for _, p := range all {
+		if !p.DepOnly && p.Name != "main" && len(p.GoFiles) > 0 && !internal(p.ImportPath) {
+			t.module, t.importable = p.Module.Path, append(t.importable, p.ImportPath)
+			needed = append(append(needed, p.ImportPath), p.Deps...)
+		}
+	}
+	if len(t.importable) == 0 {
+		return nil, fmt.Errorf("no importable package in %s matches %v", dir, patterns)
+	}
+	var own []listing
+	for _, p := range all {
+		switch {
+		case !slices.Contains(needed, p.ImportPath):
+		case p.Module.Main || p.Module.Replace != nil:
+			own = append(own, p)
+		default:
+			dependencies = append(dependencies, p.ImportPath)
+		}
+	}
+	if err := t.compile(dir, dependencies); err != nil {
+		return nil, err
+	}
+	for _, p := range own { // go list puts a package after those that it imports
+		if err := t.typeCheck(p); err != nil {
+			return nil, err
+		}
+	}
+	return t, nil
+}
+
+// compile makes the export data of the packages available to Import.
+func (t *tree) compile(dir string, paths []string) error {
+	packages, err := list(dir, append([]string{"-export", "-json=ImportPath,Export"}, paths...))
+	if err != nil {
+		return err
+	}
+	exports := map[string]string{}
+	for _, p := range packages {
+		exports[p.ImportPath] = p.Export
+	}
+	t.compiled = importer.ForCompiler(t.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	return nil
+}
+
+// typeCheck makes a package available to Import from its source.
+func (t *tree) typeCheck(p listing) (err error) {
+	files := make([]*ast.File, len(p.GoFiles))
+	for i, name := range p.GoFiles {
+		if files[i], err = parser.ParseFile(t.fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution); err != nil {
+			return err
+		}
+	}
+	config := types.Config{Importer: t, IgnoreFuncBodies: true}
+	t.checked[p.ImportPath], err = config.Check(p.ImportPath, t.fset, files, nil)
+	return err
+}
+
+// Import implements types.Importer.
+func (t *tree) Import(path string) (*types.Package, error) {
+	if p := t.checked[path]; p != nil {
+		return p, nil
+	}
+	return t.compiled.Import(path)
+}
+
+// lookup returns the object with the same package path and name as one from another tree, or nil.
+func (t *tree) lookup(o types.Object) types.Object {
+	if p, err := t.Import(o.Pkg().Path()); err == nil {
+		return p.Scope().Lookup(o.Name())
+	}
+	return nil
+}
+
+// list runs go list, whose arguments must ask for JSON.
+func list(dir string, args []string) ([]listing, error) {
 	c := exec.Command("go", append([]string{"list"}, args...)...) //nolint:gosec // .ci/run says what is read
-	c.Dir, c.Stderr = tree, os.Stderr
+	c.Dir, c.Stderr = dir, os.Stderr
 	out, err := c.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", c, err)
+		return nil, fmt.Errorf("go list in %s: %w", dir, err)
 	}
-	text := strings.TrimSpace(string(out))
-	if text == "" {
-		return nil, errors.New("go list found no package")
+	var packages []listing
+	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
+		var p listing
+		if err := d.Decode(&p); err != nil {
+			return nil, fmt.Errorf("decode the output of go list: %w", err)
+		}
+		packages = append(packages, p)
 	}
-	return strings.Split(text, "\n"), nil
+	return packages, nil
 }

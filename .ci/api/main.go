@@ -1,13 +1,15 @@
-// Command api checks that a module's public API stays compatible. It reads an earlier tree and
-// writes a Go program that uses every exported name of the given packages, and of the module's
-// other types that those expose. If the current tree compiles that program, code written for the
-// earlier tree still compiles, even if a type has moved behind an alias. When run, the program
-// reports the constants and struct tags that have changed.
+// Command api checks that a module's API stays compatible. It compares every exported name in the
+// importable packages of an earlier tree with the current tree, and every type of the module that
+// those names expose. It prints the changes that can break a program.
+//
+// A type that programs can name may move behind an alias. An internal or unexported type may be
+// moved or renamed freely, but must keep its exported fields and methods.
 package main
 
 import (
 	"fmt"
 	"os"
+	"strings"
 )
 
 // differs lists the constants that may change their value and the interfaces that may gain methods,
@@ -22,29 +24,36 @@ var differs = map[string]string{
 }
 
 func main() {
-	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: api TREE PACKAGE... >program.go")
+	if len(os.Args) < 4 {
+		fmt.Fprintln(os.Stderr, "usage: api OLD-TREE NEW-TREE PATTERN...")
 		os.Exit(2)
 	}
-	text, err := program(os.Args[1], os.Args[2:])
+	packages, changes, err := check(os.Args[1], os.Args[2], os.Args[3:])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "api:", err)
 		os.Exit(1)
 	}
-	fmt.Print(text)
+	if len(changes) > 0 {
+		fmt.Println(strings.Join(changes, "\n"))
+		os.Exit(1)
+	}
+	fmt.Println("compatible packages:", packages)
 }
 
-// program returns the program for the packages of a tree, each given as ./DIR.
-func program(tree string, packages []string) (string, error) {
-	public, module, err := load(tree, packages)
+// check compares the importable packages that match the patterns in the old tree. It returns their
+// number and their incompatible changes.
+func check(oldDir, newDir string, patterns []string) (packages int, changes []string, err error) {
+	was, err := load(oldDir, patterns...)
 	if err != nil {
-		return "", err
+		return 0, nil, err
 	}
-	w := newWriter(module)
-	for _, p := range public {
-		for _, name := range p.Scope().Names() {
-			w.object(p.Scope().Lookup(name))
-		}
+	now, err := load(newDir, "./...")
+	if err != nil {
+		return 0, nil, err
 	}
-	return w.program()
+	c := newComparison(was.module, now)
+	for _, path := range was.importable {
+		c.pkg(was.checked[path])
+	}
+	return len(was.importable), c.changes, nil
 }

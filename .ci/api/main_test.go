@@ -2,7 +2,6 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,7 +9,11 @@ import (
 
 const before = `package p
 
-import "example.com/m/inner"
+import (
+	"time"
+
+	"example.com/m/inner"
+)
 
 const (
 	Bound      = 8
@@ -43,20 +46,9 @@ func Open(dir string) (*Options, error) { return nil, nil }
 
 func Merge[T any](list []T) (value T) { return value }
 
-// The compiler names the results of a function that returns from a range over a function.
-func First(all func(func(int) bool)) (int, bool) {
-	for n := range all {
-		return n, true
-	}
-	return 0, false
-}
+func Sum[N ~int | ~uint](n N) {}
 
-func (Word) First(all func(func(int) bool)) (int, bool) {
-	for n := range all {
-		return n, true
-	}
-	return 0, false
-}
+type Hook func(done chan bool, key [4]byte, pair struct{ A int }, s interface{ Stop() }, set Set[int], d time.Duration)
 `
 
 const beforeInner = `package inner
@@ -64,13 +56,68 @@ const beforeInner = `package inner
 type Place struct{ X, Y int }
 
 func (Place) Far() bool { return false }
+
+func Unreached() {}
 `
+
+// Package q exposes types that programs cannot name.
+const beforeQ = `package q
+
+import "example.com/m/internal/engine"
+
+type Stats = engine.Counts
+
+type Car struct{ *base }
+
+type base struct{ Wheels int }
+
+func (*base) Honk() {}
+
+type handle struct{ ID int }
+
+func Take() handle { return handle{} }
+
+func Give(handle) {}
+
+func Start(size int, log engine.Logger) map[string][]*engine.Motor { return nil }
+`
+
+const beforeEngine = `package engine
+
+type Counts struct{ Calls int ` + "`json:\"calls\"`" + ` }
+
+type Logger interface{ Log() }
+
+type Motor struct {
+	Next  *Motor
+	Speed int
+}
+
+func (*Motor) Parts() box[part] { return box[part]{} }
+
+type box[E any] struct{ First E }
+
+type part struct{ Weight int }
+
+func Private() {}
+`
+
+var module = map[string]string{
+	"go.mod":                    "module example.com/m\n\ngo 1.26\n",
+	"main.go":                   "package main\n\nfunc Private() {}\n\nfunc main() {}\n",
+	"p/p.go":                    before,
+	"inner/inner.go":            beforeInner,
+	"q/q.go":                    beforeQ,
+	"internal/engine/engine.go": beforeEngine,
+	"effect/effect.go":          "package effect\n",
+	"tests/only_test.go":        "package tests\n",
+}
 
 // Whatever would break a program is named; what leaves programs alone is not.
 func TestChanges(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		edits []string // pairs: what stands in the files, what takes its place
+		edits []string // pairs: text in the files or their paths, and its replacement
 		want  []string
 	}{
 		{"additions", []string{
@@ -90,47 +137,82 @@ func TestChanges(t *testing.T) {
 			"X, Y int", "X int",
 			") Far()", ") Near()",
 		}, []string{
-			"undefined: p.Fault", "p.Options does not satisfy comparable", "p.Options.Valid", "(*p.Options).Set", "missing method Put", "v.Keys", "p.Open",
-			"p.Merge", "v.Y undefined", "(inner.Place).Far undefined",
+			"p.Fault is gone", "p.Options is no longer comparable", "p.Options.Valid needs a pointer", "p.Options.Set is func", "p.Store has gained the method Put",
+			"p.Set.Keys is map[K]string", "p.Open is func", "p.Merge is func", "inner.Place.Y is gone", "inner.Place.Far is gone",
 		}},
 		{"values", []string{"= 8", "= 9", `"kind"`, `"sort"`, `json:"name"`, `json:"title"`, "\tInner\n", "\tInner Inner\n"}, []string{
-			"p.Bound is 9, was 8", "p.Kind is sort, was kind", `p.Options.Name is json:"title", was json:"name"`, "whether p.Options.Inner is embedded is false, was true",
+			"p.Bound is 9, was 8", `p.Kind is "sort", was "kind"`, `p.Options.Name is json:"title", was json:"name"`, "whether p.Options.Inner is embedded is false, was true",
+			"p.Options.Depth is gone",
 		}},
+		{"kinds", []string{"Bound      = 8", "Bound int = 8", "var Fault error", "type Fault = error", "~int | ~uint", "~int"}, []string{
+			"p.Bound is int, was untyped int", "p.Fault is type", "the constraint of N in p.Sum",
+		}},
+		{"promoted field", []string{"\tPlace inner.Place\n", "", "Depth int", "Depth int; Place inner.Place"}, []string{"p.Options.Place is promoted"}},
+		{"channel", []string{"chan bool", "<-chan bool"}, []string{"p.Hook is"}},
+		{"array", []string{"[4]byte", "[5]byte"}, []string{"p.Hook is"}},
+		{"unnamed struct", []string{"A int", "B int"}, []string{"p.Hook is"}},
+		{"unnamed interface", []string{"Stop()", "Halt()"}, []string{"p.Hook is"}},
+		{"type argument", []string{"Set[int]", "Set[uint]"}, []string{"p.Hook is"}},
+		{"type of another module", []string{"time.Duration", "time.Month"}, []string{"p.Hook is"}},
+		{"every package", []string{"Unreached", "unreached", "effect/", "internal/effect/"}, []string{
+			"inner.Unreached is gone", "package example.com/m/effect is gone",
+		}},
+		{"hidden types move", []string{
+			"internal/engine", "internal/sub/engine", "Motor", "Drive", "handle", "Handle", "base", "chassis", "box", "crate", "Private", "private",
+		}, nil},
+		{"hidden types change", []string{
+			"internal/engine", "internal/sub/engine", "Wheels", "wheels", "Honk", "honk", "ID int", "ID []int", `"calls"`, `"n"`,
+			"Log()", "Log(); Flush()", "Speed int", "Speed uint", "First E", "Last E", "Weight", "Mass",
+		}, []string{
+			"q.Car.Wheels is gone", "q.Car.Honk is gone", "q.handle.ID is []int", "q.handle is no longer comparable", "the tag of engine.Counts.Calls",
+			"engine.Logger has gained the method Flush", "engine.Motor.Speed is uint", "engine.box.First is gone", "engine.part.Weight is gone",
+		}},
+		{"hidden method", []string{"Parts()", "Parts(int)"}, []string{"engine.Motor.Parts is func(int)"}},
+		{"beside a hidden type", []string{"size int", "size uint"}, []string{"q.Start is func"}},
+		{"hidden type splits", []string{"func Give(handle)", "type other handle\n\nfunc Give(other)"}, []string{"q.Take is func"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := changed(t, strings.NewReplacer(c.edits...))
-			if len(c.want) == 0 && got != "" {
-				t.Errorf("complaints about nothing:\n%s", got)
-			}
-			for _, want := range c.want {
-				if !strings.Contains(got, want) {
-					t.Errorf("%q is not in\n%s", want, got)
-				}
-			}
+			expect(t, "./...", c.edits, c.want)
 		})
 	}
 }
 
-// changed writes the program for a module, edits the module, and returns what is said of the program then.
-func changed(t *testing.T, edit *strings.Replacer) string {
-	dir := t.TempDir()
-	write(t, dir, "go.mod", "module example.com/m\n\ngo 1.26\n")
-	write(t, dir, "p/p.go", before)
-	write(t, dir, "inner/inner.go", beforeInner)
-	text, err := program(dir, []string{"./p"})
+func TestPatternCoversOnlyWhatItsPackagesExpose(t *testing.T) {
+	expect(t, "./p", []string{"Unreached", "unreached", "Take", "take", "Far", "Near"}, []string{"inner.Place.Far is gone"})
+}
+
+func TestCheckingNothingIsAnError(t *testing.T) {
+	dir := edited(t)
+	if _, _, err := check(dir, dir, []string{"./internal/..."}); err == nil {
+		t.Error("no error without an importable package")
+	}
+}
+
+// expect checks that editing the module causes exactly the wanted reports.
+func expect(t *testing.T, pattern string, edits, want []string) {
+	t.Helper()
+	_, changes, err := check(edited(t), edited(t, edits...), []string{pattern})
 	if err != nil {
 		t.Fatal(err)
 	}
-	write(t, dir, "p/p.go", edit.Replace(before))
-	write(t, dir, "inner/inner.go", edit.Replace(beforeInner))
-	write(t, dir, "main.go", text)
-	c := exec.Command("go", "run", "-gcflags=-e", ".")
-	c.Dir = dir
-	out, err := c.CombinedOutput()
-	if (err != nil) != (len(out) > 0) {
-		t.Fatalf("%v with the output %q", err, out)
+	got := strings.Join(changes, "\n")
+	if len(changes) != len(want) {
+		t.Errorf("want %d changes, got\n%s", len(want), got)
 	}
-	return string(out)
+	for _, text := range want {
+		if !strings.Contains(got, text) {
+			t.Errorf("%q is not in\n%s", text, got)
+		}
+	}
+}
+
+// edited writes the module with the edits applied, and returns its directory.
+func edited(t *testing.T, edits ...string) string {
+	dir, edit := t.TempDir(), strings.NewReplacer(edits...)
+	for name, text := range module {
+		write(t, dir, edit.Replace(name), edit.Replace(text))
+	}
+	return dir
 }
 
 func write(t *testing.T, dir, name, text string) {

@@ -1,185 +1,123 @@
 package main
 
 import (
-	"fmt"
-	"go/constant"
 	"go/types"
-	"strconv"
+	"iter"
+	"reflect"
+	"slices"
 	"strings"
 )
 
-// constant checks the type of a constant, and its value unless differs lists it.
-func (w *writer) constant(o *types.Const) {
-	name := w.name(o)
-	if differs[name] != "" {
-		w.function("", "_ = "+name)
-		return
+// same is types.Identical for types from two trees. It also compares the definition of each of the
+// module's types that it reaches.
+func (c *comparison) same(was, now types.Type) bool {
+	if alias, ok := was.(*types.Alias); ok {
+		c.object(alias.Obj())
 	}
-	value := o.Val().ExactString()
-	if o.Val().Kind() == constant.Float {
-		f, _ := constant.Float64Val(o.Val())
-		value = strconv.FormatFloat(f, 'g', -1, 64)
+	was, now = types.Unalias(was), types.Unalias(now)
+	if named, ok := was.(*types.Named); ok {
+		return c.sameNamed(named, now)
 	}
-	typed := ""
-	if b, ok := o.Type().(*types.Basic); !ok || b.Info()&types.IsUntyped == 0 {
-		w.reach(o.Type())
-		typed = "[" + w.text(o.Type()) + "]"
+	if !sameKind(was, now) {
+		return false
 	}
-	fmt.Fprintf(&w.main, "constant%s(%q, %s, %s)\n", typed, name, name, value)
-}
-
-// typeName checks a type's structure, methods and comparability.
-func (w *writer) typeName(o *types.TypeName) {
-	if o.IsAlias() {
-		w.function("(v *"+w.name(o)+")", w.as("v", types.NewPointer(types.Unalias(o.Type()))))
-		return
-	}
-	t := o.Type().(*types.Named)
-	_, constraints := w.parameters(t.TypeParams())
-	if t.TypeParams().Len() > 0 {
-		var own []types.Type
-		for p := range t.TypeParams().TypeParams() {
-			own = append(own, p)
-		}
-		instance, err := types.Instantiate(nil, t, own, false)
-		if err != nil {
-			panic(err) // cannot happen: the arguments are the type's own parameters
-		}
-		t = instance.(*types.Named)
-	}
-	var statements []string
-	switch u := t.Underlying().(type) {
-	case *types.Struct:
-		statements = w.structure(t, u)
-	case *types.Interface:
-		statements = w.growth(t, u)
-	case *types.Basic:
-		w.values(o)
-		statements = append(statements, fmt.Sprintf("_ = (*%s)(v)", u))
-	default:
-		if w.reach(u) {
-			statements = append(statements, fmt.Sprintf("_ = (*%s)(v)", w.text(u)))
-		}
-	}
-	if types.Comparable(t) {
-		statements = append(statements, fmt.Sprintf("compared[%s]()", w.text(t)))
-	}
-	w.function(constraints+"(v *"+w.text(t)+")", append(statements, w.methods(t)...)...)
-}
-
-// values checks the constants of a type, which define what its values mean.
-func (w *writer) values(o *types.TypeName) {
-	for _, name := range o.Pkg().Scope().Names() {
-		if c, ok := o.Pkg().Scope().Lookup(name).(*types.Const); ok && types.Identical(c.Type(), o.Type()) {
-			w.object(c)
-		}
-	}
-}
-
-// structure uses each exported field by name, in a selector and in a literal.
-func (w *writer) structure(t *types.Named, s *types.Struct) (statements []string) {
-	var literal []string
-	for i := range s.NumFields() {
-		f := s.Field(i)
-		if !f.Exported() {
-			continue
-		}
-		statements = append(statements, w.as("&v."+f.Name(), types.NewPointer(f.Type())))
-		literal = append(literal, fmt.Sprintf("%s: v.%[1]s", f.Name()))
-		if s.Tag(i) != "" || f.Embedded() {
-			fmt.Fprintf(&w.main, "field[%s](%[1]q, %q, %q, %v)\n", w.text(t), f.Name(), s.Tag(i), f.Embedded())
-		}
-	}
-	return append(statements, fmt.Sprintf("_ = %s{%s}", w.text(t), strings.Join(literal, ", ")))
-}
-
-// growth checks that an interface has gained no method, which would break its implementations. It
-// skips an interface with an unexported method, since no other package can implement that.
-func (w *writer) growth(t *types.Named, i *types.Interface) []string {
-	for m := range i.Methods() {
-		if !m.Exported() {
-			return nil
-		}
-	}
-	if differs[w.text(t)] != "" || !i.IsMethodSet() || !w.reach(i) {
-		return nil
-	}
-	return []string{fmt.Sprintf("var _ %s = %s(nil)", w.text(t), w.text(i))}
-}
-
-// methods checks each exported method, with a value receiver if it has one.
-func (w *writer) methods(t *types.Named) (statements []string) {
-	ofValue := types.NewMethodSet(t)
-	all := ofValue
-	if !types.IsInterface(t) {
-		all = types.NewMethodSet(types.NewPointer(t))
-	}
-	for s := range all.Methods() {
-		m := s.Obj()
-		if !m.Exported() {
-			continue
-		}
-		var receiver types.Type = t
-		if ofValue.Lookup(m.Pkg(), m.Name()) == nil {
-			receiver = types.NewPointer(t)
-		}
-		whole := funcType(s.Type().(*types.Signature), receiver)
-		statements = append(statements, w.as(fmt.Sprintf("(%s).%s", w.text(receiver), m.Name()), whole))
-	}
-	return statements
-}
-
-// reach checks the module's types that t refers to, and reports whether other packages can name all
-// of them.
-func (w *writer) reach(t types.Type) bool {
-	switch t := t.(type) {
-	case *types.Alias:
-		return w.reachName(t.Obj(), t.TypeArgs())
-	case *types.Named:
-		return w.reachName(t.Obj(), t.TypeArgs())
+	switch was := was.(type) {
+	case *types.TypeParam:
+		return was.Index() == now.(*types.TypeParam).Index()
+	case *types.Pointer:
+		return c.same(was.Elem(), now.(*types.Pointer).Elem())
+	case *types.Slice:
+		return c.same(was.Elem(), now.(*types.Slice).Elem())
+	case *types.Array:
+		now := now.(*types.Array)
+		return was.Len() == now.Len() && c.same(was.Elem(), now.Elem())
+	case *types.Chan:
+		now := now.(*types.Chan)
+		return was.Dir() == now.Dir() && c.same(was.Elem(), now.Elem())
 	case *types.Map:
-		return w.reachAll(t.Key(), t.Elem())
-	case interface{ Elem() types.Type }: // a pointer, slice, array or channel
-		return w.reach(t.Elem())
+		now := now.(*types.Map)
+		return c.same(was.Key(), now.Key()) && c.same(was.Elem(), now.Elem())
 	case *types.Signature:
-		return w.reachAll(t.Params(), t.Results())
+		now := now.(*types.Signature)
+		return was.Variadic() == now.Variadic() && c.same(was.Params(), now.Params()) && c.same(was.Results(), now.Results())
 	case *types.Tuple:
-		return w.reachVars(t.Variables())
+		return pairwise(was.Variables(), now.(*types.Tuple).Variables(), func(a, b *types.Var) bool { return c.same(a.Type(), b.Type()) })
+	case *types.Union:
+		return pairwise(was.Terms(), now.(*types.Union).Terms(), func(a, b *types.Term) bool { return a.Tilde() == b.Tilde() && c.same(a.Type(), b.Type()) })
 	case *types.Struct:
-		return w.reachVars(t.Fields())
+		return c.sameStruct(was, now.(*types.Struct))
 	case *types.Interface:
-		ok := true
-		for m := range t.Methods() {
-			ok = w.reach(m.Type()) && ok
+		return c.sameInterface(was, now.(*types.Interface))
+	}
+	return types.Identical(was, now)
+}
+
+func (c *comparison) sameStruct(was, now *types.Struct) bool {
+	if was.NumFields() != now.NumFields() {
+		return false
+	}
+	for i := range was.NumFields() {
+		a, b := was.Field(i), now.Field(i)
+		if a.Name() != b.Name() || a.Embedded() != b.Embedded() || was.Tag(i) != now.Tag(i) || !c.same(a.Type(), b.Type()) {
+			return false
 		}
-		return ok
 	}
 	return true
 }
 
-func (w *writer) reachAll(list ...types.Type) bool {
-	ok := true
-	for _, t := range list {
-		ok = w.reach(t) && ok
+func (c *comparison) sameInterface(was, now *types.Interface) bool {
+	if !pairwise(was.Methods(), now.Methods(), func(a, b *types.Func) bool { return a.Name() == b.Name() && c.same(a.Type(), b.Type()) }) {
+		return false
 	}
-	return ok
+	return was.IsMethodSet() && now.IsMethodSet() || pairwise(was.EmbeddedTypes(), now.EmbeddedTypes(), c.same)
 }
 
-func (w *writer) reachVars(list func(func(*types.Var) bool)) bool {
-	ok := true
-	for v := range list {
-		ok = w.reach(v.Type()) && ok
+// sameNamed reports whether now is the successor of a defined type, with the same type arguments.
+func (c *comparison) sameNamed(was *types.Named, now types.Type) bool {
+	o := was.Obj()
+	if o.Pkg() == nil { // error or comparable
+		return types.Identical(was, now)
 	}
-	return ok
+	c.object(o)
+	successor := c.current.lookup(o)
+	if successor != nil && nameable(o) && was.TypeArgs().Len() == 0 {
+		return types.Identical(successor.Type(), now) // it may have become an alias of any type
+	}
+	named, ok := now.(*types.Named)
+	if !ok || !pairwise(was.TypeArgs().Types(), named.TypeArgs().Types(), c.same) {
+		return false
+	}
+	if !nameable(o) {
+		return c.sameHidden(was.Origin(), named.Origin())
+	}
+	if successor == nil {
+		return false
+	}
+	generic, ok := types.Unalias(successor.Type()).(*types.Named)
+	return ok && generic.Origin() == named.Origin()
 }
 
-func (w *writer) reachName(o *types.TypeName, arguments *types.TypeList) bool {
-	ok := o.Exported() || o.Pkg() == nil
-	for t := range arguments.Types() {
-		ok = w.reach(t) && ok
+// sameHidden reports whether now is the successor of a type that programs cannot name. The first
+// type found in its place becomes the successor. All other places must agree, because a program can
+// pass a value from one to another.
+func (c *comparison) sameHidden(was, now *types.Named) bool {
+	if c.hidden[was] == nil {
+		c.hidden[was] = now
+		c.definition(qualified(was.Obj()), was, now)
 	}
-	if o.Pkg() != nil && strings.HasPrefix(o.Pkg().Path()+"/", w.module+"/") {
-		w.object(o)
-	}
-	return ok
+	return c.hidden[was] == now
+}
+
+// ours reports whether the module declares the object.
+func (c *comparison) ours(o types.Object) bool {
+	return o.Pkg() != nil && strings.HasPrefix(o.Pkg().Path()+"/", c.module+"/")
+}
+
+// nameable reports whether another module can refer to a package-level object.
+func nameable(o types.Object) bool { return o.Exported() && !internal(o.Pkg().Path()) }
+
+func sameKind(a, b any) bool { return reflect.TypeOf(a) == reflect.TypeOf(b) }
+
+func pairwise[T any](a, b iter.Seq[T], equal func(T, T) bool) bool {
+	return slices.EqualFunc(slices.Collect(a), slices.Collect(b), equal)
 }
