@@ -31,7 +31,7 @@ func NewServer(node Node, ring *Ring, past *History, log *slog.Logger) *grpc.Ser
 		grpc.MaxRecvMsgSize(MaxMessage), grpc.MaxSendMsgSize(MaxMessage), grpc.ForceServerCodecV2(codec.Codec{}),
 		grpc.UnaryInterceptor(guardCall(recoverer)), grpc.StreamInterceptor(guardStream(recoverer)),
 	)
-	adminpb.RegisterAdminServer(server, &service{node: node, ring: ring, past: past})
+	server.RegisterService(codec.BySubtype(adminpb.Admin_ServiceDesc), &service{node: node, ring: ring, past: past})
 	return server
 }
 

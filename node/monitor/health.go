@@ -24,7 +24,7 @@ type healthService struct {
 
 func healthServer(cache *reportCache) http.Handler {
 	s := grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{}))
-	grpc_health_v1.RegisterHealthServer(s, healthService{reportCache: cache})
+	s.RegisterService(codec.BySubtype(grpc_health_v1.Health_ServiceDesc), healthService{reportCache: cache})
 	return s
 }
 

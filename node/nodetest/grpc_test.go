@@ -67,15 +67,26 @@ var echoText = &grpc.ServiceDesc{ServiceName: "test.Echo", Methods: []grpc.Metho
 	},
 }}}
 
-func dialPlain(t *testing.T, target string) *grpc.ClientConn {
-	conn := testutil.Must(grpc.NewClient(target, grpc.WithTransportCredentials(insecure.NewCredentials())))
+func dialPlain(t *testing.T, target string, options ...grpc.DialOption) *grpc.ClientConn {
+	conn := testutil.Must(grpc.NewClient(target, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))...))
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
-// gRPC's codecs are global, so each kind is registered in a process of its own.
+const codecVariable = "TEST_CODEC"
+
+// rerunWithCodec runs the test in a new process, with codecVariable set to kind. gRPC's codecs are global,
+// so only such a process may replace the "proto" codec.
+func rerunWithCodec(t *testing.T, kind string) {
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
+	child.Env = append(os.Environ(), codecVariable+"="+kind)
+	if out, err := child.CombinedOutput(); err != nil {
+		t.Errorf("%s: %v\n%s", kind, err, out)
+	}
+}
+
 func TestProgramWithItsOwnCodecs(t *testing.T) {
-	switch os.Getenv("TEST_CODEC") {
+	switch os.Getenv(codecVariable) {
 	case "v1":
 		encoding.RegisterCodec(textCodec("proto"))
 		encoding.RegisterCodec(textCodec("json"))
@@ -83,13 +94,8 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 		encoding.RegisterCodecV2(textCodecV2{"proto"})
 		encoding.RegisterCodecV2(textCodecV2{"json"})
 	default:
-		for _, kind := range []string{"v1", "v2"} {
-			child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
-			child.Env = append(os.Environ(), "TEST_CODEC="+kind)
-			if out, err := child.CombinedOutput(); err != nil {
-				t.Errorf("%s: %v\n%s", kind, err, out)
-			}
-		}
+		rerunWithCodec(t, "v1")
+		rerunWithCodec(t, "v2")
 		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -1,14 +1,8 @@
 package proxy
 
 import (
-	"context"
-	"sync"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
 )
@@ -36,27 +30,4 @@ func (f *frame) Decode(data mem.BufferSlice) error {
 	data.Ref()
 	f.data = data
 	return nil
-}
-
-// plainStream returns a stream without compression, which never starts. gRPC cannot turn compression
-// off for one message, but it sends a message that was prepared for this stream as it is.
-var plainStream = sync.OnceValue(func() *unstarted {
-	s := new(unstarted)
-	conn, _ := grpc.NewClient("passthrough:///", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(s))
-	defer conn.Close()
-	_, _ = conn.NewStream(context.Background(), bidiStream, "/", rawCodec) // fails, because there is no address
-	return s
-})
-
-type unstarted struct {
-	grpc.ClientStream
-	watch
-	ctx context.Context //nolint:containedctx // holds the stream's codec
-}
-
-func (s *unstarted) Context() context.Context { return s.ctx }
-
-func (s *unstarted) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
-	s.ctx = ctx
-	return ctx
 }

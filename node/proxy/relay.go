@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -102,8 +103,8 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 		}
 		var m any = &f
 		if seen.gzip.Load() && seen.plain.Load() { // the backend may have left it uncompressed to protect a secret
-			prepared := new(grpc.PreparedMsg)
-			if err := prepared.Encode(plainStream(), &f); err != nil { // possible only with another version of gRPC
+			prepared, err := codec.Uncompressed(&f)
+			if err != nil { // possible only with another version of gRPC
 				f.free()
 				return nil, err
 			}

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -78,8 +77,8 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 			delete(md, inflight.Grants)
 			ctx = metadata.NewIncomingContext(ctx, md)
 		}
-		contentType := strings.Join(metadata.ValueFromIncomingContext(ctx, "content-type"), "")
-		tracked.subtype = strings.TrimLeft(strings.TrimPrefix(contentType, "application/grpc"), "+;")
+		tracked.subtype = codec.Subtype(ctx)
+		ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
 		tracked.ServerStream, err = streamWith{stream, ctx}, errPanicked
 		defer func() { _ = tracked.call.End(err) }() // an aborted call has its status already
 		return toStatus(handle(impl, tracked))

@@ -3,6 +3,8 @@
 package codec
 
 import (
+	"cmp"
+
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
@@ -14,7 +16,8 @@ type Custom interface {
 	Decode(mem.BufferSlice) error
 }
 
-// Codec encodes protobuf and [Custom] messages. Every server and every call of g2g's own must force it.
+// Codec encodes protobuf and [Custom] messages, and leaves other types to the registered "proto" codec.
+// Every server and every call of g2g's own must force it.
 type Codec struct{}
 
 // Name returns "", so that calls use gRPC's default content type.
@@ -29,31 +32,32 @@ func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 		b, err := proto.Marshal(v)
 		return mem.BufferSlice{mem.SliceBuffer(b)}, err
 	}
-	return Program{Message: v}.Encode() // from a program's grpc.PreparedMsg
+	return Program{Message: v}.Encode()
 }
 
-// Unmarshal decodes data into v, which must be a protobuf or Custom message.
+// Unmarshal decodes data into v.
 func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if v, ok := v.(Custom); ok {
+	switch v := v.(type) {
+	case Custom:
 		return v.Decode(data)
+	case proto.Message:
+		b := data.MaterializeToBuffer(mem.DefaultBufferPool())
+		defer b.Free()
+		return proto.Unmarshal(b.ReadOnlyData(), v)
 	}
-	b := data.MaterializeToBuffer(mem.DefaultBufferPool())
-	defer b.Free()
-	return proto.Unmarshal(b.ReadOnlyData(), v.(proto.Message))
+	return Program{Message: v}.Decode(data)
 }
 
 // Program is a program's message. It uses the codec that an ordinary gRPC server would choose.
 type Program struct {
 	Message any
-	Subtype string // of the call's content type
+	Subtype string // see [Subtype]
 }
 
 // registered returns the codec for the subtype, or else the "proto" codec. One result is nil.
 func (p Program) registered() (encoding.Codec, encoding.CodecV2) {
-	if v1, v2 := encoding.GetCodec(p.Subtype), encoding.GetCodecV2(p.Subtype); v1 != nil || v2 != nil {
-		return v1, v2
-	}
-	return encoding.GetCodec("proto"), encoding.GetCodecV2("proto")
+	name := cmp.Or(p.Subtype, "proto")
+	return encoding.GetCodec(name), encoding.GetCodecV2(name)
 }
 
 // Encode implements Custom.
