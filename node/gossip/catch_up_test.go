@@ -12,27 +12,27 @@ import (
 // After a partition, a node that reaches only one peer and that peer's new accomplices holds their
 // broadcasts, but not for ever.
 func TestCatchUpAfterAPartition(t *testing.T) {
-	w := settled(t, 4, 5, 10*time.Second)
-	away, rogue := w.nodes[1], w.nodes[2]
-	w.cut = func(x, y *actor) bool { return x == away || y == away }
-	side := []*actor{rogue}
+	nw := convergedNetwork(t, 4, 5, 10*time.Second)
+	away, rogue := nw.nodes[1], nw.nodes[2]
+	nw.partitioned = func(x, y *testNode) bool { return x == away || y == away }
+	side := []*testNode{rogue}
 	for _, name := range []string{"x", "y", "z"} {
 		side = append(side, rogue.admits(name, pki.Server))
 	}
-	w.run(2 * awayAfter)
-	rogue.do(func() { testutil.NoError(t, rogue.Broadcast(w.now, "deploy", nil)) })
-	w.cut = func(x, y *actor) bool {
+	nw.advance(2 * awayAfter)
+	rogue.step(func() { testutil.NoError(t, rogue.Broadcast(nw.now, "deploy", nil)) })
+	nw.partitioned = func(x, y *testNode) bool {
 		return x == away && !slices.Contains(side, y) || y == away && !slices.Contains(side, x)
 	}
 	for _, x := range side {
-		away.do(func() { away.Receive(w.now, x.ID(), x.Greeting(w.now)) })
-		away.do(func() { away.compareRecords(w.now, away.view.Get(x.ID()), Hashes{}) })
+		away.step(func() { away.Receive(nw.now, x.ID(), x.Greeting(nw.now)) })
+		away.step(func() { away.compareRecords(nw.now, away.view.Get(x.ID()), Hashes{}) })
 	}
-	away.do(func() {
-		away.Receive(w.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: rogue.broadcasts.Missing(nil, w.r)}})
+	away.step(func() {
+		away.Receive(nw.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: rogue.broadcasts.Missing(nil, nw.random)}})
 	})
 	for _, want := range []int{0, 1} {
-		w.run(catchUpLimit * 3 / 4)
+		nw.advance(catchUpLimit * 3 / 4)
 		if got := away.broadcasted(); len(got) != want {
 			t.Errorf("delivered %q, want %d", got, want)
 		}

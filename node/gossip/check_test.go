@@ -62,25 +62,25 @@ func told(m Message) *view.Summary {
 
 // checkMessage holds what leaves a machine to the bounds that wire has, to invariant 3 of Machine, and to the modes: nobody but
 // itself tells of a client-mode member.
-func (a *actor) checkMessage(m Message) {
-	t := a.w.t
+func (tn *testNode) checkMessage(m Message) {
+	t := tn.nw.t
 	contacts, beats := carried(m)
 	for _, c := range contacts {
-		if c.ID == a.ID() && c.Sequence > a.disk.Own.Sequence {
-			t.Fatalf("%s tells its sequence %d, saved is %d", a.name, c.Sequence, a.disk.Own.Sequence)
+		if c.ID == tn.ID() && c.Sequence > tn.disk.Own.Sequence {
+			t.Fatalf("%s tells its sequence %d, saved is %d", tn.name, c.Sequence, tn.disk.Own.Sequence)
 		}
-		if c.Mode == pki.Client && c.ID != a.ID() {
-			t.Fatalf("%s passes on a client-mode member", a.name)
+		if c.Mode == pki.Client && c.ID != tn.ID() {
+			t.Fatalf("%s passes on a client-mode member", tn.name)
 		}
-		if c.NotAfter < a.w.now.Unix() {
-			t.Fatalf("%s passes on a contact past its life", a.name)
+		if c.NotAfter < tn.nw.now.Unix() {
+			t.Fatalf("%s passes on a contact past its life", tn.name)
 		}
 	}
 	bound, places := 0, 0
 	if s := told(m); s != nil {
-		a.tellings++
-		if s.ID != a.ID() {
-			t.Fatalf("%s tells the signature of another", a.name)
+		tn.signaturesSent++
+		if s.ID != tn.ID() {
+			t.Fatalf("%s tells the signature of another", tn.name)
 		}
 	}
 	switch m := m.(type) {
@@ -91,7 +91,7 @@ func (a *actor) checkMessage(m Message) {
 	case ExchangeRequest:
 		places = len(m.Digest)
 		if len(m.Digest) > MaxDigest {
-			t.Fatalf("%s sends a digest of %d", a.name, len(m.Digest))
+			t.Fatalf("%s sends a digest of %d", tn.name, len(m.Digest))
 		}
 	case ExchangeResponse:
 		bound, places = MaxContacts, MaxDigest+len(m.Contacts)
@@ -101,26 +101,26 @@ func (a *actor) checkMessage(m Message) {
 		bound, places = 1, 1
 	case HintRequest:
 		if len(m.Hints) > MaxHints {
-			t.Fatalf("%s sends %d hints", a.name, len(m.Hints))
+			t.Fatalf("%s sends %d hints", tn.name, len(m.Hints))
 		}
 	case HintResponse:
 		bound, places = MaxContacts, MaxHints+len(m.Contacts)
 	case PullRequest:
 		if len(m.Versions) > tokens.MaxNominations {
-			t.Fatalf("%s sends %d versions", a.name, len(m.Versions))
+			t.Fatalf("%s sends %d versions", tn.name, len(m.Versions))
 		}
 	case PullResponse:
 		if len(m.Nominations) > tokens.MaxBatch {
-			t.Fatalf("%s sends %d nominations", a.name, len(m.Nominations))
+			t.Fatalf("%s sends %d nominations", tn.name, len(m.Nominations))
 		}
 	}
 	if len(contacts) > bound || len(beats) > MaxBeats {
-		t.Fatalf("%s sends %d contacts and %d beats in a %T", a.name, len(contacts), len(beats), m)
+		t.Fatalf("%s sends %d contacts and %d beats in a %T", tn.name, len(contacts), len(beats), m)
 	}
 	seen := map[int]bool{}
 	for _, b := range beats {
 		if b.Index < 0 || b.Index >= places || seen[b.Index] || b.Sequence == 0 || b.Sequence > view.LadderLength {
-			t.Fatalf("%s sends beat %d at place %d of %d in a %T", a.name, b.Sequence, b.Index, places, m)
+			t.Fatalf("%s sends beat %d at place %d of %d in a %T", tn.name, b.Sequence, b.Index, places, m)
 		}
 		seen[b.Index] = true
 	}
@@ -129,30 +129,30 @@ func (a *actor) checkMessage(m Message) {
 // A version is what must never go back.
 type version struct{ contact, incarnation, beat uint64 }
 
-// check holds a machine to what must be so at any time, whatever breaks around it.
-func (a *actor) check() {
-	t, w := a.w.t, a.w
-	if len(a.active.ids) > MaxActive || len(a.outbox.pending) > maxPending || len(a.cache.entries) > MaxReserve {
-		t.Fatalf("%s: %d active, %d pending, %d in reserve", a.name, len(a.active.ids), len(a.outbox.pending), len(a.cache.entries))
+// checkInvariants holds a machine to what must be so at any time, whatever breaks around it.
+func (tn *testNode) checkInvariants() {
+	t, nw := tn.nw.t, tn.nw
+	if len(tn.active.ids) > MaxActive || len(tn.outbox.pending) > maxPending || len(tn.cache.entries) > MaxReserve {
+		t.Fatalf("%s: %d active, %d pending, %d in reserve", tn.name, len(tn.active.ids), len(tn.outbox.pending), len(tn.cache.entries))
 	}
-	if bound := 3*(view.MaxServers+view.MaxClients) + MaxReserve; len(a.peerStates) > bound || len(a.calls) > bound {
-		t.Fatalf("%s: %d attempts and %d calls are remembered", a.name, len(a.peerStates), len(a.calls))
+	if bound := 3*(view.MaxServers+view.MaxClients) + MaxReserve; len(tn.peerStates) > bound || len(tn.calls) > bound {
+		t.Fatalf("%s: %d attempts and %d calls are remembered", tn.name, len(tn.peerStates), len(tn.calls))
 	}
-	for _, e := range a.view.Entries() {
-		old, is := a.seen[e.ID], version{e.Sequence, e.Incarnation, e.BeatSequence}
-		if old == is && w.count%16 > 0 {
+	for _, e := range tn.view.Entries() {
+		old, is := tn.seen[e.ID], version{e.Sequence, e.Incarnation, e.BeatSequence}
+		if old == is && nw.scheduled%16 > 0 {
 			continue // its age is looked at now and then
 		}
 		if is.contact < old.contact || is.incarnation < old.incarnation || is.incarnation == old.incarnation && is.beat < old.beat {
-			t.Fatalf("%s: %s goes back from %+v to %+v", a.name, e.Name, old, is)
+			t.Fatalf("%s: %s goes back from %+v to %+v", tn.name, e.Name, old, is)
 		}
-		a.seen[e.ID] = is
-		if e.BeatSequence == 0 || e.State == view.Unheard || !w.strict {
+		tn.seen[e.ID] = is
+		if e.BeatSequence == 0 || e.State == view.Unheard || !nw.strict {
 			continue // an unheard peer is as old as its contact, and passed on to nobody
 		}
-		made, ok := w.beats[beatKey{e.ID, e.Incarnation, e.BeatSequence}]
-		if age, truth := e.Age(w.now), w.now.Sub(made); !ok || age > truth || age < truth-20*time.Second {
-			t.Fatalf("%s: beat %d of %s is %s old, the truth is %s (made: %t)", a.name, e.BeatSequence, e.Name, age, truth, ok)
+		made, ok := nw.heartbeatTimes[heartbeatKey{e.ID, e.Incarnation, e.BeatSequence}]
+		if age, truth := e.Age(nw.now), nw.now.Sub(made); !ok || age > truth || age < truth-20*time.Second {
+			t.Fatalf("%s: beat %d of %s is %s old, the truth is %s (made: %t)", tn.name, e.BeatSequence, e.Name, age, truth, ok)
 		}
 	}
 }

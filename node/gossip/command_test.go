@@ -15,7 +15,7 @@ import (
 
 // command performs one line of a scenario.
 func (s *script) command(name string, args []string) {
-	if do, ok := worldCommands[name]; ok {
+	if do, ok := networkCommands[name]; ok {
 		do(s, args)
 		return
 	}
@@ -23,60 +23,60 @@ func (s *script) command(name string, args []string) {
 		do(s, s.node(args[0]), args[1:])
 		return
 	}
-	s.w.t.Fatalf("no command %q", name)
+	s.nw.t.Fatalf("no command %q", name)
 }
 
-// worldCommands are about the world.
-var worldCommands = map[string]func(s *script, args []string){
+// networkCommands are about the test network.
+var networkCommands = map[string]func(s *script, args []string){
 	// network 20: nodes n00 to n19.
-	"network": func(s *script, args []string) { s.w.network(number(args[0])) },
+	"network": func(s *script, args []string) { s.nw.startServers(number(args[0])) },
 	// member NAME [by=NAME] [mode=client]: a new node, which knows nobody.
 	"member": func(s *script, args []string) {
-		by := s.w.first()
+		by := s.nw.firstNode()
 		if other := option(args, "by", ""); other != "" {
 			by = s.node(other)
 		}
-		s.w.add(args[0], by, mode(args))
+		s.nw.addNode(args[0], by, mode(args))
 	},
-	"run": func(s *script, args []string) { s.w.run(s.duration(args[0])) },
+	"run": func(s *script, args []string) { s.nw.advance(s.duration(args[0])) },
 	// cut a,b,c: no message between them and the others.
 	"cut": func(s *script, args []string) {
 		side := strings.Split(args[0], ",")
-		in := func(a *actor) bool { return a != nil && slices.Contains(side, a.name) }
-		s.w.cut = func(a, b *actor) bool { return in(a) != in(b) }
+		in := func(tn *testNode) bool { return tn != nil && slices.Contains(side, tn.name) }
+		s.nw.partitioned = func(a, b *testNode) bool { return in(a) != in(b) }
 	},
-	"heal": func(s *script, _ []string) { s.w.cut = func(_, _ *actor) bool { return false } },
+	"heal": func(s *script, _ []string) { s.nw.partitioned = func(_, _ *testNode) bool { return false } },
 	// watch a b: from here on what they tell their operators is part of the outcome.
 	"watch": func(s *script, args []string) { s.watch = args },
 	// liars: from here on somebody may be accused.
-	"liars": func(s *script, _ []string) { s.w.strict = false },
+	"liars": func(s *script, _ []string) { s.nw.strict = false },
 	// whole 5s: within that time every node lists all others as alive.
 	"whole": func(s *script, args []string) {
-		s.w.becomes(s.duration(args[0]), s.w.whole)
+		s.nw.waitFor(s.duration(args[0]), s.nw.allAlive)
 		s.say("whole")
 	},
 }
 
 // nodeCommands have a node's name before their other arguments.
-var nodeCommands = map[string]func(s *script, a *actor, args []string){
-	"kill":  func(_ *script, a *actor, _ []string) { a.kill() },
-	"start": func(_ *script, a *actor, _ []string) { a.start() },
-	"leave": func(_ *script, a *actor, _ []string) { a.do(func() { a.Leave(a.w.now) }) },
+var nodeCommands = map[string]func(s *script, a *testNode, args []string){
+	"kill":  func(_ *script, a *testNode, _ []string) { a.kill() },
+	"start": func(_ *script, a *testNode, _ []string) { a.start() },
+	"leave": func(_ *script, a *testNode, _ []string) { a.step(func() { a.Leave(a.nw.now) }) },
 	// meet a b: a is told of b.
-	"meet": func(s *script, a *actor, args []string) {
+	"meet": func(s *script, a *testNode, args []string) {
 		b := s.node(args[0])
-		a.do(func() { a.Introduce(s.w.now, b.ID(), []*view.Contact{b.Contact()}) })
+		a.step(func() { a.Introduce(s.nw.now, b.ID(), []*view.Contact{b.Contact()}) })
 	},
-	"backup":  func(_ *script, a *actor, _ []string) { a.backup = clone(a.disk) },
-	"restore": func(_ *script, a *actor, _ []string) { a.disk = clone(a.backup) },
+	"backup":  func(_ *script, a *testNode, _ []string) { a.backup = cloneSaved(a.disk) },
+	"restore": func(_ *script, a *testNode, _ []string) { a.disk = cloneSaved(a.backup) },
 	// ahead a 3h: its numbers are as if its clock had been that much ahead.
-	"ahead": func(s *script, a *actor, args []string) {
-		a.disk.Own.Sequence = uint64(s.w.now.Add(s.duration(args[0])).UnixMilli())
+	"ahead": func(s *script, a *testNode, args []string) {
+		a.disk.Own.Sequence = uint64(s.nw.now.Add(s.duration(args[0])).UnixMilli())
 	},
 	"peers":       peersCommand,
-	"active":      func(s *script, a *actor, _ []string) { s.say("%s: %d active", a.name, len(a.active.ids)) },
+	"active":      func(s *script, a *testNode, _ []string) { s.say("%s: %d active", a.name, len(a.active.ids)) },
 	"snapshot":    snapshotCommand,
-	"keep":        func(s *script, a *actor, args []string) { s.kept[args[0]] = a.Contact() },
+	"keep":        func(s *script, a *testNode, args []string) { s.kept[args[0]] = a.Contact() },
 	"twin":        twinCommand,
 	"push":        pushCommand,
 	"lie":         lieCommand,
@@ -87,7 +87,7 @@ var nodeCommands = map[string]func(s *script, a *actor, args []string){
 	"nominations": nominationsCommand,
 }
 
-func peersCommand(s *script, a *actor, _ []string) {
+func peersCommand(s *script, a *testNode, _ []string) {
 	var lines []string
 	for _, e := range a.view.Entries() {
 		line := a.name + ": " + e.Name + " " + e.Mode.String() + " " + e.State.String()
@@ -111,32 +111,32 @@ func peersCommand(s *script, a *actor, _ []string) {
 	}
 }
 
-func snapshotCommand(s *script, a *actor, _ []string) {
-	p := a.Snapshot(s.w.now)
+func snapshotCommand(s *script, a *testNode, _ []string) {
+	p := a.Snapshot(s.nw.now)
 	s.say("%s: %d peers, converged %t, isolated %t, %d in reserve, observed %v", a.name, len(p.Peers), p.Converged, p.Isolated, len(a.cache.entries), p.Observed)
 }
 
 // twinCommand: twin a CONTACT [later=N]: the contact that a second holder of a's identity publishes.
-func twinCommand(s *script, a *actor, args []string) {
+func twinCommand(s *script, a *testNode, args []string) {
 	c := *a.Contact()
 	c.Sequence += uint64(number(option(args, "later", "0")))
 	c.Anchor[0] ^= 1
-	s.kept[args[0]] = testutil.Must(a.seal(c))
+	s.kept[args[0]] = testutil.Must(a.sign(c))
 }
 
 // pushCommand: push a b CONTACT: b is told a kept contact by a.
-func pushCommand(s *script, a *actor, args []string) {
+func pushCommand(s *script, a *testNode, args []string) {
 	b, c := s.node(args[0]), s.kept[args[1]]
-	verdict := b.view.Judge(s.w.now, c)
+	verdict := b.view.Judge(s.nw.now, c)
 	s.say("%s judges contact %s of %s %s", b.name, args[1], c.Name, verdict)
-	b.do(func() { b.Receive(s.w.now, a.identity.ID(), PushRequest{Contacts: []*view.Contact{c}}) })
+	b.step(func() { b.Receive(s.nw.now, a.identity.ID(), PushRequest{Contacts: []*view.Contact{c}}) })
 }
 
 // lieCommand: lie a b c: a tells b a beat of c that is on no ladder, then a true one of its own.
-func lieCommand(s *script, a *actor, args []string) {
+func lieCommand(s *script, a *testNode, args []string) {
 	b, c := s.node(args[0]), s.node(args[1])
 	e := b.view.Get(c.ID())
-	own := a.Beat(s.w.now)
+	own := a.Beat(s.nw.now)
 	own.Sequence++
 	own.Link = a.hashChain.Link(own.Sequence)
 	req := PushRequest{
@@ -147,17 +147,17 @@ func lieCommand(s *script, a *actor, args []string) {
 		},
 	}
 	before := b.view.Get(a.ID()).BeatSequence
-	b.do(func() { b.Receive(s.w.now, a.ID(), req) })
-	s.say("%s takes the lie: %t, what came after it: %t", b.name, e.Beat(s.w.now).Link == (view.Link{1}), b.view.Get(a.ID()).BeatSequence > before)
+	b.step(func() { b.Receive(s.nw.now, a.ID(), req) })
+	s.say("%s takes the lie: %t, what came after it: %t", b.name, e.Beat(s.nw.now).Link == (view.Link{1}), b.view.Get(a.ID()).BeatSequence > before)
 }
 
 // joinCommand: join a b [urgent=yes]: a asks b to be active with it, outside of what its machine does.
-func joinCommand(s *script, a *actor, args []string) {
+func joinCommand(s *script, a *testNode, args []string) {
 	b := s.node(args[0])
 	var resp Message
-	b.do(func() {
-		resp = b.Receive(s.w.now, a.ID(), JoinRequest{
-			Contact: a.Contact(), Beat: a.Beat(s.w.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
+	b.step(func() {
+		resp = b.Receive(s.nw.now, a.ID(), JoinRequest{
+			Contact: a.Contact(), Beat: a.Beat(s.nw.now), Active: true, Urgent: option(args, "urgent", "") != "", Observed: "192.0.2.7",
 		})
 	})
 	r := resp.(JoinResponse)
@@ -165,13 +165,13 @@ func joinCommand(s *script, a *actor, args []string) {
 }
 
 // nominateCommand: nominate a TOKEN [mode=client] [life=30m] [uses=1] [for=NAME]
-func nominateCommand(s *script, a *actor, args []string) {
+func nominateCommand(s *script, a *testNode, args []string) {
 	req := NominateRequest{Mode: mode(args), Life: s.duration(option(args, "life", "30m")), Uses: uint32(number(option(args, "uses", "1")))}
 	if who := option(args, "for", ""); who != "" {
 		req.For, s.people = testutil.Identity(who).ID(), append(s.people, who)
 	}
-	a.do(func() {
-		token, _, err := a.Nominate(s.w.now, req)
+	a.step(func() {
+		token, _, err := a.Nominate(s.nw.now, req)
 		if err != nil {
 			s.say("%v", err)
 			return
@@ -181,13 +181,13 @@ func nominateCommand(s *script, a *actor, args []string) {
 }
 
 // admitCommand: admit a TOKEN JOINER [mode=client] [seal=broken] [network=other]
-func admitCommand(s *script, a *actor, args []string) {
+func admitCommand(s *script, a *testNode, args []string) {
 	token, ok := s.tokens[args[0]]
 	if !ok {
-		token = testutil.Must(pki.NewToken(secrets{s.w.r}, mode(args), s.w.now.Add(time.Hour), s.w.genesis.Network(), a.ID(), nil))
+		token = testutil.Must(pki.NewToken(randomReader{s.nw.random}, mode(args), s.nw.now.Add(time.Hour), s.nw.genesis.Network(), a.ID(), nil))
 	}
-	a.do(func() {
-		chain, err := a.Admit(s.w.now, s.claim(a, token, args[1], args[2:]))
+	a.step(func() {
+		chain, err := a.Admit(s.nw.now, s.claim(a, token, args[1], args[2:]))
 		var refusal *pki.Refusal
 		if errors.As(err, &refusal) {
 			s.say("refused (proven %t): %s", refusal.Proven, refusal.Reason)
@@ -197,13 +197,13 @@ func admitCommand(s *script, a *actor, args []string) {
 	})
 }
 
-func revokeCommand(s *script, a *actor, args []string) {
+func revokeCommand(s *script, a *testNode, args []string) {
 	text := args[0]
 	if token, ok := s.tokens[text]; ok {
 		text = token.ID().String()
 	}
-	a.do(func() {
-		if n, err := a.Revoke(s.w.now, text); err != nil {
+	a.step(func() {
+		if n, err := a.Revoke(s.nw.now, text); err != nil {
 			s.say("%v", err)
 		} else {
 			s.say("version %d", n.Version)
@@ -211,7 +211,7 @@ func revokeCommand(s *script, a *actor, args []string) {
 	})
 }
 
-func nominationsCommand(s *script, a *actor, _ []string) {
+func nominationsCommand(s *script, a *testNode, _ []string) {
 	list := slices.Clone(a.tokens.Nominations())
 	name := func(n tokens.Sealed) string { return s.names(n.TokenID().String()) }
 	slices.SortFunc(list, func(x, y tokens.Sealed) int { return cmp.Compare(name(x), name(y)) })

@@ -10,7 +10,7 @@ import (
 // TestConflictCountsAtOnce: of two contacts with one sequence the later incarnation's is kept. What it says holds as if it were newer: a
 // lowest epoch, and a goodbye.
 func TestConflictCountsAtOnce(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	if !a.Active(b.ID()) {
 		t.Fatal("they are not active peers")
 	}
@@ -23,7 +23,7 @@ func TestConflictCountsAtOnce(t *testing.T) {
 		c.Incarnation++
 		c.Sealed.Payload = []byte(what)
 		change(&c)
-		if verdict := a.learn(w.now, b.ID(), &c); verdict != view.Conflict {
+		if verdict := a.learn(nw.now, b.ID(), &c); verdict != view.Conflict {
 			t.Fatalf("%s: judged %s", what, verdict)
 		}
 		if effects := a.Effects(); effects.Trust != (what == "revocation") {

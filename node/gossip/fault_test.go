@@ -8,82 +8,43 @@ import (
 
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
-	"github.com/g2g-net/g2g/pki"
 )
 
-// whole tells what is missing until every running node lists all others as alive.
-func (w *world) whole() string {
-	for _, a := range w.nodes {
-		if a.Machine == nil {
-			continue
-		}
-		want := 0
-		for _, b := range w.nodes {
-			if b != a && b.Machine != nil && b.chain.Mode() == pki.Server {
-				want++
-			}
-		}
-		s, alive := a.Snapshot(w.now), 0
-		for _, p := range s.Peers {
-			if p.State == view.Alive && p.Mode == pki.Server {
-				alive++
-			}
-		}
-		if alive != want || s.Isolated {
-			return fmt.Sprintf("%s lists %d of %d, converged: %t, %d active, isolated: %t", a.name, alive, want, s.Converged, len(s.Active), s.Isolated)
-		}
-	}
-	return ""
-}
-
-// becomes runs until nothing is missing.
-func (w *world) becomes(limit time.Duration, missing func() string) (took time.Duration) {
-	w.t.Helper()
-	for what := missing(); what != ""; what = missing() {
-		if took >= limit {
-			w.t.Fatalf("not within %s: %s", limit, what)
-		}
-		w.run(100 * time.Millisecond)
-		took += 100 * time.Millisecond
-	}
-	return took
-}
-
 // converged tells what is missing until every running node knows that its active peers list the same.
-func (w *world) converged() string {
-	for _, a := range w.nodes {
-		if a.Machine != nil && !a.Snapshot(w.now).Converged {
-			return fmt.Sprintf("%s does not know of %d of its %d active peers that they list the same", a.name, len(a.Snapshot(w.now).Disagree), len(a.active.ids))
+func (nw *testNetwork) converged() string {
+	for _, a := range nw.nodes {
+		if a.Machine != nil && !a.Snapshot(nw.now).Converged {
+			return fmt.Sprintf("%s does not know of %d of its %d active peers that they list the same", a.name, len(a.Snapshot(nw.now).Disagree), len(a.active.ids))
 		}
 	}
 	return ""
 }
 
 // trouble breaks things at random for a while: loss, delay, cuts between random sets, crashes, goodbyes, returns.
-func (w *world) trouble(d time.Duration) {
-	w.loss = w.r.Float64() / 3
-	slow := time.Duration(1+w.r.IntN(300)) * time.Millisecond
-	w.latency = func(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(slow))) }
-	for end := w.now.Add(d); w.now.Before(end); w.run(time.Duration(w.r.IntN(8000)) * time.Millisecond) {
-		a := w.nodes[w.r.IntN(len(w.nodes))]
-		switch w.r.IntN(6) {
+func (nw *testNetwork) trouble(d time.Duration) {
+	nw.loss = nw.random.Float64() / 3
+	slow := time.Duration(1+nw.random.IntN(300)) * time.Millisecond
+	nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(slow))) }
+	for end := nw.now.Add(d); nw.now.Before(end); nw.advance(time.Duration(nw.random.IntN(8000)) * time.Millisecond) {
+		a := nw.nodes[nw.random.IntN(len(nw.nodes))]
+		switch nw.random.IntN(6) {
 		case 0:
-			side := map[*actor]bool{}
-			for _, b := range w.nodes {
-				side[b] = w.r.IntN(2) == 0
+			side := map[*testNode]bool{}
+			for _, b := range nw.nodes {
+				side[b] = nw.random.IntN(2) == 0
 			}
-			w.cut = func(x, y *actor) bool { return side[x] != side[y] }
+			nw.partitioned = func(x, y *testNode) bool { return side[x] != side[y] }
 		case 1:
-			w.cut = func(x, y *actor) bool { return x == a || y == a }
+			nw.partitioned = func(x, y *testNode) bool { return x == a || y == a }
 		case 2:
-			w.cut = func(_, _ *actor) bool { return false }
+			nw.partitioned = func(_, _ *testNode) bool { return false }
 		case 3:
 			if a.Machine != nil {
 				a.kill()
 			}
 		case 4:
 			if a.Machine != nil {
-				a.do(func() { a.Leave(w.now) })
+				a.step(func() { a.Leave(nw.now) })
 				a.kill()
 			}
 		case 5:
@@ -95,10 +56,10 @@ func (w *world) trouble(d time.Duration) {
 }
 
 // heal ends all trouble.
-func (w *world) heal() {
-	w.loss, w.cut = 0, func(_, _ *actor) bool { return false }
-	w.latency = func(*rand.Rand) time.Duration { return 10 * time.Millisecond }
-	for _, a := range w.nodes {
+func (nw *testNetwork) heal() {
+	nw.loss, nw.partitioned = 0, func(_, _ *testNode) bool { return false }
+	nw.latency = func(*rand.Rand) time.Duration { return 10 * time.Millisecond }
+	for _, a := range nw.nodes {
 		if a.Machine == nil {
 			a.start()
 		}
@@ -117,13 +78,13 @@ func TestTroubleHeals(t *testing.T) {
 			if n > 8 {
 				testenv.Long(t)
 			}
-			w := newWorld(t, uint64(i))
-			w.network(n)
-			first := w.becomes(30*time.Second, w.whole)
-			w.trouble(time.Duration(max(1, 4-n/16)) * time.Minute)
-			w.heal()
-			again := w.becomes(mostPenalty, w.whole)
-			t.Logf("whole after %s, after the trouble %s; known to all %s later", first, again, w.becomes(time.Minute, w.converged))
+			nw := newNetwork(t, uint64(i))
+			nw.startServers(n)
+			first := nw.waitFor(30*time.Second, nw.allAlive)
+			nw.trouble(time.Duration(max(1, 4-n/16)) * time.Minute)
+			nw.heal()
+			again := nw.waitFor(mostPenalty, nw.allAlive)
+			t.Logf("whole after %s, after the trouble %s; known to all %s later", first, again, nw.waitFor(time.Minute, nw.converged))
 		})
 	}
 }
@@ -132,16 +93,16 @@ func TestTroubleHeals(t *testing.T) {
 // cannot tell, and convicts nobody. Healed, both are one.
 func TestSplit(t *testing.T) {
 	for _, n := range []int{2, 5, 6, 30} {
-		w := newWorld(t, uint64(n))
-		w.network(n)
-		w.becomes(30*time.Second, w.whole)
-		half := map[*actor]bool{}
-		for i, a := range w.nodes {
+		nw := newNetwork(t, uint64(n))
+		nw.startServers(n)
+		nw.waitFor(30*time.Second, nw.allAlive)
+		half := map[*testNode]bool{}
+		for i, a := range nw.nodes {
 			half[a] = i < n/2
 		}
-		w.cut = func(a, b *actor) bool { return half[a] != half[b] }
-		w.run(time.Minute)
-		for i, a := range w.nodes {
+		nw.partitioned = func(a, b *testNode) bool { return half[a] != half[b] }
+		nw.advance(time.Minute)
+		for i, a := range nw.nodes {
 			own, other := n/2, n-n/2
 			if i >= n/2 {
 				own, other = other, own
@@ -153,14 +114,14 @@ func TestSplit(t *testing.T) {
 				t.Errorf("%d nodes: %s lists %d alive, %d dead in a half of %d", n, a.name, alive, dead, own)
 			}
 		}
-		w.cut = func(_, _ *actor) bool { return false }
-		t.Logf("%d nodes: one again after %s", n, w.becomes(time.Minute, w.whole))
+		nw.partitioned = func(_, _ *testNode) bool { return false }
+		t.Logf("%d nodes: one again after %s", n, nw.waitFor(time.Minute, nw.allAlive))
 	}
 }
 
-func (a *actor) states() map[view.State]int {
+func (tn *testNode) states() map[view.State]int {
 	states := map[view.State]int{}
-	for _, e := range a.view.Entries() {
+	for _, e := range tn.view.Entries() {
 		states[e.State]++
 	}
 	return states
@@ -168,28 +129,28 @@ func (a *actor) states() map[view.State]int {
 
 // TestAllAtOnce stops every node and starts it again.
 func TestAllAtOnce(t *testing.T) {
-	w := newWorld(t, 1)
-	w.network(16)
-	w.becomes(30*time.Second, w.whole)
-	w.run(10 * time.Second)
-	for _, a := range w.nodes {
+	nw := newNetwork(t, 1)
+	nw.startServers(16)
+	nw.waitFor(30*time.Second, nw.allAlive)
+	nw.advance(10 * time.Second)
+	for _, a := range nw.nodes {
 		a.kill()
 	}
-	w.run(time.Second)
-	w.heal()
-	t.Logf("complete again after %s", w.becomes(10*time.Second, w.whole))
+	nw.advance(time.Second)
+	nw.heal()
+	t.Logf("complete again after %s", nw.waitFor(10*time.Second, nw.allAlive))
 }
 
 // TestSameSeedSameTrace: a run can be repeated.
 func TestSameSeedSameTrace(t *testing.T) {
 	traces := map[string]bool{}
 	for range 3 {
-		w := newWorld(t, 42)
-		w.network(12)
-		w.trouble(time.Minute)
-		w.heal()
-		w.run(time.Minute)
-		traces[w.traced()] = true
+		nw := newNetwork(t, 42)
+		nw.startServers(12)
+		nw.trouble(time.Minute)
+		nw.heal()
+		nw.advance(time.Minute)
+		traces[nw.traceHash()] = true
 	}
 	if len(traces) != 1 {
 		t.Errorf("one seed gave %d traces", len(traces))
@@ -200,14 +161,14 @@ func TestSameSeedSameTrace(t *testing.T) {
 func TestIdleIsQuiet(t *testing.T) {
 	testenv.Long(t)
 	for _, c := range []struct{ n, turns, requests int }{{1, 170, 0}, {5, 400, 140}, {40, 400, 200}} {
-		w := newWorld(t, 7)
-		w.network(c.n)
-		w.run(2 * time.Minute)
-		for _, a := range w.nodes {
+		nw := newNetwork(t, 7)
+		nw.startServers(c.n)
+		nw.advance(2 * time.Minute)
+		for _, a := range nw.nodes {
 			a.advances, a.sent = 0, map[string]int{}
 		}
-		w.run(time.Minute)
-		for _, a := range w.nodes {
+		nw.advance(time.Minute)
+		for _, a := range nw.nodes {
 			requests := 0
 			for _, n := range a.sent {
 				requests += n

@@ -7,11 +7,11 @@ import (
 
 // A node that is halted for most of the time makes no beat, says so once, and goes on when it has run for a while.
 func TestHaltedNodeShowsNoProgress(t *testing.T) {
-	w := newWorld(t, 8)
-	w.network(2)
-	w.becomes(10*time.Second, w.whole)
-	a := w.nodes[0]
-	now := w.now
+	nw := newNetwork(t, 8)
+	nw.startServers(2)
+	nw.waitFor(10*time.Second, nw.allAlive)
+	a := nw.nodes[0]
+	now := nw.now
 	a.Effects()
 	progress := func() bool {
 		before := a.heartbeat.Sequence

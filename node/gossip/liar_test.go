@@ -9,35 +9,35 @@ import (
 )
 
 // liarWorld is twelve nodes that know each other well, the last of which lies.
-func liarWorld(t *testing.T) (w *world, liar *actor, honest []*actor) {
+func liarWorld(t *testing.T) (nw *testNetwork, liar *testNode, honest []*testNode) {
 	t.Helper()
-	w = newWorld(t, 7)
-	w.strict = false
-	w.network(12)
-	w.becomes(30*time.Second, w.whole)
-	w.run(2 * time.Minute)
-	return w, w.nodes[11], w.nodes[:11]
+	nw = newNetwork(t, 7)
+	nw.strict = false
+	nw.startServers(12)
+	nw.waitFor(30*time.Second, nw.allAlive)
+	nw.advance(2 * time.Minute)
+	return nw, nw.nodes[11], nw.nodes[:11]
 }
 
 // lies has the liar say something to every honest node, five times a second, beside what its machine does.
-func lies(w *world, d time.Duration, liar *actor, honest []*actor, say func(to *actor) Message) {
-	for end := w.now.Add(d); w.now.Before(end); w.run(200 * time.Millisecond) {
+func lies(nw *testNetwork, d time.Duration, liar *testNode, honest []*testNode, say func(to *testNode) Message) {
+	for end := nw.now.Add(d); nw.now.Before(end); nw.advance(200 * time.Millisecond) {
 		for _, a := range honest {
 			if a.Machine == nil {
 				continue
 			}
 			if m := say(a); m != nil {
-				a.do(func() { a.Receive(w.now, liar.identity.ID(), m) })
+				a.step(func() { a.Receive(nw.now, liar.identity.ID(), m) })
 			}
 		}
 	}
 }
 
 // unmoved fails if a node saw another than the liar late or dead.
-func unmoved(t *testing.T, liar *actor, honest []*actor) {
+func unmoved(t *testing.T, liar *testNode, honest []*testNode) {
 	t.Helper()
 	for _, a := range honest {
-		for _, n := range a.notices {
+		for _, n := range a.events {
 			if (n.Kind == KindLate || n.Kind == KindDead) && n.Peer != liar.identity.ID() {
 				t.Errorf("%s: %s %s: %s", a.name, n.Kind, n.Name, n.Detail)
 			}
@@ -46,12 +46,12 @@ func unmoved(t *testing.T, liar *actor, honest []*actor) {
 }
 
 // limit is what the ages of peers are held to.
-func (a *actor) limit() time.Duration {
-	bound, _ := a.detector.Judgement()
+func (tn *testNode) limit() time.Duration {
+	bound, _ := tn.detector.Judgement()
 	return bound.Limit
 }
 
-func meanLimit(nodes []*actor) (mean time.Duration) {
+func meanLimit(nodes []*testNode) (mean time.Duration) {
 	for _, a := range nodes {
 		mean += a.limit() / time.Duration(len(nodes))
 	}
@@ -60,12 +60,12 @@ func meanLimit(nodes []*actor) (mean time.Duration) {
 
 // TestHintsAgainstEverybody: hints that nobody can refute by a newer beat change no state, and cost no more than their budget.
 func TestHintsAgainstEverybody(t *testing.T) {
-	w, liar, honest := liarWorld(t)
+	nw, liar, honest := liarWorld(t)
 	stalled := false
 	for _, a := range honest {
-		a.notices, a.sent = nil, map[string]int{}
+		a.events, a.sent = nil, map[string]int{}
 	}
-	lies(w, time.Minute, liar, honest, func(to *actor) Message {
+	lies(nw, time.Minute, liar, honest, func(to *testNode) Message {
 		var hints []Hint
 		for _, e := range to.view.Entries() {
 			hints = append(hints, Hint{ID: e.ID, Incarnation: e.Incarnation, Sequence: view.LadderLength, Stalled: stalled})
@@ -84,12 +84,12 @@ func TestHintsAgainstEverybody(t *testing.T) {
 
 // TestTheDeadAreNotVouchedFor: a member that says to reach a dead peer keeps it alive until the limit, and no longer.
 func TestTheDeadAreNotVouchedFor(t *testing.T) {
-	w, liar, honest := liarWorld(t)
+	nw, liar, honest := liarWorld(t)
 	victim := honest[5]
 	id := victim.ID()
 	held := liar.view.Get(id)
 	victim.kill()
-	died, limit := w.now, meanLimit(append(honest[:5:5], honest[6:]...))
+	died, limit := nw.now, meanLimit(append(honest[:5:5], honest[6:]...))
 	dead := func() string {
 		for _, a := range honest {
 			if a.Machine == nil {
@@ -102,45 +102,45 @@ func TestTheDeadAreNotVouchedFor(t *testing.T) {
 		return ""
 	}
 	for dead() != "" {
-		lies(w, 200*time.Millisecond, liar, honest, func(*actor) Message {
+		lies(nw, 200*time.Millisecond, liar, honest, func(*testNode) Message {
 			return PushRequest{
 				Reached: true, Contacts: []*view.Contact{held.Contact},
-				Beats: []IndexedBeat{{Contact: uint16(held.Sequence), Beat: view.Beat{Sequence: held.BeatSequence, Link: held.Beat(w.now).Link}}},
+				Beats: []IndexedBeat{{Contact: uint16(held.Sequence), Beat: view.Beat{Sequence: held.BeatSequence, Link: held.Beat(nw.now).Link}}},
 			}
 		})
-		if w.now.Sub(died) > 2*limit {
-			t.Fatalf("%s after %s, with a limit of %s: %s", "still alive", w.now.Sub(died), limit, dead())
+		if nw.now.Sub(died) > 2*limit {
+			t.Fatalf("%s after %s, with a limit of %s: %s", "still alive", nw.now.Sub(died), limit, dead())
 		}
 	}
-	t.Logf("dead everywhere after %s, the limit is %s", w.now.Sub(died), limit)
+	t.Logf("dead everywhere after %s, the limit is %s", nw.now.Sub(died), limit)
 }
 
 // TestFalseAges: a member that relays every beat as very old, or as brand new, accuses nobody and hardly moves the limit.
 func TestFalseAges(t *testing.T) {
 	testenv.Long(t)
 	for name, age := range map[string]time.Duration{"old": 10 * time.Minute, "new": 0} {
-		w, liar, honest := liarWorld(t)
+		nw, liar, honest := liarWorld(t)
 		for _, a := range honest {
-			a.notices = nil
+			a.events = nil
 		}
 		var before, after time.Duration
 		for range 30 {
-			w.run(time.Second)
+			nw.advance(time.Second)
 			before += meanLimit(honest) / 30
 		}
-		tell := func(*actor) Message {
+		tell := func(*testNode) Message {
 			var req PushRequest
 			for _, e := range liar.view.Entries() {
-				b := e.Beat(w.now)
+				b := e.Beat(nw.now)
 				b.Age = age
 				req.Beats = append(req.Beats, IndexedBeat{Index: len(req.Contacts), Contact: uint16(e.Sequence), Beat: b})
 				req.Contacts = append(req.Contacts, e.Contact)
 			}
 			return req
 		}
-		lies(w, time.Minute, liar, honest, tell)
+		lies(nw, time.Minute, liar, honest, tell)
 		for range 30 {
-			lies(w, time.Second, liar, honest, tell)
+			lies(nw, time.Second, liar, honest, tell)
 			after += meanLimit(honest) / 30
 		}
 		unmoved(t, liar, honest)
@@ -153,15 +153,15 @@ func TestFalseAges(t *testing.T) {
 
 // TestReplayedBeats: what was heard once proves nothing again.
 func TestReplayedBeats(t *testing.T) {
-	w, liar, honest := liarWorld(t)
+	nw, liar, honest := liarWorld(t)
 	victim := honest[3]
 	id := victim.ID()
 	held := liar.view.Get(id)
-	old := IndexedBeat{Contact: uint16(held.Sequence), Beat: held.Beat(w.now)}
+	old := IndexedBeat{Contact: uint16(held.Sequence), Beat: held.Beat(nw.now)}
 	old.Age = 0
 	victim.kill()
-	w.run(10 * time.Second)
-	lies(w, 10*time.Second, liar, honest, func(*actor) Message {
+	nw.advance(10 * time.Second)
+	lies(nw, 10*time.Second, liar, honest, func(*testNode) Message {
 		return PushRequest{Contacts: []*view.Contact{held.Contact}, Beats: []IndexedBeat{old}}
 	})
 	for _, a := range honest {

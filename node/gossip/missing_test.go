@@ -14,18 +14,18 @@ import (
 // pastListing is long enough for a view to drop a dead or left peer.
 const pastListing = view.Forget + time.Minute
 
-func (w *world) split(side []*actor) {
-	w.cut = func(a, b *actor) bool { return slices.Contains(side, a) != slices.Contains(side, b) }
+func (nw *testNetwork) split(side []*testNode) {
+	nw.partitioned = func(a, b *testNode) bool { return slices.Contains(side, a) != slices.Contains(side, b) }
 }
 
-func (a *actor) stop() {
-	a.do(func() { a.Leave(a.w.now) })
-	a.w.run(time.Second)
-	a.kill()
+func (tn *testNode) stop() {
+	tn.step(func() { tn.Leave(tn.nw.now) })
+	tn.nw.advance(time.Second)
+	tn.kill()
 }
 
 // expectMissing checks that each observer reports exactly the given members as missing.
-func expectMissing(t *testing.T, when string, observers, missing []*actor) {
+func expectMissing(t *testing.T, when string, observers, missing []*testNode) {
 	t.Helper()
 	var want []string
 	for _, a := range missing {
@@ -34,7 +34,7 @@ func expectMissing(t *testing.T, when string, observers, missing []*actor) {
 	slices.Sort(want)
 	for _, a := range observers {
 		var got []string
-		for _, m := range a.Snapshot(a.w.now).Missing {
+		for _, m := range a.Snapshot(a.nw.now).Missing {
 			got = append(got, m.Name)
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
@@ -46,18 +46,18 @@ func expectMissing(t *testing.T, when string, observers, missing []*actor) {
 // Both sides of a random split miss each other for as long as it lasts, whatever happens to a node.
 func TestPartitionStaysVisible(t *testing.T) {
 	for seed := range uint64(4) {
-		w := settled(t, seed, 6+int(seed%2), 10*time.Second)
-		nodes := slices.Clone(w.nodes)
-		w.r.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+		nw := convergedNetwork(t, seed, 6+int(seed%2), 10*time.Second)
+		nodes := slices.Clone(nw.nodes)
+		nw.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		near, far := nodes[:3], nodes[3:]
-		a, backup := near[0], clone(near[0].disk)
+		a, backup := near[0], cloneSaved(near[0].disk)
 		silent := near
 		if seed%4 == 0 {
 			a.stop() // it does not witness the split
 			silent = near[1:]
 		}
-		w.split(near)
-		w.run(pastListing)
+		nw.split(near)
+		nw.advance(pastListing)
 		switch seed % 4 {
 		case 1:
 			a.stop()
@@ -71,15 +71,15 @@ func TestPartitionStaysVisible(t *testing.T) {
 		if seed%4 == 1 || seed%4 == 2 {
 			expectMissing(t, "at the start", near[:1], far)
 		}
-		w.run(pastListing)
+		nw.advance(pastListing)
 		expectMissing(t, "during the split", near, far)
 		expectMissing(t, "during the split", far, silent)
 
 		far[0].stop() // the near side cannot see these leave
 		far[1].stop()
-		w.run(pastListing)
-		w.split(nil)
-		w.run(2 * time.Minute)
+		nw.advance(pastListing)
+		nw.split(nil)
+		nw.advance(2 * time.Minute)
 		expectMissing(t, "after the split", slices.Concat(near, far[2:]), nil)
 	}
 }
@@ -87,89 +87,89 @@ func TestPartitionStaysVisible(t *testing.T) {
 // Nodes that crash before they can judge their peers still miss those that do not come back.
 func TestCrashDoesNotHideAnOutage(t *testing.T) {
 	for _, downtime := range []time.Duration{0, pastListing} {
-		w := settled(t, 1, 5, 10*time.Second)
-		for _, a := range w.nodes {
+		nw := convergedNetwork(t, 1, 5, 10*time.Second)
+		for _, a := range nw.nodes {
 			a.kill()
 		}
-		w.run(downtime)
-		back, gone := w.nodes[:2], w.nodes[2:]
+		nw.advance(downtime)
+		back, gone := nw.nodes[:2], nw.nodes[2:]
 		for _, a := range back {
 			a.start()
 		}
-		w.run(time.Minute)
+		nw.advance(time.Minute)
 		expectMissing(t, "after the restart", back, gone)
 		for _, a := range gone {
 			a.start()
 		}
-		w.run(time.Minute)
-		expectMissing(t, "after all have returned", w.nodes, nil)
+		nw.advance(time.Minute)
+		expectMissing(t, "after all have returned", nw.nodes, nil)
 	}
 }
 
 func TestOrdinaryAbsencesAreNotMissed(t *testing.T) {
-	for name, story := range map[string]func(w *world, a *actor, gone []*actor){
-		"scaled down": func(_ *world, _ *actor, gone []*actor) {
+	for name, story := range map[string]func(nw *testNetwork, a *testNode, gone []*testNode){
+		"scaled down": func(_ *testNetwork, _ *testNode, gone []*testNode) {
 			for _, b := range gone {
 				b.stop()
 			}
 		},
-		"scaled down while the node was stopped": func(w *world, a *actor, gone []*actor) {
+		"scaled down while the node was stopped": func(nw *testNetwork, a *testNode, gone []*testNode) {
 			a.stop()
 			for _, b := range gone {
 				b.stop()
 			}
-			w.run(pastListing)
+			nw.advance(pastListing)
 			a.start()
 		},
-		"scaled down after the node crashed": func(w *world, a *actor, gone []*actor) {
-			w.run(time.Minute)
+		"scaled down after the node crashed": func(nw *testNetwork, a *testNode, gone []*testNode) {
+			nw.advance(time.Minute)
 			a.kill()
 			for _, b := range gone {
 				b.stop()
 			}
-			w.run(pastListing)
+			nw.advance(pastListing)
 			a.start()
 		},
-		"stopped entirely, and restarted in part": func(w *world, _ *actor, _ []*actor) {
-			w.run(time.Minute)
-			for _, b := range w.nodes {
+		"stopped entirely, and restarted in part": func(nw *testNetwork, _ *testNode, _ []*testNode) {
+			nw.advance(time.Minute)
+			for _, b := range nw.nodes {
 				b.stop()
 			}
-			for _, b := range w.nodes[:3] {
+			for _, b := range nw.nodes[:3] {
 				b.start()
 			}
 		},
-		"failed one by one while the node was cut off": func(w *world, a *actor, gone []*actor) {
-			w.split([]*actor{a})
+		"failed one by one while the node was cut off": func(nw *testNetwork, a *testNode, gone []*testNode) {
+			nw.split([]*testNode{a})
 			for _, b := range gone {
-				w.run(time.Minute)
+				nw.advance(time.Minute)
 				b.kill()
 			}
-			w.run(pastListing)
-			w.split(nil)
+			nw.advance(pastListing)
+			nw.split(nil)
 		},
-		"clients failed together": func(w *world, a *actor, _ []*actor) {
+		"clients failed together": func(nw *testNetwork, a *testNode, _ []*testNode) {
 			for _, name := range []string{"c1", "c2", "c3"} {
-				c := w.add(name, a, pki.Client)
-				c.do(func() { c.Introduce(w.now, a.ID(), []*view.Contact{a.Contact()}) })
+				c := nw.addNode(name, a, pki.Client)
+				c.step(func() { c.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
 			}
-			w.run(10 * time.Second)
-			for _, c := range w.nodes[6:] {
+			nw.advance(10 * time.Second)
+			for _, c := range nw.nodes[6:] {
 				c.kill()
 			}
 		},
-		"forgotten after a restart, while another node was stopped": func(w *world, a *actor, gone []*actor) {
+		"forgotten after a restart, while another node was stopped": func(nw *testNetwork, a *testNode, gone []*testNode) {
 			for _, b := range gone {
 				b.kill()
 			}
-			w.run(pastListing)
+			nw.advance(pastListing)
 			a.stop()
-			for _, b := range w.nodes[1:3] {
+			for _, b := range nw.nodes[1:3] {
 				b.stop()
 				b.start()
 				for _, g := range gone {
-					b.do(func() {
-						if !testutil.Must(b.Forget(w.now, g.identity.ID(), b.ID(), pki.Server)) {
+					b.step(func() {
+						if !testutil.Must(b.Forget(nw.now, g.identity.ID(), b.ID(), pki.Server)) {
 							t.Errorf("%s did not forget %s", b.name, g.name)
 						}
 					})
@@ -177,45 +177,45 @@ func TestOrdinaryAbsencesAreNotMissed(t *testing.T) {
 			}
 			a.start()
 		},
-		"evicted": func(w *world, a *actor, gone []*actor) {
+		"evicted": func(nw *testNetwork, a *testNode, gone []*testNode) {
 			for _, b := range gone {
 				b.kill()
 			}
-			w.run(time.Minute)
+			nw.advance(time.Minute)
 			for _, b := range gone {
 				a.rules(RuleRequest{Peer: b.identity.ID()})
 			}
 		},
 	} {
-		w := settled(t, 1, 6, 10*time.Second)
-		story(w, w.nodes[0], w.nodes[3:6])
-		w.run(time.Minute)
-		expectMissing(t, name, w.nodes[:3], nil)
+		nw := convergedNetwork(t, 1, 6, 10*time.Second)
+		story(nw, nw.nodes[0], nw.nodes[3:6])
+		nw.advance(time.Minute)
+		expectMissing(t, name, nw.nodes[:3], nil)
 	}
 }
 
 func TestAbsencesAreChecked(t *testing.T) {
-	w := settled(t, 1, 6, 10*time.Second)
-	a, liar, gone := w.nodes[0], w.nodes[1], w.nodes[4:]
+	nw := convergedNetwork(t, 1, 6, 10*time.Second)
+	a, liar, gone := nw.nodes[0], nw.nodes[1], nw.nodes[4:]
 	for _, b := range gone {
 		b.kill()
 	}
-	w.run(pastListing)
-	if _, err := a.Forget(w.now, gone[0].identity.ID(), nobody(1), pki.Client); err == nil {
+	nw.advance(pastListing)
+	if _, err := a.Forget(nw.now, gone[0].identity.ID(), nobody(1), pki.Client); err == nil {
 		t.Error("a client made the node forget a missing member")
 	}
 	var lies []admissions.Report
-	for _, b := range w.nodes {
-		absence := admissions.Absence{Silent: true, Since: w.now.AddDate(1, 0, 0).UnixMilli()}
+	for _, b := range nw.nodes {
+		absence := admissions.Absence{Silent: true, Since: nw.now.AddDate(1, 0, 0).UnixMilli()}
 		lies = append(lies, admissions.Report{ID: b.identity.ID(), Absence: absence})
 	}
-	a.do(func() { a.Receive(w.now, liar.ID(), PushRequest{Absences: lies}) })
-	expectMissing(t, "after a report of running members", w.nodes[:1], gone)
-	if since := a.missing(w.now)[0].Since; since.After(w.now) {
+	a.step(func() { a.Receive(nw.now, liar.ID(), PushRequest{Absences: lies}) })
+	expectMissing(t, "after a report of running members", nw.nodes[:1], gone)
+	if since := a.missing(nw.now)[0].Since; since.After(nw.now) {
 		t.Errorf("a member is missing since %s, which is in the future", since)
 	}
 	for i := range view.MaxServers {
-		a.hold(a.invented(i), view.Alive)
+		a.putMember(a.fakeMember(i), view.Alive)
 	}
-	expectMissing(t, "with a full view", w.nodes[:1], nil)
+	expectMissing(t, "with a full view", nw.nodes[:1], nil)
 }

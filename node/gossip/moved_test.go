@@ -12,32 +12,32 @@ import (
 // address alone. It tells them again.
 func TestLostNewsOfOwnAddressIsRepeated(t *testing.T) {
 	for seed := range uint64(10) {
-		w := newWorld(t, seed)
-		w.network(4)
-		w.becomes(10*time.Second, w.whole)
-		w.run(20 * time.Second)
-		a, moved := w.nodes[0], w.now
-		w.cut = func(from, _ *actor) bool { return from != a || w.now.Before(moved.Add(time.Second)) }
-		a.do(func() {
+		nw := newNetwork(t, seed)
+		nw.startServers(4)
+		nw.waitFor(10*time.Second, nw.allAlive)
+		nw.advance(20 * time.Second)
+		a, moved := nw.nodes[0], nw.now
+		nw.partitioned = func(from, _ *testNode) bool { return from != a || nw.now.Before(moved.Add(time.Second)) }
+		a.step(func() {
 			s := Settings{Name: a.name, Addresses: []string{"elsewhere:7401"}, Interval: time.Second}
-			if err := a.Configure(w.now, s); err != nil {
+			if err := a.Configure(nw.now, s); err != nil {
 				t.Fatal(err)
 			}
 		})
-		w.run(4 * time.Second)
-		w.cut = func(from, to *actor) bool { // who knows the new address reaches it
+		nw.advance(4 * time.Second)
+		nw.partitioned = func(from, to *testNode) bool { // who knows the new address reaches it
 			return to == a && !slices.Equal(from.Addresses(a.ID()), a.Contact().Addresses)
 		}
-		w.becomes(5*time.Second, w.whole)
+		nw.waitFor(5*time.Second, nw.allAlive)
 	}
 }
 
 // While this node itself is late, each call that fails may be its own fault, and the peer stays active. The news is repeated once, not for ever.
 func TestStrainedNodeRepeatsItsNewsOnce(t *testing.T) {
-	w := newWorld(t, 5)
-	w.network(4)
-	w.run(20 * time.Second)
-	a, peer := w.nodes[0], w.nodes[1].ID()
+	nw := newNetwork(t, 5)
+	nw.startServers(4)
+	nw.advance(20 * time.Second)
+	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	late := a.Deadline().Add(lateness)
 	a.Advance(late)
 	a.send(late, peer, PushRequest{Contacts: []*view.Contact{a.ownRecord}})

@@ -10,44 +10,44 @@ import (
 // When every answer is slow, nodes must not make more calls than they do when idle, or they would
 // sustain the overload. They declare nobody dead, and return to normal afterward.
 func TestOverloadAddsNoCalls(t *testing.T) {
-	w := newWorld(t, 5)
-	w.network(24)
-	w.run(time.Minute)
+	nw := newNetwork(t, 5)
+	nw.startServers(24)
+	nw.advance(time.Minute)
 	callsIn := func(d time.Duration) (calls int) {
-		for _, a := range w.nodes {
+		for _, a := range nw.nodes {
 			clear(a.sent)
 		}
-		w.run(d)
-		for _, a := range w.nodes {
+		nw.advance(d)
+		for _, a := range nw.nodes {
 			for _, n := range a.sent {
 				calls += n
 			}
 		}
 		return calls
 	}
-	overloaded := func(a *actor) bool { return a.Overloaded() }
-	idle, normal := callsIn(30*time.Second), w.latency
-	if slices.ContainsFunc(w.nodes, overloaded) {
+	overloaded := func(tn *testNode) bool { return tn.Overloaded() }
+	idle, normal := callsIn(30*time.Second), nw.latency
+	if slices.ContainsFunc(nw.nodes, overloaded) {
 		t.Fatal("an idle node is overloaded")
 	}
 
-	w.slow = true
-	w.latency = func(r *rand.Rand) time.Duration {
+	nw.slow = true
+	nw.latency = func(r *rand.Rand) time.Duration {
 		return time.Duration((0.1 + r.ExpFloat64()*0.4) * float64(time.Second))
 	}
-	w.run(20 * time.Second)
+	nw.advance(20 * time.Second)
 	if calls := callsIn(30 * time.Second); calls > idle {
 		t.Errorf("%d calls in an overload, and %d when idle", calls, idle)
 	}
 
-	w.latency = normal
-	w.run(35 * time.Second)
-	for _, a := range w.nodes {
-		if i := slices.IndexFunc(a.notices, func(n Notice) bool { return n.Kind == KindDead }); i >= 0 {
-			t.Errorf("%s: %+v", a.name, a.notices[i])
+	nw.latency = normal
+	nw.advance(35 * time.Second)
+	for _, a := range nw.nodes {
+		if i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead }); i >= 0 {
+			t.Errorf("%s: %+v", a.name, a.events[i])
 		}
 	}
-	if slices.ContainsFunc(w.nodes, overloaded) {
+	if slices.ContainsFunc(nw.nodes, overloaded) {
 		t.Error("the overload outlasts its cause")
 	}
 }

@@ -10,12 +10,12 @@ import (
 
 // Pinned peers keep their slots in a full view, up to a limit and for a limited time.
 func TestPins(t *testing.T) {
-	w, a, b := pair(t)
-	if !a.Whole(w.now) {
+	nw, a, b := convergedPair(t)
+	if !a.Whole(nw.now) {
 		t.Error("a view of two nodes is whole")
 	}
 	for i := 0; !a.view.Full(); i++ {
-		a.hold(b.invented(i), view.Alive)
+		a.putMember(b.fakeMember(i), view.Alive)
 	}
 	pinned := func() (n int) {
 		for _, e := range a.Entries() {
@@ -25,17 +25,17 @@ func TestPins(t *testing.T) {
 		}
 		return n
 	}
-	kept := b.invented(1000)
+	kept := b.fakeMember(1000)
 	for i := range 3 * MaxPinned {
-		a.do(func() { a.Pin(w.now, kept); a.Pin(w.now, b.invented(2000+i)) })
+		a.step(func() { a.Pin(nw.now, kept); a.Pin(nw.now, b.fakeMember(2000+i)) })
 	}
-	if e := a.Held(kept.ID); e == nil || !e.Pinned || pinned() != MaxPinned || a.view.FreeSlots() != 0 || a.Held(b.ID()) == nil || a.Whole(w.now) {
+	if e := a.Held(kept.ID); e == nil || !e.Pinned || pinned() != MaxPinned || a.view.FreeSlots() != 0 || a.Held(b.ID()) == nil || a.Whole(nw.now) {
 		t.Errorf("%d pinned, room for %d; the one in use: %v", pinned(), a.view.FreeSlots(), e)
 	}
-	if a.Responsive(w.now, kept.ID) || !a.Responsive(w.now, b.ID()) {
+	if a.Responsive(nw.now, kept.ID) || !a.Responsive(nw.now, b.ID()) {
 		t.Error("only a peer that has answered is responsive")
 	}
-	if w.run(PinLife + 5*time.Second); pinned() != 0 || len(a.pins) != 0 {
+	if nw.advance(PinLife + 5*time.Second); pinned() != 0 || len(a.pins) != 0 {
 		t.Errorf("%d are still pinned", pinned())
 	}
 }
@@ -47,13 +47,13 @@ func TestPinProbesNewPaths(t *testing.T) {
 		"moved":   func(c *view.Contact) { c.Addresses = []string{"elsewhere:1"} },
 		"relayed": func(c *view.Contact) { c.Relays = []view.Relay{{Address: "relay:1"}} },
 	} {
-		w, a, b := pair(t)
+		nw, a, b := convergedPair(t)
 		probes := func(c *view.Contact) int {
 			before := len(a.effects.Sends)
-			a.Pin(w.now, c)
+			a.Pin(nw.now, c)
 			return len(a.effects.Sends) - before
 		}
-		outdated, current := b.invented(1), b.invented(1)
+		outdated, current := b.fakeMember(1), b.fakeMember(1)
 		current.Sequence++
 		change(current)
 		got := []int{probes(outdated), probes(outdated), probes(current), probes(current), probes(outdated)}

@@ -16,8 +16,8 @@ var kindNames = [NumRecordKinds]string{"Nominations", "Rulings", "Revocations", 
 
 // A recordCase is what TestRecordKinds needs to know about one kind of record.
 type recordCase struct {
-	sign func(a *actor) error // signs one new record, and leaves the effects to the caller
-	held func(a *actor) int   // counts the records that the node remembers
+	sign func(tn *testNode) error // signs one new record, and leaves the effects to the caller
+	held func(tn *testNode) int   // counts the records that the node remembers
 
 	pullOnly bool // it is never pushed, and every version has it
 	revealed bool // the member record carries it too, so it cannot be withheld
@@ -25,38 +25,38 @@ type recordCase struct {
 
 var recordCases = [NumRecordKinds]recordCase{
 	Nominations: {
-		sign: func(a *actor) error {
-			_, _, err := a.Nominate(a.w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Addresses: []string{"a:1"}})
+		sign: func(tn *testNode) error {
+			_, _, err := tn.Nominate(tn.nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Addresses: []string{"a:1"}})
 			return err
 		},
-		held:     func(a *actor) int { return len(a.tokens.Nominations()) },
+		held:     func(tn *testNode) int { return len(tn.tokens.Nominations()) },
 		pullOnly: true,
 	},
 	Rulings: {
-		sign: func(a *actor) error {
-			return a.Rule(a.w.now, a.seals(pki.Ruling{Node: nobody(len(a.rulings.All())), Out: true, Version: 1}).Statement)
+		sign: func(tn *testNode) error {
+			return tn.Rule(tn.nw.now, tn.seals(pki.Ruling{Node: nobody(len(tn.rulings.All())), Out: true, Version: 1}).Statement)
 		},
-		held: func(a *actor) int { return len(a.rulings.All()) },
+		held: func(tn *testNode) int { return len(tn.rulings.All()) },
 	},
 	Revocations: {
-		sign: func(a *actor) error { // for a member outside the view, whose record does not spread by itself
-			c := a.invented(len(a.revoked.All()))
-			c.MinEpoch = uint64(a.w.now.Unix())
-			a.takeRevocations(a.w.now, a.ID(), c)
+		sign: func(tn *testNode) error { // for a member outside the view, whose record does not spread by itself
+			c := tn.fakeMember(len(tn.revoked.All()))
+			c.MinEpoch = uint64(tn.nw.now.Unix())
+			tn.takeRevocations(tn.nw.now, tn.ID(), c)
 			return nil
 		},
-		held:     func(a *actor) int { return len(a.revoked.All()) },
+		held:     func(tn *testNode) int { return len(tn.revoked.All()) },
 		revealed: true,
 	},
 	Broadcasts: {
-		sign: func(a *actor) error { return a.Broadcast(a.w.now, "hello", nil) },
-		held: func(a *actor) int { return len(a.broadcasts.Heard()) },
+		sign: func(tn *testNode) error { return tn.Broadcast(tn.nw.now, "hello", nil) },
+		held: func(tn *testNode) int { return len(tn.broadcasts.Heard()) },
 	},
 	Grants: {
-		sign: func(a *actor) error {
-			return a.SignGrants(a.w.now, pki.Grant{Chain: nobody(len(a.grants.All())), Version: 1})
+		sign: func(tn *testNode) error {
+			return tn.SignGrants(tn.nw.now, pki.Grant{Chain: nobody(len(tn.grants.All())), Version: 1})
 		},
-		held: func(a *actor) int { return len(a.grants.All()) },
+		held: func(tn *testNode) int { return len(tn.grants.All()) },
 	},
 }
 
@@ -65,8 +65,8 @@ type recordTest struct {
 	*testing.T
 	recordCase
 	kind RecordKind
-	w    *world
-	a, b *actor
+	nw   *testNetwork
+	a, b *testNode
 }
 
 // signed has a sign a record, and returns the effects without carrying them out.
@@ -75,9 +75,9 @@ func (r recordTest) signed() Effects {
 	return r.a.Effects()
 }
 
-func (r recordTest) pulls(a *actor) int { return a.sent[kindNames[r.kind]+"Request"] }
+func (r recordTest) pulls(tn *testNode) int { return tn.sent[kindNames[r.kind]+"Request"] }
 
-func (r recordTest) expect(a *actor, want int, when string) {
+func (r recordTest) expect(a *testNode, want int, when string) {
 	r.Helper()
 	if got := r.held(a); got != want {
 		r.Errorf("%s: %s holds %d records, want %d", when, a.name, got, want)
@@ -100,8 +100,8 @@ func TestRecordKinds(t *testing.T) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(invariants)) {
 			t.Run(kindNames[kind]+"/"+name, func(t *testing.T) {
-				w, a, b := pair(t)
-				invariants[name](recordTest{t, recordCases[kind], kind, w, a, b})
+				nw, a, b := convergedPair(t)
+				invariants[name](recordTest{t, recordCases[kind], kind, nw, a, b})
 			})
 		}
 	}
@@ -113,7 +113,7 @@ func (r recordTest) pushedAtOnce() {
 		r.Fatalf("sends %+v", sends)
 	}
 	if !r.pullOnly {
-		r.b.Receive(r.w.now, r.a.ID(), sends[0].Request)
+		r.b.Receive(r.nw.now, r.a.ID(), sends[0].Request)
 		r.expect(r.b, 1, "after the push")
 		if slices.ContainsFunc(r.b.Effects().Sends, Send.CarriesRecords) {
 			r.Error("the record is pushed back to its source")
@@ -123,18 +123,18 @@ func (r recordTest) pushedAtOnce() {
 
 func (r recordTest) lostPushIsRepaired() {
 	r.a.save(r.signed().Save)
-	r.b.requests(5 * time.Second)
+	r.b.countRequests(5 * time.Second)
 	r.expect(r.b, 1, "after a few exchanges")
 	if r.pulls(r.b) != 1 || r.a.recordHashes() != r.b.recordHashes() {
 		r.Errorf("%d pulls, and the hashes are %x and %x", r.pulls(r.b), r.a.recordHashes(), r.b.recordHashes())
 	}
-	if r.b.requests(2 * emptySyncSpacing); r.pulls(r.b) > 0 {
+	if r.b.countRequests(2 * emptySyncSpacing); r.pulls(r.b) > 0 {
 		r.Errorf("%d pulls of an equal table", r.pulls(r.b))
 	}
 }
 
 func (r recordTest) survivesRestart() {
-	restart := func(a *actor, when string) {
+	restart := func(a *testNode, when string) {
 		r.Helper()
 		a.kill()
 		a.start()
@@ -147,7 +147,7 @@ func (r recordTest) survivesRestart() {
 		}
 	}
 	r.a.save(merged)
-	r.w.run(5*time.Second + saveSpacing)
+	r.nw.advance(5*time.Second + saveSpacing)
 	restart(r.b, "records from a peer")
 	whole := r.a.Saved()
 	restart(r.a, "merged saves")
@@ -170,7 +170,7 @@ func (r recordTest) olderPeerIsLeftOut() {
 	sends := r.signed().Sends
 	hashes := r.a.recordHashes()
 	hashes[r.kind] = 0
-	r.a.compareRecords(r.w.now, peer, hashes)
+	r.a.compareRecords(r.nw.now, peer, hashes)
 	if sends = append(sends, r.a.Effects().Sends...); len(sends) > 0 {
 		r.Errorf("sends %+v", sends)
 	}
@@ -179,7 +179,7 @@ func (r recordTest) olderPeerIsLeftOut() {
 func (r recordTest) emptyPullsSlowDown() {
 	r.a.save(r.signed().Save)
 	r.a.records[r.kind].missing = func(PullRequest) Records { return Records{} }
-	if r.b.requests(emptySyncSpacing + 10*time.Second); r.pulls(r.b) != 2 {
+	if r.b.countRequests(emptySyncSpacing + 10*time.Second); r.pulls(r.b) != 2 {
 		r.Errorf("%d pulls in a little over a minute, want 2", r.pulls(r.b))
 	}
 }
@@ -191,7 +191,7 @@ func (r recordTest) withheldUntilSaved() {
 	r.signed() // an earlier record, which is not withheld
 	var unsaved Withheld
 	unsaved.Add(r.signed())
-	resp := r.a.Receive(r.w.now, r.b.ID(), PullRequest{Kind: r.kind}).(PullResponse)
+	resp := r.a.Receive(r.nw.now, r.b.ID(), PullRequest{Kind: r.kind}).(PullResponse)
 	filtered := unsaved.Filter(resp).(PullResponse)
 	offer := unsaved.Filter(PullRequest{Kind: r.kind, Offered: resp.Records}).(PullRequest)
 	if got := [...]int{resp.counts()[r.kind], filtered.counts()[r.kind], offer.Offered.counts()[r.kind]}; got != [...]int{2, 1, 1} {

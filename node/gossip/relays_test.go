@@ -15,24 +15,24 @@ var autoRelays = RelaySettings{Offer: true, Use: []string{relayAuto}}
 
 // A bench is one machine whose peers the test plays by hand.
 type bench struct {
-	*actor
+	*testNode
 	peers map[string]*view.Entry
 }
 
 // newBench makes a node at 192.168.1.2 with active peers that offer to relay, each given as its
 // name followed by its hosts.
 func newBench(t *testing.T, seed uint64, peers ...string) bench {
-	b := bench{newWorld(t, seed).add("edge", nil, pki.Server), map[string]*view.Entry{}}
-	if err := b.Configure(start, Settings{Name: "edge", Addresses: []string{"192.168.1.2:1"}, Interval: time.Second, Relay: autoRelays}); err != nil {
+	b := bench{newNetwork(t, seed).addNode("edge", nil, pki.Server), map[string]*view.Entry{}}
+	if err := b.Configure(startTime, Settings{Name: "edge", Addresses: []string{"192.168.1.2:1"}, Interval: time.Second, Relay: autoRelays}); err != nil {
 		t.Fatal(err)
 	}
 	for i, peer := range peers {
-		c, fields := b.invented(i), strings.Fields(peer)
+		c, fields := b.fakeMember(i), strings.Fields(peer)
 		c.Name, c.Addresses, c.OffersRelay = fields[0], nil, true
 		for _, host := range fields[1:] {
 			c.Addresses = append(c.Addresses, host+":1")
 		}
-		b.peers[c.Name] = b.hold(c, view.Alive)
+		b.peers[c.Name] = b.putMember(c, view.Alive)
 		b.activate(c.ID)
 	}
 	return b
@@ -40,17 +40,17 @@ func newBench(t *testing.T, seed uint64, peers ...string) bench {
 
 // test runs one test of reachability. Answer returns nil for a request that gets no response.
 func (b bench) test(answer func(peer string) *ReachResponse) {
-	b.reach.next = start
-	b.testReach(start)
+	b.reach.next = startTime
+	b.testReach(startTime)
 	for sends := b.Effects().Sends; len(sends) > 0; sends = b.Effects().Sends {
 		for _, s := range sends {
 			if _, ok := s.Request.(ReachRequest); !ok {
 				continue
 			}
 			if resp := answer(b.Held(s.To).Name); resp != nil {
-				b.Reply(start, s.Call, *resp)
+				b.Reply(startTime, s.Call, *resp)
 			} else {
-				b.Fail(start, s.Call, Unanswered)
+				b.Fail(startTime, s.Call, Unanswered)
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func TestChoiceOfRelays(t *testing.T) {
 		for seed := range uint64(40) {
 			b := newBench(t, seed, c.peers...)
 			for _, peer := range c.peers[1:] {
-				b.calledBy(start, b.peers[strings.Fields(peer)[0]].ID)
+				b.calledBy(startTime, b.peers[strings.Fields(peer)[0]].ID)
 			}
 			b.test(failsAt(strings.Fields(c.peers[0])[0]))
 			seen[b.wanted()] = true
@@ -105,7 +105,7 @@ func TestNearRelaysAreChosen(t *testing.T) {
 	for seed := range uint64(20) {
 		b := newBench(t, seed, "a 198.51.100.1", "b 198.51.101.1", "far 198.51.102.1")
 		for name, ms := range map[string]int{"a": 10, "b": 19, "far": 60} {
-			b.Timed(start, b.peers[name].ID, slices.Repeat([]time.Duration{time.Duration(ms) * time.Millisecond}, 8))
+			b.Timed(startTime, b.peers[name].ID, slices.Repeat([]time.Duration{time.Duration(ms) * time.Millisecond}, 8))
 		}
 		if b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} }); b.wanted() != "a b" && b.wanted() != "b a" {
 			t.Errorf("seed %d: chose %s", seed, b.wanted())
@@ -117,7 +117,7 @@ func TestEvidenceForRelays(t *testing.T) {
 	b := newBench(t, 1, "a 198.51.100.1", "b 203.0.113.1")
 	expect := func(when string, needed bool) {
 		t.Helper()
-		if s := b.Snapshot(start); s.Relay.Needed != needed || (b.wanted() != "") != needed {
+		if s := b.Snapshot(startTime); s.Relay.Needed != needed || (b.wanted() != "") != needed {
 			t.Fatalf("%s: %+v, relays %q", when, s.Relay, b.wanted())
 		}
 	}
@@ -143,9 +143,9 @@ func TestEvidenceForRelays(t *testing.T) {
 	if expect("after enough good tests", false); !b.Contact().OffersRelay {
 		t.Error("the node does not offer to relay again")
 	}
-	b.calledBy(start, b.peers["a"].ID)
+	b.calledBy(startTime, b.peers["a"].ID)
 	b.test(failsAt("b"))
-	if expect("after a routine test that failed", false); b.reach.next.After(start) {
+	if expect("after a routine test that failed", false); b.reach.next.After(startTime) {
 		t.Error("the failure is not checked at once")
 	}
 	b.test(failsAt("b"))
@@ -169,7 +169,7 @@ func TestRelayAddresses(t *testing.T) {
 func relayedBench(t *testing.T) (bench, pki.ID) {
 	b := newBench(t, 1, "relay 198.51.100.1")
 	b.test(failsAt("relay"))
-	b.RelayUp(start, b.peers["relay"].ID, RelayState{RegisterPort: 2})
+	b.RelayUp(startTime, b.peers["relay"].ID, RelayState{RegisterPort: 2})
 	return b, b.peers["relay"].ID
 }
 
@@ -189,7 +189,7 @@ func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 	b, relay := relayedBench(t)
 	records := map[uint64]bool{}
 	for i := range 600 {
-		b.RelayUp(start.Add(time.Duration(i)*100*time.Millisecond), relay, RelayState{Throttled: i%2 == 0})
+		b.RelayUp(startTime.Add(time.Duration(i)*100*time.Millisecond), relay, RelayState{Throttled: i%2 == 0})
 		records[b.Contact().Sequence] = true
 	}
 	if len(records) > 13 {
@@ -200,15 +200,15 @@ func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 	b, _ := relayedBench(t)
 	for i := 1; i < MaxActive; i++ {
-		c := b.invented(i)
+		c := b.fakeMember(i)
 		c.Relays = []view.Relay{{Address: "198.51.100.1:1"}}
-		b.activate(b.hold(c, view.Alive).ID)
+		b.activate(b.putMember(c, view.Alive).ID)
 	}
-	direct := b.hold(b.invented(100), view.Alive)
+	direct := b.putMember(b.fakeMember(100), view.Alive)
 	b.Effects()
-	b.keepDirectPeers(start)
+	b.keepDirectPeers(startTime)
 	for _, s := range b.Effects().Sends {
-		b.Reply(start, s.Call, JoinResponse{Contact: direct.Contact, Active: true})
+		b.Reply(startTime, s.Call, JoinResponse{Contact: direct.Contact, Active: true})
 	}
 	if !b.Active(direct.ID) || len(b.active.ids) != MaxActive {
 		t.Errorf("the direct peer is active: %t, among %d", b.Active(direct.ID), len(b.active.ids))
@@ -219,27 +219,27 @@ func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 // holds for a while after the edge has dropped the relay, too.
 func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 	for since, wantDead := range map[time.Duration]bool{2 * time.Second: false, relayMemory + 5*time.Second: true} {
-		w := settled(t, 3, 4, 10*time.Second)
-		a, edge := w.nodes[0], w.nodes[1]
-		edge.do(func() { // the next round withdraws it
+		nw := convergedNetwork(t, 3, 4, 10*time.Second)
+		a, edge := nw.nodes[0], nw.nodes[1]
+		edge.step(func() { // the next round withdraws it
 			edge.relays.announced = []view.Relay{{Address: "relay:1"}}
-			if err := edge.publish(w.now); err != nil {
+			if err := edge.publish(nw.now); err != nil {
 				t.Fatal(err)
 			}
-			edge.announceToActive(w.now)
+			edge.announceToActive(nw.now)
 		})
-		w.run(since)
+		nw.advance(since)
 		id := edge.ID()
 		edge.kill()
-		a.do(func() { a.Broken(w.now, id) })
-		w.run(500 * time.Millisecond)
+		a.step(func() { a.Broken(nw.now, id) })
+		nw.advance(500 * time.Millisecond)
 		if dead := a.Held(id).State == view.Dead; dead != wantDead || a.peerState(id).closed.IsZero() == wantDead {
 			t.Errorf("%s after it had a relay, the peer is %s", since, a.Held(id).State)
 		}
-		w.run(10 * time.Second)
-		i := slices.IndexFunc(a.notices, func(n Notice) bool { return n.Kind == KindDead })
-		if i < 0 || strings.Contains(a.notices[i].Detail, "refused") != wantDead {
-			t.Errorf("%s after it had a relay, the events are %v", since, a.notices)
+		nw.advance(10 * time.Second)
+		i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead })
+		if i < 0 || strings.Contains(a.events[i].Detail, "refused") != wantDead {
+			t.Errorf("%s after it had a relay, the events are %v", since, a.events)
 		}
 	}
 }
@@ -251,7 +251,7 @@ func TestOneWitnessHasNoRelay(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		b.peers[name].Relays = []view.Relay{{Address: "198.51.100.1:1"}}
 	}
-	if b.test(failsAt("direct")); !b.Snapshot(start).Relay.Needed {
+	if b.test(failsAt("direct")); !b.Snapshot(startTime).Relay.Needed {
 		t.Error("the direct peer was not asked")
 	}
 }

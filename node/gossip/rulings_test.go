@@ -17,29 +17,29 @@ import (
 )
 
 // rules has an operator of a node rule.
-func (a *actor) rules(req RuleRequest) rulings.Sealed {
-	a.w.t.Helper()
-	by := a.identity
+func (tn *testNode) rules(req RuleRequest) rulings.Sealed {
+	tn.nw.t.Helper()
+	by := tn.identity
 	if req.Founder {
-		by = a.w.founder
+		by = tn.nw.founder
 	}
 	var out rulings.Sealed
-	a.do(func() {
-		planned, err := a.Plan(a.w.now, req, nil)
+	tn.step(func() {
+		planned, err := tn.Plan(tn.nw.now, req, nil)
 		if err != nil || len(planned.Rulings) == 0 {
-			a.w.t.Fatalf("%s plans %+v: %+v, %v", a.name, req, planned, err)
+			tn.nw.t.Fatalf("%s plans %+v: %+v, %v", tn.name, req, planned, err)
 		}
 		for _, r := range planned.Rulings {
-			testutil.NoError(a.w.t, a.Rule(a.w.now, testutil.Must(r.Seal(by, a.w.genesis.Network()))))
-			out, _ = a.heldRuling(r)
+			testutil.NoError(tn.nw.t, tn.Rule(tn.nw.now, testutil.Must(r.Seal(by, tn.nw.genesis.Network()))))
+			out, _ = tn.heldRuling(r)
 		}
 	})
 	return out
 }
 
 // heldRuling is the ruling that a node holds of the same sealer on the same subject.
-func (a *actor) heldRuling(r pki.Ruling) (rulings.Sealed, bool) {
-	all := a.rulings.All()
+func (tn *testNode) heldRuling(r pki.Ruling) (rulings.Sealed, bool) {
+	all := tn.rulings.All()
 	i := slices.IndexFunc(all, func(s rulings.Sealed) bool { return s.Sealer == r.Sealer && s.Node == r.Node && s.Token == r.Token })
 	if i < 0 {
 		return rulings.Sealed{}, false
@@ -48,26 +48,26 @@ func (a *actor) heldRuling(r pki.Ruling) (rulings.Sealed, bool) {
 }
 
 // seals makes a ruling by hand, as a member that follows no rule can.
-func (a *actor) seals(r pki.Ruling) rulings.Sealed {
-	r.Sealer = a.identity.Key()
-	return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(a.identity, a.w.genesis.Network())), Chain: a.chain}
+func (tn *testNode) seals(r pki.Ruling) rulings.Sealed {
+	r.Sealer = tn.identity.Key()
+	return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(tn.identity, tn.nw.genesis.Network())), Chain: tn.chain}
 }
 
 // hears has a node take rulings that a member pushes.
-func (a *actor) hears(from *actor, list ...rulings.Sealed) {
-	a.do(func() { a.Receive(a.w.now, from.ID(), PushRequest{Records: Records{Rulings: list}}) })
+func (tn *testNode) hears(from *testNode, list ...rulings.Sealed) {
+	tn.step(func() { tn.Receive(tn.nw.now, from.ID(), PushRequest{Records: Records{Rulings: list}}) })
 }
 
 // stateOf is what a node lists a peer as; unheard also for one that it does not list.
-func (a *actor) stateOf(id pki.ID) view.State {
-	if e := a.view.Get(id); e != nil {
+func (tn *testNode) stateOf(id pki.ID) view.State {
+	if e := tn.view.Get(id); e != nil {
 		return e.State
 	}
 	return view.Unheard
 }
 
 // everywhere tells what is missing until all nodes list a peer in a state.
-func everywhere(of *actor, state view.State, nodes ...*actor) func() string {
+func everywhere(of *testNode, state view.State, nodes ...*testNode) func() string {
 	return func() string {
 		for _, a := range nodes {
 			if is := a.stateOf(of.ID()); is != state {
@@ -83,17 +83,17 @@ func nobody(n int) pki.ID { return sha256.Sum256(fmt.Appendf(nil, "nobody %d", n
 // The attack: a member was evicted by mistake and vouched for. It, or who else kept the old ruling, replays it. It changes nothing, also after a
 // restart.
 func TestRulingsNeverGoBack(t *testing.T) {
-	w := settled(t, 5, 4, 5*time.Second)
-	a, b, c, d := w.nodes[0], w.nodes[1], w.nodes[2], w.nodes[3]
+	nw := convergedNetwork(t, 5, 4, 5*time.Second)
+	a, b, c, d := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
 	old := a.rules(RuleRequest{Peer: b.ID()})
-	w.becomes(2*time.Second, everywhere(b, view.Evicted, a, c, d))
+	nw.waitFor(2*time.Second, everywhere(b, view.Evicted, a, c, d))
 	a.rules(RuleRequest{Peer: b.ID(), Vouch: true})
-	w.becomes(10*time.Second, everywhere(b, view.Alive, a, c, d))
+	nw.waitFor(10*time.Second, everywhere(b, view.Alive, a, c, d))
 	replayed := func(when string) {
 		t.Helper()
-		for _, x := range []*actor{a, c, d} {
+		for _, x := range []*testNode{a, c, d} {
 			x.hears(d, old)
-			w.run(3 * time.Second)
+			nw.advance(3 * time.Second)
 			if held, _ := x.heldRuling(old.Ruling); held.Out || x.stateOf(b.ID()) != view.Alive {
 				t.Errorf("%s: %s lists it as %s", when, x.name, x.stateOf(b.ID()))
 			}
@@ -102,26 +102,26 @@ func TestRulingsNeverGoBack(t *testing.T) {
 	replayed("at once")
 	c.kill()
 	c.start()
-	w.becomes(10*time.Second, everywhere(b, view.Alive, c))
+	nw.waitFor(10*time.Second, everywhere(b, view.Alive, c))
 	replayed("after a restart")
 }
 
 // The attack is none: a peer of a version without rulings goes on to tell the contact of one that is out, beside others. That one is left out, whether it
 // was known here or not, and the others count.
 func TestCutContactCostsNoMessage(t *testing.T) {
-	w := settled(t, 6, 4, 5*time.Second)
-	a, b, c, old := w.nodes[0], w.nodes[1], w.nodes[2], w.nodes[3]
+	nw := convergedNetwork(t, 6, 4, 5*time.Second)
+	a, b, c, old := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
 	a.rules(RuleRequest{Peer: b.ID()})
-	w.becomes(2*time.Second, everywhere(b, view.Evicted, a, c))
-	below := b.invented(1) // let in by the one that is out, and never heard of before
+	nw.waitFor(2*time.Second, everywhere(b, view.Evicted, a, c))
+	below := b.fakeMember(1) // let in by the one that is out, and never heard of before
 	newer := *b.Contact()
 	newer.Sequence++
 	for i, tell := range []func(list ...*view.Contact){
-		func(list ...*view.Contact) { c.Receive(w.now, old.ID(), PushRequest{Contacts: list}) },
-		func(list ...*view.Contact) { c.Introduce(w.now, old.ID(), list) },
+		func(list ...*view.Contact) { c.Receive(nw.now, old.ID(), PushRequest{Contacts: list}) },
+		func(list ...*view.Contact) { c.Introduce(nw.now, old.ID(), list) },
 	} {
-		good := a.invented(10 + i)
-		c.do(func() { tell(&newer, below, good) })
+		good := a.fakeMember(10 + i)
+		c.step(func() { tell(&newer, below, good) })
 		if c.view.Get(good.ID) == nil {
 			t.Errorf("%d: what stood behind it is lost", i)
 		}
@@ -133,9 +133,9 @@ func TestCutContactCostsNoMessage(t *testing.T) {
 
 // The fault: one ruling shuts out more members than a node lists of those that fell, as that on a token by which hundreds came does.
 func TestHundredsAreEvictedAtOnce(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	for i := range view.MaxFallen + 50 {
-		a.hold(b.invented(i), view.Alive)
+		a.putMember(b.fakeMember(i), view.Alive)
 	}
 	a.rules(RuleRequest{Peer: b.ID()})
 	for _, e := range a.view.Entries() {
@@ -143,41 +143,41 @@ func TestHundredsAreEvictedAtOnce(t *testing.T) {
 			t.Fatalf("%s is still %s", e.Name, e.State)
 		}
 	}
-	w.run(time.Minute)
+	nw.advance(time.Minute)
 }
 
 // The fault: a network is split, and each half rules on its own: on different members, on the same one, and with the founder key against a member. Once they
 // meet, all hold the same rulings and shut out the same members.
 func TestSplitAgreesOnRulings(t *testing.T) {
-	w := newWorld(t, 7)
-	w.network(6)
-	left := w.nodes[:3]
-	a, d := w.nodes[0], w.nodes[3]
-	low := w.add("low", d, pki.Server) // d let it in
-	low.do(func() { low.Introduce(w.now, d.ID(), []*view.Contact{d.Contact()}) })
-	w.becomes(20*time.Second, w.whole)
-	w.strict = false
-	w.cut = func(x, y *actor) bool { return slices.Contains(left, x) != slices.Contains(left, y) }
-	w.run(time.Minute)
-	a.rules(RuleRequest{Peer: w.nodes[1].ID()})
+	nw := newNetwork(t, 7)
+	nw.startServers(6)
+	left := nw.nodes[:3]
+	a, d := nw.nodes[0], nw.nodes[3]
+	low := nw.addNode("low", d, pki.Server) // d let it in
+	low.step(func() { low.Introduce(nw.now, d.ID(), []*view.Contact{d.Contact()}) })
+	nw.waitFor(20*time.Second, nw.allAlive)
+	nw.strict = false
+	nw.partitioned = func(x, y *testNode) bool { return slices.Contains(left, x) != slices.Contains(left, y) }
+	nw.advance(time.Minute)
+	a.rules(RuleRequest{Peer: nw.nodes[1].ID()})
 	a.rules(RuleRequest{Peer: low.ID()})
-	a.rules(RuleRequest{Peer: w.nodes[5].ID()})
+	a.rules(RuleRequest{Peer: nw.nodes[5].ID()})
 	d.rules(RuleRequest{Peer: low.ID(), Reason: "by who let it in"})
-	d.rules(RuleRequest{Peer: w.nodes[5].ID(), Founder: true, Reason: "by mistake"})
-	w.run(time.Minute)
-	d.rules(RuleRequest{Peer: w.nodes[5].ID(), Founder: true, Vouch: true})
-	w.run(time.Minute)
-	w.cut = func(_, _ *actor) bool { return false }
-	w.becomes(2*time.Minute, func() string {
-		for _, x := range w.nodes {
+	d.rules(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Reason: "by mistake"})
+	nw.advance(time.Minute)
+	d.rules(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Vouch: true})
+	nw.advance(time.Minute)
+	nw.partitioned = func(_, _ *testNode) bool { return false }
+	nw.waitFor(2*time.Minute, func() string {
+		for _, x := range nw.nodes {
 			if x.rulings.Hash() != a.rulings.Hash() {
 				return x.name + " holds other rulings"
 			}
 		}
 		return ""
 	})
-	in := []*actor{a, w.nodes[2], d, w.nodes[4]}
-	for _, out := range []*actor{w.nodes[1], low, w.nodes[5]} {
+	in := []*testNode{a, nw.nodes[2], d, nw.nodes[4]}
+	for _, out := range []*testNode{nw.nodes[1], low, nw.nodes[5]} {
 		if missing := everywhere(out, view.Evicted, in...)(); missing != "" {
 			t.Error(missing)
 		}
@@ -186,14 +186,14 @@ func TestSplitAgreesOnRulings(t *testing.T) {
 
 // The attack: a member seals two rulings of one version, and has them told in another order to each. Whatever the order, tables end alike.
 func TestRulingsInAnyOrder(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	var all []rulings.Sealed
 	for i := range 48 { // two of each sealer, subject, version and word
-		by := []*actor{a, b}[i%2]
+		by := []*testNode{a, b}[i%2]
 		all = append(all, by.seals(pki.Ruling{Node: nobody(i / 2 % 3), Version: uint64(1 + i/6%2), Out: i/12%2 == 0, Reason: fmt.Sprint(i / 24)}))
 	}
 	first := rulings.New(pki.Key{}, nil)
-	first.Take(w.now, all)
+	first.Take(nw.now, all)
 	for _, s := range first.All() {
 		if !s.Out || s.Version != 2 {
 			t.Errorf("of a version that says both it holds %+v", s.Ruling)
@@ -204,7 +204,7 @@ func TestRulingsInAnyOrder(t *testing.T) {
 		r.Shuffle(len(all), func(i, k int) { all[i], all[k] = all[k], all[i] })
 		other := rulings.New(pki.Key{}, nil)
 		for part := range slices.Chunk(all, 1+r.IntN(len(all))) {
-			other.Take(w.now, part)
+			other.Take(nw.now, part)
 		}
 		if other.Hash() != first.Hash() {
 			t.Fatalf("order %d ends otherwise", seed)
@@ -219,9 +219,9 @@ func TestFloodOfRulings(t *testing.T) {
 	t.Parallel()
 	for name, kept := range map[string]int{"by number": 0, "by size": pki.MaxKept} {
 		t.Run(name, func(t *testing.T) {
-			w := settled(t, 8, 6, 5*time.Second)
-			a, rogue, victim, other := w.nodes[0], w.nodes[1], w.nodes[2], w.nodes[3]
-			honest := append([]*actor{a}, w.nodes[2:]...)
+			nw := convergedNetwork(t, 8, 6, 5*time.Second)
+			a, rogue, victim, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
+			honest := append([]*testNode{a}, nw.nodes[2:]...)
 			for _, x := range honest {
 				x.sent = map[string]int{}
 			}
@@ -233,7 +233,7 @@ func TestFloodOfRulings(t *testing.T) {
 					batch, size, told = append(batch, s), size+s.Size(), told+s.Size()
 				}
 				victim.hears(rogue, batch...)
-				w.run(100 * time.Millisecond)
+				nw.advance(100 * time.Millisecond)
 			}
 			if n := victim.sent["PushRequest"]; n > batches {
 				t.Errorf("of %d messages it passes on %d", batches, n)
@@ -249,21 +249,21 @@ func TestFloodOfRulings(t *testing.T) {
 				t.Errorf("of %d it holds %d with %d bytes", count, n, bytes)
 			}
 			a.rules(RuleRequest{Peer: other.ID()})
-			w.becomes(2*time.Second, everywhere(other, view.Evicted, a, victim, w.nodes[4], w.nodes[5]))
-			w.run(time.Minute)
+			nw.waitFor(2*time.Second, everywhere(other, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
+			nw.advance(time.Minute)
 			for _, x := range honest {
 				x.sent = map[string]int{}
 			}
-			w.run(5 * time.Minute)
+			nw.advance(5 * time.Minute)
 			for _, x := range honest {
 				if n := x.sent["RulingsRequest"]; n > 6*len(honest) {
 					t.Errorf("%s asks %d times for rulings in 5 minutes", x.name, n)
 				}
 			}
 			a.rules(RuleRequest{Peer: rogue.ID()})
-			w.becomes(2*time.Second, everywhere(rogue, view.Evicted, a, victim, w.nodes[4], w.nodes[5]))
-			low := w.nodes[4].seals(pki.Ruling{Node: nobody(-1), Version: 1, Out: true})
-			victim.hears(w.nodes[4], low)
+			nw.waitFor(2*time.Second, everywhere(rogue, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
+			low := nw.nodes[4].seals(pki.Ruling{Node: nobody(-1), Version: 1, Out: true})
+			victim.hears(nw.nodes[4], low)
 			if _, held := victim.heldRuling(low.Ruling); !held {
 				t.Error("rulings of one that is out take the place of another's")
 			}
@@ -272,12 +272,12 @@ func TestFloodOfRulings(t *testing.T) {
 }
 
 // pods are listed by a node, and came by a standing token.
-func (a *actor) pods(token pki.Token, from, n int) (list []*view.Contact) {
+func (tn *testNode) pods(token pki.Token, from, n int) (list []*view.Contact) {
 	for i := range n {
-		pod := a.invented(from + i)
-		pod.Chain = testutil.Must(token.Admit(a.w.genesis, testutil.Identity(pod.Name).Key(), a.w.now))
+		pod := tn.fakeMember(from + i)
+		pod.Chain = testutil.Must(token.Admit(tn.nw.genesis, testutil.Identity(pod.Name).Key(), tn.nw.now))
 		pod.ID = pod.Chain.Subject().ID()
-		a.hold(pod, view.Alive)
+		tn.putMember(pod, view.Alive)
 		list = append(list, pod)
 	}
 	return list
@@ -285,19 +285,19 @@ func (a *actor) pods(token pki.Token, from, n int) (list []*view.Contact) {
 
 // The fault: the network has more members than a node knows. Revoking a token is refused, as some that came by it would be out; evicting it is not.
 func TestRevocationLosesNobody(t *testing.T) {
-	w, a, _ := pair(t)
+	nw, a, _ := convergedPair(t)
 	var token pki.Token
-	a.do(func() {
-		token = value2(a.Nominate(w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Standing: true}))
+	a.step(func() {
+		token = mustFirst(a.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Standing: true}))
 	})
 	revoke := RuleRequest{Token: token.ID().String(), KeepOthers: true, Standing: true}
 	const few = 100
 	a.pods(token, 0, few)
-	if planned, err := a.Plan(w.now, revoke, nil); err != nil || len(planned.Members) != few {
+	if planned, err := a.Plan(nw.now, revoke, nil); err != nil || len(planned.Members) != few {
 		t.Errorf("it keeps %d of %d: %v", len(planned.Members), few, err)
 	}
 	a.pods(token, few, view.MaxServers-few)
-	if _, err := a.Plan(w.now, revoke, nil); err == nil {
+	if _, err := a.Plan(nw.now, revoke, nil); err == nil {
 		t.Error("who came by the token may not be known here, and would be out")
 	}
 	a.rules(RuleRequest{Token: token.ID().String()})
@@ -305,21 +305,21 @@ func TestRevocationLosesNobody(t *testing.T) {
 
 // The fault: a standing token is revoked again while a member by it is away and no longer listed. It stays a member, as the first time said.
 func TestRevokedAgainKeepsWhoIsAway(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	var token pki.Token
-	a.do(func() {
-		token = value2(a.Nominate(w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Standing: true}))
+	a.step(func() {
+		token = mustFirst(a.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Standing: true}))
 	})
 	pods := a.pods(token, 0, 2)
 	revoke := RuleRequest{Token: token.ID().String(), KeepOthers: true, Standing: true}
 	a.rules(revoke)
 	a.view.Drop(pods[0].ID)
-	w.run(time.Second)
+	nw.advance(time.Second)
 	a.rules(revoke)
-	for _, x := range []*actor{a, b} {
-		w.run(time.Second)
+	for _, x := range []*testNode{a, b} {
+		nw.advance(time.Second)
 		for _, pod := range pods {
-			if why := x.checkChain(w.now, pod.Chain); why != nil {
+			if why := x.checkChain(nw.now, pod.Chain); why != nil {
 				t.Errorf("%s: %s: %v", x.name, pod.Name, why)
 			}
 		}
@@ -327,26 +327,26 @@ func TestRevokedAgainKeepsWhoIsAway(t *testing.T) {
 }
 
 // admits adds a member below a node, and gives the others time to hear of it.
-func (a *actor) admits(name string, mode pki.Mode) *actor {
-	low := a.w.add(name, a, mode)
-	low.do(func() { low.Introduce(a.w.now, a.ID(), []*view.Contact{a.Contact()}) })
-	a.w.run(10 * time.Second)
+func (tn *testNode) admits(name string, mode pki.Mode) *testNode {
+	low := tn.nw.addNode(name, tn, mode)
+	low.step(func() { low.Introduce(tn.nw.now, tn.ID(), []*view.Contact{tn.Contact()}) })
+	tn.nw.advance(10 * time.Second)
 	return low
 }
 
 // The attack: a stolen node answers every call with "evicted", so that the node above it takes itself for out. That node still evicts it. Only a refusal
 // from above stops it.
 func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	thief := b.admits("thief", pki.Server)
 	evict := RuleRequest{Peer: thief.ID()}
-	b.Rejected(w.now, thief.ID(), "evicted by the founder key")
-	if _, err := b.Plan(w.now, evict, nil); err != nil {
+	b.Rejected(nw.now, thief.ID(), "evicted by the founder key")
+	if _, err := b.Plan(nw.now, evict, nil); err != nil {
 		t.Errorf("refused from below: %v", err)
 	}
-	b.Rejected(w.now, a.ID(), "evicted by the founder key")
-	b.Rejected(w.now, thief.ID(), "evicted by the founder key")
-	if _, err := b.Plan(w.now, evict, nil); !errors.Is(err, ErrNotAbove) {
+	b.Rejected(nw.now, a.ID(), "evicted by the founder key")
+	b.Rejected(nw.now, thief.ID(), "evicted by the founder key")
+	if _, err := b.Plan(nw.now, evict, nil); !errors.Is(err, ErrNotAbove) {
 		t.Errorf("refused from above: %v", err)
 	}
 }
@@ -354,31 +354,31 @@ func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
 // A node that an ancestor rejects cannot issue usable tokens or deliver broadcasts, and says so.
 // A rejection by any other peer must not disable those operations.
 func TestEvictedNodeReportsNoSuccess(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	child := b.admits("child", pki.Server)
 	for _, c := range []struct {
-		rejectedBy *actor
+		rejectedBy *testNode
 		evicted    bool
 	}{{child, false}, {a, true}} {
-		b.Rejected(w.now, c.rejectedBy.ID(), "evicted by the founder key")
+		b.Rejected(nw.now, c.rejectedBy.ID(), "evicted by the founder key")
 		for _, standing := range []bool{false, true} {
-			_, _, err := b.Nominate(w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Standing: standing})
+			_, _, err := b.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Standing: standing})
 			if (err != nil) != c.evicted {
 				t.Errorf("evicted %t, standing %t: Nominate returned %v", c.evicted, standing, err)
 			}
 		}
-		if err := b.Broadcast(w.now, "deploy", nil); (err != nil) != c.evicted {
+		if err := b.Broadcast(nw.now, "deploy", nil); (err != nil) != c.evicted {
 			t.Errorf("evicted %t: Broadcast returned %v", c.evicted, err)
 		}
 	}
 }
 
 // standing makes a standing token of a node.
-func (a *actor) standing(life time.Duration) (token pki.Token) {
-	a.do(func() {
-		token = value2(a.Nominate(a.w.now, NominateRequest{Mode: pki.Server, Life: life, Standing: true}))
+func (tn *testNode) standing(life time.Duration) (token pki.Token) {
+	tn.step(func() {
+		token = mustFirst(tn.Nominate(tn.nw.now, NominateRequest{Mode: pki.Server, Life: life, Standing: true}))
 	})
-	a.w.run(time.Second)
+	tn.nw.advance(time.Second)
 	return token
 }
 
@@ -386,12 +386,12 @@ func (a *actor) standing(life time.Duration) (token pki.Token) {
 func TestEvictedTokenStaysOut(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, founder := range []bool{false, true} {
-		w, a, rogue := pair(t)
+		nw, a, rogue := convergedPair(t)
 		token := a.standing(90 * day)
 		pod := a.pods(token, 0, 1)[0]
-		a.hears(rogue, rogue.seals(pki.Ruling{Token: token.ID(), Version: 1 << 60, Until: w.now.Add(-29 * day).Unix()}))
+		a.hears(rogue, rogue.seals(pki.Ruling{Token: token.ID(), Version: 1 << 60, Until: nw.now.Add(-29 * day).Unix()}))
 		a.rules(RuleRequest{Token: token.ID().String(), Founder: founder})
-		later := w.now.Add(2 * day)
+		later := nw.now.Add(2 * day)
 		a.pruneRulings(later)
 		if a.checkChain(later, pod.Chain) == nil {
 			t.Errorf("founder key %t: two days later the token is good again", founder)
@@ -401,57 +401,57 @@ func TestEvictedTokenStaysOut(t *testing.T) {
 
 // The mistake: the founder key revokes a token that is not a standing one. Its members stay, and one that was evicted stays out.
 func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
-	w, a, _ := pair(t)
-	_, n, err := a.Nominate(w.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 3})
+	nw, a, _ := convergedPair(t)
+	_, n, err := a.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
 	by := func(name string) pki.Chain {
-		return testutil.Must(a.chain.Admit(a.identity, testutil.Identity(name).Key(), n, w.now))
+		return testutil.Must(a.chain.Admit(a.identity, testutil.Identity(name).Key(), n, nw.now))
 	}
 	good, stolen, late := by("good"), by("stolen"), by("late")
-	kept := testutil.Must(stolen.Admit(testutil.Identity("stolen"), testutil.Identity("kept").Key(), pki.Nomination{Mode: pki.Server}, w.now))
+	kept := testutil.Must(stolen.Admit(testutil.Identity("stolen"), testutil.Identity("kept").Key(), pki.Nomination{Mode: pki.Server}, nw.now))
 	for i, chain := range []pki.Chain{good, stolen, kept} {
-		c := a.invented(i)
+		c := a.fakeMember(i)
 		c.Chain, c.ID = chain, chain.Subject().ID()
-		a.hold(c, view.Alive)
+		a.putMember(c, view.Alive)
 	}
 	a.rules(RuleRequest{Peer: stolen.Subject().ID(), KeepOthers: true})
 	a.rules(RuleRequest{Token: n.TokenID().String(), KeepOthers: true, Founder: true})
-	if err := errors.Join(a.checkChain(w.now, good), a.checkChain(w.now, kept)); err != nil {
+	if err := errors.Join(a.checkChain(nw.now, good), a.checkChain(nw.now, kept)); err != nil {
 		t.Errorf("a member is out: %v", err)
 	}
-	if a.checkChain(w.now, stolen) == nil || a.checkChain(w.now, late) == nil {
-		t.Errorf("the evicted one: %v; a new one: %v", a.checkChain(w.now, stolen), a.checkChain(w.now, late))
+	if a.checkChain(nw.now, stolen) == nil || a.checkChain(nw.now, late) == nil {
+		t.Errorf("the evicted one: %v; a new one: %v", a.checkChain(nw.now, stolen), a.checkChain(nw.now, late))
 	}
 }
 
 // The mistake: a request cannot have its effect. It is refused, not reported as done.
 func TestVainRulingsAreRefused(t *testing.T) {
 	t.Run("a token whose members are kept from above", func(t *testing.T) {
-		w, a, _ := pair(t)
+		nw, a, _ := convergedPair(t)
 		token := a.standing(time.Hour)
 		a.pods(token, 0, 2)
 		a.rules(RuleRequest{Token: token.ID().String(), KeepOthers: true, Founder: true})
-		if planned, err := a.Plan(w.now, RuleRequest{Token: token.ID().String()}, nil); !errors.Is(err, ErrNotAbove) {
+		if planned, err := a.Plan(nw.now, RuleRequest{Token: token.ID().String()}, nil); !errors.Is(err, ErrNotAbove) {
 			t.Errorf("it says that %v go: %v", planned.Members, err)
 		}
 	})
 	t.Run("the founder key at a client", func(t *testing.T) {
-		w, a, b := pair(t)
+		nw, a, b := convergedPair(t)
 		client := a.admits("client", pki.Client)
 		r := pki.Ruling{Node: b.ID(), Out: true, Version: 1}
 		var err error
-		client.do(func() { err = client.Rule(w.now, testutil.Must(r.Seal(w.founder, w.genesis.Network()))) })
-		w.run(time.Minute)
+		client.step(func() { err = client.Rule(nw.now, testutil.Must(r.Seal(nw.founder, nw.genesis.Network()))) })
+		nw.advance(time.Minute)
 		if err == nil && a.stateOf(b.ID()) != view.Evicted {
 			t.Error("it is done, and no other member hears of it")
 		}
 	})
 	t.Run("a membership that has ended", func(t *testing.T) {
-		w, a, _ := pair(t)
+		nw, a, _ := convergedPair(t)
 		pod := a.pods(a.standing(time.Hour), 0, 1)[0]
-		if _, err := a.Plan(w.now.Add(2*time.Hour), RuleRequest{Peer: pod.ID, Vouch: true}, nil); err == nil {
+		if _, err := a.Plan(nw.now.Add(2*time.Hour), RuleRequest{Peer: pod.ID, Vouch: true}, nil); err == nil {
 			t.Error("it says that the pod stays")
 		}
 	})
@@ -459,36 +459,36 @@ func TestVainRulingsAreRefused(t *testing.T) {
 
 // The fault: a pod's token is revoked, replaced, and then evicted. The pod must take the new token, although the revocation has lifted its end.
 func TestKeptPodTakesANewerToken(t *testing.T) {
-	w, a, _ := pair(t)
+	nw, a, _ := convergedPair(t)
 	old, newer := a.standing(time.Hour), a.standing(2*time.Hour)
 	pod := a.admits("pod", pki.Server)
 	by := func(token pki.Token) pki.Chain {
-		return testutil.Must(token.Admit(w.genesis, pod.identity.Key(), w.now))
+		return testutil.Must(token.Admit(nw.genesis, pod.identity.Key(), nw.now))
 	}
-	if pod.CheckRenewal(w.now, by(newer)) == nil {
+	if pod.CheckRenewal(nw.now, by(newer)) == nil {
 		t.Error("a member for good takes a membership that ends")
 	}
-	pod.RenewMembership(w.now, by(old))
+	pod.RenewMembership(nw.now, by(old))
 	pod.hears(a, a.seals(pki.Ruling{Token: old.ID(), Out: true, Version: 1 << 60, Kept: []pki.ChainPin{pod.cfg.Chain.Pin()}}))
-	if err := pod.CheckRenewal(w.now, by(newer)); err != nil {
+	if err := pod.CheckRenewal(nw.now, by(newer)); err != nil {
 		t.Errorf("it stays with the revoked token: %v", err)
 	}
 }
 
 // The attack: a member evicts nodes of its own, fills their places, and admits them again by other chains. The view keeps its bound.
 func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	token := a.standing(time.Hour)
 	pods := a.pods(token, 0, 10)
 	a.rules(RuleRequest{Token: token.ID().String()})
 	for i := 0; !a.view.Full(); i++ {
-		a.hold(b.invented(i), view.Alive)
+		a.putMember(b.fakeMember(i), view.Alive)
 	}
 	for _, pod := range pods {
 		back := *pod
 		back.Sequence++
-		back.Chain = testutil.Must(b.chain.Admit(b.identity, pod.Chain.Subject(), pki.Nomination{Mode: pki.Server}, w.now))
-		a.learn(w.now, b.ID(), &back)
+		back.Chain = testutil.Must(b.chain.Admit(b.identity, pod.Chain.Subject(), pki.Nomination{Mode: pki.Server}, nw.now))
+		a.learn(nw.now, b.ID(), &back)
 		if a.stateOf(pod.ID) == view.Evicted {
 			t.Errorf("%s is still listed as evicted", pod.Name)
 		}
@@ -500,32 +500,32 @@ func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
 
 // The attack: a stolen node evicts all below it. One eviction from above that reinstates the others brings them back, but for one that was evicted from above.
 func TestKeepOthersRepairs(t *testing.T) {
-	w, a, rogue := pair(t)
+	nw, a, rogue := convergedPair(t)
 	victim, stolen := rogue.admits("victim", pki.Server), rogue.admits("stolen", pki.Server)
 	a.rules(RuleRequest{Peer: stolen.ID()})
 	rogue.rules(RuleRequest{Peer: victim.ID()})
-	w.becomes(2*time.Second, everywhere(victim, view.Evicted, a))
+	nw.waitFor(2*time.Second, everywhere(victim, view.Evicted, a))
 	repair := RuleRequest{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}
-	if below := testutil.Must(a.Plan(w.now, repair, nil)).Below(repair); !slices.Equal(below, []string{"victim"}) {
+	if below := testutil.Must(a.Plan(nw.now, repair, nil)).Below(repair); !slices.Equal(below, []string{"victim"}) {
 		t.Errorf("it says that it keeps %v", below)
 	}
 	a.rules(repair)
-	if a.checkChain(w.now, victim.chain) != nil || a.checkChain(w.now, stolen.chain) == nil {
-		t.Errorf("the victim: %v; the other: %v", a.checkChain(w.now, victim.chain), a.checkChain(w.now, stolen.chain))
+	if a.checkChain(nw.now, victim.chain) != nil || a.checkChain(nw.now, stolen.chain) == nil {
+		t.Errorf("the victim: %v; the other: %v", a.checkChain(nw.now, victim.chain), a.checkChain(nw.now, stolen.chain))
 	}
 }
 
 // The mistake: an eviction was to keep the others. Saying it again puts that right, and the evicted node is not let back in between.
 func TestKeepOthersAfterwards(t *testing.T) {
-	w, a, b := pair(t)
+	nw, a, b := convergedPair(t)
 	low := b.admits("low", pki.Server)
 	a.rules(RuleRequest{Peer: b.ID()})
 	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true})
-	if a.checkChain(w.now, low.chain) == nil {
+	if a.checkChain(nw.now, low.chain) == nil {
 		t.Error("an eviction gave access without being asked to")
 	}
 	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true, Reinstate: true})
-	if err := a.checkChain(w.now, low.chain); err != nil {
+	if err := a.checkChain(nw.now, low.chain); err != nil {
 		t.Error(err)
 	}
 }
@@ -533,11 +533,11 @@ func TestKeepOthersAfterwards(t *testing.T) {
 // The fault: an evicted pod runs on, and takes the next token from its Secret. It stays out after the end of its first token.
 func TestEvictedPodStaysOut(t *testing.T) {
 	const day = 24 * time.Hour
-	w, a, _ := pair(t)
+	nw, a, _ := convergedPair(t)
 	pod := a.pods(a.standing(day), 0, 1)[0]
 	a.rules(RuleRequest{Peer: pod.ID})
-	renewed := testutil.Must(a.standing(90*day).Admit(w.genesis, pod.Chain.Subject(), w.now))
-	later := w.now.Add(40 * day)
+	renewed := testutil.Must(a.standing(90*day).Admit(nw.genesis, pod.Chain.Subject(), nw.now))
+	later := nw.now.Add(40 * day)
 	a.pruneRulings(later)
 	if a.checkChain(later, renewed) == nil {
 		t.Error("membership restored")
@@ -546,7 +546,7 @@ func TestEvictedPodStaysOut(t *testing.T) {
 
 // A peer of a version without rulings is named to the operator, and is sent none. .ci/upgrade runs the released binary itself.
 func TestReleasedNeighbour(t *testing.T) {
-	_, a, old := pair(t)
+	_, a, old := convergedPair(t)
 	e := a.view.Get(old.ID())
 	released := *e.Contact
 	released.Features = 0
@@ -555,7 +555,7 @@ func TestReleasedNeighbour(t *testing.T) {
 	if named := a.PeersWithout(view.FeatureRulings); !slices.Equal(named, []string{old.name}) {
 		t.Errorf("it names %v", named)
 	}
-	a.requests(0)
+	a.countRequests(0)
 	a.rules(evict)
 	if a.sent["PushRequest"] > 0 {
 		t.Error("it is sent the ruling")
@@ -564,24 +564,24 @@ func TestReleasedNeighbour(t *testing.T) {
 
 // The attack: one member refuses all others as evicted, so that they report themselves as not ready.
 func TestOneRefusalMakesNoNodeEvicted(t *testing.T) {
-	w := settled(t, 3, 4, 5*time.Second)
-	a := w.nodes[0]
+	nw := convergedNetwork(t, 3, 4, 5*time.Second)
+	a := nw.nodes[0]
 	for i, want := range []bool{false, true} { // two of its three peers are most
-		peer := w.nodes[1+i].ID()
-		a.unreached(w.now, peer)
-		a.Rejected(w.now, peer, "evicted by the founder key")
-		if got := a.Snapshot(w.now).Evicted; (got != "") != want {
+		peer := nw.nodes[1+i].ID()
+		a.unreached(nw.now, peer)
+		a.Rejected(nw.now, peer, "evicted by the founder key")
+		if got := a.Snapshot(nw.now).Evicted; (got != "") != want {
 			t.Errorf("refused by %d: evicted is %q", i+1, got)
 		}
 	}
 }
 
 func TestRepeatedEvictionKeepsReason(t *testing.T) {
-	w, a, _ := pair(t)
+	nw, a, _ := convergedPair(t)
 	peer := pki.ID{1}
 	a.rules(RuleRequest{Peer: peer, Reason: "stolen", Force: true})
 	for given, want := range map[string]string{"": "stolen", "retired": "retired"} {
-		planned := testutil.Must(a.Plan(w.now, RuleRequest{Peer: peer, Reason: given, Force: true}, nil))
+		planned := testutil.Must(a.Plan(nw.now, RuleRequest{Peer: peer, Reason: given, Force: true}, nil))
 		if got := planned.Rulings[0].Reason; got != want {
 			t.Errorf("evicting again with reason %q: got %q, want %q", given, got, want)
 		}

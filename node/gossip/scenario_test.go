@@ -54,7 +54,7 @@ func from(text, other string) string {
 const dashes = "----\n"
 
 func play(t *testing.T, text string) string {
-	s := &script{w: newWorld(t, 1), tokens: map[string]pki.Token{}, kept: map[string]*view.Contact{}}
+	s := &script{nw: newNetwork(t, 1), tokens: map[string]pki.Token{}, kept: map[string]*view.Contact{}}
 	var out []string
 	for _, part := range strings.Split(strings.TrimSpace(text), "\n\n") {
 		commands, _, _ := strings.Cut(part+"\n", dashes)
@@ -74,13 +74,13 @@ func play(t *testing.T, text string) string {
 	return strings.Join(out, "\n")
 }
 
-// A script is a world and what its commands named.
+// A script is a test network and what its commands named.
 type script struct {
-	w      *world
+	nw     *testNetwork
 	out    []string
 	tokens map[string]pki.Token
 	kept   map[string]*view.Contact
-	people []string // joiners that are no nodes of the world
+	people []string // joiners that are no nodes of the test network
 	claims int
 	watch  []string
 }
@@ -92,7 +92,7 @@ func (s *script) say(format string, args ...any) {
 // names puts the names of nodes and tokens in the place of their IDs.
 func (s *script) names(text string) string {
 	people := s.people
-	for _, a := range s.w.nodes {
+	for _, a := range s.nw.nodes {
 		people = append(people, a.name)
 	}
 	for _, name := range people {
@@ -107,9 +107,9 @@ func (s *script) names(text string) string {
 
 // tell says what the watched machines told since the last time; of the others it says only whom they accused.
 func (s *script) tell() {
-	for _, a := range s.w.nodes {
-		sortRuns(a.notices)
-		for _, n := range a.notices {
+	for _, a := range s.nw.nodes {
+		sortRuns(a.events)
+		for _, n := range a.events {
 			if n.Kind == KindOrder {
 				continue // it repeats what the others say; TestOrder looks at it
 			}
@@ -117,7 +117,7 @@ func (s *script) tell() {
 				s.say("%s tells: %s %s %s: %s", a.name, n.Severity, n.Kind, cmp.Or(n.Name, "-"), n.Detail)
 			}
 		}
-		a.notices = nil
+		a.events = nil
 	}
 }
 
@@ -134,12 +134,12 @@ func sortRuns(list []Notice) {
 	}
 }
 
-func (s *script) node(name string) *actor {
-	i := slices.IndexFunc(s.w.nodes, func(a *actor) bool { return a.name == name })
+func (s *script) node(name string) *testNode {
+	i := slices.IndexFunc(s.nw.nodes, func(tn *testNode) bool { return tn.name == name })
 	if i < 0 {
-		s.w.t.Fatalf("no node %q", name)
+		s.nw.t.Fatalf("no node %q", name)
 	}
-	return s.w.nodes[i]
+	return s.nw.nodes[i]
 }
 
 func (s *script) duration(text string) time.Duration { return testutil.Must(time.ParseDuration(text)) }
@@ -165,19 +165,19 @@ func mode(args []string) pki.Mode {
 }
 
 // claim makes the claim of a joiner of the name given, as it comes through an acceptor.
-func (s *script) claim(a *actor, token pki.Token, joiner string, args []string) pki.Claim {
+func (s *script) claim(a *testNode, token pki.Token, joiner string, args []string) pki.Claim {
 	s.claims++
 	s.people = append(s.people, joiner)
 	who := testutil.Identity(joiner)
 	b := pki.Binding{
-		Exporter: [32]byte{byte(s.claims)}, Network: s.w.genesis.Network(), Acceptor: a.ID(), Joiner: who.ID(), Token: token.ID(), Mode: mode(args),
+		Exporter: [32]byte{byte(s.claims)}, Network: s.nw.genesis.Network(), Acceptor: a.ID(), Joiner: who.ID(), Token: token.ID(), Mode: mode(args),
 	}
 	if option(args, "network", "") != "" {
 		b.Network[0] ^= 1
 	}
 	tokenSeal, identitySeal, err := token.Claim(who, b)
 	if err != nil {
-		s.w.t.Fatal(err)
+		s.nw.t.Fatal(err)
 	}
 	if option(args, "seal", "") == "broken" {
 		tokenSeal[0] ^= 1

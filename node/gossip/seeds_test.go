@@ -7,17 +7,17 @@ import (
 
 // A node visits the Registration ports of its tokens while it has no active peer, and a service that peers named for a while afterwards.
 func TestPeersLeaveRegistrationPortsToJoiners(t *testing.T) {
-	w := newWorld(t, 1)
-	w.network(2)
-	w.run(10 * time.Second)
-	a := w.nodes[0]
+	nw := newNetwork(t, 1)
+	nw.startServers(2)
+	nw.advance(10 * time.Second)
+	a := nw.nodes[0]
 	a.Remember([]string{"acceptor:7402"})
 	a.seeds.add([]Seed{{Address: "shared:7401"}})
 	visits := func() map[string]int {
 		seen := map[string]int{}
 		for range 100 {
-			w.now = w.now.Add(2 * seedDialSoon)
-			a.dialSeeds(w.now)
+			nw.now = nw.now.Add(2 * seedDialSoon)
+			a.dialSeeds(nw.now)
 			for _, v := range a.Effects().Visits {
 				seen[v.Address]++
 			}

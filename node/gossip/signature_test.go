@@ -13,25 +13,25 @@ import (
 )
 
 // sealSummary fills in what sealing would.
-func (a *actor) sealSummary(s signature.Statement) (*view.Summary, error) {
-	return view.NewSummary(s, pki.Envelope{Key: a.identity.Key(), Payload: s.AppendBinary(nil)}), nil
+func (tn *testNode) sealSummary(s signature.Statement) (*view.Summary, error) {
+	return view.NewSummary(s, pki.Envelope{Key: tn.identity.Key(), Payload: s.AppendBinary(nil)}), nil
 }
 
-// works makes an actor one whose beats come from Publish alone.
-func (a *actor) works() {
-	a.cfg.SealSummary, a.nextHeartbeat = a.sealSummary, time.Time{}
+// works makes a node one whose beats come from Publish alone.
+func (tn *testNode) works() {
+	tn.cfg.SealSummary, tn.nextHeartbeat = tn.sealSummary, time.Time{}
 }
 
 func of(mean ...float64) signature.Signature {
 	return testutil.Must(signature.Of(mean, []float64{1, 2}, 3))
 }
 
-// publishes has an actor publish, at a time of its own.
-func (a *actor) publishes(t *testing.T, s signature.Signature) {
+// publishes has a node publish, at a time of its own.
+func (tn *testNode) publishes(t *testing.T, s signature.Signature) {
 	t.Helper()
-	a.w.run(publishSpacing)
-	a.do(func() {
-		if _, err := a.Publish(a.w.now, s); err != nil {
+	tn.nw.advance(publishSpacing)
+	tn.step(func() {
+		if _, err := tn.Publish(tn.nw.now, s); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -39,29 +39,29 @@ func (a *actor) publishes(t *testing.T, s signature.Signature) {
 
 // TestOnlyPublishMakesBeats: a node whose application stops publishing gets older, whatever it answers; one beat is one publication.
 func TestOnlyPublishMakesBeats(t *testing.T) {
-	w := newWorld(t, 11)
-	w.network(3)
-	w.becomes(10*time.Second, w.whole)
-	a, b := w.nodes[0], w.nodes[1]
+	nw := newNetwork(t, 11)
+	nw.startServers(3)
+	nw.waitFor(10*time.Second, nw.allAlive)
+	a, b := nw.nodes[0], nw.nodes[1]
 	a.works()
 	a.publishes(t, of(1))
 	before, sent := a.heartbeat.Sequence, a.sent["ExchangeRequest"]
-	w.run(8 * time.Second)
+	nw.advance(8 * time.Second)
 	if a.heartbeat.Sequence != before || a.sent["ExchangeRequest"] == sent {
 		t.Errorf("beat %d then %d, %d exchanges", before, a.heartbeat.Sequence, a.sent["ExchangeRequest"]-sent)
 	}
-	if age := b.view.Get(a.ID()).Age(w.now); age < 7*time.Second {
+	if age := b.view.Get(a.ID()).Age(nw.now); age < 7*time.Second {
 		t.Errorf("its peer takes it for %s old", age)
 	}
 	a.publishes(t, of(1))
 	if a.heartbeat.Sequence != before+1 {
 		t.Errorf("beat %d after %d", a.heartbeat.Sequence, before)
 	}
-	if _, err := a.Publish(w.now, of(2)); !errors.Is(err, ErrHasty) || a.ownSummary.Full().Mean[0] != 1 || a.heartbeat.Sequence != before+1 {
+	if _, err := a.Publish(nw.now, of(2)); !errors.Is(err, ErrHasty) || a.ownSummary.Full().Mean[0] != 1 || a.heartbeat.Sequence != before+1 {
 		t.Errorf("at the same moment: %v", err)
 	}
-	w.run(time.Second)
-	if _, err := a.Publish(w.now, signature.Signature{Dimension: 1, Mean: []float32{float32(math.NaN())}, Histogram: []float32{1}, Count: 1}); err == nil || a.heartbeat.Sequence != before+1 {
+	nw.advance(time.Second)
+	if _, err := a.Publish(nw.now, signature.Signature{Dimension: 1, Mean: []float32{float32(math.NaN())}, Histogram: []float32{1}, Count: 1}); err == nil || a.heartbeat.Sequence != before+1 {
 		t.Errorf("no number: %v", err)
 	}
 	for range view.LadderLength + 1 {
@@ -70,32 +70,32 @@ func TestOnlyPublishMakesBeats(t *testing.T) {
 	if a.ownSummary.Full().Version != 1 || a.ownSummary.Full().Incarnation >= a.own.Incarnation {
 		t.Error("a new ladder made a new signature")
 	}
-	a.do(func() { a.Leave(w.now) })
-	w.run(time.Second)
-	if _, err := a.Publish(w.now, of(1)); err == nil {
+	a.step(func() { a.Leave(nw.now) })
+	nw.advance(time.Second)
+	if _, err := a.Publish(nw.now, of(1)); err == nil {
 		t.Error("it publishes after its goodbye")
 	}
 }
 
 // TestSignaturesSpread: every active peer has a distance soon, a change is told once, and what stands still is told to nobody.
 func TestSignaturesSpread(t *testing.T) {
-	w := newWorld(t, 12)
-	w.network(4)
-	w.becomes(10*time.Second, w.whole)
+	nw := newNetwork(t, 12)
+	nw.startServers(4)
+	nw.waitFor(10*time.Second, nw.allAlive)
 	told := func() (n int) {
-		for _, a := range w.nodes {
-			n += a.tellings
+		for _, a := range nw.nodes {
+			n += a.signaturesSent
 		}
 		return n
 	}
-	for i, a := range w.nodes {
+	for i, a := range nw.nodes {
 		a.works()
 		a.publishes(t, of(float64(i), 0))
 	}
-	w.run(12 * time.Second)
+	nw.advance(12 * time.Second)
 	distances := func() bool {
-		for i, a := range w.nodes {
-			for k, b := range w.nodes {
+		for i, a := range nw.nodes {
+			for k, b := range nw.nodes {
 				d, ok := a.ownSummary.Distance(testutil.Must(a.entry(b)))
 				r := math.Abs(float64(i-k)) / math.Sqrt2
 				if i != k && (!ok || math.Abs(d-r/(1+r)/2) > 1e-6) {
@@ -105,8 +105,8 @@ func TestSignaturesSpread(t *testing.T) {
 		}
 		return true
 	}
-	for _, a := range w.nodes {
-		for k, b := range w.nodes {
+	for _, a := range nw.nodes {
+		for k, b := range nw.nodes {
 			if a != b {
 				if e := a.view.Get(b.ID()); e == nil || e.Summary == nil || e.Summary.Mean[0] != float32(k) {
 					t.Errorf("%s holds %+v of %s", a.name, e, b.name)
@@ -117,37 +117,37 @@ func TestSignaturesSpread(t *testing.T) {
 	if !distances() {
 		t.Error("the distances are wrong")
 	}
-	w.run(5 * time.Second)
+	nw.advance(5 * time.Second)
 	before := told()
 	for range 20 {
-		for i, a := range w.nodes {
+		for i, a := range nw.nodes {
 			a.publishes(t, of(float64(i), 0))
 		}
-		w.run(time.Second)
+		nw.advance(time.Second)
 	}
 	if n := told() - before; n > 0 {
 		t.Errorf("%d tellings of what has not changed", n)
 	}
 	for k := range 40 { // a change each half second
-		w.nodes[0].publishes(t, of(0, float64(k)))
-		w.run(450 * time.Millisecond)
+		nw.nodes[0].publishes(t, of(0, float64(k)))
+		nw.advance(450 * time.Millisecond)
 	}
 	if n := told() - before; n > 3*(20/2+1) {
 		t.Errorf("40 changes in 20 s are told %d times to 3 peers", n)
 	}
-	w.nodes[1].publishes(t, signature.Signature{})
-	w.run(10 * time.Second)
-	if _, ok := w.nodes[0].ownSummary.Distance(testutil.Must(w.nodes[0].entry(w.nodes[1]))); ok {
+	nw.nodes[1].publishes(t, signature.Signature{})
+	nw.advance(10 * time.Second)
+	if _, ok := nw.nodes[0].ownSummary.Distance(testutil.Must(nw.nodes[0].entry(nw.nodes[1]))); ok {
 		t.Error("no samples are at a distance")
 	}
-	if s := w.nodes[0].Snapshot(w.now); !s.Published || s.Signature.Count != 3 {
+	if s := nw.nodes[0].Snapshot(nw.now); !s.Published || s.Signature.Count != 3 {
 		t.Errorf("%+v", s)
 	}
 }
 
 // entry is a node's record of a peer.
-func (a *actor) entry(b *actor) (*view.Entry, error) {
-	if e := a.view.Get(b.ID()); e != nil {
+func (tn *testNode) entry(b *testNode) (*view.Entry, error) {
+	if e := tn.view.Get(b.ID()); e != nil {
 		return e, nil
 	}
 	return &view.Entry{}, nil
@@ -155,15 +155,15 @@ func (a *actor) entry(b *actor) (*view.Entry, error) {
 
 // TestLyingSignatures: a member tells what it likes of itself, one at a time, and nothing of others; older ones never come back.
 func TestLyingSignatures(t *testing.T) {
-	w := newWorld(t, 13)
-	w.network(3)
-	w.becomes(10*time.Second, w.whole)
-	a, liar, victim := w.nodes[0], w.nodes[1], w.nodes[2]
-	tell := func(who *actor, incarnation, version uint64, mean float64) {
+	nw := newNetwork(t, 13)
+	nw.startServers(3)
+	nw.waitFor(10*time.Second, nw.allAlive)
+	a, liar, victim := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+	tell := func(who *testNode, incarnation, version uint64, mean float64) {
 		s := testutil.Must(who.sealSummary(signature.Statement{Incarnation: incarnation, Version: version, Signature: of(mean)}))
-		a.do(func() { a.Receive(w.now, liar.ID(), ExchangeRequest{Summary: s}) })
+		a.step(func() { a.Receive(nw.now, liar.ID(), ExchangeRequest{Summary: s}) })
 	}
-	held := func(who *actor) *view.Summary { return a.view.Get(who.ID()).Summary }
+	held := func(who *testNode) *view.Summary { return a.view.Get(who.ID()).Summary }
 	tell(victim, 9, 9, 1)
 	if held(victim) != nil || held(liar) != nil {
 		t.Error("another's signature was taken")
@@ -183,7 +183,7 @@ func TestLyingSignatures(t *testing.T) {
 	}
 	stranger := testutil.Identity("stranger").ID()
 	s := testutil.Must(liar.sealSummary(signature.Statement{Incarnation: 9, Version: 9, Signature: of(1)}))
-	a.do(func() { a.Receive(w.now, stranger, ExchangeRequest{Summary: s}) })
+	a.step(func() { a.Receive(nw.now, stranger, ExchangeRequest{Summary: s}) })
 	if a.view.Get(stranger) != nil || held(liar).Incarnation != 3 {
 		t.Error("somebody who is not in the view has a signature")
 	}
@@ -191,19 +191,19 @@ func TestLyingSignatures(t *testing.T) {
 
 // What is due soon is done in the turn of a beat, and no more often for that.
 func TestABeatTakesAlongWhatIsDue(t *testing.T) {
-	w := newWorld(t, 6)
-	w.network(3)
-	w.becomes(10*time.Second, w.whole)
-	a := w.nodes[0]
-	w.run(5 * time.Second)
-	a.nextExchange, a.nextRound = w.now.Add(150*time.Millisecond), w.now.Add(150*time.Millisecond)
-	a.do(func() { a.coalesceTimers(w.now) })
-	if least := w.now.Add(a.cfg.Interval); a.nextExchange.Before(least) || a.nextRound.Before(least) {
-		t.Errorf("the next exchange is due in %s, the next look in %s", a.nextExchange.Sub(w.now), a.nextRound.Sub(w.now))
+	nw := newNetwork(t, 6)
+	nw.startServers(3)
+	nw.waitFor(10*time.Second, nw.allAlive)
+	a := nw.nodes[0]
+	nw.advance(5 * time.Second)
+	a.nextExchange, a.nextRound = nw.now.Add(150*time.Millisecond), nw.now.Add(150*time.Millisecond)
+	a.step(func() { a.coalesceTimers(nw.now) })
+	if least := nw.now.Add(a.cfg.Interval); a.nextExchange.Before(least) || a.nextRound.Before(least) {
+		t.Errorf("the next exchange is due in %s, the next look in %s", a.nextExchange.Sub(nw.now), a.nextRound.Sub(nw.now))
 	}
-	a.nextExchange = w.now.Add(300 * time.Millisecond)
+	a.nextExchange = nw.now.Add(300 * time.Millisecond)
 	due := a.nextExchange
-	a.do(func() { a.coalesceTimers(w.now) })
+	a.step(func() { a.coalesceTimers(nw.now) })
 	if a.nextExchange != due {
 		t.Error("an exchange that is not due soon was made")
 	}
@@ -211,24 +211,24 @@ func TestABeatTakesAlongWhatIsDue(t *testing.T) {
 
 // TestWideSignaturesAreNotToldToOldNodes: they would refuse the whole message, and so hold its sender dead.
 func TestWideSignaturesAreNotToldToOldNodes(t *testing.T) {
-	w := newWorld(t, 13)
-	w.network(3)
-	w.becomes(10*time.Second, w.whole)
-	a, b, old := w.nodes[0], w.nodes[1], w.nodes[2]
+	nw := newNetwork(t, 13)
+	nw.startServers(3)
+	nw.waitFor(10*time.Second, nw.allAlive)
+	a, b, old := nw.nodes[0], nw.nodes[1], nw.nodes[2]
 	e := a.view.Get(old.ID())
 	contact := *e.Contact
 	contact.Features = 0
 	e.Contact = &contact
 	a.works()
 	a.publishes(t, of(make([]float64, 1536)...))
-	w.run(12 * time.Second)
+	nw.advance(12 * time.Second)
 	if s := b.view.Get(a.ID()).Summary; s == nil || s.Dimension != 1536 || !s.IsShort() {
 		t.Errorf("a new node holds %+v", s)
 	}
 	if s := old.view.Get(a.ID()).Summary; s != nil {
 		t.Errorf("an old node was told %+v", s)
 	}
-	if s := a.Receive(w.now, old.ID(), SignatureRequest{}).(SignatureResponse); s.Full != nil {
+	if s := a.Receive(nw.now, old.ID(), SignatureRequest{}).(SignatureResponse); s.Full != nil {
 		t.Error("an old node that asks is told")
 	}
 }

@@ -9,18 +9,18 @@ import (
 
 // When a peer dies, beats that it made before are still on their way. They are news, but bring nobody back whom calls convicted.
 func TestBeatOfBeforeTheDeathBringsNobodyBack(t *testing.T) {
-	w := newWorld(t, 3)
-	w.network(4)
-	w.run(5 * time.Second)
-	w.strict = false // it is told beats that were never made
-	a, b, dead := w.nodes[0], w.nodes[1], w.nodes[3]
-	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.Beat(w.now)}
+	nw := newNetwork(t, 3)
+	nw.startServers(4)
+	nw.advance(5 * time.Second)
+	nw.strict = false // it is told beats that were never made
+	a, b, dead := nw.nodes[0], nw.nodes[1], nw.nodes[3]
+	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.Beat(nw.now)}
 	last.Sequence++
 	last.Link = dead.hashChain.Link(last.Sequence) // made at its last moment
-	made := w.now
+	made := nw.now
 	contact, ladder := dead.Contact(), dead.hashChain
 	dead.kill()
-	w.becomes(3*time.Second, func() string {
+	nw.waitFor(3*time.Second, func() string {
 		if s := a.view.Get(contact.ID).State; s != view.Dead {
 			return s.String()
 		}
@@ -28,9 +28,9 @@ func TestBeatOfBeforeTheDeathBringsNobodyBack(t *testing.T) {
 	})
 	tell := func(made time.Time) view.State {
 		beat := last
-		beat.Age = w.now.Sub(made)
-		a.do(func() {
-			a.Receive(w.now, b.ID(), PushRequest{Contacts: []*view.Contact{contact}, Beats: []IndexedBeat{beat}})
+		beat.Age = nw.now.Sub(made)
+		a.step(func() {
+			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{contact}, Beats: []IndexedBeat{beat}})
 		})
 		return a.view.Get(contact.ID).State
 	}
@@ -39,8 +39,8 @@ func TestBeatOfBeforeTheDeathBringsNobodyBack(t *testing.T) {
 	}
 	last.Sequence++
 	last.Link = ladder.Link(last.Sequence)
-	w.run(time.Second)
-	if got := tell(w.now); got != view.Alive {
+	nw.advance(time.Second)
+	if got := tell(nw.now); got != view.Alive {
 		t.Errorf("a beat of now left it %s", got)
 	}
 }
@@ -50,16 +50,16 @@ const lateness = 80 * time.Millisecond
 
 // A node that slept through its calls, as one that was stopped, holds nobody unreachable for it.
 func TestSleeperHoldsNobodyUnreachable(t *testing.T) {
-	w := newWorld(t, 5)
-	w.network(4)
-	w.run(5 * time.Second)
-	a, peer := w.nodes[0], w.nodes[1].ID()
+	nw := newNetwork(t, 5)
+	nw.startServers(4)
+	nw.advance(5 * time.Second)
+	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	for range failuresAllowed {
-		a.send(w.now, peer, PushRequest{})
+		a.send(nw.now, peer, PushRequest{})
 	}
 	last := a.lastCall
 	a.Effects() // nobody gets them
-	woke := w.now.Add(10 * time.Second)
+	woke := nw.now.Add(10 * time.Second)
 	for i := range failuresAllowed {
 		a.Fail(woke, last-uint64(i), Unanswered)
 	}
@@ -70,10 +70,10 @@ func TestSleeperHoldsNobodyUnreachable(t *testing.T) {
 
 // A node whose driver is late blames nobody for calls without answer, and makes no handshake that can wait. A refusal counts all the same.
 func TestStrainedNodeBlamesNobody(t *testing.T) {
-	w := newWorld(t, 5)
-	w.network(4)
-	w.run(20 * time.Second)
-	a, peer := w.nodes[0], w.nodes[1].ID()
+	nw := newNetwork(t, 5)
+	nw.startServers(4)
+	nw.advance(20 * time.Second)
+	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	if a.detector.Strained() {
 		t.Fatal("it is strained without a reason")
 	}
@@ -114,15 +114,15 @@ func TestStrainedNodeBlamesNobody(t *testing.T) {
 
 // A node that was cut off for long does not take that for the pace of its peers: those that fall soon afterwards are found as soon as ever.
 func TestTimeAloneIsNobodysPace(t *testing.T) {
-	w := newWorld(t, 5)
-	w.network(8)
-	w.run(30 * time.Second)
-	a := w.nodes[0]
+	nw := newNetwork(t, 5)
+	nw.startServers(8)
+	nw.advance(30 * time.Second)
+	a := nw.nodes[0]
 	before := a.limit()
-	w.cut = func(x, y *actor) bool { return x == a || y == a }
-	w.run(time.Minute)
-	w.heal()
-	w.run(10 * time.Second)
+	nw.partitioned = func(x, y *testNode) bool { return x == a || y == a }
+	nw.advance(time.Minute)
+	nw.heal()
+	nw.advance(10 * time.Second)
 	if after := a.limit(); before == 0 || after > 2*before {
 		t.Errorf("its limit was %s, and after a minute alone %s", before, after)
 	}
@@ -130,12 +130,12 @@ func TestTimeAloneIsNobodysPace(t *testing.T) {
 
 // A node that meets a peer again which it had lost makes no beat for that: only the application gives a sign of life.
 func TestLostPeersCauseNoBeat(t *testing.T) {
-	w := newWorld(t, 5)
-	w.network(4)
-	w.run(20 * time.Second)
-	a, peer := w.nodes[0], w.nodes[1].ID()
+	nw := newNetwork(t, 5)
+	nw.startServers(4)
+	nw.advance(20 * time.Second)
+	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	a.stall()
-	before, now := a.heartbeat.Sequence, w.now.Add(time.Minute)
+	before, now := a.heartbeat.Sequence, nw.now.Add(time.Minute)
 	a.unreached(now, peer)
 	a.Receive(now, peer, ProbeRequest{})
 	a.reached(now, peer)

@@ -10,11 +10,11 @@ import (
 )
 
 // fill takes every free place of a's view, and says whose.
-func (a *actor) fill() (others map[pki.ID]bool) {
+func (tn *testNode) fill() (others map[pki.ID]bool) {
 	others = map[pki.ID]bool{}
-	for i := 0; !a.view.Full(); i++ {
-		c := a.invented(i)
-		a.hold(c, view.Alive).Addresses = nil
+	for i := 0; !tn.view.Full(); i++ {
+		c := tn.fakeMember(i)
+		tn.putMember(c, view.Alive).Addresses = nil
 		others[c.ID] = true
 	}
 	return others
@@ -25,27 +25,29 @@ func (a *actor) fill() (others map[pki.ID]bool) {
 func TestWhoIsBackFindsAPlaceInAFullView(t *testing.T) {
 	for name, c := range map[string]struct {
 		state    view.State
-		go_, now func(w *world, gone *actor)
+		go_, now func(nw *testNetwork, gone *testNode)
 	}{
 		"cut off": {
 			view.Dead,
-			func(w *world, gone *actor) { w.cut = func(a, b *actor) bool { return a == gone || b == gone } },
-			func(w *world, _ *actor) { w.cut = func(_, _ *actor) bool { return false } },
+			func(nw *testNetwork, gone *testNode) {
+				nw.partitioned = func(a, b *testNode) bool { return a == gone || b == gone }
+			},
+			func(nw *testNetwork, _ *testNode) { nw.partitioned = func(_, _ *testNode) bool { return false } },
 		},
-		"killed": {view.Dead, func(_ *world, gone *actor) { gone.kill() }, func(_ *world, gone *actor) { gone.start() }},
+		"killed": {view.Dead, func(_ *testNetwork, gone *testNode) { gone.kill() }, func(_ *testNetwork, gone *testNode) { gone.start() }},
 		"left": {
 			view.Left,
-			func(w *world, gone *actor) {
-				gone.do(func() { gone.Leave(w.now) })
-				w.run(time.Second)
+			func(nw *testNetwork, gone *testNode) {
+				gone.step(func() { gone.Leave(nw.now) })
+				nw.advance(time.Second)
 				gone.kill()
 			},
-			func(_ *world, gone *actor) { gone.start() },
+			func(_ *testNetwork, gone *testNode) { gone.start() },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := settled(t, 7, 4, 5*time.Second)
-			a, gone := w.nodes[0], w.nodes[3]
+			nw := convergedNetwork(t, 7, 4, 5*time.Second)
+			a, gone := nw.nodes[0], nw.nodes[3]
 			id := gone.ID()
 			is := func(want view.State) func() string {
 				return func() string {
@@ -57,11 +59,11 @@ func TestWhoIsBackFindsAPlaceInAFullView(t *testing.T) {
 					return ""
 				}
 			}
-			c.go_(w, gone)
-			w.becomes(10*time.Second, is(c.state))
+			c.go_(nw, gone)
+			nw.waitFor(10*time.Second, is(c.state))
 			others := a.fill()
-			c.now(w, gone)
-			w.becomes(10*time.Second, is(view.Alive))
+			c.now(nw, gone)
+			nw.waitFor(10*time.Second, is(view.Alive))
 			if !a.view.Full() {
 				t.Error("more than one gave way")
 			}
@@ -80,20 +82,20 @@ func TestWhoIsBackFindsAPlaceInAFullView(t *testing.T) {
 // Where nobody can give way, whoever is back is not held for what it was.
 func TestWhoFindsNoPlaceIsForgotten(t *testing.T) {
 	for _, state := range []view.State{view.Dead, view.Left} {
-		w, a, _ := pair(t)
+		nw, a, _ := convergedPair(t)
 		for id := range a.fill() {
 			a.activate(id)
 		}
-		c := a.invented(-1)
-		e := a.hold(c, view.Unheard)
+		c := a.fakeMember(-1)
+		e := a.putMember(c, view.Unheard)
 		if state == view.Dead {
-			a.view.Convict(w.now, c.ID, "silent")
-			a.revive(w.now, e)
+			a.view.Convict(nw.now, c.ID, "silent")
+			a.revive(nw.now, e)
 		} else {
 			goodbye, back := *c, *c
 			goodbye.Left, goodbye.Sequence, back.Sequence = true, 2, 3
-			a.view.Put(w.now, &goodbye)
-			a.learn(w.now, c.ID, &back)
+			a.view.Put(nw.now, &goodbye)
+			a.learn(nw.now, c.ID, &back)
 		}
 		if e := a.view.Get(c.ID); e != nil {
 			t.Errorf("one that was %s and is back is held for %s", state, e.State)
@@ -104,18 +106,18 @@ func TestWhoFindsNoPlaceIsForgotten(t *testing.T) {
 // A full view finds a place for whoever would be an active peer, as long as there are few of these: most of a network that is larger than
 // a view is in none that it asks, and would ask in vain for ever. It does so now and then only, and not for one more than that.
 func TestFullViewHasAPlaceForActivePeers(t *testing.T) {
-	w := settled(t, 7, 5, 5*time.Second)
-	a := w.nodes[0]
-	for _, other := range w.nodes[1:] {
+	nw := convergedNetwork(t, 7, 5, 5*time.Second)
+	a := nw.nodes[0]
+	for _, other := range nw.nodes[1:] {
 		a.view.Drop(other.ID())
-		a.forget(w.now, other.ID())
+		a.forget(nw.now, other.ID())
 	}
 	a.fill()
 	joins := func(n int) bool {
-		other := w.nodes[n]
-		req := other.Greeting(w.now)
+		other := nw.nodes[n]
+		req := other.Greeting(nw.now)
 		req.Urgent = false
-		return a.receiveJoin(w.now, other.ID(), req).(JoinResponse).Active && a.Active(other.ID()) && a.view.Full()
+		return a.receiveJoin(nw.now, other.ID(), req).(JoinResponse).Active && a.Active(other.ID()) && a.view.Full()
 	}
 	if !joins(1) {
 		t.Error("a member that is not held is refused")
@@ -123,17 +125,17 @@ func TestFullViewHasAPlaceForActivePeers(t *testing.T) {
 	if joins(2) {
 		t.Error("two are taken at once")
 	}
-	w.now = w.now.Add(urgentSpacing)
+	nw.now = nw.now.Add(urgentSpacing)
 	if !joins(2) {
 		t.Error("the next one is refused later, too")
 	}
-	w.now = w.now.Add(urgentSpacing)
+	nw.now = nw.now.Add(urgentSpacing)
 	for _, id := range a.view.IDs() {
 		if len(a.active.ids) < MaxActive {
 			a.activate(id)
 		}
 	}
-	if joins(3) || a.view.Get(w.nodes[3].ID()) != nil {
+	if joins(3) || a.view.Get(nw.nodes[3].ID()) != nil {
 		t.Error("somebody makes place for one that cannot become active")
 	}
 }
@@ -141,17 +143,17 @@ func TestFullViewHasAPlaceForActivePeers(t *testing.T) {
 // A network that is larger than a view does not tell each newcomer to everybody: whom a full view takes in place of another, of a smaller
 // branch, is told on only if it came itself. Whatever is new of one that is held is told on as ever.
 func TestFullViewTellsFewNewcomersOn(t *testing.T) {
-	w := settled(t, 7, 5, 5*time.Second)
-	a, b, other := w.nodes[0], w.nodes[1].ID(), w.nodes[4]
+	nw := convergedNetwork(t, 7, 5, 5*time.Second)
+	a, b, other := nw.nodes[0], nw.nodes[1].ID(), nw.nodes[4]
 	id, c := other.ID(), *other.Contact()
 	beat := func() IndexedBeat {
-		return IndexedBeat{Contact: uint16(c.Sequence), Beat: other.Greeting(w.now).Beat}
+		return IndexedBeat{Contact: uint16(c.Sequence), Beat: other.Greeting(nw.now).Beat}
 	}
 	tells := func(from pki.ID) (toldOn bool) {
 		a.outbox.pending = nil
 		told := c
-		a.learn(w.now, from, &told)
-		a.applyHeartbeat(w.now, from, false, a.view.Get(id), beat())
+		a.learn(nw.now, from, &told)
+		a.applyHeartbeat(nw.now, from, false, a.view.Get(id), beat())
 		if e := a.view.Get(id); e == nil || e.State != view.Alive || !a.view.Full() {
 			t.Fatalf("it is not held: %+v", e)
 		}
@@ -159,10 +161,10 @@ func TestFullViewTellsFewNewcomersOn(t *testing.T) {
 	}
 	forget := func() {
 		a.view.Drop(id)
-		a.forget(w.now, id)
-		other.do(func() { other.timerHeartbeat(w.now) })
+		a.forget(nw.now, id)
+		other.step(func() { other.timerHeartbeat(nw.now) })
 		for i := 0; !a.view.Full(); i++ {
-			a.hold(w.nodes[1].invented(i), view.Alive).Addresses = nil
+			a.putMember(nw.nodes[1].fakeMember(i), view.Alive).Addresses = nil
 		}
 	}
 	forget()
