@@ -15,7 +15,7 @@ import (
 // Appended records are read back. Signatures are not verified when the file is read, so a change to
 // any byte must be detected otherwise.
 func TestAdmissionsLog(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, chain, _, err := d.Membership()
 	testutil.NoError(t, err)
 	if got := testutil.Must(d.Admissions(genesis)); !got.Rewrite {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestArchive(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	identity, founder, before := testutil.Must(d.Identity()), testutil.Must(d.Founder()), testutil.Must(d.Load())
 	made := testutil.Must(d.Archive(now))
 	copied, key := filepath.Join(d.Path(), "archive-1800000000.db"), filepath.Join(d.Path(), "founder-1800000000.key")
@@ -24,7 +24,7 @@ func TestArchive(t *testing.T) {
 	if got := testutil.Must(ReadKey(key)); got.ID() != founder.ID() {
 		t.Error("the archived founder key is another")
 	}
-	if got, want := files(t, d.Path()), []string{AdmissionsFile, "archive-1800000000.db", "founder-1800000000.key", ConfigFile, IdentityFile, StateFile}; !slices.Equal(got, want) {
+	if got, want := listFiles(t, d.Path()), []string{AdmissionsFile, "archive-1800000000.db", "founder-1800000000.key", ConfigFile, IdentityFile, StateFile}; !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}
 	if _, _, ok, err := d.Membership(); ok || err != nil {
@@ -39,19 +39,19 @@ func TestArchive(t *testing.T) {
 	if again := testutil.Must(d.EnsureIdentity(rand.Reader)); again.ID() != identity.ID() {
 		t.Error("the identity changed")
 	}
-	equal(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 1, Incarnation: 9, Epoch: 99, MinEpoch: 9}}), "save state: this node's member record sequence cannot decrease: got 1, previously saved 11")
+	expectError(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 1, Incarnation: 9, Epoch: 99, MinEpoch: 9}}), "save state: this node's member record sequence cannot decrease: got 1, previously saved 11")
 
 	// The copy is a whole state: put into a folder with the identity, it is the old member.
 	old := t.TempDir()
 	testutil.NoError(t, os.WriteFile(filepath.Join(old, StateFile), testutil.Must(os.ReadFile(copied)), 0o600))
 	testutil.NoError(t, os.WriteFile(filepath.Join(old, IdentityFile), testutil.Must(os.ReadFile(filepath.Join(d.Path(), IdentityFile))), 0o600))
-	if got := testutil.Must(open(t, old).Load()); !reflect.DeepEqual(got, before) {
+	if got := testutil.Must(openDir(t, old).Load()); !reflect.DeepEqual(got, before) {
 		t.Errorf("\ngot  %+v\nwant %+v", got, before)
 	}
 
 	// The folder can found or join again, and leave again, in the same second but under other names.
 	again := func(identity, founder *pki.Identity) (Founding, error) {
-		f, err := found(identity, founder)
+		f, err := newFounding(identity, founder)
 		f.Save.Own = nil
 		return f, err
 	}
@@ -64,11 +64,11 @@ func TestArchive(t *testing.T) {
 }
 
 func TestArchiveWithoutFounderKey(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	testutil.NoError(t, os.Remove(filepath.Join(d.Path(), FounderFile)))
 	if made := testutil.Must(d.Archive(now)); len(made) != 1 {
 		t.Errorf("%q", made)
 	}
 	testutil.NoError(t, d.Close())
-	open(t, d.Path())
+	openDir(t, d.Path())
 }

@@ -26,9 +26,9 @@ import (
 // backupSource returns a member's directory with tokens, revocation records and samples.
 func backupSource(t testing.TB, samples int) *Dir {
 	t.Helper()
-	d := filled(t)
-	testutil.NoError(t, d.Save(savingRulings(rulings.New(pki.Key{}, ruled(d, 2)).All())))
-	_, _, err := fill(d.Samples(), samplesOf(1, samples))
+	d := populatedDir(t)
+	testutil.NoError(t, d.Save(revocationSave(rulings.New(pki.Key{}, newRevocations(d, 2)).All())))
+	_, _, err := loadSamples(d.Samples(), randomSamples(1, samples))
 	testutil.NoError(t, err)
 	return d
 }
@@ -74,7 +74,7 @@ func TestBackupReportsWhatItLeavesOut(t *testing.T) {
 }
 
 func TestBackupRefusesWhatCannotBeRestored(t *testing.T) {
-	if err := open(t, t.TempDir()).Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, ErrNoNetwork) {
+	if err := openDir(t, t.TempDir()).Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, ErrNoNetwork) {
 		t.Errorf("a directory without a network: %v", err)
 	}
 	d := backupSource(t, 5)
@@ -122,11 +122,11 @@ func (w *stallingWriter) Write(p []byte) (int, error) {
 // The writes run on the goroutine of the backup, so they deadlock if it holds a lock or transaction.
 func TestStalledBackupBlocksNoWriter(t *testing.T) {
 	d := backupSource(t, 4000)
-	before, names := stat(t, d.Samples()), files(t, d.Path())
+	before, names := stat(t, d.Samples()), listFiles(t, d.Path())
 	w := &stallingWriter{stall: func() { // both databases outgrow their memory maps
 		testutil.Must(d.Samples().Clear(now, false))
-		loadAt(t, d.Samples(), 0, LoadOptions{}, samplesOf(2, 12_000))
-		save := more(d)
+		loadAt(t, d.Samples(), 0, LoadOptions{}, randomSamples(2, 12_000))
+		save := exampleSave(d)
 		for i := range 200 {
 			claim := save.Claims[0]
 			claim.Joiner[1], claim.Chain = byte(i), make([]byte, maxChain)
@@ -135,13 +135,13 @@ func TestStalledBackupBlocksNoWriter(t *testing.T) {
 		testutil.NoError(t, d.Save(save))
 	}}
 	testutil.NoError(t, d.Backup(t.Context(), w, now, BackupOptions{}))
-	if left := files(t, d.Path()); !slices.Equal(left, names) {
+	if left := listFiles(t, d.Path()); !slices.Equal(left, names) {
 		t.Errorf("the directory has %q after the backup, want %q", left, names)
 	}
 	path := t.TempDir()
 	testutil.Must(restoreTo(path, w.Bytes(), false))
-	restored := open(t, path).Samples()
-	testutil.NoError(t, walk(restored))
+	restored := openDir(t, path).Samples()
+	testutil.NoError(t, scanSamples(restored))
 	if got := stat(t, restored); !got.Sum.SameSamples(before.Sum) {
 		t.Errorf("restored %d samples, want the %d from the start of the backup", got.Count, before.Count)
 	}
@@ -307,7 +307,7 @@ func TestTruncatedOrCorruptBackupChangesNothing(t *testing.T) {
 			}
 			if atEdge && offset%4 == 3 || offset%(7*30) == 0 {
 				if _, err := restoreTo(path, damaged, true); err == nil || !maps.Equal(before, treeOf(t, parent)) {
-					t.Fatalf("damage %d at offset %d: the restore returned %v and left %v", i, offset, err, files(t, path))
+					t.Fatalf("damage %d at offset %d: the restore returned %v and left %v", i, offset, err, listFiles(t, path))
 				}
 			}
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestDamagedBroadcastsHeal(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, chain, _, err := d.Membership()
 	testutil.NoError(t, err)
 	identity := testutil.Must(d.Identity())
@@ -50,7 +50,7 @@ func TestDamagedBroadcastsHeal(t *testing.T) {
 
 // A node may join the same network again, for example in another mode.
 func TestArchiveKeepsReplayProtection(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	for _, name := range networkFiles {
 		testutil.NoError(t, d.root.WriteFile(name, nil, 0o600))
 	}

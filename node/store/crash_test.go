@@ -66,9 +66,9 @@ func runChild(t *testing.T, order string) *exec.Cmd {
 var operations = map[string]func(*Dir) error{
 	"create": func(*Dir) error { return nil },
 	"finish": func(*Dir) error { return nil },
-	"save":   func(d *Dir) error { return d.Save(more(d)) },
+	"save":   func(d *Dir) error { return d.Save(exampleSave(d)) },
 	"ports":  func(d *Dir) error { return d.SavePorts(1, 2) },
-	"rule":   func(d *Dir) error { return d.Save(savingRulings(ruled(d, 3))) },
+	"rule":   func(d *Dir) error { return d.Save(revocationSave(newRevocations(d, 3))) },
 	"config": func(d *Dir) error { return d.writeAtomic(ConfigFile, true, contents([]byte("# another"))) },
 	"chain": func(d *Dir) error {
 		founder, err := d.Founder()
@@ -91,7 +91,7 @@ var operations = map[string]func(*Dir) error{
 	},
 	"receive": receive,
 	"replace": func(d *Dir) error { // one of its own, the one of the peer, and a new one
-		l, err := d.Samples().Begin(today0, LoadOptions{Replace: true})
+		l, err := d.Samples().Begin(sampleTime, LoadOptions{Replace: true})
 		for _, x := range []float32{1, 100, 200} {
 			if err == nil {
 				err = l.Add([]float32{x})
@@ -103,7 +103,7 @@ var operations = map[string]func(*Dir) error{
 		return err
 	},
 	"clear": func(d *Dir) error {
-		_, err := d.Samples().Clear(today0, false)
+		_, err := d.Samples().Clear(sampleTime, false)
 		return err
 	},
 }
@@ -115,16 +115,16 @@ func receive(d *Dir) error {
 	for _, sample := range series(101, 40, 1) {
 		items = append(items, itemFor(1, sample...))
 	}
-	_, err := d.Samples().Accept(today0, &Pull{}, items)
+	_, err := d.Samples().Accept(sampleTime, &Pull{}, items)
 	return err
 }
 
 // withData gives a folder samples of its own and one of a peer.
 func withData(t *testing.T, d *Dir) {
 	t.Helper()
-	_, _, err := fill(d.Samples(), series(1, 5, 1))
+	_, _, err := loadSamples(d.Samples(), series(1, 5, 1))
 	testutil.NoError(t, err)
-	_, err = d.Samples().Accept(today0, &Pull{}, [][]byte{itemFor(1, 100)})
+	_, err = d.Samples().Accept(sampleTime, &Pull{}, [][]byte{itemFor(1, 100)})
 	testutil.NoError(t, err)
 }
 
@@ -161,17 +161,17 @@ func base(t *testing.T, operation string) (folder, before, after string) {
 	t.Helper()
 	folder = t.TempDir()
 	if operation != "create" {
-		d := founded(t)
+		d := foundedDir(t)
 		folder = d.Path()
 		withData(t, d)
-		before = state(d)
+		before = describeState(d)
 		testutil.NoError(t, d.Close())
 	}
 	prepare(t, operation, folder)
-	done := copyFolder(t, folder)
+	done := copyDataDir(t, folder)
 	testutil.NoError(t, operate(operation, done))
-	d := open(t, done)
-	after = state(d)
+	d := openDir(t, done)
+	after = describeState(d)
 	testutil.NoError(t, d.Close())
 	if operation == "create" || operation == "finish" { // Open itself does the work
 		before = after
@@ -204,7 +204,7 @@ func TestFaultAtEveryStep(t *testing.T) {
 	for operation := range operations {
 		t.Run(operation, func(t *testing.T) {
 			everyStep(t, operation, func(n int, folder string) (done bool) {
-				steps, undo := failing(folder, n)
+				steps, undo := failAtStep(folder, n)
 				err := operate(operation, folder)
 				undo()
 				if err != nil && !errors.Is(err, errFault) {
@@ -226,13 +226,13 @@ func everyStep(t *testing.T, operation string, attempt func(n int, folder string
 		if n > 100 {
 			t.Fatal("it never ends")
 		}
-		hurt := copyFolder(t, folder)
+		hurt := copyDataDir(t, folder)
 		done := attempt(n, hurt)
 		d, err := Open(hurt)
 		if err != nil {
 			t.Fatalf("step %d: %v", n, err)
 		}
-		got := state(d)
+		got := describeState(d)
 		testutil.NoError(t, d.Close())
 		switch {
 		case got != before && got != after:
@@ -241,7 +241,7 @@ func everyStep(t *testing.T, operation string, attempt func(n int, folder string
 			t.Fatalf("step %d: it said that it was done, but is not:\n%s", n, got)
 		}
 		seen[got] = true
-		for _, name := range files(t, hurt) {
+		for _, name := range listFiles(t, hurt) {
 			if isTemporary(name) {
 				t.Errorf("step %d: %s is left", n, name)
 			}
@@ -259,10 +259,10 @@ func everyStep(t *testing.T, operation string, attempt func(n int, folder string
 func TestInitKilledAtEveryStep(t *testing.T) {
 	for n := 1; ; n++ {
 		path := t.TempDir()
-		steps, undo := failing(path, n)
+		steps, undo := failAtStep(path, n)
 		d, err := Open(path)
 		if err == nil {
-			err = d.Init(rand.Reader, []byte("# config"), found)
+			err = d.Init(rand.Reader, []byte("# config"), newFounding)
 			testutil.NoError(t, d.Close())
 		}
 		undo()
@@ -278,13 +278,13 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 				keys[name] = string(data)
 			}
 		}
-		d = open(t, path)
+		d = openDir(t, path)
 		_, _, ok, failure := d.Membership()
 		if failure != nil {
 			t.Fatalf("step %d: %v", n, failure)
 		}
 		if !ok {
-			testutil.NoError(t, d.Init(rand.Reader, []byte("# config"), found))
+			testutil.NoError(t, d.Init(rand.Reader, []byte("# config"), newFounding))
 		}
 		if len(testutil.Must(d.Load()).Nominations) != 1 {
 			t.Errorf("step %d: the network came without its nomination", n)
@@ -316,7 +316,7 @@ func writeForEver(path string) {
 		save := gossip.Save{
 			Own:     &own,
 			Claims:  []tokens.ClaimRecord{{Token: token, Joiner: joiner, Chain: make([]byte, 1+own.Sequence%3000)}},
-			Reserve: []gossip.Address{reserved(joiner, "10.0.0.1:1")}, ReserveChanged: true,
+			Reserve: []gossip.Address{reserveAddress(joiner, "10.0.0.1:1")}, ReserveChanged: true,
 		}
 		if err := d.Save(save); err != nil {
 			panic(err)
@@ -328,7 +328,7 @@ func writeForEver(path string) {
 // TestKilledWhileWriting opens with the attack: kill -9, 20 times, of a process that does nothing but save.
 func TestKilledWhileWriting(t *testing.T) {
 	testenv.Long(t)
-	d := founded(t)
+	d := foundedDir(t)
 	start := testutil.Must(d.Load()).Own
 	path := d.Path()
 	testutil.NoError(t, d.Close())
@@ -346,7 +346,7 @@ func TestKilledWhileWriting(t *testing.T) {
 			last = testutil.Must(strconv.ParseUint(lines.Text(), 10, 64))
 		}
 		_ = cmd.Wait() // killed
-		d := open(t, path)
+		d := openDir(t, path)
 		saved := testutil.Must(d.Load())
 		testutil.NoError(t, d.Close())
 		if saved.Own.Sequence < last || saved.Own.Sequence > last+1 {

@@ -24,7 +24,7 @@ func read(path string) (string, error) {
 		return "", err
 	}
 	defer d.Close()
-	s := state(d)
+	s := describeState(d)
 	_, _, _, failure := d.Membership()
 	_, err = d.Load()
 	_, _, ports := d.Ports()
@@ -42,7 +42,7 @@ func remove(bucket, key string) func(*bbolt.Tx) error {
 
 // TestFlippedBytes opens with the attack: every byte of every value is changed in turn.
 func TestFlippedBytes(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	path := d.Path()
 	testutil.NoError(t, d.view(func(tx *bbolt.Tx) error {
 		for bucket := range keys {
@@ -67,7 +67,7 @@ func TestFlippedBytes(t *testing.T) {
 			b := []byte(raw)
 			b[i] ^= 1 << (i % 8)
 			_, err := body(bucket, key, b)
-			equal(t, err, "state.db is damaged: "+named(bucket, key)+": checksum mismatch")
+			expectError(t, err, "state.db is damaged: "+named(bucket, key)+": checksum mismatch")
 		}
 		for _, other := range keys["meta"] {
 			if _, err := body(bucket, key+other, []byte(raw)); err == nil {
@@ -78,8 +78,8 @@ func TestFlippedBytes(t *testing.T) {
 	// And once through the file for each value.
 	testutil.NoError(t, d.Close())
 	for _, v := range values {
-		hurt := copyFolder(t, path)
-		edit(t, hurt, func(tx *bbolt.Tx) error {
+		hurt := copyDataDir(t, path)
+		editStateFile(t, hurt, func(tx *bbolt.Tx) error {
 			b := []byte(v[2])
 			b[len(b)/2] ^= 0x10
 			return tx.Bucket([]byte(v[0])).Put([]byte(v[1]), b)
@@ -93,7 +93,7 @@ func TestFlippedBytes(t *testing.T) {
 
 // TestWrongValues are values with a checksum that fits but a content that nobody wrote.
 func TestWrongValues(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	path := d.Path()
 	saved := testutil.Must(d.Load())
 	genesis, chain, _, err := d.Membership()
@@ -103,8 +103,8 @@ func TestWrongValues(t *testing.T) {
 	n := saved.Nominations[0]
 	token, joiner := string(saved.Claims[0].Token[:]), string(saved.Claims[0].Joiner[:])
 	first := n.TokenID()
-	other := testutil.Must(found(testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("x", 64)))), testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("y", 64))))))
-	foreign := testutil.Must(nominate(identity, other.Genesis, 1))
+	other := testutil.Must(newFounding(testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("x", 64)))), testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("y", 64))))))
+	foreign := testutil.Must(newNomination(identity, other.Genesis, 1))
 	broken := append([]byte(nil), chain.Bytes()...)
 	broken[len(broken)-1]++
 	claim, address := named(bucketClaims, token+joiner), named(bucketAddressCache, string(saved.Reserve[0].ID[:]))
@@ -160,8 +160,8 @@ func TestWrongValues(t *testing.T) {
 		}, "state.db is damaged: more than 1000 entries in bucket reserve"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			hurt := copyFolder(t, path)
-			edit(t, hurt, c.change)
+			hurt := copyDataDir(t, path)
+			editStateFile(t, hurt, c.change)
 			_, err := read(hurt)
 			if err == nil {
 				t.Fatalf("no error, want %q", c.want)
@@ -180,7 +180,7 @@ func TestWrongValues(t *testing.T) {
 func errorOf(_ *bbolt.Bucket, err error) error { return err }
 
 func TestNominationWithoutNetwork(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	testutil.NoError(t, d.update("test", func(tx *bbolt.Tx) error {
 		return errors.Join(clearBucket(tx, bucketNetwork), remove(bucketMeta, keyMember)(tx))
 	}))
@@ -193,11 +193,11 @@ func TestNominationWithoutNetwork(t *testing.T) {
 		})
 	}())
 	_, err := d.Load()
-	equal(t, err, "load state: state.db is damaged: nominations/"+n.String()+": found a nomination, but no network is stored")
+	expectError(t, err, "load state: state.db is damaged: nominations/"+n.String()+": found a nomination, but no network is stored")
 }
 
 func TestNoState(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	testutil.NoError(t, d.Close())
 	for content, want := range map[string]string{
 		"":                            ": state.db is damaged: the file is empty",
@@ -206,7 +206,7 @@ func TestNoState(t *testing.T) {
 	} {
 		testutil.NoError(t, os.WriteFile(filepath.Join(d.Path(), StateFile), []byte(content), 0o600))
 		_, err := Open(d.Path())
-		equal(t, err, "open data directory "+d.Path()+want)
+		expectError(t, err, "open data directory "+d.Path()+want)
 	}
 }
 
@@ -218,9 +218,9 @@ func TestBrokenPages(t *testing.T) {
 	if testenv.Race {
 		t.Skip("the race detector touches the pages itself, and a fault in there ends the process")
 	}
-	d := filled(t)
+	d := populatedDir(t)
 	path := d.Path()
-	want := state(d)
+	want := describeState(d)
 	testutil.NoError(t, d.SavePorts(7401, 7402)) // so that the state before the last transaction is the same
 	testutil.NoError(t, d.Close())
 	whole := testutil.Must(os.ReadFile(filepath.Join(path, StateFile)))
@@ -251,17 +251,17 @@ func TestBrokenPages(t *testing.T) {
 
 // TestDamageIsNotOverwritten: what cannot be read is no licence to write a new one.
 func TestDamageIsNotOverwritten(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	genesis, chain, _, err := d.Membership()
 	testutil.NoError(t, err)
 	spoil := func(bucket, key string) {
 		testutil.NoError(t, d.update("test", func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte("spoilt")) }))
 	}
 	spoil(bucketOwn, keyNumbers)
-	equal(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 99, Incarnation: 99, Epoch: 99, MinEpoch: 99}}), "save state: state.db is damaged: own/numbers: checksum mismatch")
+	expectError(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 99, Incarnation: 99, Epoch: 99, MinEpoch: 99}}), "save state: state.db is damaged: own/numbers: checksum mismatch")
 	spoil(bucketNetwork, keyChain)
-	equal(t, d.SaveMembership(genesis, chain), "save membership: state.db is damaged: network/chain: checksum mismatch")
-	if err := d.Init(strings.NewReader(""), nil, found); !errors.Is(err, ErrDamaged) {
+	expectError(t, d.SaveMembership(genesis, chain), "save membership: state.db is damaged: network/chain: checksum mismatch")
+	if err := d.Init(strings.NewReader(""), nil, newFounding); !errors.Is(err, ErrDamaged) {
 		t.Error(err)
 	}
 	if _, err := d.Archive(now); !errors.Is(err, ErrDamaged) {

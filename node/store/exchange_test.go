@@ -10,13 +10,10 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/signature"
 )
-
-var today0 = time.Unix(1_790_000_000, 0)
 
 // pull runs one round of requests and returns how many samples changed.
 func pull(t *testing.T, asker, giver *Samples) (fresh int) {
@@ -27,11 +24,11 @@ func pull(t *testing.T, asker, giver *Samples) (fresh int) {
 func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Accepted) {
 	t.Helper()
 	for more := true; more; {
-		request, err := asker.Request(today0, p, 56<<10)
+		request, err := asker.Request(sampleTime, p, 56<<10)
 		testutil.NoError(t, err)
-		items, err := giver.Answer(today0, request, 56<<10)
+		items, err := giver.Answer(sampleTime, request, 56<<10)
 		testutil.NoError(t, err)
-		took, err := asker.Accept(today0, p, items)
+		took, err := asker.Accept(sampleTime, p, items)
 		testutil.NoError(t, err)
 		all.Fresh, all.Overrode, all.NoRoom = all.Fresh+took.Fresh, all.Overrode || took.Overrode, all.NoRoom || took.NoRoom
 		all.Dropped, all.Merged = all.Dropped+took.Dropped, all.Merged || took.Merged
@@ -42,21 +39,10 @@ func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Accepted) {
 
 func loaded(t *testing.T, seed uint64, n int) *Samples {
 	t.Helper()
-	s := open(t, t.TempDir()).Samples()
-	_, _, err := fill(s, samplesOf(seed, n))
+	s := openDir(t, t.TempDir()).Samples()
+	_, _, err := loadSamples(s, randomSamples(seed, n))
 	testutil.NoError(t, err)
 	return s
-}
-
-func samplesOf(seed uint64, n int) [][]float32 {
-	random, all := rand.New(rand.NewPCG(seed, 0)), make([][]float32, n)
-	for k := range all {
-		all[k] = make([]float32, 20)
-		for i := range all[k] {
-			all[k][i] = random.Float32()
-		}
-	}
-	return all
 }
 
 func stat(t *testing.T, s *Samples) Stat {
@@ -83,13 +69,13 @@ func TestTwoFoldersGrowAlike(t *testing.T) {
 	}
 	sameHash := func() { // a walk over all also holds them to their sum
 		t.Helper()
-		testutil.NoError(t, errors.Join(walk(a), walk(b)))
+		testutil.NoError(t, errors.Join(scanSamples(a), scanSamples(b)))
 		if a.Hash() != b.Hash() || a.Hash() == 0 {
 			t.Errorf("hashes %x and %x", a.Hash(), b.Hash())
 		}
 	}
 	sameHash()
-	n, err := a.Clear(today0, false)
+	n, err := a.Clear(sampleTime, false)
 	testutil.NoError(t, err)
 	if n != 2500 {
 		t.Errorf("cleared %d", n)
@@ -118,33 +104,24 @@ func around(t *testing.T, nodes ...*Samples) {
 	}
 }
 
-func holdCount(t *testing.T, want int, nodes ...*Samples) {
-	t.Helper()
-	for i, s := range nodes {
-		if st := stat(t, s); st.Count != want {
-			t.Errorf("node %d has %d samples, want %d", i, st.Count, want)
-		}
-	}
-}
-
 // A sample that is deleted where it was loaded disappears everywhere, and stays away. The last node was cleared to the last sample.
 func TestDeletionReachesAll(t *testing.T) {
 	nodes := []*Samples{loaded(t, 1, 0), loaded(t, 2, 40), loaded(t, 3, 0), loaded(t, 4, 60)}
 	around(t, nodes...)
-	holdCount(t, 100, nodes...)
+	expectSampleCount(t, 100, nodes...)
 	for _, c := range []struct{ node, left int }{{1, 60}, {3, 0}} {
-		_, err := nodes[c.node].Clear(today0, false)
+		_, err := nodes[c.node].Clear(sampleTime, false)
 		testutil.NoError(t, err)
 		around(t, nodes...)
-		holdCount(t, c.left, nodes...)
+		expectSampleCount(t, c.left, nodes...)
 	}
-	if n := offer(t, nodes[0], samplesOf(2, 40)); n != 0 {
+	if n := offer(t, nodes[0], randomSamples(2, 40)); n != 0 {
 		t.Errorf("%d old copies were taken", n)
 	}
-	_, _, err := fill(nodes[0], samplesOf(4, 60)) // who loads them again has them again
+	_, _, err := loadSamples(nodes[0], randomSamples(4, 60)) // who loads them again has them again
 	testutil.NoError(t, err)
 	around(t, nodes...)
-	holdCount(t, 60, nodes...)
+	expectSampleCount(t, 60, nodes...)
 }
 
 // A node that has loaded a sample itself keeps it, whoever deletes it, and others get it back from there.
@@ -152,28 +129,28 @@ func TestOwnersAnswerDeletions(t *testing.T) {
 	a, b, c := loaded(t, 1, 30), loaded(t, 1, 30), loaded(t, 2, 0)
 	around(t, a, b, c)
 	for range 3 {
-		_, err := a.Clear(today0, false)
+		_, err := a.Clear(sampleTime, false)
 		testutil.NoError(t, err)
-		holdCount(t, 0, a)
+		expectSampleCount(t, 0, a)
 		around(t, a, b, c)
-		holdCount(t, 30, a, b, c)
+		expectSampleCount(t, 30, a, b, c)
 		if st := stat(t, a); st.Received != 30 {
 			t.Errorf("%d of them came from peers", st.Received)
 		}
-		_, _, err = fill(a, samplesOf(1, 30)) // its own again
+		_, _, err = loadSamples(a, randomSamples(1, 30)) // its own again
 		testutil.NoError(t, err)
 	}
-	_, err := a.Clear(today0, false)
+	_, err := a.Clear(sampleTime, false)
 	testutil.NoError(t, err)
 	pullWith(t, &Pull{Legacy: true}, b, a) // the same through tombstones
-	holdCount(t, 30, b)
+	expectSampleCount(t, 30, b)
 	pullWith(t, &Pull{Legacy: true}, a, b)
-	holdCount(t, 30, a)
-	_, err = b.Clear(today0, false)
+	expectSampleCount(t, 30, a)
+	_, err = b.Clear(sampleTime, false)
 	testutil.NoError(t, err)
 	pullWith(t, &Pull{Legacy: true}, a, b)
 	around(t, a, b, c)
-	holdCount(t, 0, a, b, c)
+	expectSampleCount(t, 0, a, b, c)
 }
 
 // What a node drops of its peers' samples is no deletion: they come back while peers have them, also those that were deleted and loaded again.
@@ -181,24 +158,24 @@ func TestCopiesComeBack(t *testing.T) {
 	a, b := loaded(t, 1, 30), loaded(t, 2, 10)
 	for range 2 {
 		around(t, a, b)
-		n, err := b.Clear(today0, true)
+		n, err := b.Clear(sampleTime, true)
 		testutil.NoError(t, err)
 		if n != 30 {
 			t.Errorf("dropped %d", n)
 		}
-		holdCount(t, 10, b)
+		expectSampleCount(t, 10, b)
 		around(t, a, b)
-		holdCount(t, 40, a, b)
-		_, err = a.Clear(today0, false)
+		expectSampleCount(t, 40, a, b)
+		_, err = a.Clear(sampleTime, false)
 		testutil.NoError(t, err)
-		_, _, err = fill(a, samplesOf(1, 30))
+		_, _, err = loadSamples(a, randomSamples(1, 30))
 		testutil.NoError(t, err)
 	}
 }
 
 // editSamples runs a transaction on the samples.
 func editSamples(s *Samples, f func(*sampleTx) error) error {
-	return s.change("edit", today0, func() error { return s.write("edit", today0, f) })
+	return s.change("edit", sampleTime, func() error { return s.write("edit", sampleTime, f) })
 }
 
 func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
@@ -207,7 +184,7 @@ func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	for i, sample := range all {
 		items[i] = itemFor(1, sample...)
 	}
-	took, err := s.Accept(today0, &Pull{}, items)
+	took, err := s.Accept(sampleTime, &Pull{}, items)
 	testutil.NoError(t, err)
 	return took.Fresh
 }
@@ -235,8 +212,8 @@ func TestFullSetIsUniform(t *testing.T) {
 	const places, own, offered = 400, 100, 3000
 	seen := map[int]int{}
 	for range 2 {
-		s := open(t, t.TempDir()).Samples()
-		_, _, err := fill(s, series(10_000, own, 1))
+		s := openDir(t, t.TempDir()).Samples()
+		_, _, err := loadSamples(s, series(10_000, own, 1))
 		testutil.NoError(t, err)
 		s.limits.samples = own + places
 		for range 5 { // the first third comes five times, and before the others
@@ -267,10 +244,10 @@ func TestFullSetIsUniform(t *testing.T) {
 		if n := len(all); n != own+places {
 			t.Errorf("%d samples", n)
 		}
-		giver := open(t, t.TempDir()).Samples()
-		_, _, err = fill(giver, series(1, offered, 1))
+		giver := openDir(t, t.TempDir()).Samples()
+		_, _, err = loadSamples(giver, series(1, offered, 1))
 		testutil.NoError(t, err)
-		items, err := giver.Answer(today0, testutil.Must(s.Request(today0, &Pull{Legacy: true}, 4096)), 1<<20)
+		items, err := giver.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{Legacy: true}, 4096)), 1<<20)
 		if err != nil || len(items) != 1 {
 			t.Errorf("a peer sends %d items for which there is no place: %v", len(items)-1, err)
 		}
@@ -286,12 +263,12 @@ func TestFullSetIsUniform(t *testing.T) {
 
 // A load takes the places of what came from peers, never of its own samples, and nothing where it is given up.
 func TestLoadTakesPlacesOfReceived(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
-	_, _, err := fill(s, series(10_000, 10, 1))
+	s := openDir(t, t.TempDir()).Samples()
+	_, _, err := loadSamples(s, series(10_000, 10, 1))
 	testutil.NoError(t, err)
 	offer(t, s, series(1, 50, 1))
 	s.limits.samples = 60
-	l, err := s.Begin(today0, LoadOptions{})
+	l, err := s.Begin(sampleTime, LoadOptions{})
 	testutil.NoError(t, err)
 	for _, sample := range append(series(20_000, 45, 1), series(1, 6, 1)...) { // 45 make place, of which six may be wanted after all
 		testutil.NoError(t, l.Add(sample))
@@ -303,7 +280,7 @@ func TestLoadTakesPlacesOfReceived(t *testing.T) {
 	if n := len(held(t, s)); n != 60 {
 		t.Errorf("after a load that was given up there are %d", n)
 	}
-	_, l, err = fill(s, append(series(20_000, 44, 1), series(1, 6, 1)...))
+	_, l, err = loadSamples(s, append(series(20_000, 44, 1), series(1, 6, 1)...))
 	testutil.NoError(t, err)
 	all, st := held(t, s), stat(t, s)
 	if l.Added != 44 || l.Duplicate != 6 || len(all) != 60 || st.Count != 60 || st.Received != 0 {
@@ -318,25 +295,25 @@ func TestLoadTakesPlacesOfReceived(t *testing.T) {
 
 // The walk over the data goes on while a load drops what came from peers, and finds no damage.
 func TestWalkDuringLoad(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
+	s := openDir(t, t.TempDir()).Samples()
 	offer(t, s, series(0, 2500, 1))
 	_, err := s.Pass()
 	testutil.NoError(t, err)
-	l, err := s.Begin(today0, LoadOptions{})
+	l, err := s.Begin(sampleTime, LoadOptions{})
 	testutil.NoError(t, err)
 	testutil.NoError(t, l.Add([]float32{1, 2})) // of another dimension: all others go
 	testutil.NoError(t, l.flush())
-	testutil.NoError(t, walk(s))
-	if _, err := s.Accept(today0, &Pull{}, [][]byte{itemFor(1, 5)}); !errors.Is(err, ErrLoading) {
+	testutil.NoError(t, scanSamples(s))
+	if _, err := s.Accept(sampleTime, &Pull{}, [][]byte{itemFor(1, 5)}); !errors.Is(err, ErrLoading) {
 		t.Errorf("data of peers during a load: %v", err)
 	}
 	st, err := l.Commit()
 	testutil.NoError(t, err)
-	testutil.NoError(t, walk(s))
+	testutil.NoError(t, scanSamples(s))
 	if st.Count != 1 || st.Dimension != 2 || st.Received != 0 {
 		t.Errorf("%+v", st)
 	}
-	if _, _, err := fill(s, series(0, 5, 1)); err == nil {
+	if _, _, err := loadSamples(s, series(0, 5, 1)); err == nil {
 		t.Error("a load of another dimension beside samples that were loaded")
 	}
 }
@@ -345,8 +322,8 @@ func TestWalkDuringLoad(t *testing.T) {
 func TestPassDuringLongChange(t *testing.T) { synctest.Test(t, testPassDuringLongChange) }
 
 func testPassDuringLongChange(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
-	_, _, err := fill(s, series(0, 5, 1))
+	s := openDir(t, t.TempDir()).Samples()
+	_, _, err := loadSamples(s, series(0, 5, 1))
 	testutil.NoError(t, err)
 	_, err = s.Pass()
 	testutil.NoError(t, err)
@@ -366,7 +343,7 @@ func testPassDuringLongChange(t *testing.T) {
 	if n := (<-after).Count(); n != 3 {
 		t.Errorf("a Pass with nothing done since the last tells of %d samples", n)
 	}
-	testutil.NoError(t, walk(s))
+	testutil.NoError(t, scanSamples(s))
 }
 
 // The attack: a peer gives items that are none. Nothing is taken, also not what is good among them.
@@ -391,27 +368,27 @@ func TestItemsAreRefused(t *testing.T) {
 		"item 2: not a":                 deletion[:38],
 		"item 2: not a sample or a del": {itemLegacyEnd, 1, 2, 3},
 	} {
-		took, err := s.Accept(today0, &Pull{}, [][]byte{good, item})
+		took, err := s.Accept(sampleTime, &Pull{}, [][]byte{good, item})
 		if !errors.Is(err, ErrItems) || !strings.Contains(err.Error(), what) || took.Fresh != 0 {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	empty := open(t, t.TempDir()).Samples()
-	if _, err := empty.Accept(today0, &Pull{}, [][]byte{itemFor(1, 1), itemFor(1, 1, 2)}); !errors.Is(err, ErrItems) {
+	empty := openDir(t, t.TempDir()).Samples()
+	if _, err := empty.Accept(sampleTime, &Pull{}, [][]byte{itemFor(1, 1), itemFor(1, 1, 2)}); !errors.Is(err, ErrItems) {
 		t.Errorf("two dimensions at once: %v", err)
 	}
-	holdCount(t, 5, s)
-	holdCount(t, 0, empty)
-	testutil.NoError(t, walk(s))
+	expectSampleCount(t, 5, s)
+	expectSampleCount(t, 0, empty)
+	testutil.NoError(t, scanSamples(s))
 }
 
 // The attack: a question that is none, or whose range and names are false. What it gets has a bound, and fits into the room.
 func TestQuestionsAreRefused(t *testing.T) {
 	s := loaded(t, 1, 3000)
-	good, err := s.Request(today0, &Pull{Legacy: true}, 4096)
+	good, err := s.Request(sampleTime, &Pull{Legacy: true}, 4096)
 	testutil.NoError(t, err)
 	for _, bad := range [][]byte{nil, append(good[:requestHead:requestHead], make([]byte, 4*(maxNamed+1))...), good[:10], good[:len(good)-1], append(append([]byte{}, good...), 1, 2, 3, 4), append([]byte{4}, good[1:]...)} {
-		if _, err := s.Answer(today0, bad, 1000); !errors.Is(err, ErrItems) {
+		if _, err := s.Answer(sampleTime, bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("%d bytes: %v", len(bad), err)
 		}
 	}
@@ -420,7 +397,7 @@ func TestQuestionsAreRefused(t *testing.T) {
 	copy(backwards[5:], "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x01")
 	for _, room := range []int{-5, 0, 20, 1000, 56 << 10} {
 		for _, asked := range [][]byte{backwards, append([]byte{requestLegacy}, make([]byte, requestHead-1)...)} {
-			items, err := s.Answer(today0, asked, room)
+			items, err := s.Answer(sampleTime, asked, room)
 			testutil.NoError(t, err)
 			size := 0
 			for _, item := range items {
@@ -435,14 +412,14 @@ func TestQuestionsAreRefused(t *testing.T) {
 
 // What is looked at for one question has a bound, and the next goes on from there. A peer with samples of another length gets none.
 func TestAnswersAreBounded(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
-	_, _, err := fill(s, series(0, maxWalk+2000, 1))
+	s := openDir(t, t.TempDir()).Samples()
+	_, _, err := loadSamples(s, series(0, maxWalk+2000, 1))
 	testutil.NoError(t, err)
 	asked := make([]byte, requestHead)
 	asked[0], asked[5+2*8+7] = requestLegacy, 1 // its set is full of samples of rank 0
 	parts := 0
 	for end := uint64(1); end != 0; parts++ {
-		items, err := s.Answer(today0, asked, 56<<10)
+		items, err := s.Answer(sampleTime, asked, 56<<10)
 		testutil.NoError(t, err)
 		if len(items) != 1 {
 			t.Fatalf("%d items", len(items))
@@ -453,7 +430,7 @@ func TestAnswersAreBounded(t *testing.T) {
 	if parts != 2 {
 		t.Errorf("it looked at all in %d parts", parts)
 	}
-	if items, err := s.Answer(today0, testutil.Must(loaded(t, 1, 1).Request(today0, &Pull{Legacy: true}, 4096)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemLegacyEnd {
+	if items, err := s.Answer(sampleTime, testutil.Must(loaded(t, 1, 1).Request(sampleTime, &Pull{Legacy: true}, 4096)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemLegacyEnd {
 		t.Errorf("%d items of another dimension, %v", len(items), err)
 	}
 }
@@ -470,16 +447,16 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 			key := sha256.Sum256(binary.BigEndian.AppendUint32(nil, uint32(from+i)))
 			items = append(items, entry{key: key[:], version: 2, day: math.MaxUint32}.encode())
 		}
-		if took := testutil.Must(s.Accept(today0, &Pull{Legacy: true}, items)); took.Fresh != 0 {
+		if took := testutil.Must(s.Accept(sampleTime, &Pull{Legacy: true}, items)); took.Fresh != 0 {
 			t.Errorf("%d samples changed", took.Fresh)
 		}
 	}
 	flood(0)
-	testutil.Must(s.Clear(today0, false))
+	testutil.Must(s.Clear(sampleTime, false))
 	flood(1000)
 	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
 		tx.walk(0, func(e entry) bool {
-			if e.day != dayOf(today0) {
+			if e.day != dayOf(sampleTime) {
 				t.Errorf("a tombstone has day %d", e.day)
 			}
 			return true
@@ -490,7 +467,7 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 		return nil
 	}))
 	pullWith(t, &Pull{Legacy: true}, old, s)
-	holdCount(t, 0, s, old)
+	expectSampleCount(t, 0, s, old)
 }
 
 // A load that replaces others deletes their samples everywhere, and leaves those of peers, of which it may bring some itself.
@@ -501,10 +478,10 @@ func TestReplaceReachesAll(t *testing.T) {
 		all                             [][]float32
 		removed, count, received, later int // at a; later at both
 	}{
-		{append(samplesOf(1, 20), samplesOf(2, 4)...), 10, 30, 6, 30},
-		{samplesOf(3, 7), 24, 13, 6, 17}, // four that b has loaded, too, come back
+		{append(randomSamples(1, 20), randomSamples(2, 4)...), 10, 30, 6, 30},
+		{randomSamples(3, 7), 24, 13, 6, 17}, // four that b has loaded, too, come back
 	} {
-		l, err := a.Begin(today0, LoadOptions{Replace: true})
+		l, err := a.Begin(sampleTime, LoadOptions{Replace: true})
 		testutil.NoError(t, err)
 		for _, sample := range c.all {
 			testutil.NoError(t, l.Add(sample))
@@ -512,10 +489,10 @@ func TestReplaceReachesAll(t *testing.T) {
 		st, err := l.Commit()
 		testutil.NoError(t, err)
 		around(t, a, b)
-		testutil.NoError(t, walk(a))
+		testutil.NoError(t, scanSamples(a))
 		if st.Count != c.count || st.Received != c.received || l.Removed != c.removed {
 			t.Errorf("%d samples, %d of peers, %d removed", st.Count, st.Received, l.Removed)
 		}
-		holdCount(t, c.later, a, b)
+		expectSampleCount(t, c.later, a, b)
 	}
 }

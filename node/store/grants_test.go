@@ -25,7 +25,7 @@ func saveGrants(t *testing.T, d *Dir, version uint64) {
 }
 
 func TestGrantsInBackups(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, _, _, _ := d.Membership()
 	without := backupOf(t, d, BackupOptions{})
 	saveGrants(t, d, 1)
@@ -47,7 +47,7 @@ func TestGrantsInBackups(t *testing.T) {
 		want    uint64
 	}{{with, t.TempDir(), 1}, {with, d.Path(), 2}, {without, d.Path(), 2}} {
 		testutil.Must(restoreTo(c.path, c.archive, true))
-		restored := open(t, c.path)
+		restored := openDir(t, c.path)
 		if got := restored.Tables(genesis, func(err error) { t.Error(err) }).Grants; len(got) != 2 || got[0].Version != c.want {
 			t.Errorf("restored %+v, want version %d", got, c.want)
 		}
@@ -57,7 +57,7 @@ func TestGrantsInBackups(t *testing.T) {
 
 // The grant that is lost may be the one that removed a role.
 func TestDamagedGrantsAreNotUsedInPart(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, _, _, _ := d.Membership()
 	saveGrants(t, d, 1)
 	b := testutil.Must(d.root.ReadFile(GrantsFile))

@@ -16,7 +16,7 @@ import (
 )
 
 func TestKeyFiles(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	identity := testutil.Must(d.EnsureIdentity(rand.Reader))
 	if again := testutil.Must(d.EnsureIdentity(rand.Reader)); again.ID() != identity.ID() {
 		t.Error("a second identity was made")
@@ -29,11 +29,11 @@ func TestKeyFiles(t *testing.T) {
 		for _, mode := range []fs.FileMode{0o604, 0o666, 0o601} {
 			testutil.NoError(t, os.Chmod(path, mode))
 			_, err := d.Identity()
-			equal(t, err, fmt.Sprintf("read key identity.key: permissions %04o allow access by other users; run chmod 600 %s", mode, path))
+			expectError(t, err, fmt.Sprintf("read key identity.key: permissions %04o allow access by other users; run chmod 600 %s", mode, path))
 			_, err = d.EnsureIdentity(rand.Reader)
-			equal(t, err, fmt.Sprintf("read key identity.key: permissions %04o allow access by other users; run chmod 600 %s", mode, path))
+			expectError(t, err, fmt.Sprintf("read key identity.key: permissions %04o allow access by other users; run chmod 600 %s", mode, path))
 			_, err = ReadKey(path)
-			equal(t, err, fmt.Sprintf("read key %s: permissions %04o allow access by other users; run chmod 600 %s", path, mode, path))
+			expectError(t, err, fmt.Sprintf("read key %s: permissions %04o allow access by other users; run chmod 600 %s", path, mode, path))
 		}
 		testutil.NoError(t, os.Chmod(path, 0o400))
 		testutil.Must(d.Identity())
@@ -46,12 +46,12 @@ func TestKeyFiles(t *testing.T) {
 	} {
 		testutil.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := d.EnsureIdentity(rand.Reader)
-		equal(t, err, want)
+		expectError(t, err, want)
 	}
 	testutil.NoError(t, os.Remove(path))
 	testutil.NoError(t, os.Mkdir(path, 0o700))
 	_, err := d.Identity()
-	equal(t, err, "read key identity.key: not a regular file")
+	expectError(t, err, "read key identity.key: not a regular file")
 }
 
 // TestKeysOfAGroup opens with the accident: Kubernetes mounts the volume again, and gives all files in it to a group.
@@ -59,12 +59,12 @@ func TestKeysOfAGroup(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("files have no group")
 	}
-	d := founded(t)
+	d := foundedDir(t)
 	testutil.NoError(t, d.Close())
 	for _, name := range []string{IdentityFile, FounderFile} {
 		testutil.NoError(t, os.Chmod(filepath.Join(d.Path(), name), 0o660))
 	}
-	d = open(t, d.Path())
+	d = openDir(t, d.Path())
 	testutil.Must(d.Identity())
 	testutil.Must(d.Founder())
 	for i, name := range []string{IdentityFile, FounderFile} {
@@ -85,12 +85,12 @@ func TestKeysOfAGroup(t *testing.T) {
 	}
 	testutil.NoError(t, os.Chmod(path, 0o640))
 	_, err := ReadKey(path)
-	equal(t, err, fmt.Sprintf("read key %s: permissions 0640 allow access by other users; run chmod 600 %s", path, path))
+	expectError(t, err, fmt.Sprintf("read key %s: permissions 0640 allow access by other users; run chmod 600 %s", path, path))
 }
 
 // TestKeyVolumeNotMounted opens with the accident: the key is a link to a place that is not there today.
 func TestKeyVolumeNotMounted(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	if err := os.Symlink("volume/identity.key", filepath.Join(d.Path(), IdentityFile)); err != nil {
 		testenv.Missing(t, "cannot create a symbolic link: %v", err)
 	}
@@ -100,22 +100,22 @@ func TestKeyVolumeNotMounted(t *testing.T) {
 }
 
 func TestLostIdentityIsNotReplaced(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	testutil.NoError(t, os.Remove(filepath.Join(d.Path(), IdentityFile)))
 	_, err := d.EnsureIdentity(rand.Reader)
-	equal(t, err, "identity.key is missing, but state.db belongs to an existing node; restore the key from a backup or use a new data directory")
+	expectError(t, err, "identity.key is missing, but state.db belongs to an existing node; restore the key from a backup or use a new data directory")
 	if _, _, ok, err := d.Membership(); ok || !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%v, %v", ok, err)
 	}
 }
 
 func TestForeignIdentity(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	old := testutil.Must(d.Identity())
 	other := testutil.RandomIdentity()
 	testutil.NoError(t, os.WriteFile(filepath.Join(d.Path(), IdentityFile), testutil.Must(other.MarshalPEM()), 0o600))
 	_, _, ok, err := d.Membership()
-	equal(t, err, fmt.Sprintf("read membership: identity.key belongs to node %s, but the admission chain in state.db belongs to node %s", other.ID(), old.ID()))
+	expectError(t, err, fmt.Sprintf("read membership: identity.key belongs to node %s, but the admission chain in state.db belongs to node %s", other.ID(), old.ID()))
 	if ok {
 		t.Error("the error comes with a membership")
 	}
@@ -123,19 +123,19 @@ func TestForeignIdentity(t *testing.T) {
 
 // TestUnreadableFounderKey: what cannot be read is not taken for what is not there.
 func TestUnreadableFounderKey(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	path := filepath.Join(d.Path(), FounderFile)
 	testutil.NoError(t, os.Mkdir(path, 0o700))
-	equal(t, d.Init(rand.Reader, nil, found), "create network: read key founder.key: not a regular file")
+	expectError(t, d.Init(rand.Reader, nil, newFounding), "create network: read key founder.key: not a regular file")
 	testutil.NoError(t, os.Remove(path))
-	testutil.NoError(t, d.Init(rand.Reader, nil, found))
+	testutil.NoError(t, d.Init(rand.Reader, nil, newFounding))
 	testutil.NoError(t, os.Remove(path))
 	testutil.NoError(t, os.Mkdir(path, 0o700))
-	before := state(d)
+	before := describeState(d)
 	if _, err := d.Archive(now); err == nil {
 		t.Error("the founder key was left behind without a word")
 	}
-	if state(d) != before {
+	if describeState(d) != before {
 		t.Error("a refusal changed something")
 	}
 }

@@ -16,11 +16,11 @@ import (
 
 // A table that is cut anywhere, also between two records, is repaired from its copy.
 func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
 	const want = 3
-	testutil.NoError(t, d.Save(savingRulings(ruled(d, want))))
+	testutil.NoError(t, d.Save(revocationSave(newRevocations(d, want))))
 	whole := testutil.Must(d.root.ReadFile(RulingsFile))
 	sizes := []int{0, 5, len(rulingsFile.header), len(whole) / 2, len(wholeRecords(rulingsFile.recordFormat, whole[:len(whole)-1]))}
 	for _, size := range sizes {
@@ -41,7 +41,7 @@ func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
 }
 
 func TestLostQueryMarksCoverEverythingBeforeTheStart(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	start := time.UnixMilli(5000)
 	floor := func() int64 {
 		marks, _ := d.ResumeQueryMarks(start)
@@ -69,7 +69,7 @@ func TestDamagedRestoreTimeIsTheFilesTime(t *testing.T) {
 	path := filepath.Join(dir, restoredFile)
 	testutil.NoError(t, os.WriteFile(path, []byte("1800"), 0o600))
 	testutil.NoError(t, os.Chtimes(path, at, at))
-	if got := open(t, dir).RestoredAt(); !got.Equal(at) {
+	if got := openDir(t, dir).RestoredAt(); !got.Equal(at) {
 		t.Errorf("restored at %v", got)
 	}
 }

@@ -21,52 +21,52 @@ func failToGrow(d *Dir) error {
 }
 
 func TestStateIsReopenedAfterAFailedMapping(t *testing.T) {
-	d := filled(t)
-	before := state(d)
+	d := populatedDir(t)
+	before := describeState(d)
 	if err := failToGrow(d); !errors.Is(err, ErrNoMemory) || !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), "ulimit -v") {
 		t.Fatalf("got %v, want ErrNoMemory", err)
 	}
-	if after := state(d); after != before {
+	if after := describeState(d); after != before {
 		t.Errorf("state changed from\n%s\nto\n%s", before, after)
 	}
 	testutil.NoError(t, d.Err())
-	testutil.NoError(t, d.Save(more(d)))
+	testutil.NoError(t, d.Save(exampleSave(d)))
 	if _, err := Open(d.Path()); !errors.Is(err, ErrBusy) {
 		t.Errorf("second Open: got %v, want ErrBusy", err)
 	}
-	saved := state(d)
+	saved := describeState(d)
 	testutil.NoError(t, d.Close())
-	if got := state(open(t, d.Path())); got != saved {
+	if got := describeState(openDir(t, d.Path())); got != saved {
 		t.Errorf("after a restart, got\n%s\nwant\n%s", got, saved)
 	}
 }
 
 func TestSamplesAreReopenedAfterAFailedMapping(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	s := d.Samples()
-	_, _, err := fill(s, series(0, 10, 100))
+	_, _, err := loadSamples(s, series(0, 10, 100))
 	testutil.NoError(t, err)
 	// bbolt extends large files beyond their memory map. Such a file must not be mapped whole.
 	file := filepath.Join(d.Path(), SamplesFile)
 	testutil.NoError(t, os.Truncate(file, 2*initialMapping))
 	s.inner.db.MmapFlags = -1
-	if _, _, err := fill(s, series(10, 5000, 100)); !errors.Is(err, ErrNoMemory) {
+	if _, _, err := loadSamples(s, series(10, 5000, 100)); !errors.Is(err, ErrNoMemory) {
 		t.Fatalf("got %v, want ErrNoMemory", err)
 	}
 	if info, err := os.Stat(file); err != nil || info.Size() > initialMapping {
 		t.Errorf("the file is larger than its last memory map: %v, %v", info, err)
 	}
-	if stat, _, err := fill(s, series(10, 5, 100)); err != nil || stat.Count != 15 {
+	if stat, _, err := loadSamples(s, series(10, 5, 100)); err != nil || stat.Count != 15 {
 		t.Errorf("next load: got %d samples, error %v; want 15", stat.Count, err)
 	}
-	testutil.NoError(t, walk(s))
+	testutil.NoError(t, scanSamples(s))
 }
 
 func TestFailureToReopenIsReported(t *testing.T) {
 	for _, name := range []string{StateFile, SamplesFile} {
 		t.Run(name, func(t *testing.T) {
-			d := founded(t)
-			_, _, err := fill(d.Samples(), series(0, 10, 2))
+			d := foundedDir(t)
+			_, _, err := loadSamples(d.Samples(), series(0, 10, 2))
 			testutil.NoError(t, err)
 			defer InjectFaults(d.Path(), func(path, step string) error {
 				if path == d.Path() && step == "reopen "+name {
@@ -79,7 +79,7 @@ func TestFailureToReopenIsReported(t *testing.T) {
 				t.Fatalf("got %v, and Err returns %v", err, d.Err())
 			}
 			testutil.NoError(t, d.Close())
-			if stat, err := open(t, d.Path()).Samples().Stat(); err != nil || stat.Count != 10 {
+			if stat, err := openDir(t, d.Path()).Samples().Stat(); err != nil || stat.Count != 10 {
 				t.Errorf("after a restart: got %d samples, error %v; want 10", stat.Count, err)
 			}
 		})

@@ -47,7 +47,7 @@ func TestSampleModel(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel() // mostly waits for fsync
-			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: today0}
+			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: sampleTime}
 			m.limits = sampleLimits{samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes}
 			if seed%3 == 0 {
 				m.limits.samples = 70
@@ -70,7 +70,7 @@ func TestSampleModel(t *testing.T) {
 }
 
 func (m *sampleModel) open(n *modelNode, path string) {
-	n.dir, n.pulls = open(m.t, path), map[*modelNode]*Pull{}
+	n.dir, n.pulls = openDir(m.t, path), map[*modelNode]*Pull{}
 	n.dir.samples.limits = m.limits
 }
 
@@ -247,7 +247,7 @@ func (m *sampleModel) check() {
 		if want := min(len(all), m.limits.samples); len(got) != want || !maps.Equal(m.loadedAt(n), n.own) {
 			m.t.Fatalf("node %d has %d samples, want %d including its own", i, len(got), want)
 		}
-		testutil.NoError(m.t, errors.Join(walk(s), walk(s)))
+		testutil.NoError(m.t, errors.Join(scanSamples(s), scanSamples(s)))
 		hashes[s.Hash()] = true
 	}
 	if len(all) <= m.limits.samples && len(hashes) != 1 {

@@ -21,7 +21,7 @@ func idOf(s *Samples) pki.ID { return testutil.Must(s.dir.Identity()).ID() }
 
 func loadAt(t *testing.T, s *Samples, after time.Duration, opt LoadOptions, all [][]float32) {
 	t.Helper()
-	l := testutil.Must(s.Begin(today0.Add(after), opt))
+	l := testutil.Must(s.Begin(sampleTime.Add(after), opt))
 	for _, sample := range all {
 		testutil.NoError(t, l.Add(sample))
 	}
@@ -36,7 +36,7 @@ func copyFiles(t *testing.T, from *Samples, names ...string) *Samples {
 		data := testutil.Must(os.ReadFile(filepath.Join(from.dir.path, name)))
 		testutil.NoError(t, os.WriteFile(filepath.Join(path, name), data, 0o600))
 	}
-	return open(t, path).Samples()
+	return openDir(t, path).Samples()
 }
 
 // downgrade removes from the file what earlier g2g versions do not write.
@@ -50,7 +50,7 @@ func downgrade(t *testing.T, s *Samples) {
 
 func wantOrigins(t *testing.T, s *Samples, want ...Origin) {
 	t.Helper()
-	if got := testutil.Must(s.Origins(today0)); !slices.Equal(got, want) {
+	if got := testutil.Must(s.Origins(sampleTime)); !slices.Equal(got, want) {
 		t.Errorf("the origins are %v, want %v", got, want)
 	}
 }
@@ -61,15 +61,15 @@ func TestDeletionsOutliveTombstones(t *testing.T) {
 	a.limits.tombstones, b.limits.tombstones = 0, 0
 	around(t, a, b, away)
 	for seed := range uint64(3) {
-		loadAt(t, a, 0, LoadOptions{Replace: true}, append(samplesOf(10+seed, 30), samplesOf(1, 5)...))
+		loadAt(t, a, 0, LoadOptions{Replace: true}, append(randomSamples(10+seed, 30), randomSamples(1, 5)...))
 		if n := pull(t, b, a); seed > 0 && n != 60 {
 			t.Errorf("%d samples changed, want only the 30 deleted and the 30 new ones", n)
 		}
 	}
 	pull(t, b, away)
-	holdCount(t, 35, b)
+	expectSampleCount(t, 35, b)
 	pull(t, away, b)
-	holdCount(t, 35, away)
+	expectSampleCount(t, 35, away)
 }
 
 // After an upgrade, copies get their labels without being sent again, and can then be purged.
@@ -78,34 +78,34 @@ func TestUpgradedFilesGetOrigins(t *testing.T) {
 	around(t, a, b, retired)
 	downgrade(t, a)
 	downgrade(t, b)
-	holdCount(t, 77, a, b)
+	expectSampleCount(t, 77, a, b)
 	wantOrigins(t, b, Origin{Count: 57}, Origin{idOf(b), 20})
 	var p Pull
 	for more := true; more; {
-		items := testutil.Must(a.Answer(today0, testutil.Must(b.Request(today0, &p, 4096)), 56<<10))
+		items := testutil.Must(a.Answer(sampleTime, testutil.Must(b.Request(sampleTime, &p, 4096)), 56<<10))
 		if slices.ContainsFunc(items, func(item []byte) bool { return item[0] == itemLabeled || item[0] == itemSample }) {
 			t.Error("the values of a sample were sent again")
 		}
-		more = testutil.Must(b.Accept(today0, &p, items)).More
+		more = testutil.Must(b.Accept(sampleTime, &p, items)).More
 	}
 	around(t, a, b)
 	wantOrigins(t, b, Origin{idOf(a), 50}, Origin{idOf(b), 20}, Origin{Count: 7})
-	if n := testutil.Must(b.Purge(today0, pki.ID{})); n != 7 {
+	if n := testutil.Must(b.Purge(sampleTime, pki.ID{})); n != 7 {
 		t.Errorf("purged %d samples of unknown origin", n)
 	}
 	around(t, a, b)
-	holdCount(t, 70, a, b)
+	expectSampleCount(t, 70, a, b)
 }
 
 // A copy of samples.db in another node's directory holds that node's own samples.
 func TestCopiedFileChangesOwner(t *testing.T) {
 	a := loaded(t, 1, 10)
 	b := copyFiles(t, a, SamplesFile)
-	testutil.Must(b.Origins(today0))
+	testutil.Must(b.Origins(sampleTime))
 	wantOrigins(t, b, Origin{idOf(b), 10})
-	testutil.Must(a.Clear(today0, false))
+	testutil.Must(a.Clear(sampleTime, false))
 	around(t, a, b)
-	holdCount(t, 10, a, b)
+	expectSampleCount(t, 10, a, b)
 }
 
 // A restored node deletes what it had deleted, and peers keep what it had loaded since the backup.
@@ -122,16 +122,16 @@ func TestRestoreLosesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := loaded(t, 1, 10), loaded(t, 2, 0)
 			restored := rollback{c.files, true}.copyOf(t, a)
-			loadAt(t, a, time.Hour, LoadOptions{Replace: true}, append(samplesOf(1, 5), samplesOf(3, 20)...))
+			loadAt(t, a, time.Hour, LoadOptions{Replace: true}, append(randomSamples(1, 5), randomSamples(3, 20)...))
 			around(t, a, b)
-			loadAt(t, restored, 2*time.Hour, LoadOptions{}, samplesOf(4, c.loadFirst))
+			loadAt(t, restored, 2*time.Hour, LoadOptions{}, randomSamples(4, c.loadFirst))
 			around(t, restored, b)
-			holdCount(t, c.want, restored, b)
-			if n := testutil.Must(restored.Clear(today0.Add(3*time.Hour), false)); n != c.want {
+			expectSampleCount(t, c.want, restored, b)
+			if n := testutil.Must(restored.Clear(sampleTime.Add(3*time.Hour), false)); n != c.want {
 				t.Errorf("cleared %d samples", n)
 			}
 			around(t, restored, b)
-			holdCount(t, 0, restored, b)
+			expectSampleCount(t, 0, restored, b)
 		})
 	}
 }
@@ -141,18 +141,18 @@ func TestOriginOverridesPurges(t *testing.T) {
 	a, b := loaded(t, 1, 10), loaded(t, 2, 0)
 	around(t, a, b)
 	endless := append([]byte{itemManifest}, manifest.Purge(idOf(a), 1<<63-1).Encoded...)
-	testutil.Must(b.Accept(today0, &Pull{}, [][]byte{endless}))
-	key := sha256.Sum256(itemFor(1, samplesOf(1, 1)[0]...)[3:])
-	testutil.Must(b.Accept(today0, &Pull{}, [][]byte{entry{key: key[:], version: 2}.encode()}))
-	holdCount(t, 10, b)
-	if n := testutil.Must(b.Purge(today0.Add(time.Hour), idOf(a))); n != 10 {
+	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{endless}))
+	key := sha256.Sum256(itemFor(1, randomSamples(1, 1)[0]...)[3:])
+	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{entry{key: key[:], version: 2}.encode()}))
+	expectSampleCount(t, 10, b)
+	if n := testutil.Must(b.Purge(sampleTime.Add(time.Hour), idOf(a))); n != 10 {
 		t.Errorf("purged %d samples", n)
 	}
 	if !pullWith(t, &Pull{}, a, b).Overrode {
 		t.Error("the origin did not report the purge")
 	}
 	around(t, a, b)
-	holdCount(t, 10, a, b)
+	expectSampleCount(t, 10, a, b)
 }
 
 // A peer without manifests learns of a purge, and cannot bring the samples back.
@@ -160,10 +160,10 @@ func TestPurgeReachesOlderPeers(t *testing.T) {
 	retired, s, old := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
 	pull(t, s, retired)
 	pullWith(t, &Pull{Legacy: true}, old, retired)
-	testutil.Must(s.Purge(today0.Add(time.Second), idOf(retired)))
+	testutil.Must(s.Purge(sampleTime.Add(time.Second), idOf(retired)))
 	pullWith(t, &Pull{Legacy: true}, s, old)
 	pullWith(t, &Pull{Legacy: true}, old, s)
-	holdCount(t, 0, s, old)
+	expectSampleCount(t, 0, s, old)
 }
 
 func TestManifestsAreBounded(t *testing.T) {
@@ -171,20 +171,20 @@ func TestManifestsAreBounded(t *testing.T) {
 	s.limits.manifestBytes = 10 * (manifestOverhead + 200)
 	pull(t, s, origin)
 	for i := range 100 {
-		invented := manifest.Purge(testutil.Identity(fmt.Sprint(i)).ID(), manifest.Clock(today0)+uint64(i))
-		if testutil.Must(s.Accept(today0, &Pull{}, [][]byte{append([]byte{itemManifest}, invented.Encoded...)})).NoRoom {
+		invented := manifest.Purge(testutil.Identity(fmt.Sprint(i)).ID(), manifest.Clock(sampleTime)+uint64(i))
+		if testutil.Must(s.Accept(sampleTime, &Pull{}, [][]byte{append([]byte{itemManifest}, invented.Encoded...)})).NoRoom {
 			t.Fatal("manifests without samples were not forgotten")
 		}
 	}
-	testutil.NoError(t, s.inspect("check", today0, func(tx *sampleTx) error {
+	testutil.NoError(t, s.inspect("check", sampleTime, func(tx *sampleTx) error {
 		if n := tx.bucket(bucketManifests).Stats().KeyN; n > 13 {
 			t.Errorf("%d manifests are stored", n)
 		}
 		return nil
 	}))
 	wantOrigins(t, s, Origin{idOf(origin), 10})
-	testutil.Must(s.Purge(today0.Add(time.Second), idOf(origin)))
-	holdCount(t, 0, s)
+	testutil.Must(s.Purge(sampleTime.Add(time.Second), idOf(origin)))
+	expectSampleCount(t, 0, s)
 	full := loaded(t, 3, 0)
 	full.limits.manifestBytes = manifestOverhead + 200
 	if pullWith(t, &Pull{}, full, origin).NoRoom || !pullWith(t, &Pull{}, full, loaded(t, 4, 5)).NoRoom {
@@ -205,28 +205,28 @@ func TestRestoreAcrossVersionsLosesNothing(t *testing.T) {
 	a, b := loaded(t, 1, 10), loaded(t, 2, 0)
 	downgrade(t, a)
 	restored := copyFiles(t, a, IdentityFile, SamplesFile)
-	loadAt(t, a, time.Hour, LoadOptions{}, samplesOf(3, 20))
+	loadAt(t, a, time.Hour, LoadOptions{}, randomSamples(3, 20))
 	around(t, a, b)
-	testutil.Must(restored.Origins(today0.Add(2 * time.Hour)))
+	testutil.Must(restored.Origins(sampleTime.Add(2 * time.Hour)))
 	around(t, restored, b)
-	holdCount(t, 30, restored, b)
+	expectSampleCount(t, 30, restored, b)
 	invalidateIndex(t, restored)
-	testutil.Must(restored.Origins(today0.Add(3 * time.Hour)))
+	testutil.Must(restored.Origins(sampleTime.Add(3 * time.Hour)))
 	around(t, restored, b)
-	holdCount(t, 30, restored, b)
+	expectSampleCount(t, 30, restored, b)
 }
 
 // The deletions of an origin that can only send tombstones reach nodes that are not its peers.
 func TestRolledBackOriginDeletes(t *testing.T) {
 	origin, near, far := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
 	around(t, origin, near, far)
-	loadAt(t, origin, 0, LoadOptions{Replace: true}, samplesOf(1, 4))
+	loadAt(t, origin, 0, LoadOptions{Replace: true}, randomSamples(1, 4))
 	for range 2 {
 		pullWith(t, &Pull{Legacy: true, Peer: idOf(origin)}, near, origin)
 		around(t, near, far)
 		pullWith(t, &Pull{Legacy: true}, origin, near)
 	}
-	holdCount(t, 4, origin, near, far)
+	expectSampleCount(t, 4, origin, near, far)
 }
 
 // An older peer gets the samples back after an overridden purge, even if it only knows a relay.
@@ -234,10 +234,10 @@ func TestOlderPeerRecoversThroughRelay(t *testing.T) {
 	origin, relay, old := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
 	around(t, origin, relay)
 	pullWith(t, &Pull{Legacy: true}, old, relay)
-	testutil.Must(relay.Purge(today0.Add(time.Second), idOf(origin)))
+	testutil.Must(relay.Purge(sampleTime.Add(time.Second), idOf(origin)))
 	pullWith(t, &Pull{Legacy: true}, old, relay)
-	holdCount(t, 0, old)
+	expectSampleCount(t, 0, old)
 	around(t, origin, relay)
 	pullWith(t, &Pull{Legacy: true}, old, relay)
-	holdCount(t, 10, origin, relay, old)
+	expectSampleCount(t, 10, origin, relay, old)
 }

@@ -27,7 +27,7 @@ func (c sampleChange) apply(t *testing.T, s *Samples, after time.Duration) {
 	if len(file) > 0 {
 		loadAt(t, s, after, LoadOptions{Replace: c.replace}, file)
 	} else if c.replace {
-		testutil.Must(s.Clear(today0.Add(after), false))
+		testutil.Must(s.Clear(sampleTime.Add(after), false))
 	}
 }
 
@@ -44,14 +44,14 @@ func (r rollback) copyOf(t *testing.T, s *Samples) *Samples {
 		return d.Samples()
 	}
 	testutil.NoError(t, d.Close())
-	testutil.NoError(t, os.WriteFile(filepath.Join(d.path, restoredFile), fmt.Appendln(nil, today0.UnixMilli()), 0o600))
-	return open(t, d.path).Samples()
+	testutil.NoError(t, os.WriteFile(filepath.Join(d.path, restoredFile), fmt.Appendln(nil, sampleTime.UnixMilli()), 0o600))
+	return openDir(t, d.path).Samples()
 }
 
 func reopen(t *testing.T, s *Samples) *Samples {
 	t.Helper()
 	testutil.NoError(t, s.dir.Close())
-	return open(t, s.dir.path).Samples()
+	return openDir(t, s.dir.path).Samples()
 }
 
 func valuesOf(t *testing.T, s *Samples) []int {
@@ -154,10 +154,10 @@ func TestConfirmedLoadSurvivesLostDeletion(t *testing.T) {
 	a, stale, current := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
 	around(t, a, stale, current)
 	s := copyFiles(t, a, IdentityFile, SamplesFile)
-	testutil.Must(a.Clear(today0.Add(2*time.Hour), false))
+	testutil.Must(a.Clear(sampleTime.Add(2*time.Hour), false))
 	pull(t, current, a)
-	loadAt(t, s, time.Hour, LoadOptions{}, samplesOf(1, 10))
+	loadAt(t, s, time.Hour, LoadOptions{}, randomSamples(1, 10))
 	around(t, s, stale)
 	around(t, s, stale, current)
-	holdCount(t, 10, s, stale, current)
+	expectSampleCount(t, 10, s, stale, current)
 }

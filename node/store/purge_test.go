@@ -22,18 +22,18 @@ func TestPurgeStandsWhileEvicted(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel() // mostly waits for fsync
-			random, evicted := rand.New(rand.NewPCG(seed, 10)), today0.Add(-time.Minute)
+			random, evicted := rand.New(rand.NewPCG(seed, 10)), sampleTime.Add(-time.Minute)
 			origin, purger, cutOff, unaware, away := loaded(t, 1, 0), loaded(t, 2, 0), loaded(t, 3, 0), loaded(t, 4, 0), loaded(t, 5, 0)
-			loadAt(t, origin, -time.Hour, LoadOptions{}, samplesOf(1, 10))
+			loadAt(t, origin, -time.Hour, LoadOptions{}, randomSamples(1, 10))
 			around(t, origin, purger, cutOff, unaware, away)
-			testutil.Must(purger.Purge(today0, idOf(origin)))
+			testutil.Must(purger.Purge(sampleTime, idOf(origin)))
 			purger = reopen(t, purger)
 			farAhead := seed%2 == 1
 			if farAhead {
-				loadAt(t, origin, 10*purgeSkew, LoadOptions{}, samplesOf(2, 1))
+				loadAt(t, origin, 10*purgeSkew, LoadOptions{}, randomSamples(2, 1))
 				pullKnowing(t, evicted, unaware, purger) // it would ignore the purge with the new version
 			} else {
-				loadAt(t, origin, time.Minute, LoadOptions{}, samplesOf(2, 1))
+				loadAt(t, origin, time.Minute, LoadOptions{}, randomSamples(2, 1))
 			}
 			pull(t, cutOff, origin)
 			members := []*Samples{purger, cutOff, unaware}
@@ -43,12 +43,12 @@ func TestPurgeStandsWhileEvicted(t *testing.T) {
 				} else {
 					pull(t, members[order[0]], members[order[1]])
 				}
-				holdCount(t, 0, purger)
+				expectSampleCount(t, 0, purger)
 			}
 			pullKnowing(t, evicted, away, purger)
-			holdCount(t, 0, purger, cutOff, unaware, away)
+			expectSampleCount(t, 0, purger, cutOff, unaware, away)
 			around(t, origin, purger, cutOff, unaware, away)
-			holdCount(t, 11, origin, purger, cutOff, unaware, away)
+			expectSampleCount(t, 11, origin, purger, cutOff, unaware, away)
 		})
 	}
 }
@@ -56,14 +56,14 @@ func TestPurgeStandsWhileEvicted(t *testing.T) {
 // A member that was away does not revive a purge that the origin overrode before its eviction.
 func TestOverriddenPurgeStaysOverridden(t *testing.T) {
 	origin, away, member := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
-	testutil.Must(away.Purge(today0.Add(time.Minute), idOf(origin)))
-	loadAt(t, origin, 2*time.Minute, LoadOptions{}, samplesOf(2, 1))
+	testutil.Must(away.Purge(sampleTime.Add(time.Minute), idOf(origin)))
+	loadAt(t, origin, 2*time.Minute, LoadOptions{}, randomSamples(2, 1))
 	pull(t, member, origin)
-	p := &Pull{EvictedAt: func(pki.ID) (time.Time, error) { return today0.Add(3 * time.Minute), nil }}
-	later := today0.Add(time.Hour)
+	p := &Pull{EvictedAt: func(pki.ID) (time.Time, error) { return sampleTime.Add(3 * time.Minute), nil }}
+	later := sampleTime.Add(time.Hour)
 	for more := true; more; {
 		items := testutil.Must(member.Answer(later, testutil.Must(away.Request(later, p, 4096)), 56<<10))
 		more = testutil.Must(away.Accept(later, p, items)).More
 	}
-	holdCount(t, 11, away)
+	expectSampleCount(t, 11, away)
 }

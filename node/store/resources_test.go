@@ -37,9 +37,9 @@ func TestResources(t *testing.T) {
 	if testenv.Race {
 		n /= 5 // the detector makes the full size take minutes
 	}
-	s := open(t, path).Samples()
+	s := openDir(t, path).Samples()
 	load := func(from int, opt LoadOptions) {
-		l, sample := testutil.Must(s.Begin(today0, opt)), make([]float32, 768)
+		l, sample := testutil.Must(s.Begin(sampleTime, opt)), make([]float32, 768)
 		for row := from; row < from+n; row++ {
 			random := rand.New(rand.NewPCG(uint64(row), 0))
 			for i := range sample {
@@ -58,10 +58,10 @@ func TestResources(t *testing.T) {
 		{"load", func() { load(0, LoadOptions{}) }, n},
 		{"replace half", func() { load(n/2, LoadOptions{Replace: true}) }, n},
 		{"replace all", func() { load(2*n, LoadOptions{Replace: true}) }, n},
-		{"clear", func() { testutil.Must(s.Clear(today0, false)) }, 0},
+		{"clear", func() { testutil.Must(s.Clear(sampleTime, false)) }, 0},
 	} {
 		heap := peakHeap(path, step.run)
-		holdCount(t, step.count, s)
+		expectSampleCount(t, step.count, s)
 		t.Logf("%-12s  heap %3d MB  file %4d MB", step.name, heap/1e6, testutil.Must(os.Stat(filepath.Join(path, SamplesFile))).Size()/1e6)
 		if first == 0 {
 			first = heap

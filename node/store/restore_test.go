@@ -27,7 +27,7 @@ func stateAt(path string) (string, error) {
 		return "", err
 	}
 	defer d.Close()
-	return state(d), nil
+	return describeState(d), nil
 }
 
 func TestRestoreReproducesTheNode(t *testing.T) {
@@ -44,16 +44,16 @@ func TestRestoreReproducesTheNode(t *testing.T) {
 			t.Errorf("%s has mode %s", name, mode)
 		}
 	}
-	if got, want := files(t, path), append(files(t, d.Path()), "lost+found", QueriesFile, restoredFile); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+	if got, want := listFiles(t, path), append(listFiles(t, d.Path()), "lost+found", QueriesFile, restoredFile); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		t.Errorf("restored %q, want %q", got, want)
 	}
-	restored := open(t, path)
+	restored := openDir(t, path)
 	nominations := testutil.Must(restored.Load()).Nominations
 	if slices.ContainsFunc(nominations, func(n tokens.Sealed) bool { return n.RevokedAt == 0 }) {
 		t.Errorf("a token is still usable: %+v", nominations)
 	}
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: nominations}))
-	if got, want := state(restored), state(d); got != want {
+	if got, want := describeState(restored), describeState(d); got != want {
 		t.Errorf("apart from its tokens, the node changed from\n%s\nto\n%s", want, got)
 	}
 }
@@ -62,7 +62,7 @@ func TestRestoreProtectsAnExistingNode(t *testing.T) {
 	archive := backupOf(t, backupSource(t, 5), BackupOptions{SkipSamples: true})
 	_, path := occupied(t)
 	before := treeOf(t, path)
-	running := open(t, path)
+	running := openDir(t, path)
 	if _, err := restoreTo(path, archive, true); !errors.Is(err, ErrBusy) {
 		t.Errorf("a running node: %v", err)
 	}
@@ -70,7 +70,7 @@ func TestRestoreProtectsAnExistingNode(t *testing.T) {
 	for _, name := range []string{IdentityFile, FounderFile, SamplesFile} {
 		alone := t.TempDir()
 		testutil.NoError(t, os.Link(filepath.Join(path, name), filepath.Join(alone, name)))
-		if _, err := restoreTo(alone, archive, false); !errors.Is(err, ErrOccupied) || len(files(t, alone)) != 1 {
+		if _, err := restoreTo(alone, archive, false); !errors.Is(err, ErrOccupied) || len(listFiles(t, alone)) != 1 {
 			t.Errorf("a directory with %s: %v", name, err)
 		}
 	}
@@ -91,7 +91,7 @@ func TestRestoreProtectsAnExistingNode(t *testing.T) {
 	if kept := treeOf(t, r.Previous); !maps.Equal(before, kept) {
 		t.Errorf("kept %v, want %v", kept, before)
 	}
-	if slices.Contains(files(t, path), SamplesFile) {
+	if slices.Contains(listFiles(t, path), SamplesFile) {
 		t.Errorf("the restored node has the samples of the replaced one")
 	}
 }
@@ -106,8 +106,8 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 		archive := backupOf(t, d, BackupOptions{SkipSamples: true})
 
 		genesis, _, _, _ := d.Membership()
-		later := testutil.Must(nominate(testutil.Must(d.Identity()), genesis, 3))
-		testutil.NoError(t, d.Save(gossip.Save{Nominations: []tokens.Sealed{later}, Tables: gossip.Tables{Rulings: ruled(d, 5)}, Changed: savingRulings(nil).Changed}))
+		later := testutil.Must(newNomination(testutil.Must(d.Identity()), genesis, 3))
+		testutil.NoError(t, d.Save(gossip.Save{Nominations: []tokens.Sealed{later}, Tables: gossip.Tables{Rulings: newRevocations(d, 5)}, Changed: revocationSave(nil).Changed}))
 		testutil.NoError(t, errors.Join(d.root.WriteFile(FounderFile, founder, 0o600), d.root.WriteFile(HeardFile, nil, 0o600)))
 		wantRevoked := 3
 		if damaged {
@@ -128,7 +128,7 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 				t.Errorf("%s changed", name)
 			}
 		}
-		if got := testutil.Must(open(t, path).Rulings(genesis)); len(got) != 5 {
+		if got := testutil.Must(openDir(t, path).Rulings(genesis)); len(got) != 5 {
 			t.Errorf("%d of 5 revocation records remain", len(got))
 		}
 	}
@@ -168,8 +168,8 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 					t.Errorf("the previous %s is lost", name)
 				}
 			}
-			if got := testutil.Must(stateAt(crash)); got != newState || slices.ContainsFunc(files(t, crash), isTemporary) {
-				t.Fatalf("the repeated restore left %q with\n%s", files(t, crash), got)
+			if got := testutil.Must(stateAt(crash)); got != newState || slices.ContainsFunc(listFiles(t, crash), isTemporary) {
+				t.Fatalf("the repeated restore left %q with\n%s", listFiles(t, crash), got)
 			}
 		}
 		if interrupted == 0 {
@@ -209,8 +209,8 @@ func TestNothingStartsDuringARestore(t *testing.T) {
 
 func TestRestoreRefusesEarlierQueries(t *testing.T) {
 	path := t.TempDir()
-	testutil.Must(restoreTo(path, backupOf(t, filled(t), BackupOptions{}), false))
-	d := open(t, path)
+	testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), false))
+	d := openDir(t, path)
 	guard := replay.New(testutil.Must(d.QueryMarks()), d.SaveQueryMarks)
 	if err := guard.Accept(now, pki.ID{1}, [16]byte{1}, now.UnixMilli()-1); !errors.Is(err, replay.ErrReplayed) {
 		t.Errorf("a query from before the restore: %v", err)
@@ -219,14 +219,14 @@ func TestRestoreRefusesEarlierQueries(t *testing.T) {
 }
 
 func TestRestoreKeepsLaterAdmissions(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, chain, _, err := d.Membership()
 	testutil.NoError(t, errors.Join(err, d.saveAdmissions(admissions.Log{Rewrite: true})))
 	archive := backupOf(t, d, BackupOptions{})
 	later := admissions.Log{Records: []admissions.Record{{Chain: chain, Seen: 7}}}
 	testutil.NoError(t, errors.Join(d.saveAdmissions(later), d.Close()))
 	testutil.Must(restoreTo(d.Path(), archive, true))
-	if got := testutil.Must(open(t, d.Path()).Admissions(genesis)); !reflect.DeepEqual(got, later) {
+	if got := testutil.Must(openDir(t, d.Path()).Admissions(genesis)); !reflect.DeepEqual(got, later) {
 		t.Errorf("got %+v, want %+v", got, later)
 	}
 }

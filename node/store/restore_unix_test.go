@@ -33,7 +33,7 @@ func TestRootRestoresForTheDirectoryOwner(t *testing.T) {
 func TestRestoreKeepsTheModeOfASharedDirectory(t *testing.T) {
 	path := t.TempDir()
 	testutil.NoError(t, errors.Join(os.Chmod(path, 0o755), os.WriteFile(filepath.Join(path, "notes"), nil, 0o644)))
-	r := testutil.Must(restoreTo(path, backupOf(t, filled(t), BackupOptions{}), false))
+	r := testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), false))
 	if mode := testutil.Must(os.Stat(path)).Mode().Perm(); mode != 0o755 || len(r.Warnings) != 1 {
 		t.Errorf("the directory has mode %04o, with the warnings %q", mode, r.Warnings)
 	}

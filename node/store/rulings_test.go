@@ -13,12 +13,6 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-func savingRulings(list []rulings.Sealed) gossip.Save {
-	s := gossip.Save{Tables: gossip.Tables{Rulings: list}}
-	s.Changed[gossip.Rulings] = true
-	return s
-}
-
 // A kind of record without a file would silently be lost in a restart.
 func TestEveryRecordKindIsStored(t *testing.T) {
 	files := map[gossip.RecordKind]string{gossip.Nominations: StateFile, gossip.Broadcasts: HeardFile} // a backup needs only their IDs
@@ -35,11 +29,11 @@ func TestEveryRecordKindIsStored(t *testing.T) {
 // The fault: the file of rulings is cut at any place. What stands before that is read, and no more; an empty one is damaged, too.
 func TestCutRulings(t *testing.T) {
 	testenv.Long(t)
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
-	want := ruled(d, 3)
-	testutil.NoError(t, d.Save(savingRulings(want)))
+	want := newRevocations(d, 3)
+	testutil.NoError(t, d.Save(revocationSave(want)))
 	file := filepath.Join(d.Path(), RulingsFile)
 	whole := testutil.Must(os.ReadFile(file))
 	testutil.NoError(t, d.root.Remove(rulingsFile.secondCopy().name))
@@ -58,10 +52,10 @@ func TestCutRulings(t *testing.T) {
 
 // A full table comes back whole.
 func TestFullTableOfRulings(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
-	testutil.NoError(t, d.Save(savingRulings(ruled(d, rulings.Max))))
+	testutil.NoError(t, d.Save(revocationSave(newRevocations(d, rulings.Max))))
 	if got, err := d.Rulings(genesis); err != nil || len(got) != rulings.Max {
 		t.Errorf("%d rulings, %v", len(got), err)
 	}

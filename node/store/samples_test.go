@@ -27,20 +27,6 @@ func series(from, n, dimension int) [][]float32 {
 	return all
 }
 
-func fill(s *Samples, all [][]float32) (Stat, *Load, error) {
-	l, err := s.Begin(today0, LoadOptions{})
-	if err != nil {
-		return Stat{}, nil, err
-	}
-	for _, sample := range all {
-		if err := l.Add(sample); err != nil {
-			return Stat{}, l, errors.Join(err, l.Abort())
-		}
-	}
-	stat, err := l.Commit()
-	return stat, l, err
-}
-
 func sumOf(t *testing.T, all [][]float32) (sum signature.Sum) {
 	t.Helper()
 	for _, sample := range all {
@@ -49,18 +35,9 @@ func sumOf(t *testing.T, all [][]float32) (sum signature.Sum) {
 	return sum
 }
 
-// walk passes over all samples.
-func walk(s *Samples) error {
-	stat, err := s.Stat()
-	for i := 0; err == nil && i <= stat.Count*(stat.Dimension*valueSize+1)/min(passSamples, passBytes); i++ {
-		_, err = s.Pass()
-	}
-	return err
-}
-
 func TestSamplesAreKept(t *testing.T) {
 	path := t.TempDir()
-	d := open(t, path)
+	d := openDir(t, path)
 	s := d.Samples()
 	if stat, err := s.Stat(); err != nil || !reflect.DeepEqual(stat, Stat{}) {
 		t.Fatalf("%+v, %v", stat, err)
@@ -68,36 +45,36 @@ func TestSamplesAreKept(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(path, SamplesFile)); err == nil {
 		t.Error("a folder without data has a file for it")
 	}
-	testutil.NoError(t, walk(s))
+	testutil.NoError(t, scanSamples(s))
 	first := series(0, 2500, 3)
-	stat, l, err := fill(s, append(series(0, 10, 3), first...))
+	stat, l, err := loadSamples(s, append(series(0, 10, 3), first...))
 	testutil.NoError(t, err)
 	if l.Added != 2500 || l.Duplicate != 10 || stat.Count != 2500 || stat.Dimension != 3 || stat.Bytes != 2500*3*4 || !stat.Sum.SameSamples(sumOf(t, first)) {
 		t.Errorf("%+v: added %d, %d twice", stat, l.Added, l.Duplicate)
 	}
-	_, l, err = fill(s, series(2490, 20, 3))
+	_, l, err = loadSamples(s, series(2490, 20, 3))
 	testutil.NoError(t, err)
 	if l.Added != 10 || l.Duplicate != 10 {
 		t.Errorf("added %d, %d twice", l.Added, l.Duplicate)
 	}
-	testutil.NoError(t, walk(s))
+	testutil.NoError(t, scanSamples(s))
 	testutil.NoError(t, d.Close())
-	s = open(t, path).Samples()
+	s = openDir(t, path).Samples()
 	stat, err = s.Stat()
 	testutil.NoError(t, err)
 	if stat.Count != 2510 || !stat.Sum.SameSamples(sumOf(t, series(0, 2510, 3))) {
 		t.Errorf("after a restart: %+v", stat)
 	}
-	testutil.NoError(t, walk(s))
+	testutil.NoError(t, scanSamples(s))
 }
 
 func TestDraw(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
+	s := openDir(t, t.TempDir()).Samples()
 	random := rand.New(rand.NewPCG(1, 2))
 	if drawn, err := s.Draw(random, 3); err != nil || drawn != nil {
 		t.Errorf("%v, %v", drawn, err)
 	}
-	_, _, err := fill(s, series(0, 20, 2))
+	_, _, err := loadSamples(s, series(0, 20, 2))
 	testutil.NoError(t, err)
 	times := map[float32]int{}
 	for range 2000 {
@@ -122,8 +99,8 @@ func TestDraw(t *testing.T) {
 }
 
 func TestLoadsAreAllOrNothing(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
-	_, _, err := fill(s, series(0, 5, 4))
+	s := openDir(t, t.TempDir()).Samples()
+	_, _, err := loadSamples(s, series(0, 5, 4))
 	testutil.NoError(t, err)
 	before, err := s.Stat()
 	testutil.NoError(t, err)
@@ -131,13 +108,13 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 		"sample has dimension 3, but the other samples have dimension 4": append(series(10, 3000, 4), series(1, 1, 3)...),
 		"sample has no values": append(series(10, 3000, 4), nil),
 	} {
-		if _, _, err := fill(s, all); err == nil || err.Error() != want {
+		if _, _, err := loadSamples(s, all); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	l, err := s.Begin(today0, LoadOptions{})
+	l, err := s.Begin(sampleTime, LoadOptions{})
 	testutil.NoError(t, err)
-	if _, err := s.Begin(today0, LoadOptions{}); !errors.Is(err, ErrLoading) {
+	if _, err := s.Begin(sampleTime, LoadOptions{}); !errors.Is(err, ErrLoading) {
 		t.Errorf("a second load: %v", err)
 	}
 	testutil.NoError(t, l.Add(series(99, 1, 4)[0]))
@@ -147,7 +124,7 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 	if stat, err := s.Stat(); err != nil || !reflect.DeepEqual(stat, before) || len(drawn) != 5 {
 		t.Errorf("while it is under way: %+v, %v, drew %d", stat, err, len(drawn))
 	}
-	testutil.NoError(t, walk(s))
+	testutil.NoError(t, scanSamples(s))
 	testutil.NoError(t, l.Abort())
 	testutil.NoError(t, l.Abort())
 	if _, err := l.Commit(); err == nil {
@@ -156,28 +133,28 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 	if stat, err := s.Stat(); err != nil || !reflect.DeepEqual(stat, before) {
 		t.Errorf("got %+v, %v, want %+v", stat, err, before)
 	}
-	empty := open(t, t.TempDir()).Samples()
-	if _, _, err := fill(empty, [][]float32{{1, 2}, {1}}); err == nil || err.Error() != "sample has dimension 1, but the other samples have dimension 2" {
+	empty := openDir(t, t.TempDir()).Samples()
+	if _, _, err := loadSamples(empty, [][]float32{{1, 2}, {1}}); err == nil || err.Error() != "sample has dimension 1, but the other samples have dimension 2" {
 		t.Errorf("got %v", err)
 	}
 }
 
 // TestReplace leaves what the load has, also of another dimension. Until it is committed all is as before.
 func TestReplace(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
-	_, _, err := fill(s, series(0, 3000, 2))
+	s := openDir(t, t.TempDir()).Samples()
+	_, _, err := loadSamples(s, series(0, 3000, 2))
 	testutil.NoError(t, err)
 	for _, all := range [][][]float32{append(series(2900, 200, 2), series(2900, 200, 2)...), series(0, 7, 3), nil} {
 		before, err := s.Stat()
 		testutil.NoError(t, err)
 		for _, commit := range []bool{false, true} {
-			l, err := s.Begin(today0, LoadOptions{Replace: true})
+			l, err := s.Begin(sampleTime, LoadOptions{Replace: true})
 			testutil.NoError(t, err)
 			for _, sample := range all {
 				testutil.NoError(t, l.Add(sample))
 			}
 			testutil.NoError(t, l.flush())
-			testutil.NoError(t, walk(s))
+			testutil.NoError(t, scanSamples(s))
 			if !commit {
 				testutil.NoError(t, l.Abort())
 				if stat, err := s.Stat(); err != nil || !reflect.DeepEqual(stat, before) {
@@ -191,40 +168,40 @@ func TestReplace(t *testing.T) {
 			if !stat.Sum.SameSamples(want) || l.Removed != before.Count+l.Added-stat.Count {
 				t.Errorf("%+v, added %d, removed %d", stat, l.Added, l.Removed)
 			}
-			testutil.NoError(t, walk(s))
+			testutil.NoError(t, scanSamples(s))
 		}
 	}
-	_, _, err = fill(s, series(0, 30, 2))
+	_, _, err = loadSamples(s, series(0, 30, 2))
 	testutil.NoError(t, err)
-	if n, err := s.Clear(today0, false); err != nil || n != 30 {
+	if n, err := s.Clear(sampleTime, false); err != nil || n != 30 {
 		t.Errorf("cleared %d, %v", n, err)
 	}
-	if n, err := s.Clear(today0, false); err != nil || n != 0 {
+	if n, err := s.Clear(sampleTime, false); err != nil || n != 0 {
 		t.Errorf("cleared %d, %v", n, err)
 	}
 }
 
 func TestLoadIsBounded(t *testing.T) {
-	s := open(t, t.TempDir()).Samples()
+	s := openDir(t, t.TempDir()).Samples()
 	s.limits.samples = 8
-	_, _, err := fill(s, series(0, 3, 1))
+	_, _, err := loadSamples(s, series(0, 3, 1))
 	testutil.NoError(t, err)
-	if _, _, err := fill(s, series(0, 9, 1)); !errors.Is(err, ErrFull) || err.Error() != "load data: too many samples (maximum 100000)" {
+	if _, _, err := loadSamples(s, series(0, 9, 1)); !errors.Is(err, ErrFull) || err.Error() != "load data: too many samples (maximum 100000)" {
 		t.Errorf("one sample too many: %v", err)
 	}
-	holdCount(t, 3, s)
-	_, _, err = fill(s, series(0, 8, 1))
+	expectSampleCount(t, 3, s)
+	_, _, err = loadSamples(s, series(0, 8, 1))
 	testutil.NoError(t, err)
-	holdCount(t, 8, s)
+	expectSampleCount(t, 8, s)
 }
 
 // TestLoadFailsAtEveryStep: whatever step of a load fails, the next Open finds the set as it was, or as the load wanted it.
 func TestLoadFailsAtEveryStep(t *testing.T) {
 	for n := 1; ; n++ {
 		path := t.TempDir()
-		d := open(t, path)
+		d := openDir(t, path)
 		if n%2 == 0 {
-			_, _, err := fill(d.Samples(), series(0, 5, 2))
+			_, _, err := loadSamples(d.Samples(), series(0, 5, 2))
 			testutil.NoError(t, err)
 		}
 		before, err := d.Samples().Stat()
@@ -239,10 +216,10 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 			}
 			return nil
 		})
-		after, _, err := fill(d.Samples(), series(3, 7, 2))
+		after, _, err := loadSamples(d.Samples(), series(3, 7, 2))
 		undo()
 		testutil.NoError(t, d.Close())
-		s := open(t, path).Samples()
+		s := openDir(t, path).Samples()
 		got, errAfter := s.Stat()
 		testutil.NoError(t, errAfter)
 		whole := before.Count + 5
@@ -252,7 +229,7 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 		if got.Count != before.Count && got.Count != whole || err == nil && after.Count != whole {
 			t.Fatalf("%s: %d samples, then %d (%v)", name, before.Count, got.Count, err)
 		}
-		testutil.NoError(t, walk(s))
+		testutil.NoError(t, scanSamples(s))
 		stray := 0
 		testutil.NoError(t, s.use("count", func(d *Dir) error {
 			return d.view(func(tx *bbolt.Tx) error {
@@ -279,16 +256,16 @@ func TestPassNoticesDamage(t *testing.T) {
 		"do not match the saved summary": func(b *bbolt.Bucket, k, _ []byte) error { return b.Delete(k) },
 		"3 bytes":                        func(b *bbolt.Bucket, k, _ []byte) error { return b.Put(k, []byte{0, 0, 0}) },
 	} {
-		s := open(t, t.TempDir()).Samples()
-		_, _, err := fill(s, series(0, 50, 2))
+		s := openDir(t, t.TempDir()).Samples()
+		_, _, err := loadSamples(s, series(0, 50, 2))
 		testutil.NoError(t, err)
-		testutil.NoError(t, walk(s))
+		testutil.NoError(t, scanSamples(s))
 		testutil.NoError(t, s.inner.update("harm", func(tx *bbolt.Tx) error {
 			b := tx.Bucket([]byte(bucketSamples))
 			k, v := b.Cursor().Last()
 			return harm(b, append([]byte(nil), k...), v)
 		}))
-		err = walk(s)
+		err = scanSamples(s)
 		if want == "3 bytes" {
 			want = "49 stored samples" // what is too short counts for nothing
 		}
@@ -301,18 +278,18 @@ func TestPassNoticesDamage(t *testing.T) {
 func TestSamplesFileIsDamaged(t *testing.T) {
 	path := t.TempDir()
 	testutil.NoError(t, os.WriteFile(filepath.Join(path, SamplesFile), nil, 0o600))
-	if _, err := open(t, path).Samples().Stat(); err == nil || err.Error() != "read data statistics: samples.db: damaged: the file is empty; "+samplesRemedy {
+	if _, err := openDir(t, path).Samples().Stat(); err == nil || err.Error() != "read data statistics: samples.db: damaged: the file is empty; "+samplesRemedy {
 		t.Errorf("got %v", err)
 	}
 	path = t.TempDir()
-	d := open(t, path)
-	_, _, err := fill(d.Samples(), series(0, 5, 2))
+	d := openDir(t, path)
+	_, _, err := loadSamples(d.Samples(), series(0, 5, 2))
 	testutil.NoError(t, err)
 	testutil.NoError(t, d.Samples().inner.update("harm", func(tx *bbolt.Tx) error {
 		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, 2))
 	}))
 	testutil.NoError(t, d.Close())
-	if _, err := open(t, path).Samples().Begin(today0, LoadOptions{}); err == nil || !strings.Contains(err.Error(), "unsupported schema version 2 (expected 1)") {
+	if _, err := openDir(t, path).Samples().Begin(sampleTime, LoadOptions{}); err == nil || !strings.Contains(err.Error(), "unsupported schema version 2 (expected 1)") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -323,8 +300,8 @@ func BenchmarkLoad(b *testing.B) {
 		all := series(0, MaxSamples, dimension)
 		b.Run(fmt.Sprint(dimension), func(b *testing.B) {
 			for b.Loop() {
-				d := open(b, b.TempDir())
-				if _, _, err := fill(d.Samples(), all); err != nil {
+				d := openDir(b, b.TempDir())
+				if _, _, err := loadSamples(d.Samples(), all); err != nil {
 					b.Fatal(err)
 				}
 				testutil.NoError(b, d.Close())

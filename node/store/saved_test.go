@@ -11,16 +11,16 @@ import (
 )
 
 func TestOwnNumbersNeverGoBack(t *testing.T) {
-	d := founded(t)
-	before := state(d)
+	d := foundedDir(t)
+	before := describeState(d)
 	for want, own := range map[string]gossip.Own{
 		"save state: this node's member record sequence cannot decrease: got 9, previously saved 10": {Sequence: 9, Incarnation: 9, Epoch: 99, MinEpoch: 9},
 		"save state: this node's incarnation cannot decrease: got 0, previously saved 1":             {Sequence: 99, Epoch: 99, MinEpoch: 9},
 		"save state: this node's epoch cannot decrease: got 19, previously saved 20":                 {Sequence: 99, Incarnation: 9, Epoch: 19, MinEpoch: 9},
 		"save state: this node's minimum epoch cannot decrease: got 4, previously saved 5":           {Sequence: 99, Incarnation: 9, Epoch: 99, MinEpoch: 4},
 	} {
-		equal(t, d.Save(gossip.Save{Own: &own, ReserveChanged: true}), want)
-		if state(d) != before {
+		expectError(t, d.Save(gossip.Save{Own: &own, ReserveChanged: true}), want)
+		if describeState(d) != before {
 			t.Error("a refusal changed something")
 		}
 	}
@@ -28,7 +28,7 @@ func TestOwnNumbersNeverGoBack(t *testing.T) {
 }
 
 func TestDropNomination(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	saved := testutil.Must(d.Load())
 	claimed := saved.Claims[0].Token
 	testutil.NoError(t, d.Save(gossip.Save{DropNominations: []pki.TokenID{claimed, {1, 2, 3}}}))
@@ -44,7 +44,7 @@ func TestDropNomination(t *testing.T) {
 }
 
 func TestSaveAllLeavesNothingElse(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	saved := testutil.Must(d.Load())
 	saved.Nominations, saved.Claims, saved.Reserve, saved.Services = saved.Nominations[:1], nil, saved.Reserve[:1], nil
 	testutil.NoError(t, d.SaveAll(saved))
@@ -54,12 +54,12 @@ func TestSaveAllLeavesNothingElse(t *testing.T) {
 }
 
 func TestReserveIsReplaced(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	testutil.NoError(t, d.Save(gossip.Save{Reserve: nil, Own: ownOf(d)}))
 	if n := len(testutil.Must(d.Load()).Reserve); n != 2 {
 		t.Errorf("%d in reserve after a save that did not name it", n)
 	}
-	testutil.NoError(t, d.Save(gossip.Save{Reserve: []gossip.Address{reserved(pki.ID{9}, "[::1]:1")}, ReserveChanged: true}))
+	testutil.NoError(t, d.Save(gossip.Save{Reserve: []gossip.Address{reserveAddress(pki.ID{9}, "[::1]:1")}, ReserveChanged: true}))
 	if got := testutil.Must(d.Load()).Reserve; len(got) != 1 || got[0].ID != (pki.ID{9}) {
 		t.Errorf("%+v", got)
 	}
@@ -70,8 +70,8 @@ func TestReserveIsReplaced(t *testing.T) {
 }
 
 func TestSaveRefusals(t *testing.T) {
-	d := filled(t)
-	before := state(d)
+	d := populatedDir(t)
+	before := describeState(d)
 	id := pki.ID{7}
 	many := make([]gossip.Address, MaxReserve+1)
 	claims := make([]tokens.ClaimRecord, MaxClaims+1)
@@ -80,43 +80,43 @@ func TestSaveRefusals(t *testing.T) {
 	}
 	for want, s := range map[string]gossip.Save{
 		"save state: too many address cache entries: 1001 (maximum 1000)":                                                  {Reserve: many, ReserveChanged: true},
-		`save state: address cache: address "x": missing port`:                                                             {Reserve: []gossip.Address{reserved(id, "x")}, ReserveChanged: true},
-		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (0) or too many addresses (17)":  {Reserve: []gossip.Address{reserved(id, make([]string, 17)...)}, ReserveChanged: true},
-		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (-1) or too many addresses (1)":  {Reserve: []gossip.Address{{Located: reserved(id, "").Located, Heard: -1}}, ReserveChanged: true},
+		`save state: address cache: address "x": missing port`:                                                             {Reserve: []gossip.Address{reserveAddress(id, "x")}, ReserveChanged: true},
+		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (0) or too many addresses (17)":  {Reserve: []gossip.Address{reserveAddress(id, make([]string, 17)...)}, ReserveChanged: true},
+		"save state: address cache: entry for " + id.Short() + " has an invalid timestamp (-1) or too many addresses (1)":  {Reserve: []gossip.Address{{Located: reserveAddress(id, "").Located, Heard: -1}}, ReserveChanged: true},
 		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (0 bytes)":    {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}}}},
 		"save state: claim for token 0700000000000000 has an invalid timestamp (-1) or admission chain length (1 bytes)":   {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, At: -1, Chain: []byte{1}}}},
 		"save state: claim for token 0700000000000000 has an invalid timestamp (0) or admission chain length (4097 bytes)": {Claims: []tokens.ClaimRecord{{Token: pki.TokenID{7}, Chain: make([]byte, 4097)}}},
 		"save state: too many token claims (maximum 65536)":                                                                {Claims: claims},
 	} {
-		equal(t, d.Save(s), want)
-		if state(d) != before {
+		expectError(t, d.Save(s), want)
+		if describeState(d) != before {
 			t.Fatalf("%s, but something changed", want)
 		}
 	}
 }
 
 func TestNominationsAreBounded(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	n := testutil.Must(d.Load()).Nominations[0]
 	var many []tokens.Sealed
 	for i := range MaxNominations - 1 { // two are there
 		n.TokenKey = pki.Key{1, byte(i), byte(i >> 8)}
 		many = append(many, n)
 	}
-	equal(t, d.Save(gossip.Save{Nominations: many}), "save state: too many nominations (maximum 2048)")
+	expectError(t, d.Save(gossip.Save{Nominations: many}), "save state: too many nominations (maximum 2048)")
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[1:]}))
 	// At the bound one may come for one that goes.
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[:1], DropNominations: []pki.TokenID{many[1].TokenID()}}))
 }
 
 func TestServicesAreReplaced(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))
 	if n := len(testutil.Must(d.Load()).Services); n != 2 {
 		t.Errorf("%d services after a save that did not name them", n)
 	}
-	equal(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is not a valid lowercase DNS name`)
-	equal(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save state: seed addresses: too many addresses: 65 (maximum 64)")
+	expectError(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is not a valid lowercase DNS name`)
+	expectError(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save state: seed addresses: too many addresses: 65 (maximum 64)")
 	testutil.NoError(t, d.Save(gossip.Save{ServicesChanged: true}))
 	if got := testutil.Must(d.Load()).Services; got != nil {
 		t.Errorf("%q", got)

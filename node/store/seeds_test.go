@@ -14,7 +14,7 @@ import (
 
 // What leads back to a network is read as it was written, for that network alone. Whatever else stands in the file, the node starts without it.
 func TestSeeds(t *testing.T) {
-	d, ours, other := open(t, t.TempDir()), pki.NetworkID{1}, pki.NetworkID{2}
+	d, ours, other := openDir(t, t.TempDir()), pki.NetworkID{1}, pki.NetworkID{2}
 	file := filepath.Join(d.Path(), SeedsFile)
 	if got := d.Seeds(ours); got != nil {
 		t.Errorf("a new folder has %v", got)
@@ -52,7 +52,7 @@ func TestSeeds(t *testing.T) {
 
 // Who leaves a network puts the ways back aside with the rest.
 func TestArchivedSeeds(t *testing.T) {
-	d := filled(t)
+	d := populatedDir(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
 	testutil.NoError(t, d.SaveSeeds(genesis.Network(), []gossip.Seed{{Address: "mesh.example:7401"}}))

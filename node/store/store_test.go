@@ -29,21 +29,21 @@ func TestCreate(t *testing.T) {
 	if runtime.GOOS != "windows" && info.Mode().Perm() != 0o700 {
 		t.Errorf("mode %o", info.Mode().Perm())
 	}
-	open(t, path)
-	if got := files(t, path); !slices.Equal(got, []string{StateFile}) {
+	openDir(t, path)
+	if got := listFiles(t, path); !slices.Equal(got, []string{StateFile}) {
 		t.Errorf("%q", got)
 	}
 }
 
 func TestSecondOpenIsBusy(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	_, err := Open(d.Path())
 	if !errors.Is(err, ErrBusy) {
 		t.Fatal(err)
 	}
-	equal(t, err, "open data directory "+d.Path()+": the data directory is in use by another process")
+	expectError(t, err, "open data directory "+d.Path()+": the data directory is in use by another process")
 	testutil.NoError(t, d.Close())
-	open(t, d.Path())
+	openDir(t, d.Path())
 }
 
 // TestRaceForNewFolder opens with the attack: many make the same new folder's state at once, and each would like to win.
@@ -70,13 +70,13 @@ func TestRaceForNewFolder(t *testing.T) {
 	}
 	testutil.NoError(t, winners[0].SavePorts(1, 2))
 	testutil.NoError(t, winners[0].Close())
-	if a, b, err := open(t, path).Ports(); a != 1 || b != 2 || err != nil {
+	if a, b, err := openDir(t, path).Ports(); a != 1 || b != 2 || err != nil {
 		t.Errorf("%d, %d, %v: the winner wrote to another file", a, b, err)
 	}
 }
 
 func TestNewFolderIsEmpty(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	genesis, chain, ok, err := d.Membership()
 	if !genesis.IsZero() || !chain.IsZero() || ok || err != nil {
 		t.Errorf("%v %v %v %v", genesis, chain, ok, err)
@@ -100,15 +100,15 @@ func TestNewFolderIsEmpty(t *testing.T) {
 }
 
 func TestInitAndReopen(t *testing.T) {
-	d := filled(t)
-	before := state(d)
+	d := populatedDir(t)
+	before := describeState(d)
 	testutil.NoError(t, d.Close())
-	d = open(t, d.Path())
-	if after := state(d); after != before {
+	d = openDir(t, d.Path())
+	if after := describeState(d); after != before {
 		t.Errorf("\ngot  %s\nwant %s", after, before)
 	}
 	saved := testutil.Must(d.Load())
-	want := more(d)
+	want := exampleSave(d)
 	if saved.Own != *want.Own || len(saved.Nominations) != 2 || !reflect.DeepEqual(saved.Claims, want.Claims) || !reflect.DeepEqual(saved.Reserve, want.Reserve) || !slices.Equal(saved.Services, want.Services) {
 		t.Errorf("\ngot  %+v\nwant %+v", saved, want)
 	}
@@ -125,32 +125,32 @@ func TestInitAndReopen(t *testing.T) {
 }
 
 func TestSecondInitRefuses(t *testing.T) {
-	d := founded(t)
-	before := state(d)
-	err := d.Init(rand.Reader, nil, found)
+	d := foundedDir(t)
+	before := describeState(d)
+	err := d.Init(rand.Reader, nil, newFounding)
 	if !errors.Is(err, ErrHasNetwork) {
 		t.Error(err)
 	}
-	equal(t, err, "create network: the data directory already belongs to a network")
-	if state(d) != before {
+	expectError(t, err, "create network: the data directory already belongs to a network")
+	if describeState(d) != before {
 		t.Error("it changed something")
 	}
 }
 
 func TestInitKeepsConfig(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	testutil.NoError(t, d.root.WriteFile(ConfigFile, []byte("# mine"), 0o600))
-	testutil.NoError(t, d.Init(rand.Reader, []byte("# other"), found))
+	testutil.NoError(t, d.Init(rand.Reader, []byte("# other"), newFounding))
 	if got := testutil.Must(os.ReadFile(filepath.Join(d.Path(), ConfigFile))); string(got) != "# mine" {
 		t.Errorf("%q", got)
 	}
 }
 
 func TestSaveMembership(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	identity := testutil.Must(d.EnsureIdentity(rand.Reader))
 	founder := testutil.RandomIdentity()
-	f := testutil.Must(found(identity, founder))
+	f := testutil.Must(newFounding(identity, founder))
 	testutil.NoError(t, d.SaveMembership(f.Genesis, f.Chain))
 	genesis, chain, ok, err := d.Membership()
 	if err != nil || !ok || genesis.Network() != f.Genesis.Network() || !bytes.Equal(chain.Bytes(), f.Chain.Bytes()) {
@@ -161,22 +161,22 @@ func TestSaveMembership(t *testing.T) {
 	if _, chain, _, _ := d.Membership(); !bytes.Equal(chain.Bytes(), renewed.Bytes()) {
 		t.Error("the chain was not replaced")
 	}
-	before := state(d)
-	away := testutil.Must(found(identity, testutil.RandomIdentity()))
+	before := describeState(d)
+	away := testutil.Must(newFounding(identity, testutil.RandomIdentity()))
 	err = d.SaveMembership(away.Genesis, away.Chain)
 	if !errors.Is(err, ErrHasNetwork) {
 		t.Error(err)
 	}
-	equal(t, err, "save membership: the data directory already belongs to a network: "+f.Genesis.Network().String())
-	equal(t, d.SaveMembership(f.Genesis, away.Chain), "save membership: verify chain: link 1: belongs to network "+away.Genesis.Network().String()+", expected "+f.Genesis.Network().String())
-	equal(t, d.SaveMembership(pki.Genesis{}, pki.Chain{}), "save membership: a genesis record and an admission chain are required")
-	if state(d) != before {
+	expectError(t, err, "save membership: the data directory already belongs to a network: "+f.Genesis.Network().String())
+	expectError(t, d.SaveMembership(f.Genesis, away.Chain), "save membership: verify chain: link 1: belongs to network "+away.Genesis.Network().String()+", expected "+f.Genesis.Network().String())
+	expectError(t, d.SaveMembership(pki.Genesis{}, pki.Chain{}), "save membership: a genesis record and an admission chain are required")
+	if describeState(d) != before {
 		t.Error("a refusal changed something")
 	}
 }
 
 func TestClosedFolder(t *testing.T) {
-	d := founded(t)
+	d := foundedDir(t)
 	testutil.NoError(t, d.Close())
 	if _, err := d.Load(); !errors.Is(err, fs.ErrClosed) {
 		t.Error(err)
@@ -188,16 +188,16 @@ func TestClosedFolder(t *testing.T) {
 }
 
 func TestInitPassesRefusalsOn(t *testing.T) {
-	d := open(t, t.TempDir())
+	d := openDir(t, t.TempDir())
 	refuse := func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, errFault }
 	if err := d.Init(rand.Reader, nil, refuse); !errors.Is(err, errFault) {
 		t.Error(err)
 	}
-	equal(t, d.Init(rand.Reader, nil, func(i, f *pki.Identity) (Founding, error) {
-		out, err := found(f, i)
+	expectError(t, d.Init(rand.Reader, nil, func(i, f *pki.Identity) (Founding, error) {
+		out, err := newFounding(f, i)
 		return out, err
 	}), "create network: identity.key belongs to node "+testutil.Must(d.Identity()).ID().String()+", but the admission chain in state.db belongs to node "+testutil.Must(d.Founder()).ID().String()+"")
-	equal(t, d.Init(rand.Reader, nil, func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, nil }), "create network: a genesis record and an admission chain are required")
+	expectError(t, d.Init(rand.Reader, nil, func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, nil }), "create network: a genesis record and an admission chain are required")
 	if _, _, ok, err := d.Membership(); ok || err != nil {
 		t.Errorf("%v, %v", ok, err)
 	}

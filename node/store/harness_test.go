@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
@@ -22,17 +23,19 @@ import (
 
 var now = time.Unix(1_800_000_000, 0)
 
-func equal(t testing.TB, err error, want string) {
+// expectError fails the test unless err has exactly the message want.
+func expectError(t testing.TB, err error, want string) {
 	t.Helper()
 	if err == nil {
-		t.Fatalf("no error, want %q", want)
+		t.Fatalf("got no error, want %q", want)
 	}
 	if err.Error() != want {
 		t.Errorf("got  %q\nwant %q", err, want)
 	}
 }
 
-func open(t testing.TB, path string) *Dir {
+// openDir opens a data directory and closes it when the test ends.
+func openDir(t testing.TB, path string) *Dir {
 	t.Helper()
 	d, err := Open(path)
 	testutil.NoError(t, err)
@@ -40,8 +43,8 @@ func open(t testing.TB, path string) *Dir {
 	return d
 }
 
-// found makes what Init needs out of two keys.
-func found(identity, founder *pki.Identity) (Founding, error) {
+// newFounding returns the initial state of a network. It is the callback for Init.
+func newFounding(identity, founder *pki.Identity) (Founding, error) {
 	genesis, err := pki.Found(bytes.NewReader(make([]byte, 16)), founder, "home", now)
 	if err != nil {
 		return Founding{}, err
@@ -50,14 +53,14 @@ func found(identity, founder *pki.Identity) (Founding, error) {
 	if err != nil {
 		return Founding{}, err
 	}
-	n, err := nominate(identity, genesis, 1)
+	n, err := newNomination(identity, genesis, 1)
 	return Founding{Genesis: genesis, Chain: chain, Save: gossip.Save{
 		Own: &gossip.Own{Sequence: 10, Incarnation: 1, Epoch: 20, MinEpoch: 5}, Nominations: []tokens.Sealed{n},
 	}}, err
 }
 
-// nominate seals the nomination of a token that the seed makes.
-func nominate(identity *pki.Identity, genesis pki.Genesis, seed byte) (tokens.Sealed, error) {
+// newNomination returns a signed nomination for a token derived from seed.
+func newNomination(identity *pki.Identity, genesis pki.Genesis, seed byte) (tokens.Sealed, error) {
 	token, err := pki.NewToken(bytes.NewReader(bytes.Repeat([]byte{seed}, 16)), pki.Server, now.Add(time.Hour), genesis.Network(), identity.ID(), nil)
 	if err != nil {
 		return tokens.Sealed{}, err
@@ -70,30 +73,30 @@ func nominate(identity *pki.Identity, genesis pki.Genesis, seed byte) (tokens.Se
 	return tokens.Sealed{Nomination: n, Sealed: e}, err
 }
 
-// founded is an open data directory of a network's first member.
-func founded(t testing.TB) *Dir {
+// foundedDir returns the open data directory of a network's first member.
+func foundedDir(t testing.TB) *Dir {
 	t.Helper()
-	d := open(t, t.TempDir())
-	testutil.NoError(t, d.Init(rand.Reader, []byte("name = \"oak\"\n"), found))
+	d := openDir(t, t.TempDir())
+	testutil.NoError(t, d.Init(rand.Reader, []byte("name = \"oak\"\n"), newFounding))
 	return d
 }
 
-// filled is a founded folder with something in every bucket.
-func filled(t testing.TB) *Dir {
+// populatedDir is like foundedDir, but also saves ports and exampleSave.
+func populatedDir(t testing.TB) *Dir {
 	t.Helper()
-	d := founded(t)
+	d := foundedDir(t)
 	testutil.NoError(t, d.SavePorts(7401, 7402))
-	testutil.NoError(t, d.Save(more(d)))
+	testutil.NoError(t, d.Save(exampleSave(d)))
 	return d
 }
 
-// more is what a machine might save: a second nomination, claims, a reserve.
-func more(d *Dir) gossip.Save {
+// exampleSave returns a typical update: a second nomination, claims, reserve addresses and seeds.
+func exampleSave(d *Dir) gossip.Save {
 	genesis, _, _, err := d.Membership()
 	if err != nil {
 		panic(err)
 	}
-	n := testutil.Must(nominate(testutil.Must(d.Identity()), genesis, 2))
+	n := testutil.Must(newNomination(testutil.Must(d.Identity()), genesis, 2))
 	return gossip.Save{
 		Own:         &gossip.Own{Sequence: 11, Incarnation: 2, Epoch: 21, MinEpoch: 5},
 		Nominations: []tokens.Sealed{n},
@@ -103,7 +106,7 @@ func more(d *Dir) gossip.Save {
 		},
 		Reserve: []gossip.Address{
 			{Located: &view.Located{ID: pki.ID{1}, Addresses: []string{"10.0.0.1:7401", "a.example.org:1"}, Chain: [32]byte{7}}, Heard: now.Unix(), MinEpoch: 1<<64 - 1},
-			reserved(pki.ID{2}),
+			reserveAddress(pki.ID{2}),
 		},
 		ReserveChanged:  true,
 		Services:        []string{"seeds.example.org:7401", "[::1]:7401"},
@@ -111,8 +114,8 @@ func more(d *Dir) gossip.Save {
 	}
 }
 
-// ruled are so many rulings of the folder's node, in its network.
-func ruled(d *Dir, n int) (list []rulings.Sealed) {
+// newRevocations returns n revocation records signed by the node that owns d.
+func newRevocations(d *Dir, n int) (list []rulings.Sealed) {
 	genesis, chain, _, err := d.Membership()
 	if err != nil {
 		panic(err)
@@ -125,13 +128,13 @@ func ruled(d *Dir, n int) (list []rulings.Sealed) {
 	return list
 }
 
-// reserved is an address of a member that was never heard.
-func reserved(id pki.ID, addresses ...string) gossip.Address {
+// reserveAddress returns a reserve entry for a member that has never been heard from.
+func reserveAddress(id pki.ID, addresses ...string) gossip.Address {
 	return gossip.Address{Located: &view.Located{ID: id, Addresses: addresses}}
 }
 
-// files lists the folder.
-func files(t testing.TB, path string) (names []string) {
+// listFiles returns the sorted names in a directory.
+func listFiles(t testing.TB, path string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(path)
 	testutil.NoError(t, err)
@@ -141,8 +144,8 @@ func files(t testing.TB, path string) (names []string) {
 	return names
 }
 
-// state prints everything that a folder holds, for comparison.
-func state(d *Dir) string {
+// describeState formats the contents of a data directory for comparison.
+func describeState(d *Dir) string {
 	genesis, chain, ok, err := d.Membership()
 	s := fmt.Sprintf("%x %x %v %v\n", genesis.Network(), chain.Bytes(), ok, err)
 	saved, err := d.Load()
@@ -152,11 +155,11 @@ func state(d *Dir) string {
 	a, b, err := d.Ports()
 	s += fmt.Sprintf("%d %d %v\n", a, b, err)
 	stat, err := d.Samples().Stat()
-	s += fmt.Sprintf("%d samples, %d of peers %x %v\n", stat.Count, stat.Received, stat.Sum.AppendBinary(nil), err)
-	if err := walk(d.Samples()); err != nil {
+	s += fmt.Sprintf("%d samples, %d from peers %x %v\n", stat.Count, stat.Received, stat.Sum.AppendBinary(nil), err)
+	if err := scanSamples(d.Samples()); err != nil {
 		s += err.Error()
 	}
-	_ = d.Samples().inspect("list", today0, func(tx *sampleTx) error {
+	_ = d.Samples().inspect("list", sampleTime, func(tx *sampleTx) error {
 		tx.walk(0, func(e entry) bool { s += fmt.Sprintf("%x %d\n", e.prefix(), e.version); return true })
 		return nil
 	})
@@ -167,8 +170,8 @@ func state(d *Dir) string {
 	return s
 }
 
-// edit changes a closed state file.
-func edit(t testing.TB, path string, change func(*bbolt.Tx) error) {
+// editStateFile runs a transaction on the state file of a closed data directory.
+func editStateFile(t testing.TB, path string, change func(*bbolt.Tx) error) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(path, StateFile), 0o600, nil)
 	testutil.NoError(t, err)
@@ -176,11 +179,11 @@ func edit(t testing.TB, path string, change func(*bbolt.Tx) error) {
 	testutil.NoError(t, db.Close())
 }
 
-// copyFolder makes a copy of a closed folder.
-func copyFolder(t testing.TB, from string) string {
+// copyDataDir copies a closed data directory and returns the path of the copy.
+func copyDataDir(t testing.TB, from string) string {
 	t.Helper()
 	to := t.TempDir()
-	for _, name := range files(t, from) {
+	for _, name := range listFiles(t, from) {
 		data, err := os.ReadFile(filepath.Join(from, name))
 		testutil.NoError(t, err)
 		testutil.NoError(t, os.WriteFile(filepath.Join(to, name), data, 0o600))
@@ -188,8 +191,9 @@ func copyFolder(t testing.TB, from string) string {
 	return to
 }
 
-// failing makes the n-th step fail, that one alone, until undo, and lists all.
-func failing(dir string, n int) (steps *[]string, undo func()) {
+// failAtStep makes only the nth disk operation in dir fail with errFault. It records all operations in
+// steps until undo is called.
+func failAtStep(dir string, n int) (steps *[]string, undo func()) {
 	steps = new([]string)
 	return steps, InjectFaults(dir, func(_, step string) error {
 		*steps = append(*steps, step)
@@ -201,3 +205,59 @@ func failing(dir string, n int) (steps *[]string, undo func()) {
 }
 
 var errFault = errors.New("the disk is gone")
+
+// revocationSave returns an update that replaces the revocation records with list.
+func revocationSave(list []rulings.Sealed) gossip.Save {
+	s := gossip.Save{Tables: gossip.Tables{Rulings: list}}
+	s.Changed[gossip.Rulings] = true
+	return s
+}
+
+// sampleTime is the default time at which tests load samples.
+var sampleTime = time.Unix(1_790_000_000, 0)
+
+// randomSamples returns n samples of dimension 20, derived from seed.
+func randomSamples(seed uint64, n int) [][]float32 {
+	random, all := mathrand.New(mathrand.NewPCG(seed, 0)), make([][]float32, n)
+	for k := range all {
+		all[k] = make([]float32, 20)
+		for i := range all[k] {
+			all[k][i] = random.Float32()
+		}
+	}
+	return all
+}
+
+// loadSamples adds samples in one load and commits it. It aborts the load if a sample is rejected.
+func loadSamples(s *Samples, all [][]float32) (Stat, *Load, error) {
+	l, err := s.Begin(sampleTime, LoadOptions{})
+	if err != nil {
+		return Stat{}, nil, err
+	}
+	for _, sample := range all {
+		if err := l.Add(sample); err != nil {
+			return Stat{}, l, errors.Join(err, l.Abort())
+		}
+	}
+	stat, err := l.Commit()
+	return stat, l, err
+}
+
+// scanSamples calls Pass often enough to visit every sample.
+func scanSamples(s *Samples) error {
+	stat, err := s.Stat()
+	for i := 0; err == nil && i <= stat.Count*(stat.Dimension*valueSize+1)/min(passSamples, passBytes); i++ {
+		_, err = s.Pass()
+	}
+	return err
+}
+
+// expectSampleCount fails the test unless each store holds exactly want samples.
+func expectSampleCount(t *testing.T, want int, nodes ...*Samples) {
+	t.Helper()
+	for i, s := range nodes {
+		if st := stat(t, s); st.Count != want {
+			t.Errorf("node %d has %d samples, want %d", i, st.Count, want)
+		}
+	}
+}
