@@ -12,47 +12,47 @@ import (
 )
 
 // sent seals a broadcast, with the chain that its sender shows.
-func (w *world) sent(by *pki.Identity, chain pki.Chain, b pki.Broadcast) broadcasts.Sealed {
+func (nw *testNetwork) sent(by *pki.Identity, chain pki.Chain, b pki.Broadcast) broadcasts.Sealed {
 	b.Sender = by.Key()
-	return broadcasts.Sealed{Broadcast: b, Statement: testutil.Must(b.Seal(by, w.genesis.Network())), Chain: chain}
+	return broadcasts.Sealed{Broadcast: b, Statement: testutil.Must(b.Seal(by, nw.genesis.Network())), Chain: chain}
 }
 
 // broadcasts are one of each mode, with something in every field and with the least.
-func (w *world) broadcasts() []broadcasts.Sealed {
+func (nw *testNetwork) broadcasts() []broadcasts.Sealed {
 	return []broadcasts.Sealed{
-		w.sent(w.server, w.serverChain, pki.Broadcast{Number: 1<<64 - 1, Name: "deploy", Payload: bytes.Repeat([]byte{0xff}, pki.MaxBroadcast)}),
-		w.sent(w.client, w.clientChain, pki.Broadcast{Number: 1, Name: "x", Payload: []byte{}}),
+		nw.sent(nw.server, nw.serverChain, pki.Broadcast{Number: 1<<64 - 1, Name: "deploy", Payload: bytes.Repeat([]byte{0xff}, pki.MaxBroadcast)}),
+		nw.sent(nw.client, nw.clientChain, pki.Broadcast{Number: 1, Name: "x", Payload: []byte{}}),
 	}
 }
 
 // The attack: broadcasts in the name of others, or by those who are no members. The message that brings one is refused.
 func TestForgedBroadcasts(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	b := pki.Broadcast{Number: 7, Name: "deploy", Payload: []byte("v2")}
-	good := w.sent(w.server, w.serverChain, b)
-	elsewhere := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), w.founder, "other", now))
+	good := nw.sent(nw.server, nw.serverChain, b)
+	elsewhere := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), nw.founder, "other", now))
 	foreign, bent := good, good
-	foreign.Statement = testutil.Must(b.Seal(w.server, elsewhere.Network()))
+	foreign.Statement = testutil.Must(b.Seal(nw.server, elsewhere.Network()))
 	bent.Statement.Payload = slices.Clone(good.Statement.Payload)
 	bent.Statement.Payload[len(bent.Statement.Payload)-1] ^= 1
 	named := good
-	named.Statement = testutil.Must(w.server.Seal(pki.DomainBroadcast, w.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
+	named.Statement = testutil.Must(nw.server.Seal(pki.DomainBroadcast, nw.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
 	for what, c := range map[string]struct {
 		sent broadcasts.Sealed
 		why  string
 	}{
-		"no chain":                   {w.sent(w.joiner, pki.Chain{}, b), "broadcast: parse chain: truncated input: 0 bytes left, need 1"},
-		"another's chain":            {w.sent(w.joiner, w.serverChain, b), "broadcast: the admission chain belongs to " + w.server.ID().Short() + ", not to the sender"},
-		"a chain of another network": {w.sent(w.server, testutil.Must(pki.AdmitRoot(w.founder, elsewhere, w.server.Key(), now)), b), "broadcast: verify chain: link 1: belongs to network " + elsewhere.Network().String() + ", expected " + w.genesis.Network().String()},
+		"no chain":                   {nw.sent(nw.joiner, pki.Chain{}, b), "broadcast: parse chain: truncated input: 0 bytes left, need 1"},
+		"another's chain":            {nw.sent(nw.joiner, nw.serverChain, b), "broadcast: the admission chain belongs to " + nw.server.ID().Short() + ", not to the sender"},
+		"a chain of another network": {nw.sent(nw.server, testutil.Must(pki.AdmitRoot(nw.founder, elsewhere, nw.server.Key(), now)), b), "broadcast: verify chain: link 1: belongs to network " + elsewhere.Network().String() + ", expected " + nw.genesis.Network().String()},
 		"of another network":         {foreign, "open broadcast: invalid signature"},
 		"bent":                       {bent, "open broadcast: invalid signature"},
 		"a name that no node gives":  {named, `open broadcast: broadcast: name "$(ls) ": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
 		t.Log(what)
-		_, err := w.gate.Request(now, travel(t, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: []broadcasts.Sealed{good, c.sent}}})))
-		equal(t, err, "read push: "+c.why)
+		_, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: []broadcasts.Sealed{good, c.sent}}})))
+		expectError(t, err, "read push: "+c.why)
 	}
-	if _, err := w.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: slices.Repeat([]broadcasts.Sealed{good}, maxBroadcasts+1)}})); err == nil {
+	if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: slices.Repeat([]broadcasts.Sealed{good}, maxBroadcasts+1)}})); err == nil {
 		t.Error("too many in one message")
 	}
 }

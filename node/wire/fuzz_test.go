@@ -16,27 +16,27 @@ import (
 
 // FuzzContact mutates the payload and seals it anew, as a member who attacks would.
 func FuzzContact(f *testing.F) {
-	w := newWorld()
-	f.Add(w.oak().Sealed.Payload, false)
-	f.Add(w.seal(w.joiner, w.joinerContact).Sealed.Payload, true)
-	f.Add(w.largest(100).Sealed.Payload, false)
+	nw := newNetwork()
+	f.Add(nw.signedServerRecord().Sealed.Payload, false)
+	f.Add(nw.sign(nw.joiner, nw.joinerRecord).Sealed.Payload, true)
+	f.Add(nw.largestRecord(100).Sealed.Payload, false)
 	f.Fuzz(func(t *testing.T, payload []byte, joiner bool) {
 		if len(payload) > pki.MaxPayload {
 			t.Skip()
 		}
-		gate := NewGate(w.genesis) // what one input leaves behind must not change the path of the next
-		read, owner := gate.Contact, w.server
+		gate := NewGate(nw.genesis) // what one input leaves behind must not change the path of the next
+		read, owner := gate.Contact, nw.server
 		if joiner {
-			read, owner = gate.JoinerContact, w.joiner
+			read, owner = gate.JoinerContact, nw.joiner
 		}
-		c, err := read(now, w.sealPayload(owner, payload))
+		c, err := read(now, nw.signPayload(owner, payload))
 		if err != nil {
 			if c != nil {
 				t.Fatalf("the error comes with %+v", c)
 			}
 			return
 		}
-		again, err := SealContact(owner, w.genesis.Network(), *c)
+		again, err := SealContact(owner, nw.genesis.Network(), *c)
 		if err != nil {
 			t.Fatalf("the gate took what SealContact refuses: %v", err)
 		}
@@ -67,7 +67,7 @@ func fuzzMessage(f *testing.F, empty func() proto.Message, read func(proto.Messa
 			}
 			return
 		}
-		again, err := read(travel(t, Encode(m)))
+		again, err := read(roundTrip(t, Encode(m)))
 		if err != nil || !reflect.DeepEqual(again, m) {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, m)
 		}
@@ -75,58 +75,58 @@ func fuzzMessage(f *testing.F, empty func() proto.Message, read func(proto.Messa
 }
 
 func FuzzDelta(f *testing.F) {
-	w := newWorld()
-	sent := w.requests()[1]
+	nw := newNetwork()
+	sent := nw.requests()[1]
 	fuzzMessage(f, func() proto.Message { return &gossippb.ExchangeResponse{} },
-		func(pb proto.Message) (gossip.Message, error) { return NewGate(w.genesis).Response(now, pb, sent) },
-		w.responses()[1])
+		func(pb proto.Message) (gossip.Message, error) { return NewGate(nw.genesis).Response(now, pb, sent) },
+		nw.responses()[1])
 }
 
 func FuzzExchangeRequest(f *testing.F) {
-	w := newWorld()
+	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.ExchangeRequest{} },
-		func(pb proto.Message) (gossip.Message, error) { return NewGate(w.genesis).Request(now, pb) },
-		w.requests()[1])
+		func(pb proto.Message) (gossip.Message, error) { return NewGate(nw.genesis).Request(now, pb) },
+		nw.requests()[1])
 }
 
 func FuzzHint(f *testing.F) {
-	w := newWorld()
+	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.HintRequest{} },
-		func(pb proto.Message) (gossip.Message, error) { return NewGate(w.genesis).Request(now, pb) },
+		func(pb proto.Message) (gossip.Message, error) { return NewGate(nw.genesis).Request(now, pb) },
 		gossip.HintRequest{Hints: hints(2)})
 }
 
 func FuzzRefutation(f *testing.F) {
-	w := newWorld()
+	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.HintResponse{} },
 		func(pb proto.Message) (gossip.Message, error) {
-			return NewGate(w.genesis).Response(now, pb, gossip.HintRequest{Hints: hints(2)})
+			return NewGate(nw.genesis).Response(now, pb, gossip.HintRequest{Hints: hints(2)})
 		},
-		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{w.oak()}})
+		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{nw.signedServerRecord()}})
 }
 
 func FuzzProbed(f *testing.F) {
-	w := newWorld()
+	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.ProbeResponse{} },
 		func(pb proto.Message) (gossip.Message, error) {
-			return NewGate(w.genesis).Response(now, pb, gossip.ProbeRequest{})
+			return NewGate(nw.genesis).Response(now, pb, gossip.ProbeRequest{})
 		},
-		gossip.ProbeResponse{Beat: beat(0, 2), Contact: w.oak()}, gossip.ProbeResponse{})
+		gossip.ProbeResponse{Beat: beat(0, 2), Contact: nw.signedServerRecord()}, gossip.ProbeResponse{})
 }
 
 func FuzzJoin(f *testing.F) {
-	w := newWorld()
+	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.JoinRequest{} },
-		func(pb proto.Message) (gossip.Message, error) { return NewGate(w.genesis).Request(now, pb) },
-		w.requests()[0])
+		func(pb proto.Message) (gossip.Message, error) { return NewGate(nw.genesis).Request(now, pb) },
+		nw.requests()[0])
 }
 
 func FuzzNominations(f *testing.F) {
-	w := newWorld()
-	sent := w.requests()[3]
+	nw := newNetwork()
+	sent := nw.requests()[3]
 	fuzzMessage(f, func() proto.Message { return &gossippb.NominationsResponse{} },
-		func(pb proto.Message) (gossip.Message, error) { return NewGate(w.genesis).Response(now, pb, sent) },
-		w.responses()[3])
+		func(pb proto.Message) (gossip.Message, error) { return NewGate(nw.genesis).Response(now, pb, sent) },
+		nw.responses()[3])
 }
 
 func FuzzBeats(f *testing.F) {
@@ -152,22 +152,22 @@ func FuzzBeats(f *testing.F) {
 }
 
 func FuzzClaim(f *testing.F) {
-	w := newWorld()
-	claim, contact := w.claim()
+	nw := newNetwork()
+	claim, contact := nw.validClaim()
 	f.Add(testutil.Must(proto.Marshal(EncodeClaim(claim, contact))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var pb gossippb.ClaimRequest
 		if proto.Unmarshal(b, &pb) != nil {
 			return
 		}
-		got, c, err := NewGate(w.genesis).Claim(now, &pb, w.server.ID(), w.token.Nominator)
+		got, c, err := NewGate(nw.genesis).Claim(now, &pb, nw.server.ID(), nw.token.Nominator)
 		if err != nil {
 			if c != nil || !reflect.DeepEqual(got, pki.Claim{}) {
 				t.Fatalf("the error comes with %+v, %+v", got, c)
 			}
 			return
 		}
-		again, c2, err := NewGate(w.genesis).Claim(now, travel(t, EncodeClaim(got, c)), w.server.ID(), w.token.Nominator)
+		again, c2, err := NewGate(nw.genesis).Claim(now, roundTrip(t, EncodeClaim(got, c)), nw.server.ID(), nw.token.Nominator)
 		if err != nil || !reflect.DeepEqual(again, got) || !reflect.DeepEqual(c2, c) {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, got)
 		}
@@ -175,14 +175,14 @@ func FuzzClaim(f *testing.F) {
 }
 
 func FuzzWelcome(f *testing.F) {
-	w := newWorld()
-	f.Add(testutil.Must(proto.Marshal(w.welcome())))
+	nw := newNetwork()
+	f.Add(testutil.Must(proto.Marshal(nw.welcome())))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var pb gossippb.RegisterWelcome
 		if proto.Unmarshal(b, &pb) != nil {
 			return
 		}
-		got, err := ParseWelcome(now, &pb, w.token.Network)
+		got, err := ParseWelcome(now, &pb, nw.token.Network)
 		if err != nil && !reflect.DeepEqual(got, Welcome{}) {
 			t.Fatalf("the error comes with %+v", got)
 		}
@@ -191,9 +191,9 @@ func FuzzWelcome(f *testing.F) {
 
 // FuzzSummary mutates the payload and seals it anew, as a member who lies about its data would.
 func FuzzSummary(f *testing.F) {
-	w := newWorld()
-	f.Add(w.summary(200).Sealed.Payload, true)
-	f.Add(w.full(1024).Sealed.Payload, false)
+	nw := newNetwork()
+	f.Add(nw.summary(200).Sealed.Payload, true)
+	f.Add(nw.full(1024).Sealed.Payload, false)
 	f.Fuzz(func(t *testing.T, payload []byte, short bool) {
 		if len(payload) > pki.MaxPayload {
 			t.Skip()
@@ -202,14 +202,14 @@ func FuzzSummary(f *testing.F) {
 		if short {
 			read, most = signature.ParseShort, signature.MaxShortStatement
 		}
-		s, err := w.gate.summary(w.sealSignature(payload), read)
+		s, err := nw.gate.summary(nw.sealSignature(payload), read)
 		if err != nil {
 			if s != nil {
 				t.Fatalf("the error comes with %+v", s)
 			}
 			return
 		}
-		again, err := SealSummary(w.server, w.genesis.Network(), s.Statement)
+		again, err := SealSummary(nw.server, nw.genesis.Network(), s.Statement)
 		if err != nil || !reflect.DeepEqual(again, s) || len(payload) > most {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, s)
 		}

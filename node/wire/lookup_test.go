@@ -19,8 +19,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func (w *world) verify(e pki.Envelope) (*view.Contact, error) {
-	return w.gate.Contact(now, Envelope(e))
+func (nw *testNetwork) verify(e pki.Envelope) (*view.Contact, error) {
+	return nw.gate.Contact(now, Envelope(e))
 }
 
 func TestLookupRoundTrip(t *testing.T) {
@@ -41,10 +41,10 @@ func TestLookupRoundTrip(t *testing.T) {
 
 // A signed record cannot be forged, left out or passed off as another member's.
 func TestLookupRecordsAreVerified(t *testing.T) {
-	w := newWorld()
-	oak := Record{Contact: w.oak(), State: view.Dead, Stalled: true, Age: time.Second, Depth: 1}
+	nw := newNetwork()
+	oak := Record{Contact: nw.signedServerRecord(), State: view.Dead, Stalled: true, Age: time.Second, Depth: 1}
 	for _, signed := range []bool{true, false} {
-		verify := w.verify
+		verify := nw.verify
 		if !signed {
 			verify = nil
 		}
@@ -64,7 +64,7 @@ func TestLookupRecordsAreVerified(t *testing.T) {
 		"forged":           {oak.ID, EncodeRecord(Record{Contact: &forged, State: view.Alive}, true)},
 		"unknown state":    {oak.ID, EncodeRecord(Record{Contact: oak.Contact, State: 9}, true)},
 	} {
-		if _, err := ParseRecord(c.id, "oak", c.body, w.verify); err == nil {
+		if _, err := ParseRecord(c.id, "oak", c.body, nw.verify); err == nil {
 			t.Errorf("accepted a record that is %s", what)
 		}
 	}
@@ -72,25 +72,25 @@ func TestLookupRecordsAreVerified(t *testing.T) {
 
 // Only a member can revoke its certificates, and its record does so even after it has expired.
 func TestRevocationsAreVerified(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	read := func(at time.Time, list ...*gossippb.Envelope) (int, error) {
-		m, err := w.gate.Request(at, &gossippb.PushRequest{Revocations: list})
+		m, err := nw.gate.Request(at, &gossippb.PushRequest{Revocations: list})
 		push, _ := m.(gossip.PushRequest)
 		return len(push.Revocations), err
 	}
-	good := Envelope(w.oak().Sealed)
+	good := Envelope(nw.signedServerRecord().Sealed)
 	if n, err := read(now.Add(20*24*time.Hour), good); n != 1 || err != nil {
 		t.Errorf("an expired record: %d, %v", n, err)
 	}
 	if n, err := read(now.Add(-MaxContactLife), good); n != 0 || err != nil {
 		t.Errorf("a record from the far future: %d, %v", n, err)
 	}
-	forged := Envelope(w.oak().Sealed)
+	forged := Envelope(nw.signedServerRecord().Sealed)
 	forged.Seal = make([]byte, pki.SealSize)
 	for what, list := range map[string][]*gossippb.Envelope{
 		"forged":          {forged},
-		"of a non-member": {Envelope(w.seal(w.joiner, w.joinerContact).Sealed)},
-		"without effect":  {w.changed(func(c *gossippb.Contact) { c.MinEpoch = 0 })},
+		"of a non-member": {Envelope(nw.sign(nw.joiner, nw.joinerRecord).Sealed)},
+		"without effect":  {nw.editedServerRecord(func(c *gossippb.Contact) { c.MinEpoch = 0 })},
 		"too many":        slices.Repeat([]*gossippb.Envelope{good}, 65),
 	} {
 		if _, err := read(now, list...); err == nil {
@@ -100,9 +100,9 @@ func TestRevocationsAreVerified(t *testing.T) {
 }
 
 func FuzzLookup(f *testing.F) {
-	w := newWorld()
+	nw := newNetwork()
 	f.Add(testutil.Must(EncodeLookup(Lookup{Peer: "oak", Tags: []string{"a=b"}, Known: []Version{{1, 2}}})))
-	f.Add(EncodeRecord(Record{Contact: w.oak(), State: view.Alive}, false))
+	f.Add(EncodeRecord(Record{Contact: nw.signedServerRecord(), State: view.Alive}, false))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if l, err := ParseLookup(b); err == nil {
 			if again, err := ParseLookup(testutil.Must(EncodeLookup(l))); err != nil || again.Peer != l.Peer || len(again.Known) != len(l.Known) {
@@ -117,12 +117,12 @@ func FuzzLookup(f *testing.F) {
 
 // A relay cannot attach a name to another member's chain, or invent a chain.
 func TestAdmissionRecordsAreVerified(t *testing.T) {
-	w := newWorld()
-	oak := w.oak()
+	nw := newNetwork()
+	oak := nw.signedServerRecord()
 	signed := admissions.Record{Chain: oak.Chain, Name: oak.Name, Signed: oak.Sealed, Seen: 7, Witnessed: true}
 	for _, want := range []admissions.Record{signed, {Chain: oak.Chain, Running: true}} {
 		body := EncodeAdmission(Admission{Record: want, Since: 3})
-		got, err := NewGate(w.genesis).Admission(body, admissions.Record{})
+		got, err := NewGate(nw.genesis).Admission(body, admissions.Record{})
 		if err != nil || !reflect.DeepEqual(got, Admission{want, 3}) {
 			t.Errorf("%v, %+v", err, got)
 		}
@@ -130,16 +130,16 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 		if want.Name == "" {
 			forged[len(oak.Chain.Bytes())] ^= 1 // in the last signature
 		}
-		if got, err := NewGate(w.genesis).Admission(forged, signed); err == nil {
+		if got, err := NewGate(nw.genesis).Admission(forged, signed); err == nil {
 			t.Errorf("accepted %+v", got)
 		}
 	}
-	other := identity(77)
+	other := seededIdentity(77)
 	var pb gossippb.Contact
 	testutil.NoError(t, proto.Unmarshal(oak.Sealed.Payload, &pb))
-	pb.Key, pb.Name = bytesOf(other.Key()), "laptop"
-	signed.Signed = testutil.Must(ParseEnvelope(w.sealPayload(other, testutil.Must(proto.Marshal(&pb)))))
-	if got, err := NewGate(w.genesis).Admission(EncodeAdmission(Admission{Record: signed}), admissions.Record{}); err == nil {
+	pb.Key, pb.Name = keyBytes(other.Key()), "laptop"
+	signed.Signed = testutil.Must(ParseEnvelope(nw.signPayload(other, testutil.Must(proto.Marshal(&pb)))))
+	if got, err := NewGate(nw.genesis).Admission(EncodeAdmission(Admission{Record: signed}), admissions.Record{}); err == nil {
 		t.Errorf("another key named the chain %q", got.Name)
 	}
 }

@@ -19,29 +19,29 @@ import (
 )
 
 func TestContactRoundTrip(t *testing.T) {
-	w := newWorld()
-	left := w.serverContact
+	nw := newNetwork()
+	left := nw.serverRecord
 	left.Left = true
-	edge := w.serverContact
+	edge := nw.serverRecord
 	edge.Period, edge.MinEpoch, edge.Addresses, edge.Services, edge.Serves = view.MaxPeriod, edge.Epoch, nil, nil, nil
-	routed := w.serverContact
+	routed := nw.serverRecord
 	routed.Offers = []view.Offer{
 		{Name: "a.B", Flags: view.OfferGzip | view.OfferChecked}, {Name: "db", Flags: view.OfferTCP | view.OfferUnhealthy},
 		{Name: "z.Future", Flags: 1 << 7},
 	}
 	routed.Serves = view.Available(routed.Offers)
-	relayed := w.serverContact
+	relayed := nw.serverRecord
 	relayed.Relays, relayed.OffersRelay = []view.Relay{{Address: "a:1"}, {Address: "b:1", Throttled: true}}, true
 	for name, c := range map[string]*view.Contact{
-		"relayed": w.seal(w.server, relayed),
-		"routed":  w.seal(w.server, routed),
-		"server":  w.oak(),
-		"client":  w.seal(w.client, w.clientContact),
-		"left":    w.seal(w.server, left),
-		"edge":    w.seal(w.server, edge),
-		"largest": w.largest(100),
+		"relayed": nw.sign(nw.server, relayed),
+		"routed":  nw.sign(nw.server, routed),
+		"server":  nw.signedServerRecord(),
+		"client":  nw.sign(nw.client, nw.clientRecord),
+		"left":    nw.sign(nw.server, left),
+		"edge":    nw.sign(nw.server, edge),
+		"largest": nw.largestRecord(100),
 	} {
-		got, err := w.gate.Contact(now, Envelope(c.Sealed))
+		got, err := nw.gate.Contact(now, Envelope(c.Sealed))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -49,33 +49,33 @@ func TestContactRoundTrip(t *testing.T) {
 			t.Errorf("%s:\ngot  %+v\nwant %+v", name, got, c)
 		}
 	}
-	c := w.seal(w.joiner, w.joinerContact)
-	got, err := w.gate.JoinerContact(now, Envelope(c.Sealed))
+	c := nw.sign(nw.joiner, nw.joinerRecord)
+	got, err := nw.gate.JoinerContact(now, Envelope(c.Sealed))
 	if err != nil || !reflect.DeepEqual(got, c) {
 		t.Errorf("joiner: %+v, %v", got, err)
 	}
 }
 
 func TestContactIgnoresUnknownFields(t *testing.T) {
-	w := newWorld()
-	payload := slices.Concat(w.oak().Sealed.Payload, []byte{0xa2, 0x06, 3, 'n', 'e', 'w'}) // field 100
-	c, err := w.gate.Contact(now, w.sealPayload(w.server, payload))
+	nw := newNetwork()
+	payload := slices.Concat(nw.signedServerRecord().Sealed.Payload, []byte{0xa2, 0x06, 3, 'n', 'e', 'w'}) // field 100
+	c, err := nw.gate.Contact(now, nw.signPayload(nw.server, payload))
 	if err != nil || c.Name != "oak" || len(c.Sealed.Payload) != len(payload) {
 		t.Errorf("%+v, %v", c, err)
 	}
 }
 
 func TestContactSpeaksWithNeighbours(t *testing.T) {
-	w := newWorld()
-	pb := w.changed(func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 0, 9 })
-	if _, err := w.gate.Contact(now, pb); err != nil {
+	nw := newNetwork()
+	pb := nw.editedServerRecord(func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 0, 9 })
+	if _, err := nw.gate.Contact(now, pb); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestContactRefusals(t *testing.T) {
-	w := newWorld()
-	id := w.server.ID().Short()
+	nw := newNetwork()
+	id := nw.server.ID().Short()
 	other := newOther()
 	long := strings.Repeat("a", 64)
 	for name, c := range map[string]struct {
@@ -84,7 +84,7 @@ func TestContactRefusals(t *testing.T) {
 	}{
 		"network":          {func(c *gossippb.Contact) { c.Network[0]++ }, "read member record: the record belongs to another network"},
 		"network length":   {func(c *gossippb.Contact) { c.Network = nil }, "read member record: the record belongs to another network"},
-		"key":              {func(c *gossippb.Contact) { c.Key = bytesOf(w.client.Key()) }, "read member record: the key in the record does not match the signing key"},
+		"key":              {func(c *gossippb.Contact) { c.Key = keyBytes(nw.client.Key()) }, "read member record: the key in the record does not match the signing key"},
 		"no name":          {func(c *gossippb.Contact) { c.Name = "" }, `read member record: name "": must be 1 to 63 characters long`},
 		"long name":        {func(c *gossippb.Contact) { c.Name = long }, `read member record: name "` + long + `": must be 1 to 63 characters long`},
 		"name":             {func(c *gossippb.Contact) { c.Name = "Oak\n" }, `read member record: name "Oak\n": must contain only lowercase letters, digits, hyphens and dots`},
@@ -125,10 +125,10 @@ func TestContactRefusals(t *testing.T) {
 		"no chain":           {func(c *gossippb.Contact) { c.Chain = nil }, "read member record of " + id + ": missing admission chain"},
 		"broken chain":       {func(c *gossippb.Contact) { c.Chain[len(c.Chain)-1]++ }, "read member record: verify chain: link 1: invalid signature"},
 		"no links":           {func(c *gossippb.Contact) { c.Chain = []byte{0} }, "read member record: parse chain: chain has 0 links, expected 1 to 16"},
-		"other's chain":      {func(c *gossippb.Contact) { c.Chain = w.clientChain.Bytes() }, "read member record of " + id + ": the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
+		"other's chain":      {func(c *gossippb.Contact) { c.Chain = nw.clientChain.Bytes() }, "read member record of " + id + ": the admission chain belongs to another node (" + nw.client.ID().Short() + ")"},
 		"other network's chain": {
 			func(c *gossippb.Contact) { c.Chain = other.serverChain.Bytes() },
-			"read member record: verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + w.genesis.Network().String(),
+			"read member record: verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + nw.genesis.Network().String(),
 		},
 		"expired":          {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read member record of " + id + ": the record expired 5m1s ago"},
 		"long ago expired": {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read member record of " + id + ": the record expired 500000h ago"},
@@ -137,8 +137,8 @@ func TestContactRefusals(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // what was refused is not remembered as good
-				got, err := w.gate.Contact(now, w.changed(c.change))
-				equal(t, err, c.want)
+				got, err := nw.gate.Contact(now, nw.editedServerRecord(c.change))
+				expectError(t, err, c.want)
 				if got != nil {
 					t.Errorf("the error comes with %+v", got)
 				}
@@ -148,18 +148,18 @@ func TestContactRefusals(t *testing.T) {
 }
 
 // newOther is a second network with the same members.
-func newOther() *world {
-	w := newWorld()
-	w.genesis = testutil.Must(pki.Found(strings.NewReader(strings.Repeat("x", 16)), w.founder, "away", now))
-	w.serverChain = testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.server.Key(), now))
-	w.serverContact.Chain = w.serverChain
-	w.gate = NewGate(w.genesis)
-	return w
+func newOther() *testNetwork {
+	nw := newNetwork()
+	nw.genesis = testutil.Must(pki.Found(strings.NewReader(strings.Repeat("x", 16)), nw.founder, "away", now))
+	nw.serverChain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, nw.server.Key(), now))
+	nw.serverRecord.Chain = nw.serverChain
+	nw.gate = NewGate(nw.genesis)
+	return nw
 }
 
 func TestEnvelopeRefusals(t *testing.T) {
-	w := newWorld()
-	good := w.oak().Sealed
+	nw := newNetwork()
+	good := nw.signedServerRecord().Sealed
 	other := newOther()
 	for name, c := range map[string]struct {
 		pb   *gossippb.Envelope
@@ -170,15 +170,15 @@ func TestEnvelopeRefusals(t *testing.T) {
 		"payload":       {&gossippb.Envelope{Key: good.Key[:], Payload: make([]byte, pki.MaxPayload+1), Seal: good.Seal}, "read member record: envelope: payload is too large: 6145 bytes (maximum 6144)"},
 		"short seal":    {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: good.Seal[1:]}, "read member record: envelope: signature is 63 bytes long, expected 64"},
 		"seal":          {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Seal[:63:63], good.Seal[63]^1)}, "read member record: invalid signature"},
-		"other's key":   {&gossippb.Envelope{Key: bytesOf(w.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read member record: invalid signature"},
-		"other network": {Envelope(other.oak().Sealed), "read member record: invalid signature"},
-		"other domain":  {Envelope(testutil.Must(w.server.Seal(pki.DomainNomination, w.genesis.Network(), good.Payload))), "read member record: invalid signature"},
-		"no protobuf":   {w.sealPayload(w.server, []byte{0xff}), "read member record: malformed protobuf payload"},
-		"no UTF-8":      {w.sealPayload(w.server, []byte{0x1a, 1, 0xff}), "read member record: malformed protobuf payload"},
+		"other's key":   {&gossippb.Envelope{Key: keyBytes(nw.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read member record: invalid signature"},
+		"other network": {Envelope(other.signedServerRecord().Sealed), "read member record: invalid signature"},
+		"other domain":  {Envelope(testutil.Must(nw.server.Seal(pki.DomainNomination, nw.genesis.Network(), good.Payload))), "read member record: invalid signature"},
+		"no protobuf":   {nw.signPayload(nw.server, []byte{0xff}), "read member record: malformed protobuf payload"},
+		"no UTF-8":      {nw.signPayload(nw.server, []byte{0x1a, 1, 0xff}), "read member record: malformed protobuf payload"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := w.gate.Contact(now, c.pb)
-			equal(t, err, c.want)
+			got, err := nw.gate.Contact(now, c.pb)
+			expectError(t, err, c.want)
 			if got != nil {
 				t.Errorf("the error comes with %+v", got)
 			}
@@ -187,42 +187,42 @@ func TestEnvelopeRefusals(t *testing.T) {
 }
 
 func TestClientHasNoAddresses(t *testing.T) {
-	w := newWorld()
-	pb := memberRecordPayload(w.genesis.Network(), w.seal(w.client, w.clientContact))
+	nw := newNetwork()
+	pb := memberRecordPayload(nw.genesis.Network(), nw.sign(nw.client, nw.clientRecord))
 	pb.Addresses = []string{"10.0.0.1:1"}
-	_, err := w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
-	equal(t, err, "read member record: a client-mode member cannot advertise addresses")
+	_, err := nw.gate.Contact(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
+	expectError(t, err, "read member record: a client-mode member cannot advertise addresses")
 	pb.Addresses, pb.Serves = nil, []string{"a.B"}
-	_, err = w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
-	equal(t, err, "read member record: a client-mode member cannot serve gRPC services")
+	_, err = nw.gate.Contact(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
+	expectError(t, err, "read member record: a client-mode member cannot serve gRPC services")
 	pb.Serves, pb.Relays = nil, []string{"10.0.0.1:1"}
-	_, err = w.gate.Contact(now, w.sealPayload(w.client, testutil.Must(proto.Marshal(pb))))
-	equal(t, err, "read member record: a client-mode member cannot use or offer a relay")
+	_, err = nw.gate.Contact(now, nw.signPayload(nw.client, testutil.Must(proto.Marshal(pb))))
+	expectError(t, err, "read member record: a client-mode member cannot use or offer a relay")
 }
 
 func TestStandingIsJudgedAnew(t *testing.T) {
-	w := newWorld()
-	member, joiner := Envelope(w.oak().Sealed), Envelope(w.seal(w.joiner, w.joinerContact).Sealed)
+	nw := newNetwork()
+	member, joiner := Envelope(nw.signedServerRecord().Sealed), Envelope(nw.sign(nw.joiner, nw.joinerRecord).Sealed)
 	for range 2 { // the second time from memory
-		if _, err := w.gate.Contact(now, member); err != nil {
+		if _, err := nw.gate.Contact(now, member); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := w.gate.JoinerContact(now, joiner); err != nil {
+		if _, err := nw.gate.JoinerContact(now, joiner); err != nil {
 			t.Fatal(err)
 		}
-		_, err := w.gate.JoinerContact(now, member)
-		equal(t, err, "read member record of "+w.server.ID().Short()+": a joining node must not already have an admission chain")
-		_, err = w.gate.Contact(now, joiner)
-		equal(t, err, "read member record of "+w.joiner.ID().Short()+": missing admission chain")
-		_, err = w.gate.Contact(now.Add(72*time.Hour+pki.Tolerance+time.Second), member)
-		equal(t, err, "read member record of "+w.server.ID().Short()+": the record expired 5m1s ago")
+		_, err := nw.gate.JoinerContact(now, member)
+		expectError(t, err, "read member record of "+nw.server.ID().Short()+": a joining node must not already have an admission chain")
+		_, err = nw.gate.Contact(now, joiner)
+		expectError(t, err, "read member record of "+nw.joiner.ID().Short()+": missing admission chain")
+		_, err = nw.gate.Contact(now.Add(72*time.Hour+pki.Tolerance+time.Second), member)
+		expectError(t, err, "read member record of "+nw.server.ID().Short()+": the record expired 5m1s ago")
 	}
 }
 
 func TestLifeIsTolerant(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	for _, at := range []time.Time{now.Add(72*time.Hour + pki.Tolerance), now.Add(72*time.Hour - MaxContactLife)} {
-		c, err := w.gate.Contact(at, Envelope(w.oak().Sealed))
+		c, err := nw.gate.Contact(at, Envelope(nw.signedServerRecord().Sealed))
 		if err != nil {
 			t.Error(err)
 		} else if c.Expired(at) {
@@ -232,7 +232,7 @@ func TestLifeIsTolerant(t *testing.T) {
 }
 
 func TestSealContactRefusals(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	many := func(list *[]string, n int) {
 		for i := range n {
 			*list = append(*list, strings.Repeat("a", 60)+"."+strings.Repeat(string(rune('a'+i%26)), 60)+"."+strings.Repeat(string(rune('a'+i/26)), 60)+":1")
@@ -244,7 +244,7 @@ func TestSealContactRefusals(t *testing.T) {
 	}{
 		"name":   {func(c *view.Contact) { c.Name = "X" }, `sign member record: name "X": must contain only lowercase letters, digits, hyphens and dots`},
 		"mode":   {func(c *view.Contact) { c.Mode = 0 }, "sign member record: unknown mode(0)"},
-		"chain":  {func(c *view.Contact) { c.Chain = w.clientChain }, "sign member record: the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
+		"chain":  {func(c *view.Contact) { c.Chain = nw.clientChain }, "sign member record: the admission chain belongs to another node (" + nw.client.ID().Short() + ")"},
 		"period": {func(c *view.Contact) { c.Period += time.Microsecond }, "sign member record: heartbeat interval 1.000001s is not a whole number of milliseconds"},
 		"addresses": {func(c *view.Contact) {
 			many(&c.Services, 17)
@@ -262,11 +262,11 @@ func TestSealContactRefusals(t *testing.T) {
 		"services": {func(c *view.Contact) { many(&c.Services, 60) }, "sign member record: record is too large (11641 bytes, maximum 6144): 61 seed addresses use 11062 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			contact := w.serverContact
+			contact := nw.serverRecord
 			contact.Services = append([]string(nil), contact.Services...)
 			c.change(&contact)
-			got, err := SealContact(w.server, w.genesis.Network(), contact)
-			equal(t, err, c.want)
+			got, err := SealContact(nw.server, nw.genesis.Network(), contact)
+			expectError(t, err, c.want)
 			if got != nil {
 				t.Errorf("the error comes with %+v", got)
 			}
@@ -293,50 +293,50 @@ func TestMemoryIsBounded(t *testing.T) {
 }
 
 func TestRememberedContactCostsNoSecondVerification(t *testing.T) {
-	w := newWorld()
-	first := testutil.Must(w.gate.Contact(now, Envelope(w.oak().Sealed)))
-	if again := testutil.Must(w.gate.Contact(now, Envelope(w.oak().Sealed))); again != first {
+	nw := newNetwork()
+	first := testutil.Must(nw.gate.Contact(now, Envelope(nw.signedServerRecord().Sealed)))
+	if again := testutil.Must(nw.gate.Contact(now, Envelope(nw.signedServerRecord().Sealed))); again != first {
 		t.Error("the same bytes gave another contact")
 	}
 }
 
 // A node makes a new contact at each restart, and may make others as fast as it likes: they take the place of one.
 func TestNewerContactTakesThePlaceOfTheOlder(t *testing.T) {
-	w := newWorld()
-	old := Envelope(w.oak().Sealed)
-	testutil.Must(w.gate.Contact(now, old))
+	nw := newNetwork()
+	old := Envelope(nw.signedServerRecord().Sealed)
+	testutil.Must(nw.gate.Contact(now, old))
 	var newest *view.Contact
 	for range 3 {
-		w.serverContact.Sequence++
-		newest = testutil.Must(w.gate.Contact(now, Envelope(w.seal(w.server, w.serverContact).Sealed)))
+		nw.serverRecord.Sequence++
+		newest = testutil.Must(nw.gate.Contact(now, Envelope(nw.sign(nw.server, nw.serverRecord).Sealed)))
 	}
-	testutil.Must(w.gate.Contact(now, old)) // from one who has not heard of the newer ones
-	if got, _ := w.gate.contacts.get(newest.Key); got != newest || len(w.gate.contacts.values) != 1 || len(w.gate.chains.values) != 1 {
-		t.Errorf("%d contacts, %d chains; the newest: %v", len(w.gate.contacts.values), len(w.gate.chains.values), got == newest)
+	testutil.Must(nw.gate.Contact(now, old)) // from one who has not heard of the newer ones
+	if got, _ := nw.gate.contacts.get(newest.Key); got != newest || len(nw.gate.contacts.values) != 1 || len(nw.gate.chains.values) != 1 {
+		t.Errorf("%d contacts, %d chains; the newest: %v", len(nw.gate.contacts.values), len(nw.gate.chains.values), got == newest)
 	}
 }
 
 func TestRememberedChainCostsNoSecondVerification(t *testing.T) {
-	w := newWorld()
-	w.gate.chains.put(sha256.Sum256([]byte("no chain")), w.clientChain)
-	if c, err := w.gate.chain([]byte("no chain")); err != nil || c.Subject() != w.client.Key() {
+	nw := newNetwork()
+	nw.gate.chains.put(sha256.Sum256([]byte("no chain")), nw.clientChain)
+	if c, err := nw.gate.chain([]byte("no chain")); err != nil || c.Subject() != nw.client.Key() {
 		t.Errorf("%v, %v: it was verified again", c, err)
 	}
 }
 
 func BenchmarkContact(b *testing.B) {
-	w := newWorld()
-	chain, owner := w.deep(8, 30)
-	c := w.serverContact
+	nw := newNetwork()
+	chain, owner := nw.chainOfDepth(8, 30)
+	c := nw.serverRecord
 	c.Chain = chain
-	pb := Envelope(w.seal(owner, c).Sealed)
+	pb := Envelope(nw.sign(owner, c).Sealed)
 	b.Run("new/depth=8", func(b *testing.B) {
 		for b.Loop() {
-			testutil.Must(NewGate(w.genesis).Contact(now, pb))
+			testutil.Must(NewGate(nw.genesis).Contact(now, pb))
 		}
 	})
 	b.Run("known chain", func(b *testing.B) {
-		gate := NewGate(w.genesis)
+		gate := NewGate(nw.genesis)
 		testutil.Must(gate.Contact(now, pb))
 		for b.Loop() {
 			gate.contacts.values = nil
@@ -346,21 +346,21 @@ func BenchmarkContact(b *testing.B) {
 	})
 	b.Run("known", func(b *testing.B) {
 		for b.Loop() {
-			testutil.Must(w.gate.Contact(now, pb))
+			testutil.Must(nw.gate.Contact(now, pb))
 		}
 	})
 }
 
 // A chain that was verified in an earlier run costs no verification, and one that differs from it in any byte is judged as ever.
 func TestRecall(t *testing.T) {
-	w := newWorld()
-	good := w.clientChain.Bytes()
-	if w.clientChain.Hash() == w.serverChain.Hash() || testutil.Must(w.gate.chain(good)).Hash() != w.clientChain.Hash() {
+	nw := newNetwork()
+	good := nw.clientChain.Bytes()
+	if nw.clientChain.Hash() == nw.serverChain.Hash() || testutil.Must(nw.gate.chain(good)).Hash() != nw.clientChain.Hash() {
 		t.Fatal("the hash does not stand for the chain")
 	}
-	again := NewGate(w.genesis)
-	again.Recall(w.serverChain.Hash())
-	again.Recall(w.clientChain.Hash())
+	again := NewGate(nw.genesis)
+	again.Recall(nw.serverChain.Hash())
+	again.Recall(nw.clientChain.Hash())
 	again.Recall(pki.Chain{}.Hash())
 	for i := range good {
 		changed := bytes.Clone(good)

@@ -26,23 +26,23 @@ func beat(index int, contact uint16) gossip.IndexedBeat {
 }
 
 // requests are valid ones with something in every field.
-func (w *world) requests() []gossip.Message {
-	oak := w.oak()
+func (nw *testNetwork) requests() []gossip.Message {
+	oak := nw.signedServerRecord()
 	return []gossip.Message{
 		gossip.JoinRequest{Contact: oak, Beat: beat(0, 2).Beat, Active: true, Urgent: true},
 		gossip.ExchangeRequest{
 			Salt: 1<<64 - 1, Digest: []view.Version{{Hash: 1, Contact: 1<<31 - 1, Beat: 3}, {Hash: 1<<32 - 1, Contact: 1<<32 - 1, Beat: 4096}},
 			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11, 17}, Hints: hints(1),
-			Summary: w.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
+			Summary: nw.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
 		},
-		gossip.PushRequest{Contacts: []*view.Contact{oak, w.seal(w.client, w.clientContact)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: w.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: w.broadcasts(), Grants: w.grants()}},
+		gossip.PushRequest{Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: nw.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: nw.broadcasts(), Grants: nw.grants()}},
 		gossip.PullRequest{Kind: gossip.Nominations, Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
 		gossip.ReachRequest{Address: "10.0.0.1:7401"},
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
 		gossip.HintRequest{Hints: hints(2)},
 		gossip.SignatureRequest{},
 		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}},
-		gossip.PullRequest{Kind: gossip.Broadcasts, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Broadcasts: w.broadcasts()}},
+		gossip.PullRequest{Kind: gossip.Broadcasts, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Broadcasts: nw.broadcasts()}},
 		gossip.PullRequest{Kind: gossip.Revocations, Held: []uint64{1, 1<<64 - 1}},
 		gossip.PullRequest{Kind: gossip.Grants, Held: []uint64{1, 1<<64 - 1}},
 	}
@@ -60,48 +60,34 @@ func hints(n int) (list []gossip.Hint) {
 }
 
 // responses are the valid answers to them.
-func (w *world) responses() []gossip.Message {
-	oak := w.oak()
+func (nw *testNetwork) responses() []gossip.Message {
+	oak := nw.signedServerRecord()
 	return []gossip.Message{
-		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{w.seal(w.client, w.clientContact)}},
-		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: w.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Gives: true, DataHash: 14},
+		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{nw.sign(nw.client, nw.clientRecord)}},
+		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: nw.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Gives: true, DataHash: 14},
 		gossip.PushResponse{},
-		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []tokens.Sealed{{Nomination: w.nomination, Sealed: testutil.Must(w.nomination.Seal(w.server))}}}},
+		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []tokens.Sealed{{Nomination: nw.nomination, Sealed: testutil.Must(nw.nomination.Seal(nw.server))}}}},
 		gossip.ReachResponse{Error: "dial 10.0.0.1:7401: refused"},
 		gossip.ProbeResponse{Beat: beat(0, 2), Contact: oak},
 		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, Hints: hints(2)},
-		gossip.SignatureResponse{Full: w.full(1024)},
-		gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: w.rulings()}},
-		gossip.PullResponse{Kind: gossip.Broadcasts, Records: gossip.Records{Broadcasts: w.broadcasts()}},
+		gossip.SignatureResponse{Full: nw.full(1024)},
+		gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: nw.rulings()}},
+		gossip.PullResponse{Kind: gossip.Broadcasts, Records: gossip.Records{Broadcasts: nw.broadcasts()}},
 		gossip.PullResponse{Kind: gossip.Revocations, Records: gossip.Records{Revocations: []*view.Contact{oak}}},
-		gossip.PullResponse{Kind: gossip.Grants, Records: gossip.Records{Grants: w.grants(), More: true}},
+		gossip.PullResponse{Kind: gossip.Grants, Records: gossip.Records{Grants: nw.grants(), More: true}},
 	}
-}
-
-// travel puts a message through its bytes.
-func travel[M proto.Message](t testing.TB, m M) M {
-	t.Helper()
-	b, err := proto.Marshal(m)
-	if err != nil {
-		t.Fatal(err)
-	}
-	out := m.ProtoReflect().New().Interface()
-	if err := proto.Unmarshal(b, out); err != nil {
-		t.Fatal(err)
-	}
-	return out.(M)
 }
 
 func TestMessagesRoundTrip(t *testing.T) {
-	w := newWorld()
-	requests := w.requests()
+	nw := newNetwork()
+	requests := nw.requests()
 	for i, want := range requests {
-		got, err := w.gate.Request(now, travel(t, Encode(want)))
+		got, err := nw.gate.Request(now, roundTrip(t, Encode(want)))
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%T: %v\ngot  %+v\nwant %+v", want, err, got, want)
 		}
-		answer := w.responses()[i]
-		got, err = w.gate.Response(now, travel(t, Encode(answer)), want)
+		answer := nw.responses()[i]
+		got, err = nw.gate.Response(now, roundTrip(t, Encode(answer)), want)
 		if err != nil || !reflect.DeepEqual(got, answer) {
 			t.Errorf("%T: %v\ngot  %+v\nwant %+v", answer, err, got, answer)
 		}
@@ -110,8 +96,8 @@ func TestMessagesRoundTrip(t *testing.T) {
 
 // The samples that the other tests encode, measure and parse include every kind of record.
 func TestSamplesCoverEveryRecordKind(t *testing.T) {
-	w := newWorld()
-	requests, responses := w.requests(), w.responses()
+	nw := newNetwork()
+	requests, responses := nw.requests(), nw.responses()
 	for kind := range gossip.NumRecordKinds {
 		if requests[1].(gossip.ExchangeRequest).Hashes[kind] == 0 || responses[1].(gossip.ExchangeResponse).Hashes[kind] == 0 {
 			t.Errorf("kind %d has no hash in the exchange", kind)
@@ -122,7 +108,7 @@ func TestSamplesCoverEveryRecordKind(t *testing.T) {
 				continue
 			}
 			other := gossip.PullRequest{Kind: (kind + 1) % gossip.NumRecordKinds}
-			if _, err := w.gate.Response(now, Encode(responses[i]), other); err == nil {
+			if _, err := nw.gate.Response(now, Encode(responses[i]), other); err == nil {
 				t.Errorf("kind %d is accepted as the response to a pull of another kind", kind)
 			}
 		}
@@ -136,45 +122,45 @@ func TestSamplesCoverEveryRecordKind(t *testing.T) {
 }
 
 func TestEmptyMessages(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	for _, m := range []proto.Message{&gossippb.ExchangeRequest{}, &gossippb.PushRequest{}, &gossippb.NominationsRequest{}} {
-		if _, err := w.gate.Request(now, m); err != nil {
+		if _, err := nw.gate.Request(now, m); err != nil {
 			t.Errorf("%T: %v", m, err)
 		}
 	}
-	quiet := w.requests()[0].(gossip.JoinRequest)
+	quiet := nw.requests()[0].(gossip.JoinRequest)
 	quiet.Beat = view.Beat{}
-	got, err := w.gate.Request(now, Encode(quiet))
+	got, err := nw.gate.Request(now, Encode(quiet))
 	if err != nil || !reflect.DeepEqual(got, quiet) {
 		t.Errorf("a join without a beat: %+v, %v", got, err)
 	}
 	var none *gossippb.JoinRequest
-	got, err = w.gate.Request(now, none)
-	equal(t, err, "read join: read member record: missing envelope")
+	got, err = nw.gate.Request(now, none)
+	expectError(t, err, "read join: read member record: missing envelope")
 	if got != nil {
 		t.Errorf("the error comes with %+v", got)
 	}
 }
 
 func TestObservedDoesNotTravel(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	reach := Encode(gossip.ReachRequest{Address: "10.0.0.1:1", Observed: "10.0.0.1"})
-	if got := testutil.Must(w.gate.Request(now, reach)).(gossip.ReachRequest); got.Observed != "" {
+	if got := testutil.Must(nw.gate.Request(now, reach)).(gossip.ReachRequest); got.Observed != "" {
 		t.Errorf("observed %q", got.Observed)
 	}
-	if got := testutil.Must(w.gate.Response(now, Encode(gossip.ReachResponse{}), gossip.ReachRequest{})); got != (gossip.ReachResponse{}) {
+	if got := testutil.Must(nw.gate.Response(now, Encode(gossip.ReachResponse{}), gossip.ReachRequest{})); got != (gossip.ReachResponse{}) {
 		t.Errorf("%+v", got)
 	}
-	m := w.requests()[0].(gossip.JoinRequest)
+	m := nw.requests()[0].(gossip.JoinRequest)
 	m.Observed = "10.0.0.1"
-	if got := testutil.Must(w.gate.Request(now, Encode(m))).(gossip.JoinRequest); got.Observed != "" {
+	if got := testutil.Must(nw.gate.Request(now, Encode(m))).(gossip.JoinRequest); got.Observed != "" {
 		t.Errorf("observed %q", got.Observed)
 	}
 }
 
 func TestRequestRefusals(t *testing.T) {
-	w := newWorld()
-	oak := Envelope(w.oak().Sealed)
+	nw := newNetwork()
+	oak := Envelope(nw.signedServerRecord().Sealed)
 	for name, c := range map[string]struct {
 		pb   proto.Message
 		want string
@@ -212,8 +198,8 @@ func TestRequestRefusals(t *testing.T) {
 		"no version":          {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, 1)}, "read nominations: token ID is 0 bytes long, expected 8"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := w.gate.Request(now, c.pb)
-			equal(t, err, c.want)
+			got, err := nw.gate.Request(now, c.pb)
+			expectError(t, err, c.want)
 			if got != nil {
 				t.Errorf("the error comes with %+v", got)
 			}
@@ -222,11 +208,11 @@ func TestRequestRefusals(t *testing.T) {
 }
 
 func TestResponseRefusals(t *testing.T) {
-	w := newWorld()
-	oak := Envelope(w.oak().Sealed)
-	requests := w.requests()
+	nw := newNetwork()
+	oak := Envelope(nw.signedServerRecord().Sealed)
+	requests := nw.requests()
 	join, exchange, push, nominations := requests[0], requests[1], requests[2], requests[3]
-	badSeal := Envelope(testutil.Must(w.nomination.Seal(w.server)))
+	badSeal := Envelope(testutil.Must(nw.nomination.Seal(nw.server)))
 	badSeal.Seal[0]++
 	for name, c := range map[string]struct {
 		pb   proto.Message
@@ -266,8 +252,8 @@ func TestResponseRefusals(t *testing.T) {
 		"nomination's seal":   {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{badSeal}}, nominations, "read nominations response: parse nomination: invalid signature"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := w.gate.Response(now, c.pb, c.sent)
-			equal(t, err, c.want)
+			got, err := nw.gate.Response(now, c.pb, c.sent)
+			expectError(t, err, c.want)
 			if got != nil {
 				t.Errorf("the error comes with %+v", got)
 			}
@@ -297,7 +283,7 @@ func TestBeatRefusals(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := parseHeartbeats(c.b, 3)
-			equal(t, err, c.want)
+			expectError(t, err, c.want)
 			if got != nil {
 				t.Errorf("the error comes with %v", got)
 			}
@@ -322,10 +308,10 @@ func TestAgesRoundUpAndSaturate(t *testing.T) {
 
 // TestLargestMessagesFit is the promise behind MaxMessage: everything at its bound stays below it.
 func TestLargestMessagesFit(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	var contacts []*view.Contact
 	for i := range gossip.MaxIntroduced + 1 {
-		contacts = append(contacts, w.largest(byte(20*i+10)))
+		contacts = append(contacts, nw.largestRecord(byte(20*i+10)))
 	}
 	fitting := contacts[:gossip.MaxContactBytes/contacts[0].Size()] // all have one size
 	var beats []gossip.IndexedBeat
@@ -336,13 +322,13 @@ func TestLargestMessagesFit(t *testing.T) {
 	for i := range versions {
 		versions[i].Version = 1<<64 - 1
 	}
-	n := w.nomination
-	n.Label, n.Uses, n.Used, n.For, n.Version = strings.Repeat("l", pki.MaxLabel), pki.MaxUses, pki.MaxUses, w.joiner.ID(), 1<<64-1
+	n := nw.nomination
+	n.Label, n.Uses, n.Used, n.For, n.Version = strings.Repeat("l", pki.MaxLabel), pki.MaxUses, pki.MaxUses, nw.joiner.ID(), 1<<64-1
 	n.Users = make([]pki.TokenUse, pki.MaxUsers)
-	nominations := slices.Repeat([]tokens.Sealed{{Sealed: testutil.Must(n.Seal(w.server))}}, tokens.MaxBatch)
-	claim, _ := w.claim()
+	nominations := slices.Repeat([]tokens.Sealed{{Sealed: testutil.Must(n.Seal(nw.server))}}, tokens.MaxBatch)
+	claim, _ := nw.validClaim()
 	longest := strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":65535"
-	token := w.token
+	token := nw.token
 	token.Addresses = slices.Repeat([]string{longest}, pki.MaxTokenAddresses)
 	observed := "2001:db8:1111:2222:3333:4444:5555:6666"
 	for name, pb := range map[string]proto.Message{
@@ -359,7 +345,7 @@ func TestLargestMessagesFit(t *testing.T) {
 		"claim":                EncodeClaim(claim, contacts[0]),
 		"register claim":       EncodeRegisterClaim(claim, contacts[0], token),
 		"admitted":             &gossippb.RegisterAdmitted{Chain: contacts[0].Chain.Bytes(), ObservedAddress: observed, Contacts: envelopes(contacts[1:])},
-		"welcome":              &gossippb.RegisterWelcome{Protocol: 1, Genesis: w.genesis.Bytes(), Contact: Envelope(contacts[0].Sealed), Nonce: make([]byte, 32), TimeMs: 1 << 62},
+		"welcome":              &gossippb.RegisterWelcome{Protocol: 1, Genesis: nw.genesis.Bytes(), Contact: Envelope(contacts[0].Sealed), Nonce: make([]byte, 32), TimeMs: 1 << 62},
 	} {
 		n := proto.Size(pb)
 		t.Logf("%s: %d bytes", name, n)
@@ -380,36 +366,36 @@ func TestEncodeKnowsTheMachinesMessagesOnly(t *testing.T) {
 
 // Contacts that are good but for the clock are left out of a list, with their beats, and the rest counts; one's own must be good.
 func TestUntimelyContactsAreLeftOut(t *testing.T) {
-	w := newWorld()
-	oak := w.oak()
+	nw := newNetwork()
+	oak := nw.signedServerRecord()
 	for what, notAfter := range map[string]int64{"lives too long": now.Unix() + 90*86400 + 1, "expired": now.Unix() - 301} {
-		other := w.clientContact
+		other := nw.clientRecord
 		other.NotAfter = notAfter
-		late := w.seal(w.client, other)
+		late := nw.sign(nw.client, other)
 		push := gossip.PushRequest{Contacts: []*view.Contact{late, oak, late, oak}, Beats: []gossip.IndexedBeat{beat(2, low(late)), beat(3, 2), beat(1, 2), beat(0, low(late))}}
-		got, err := w.gate.Request(now, travel(t, Encode(push)))
+		got, err := nw.gate.Request(now, roundTrip(t, Encode(push)))
 		want := gossip.PushRequest{Contacts: []*view.Contact{oak, oak}, Beats: []gossip.IndexedBeat{beat(1, 2), beat(0, 2)}}
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s, pushed: %v\ngot  %+v\nwant %+v", what, err, got, want)
 		}
 		asked := gossip.ExchangeRequest{Digest: make([]view.Version, 2)}
 		answer := gossip.ExchangeResponse{Contacts: []*view.Contact{late, oak}, Beats: []gossip.IndexedBeat{beat(1, 9), beat(2, low(late)), beat(3, 2)}}
-		got, err = w.gate.Response(now, travel(t, Encode(answer)), asked)
+		got, err = nw.gate.Response(now, roundTrip(t, Encode(answer)), asked)
 		if want := (gossip.ExchangeResponse{Contacts: []*view.Contact{oak}, Beats: []gossip.IndexedBeat{beat(1, 9), beat(2, 2)}}); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s, in an answer: %v\ngot  %+v\nwant %+v", what, err, got, want)
 		}
 		joined := gossip.JoinResponse{Contact: oak, Contacts: []*view.Contact{late, oak}}
-		got, err = w.gate.Response(now, travel(t, Encode(joined)), gossip.JoinRequest{})
+		got, err = nw.gate.Response(now, roundTrip(t, Encode(joined)), gossip.JoinRequest{})
 		if want := (gossip.JoinResponse{Contact: oak, Contacts: []*view.Contact{oak}}); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s, introduced: %v\ngot  %+v\nwant %+v", what, err, got, want)
 		}
-		if got, err := w.gate.Request(now, travel(t, Encode(gossip.JoinRequest{Contact: late}))); err == nil {
+		if got, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.JoinRequest{Contact: late}))); err == nil {
 			t.Errorf("%s: it introduces itself: %+v", what, got)
 		}
 		// Where something else is wrong, too, the message is refused as ever.
-		wrong := travel(t, Encode(push)).(*gossippb.PushRequest)
+		wrong := roundTrip(t, Encode(push)).(*gossippb.PushRequest)
 		wrong.Contacts[0].Seal[0]++
-		if got, err := w.gate.Request(now, wrong); err == nil {
+		if got, err := nw.gate.Request(now, wrong); err == nil {
 			t.Errorf("%s, with a false seal: %+v", what, got)
 		}
 	}

@@ -78,7 +78,7 @@ func TestQueryRefusals(t *testing.T) {
 		pb := EncodeQuery(question())
 		change(pb)
 		_, err := Query(pb)
-		equal(t, err, want)
+		expectError(t, err, want)
 	}
 	for want, change := range map[string]func(*gossippb.QueryAnswers){
 		"read answers: node ID is 31 bytes long, expected 32":                                         func(a *gossippb.QueryAnswers) { a.Answers[0].Node = make([]byte, 31) },
@@ -97,7 +97,7 @@ func TestQueryRefusals(t *testing.T) {
 		pb := encoded(response())
 		change(pb)
 		got, err := read(question(), only(pb))
-		equal(t, err, want)
+		expectError(t, err, want)
 		if got.Answers != nil {
 			t.Errorf("the error comes with %+v", got)
 		}

@@ -15,58 +15,58 @@ import (
 )
 
 func TestClaimTravels(t *testing.T) {
-	w := newWorld()
-	claim, contact := w.claim()
-	r, err := w.gate.RegisterClaim(now, travel(t, EncodeRegisterClaim(claim, contact, w.token)), w.exporter, w.nonce, w.server.ID())
+	nw := newNetwork()
+	claim, contact := nw.validClaim()
+	r, err := nw.gate.RegisterClaim(now, roundTrip(t, EncodeRegisterClaim(claim, contact, nw.token)), nw.exporter, nw.nonce, nw.server.ID())
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Registration{Claim: claim, Contact: contact, Addresses: w.token.Addresses}
+	want := Registration{Claim: claim, Contact: contact, Addresses: nw.token.Addresses}
 	if !reflect.DeepEqual(r, want) {
 		t.Errorf("\ngot  %+v\nwant %+v", r, want)
 	}
-	got, joiner, err := w.gate.Claim(now, travel(t, EncodeClaim(r.Claim, r.Contact)), w.server.ID(), w.token.Nominator)
+	got, joiner, err := nw.gate.Claim(now, roundTrip(t, EncodeClaim(r.Claim, r.Contact)), nw.server.ID(), nw.token.Nominator)
 	if err != nil || !reflect.DeepEqual(got, claim) || !reflect.DeepEqual(joiner, contact) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, claim)
 	}
 	if err := got.Verify(); err != nil {
 		t.Error(err)
 	}
-	if err := w.nomination.Judge(now, got); err != nil {
+	if err := nw.nomination.Judge(now, got); err != nil {
 		t.Error(err)
 	}
 }
 
 // TestClaimIsBound opens with the attack: each field that somebody on the way could change breaks one of the two seals.
 func TestClaimIsBound(t *testing.T) {
-	w := newWorld()
-	claim, contact := w.claim()
-	otherContact := w.joinerContact
+	nw := newNetwork()
+	claim, contact := nw.validClaim()
+	otherContact := nw.joinerRecord
 	otherContact.Sequence++
-	other := w.seal(w.joiner, otherContact)
-	server := w.joinerContact
+	other := nw.sign(nw.joiner, otherContact)
+	server := nw.joinerRecord
 	server.Mode = pki.Server
-	asServer := w.seal(w.joiner, server)
-	impostor := w.seal(w.client, w.joinerContact)
+	asServer := nw.sign(nw.joiner, server)
+	impostor := nw.sign(nw.client, nw.joinerRecord)
 	for name, c := range map[string]struct {
 		change   func(*gossippb.ClaimRequest)
 		acceptor pki.ID
 	}{
-		"exporter": {func(c *gossippb.ClaimRequest) { c.Exporter[0]++ }, w.server.ID()},
-		"nonce":    {func(c *gossippb.ClaimRequest) { c.Nonce[0]++ }, w.server.ID()},
-		"acceptor": {func(*gossippb.ClaimRequest) {}, w.client.ID()},
-		"token":    {func(c *gossippb.ClaimRequest) { c.TokenKey = bytesOf(w.client.Key()) }, w.server.ID()},
-		"contact":  {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(other.Sealed) }, w.server.ID()},
-		"joiner":   {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(impostor.Sealed) }, w.server.ID()},
+		"exporter": {func(c *gossippb.ClaimRequest) { c.Exporter[0]++ }, nw.server.ID()},
+		"nonce":    {func(c *gossippb.ClaimRequest) { c.Nonce[0]++ }, nw.server.ID()},
+		"acceptor": {func(*gossippb.ClaimRequest) {}, nw.client.ID()},
+		"token":    {func(c *gossippb.ClaimRequest) { c.TokenKey = keyBytes(nw.client.Key()) }, nw.server.ID()},
+		"contact":  {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(other.Sealed) }, nw.server.ID()},
+		"joiner":   {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(impostor.Sealed) }, nw.server.ID()},
 		"mode": {func(c *gossippb.ClaimRequest) {
 			c.Contact, c.Mode = Envelope(asServer.Sealed), gossippb.Mode_MODE_SERVER
-		}, w.server.ID()},
-		"seals": {func(c *gossippb.ClaimRequest) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }, w.server.ID()},
+		}, nw.server.ID()},
+		"seals": {func(c *gossippb.ClaimRequest) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }, nw.server.ID()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := travel(t, EncodeClaim(claim, contact))
+			pb := roundTrip(t, EncodeClaim(claim, contact))
 			c.change(pb)
-			got, _, err := w.gate.Claim(now, pb, c.acceptor, w.token.Nominator)
+			got, _, err := nw.gate.Claim(now, pb, c.acceptor, nw.token.Nominator)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -79,8 +79,8 @@ func TestClaimIsBound(t *testing.T) {
 }
 
 func TestClaimRefusals(t *testing.T) {
-	w := newWorld()
-	claim, contact := w.claim()
+	nw := newNetwork()
+	claim, contact := nw.validClaim()
 	for name, c := range map[string]struct {
 		change func(*gossippb.ClaimRequest)
 		want   string
@@ -93,13 +93,13 @@ func TestClaimRefusals(t *testing.T) {
 		"mode":      {func(c *gossippb.ClaimRequest) { c.Mode = 0 }, "read claim: unknown mode 0"},
 		"two modes": {func(c *gossippb.ClaimRequest) { c.Mode = gossippb.Mode_MODE_SERVER }, "read claim: the node requested server mode, but its member record specifies client mode"},
 		"contact":   {func(c *gossippb.ClaimRequest) { c.Contact = nil }, "read claim: read member record: missing envelope"},
-		"member":    {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(w.oak().Sealed) }, "read claim: read member record of " + w.server.ID().Short() + ": a joining node must not already have an admission chain"},
+		"member":    {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(nw.signedServerRecord().Sealed) }, "read claim: read member record of " + nw.server.ID().Short() + ": a joining node must not already have an admission chain"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := travel(t, EncodeClaim(claim, contact))
+			pb := roundTrip(t, EncodeClaim(claim, contact))
 			c.change(pb)
-			got, joiner, err := w.gate.Claim(now, pb, w.server.ID(), w.token.Nominator)
-			equal(t, err, c.want)
+			got, joiner, err := nw.gate.Claim(now, pb, nw.server.ID(), nw.token.Nominator)
+			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, pki.Claim{}) || joiner != nil {
 				t.Errorf("the error comes with %+v, %+v", got, joiner)
 			}
@@ -108,8 +108,8 @@ func TestClaimRefusals(t *testing.T) {
 }
 
 func TestRegisterClaimRefusals(t *testing.T) {
-	w := newWorld()
-	claim, contact := w.claim()
+	nw := newNetwork()
+	claim, contact := nw.validClaim()
 	for name, c := range map[string]struct {
 		change func(*gossippb.RegisterClaim)
 		want   string
@@ -120,10 +120,10 @@ func TestRegisterClaimRefusals(t *testing.T) {
 		"token":     {func(c *gossippb.RegisterClaim) { c.TokenKey = nil }, "read claim: token: public key is 0 bytes long, expected 32"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := travel(t, EncodeRegisterClaim(claim, contact, w.token))
+			pb := roundTrip(t, EncodeRegisterClaim(claim, contact, nw.token))
 			c.change(pb)
-			got, err := w.gate.RegisterClaim(now, pb, w.exporter, w.nonce, w.server.ID())
-			equal(t, err, c.want)
+			got, err := nw.gate.RegisterClaim(now, pb, nw.exporter, nw.nonce, nw.server.ID())
+			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, Registration{}) {
 				t.Errorf("the error comes with %+v", got)
 			}
@@ -131,23 +131,23 @@ func TestRegisterClaimRefusals(t *testing.T) {
 	}
 }
 
-func (w *world) welcome() *gossippb.RegisterWelcome {
+func (nw *testNetwork) welcome() *gossippb.RegisterWelcome {
 	return &gossippb.RegisterWelcome{
-		Protocol: 1, Genesis: w.genesis.Bytes(), Contact: Envelope(w.oak().Sealed), Nonce: w.nonce[:], TimeMs: now.UnixMilli() + 7,
+		Protocol: 1, Genesis: nw.genesis.Bytes(), Contact: Envelope(nw.signedServerRecord().Sealed), Nonce: nw.nonce[:], TimeMs: now.UnixMilli() + 7,
 	}
 }
 
 func TestWelcome(t *testing.T) {
-	w := newWorld()
-	got, err := ParseWelcome(now, travel(t, w.welcome()), w.token.Network)
-	want := Welcome{Genesis: w.genesis, Contact: w.oak(), Nonce: w.nonce, Time: now.Add(7 * time.Millisecond)}
+	nw := newNetwork()
+	got, err := ParseWelcome(now, roundTrip(t, nw.welcome()), nw.token.Network)
+	want := Welcome{Genesis: nw.genesis, Contact: nw.signedServerRecord(), Nonce: nw.nonce, Time: now.Add(7 * time.Millisecond)}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, want)
 	}
 }
 
 func TestWelcomeRefusals(t *testing.T) {
-	w, other := newWorld(), newOther()
+	nw, other := newNetwork(), newOther()
 	for name, c := range map[string]struct {
 		change func(*gossippb.RegisterWelcome)
 		want   string
@@ -156,18 +156,18 @@ func TestWelcomeRefusals(t *testing.T) {
 		"nonce":    {func(m *gossippb.RegisterWelcome) { m.Nonce = nil }, "read welcome: nonce is 0 bytes long, expected 32"},
 		"genesis":  {func(m *gossippb.RegisterWelcome) { m.Genesis[40]++ }, "read welcome: parse genesis: invalid signature"},
 		"network": {func(m *gossippb.RegisterWelcome) {
-			m.Genesis, m.Contact = other.genesis.Bytes(), Envelope(other.oak().Sealed)
+			m.Genesis, m.Contact = other.genesis.Bytes(), Envelope(other.signedServerRecord().Sealed)
 		}, "read welcome: the remote node and the token belong to different networks"},
-		"contact": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.oak().Sealed) }, "read welcome: read member record: invalid signature"},
+		"contact": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.signedServerRecord().Sealed) }, "read welcome: read member record: invalid signature"},
 		"client": {func(m *gossippb.RegisterWelcome) {
-			m.Contact = Envelope(w.seal(w.client, w.clientContact).Sealed)
+			m.Contact = Envelope(nw.sign(nw.client, nw.clientRecord).Sealed)
 		}, "read welcome: the remote node is in client mode and cannot admit nodes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := travel(t, w.welcome())
+			pb := roundTrip(t, nw.welcome())
 			c.change(pb)
-			got, err := ParseWelcome(now, pb, w.token.Network)
-			equal(t, err, c.want)
+			got, err := ParseWelcome(now, pb, nw.token.Network)
+			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, Welcome{}) {
 				t.Errorf("the error comes with %+v", got)
 			}
@@ -179,17 +179,17 @@ func TestHello(t *testing.T) {
 	if err := CheckHello(&gossippb.RegisterHello{ProtocolMin: 1, ProtocolMax: 4}); err != nil {
 		t.Error(err)
 	}
-	equal(t, CheckHello(&gossippb.RegisterHello{ProtocolMin: 2, ProtocolMax: 4}), "read hello: the joiner speaks protocol 2 to 4, this node 1")
-	equal(t, CheckHello(nil), "read hello: the joiner speaks protocol 0 to 0, this node 1")
+	expectError(t, CheckHello(&gossippb.RegisterHello{ProtocolMin: 2, ProtocolMax: 4}), "read hello: the joiner speaks protocol 2 to 4, this node 1")
+	expectError(t, CheckHello(nil), "read hello: the joiner speaks protocol 0 to 0, this node 1")
 }
 
 func TestAdmitted(t *testing.T) {
-	w := newWorld()
-	chain := testutil.Must(w.serverChain.Admit(w.server, w.joiner.Key(), w.nomination, now))
-	byFounder := testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now))
-	good := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: "2001:db8::9", Contacts: []*gossippb.Envelope{Envelope(w.oak().Sealed)}}
-	got, err := w.gate.Admitted(now, travel(t, good), w.joiner.Key(), pki.Client, w.token.Nominator)
-	if err != nil || got.Chain.Subject() != w.joiner.Key() || got.Observed != "2001:db8::9" || len(got.Contacts) != 1 {
+	nw := newNetwork()
+	chain := testutil.Must(nw.serverChain.Admit(nw.server, nw.joiner.Key(), nw.nomination, now))
+	byFounder := testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, nw.joiner.Key(), now))
+	good := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: "2001:db8::9", Contacts: []*gossippb.Envelope{Envelope(nw.signedServerRecord().Sealed)}}
+	got, err := nw.gate.Admitted(now, roundTrip(t, good), nw.joiner.Key(), pki.Client, nw.token.Nominator)
+	if err != nil || got.Chain.Subject() != nw.joiner.Key() || got.Observed != "2001:db8::9" || len(got.Contacts) != 1 {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	for name, c := range map[string]struct {
@@ -198,34 +198,34 @@ func TestAdmitted(t *testing.T) {
 	}{
 		"no chain":   {func(m *gossippb.RegisterAdmitted) { m.Chain = nil }, "read admission: parse chain: truncated input: 0 bytes left, need 1"},
 		"broken":     {func(m *gossippb.RegisterAdmitted) { m.Chain[len(m.Chain)-1]++ }, "read admission: verify chain: link 2: invalid signature"},
-		"other's":    {func(m *gossippb.RegisterAdmitted) { m.Chain = w.clientChain.Bytes() }, "read admission: the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
+		"other's":    {func(m *gossippb.RegisterAdmitted) { m.Chain = nw.clientChain.Bytes() }, "read admission: the admission chain belongs to another node (" + nw.client.ID().Short() + ")"},
 		"other mode": {func(m *gossippb.RegisterAdmitted) { m.Chain = byFounder.Bytes() }, "read admission: the admission chain grants server mode, but client mode was requested"},
 		"observed":   {func(m *gossippb.RegisterAdmitted) { m.ObservedAddress = "x" }, `read admission: observed address "x" is not a canonical IP address`},
 		"contacts":   {func(m *gossippb.RegisterAdmitted) { m.Contacts = make([]*gossippb.Envelope, 9) }, "read admission: too many member records: 9 (maximum 8)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := travel(t, good)
+			pb := roundTrip(t, good)
 			c.change(pb)
-			got, err := w.gate.Admitted(now, pb, w.joiner.Key(), pki.Client, w.token.Nominator)
-			equal(t, err, c.want)
+			got, err := nw.gate.Admitted(now, pb, nw.joiner.Key(), pki.Client, nw.token.Nominator)
+			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, Admitted{}) {
 				t.Errorf("the error comes with %+v", got)
 			}
 		})
 	}
-	_, err = w.gate.Admitted(now, good, w.joiner.Key(), pki.Client, w.client.ID().Pin())
-	equal(t, err, "read admission: the admission was signed by "+w.server.ID().Short()+", which did not issue the token")
+	_, err = nw.gate.Admitted(now, good, nw.joiner.Key(), pki.Client, nw.client.ID().Pin())
+	expectError(t, err, "read admission: the admission was signed by "+nw.server.ID().Short()+", which did not issue the token")
 }
 
 func TestDecision(t *testing.T) {
-	w := newWorld()
-	claim, _ := w.claim()
-	chain := testutil.Must(w.serverChain.Admit(w.server, w.joiner.Key(), w.nomination, now))
-	got, refusal, err := w.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, w.server.ID())
-	if err != nil || refusal != nil || got.Subject() != w.joiner.Key() {
+	nw := newNetwork()
+	claim, _ := nw.validClaim()
+	chain := testutil.Must(nw.serverChain.Admit(nw.server, nw.joiner.Key(), nw.nomination, now))
+	got, refusal, err := nw.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, nw.server.ID())
+	if err != nil || refusal != nil || got.Subject() != nw.joiner.Key() {
 		t.Errorf("%v, %v, %v", got, refusal, err)
 	}
-	got, refusal, err = w.gate.Decision(&gossippb.ClaimResponse{Refusal: "the token expired 3m ago", Proven: true}, claim, w.server.ID())
+	got, refusal, err = nw.gate.Decision(&gossippb.ClaimResponse{Refusal: "the token expired 3m ago", Proven: true}, claim, nw.server.ID())
 	if err != nil || !got.IsZero() || *refusal != (pki.Refusal{Reason: "the token expired 3m ago", Proven: true}) {
 		t.Errorf("%v, %v, %v", got, refusal, err)
 	}
@@ -237,19 +237,19 @@ func TestDecision(t *testing.T) {
 		"long":       {&gossippb.ClaimResponse{Refusal: strings.Repeat("x", 513)}, "read nominator's response: refusal is 513 bytes long, expected 1 to 512"},
 		"escape":     {&gossippb.ClaimResponse{Refusal: "a\x1b[2J"}, `read nominator's response: refusal "a\x1b[2J" contains non-printable characters`},
 		"direction":  {&gossippb.ClaimResponse{Refusal: "a\u202eb"}, `read nominator's response: refusal "a\u202eb" contains non-printable characters`},
-		"other's":    {&gossippb.ClaimResponse{Chain: w.clientChain.Bytes()}, "read nominator's response: the admission chain belongs to another node (" + w.client.ID().Short() + ")"},
-		"other mode": {&gossippb.ClaimResponse{Chain: testutil.Must(pki.AdmitRoot(w.founder, w.genesis, w.joiner.Key(), now)).Bytes()}, "read nominator's response: the admission chain grants server mode, but client mode was requested"},
+		"other's":    {&gossippb.ClaimResponse{Chain: nw.clientChain.Bytes()}, "read nominator's response: the admission chain belongs to another node (" + nw.client.ID().Short() + ")"},
+		"other mode": {&gossippb.ClaimResponse{Chain: testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, nw.joiner.Key(), now)).Bytes()}, "read nominator's response: the admission chain grants server mode, but client mode was requested"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, refusal, err := w.gate.Decision(c.pb, claim, w.server.ID())
-			equal(t, err, c.want)
+			got, refusal, err := nw.gate.Decision(c.pb, claim, nw.server.ID())
+			expectError(t, err, c.want)
 			if !got.IsZero() || refusal != nil {
 				t.Errorf("the error comes with %v, %v", got, refusal)
 			}
 		})
 	}
-	_, _, err = w.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, w.client.ID())
-	equal(t, err, "read nominator's response: the admission was signed by "+w.server.ID().Short()+", which did not issue the token")
+	_, _, err = nw.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, nw.client.ID())
+	expectError(t, err, "read nominator's response: the admission was signed by "+nw.server.ID().Short()+", which did not issue the token")
 }
 
 func TestDone(t *testing.T) {
@@ -259,7 +259,7 @@ func TestDone(t *testing.T) {
 		}
 	}
 	got, err := ParseDone(&gossippb.RegisterDone{DialBackError: "a\nb"})
-	equal(t, err, `read registration result: dial-back error "a\nb" contains non-printable characters`)
+	expectError(t, err, `read registration result: dial-back error "a\nb" contains non-printable characters`)
 	if got != "" {
 		t.Errorf("the error comes with %q", got)
 	}

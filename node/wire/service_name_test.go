@@ -14,14 +14,14 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func (w *world) offer(offers ...view.Offer) (*view.Contact, error) {
-	c := w.serverContact
+func (nw *testNetwork) offer(offers ...view.Offer) (*view.Contact, error) {
+	c := nw.serverRecord
 	c.Offers, c.Serves = offers, view.Available(offers)
-	return SealContact(w.server, w.genesis.Network(), c)
+	return SealContact(nw.server, nw.genesis.Network(), c)
 }
 
 func TestHyphenatedServicesInRecords(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	offers := []view.Offer{
 		{Name: "a_b.c-d", Flags: view.OfferTCP | view.OfferUnhealthy},
 		{Name: "g2g_x.a__b", Flags: view.OfferTCP}, // only looks escaped
@@ -29,7 +29,7 @@ func TestHyphenatedServicesInRecords(t *testing.T) {
 		{Name: "redis-cache", Flags: view.OfferTCP},
 		{Name: "redis_cache", Flags: view.OfferTCP},
 	}
-	own := testutil.Must(w.offer(offers...))
+	own := testutil.Must(nw.offer(offers...))
 	var pb gossippb.Contact
 	testutil.NoError(t, proto.Unmarshal(own.Sealed.Payload, &pb))
 	if !slices.Equal(pb.GetServes(), []string{"g2g_x.a__b", "g2g_x.redis__cache", "pkg.Search", "redis_cache"}) ||
@@ -39,7 +39,7 @@ func TestHyphenatedServicesInRecords(t *testing.T) {
 	summary := EncodeRecord(Record{Contact: own, State: view.Alive}, false)
 	for what, c := range map[string]*view.Contact{
 		"own record": own,
-		"received":   testutil.Must(w.verify(own.Sealed)),
+		"received":   testutil.Must(nw.verify(own.Sealed)),
 		"summary":    testutil.Must(ParseRecord(own.ID, own.Name, summary, nil)).Contact,
 	} {
 		if !slices.Equal(c.Offers, offers) || !slices.Equal(c.Serves, view.Available(offers)) {
@@ -54,7 +54,7 @@ func TestServicesThatCannotBeEscaped(t *testing.T) {
 		"are reserved":        {{Name: "g2g.a-b", Flags: view.OfferTCP}},
 		"cannot provide both": {{Name: "a-b", Flags: view.OfferTCP}, {Name: "g2g_x.a__b"}},
 	} {
-		if _, err := newWorld().offer(offers...); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := newNetwork().offer(offers...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %s", offers, err, want)
 		}
 	}
@@ -63,8 +63,8 @@ func TestServicesThatCannotBeEscaped(t *testing.T) {
 // A name is read as it is unless it has both flags and is exactly the wire form of a valid name.
 func TestOnlyCanonicalEscapesAreDecoded(t *testing.T) {
 	read := func(name string, flags byte) (*view.Contact, error) {
-		w := newWorld()
-		return w.gate.Contact(now, w.changed(func(c *gossippb.Contact) { c.Serves, c.ServiceFlags = []string{name}, []byte{flags} }))
+		nw := newNetwork()
+		return nw.gate.Contact(now, nw.editedServerRecord(func(c *gossippb.Contact) { c.Serves, c.ServiceFlags = []string{name}, []byte{flags} }))
 	}
 	for _, c := range []struct {
 		name  string

@@ -25,32 +25,32 @@ func statement(dimension int) signature.Statement {
 	return signature.Statement{Incarnation: 5, Version: 6, Signature: s}
 }
 
-func (w *world) full(dimension int) *view.Summary {
-	return testutil.Must(SealSummary(w.server, w.genesis.Network(), statement(dimension)))
+func (nw *testNetwork) full(dimension int) *view.Summary {
+	return testutil.Must(SealSummary(nw.server, nw.genesis.Network(), statement(dimension)))
 }
 
-func (w *world) summary(dimension int) *view.Summary {
+func (nw *testNetwork) summary(dimension int) *view.Summary {
 	s := statement(dimension)
 	s.Signature = s.Short()
-	return testutil.Must(SealSummary(w.server, w.genesis.Network(), s))
+	return testutil.Must(SealSummary(nw.server, nw.genesis.Network(), s))
 }
 
 // sealSignature seals any payload as a statement of the server's.
-func (w *world) sealSignature(payload []byte) *gossippb.Envelope {
-	return Envelope(testutil.Must(w.server.Seal(pki.DomainSignature, w.genesis.Network(), payload)))
+func (nw *testNetwork) sealSignature(payload []byte) *gossippb.Envelope {
+	return Envelope(testutil.Must(nw.server.Seal(pki.DomainSignature, nw.genesis.Network(), payload)))
 }
 
 // TestSignatureRefusals: every one in a request, an answer and a full answer, which are refused as a whole.
 func TestSignatureRefusals(t *testing.T) {
-	w := newWorld()
+	nw := newNetwork()
 	lie := func(change func(*signature.Statement)) *gossippb.Envelope {
 		s := statement(3)
 		change(&s)
-		return w.sealSignature(s.AppendBinary(nil))
+		return nw.sealSignature(s.AppendBinary(nil))
 	}
-	broken := Envelope(w.summary(3).Sealed)
+	broken := Envelope(nw.summary(3).Sealed)
 	broken.Payload[9]++
-	other := testutil.Must(w.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
+	other := testutil.Must(nw.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
 	for want, e := range map[string]*gossippb.Envelope{
 		"invalid signature":                                           broken,
 		"mean[1] is NaN":                                              lie(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
@@ -60,9 +60,9 @@ func TestSignatureRefusals(t *testing.T) {
 		"mean has 2 coordinates, expected 3":                          lie(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
 		"incarnation and version must be at least 1":                  lie(func(s *signature.Statement) { s.Version = 0 }),
 		"mean and histogram must be empty when the sample count is 0": lie(func(s *signature.Statement) { s.Count = 0 }),
-		"signature is 0 bytes long":                                   {Key: bytesOf(w.server.Key())},
-		"payload is too large: 6145 bytes":                            {Key: bytesOf(w.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
-		"truncated input":                                             w.sealSignature(nil),
+		"signature is 0 bytes long":                                   {Key: keyBytes(nw.server.Key())},
+		"payload is too large: 6145 bytes":                            {Key: keyBytes(nw.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
+		"truncated input":                                             nw.sealSignature(nil),
 	} {
 		check := func(m gossip.Message, err error) {
 			t.Helper()
@@ -70,25 +70,25 @@ func TestSignatureRefusals(t *testing.T) {
 				t.Errorf("got %+v, %v, want %q", m, err, want)
 			}
 		}
-		check(w.gate.Request(now, &gossippb.ExchangeRequest{Signature: proto.CloneOf(e)}))
-		check(w.gate.Response(now, &gossippb.ExchangeResponse{Signature: proto.CloneOf(e)}, gossip.ExchangeRequest{}))
-		check(w.gate.Response(now, &gossippb.SignatureResponse{Signature: e}, gossip.SignatureRequest{}))
+		check(nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: proto.CloneOf(e)}))
+		check(nw.gate.Response(now, &gossippb.ExchangeResponse{Signature: proto.CloneOf(e)}, gossip.ExchangeRequest{}))
+		check(nw.gate.Response(now, &gossippb.SignatureResponse{Signature: e}, gossip.SignatureRequest{}))
 	}
-	if _, err := w.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(other)}); err == nil {
+	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(other)}); err == nil {
 		t.Error("another network's signature was taken")
 	}
-	if _, err := w.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(w.full(129).Sealed)}); err == nil {
+	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.full(129).Sealed)}); err == nil {
 		t.Error("a full mean was taken where the short form is due")
 	}
-	if _, err := w.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(w.oak().Sealed)}); err == nil {
+	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.signedServerRecord().Sealed)}); err == nil {
 		t.Error("a contact was taken for a signature")
 	}
-	if m, err := w.gate.Response(now, &gossippb.SignatureResponse{}, gossip.SignatureRequest{}); err != nil || m != (gossip.SignatureResponse{}) {
+	if m, err := nw.gate.Response(now, &gossippb.SignatureResponse{}, gossip.SignatureRequest{}); err != nil || m != (gossip.SignatureResponse{}) {
 		t.Errorf("none yet: %+v, %v", m, err)
 	}
 	bad := statement(3)
 	bad.Mean[0] = float32(math.NaN())
-	if s, err := SealSummary(w.server, w.genesis.Network(), bad); err == nil || s != nil {
+	if s, err := SealSummary(nw.server, nw.genesis.Network(), bad); err == nil || s != nil {
 		t.Error("what every gate refuses was sealed")
 	}
 }

@@ -44,14 +44,14 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 }
 
 func TestSizeIsThatOfTheEncoding(t *testing.T) {
-	w, r := newWorld(), rand.New(rand.NewPCG(1, 2))
-	messages := slices.Concat(w.requests(), w.responses())
+	nw, r := newNetwork(), rand.New(rand.NewPCG(1, 2))
+	messages := slices.Concat(nw.requests(), nw.responses())
 	count := 200
 	if testing.Short() {
 		count = 20
 	}
 	for range count {
-		messages = append(messages, anyMessage(r, []*view.Contact{w.oak(), w.largest(20), w.seal(w.client, w.clientContact)}))
+		messages = append(messages, anyMessage(r, []*view.Contact{nw.signedServerRecord(), nw.largestRecord(20), nw.sign(nw.client, nw.clientRecord)}))
 	}
 	for _, m := range messages {
 		if got, want := Size(m), len(testutil.Must(proto.Marshal(Encode(m)))); got != want {
@@ -62,9 +62,9 @@ func TestSizeIsThatOfTheEncoding(t *testing.T) {
 
 // An unsealed contact is the sealed one but for the seal, of the same size, and no gate takes it.
 func TestUnsealedContactIsAsLarge(t *testing.T) {
-	w := newWorld()
-	sealed := w.oak()
-	c := testutil.Must(UnsealedContact(w.server, w.genesis.Network(), w.serverContact))
+	nw := newNetwork()
+	sealed := nw.signedServerRecord()
+	c := testutil.Must(UnsealedContact(nw.server, nw.genesis.Network(), nw.serverRecord))
 	if !bytes.Equal(c.Sealed.Payload, sealed.Sealed.Payload) || c.ID != sealed.ID {
 		t.Errorf("got  %+v\nwant %+v", c, sealed)
 	}
@@ -72,11 +72,11 @@ func TestUnsealedContactIsAsLarge(t *testing.T) {
 	if got, want := Size(push(c)), Size(push(sealed)); got != want {
 		t.Errorf("%d bytes, sealed %d", got, want)
 	}
-	if _, err := w.gate.Contact(now, Envelope(c.Sealed)); err == nil {
+	if _, err := nw.gate.Contact(now, Envelope(c.Sealed)); err == nil {
 		t.Error("the gate takes it")
 	}
-	wrong := w.serverContact
+	wrong := nw.serverRecord
 	wrong.Name = "no name"
-	_, err := UnsealedContact(w.server, w.genesis.Network(), wrong)
-	equal(t, err, "create member record: "+pki.CheckName("no name").Error())
+	_, err := UnsealedContact(nw.server, nw.genesis.Network(), wrong)
+	expectError(t, err, "create member record: "+pki.CheckName("no name").Error())
 }
