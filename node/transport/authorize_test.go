@@ -8,35 +8,19 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 var update = flag.Bool("update", false, "write the table into docs/internals/threats.md")
-
-// call calls any method with an empty message, which every message of ours can be read from.
-func call(conn grpc.ClientConnInterface, method string) error {
-	return conn.Invoke(context.Background(), method, &emptypb.Empty{}, &emptypb.Empty{})
-}
-
-// expect compares an error with a status; an empty message means success.
-func expect(t *testing.T, err error, code codes.Code, message string) {
-	t.Helper()
-	if message == "" {
-		code = codes.OK
-	}
-	if got := status.Convert(err); got.Code() != code || got.Message() != message {
-		t.Errorf("got %s: %s\nwant %s: %s", got.Code(), got.Message(), code, message)
-	}
-}
 
 // extra is a service of a program.
 var extra = grpc.ServiceDesc{
@@ -49,49 +33,49 @@ var extra = grpc.ServiceDesc{
 }
 
 func TestOnlyWhatTheTableAllows(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		server := NewGossipServer(ServerConfig{Source: w.root, Registry: w.root.registry})
-		gossippb.RegisterGossipServer(server, gossipServer{})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		server := NewGossipServer(ServerConfig{Source: nw.root, Registry: nw.root.registry})
+		gossippb.RegisterGossipServer(server, stubGossipServer{})
 		gossippb.RegisterRegistrationServer(server, gossippb.UnimplementedRegistrationServer{})
 		server.RegisterService(&extra, nil)
-		w.root.serve(server)
-		revoked := w.member("10.0.0.6", pki.Server)
-		w.root.revoke(revoked.ID(), 2)
+		nw.root.serve(server)
+		revoked := nw.newMember("10.0.0.6", pki.Server)
+		nw.root.revokeCertificates(revoked.ID(), 2)
 		const notMember = "not a member of this network: its leaf is for another network"
 		const g, push = "/g2g.gossip.v1.Gossip/", "/g2g.gossip.v1.Gossip/Push"
 		for _, c := range []struct {
 			who    string
-			caller *node
+			caller *testNode
 			method string
 			why    string
 		}{
-			{"server", w.member("10.0.0.2", pki.Server), g + "Join", ""},
-			{"server", w.member("10.0.0.2", pki.Server), g + "Exchange", ""},
-			{"server", w.member("10.0.0.2", pki.Server), push, ""},
-			{"server", w.member("10.0.0.2", pki.Server), g + "Nominations", ""},
-			{"server", w.member("10.0.0.2", pki.Server), g + "Claim", ""},
-			{"server", w.member("10.0.0.2", pki.Server), "/g2g.gossip.v1.Registration/Register", "not allowed in server mode"},
-			{"server", w.member("10.0.0.2", pki.Server), "/test.Extra/Unary", ""},
-			{"server", w.member("10.0.0.2", pki.Server), "/g2g.gossip.v1.Gossip/Other", "not allowed in server mode"},
-			{"server", w.member("10.0.0.2", pki.Server), "/g2g.other.Extra/Unary", "not allowed in server mode"},
-			{"server", w.member("10.0.0.2", pki.Server), "/g2g/Unary", "not allowed in server mode"},
-			{"client", w.member("10.0.0.3", pki.Client), g + "Join", ""},
-			{"client", w.member("10.0.0.3", pki.Client), g + "Exchange", ""},
-			{"client", w.member("10.0.0.3", pki.Client), push, "not allowed in client mode"},
-			{"client", w.member("10.0.0.3", pki.Client), g + "Nominations", "not allowed in client mode"},
-			{"client", w.member("10.0.0.3", pki.Client), g + "Claim", "not allowed in client mode"},
-			{"client", w.member("10.0.0.3", pki.Client), "/g2g.gossip.v1.Registration/Register", "not allowed in client mode"},
-			{"client", w.member("10.0.0.3", pki.Client), "/test.Extra/Unary", ""},
-			{"client", w.member("10.0.0.3", pki.Client), "/g2g.other.Extra/Unary", "not allowed in client mode"},
-			{"stranger", w.node("10.0.0.4"), g + "Join", notMember},
-			{"stranger", w.node("10.0.0.4"), "/g2g.gossip.v1.Registration/Register", notMember},
-			{"stranger", w.node("10.0.0.4"), "/test.Extra/Unary", notMember},
-			{"stranger", w.node("10.0.0.4"), "/test.Extra/Stream", notMember},
-			{"stranger", w.node("10.0.0.4"), "/test.Other/Unary", notMember},
-			{"stranger", w.node("10.0.0.4"), "/g2g.other.Extra/Unary", notMember},
-			{"foreign", w.other().member("10.0.0.5", pki.Server), g + "Join", notMember},
-			{"foreign", w.other().member("10.0.0.5", pki.Server), "/test.Extra/Unary", notMember},
+			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Join", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Exchange", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), push, ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Nominations", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Claim", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g.gossip.v1.Registration/Register", "not allowed in server mode"},
+			{"server", nw.newMember("10.0.0.2", pki.Server), "/test.Extra/Unary", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g.gossip.v1.Gossip/Other", "not allowed in server mode"},
+			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g.other.Extra/Unary", "not allowed in server mode"},
+			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g/Unary", "not allowed in server mode"},
+			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Join", ""},
+			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Exchange", ""},
+			{"client", nw.newMember("10.0.0.3", pki.Client), push, "not allowed in client mode"},
+			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Nominations", "not allowed in client mode"},
+			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Claim", "not allowed in client mode"},
+			{"client", nw.newMember("10.0.0.3", pki.Client), "/g2g.gossip.v1.Registration/Register", "not allowed in client mode"},
+			{"client", nw.newMember("10.0.0.3", pki.Client), "/test.Extra/Unary", ""},
+			{"client", nw.newMember("10.0.0.3", pki.Client), "/g2g.other.Extra/Unary", "not allowed in client mode"},
+			{"stranger", nw.newNonMember("10.0.0.4"), g + "Join", notMember},
+			{"stranger", nw.newNonMember("10.0.0.4"), "/g2g.gossip.v1.Registration/Register", notMember},
+			{"stranger", nw.newNonMember("10.0.0.4"), "/test.Extra/Unary", notMember},
+			{"stranger", nw.newNonMember("10.0.0.4"), "/test.Extra/Stream", notMember},
+			{"stranger", nw.newNonMember("10.0.0.4"), "/test.Other/Unary", notMember},
+			{"stranger", nw.newNonMember("10.0.0.4"), "/g2g.other.Extra/Unary", notMember},
+			{"foreign", nw.foreignNetwork().newMember("10.0.0.5", pki.Server), g + "Join", notMember},
+			{"foreign", nw.foreignNetwork().newMember("10.0.0.5", pki.Server), "/test.Extra/Unary", notMember},
 			{"revoked", revoked, "/test.Extra/Unary", "not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
 			{"revoked", revoked, g + "Join", "not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
 		} {
@@ -100,37 +84,37 @@ func TestOnlyWhatTheTableAllows(t *testing.T) {
 				want = "refused " + c.method + ": " + c.why
 			}
 			t.Log(c.who, c.method)
-			conn := c.caller.attack(w.root)
+			conn := c.caller.dialUnverified(nw.root)
 			code := codes.PermissionDenied
 			if c.who == "revoked" {
 				code = codes.Unauthenticated
 			}
-			expect(t, call(conn, c.method), code, want)
-			later()
+			expectStatus(t, callMethod(conn, c.method), code, want)
+			settle()
 			if open := conn.GetState() == connectivity.Ready; open != (want == "") {
 				t.Errorf("a second later the connection is %s", conn.GetState())
 			}
 			_ = conn.Close()
 		}
-		if counts := w.root.registry.Counts(); counts.Refused != 19 {
+		if counts := nw.root.registry.Counts(); counts.Refused != 19 {
 			t.Errorf("%d refusals counted", counts.Refused)
 		}
 	})
 }
 
 func TestHandlersKnowTheirCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Client)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Client)
 		var caller pki.Member
 		var known bool
 		var host string
-		w.root.gossip(gossipServer{join: func(ctx context.Context) (*gossippb.JoinResponse, error) {
+		nw.root.serveGossip(stubGossipServer{join: func(ctx context.Context) (*gossippb.JoinResponse, error) {
 			caller, known = MemberFrom(ctx)
 			host = ObservedHost(ctx)
 			return &gossippb.JoinResponse{}, nil
 		}})
-		if err := join(n.to(w.root)); err != nil {
+		if err := callJoin(n.gossipClient(nw.root)); err != nil {
 			t.Fatal(err)
 		}
 		if !known || caller.ID != n.ID() || caller.Mode() != pki.Client || host != "10.0.0.2" {
@@ -144,44 +128,44 @@ func TestHandlersKnowTheirCaller(t *testing.T) {
 
 // What became of a caller since its handshake counts at its next call.
 func TestOpenConnectionsAreJudgedAtEveryCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
-		conn := n.attack(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		conn := n.dialUnverified(nw.root)
 		const method = "/g2g.gossip.v1.Gossip/Join"
-		expect(t, call(conn, method), codes.OK, "")
-		w.root.revoke(n.ID(), 1)
-		expect(t, call(conn, method), codes.OK, "")
-		w.root.revoke(n.ID(), 2)
-		expect(t, call(conn, method), codes.Unauthenticated, "refused "+method+": not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted")
-		later()
+		expectStatus(t, callMethod(conn, method), codes.OK, "")
+		nw.root.revokeCertificates(n.ID(), 1)
+		expectStatus(t, callMethod(conn, method), codes.OK, "")
+		nw.root.revokeCertificates(n.ID(), 2)
+		expectStatus(t, callMethod(conn, method), codes.Unauthenticated, "refused "+method+": not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted")
+		settle()
 		if conn.GetState() == connectivity.Ready {
 			t.Error("the connection is still open")
 		}
-		n.mint(2, time.Hour)
-		expect(t, join(n.to(w.root)), codes.OK, "")
+		n.issueCertificate(2, time.Hour)
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 	})
 }
 
 func TestLeafExpiresOnAnOpenConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.mint(1, 24*time.Hour)
-		w.root.gossip(gossipServer{})
-		client := n.to(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.issueCertificate(1, 24*time.Hour)
+		nw.root.serveGossip(stubGossipServer{})
+		client := n.gossipClient(nw.root)
 		ends := n.Leaf().Claims.NotAfter
-		expect(t, join(client), codes.OK, "")
-		time.Sleep(time.Until(ends.Add(pki.Tolerance - time.Second)))
-		expect(t, join(client), codes.OK, "")
-		time.Sleep(time.Second)
-		later()
-		expect(t, join(client), codes.PermissionDenied,
+		expectStatus(t, callJoin(client), codes.OK, "")
+		advance(time.Until(ends.Add(pki.Tolerance - time.Second)))
+		expectStatus(t, callJoin(client), codes.OK, "")
+		advance(time.Second)
+		settle()
+		expectStatus(t, callJoin(client), codes.PermissionDenied,
 			"refused /g2g.gossip.v1.Gossip/Join: the connection's leaf expired at 2000-01-01 01:00:00 UTC: connect anew")
-		n.mint(2, time.Hour)
-		later()
-		expect(t, join(client), codes.OK, "")
+		n.issueCertificate(2, time.Hour)
+		settle()
+		expectStatus(t, callJoin(client), codes.OK, "")
 	})
 }
 

@@ -14,9 +14,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/pki"
-	"google.golang.org/grpc/codes"
 )
 
 // sham is a connection from an address that does nothing.
@@ -76,7 +78,7 @@ func newGate(known ...string) *Gate {
 }
 
 func TestGateBoundsAnAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		for _, c := range []struct {
 			name string
 			from []string
@@ -99,7 +101,7 @@ func TestGateBoundsAnAddress(t *testing.T) {
 }
 
 func TestFullGateDropsAtRandom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
 		shams, _ := come(g, many(MaxUnproven+1)...)
 		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Dropped: 1}) || closed(shams) != 1 {
@@ -117,7 +119,7 @@ func TestFullGateDropsAtRandom(t *testing.T) {
 }
 
 func TestMembersHavePlacesOfTheirOwn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7")
 		shams, _ := come(g, many(MaxUnproven)...)
 		known, gates := come(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
@@ -141,9 +143,9 @@ func TestMembersHavePlacesOfTheirOwn(t *testing.T) {
 // The attack: from an address at which a member is known somebody opens connections as fast as he can. They push out each other, and no
 // connection of another member.
 func TestFloodFromAKnownAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7", "192.0.2.8")
-		defer func() { time.Sleep(UnprovenLife) }() // virtual: the timers end
+		defer func() { advance(UnprovenLife) }() // virtual: the timers end
 		come(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven-2)...)
 		others, _ := come(g, "192.0.2.8:1", "192.0.2.8:2")
 		come(g, slices.Repeat([]string{"192.0.2.7:1"}, 100*MaxUnproven)...)
@@ -154,7 +156,7 @@ func TestFloodFromAKnownAddress(t *testing.T) {
 }
 
 func TestAddressThatProvedItselfIsKnown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
 		_, gates := come(g, "192.0.2.7:1", "")
 		for _, c := range gates {
@@ -185,15 +187,15 @@ func TestAddressThatProvedItselfIsKnown(t *testing.T) {
 }
 
 func TestUnprovenConnectionsRunOutOfTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7")
 		shams, gates := come(g, "192.0.2.1:1", "192.0.2.7:1", "192.0.2.2:1")
-		time.Sleep(UnprovenLife - time.Second)
+		advance(UnprovenLife - time.Second)
 		if err := gates[2].prove(false); err != nil || closed(shams) != 0 {
 			t.Errorf("%v, %d closed", err, closed(shams))
 		}
-		time.Sleep(time.Second)
-		later()
+		advance(time.Second)
+		settle()
 		if got := g.Counts(); got != (GateCounts{Proven: 1, Dropped: 2}) || closed(shams) != 2 {
 			t.Errorf("%+v, %d closed", got, closed(shams))
 		}
@@ -208,7 +210,7 @@ func TestUnprovenConnectionsRunOutOfTime(t *testing.T) {
 }
 
 func TestProvenConnectionsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
 		var gates []*gated
 		for _, from := range many(MaxProven) {
@@ -232,9 +234,9 @@ func TestProvenConnectionsAreBounded(t *testing.T) {
 // The attack: who holds a token that has ended begins registrations from many addresses, each of which proves itself, and holds them. No
 // place of a member is taken.
 func TestJoinersTakeNoPlacesOfMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		defer func() { time.Sleep(UnprovenLife) }() // virtual: the timers end
+		defer func() { advance(UnprovenLife) }() // virtual: the timers end
 		var joiners []*gated
 		for _, from := range many(MaxProven) {
 			_, one := come(g, from)
@@ -258,7 +260,7 @@ func TestJoinersTakeNoPlacesOfMembers(t *testing.T) {
 }
 
 func TestUnprovenConnectionsHaveABudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
 		shams, gates := come(g, "192.0.2.1:1", "192.0.2.2:1")
 		if err := gates[1].prove(false); err != nil {
@@ -280,15 +282,15 @@ func TestUnprovenConnectionsHaveABudget(t *testing.T) {
 
 // Strangers flood a server: it stays small, and a member still connects.
 func TestFloodKeepsNobodyOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
 		known := netip.MustParseAddr("10.0.0.2")
-		w.root.gate = NewGate(GateConfig{Known: func(a netip.Addr) bool { return a == known }})
-		w.root.gossip(gossipServer{})
+		nw.root.gate = NewGate(GateConfig{Known: func(a netip.Addr) bool { return a == known }})
+		nw.root.serveGossip(stubGossipServer{})
 		before := heap()
 		conns := make([]net.Conn, 0, 5000)
 		for i := range 5000 {
-			c, err := w.net.Host(fmt.Sprintf("10.1.%d.%d", i>>8, i&255)).Dial(t.Context(), w.root.address)
+			c, err := nw.net.Host(fmt.Sprintf("10.1.%d.%d", i>>8, i&255)).Dial(t.Context(), nw.root.address)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -296,18 +298,18 @@ func TestFloodKeepsNobodyOut(t *testing.T) {
 			conns = append(conns, c)
 		}
 		synctest.Wait()
-		if got := w.root.gate.Counts(); got.Unknown != MaxUnproven || got.Dropped != 5000-MaxUnproven {
+		if got := nw.root.gate.Counts(); got.Unknown != MaxUnproven || got.Dropped != 5000-MaxUnproven {
 			t.Errorf("%+v", got)
 		}
-		expect(t, join(w.member("10.0.0.2", pki.Server).to(w.root)), codes.OK, "")
+		expectStatus(t, callJoin(nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)), codes.OK, "")
 		grown := heap() - before
 		t.Logf("the heap grew by %d KiB, both ends of all connections", grown>>10)
 		if grown > 16<<20 {
 			t.Errorf("the heap grew by %d MiB", grown>>20)
 		}
-		time.Sleep(UnprovenLife)
-		later()
-		if got := w.root.gate.Counts(); got.Unknown != 0 || got.Known != 0 || got.Proven != 1 {
+		advance(UnprovenLife)
+		settle()
+		if got := nw.root.gate.Counts(); got.Unknown != 0 || got.Known != 0 || got.Proven != 1 {
 			t.Errorf("after a while: %+v", got)
 		}
 		for _, c := range conns {
@@ -318,25 +320,25 @@ func TestFloodKeepsNobodyOut(t *testing.T) {
 
 // Half-open connections hold their places for ten seconds at most, whoever they pretend to be.
 func TestHalfOpenConnectionsEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.gossip(gossipServer{})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveGossip(stubGossipServer{})
 		for i := range 200 {
-			n := w.node(fmt.Sprintf("10.1.0.%d", i))
-			raw, err := n.host.Dial(t.Context(), w.root.address)
+			n := nw.newNonMember(fmt.Sprintf("10.1.0.%d", i))
+			raw, err := n.host.Dial(t.Context(), nw.root.address)
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = raw.Close() })
-			_ = plainClient(careless(n.Leaf().Certificate))(&tlsEnd{raw})
+			_ = plainClient(insecureTLSConfig(n.Leaf().Certificate))(&tlsEnd{raw})
 		}
-		if got := w.root.gate.Counts(); got.Unknown > MaxUnproven || got.Proven != 0 {
+		if got := nw.root.gate.Counts(); got.Unknown > MaxUnproven || got.Proven != 0 {
 			t.Errorf("%+v", got)
 		}
-		expect(t, join(w.member("10.0.0.2", pki.Server).to(w.root)), codes.OK, "")
-		time.Sleep(UnprovenLife)
-		later()
-		if got, open := w.root.gate.Counts(), w.root.registry.Counts(); got.Unknown != 0 || open.Inbound != 1 {
+		expectStatus(t, callJoin(nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)), codes.OK, "")
+		advance(UnprovenLife)
+		settle()
+		if got, open := nw.root.gate.Counts(), nw.root.registry.Counts(); got.Unknown != 0 || open.Inbound != 1 {
 			t.Errorf("%+v, %+v", got, open)
 		}
 	})
@@ -344,10 +346,10 @@ func TestHalfOpenConnectionsEnd(t *testing.T) {
 
 // Strangers that call at once, many times over one connection, run into the budget.
 func TestStrangersBudgetHoldsOnTheWire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		stream := w.node("10.0.0.2").register(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		stream := nw.newNonMember("10.0.0.2").register(nw.root)
 		big := make([]byte, 10<<10)
 		aHello.GetHello().ProtoReflect().SetUnknown(append([]byte{0x1a, 0x80, 0x50}, big...))
 		defer aHello.GetHello().ProtoReflect().SetUnknown(nil)
@@ -371,7 +373,7 @@ func heap() int64 {
 }
 
 func TestGateStandsBeforeSeveralListeners(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := memnet.New(nil)
 		g := newGate()
 		for range 2 {

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -40,30 +40,30 @@ func defaced(leaf *pki.Leaf) tls.Certificate {
 }
 
 // faulty are the configurations that either end must refuse, made for a member, each with the reason.
-func faulty(t *testing.T, n *node) map[string]*tls.Config {
+func faulty(t *testing.T, n *testNode) map[string]*tls.Config {
 	t.Helper()
 	shown := n.Leaf().Certificate
 	two := tls.Certificate{Certificate: [][]byte{shown.Certificate[0], shown.Certificate[0]}, PrivateKey: shown.PrivateKey}
-	n.mint(1, -10*time.Minute)
+	n.issueCertificate(1, -10*time.Minute)
 	expired := n.Leaf().Certificate
-	n.mint(1, time.Hour)
-	old := careless(shown)
+	n.issueCertificate(1, time.Hour)
+	old := insecureTLSConfig(shown)
 	old.MaxVersion = tls.VersionTLS12
-	silent := careless(shown)
+	silent := insecureTLSConfig(shown)
 	silent.NextProtos = nil
 	return map[string]*tls.Config{
-		"peer presented 2 certificates, expected exactly one":     careless(two),
-		"invalid certificate: expired at ":                        careless(expired),
-		"unsupported key type *ecdsa.PublicKey, expected Ed25519": careless(plainCertificate(t)),
-		"the certificate is not signed by its own key":            careless(defaced(n.Leaf())),
+		"peer presented 2 certificates, expected exactly one":     insecureTLSConfig(two),
+		"invalid certificate: expired at ":                        insecureTLSConfig(expired),
+		"unsupported key type *ecdsa.PublicKey, expected Ed25519": insecureTLSConfig(plainCertificate(t)),
+		"the certificate is not signed by its own key":            insecureTLSConfig(defaced(n.Leaf())),
 		"version": old,
 		`negotiated application protocol "", expected "h2"`: silent,
 	}
 }
 
 // refuses runs a handshake and gives both ends' errors.
-func (w *world) runHandshake(server, client func(conn *tlsEnd) error) (serverErr, clientErr error) {
-	c, s := w.pipe()
+func (nw *testNetwork) runHandshake(server, client func(conn *tlsEnd) error) (serverErr, clientErr error) {
+	c, s := nw.connPair()
 	done := make(chan error, 1)
 	go func() { done <- server(&tlsEnd{s}) }()
 	clientErr = client(&tlsEnd{c})
@@ -74,38 +74,38 @@ func (w *world) runHandshake(server, client func(conn *tlsEnd) error) (serverErr
 }
 
 func TestServerRefusesWhatNoMemberShows(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		configs := faulty(t, n)
-		configs["client didn't provide a certificate"] = careless()
+		configs["client didn't provide a certificate"] = insecureTLSConfig()
 		for want, config := range configs {
-			err, _ := w.runHandshake(w.root.server(portGossip), plainClient(config))
+			err, _ := nw.runHandshake(nw.root.server(portGossip), plainClient(config))
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("error %v, want %q", err, want)
 			}
 		}
 		for _, want := range []string{`negotiated application protocol "", expected "h2"`, "version"} {
-			if err, _ := w.runHandshake(w.root.server(portRegistration), plainClient(configs[want])); err == nil || !strings.Contains(err.Error(), want) {
+			if err, _ := nw.runHandshake(nw.root.server(portRegistration), plainClient(configs[want])); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("registration: error %v, want %q", err, want)
 			}
 		}
-		if counts := w.root.registry.Counts(); counts.Inbound != 0 || counts.Peers != 0 {
+		if counts := nw.root.registry.Counts(); counts.Inbound != 0 || counts.Peers != 0 {
 			t.Errorf("refused connections stay: %+v", counts)
 		}
 	})
 }
 
 func TestClientRefusesWhatNoMemberShows(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		for want, config := range faulty(t, n) {
 			for name, client := range map[string]func(*tlsEnd) error{
-				"gossip":       w.root.client(n.ID()),
-				"registration": joiner(w.genesis.Network().Pin()),
+				"gossip":       nw.root.client(n.ID()),
+				"registration": joiner(nw.genesis.Network().Pin()),
 			} {
-				_, err := w.runHandshake(plainServer(config), client)
+				_, err := nw.runHandshake(plainServer(config), client)
 				if err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s: error %v, want %q", name, err, want)
 				}
@@ -115,16 +115,16 @@ func TestClientRefusesWhatNoMemberShows(t *testing.T) {
 }
 
 func TestClientRefusesAnybodyElse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		member, other := w.member("10.0.0.2", pki.Server), w.member("10.0.0.3", pki.Server)
-		client, stranger := w.member("10.0.0.4", pki.Client), w.node("10.0.0.5")
-		foreign := w.other().member("10.0.0.6", pki.Server)
-		revoked := w.member("10.0.0.7", pki.Server)
-		w.root.revoke(revoked.ID(), 2)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		member, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
+		client, stranger := nw.newMember("10.0.0.4", pki.Client), nw.newNonMember("10.0.0.5")
+		foreign := nw.foreignNetwork().newMember("10.0.0.6", pki.Server)
+		revoked := nw.newMember("10.0.0.7", pki.Server)
+		nw.root.revokeCertificates(revoked.ID(), 2)
 		for _, c := range []struct {
 			expected pki.ID
-			found    *node
+			found    *testNode
 			want     string
 		}{
 			{member.ID(), member, ""},
@@ -135,12 +135,12 @@ func TestClientRefusesAnybodyElse(t *testing.T) {
 			{revoked.ID(), revoked, "node " + revoked.ID().String() + ": not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
 		} {
 			var shown bool
-			config := careless(c.found.Leaf().Certificate)
+			config := insecureTLSConfig(c.found.Leaf().Certificate)
 			config.VerifyConnection = func(s tls.ConnectionState) error {
 				shown = len(s.PeerCertificates) > 0
 				return nil
 			}
-			_, err := w.runHandshake(plainServer(config), w.root.client(c.expected))
+			_, err := nw.runHandshake(plainServer(config), nw.root.client(c.expected))
 			if (err == nil) != (c.want == "") || err != nil && err.Error() != c.want {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
@@ -153,21 +153,21 @@ func TestClientRefusesAnybodyElse(t *testing.T) {
 
 // A Trust that is published while a handshake runs counts.
 func TestClientJudgesOnceMoreAfterTheHandshake(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		config := careless(n.Leaf().Certificate)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		config := insecureTLSConfig(n.Leaf().Certificate)
 		open := &connection{}
-		creds := w.root.credentialsTo(n.ID())
-		c, s := w.pipe()
+		creds := nw.root.credentialsTo(n.ID())
+		c, s := nw.connPair()
 		go func() { _ = plainServer(config)(&tlsEnd{s}) }()
 		open.raw = hook(c)
 		verify := creds.config(open)
 		inner := verify.VerifyConnection
 		verify.VerifyConnection = func(s tls.ConnectionState) error {
 			err := inner(s)
-			w.root.revoke(n.ID(), 2)
-			w.root.registry.CloseBelow(n.ID(), 2)
+			nw.root.revokeCertificates(n.ID(), 2)
+			nw.root.registry.CloseBelow(n.ID(), 2)
 			return err
 		}
 		err := creds.runHandshake(context.Background(), tls.Client(open.raw, verify), open)
@@ -178,15 +178,15 @@ func TestClientJudgesOnceMoreAfterTheHandshake(t *testing.T) {
 }
 
 func TestSessionsAreNotResumed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		for _, d := range []portKind{portGossip, portRegistration} {
 			cache := new(ticketCounter)
-			config := careless(n.Leaf().Certificate)
+			config := insecureTLSConfig(n.Leaf().Certificate)
 			config.ClientSessionCache = cache
 			config.ServerName = "g2g"
-			serverErr, clientErr := w.runHandshake(w.root.server(d), func(end *tlsEnd) error {
+			serverErr, clientErr := nw.runHandshake(nw.root.server(d), func(end *tlsEnd) error {
 				conn := tls.Client(end.Conn, config)
 				if err := conn.Handshake(); err != nil {
 					return err
@@ -215,30 +215,30 @@ func (*ticketCounter) Get(string) (*tls.ClientSessionState, bool) { return nil, 
 func (c *ticketCounter) Put(_ string, s *tls.ClientSessionState)  { c.tickets++ }
 
 func TestNoLeafNoHandshake(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.leaf.Store(nil)
-		if err, _ := w.runHandshake(w.root.server(portGossip), plainClient(careless(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no certificate" {
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.certificate.Store(nil)
+		if err, _ := nw.runHandshake(nw.root.server(portGossip), plainClient(insecureTLSConfig(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("server: %v", err)
 		}
-		if _, err := w.runHandshake(plainServer(careless(n.Leaf().Certificate)), w.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
+		if _, err := nw.runHandshake(plainServer(insecureTLSConfig(n.Leaf().Certificate)), nw.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
 			t.Errorf("client: %v", err)
 		}
 	})
 }
 
 func TestRegistrationDoorAsksForNoCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		asked := false
-		config := careless()
+		config := insecureTLSConfig()
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			asked = true
 			return &n.Leaf().Certificate, nil
 		}
-		serverErr, clientErr := w.runHandshake(w.root.server(portRegistration), plainClient(config))
+		serverErr, clientErr := nw.runHandshake(nw.root.server(portRegistration), plainClient(config))
 		if serverErr != nil || clientErr != nil || asked {
 			t.Errorf("asked %t, %v, %v", asked, serverErr, clientErr)
 		}

@@ -65,24 +65,24 @@ func echoDesc(name string) *grpc.ServiceDesc {
 }
 
 // serves starts a Gossip server with the node's own service and an echo.
-func (n *node) serves(e *echo, change ...func(*ServerConfig)) *node {
-	n.world.t.Helper()
+func (n *testNode) serves(e *echo, change ...func(*ServerConfig)) *testNode {
+	n.nw.t.Helper()
 	services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), e) }})
 	if err != nil {
-		n.world.t.Fatal(err)
+		n.nw.t.Fatal(err)
 	}
 	c := ServerConfig{Source: n, Registry: n.registry, Services: services}
 	for _, f := range change {
 		f(&c)
 	}
 	server := NewGossipServer(c)
-	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, n.registry), gossipServer{})
+	server.RegisterService(bounded(gossippb.Gossip_ServiceDesc, n.registry), stubGossipServer{})
 	n.serve(server)
 	return n
 }
 
 // channel is a program's way from one node to another.
-func (n *node) channel(other *node) *Channel {
+func (n *testNode) channel(other *testNode) *Channel {
 	return n.pool.Channel(other.ID(), []string{other.address}, func(context.Context) []string { return nil })
 }
 

@@ -26,19 +26,19 @@ func (end *tlsEnd) handshake(conn *tls.Conn) error {
 }
 
 // server makes the handshake of one of the node's doors.
-func (n *node) server(d portKind) func(*tlsEnd) error {
+func (n *testNode) server(d portKind) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
 		_, _, err := serverCredentials{source: n, registry: n.registry, port: d}.ServerHandshake(end.Conn)
 		return err
 	}
 }
 
-func (n *node) credentialsTo(expected pki.ID) peerCredentials {
+func (n *testNode) credentialsTo(expected pki.ID) peerCredentials {
 	return peerCredentials{source: n, registry: n.registry, expected: expected}
 }
 
 // client makes the handshake of the node's connection to another.
-func (n *node) client(expected pki.ID) func(*tlsEnd) error {
+func (n *testNode) client(expected pki.ID) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
 		_, _, err := n.credentialsTo(expected).ClientHandshake(context.Background(), "", end.Conn)
 		return err

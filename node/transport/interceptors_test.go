@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -82,8 +82,8 @@ func TestDescriptorsLetNoStrangerIn(t *testing.T) {
 		"a wrapped registrar": func(r grpc.ServiceRegistrar, e any) { wrapped{r}.RegisterService(echoDesc("test.Echo"), e) },
 	} {
 		eachWay(t, name, func(t *testing.T, program way) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
+			testutil.Bubble(t, func(t *testing.T) {
+				nw := newNetwork(t)
 				var callers []pki.ID
 				e := &echo{before: func(ctx context.Context) error {
 					caller, _ := MemberFrom(ctx)
@@ -94,12 +94,12 @@ func TestDescriptorsLetNoStrangerIn(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				w.root.gossip(gossipServer{}, func(c *ServerConfig) { c.Services = services })
-				stranger, member := w.node("10.0.2.1"), w.member("10.0.0.2", pki.Client)
+				nw.root.serveGossip(stubGossipServer{}, func(c *ServerConfig) { c.Services = services })
+				stranger, member := nw.newNonMember("10.0.2.1"), nw.newMember("10.0.0.2", pki.Client)
 				for _, method := range []string{echoUnary, echoStream} {
-					expect(t, call(stranger.attack(w.root), method), codes.PermissionDenied,
+					expectStatus(t, callMethod(stranger.dialUnverified(nw.root), method), codes.PermissionDenied,
 						"refused "+method+": not a member of this network: its leaf is for another network")
-					expect(t, call(member.attack(w.root), method), codes.OK, "")
+					expectStatus(t, callMethod(member.dialUnverified(nw.root), method), codes.OK, "")
 				}
 				if len(callers) == 0 || slices.ContainsFunc(callers, func(id pki.ID) bool { return id != member.ID() }) {
 					t.Errorf("called by %v", callers)
@@ -113,8 +113,8 @@ func TestDescriptorsLetNoStrangerIn(t *testing.T) {
 func TestInterceptorsOfPrograms(t *testing.T) { eachWay(t, "echo", testInterceptors) }
 
 func testInterceptors(t *testing.T, program way) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
 		var seen []string
 		note := func(ctx context.Context, who, method string) {
 			if _, ok := MemberFrom(ctx); !ok {
@@ -134,7 +134,7 @@ func testInterceptors(t *testing.T, program way) {
 				return handle(impl, s)
 			})
 		}
-		w.root.serves(&echo{}, func(c *ServerConfig) {
+		nw.root.serves(&echo{}, func(c *ServerConfig) {
 			p := program(c.Services.Register)
 			p.Unary, p.Streams = unary, streams
 			var err error
@@ -142,11 +142,11 @@ func testInterceptors(t *testing.T, program way) {
 				t.Error(err)
 			}
 		})
-		_ = call(w.node("10.0.2.1").attack(w.root), echoUnary)
-		_ = call(w.node("10.0.2.2").attack(w.root), echoStream)
-		conn := w.member("10.0.0.2", pki.Server).attack(w.root)
+		_ = callMethod(nw.newNonMember("10.0.2.1").dialUnverified(nw.root), echoUnary)
+		_ = callMethod(nw.newNonMember("10.0.2.2").dialUnverified(nw.root), echoStream)
+		conn := nw.newMember("10.0.0.2", pki.Server).dialUnverified(nw.root)
 		for _, method := range []string{"/g2g.gossip.v1.Gossip/Join", "/test.Other/Unary", echoUnary, echoStream} {
-			_ = call(conn, method)
+			_ = callMethod(conn, method)
 		}
 		if want := []string{"a" + echoUnary, "b" + echoUnary, "a" + echoStream, "b" + echoStream}; !slices.Equal(seen, want) {
 			t.Errorf("got %q, want %q", seen, want)
@@ -189,8 +189,8 @@ func testPanics(t *testing.T, program way) {
 		"answer counts":  func() (any, error) { looks = 0; return brittle{new(wrapperspb.BytesValue), &looks}, nil },
 		"answer encodes": func() (any, error) { looks = 1; return brittle{new(wrapperspb.BytesValue), &looks}, nil },
 	}
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
 		var log bytes.Buffer
 		desc := &grpc.ServiceDesc{ServiceName: "test.Bad"}
 		for name, does := range bad {
@@ -207,14 +207,14 @@ func testPanics(t *testing.T, program way) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.root.gossip(gossipServer{}, func(c *ServerConfig) {
+		nw.root.serveGossip(stubGossipServer{}, func(c *ServerConfig) {
 			c.Services, c.Log = services, slog.New(slog.NewTextHandler(&log, nil))
 		})
-		conn := w.member("10.0.0.2", pki.Server).attack(w.root)
+		conn := nw.newMember("10.0.0.2", pki.Server).dialUnverified(nw.root)
 		for name := range bad {
 			for _, kind := range []string{"", "Stream"} {
 				method := fmt.Sprintf("/test.Bad/%s%s", strings.ReplaceAll(name, " ", ""), kind)
-				expect(t, call(conn, method), codes.Internal, method+": internal error")
+				expectStatus(t, callMethod(conn, method), codes.Internal, method+": internal error")
 				if !strings.Contains(log.String(), "in="+method) {
 					t.Errorf("%s: the log has nothing of it", method)
 				}

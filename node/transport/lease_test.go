@@ -3,19 +3,19 @@ package transport
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // A place that is lent counts against the bound, stays while it is lent, and is seen and told like any other connection.
 func TestLentPlaces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		told := 0
 		lend := func(i int) (*Loan, error) {
 			return n.pool.Lend(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}, func() { told++ })
@@ -28,7 +28,7 @@ func TestLentPlaces(t *testing.T) {
 			}
 			leases = append(leases, l)
 		}
-		time.Sleep(2 * minIdleToEvict)
+		advance(2 * minIdleToEvict)
 		if _, err := lend(MaxPool); !errors.Is(err, ErrPoolFull) {
 			t.Errorf("a full pool lends: %v", err)
 		}

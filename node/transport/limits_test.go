@@ -10,28 +10,30 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 func TestCallsAtOnceAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		var running atomic.Int64
-		w.root.gossip(gossipServer{join: func(ctx context.Context) (*gossippb.JoinResponse, error) {
+		nw.root.serveGossip(stubGossipServer{join: func(ctx context.Context) (*gossippb.JoinResponse, error) {
 			running.Add(1)
 			return hang(ctx)
 		}})
-		conn := n.attack(w.root)
+		conn := n.dialUnverified(nw.root)
 		for range 2 * MaxStreams {
-			go func() { _ = call(conn, "/g2g.gossip.v1.Gossip/Join") }()
+			go func() { _ = callMethod(conn, "/g2g.gossip.v1.Gossip/Join") }()
 		}
-		later()
+		settle()
 		if got := running.Load(); got != MaxStreams {
 			t.Errorf("%d run at once", got)
 		}
@@ -39,12 +41,12 @@ func TestCallsAtOnceAreBounded(t *testing.T) {
 }
 
 func TestHeadersAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
-		client := gossippb.NewGossipClient(n.attack(w.root))
-		expect(t, join(client), codes.OK, "") // the server has told its bound
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		client := gossippb.NewGossipClient(n.dialUnverified(nw.root))
+		expectStatus(t, callJoin(client), codes.OK, "") // the server has told its bound
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "x", strings.Repeat("x", maxHeaders))
 		if _, err := client.Join(ctx, &gossippb.JoinRequest{}); status.Code(err) != codes.Internal || !strings.Contains(err.Error(), "8192 bytes") {
 			t.Errorf("large headers: %v", err)
@@ -68,26 +70,26 @@ func (d deaf) Read(b []byte) (int, error) {
 }
 
 func TestSilentConnectionsAreClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
 		var off atomic.Bool
 		closed := make(chan struct{})
 		n.pool.config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			c, err := n.host.Dial(ctx, address)
 			return deaf{c, &off, closed}, err
 		}
-		expect(t, join(n.to(w.root)), codes.OK, "")
-		time.Sleep(time.Hour)
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		advance(time.Hour)
 		synctest.Wait()
-		if got := w.root.registry.Counts().Inbound; got != 1 {
+		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("%d are open after an idle hour", got)
 		}
 		off.Store(true)
-		time.Sleep(keepaliveTime + keepaliveTimeout + 5*time.Second)
+		advance(keepaliveTime + keepaliveTimeout + 5*time.Second)
 		synctest.Wait()
-		if got := w.root.registry.Counts().Inbound; got != 0 {
+		if got := nw.root.registry.Counts().Inbound; got != 0 {
 			t.Errorf("%d are open", got)
 		}
 		close(closed)
@@ -96,24 +98,24 @@ func TestSilentConnectionsAreClosed(t *testing.T) {
 
 // What is left of a registration is closed, whether its caller went idle or holds its stream open.
 func TestLeftRegistrationsAreClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		idle, held := w.node("10.0.0.2").register(w.root), w.node("10.0.0.3").register(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		idle, held := nw.newNonMember("10.0.0.2").register(nw.root), nw.newNonMember("10.0.0.3").register(nw.root)
 		for _, stream := range []registrationStream{idle, held} {
 			if _, err := ask(stream, aClaim); err != nil {
 				t.Fatal(err)
 			}
 		}
 		_ = idle.CloseSend()
-		time.Sleep(registrationIdle + 5*time.Second)
+		advance(registrationIdle + 5*time.Second)
 		synctest.Wait()
-		if got := w.root.registry.Counts().Inbound; got != 1 {
+		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("%d are open after %s", got, registrationIdle)
 		}
-		time.Sleep(2*registrationAge + registrationAgeGrace)
+		advance(2*registrationAge + registrationAgeGrace)
 		synctest.Wait()
-		if got := w.root.registry.Counts().Inbound; got != 0 {
+		if got := nw.root.registry.Counts().Inbound; got != 0 {
 			t.Errorf("%d are open after %s", got, registrationAge+registrationAgeGrace)
 		}
 	})
@@ -121,18 +123,18 @@ func TestLeftRegistrationsAreClosed(t *testing.T) {
 
 // The label and the length stand in docs/internals/protocol.md: another implementation must find the same.
 func TestExporterIsTheDocumented(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		raw, accepted := w.pipe()
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		raw, accepted := nw.connPair()
 		shown := make(chan credentials.AuthInfo, 1)
 		go func() {
-			_, info, err := serverCredentials{source: w.root, registry: w.root.registry, port: portRegistration}.ServerHandshake(accepted)
+			_, info, err := serverCredentials{source: nw.root, registry: nw.root.registry, port: portRegistration}.ServerHandshake(accepted)
 			if err != nil {
 				t.Error(err)
 			}
 			shown <- info
 		}()
-		conn := tls.Client(raw, careless())
+		conn := tls.Client(raw, insecureTLSConfig())
 		if err := conn.Handshake(); err != nil {
 			t.Fatal(err)
 		}

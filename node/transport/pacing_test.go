@@ -9,8 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // A tape is a connection that records what is written to it.
@@ -170,7 +171,7 @@ func TestPacingFillsThePathButNotItsBuffer(t *testing.T) {
 		"satellite":        {600 * time.Millisecond, [2]float64{2e6, 2e6}, false, 500 * time.Millisecond},
 		"both ways":        {30 * time.Millisecond, [2]float64{500e3, 6e6}, true, time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			p := newPacedPath(t, c.rtt, c.rates)
 			p.read(0)
 			p.read(1)
@@ -201,7 +202,7 @@ func TestPacingFillsThePathButNotItsBuffer(t *testing.T) {
 
 // Other traffic keeps the path's buffer full, and the sender must not give way completely.
 func TestPacingBesideOtherTraffic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const rtt, period = 500 * time.Millisecond, 30 * time.Second
 		p := newPacedPath(t, rtt, [2]float64{2e6, 2e6})
 		p.ends[1].window.measured(10 * time.Millisecond)
@@ -218,7 +219,7 @@ func TestPacingBesideOtherTraffic(t *testing.T) {
 
 // gRPC stops reading while many of its frames wait for the writer, so the writer must not wait for it.
 func TestPacedWriterDoesNotWaitForAStoppedReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		p := newPacedPath(t, time.Millisecond, [2]float64{1e6, 1e6})
 		p.ends[1].window.deliver(time.Now(), receipt{})
 		p.read(0)

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // Silent addresses cost dialStagger each, those that refuse nothing; and what a slower one brings after the first is dropped.
@@ -25,7 +27,7 @@ func TestFirst(t *testing.T) {
 		{[]string{"silent", "silent"}, 2 * time.Second, "", nil},
 		{nil, 0, "", nil},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			defer cancel()
 			var dropped []string
@@ -38,9 +40,9 @@ func TestFirst(t *testing.T) {
 					<-ctx.Done()
 					return "", ctx.Err()
 				case "slow": // and does not look at its context
-					time.Sleep(time.Second)
+					advance(time.Second)
 				}
-				time.Sleep(10 * time.Millisecond)
+				advance(10 * time.Millisecond)
 				return address, nil
 			}, func(made string) { dropped = append(dropped, made) })
 			if took := time.Since(began); made != c.made || took != c.took || made != "" && err != nil {
@@ -49,7 +51,7 @@ func TestFirst(t *testing.T) {
 			if c.made == "" && len(c.addresses) > 0 && err == nil {
 				t.Errorf("%v: no error", c.addresses)
 			}
-			time.Sleep(2 * time.Second)
+			advance(2 * time.Second)
 			synctest.Wait()
 			if !slices.Equal(dropped, c.dropped) {
 				t.Errorf("%v: dropped %v", c.addresses, dropped)

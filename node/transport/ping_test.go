@@ -3,20 +3,20 @@ package transport
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/latency"
 )
 
 // A caller is timed from an answer to the ping that brings its number back, and cannot seem nearer than it is: without the number, with a
 // wrong one, or with one of before it is timed by nothing.
 func TestPingsTimeTheCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var p pings
 		var told []time.Duration
 		ping := func(after time.Duration, echo, number uint64) {
-			time.Sleep(after)
+			advance(after)
 			if rtts := p.next(time.Now(), echo, number); rtts != nil {
 				told = append(told, rtts...)
 				if len(rtts) != latency.Enough {

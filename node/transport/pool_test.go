@@ -10,20 +10,22 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 func TestPoolFindsOnlyTheExpectedNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n, other := w.member("10.0.0.2", pki.Server), w.member("10.0.0.3", pki.Server)
-		w.root.gossip(gossipServer{})
-		other.address = w.root.address
-		err := join(n.to(other))
-		want := "transport: authentication handshake failed: expected node " + other.ID().String() + ", found " + w.root.ID().String()
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		other.address = nw.root.address
+		err := callJoin(n.gossipClient(other))
+		want := "transport: authentication handshake failed: expected node " + other.ID().String() + ", found " + nw.root.ID().String()
 		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
@@ -31,38 +33,38 @@ func TestPoolFindsOnlyTheExpectedNode(t *testing.T) {
 }
 
 func TestPoolKeepsOneConnectionAPeer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
-		first, _ := n.pool.Conn(w.root.ID(), []string{w.root.address})
-		second, err := n.pool.Conn(w.root.ID(), []string{w.root.address})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		first, _ := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
+		second, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
 		if first != second || err != nil || n.pool.Len() != 1 {
 			t.Errorf("%p, %p, %v, %d", first, second, err, n.pool.Len())
 		}
-		expect(t, join(n.to(w.root)), codes.OK, "")
-		n.pool.Keep(func(id pki.ID) bool { return id == w.root.ID() })
-		expect(t, join(n.to(w.root)), codes.OK, "")
-		if got := w.root.registry.Counts().Inbound; got != 1 {
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		n.pool.Keep(func(id pki.ID) bool { return id == nw.root.ID() })
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("%d connections", got)
 		}
-		n.pool.Drop(w.root.ID())
-		later()
-		if got, open := n.pool.Len(), w.root.registry.Counts(); got != 0 || open != (Counts{}) {
+		n.pool.Drop(nw.root.ID())
+		settle()
+		if got, open := n.pool.Len(), nw.root.registry.Counts(); got != 0 || open != (Counts{}) {
 			t.Errorf("dropped: %d, %+v", got, open)
 		}
 		n.pool.Close()
-		if _, err := n.pool.Conn(w.root.ID(), []string{w.root.address}); !errors.Is(err, ErrPoolClosed) {
+		if _, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address}); !errors.Is(err, ErrPoolClosed) {
 			t.Errorf("closed: %v", err)
 		}
-		n.pool.Redial(w.root.ID())
+		n.pool.Redial(nw.root.ID())
 	})
 }
 
 func TestPoolIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		for i := range MaxPool {
 			if _, err := n.pool.Conn(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}); err != nil {
 				t.Fatal(err)
@@ -83,9 +85,9 @@ func TestPoolIsBounded(t *testing.T) {
 
 // A full pool gives the place of the peer that was not asked for longest, if that is long ago.
 func TestFullPoolMakesRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		open := func(id pki.ID) error {
 			_, err := n.pool.Conn(id, []string{"10.0.0.9:1"})
 			return err
@@ -94,9 +96,9 @@ func TestFullPoolMakesRoom(t *testing.T) {
 			if err := open(pki.ID{1, byte(i >> 8), byte(i)}); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Millisecond)
+			advance(time.Millisecond)
 		}
-		time.Sleep(minIdleToEvict - MaxPool*time.Millisecond)
+		advance(minIdleToEvict - MaxPool*time.Millisecond)
 		if err := open(pki.ID{2}); err != nil {
 			t.Error(err)
 		}
@@ -110,9 +112,9 @@ func TestFullPoolMakesRoom(t *testing.T) {
 }
 
 func TestPeersThatNobodyAsksForAreDropped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		open := func(ids ...byte) {
 			for _, id := range ids {
 				if _, err := n.pool.Conn(pki.ID{id}, []string{"10.0.0.9:1"}); err != nil {
@@ -121,7 +123,7 @@ func TestPeersThatNobodyAsksForAreDropped(t *testing.T) {
 			}
 		}
 		open(1, 2, 3)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		open(2)
 		n.pool.Sweep(time.Minute, func(id pki.ID) bool { return id == pki.ID{3} })
 		if got := n.pool.Len(); got != 2 { // 2 was asked for, 3 is wanted
@@ -132,11 +134,11 @@ func TestPeersThatNobodyAsksForAreDropped(t *testing.T) {
 
 // gRPC dials a peer that is gone again and again, for as long as there is a connection to it.
 func TestConnectionsThatFailedAreDroppedSoon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.address = "10.0.0.1:1"
-		if err := join(n.to(w.root)); status.Code(err) != codes.Unavailable {
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.address = "10.0.0.1:1"
+		if err := callJoin(n.gossipClient(nw.root)); status.Code(err) != codes.Unavailable {
 			t.Fatal(err)
 		}
 		left := func() int {
@@ -146,7 +148,7 @@ func TestConnectionsThatFailedAreDroppedSoon(t *testing.T) {
 		if left() != 1 {
 			t.Error("it went at once")
 		}
-		time.Sleep(failedIdle)
+		advance(failedIdle)
 		if left() != 0 {
 			t.Error("it is still there")
 		}
@@ -154,12 +156,12 @@ func TestConnectionsThatFailedAreDroppedSoon(t *testing.T) {
 }
 
 func TestUnreachablePeersFailFast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.address = "10.0.0.1:1"
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.address = "10.0.0.1:1"
 		start := time.Now()
-		if err := join(n.to(w.root)); status.Code(err) != codes.Unavailable || time.Since(start) > 100*time.Millisecond {
+		if err := callJoin(n.gossipClient(nw.root)); status.Code(err) != codes.Unavailable || time.Since(start) > 100*time.Millisecond {
 			t.Errorf("%v after %s", err, time.Since(start))
 		}
 	})
@@ -167,9 +169,9 @@ func TestUnreachablePeersFailFast(t *testing.T) {
 
 // A host that never answers costs a second, and not what the backoff has grown to.
 func TestConnectsAreBoundedInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		var waited atomic.Int64
 		n.pool.config.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
 			start := time.Now()
@@ -177,10 +179,10 @@ func TestConnectsAreBoundedInTime(t *testing.T) {
 			waited.Store(max(waited.Load(), int64(time.Since(start))))
 			return nil, ctx.Err()
 		}
-		w.root.address = "10.0.0.1:1"
+		nw.root.address = "10.0.0.1:1"
 		for range 60 {
-			_ = join(n.to(w.root))
-			later()
+			_ = callJoin(n.gossipClient(nw.root))
+			settle()
 		}
 		if got := time.Duration(waited.Load()); got != connectTimeout {
 			t.Errorf("a connect took %s", got)
@@ -190,10 +192,10 @@ func TestConnectsAreBoundedInTime(t *testing.T) {
 
 // However long a peer was away, it is back within the longest backoff and a connect.
 func TestBackoffIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
 		var away atomic.Bool
 		away.Store(true)
 		n.pool.config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -203,13 +205,13 @@ func TestBackoffIsBounded(t *testing.T) {
 			return n.host.Dial(ctx, address)
 		}
 		for range 600 {
-			_ = join(n.to(w.root))
-			later()
+			_ = callJoin(n.gossipClient(nw.root))
+			settle()
 		}
 		away.Store(false)
 		back := time.Now()
-		for join(n.to(w.root)) != nil {
-			time.Sleep(100 * time.Millisecond)
+		for callJoin(n.gossipClient(nw.root)) != nil {
+			advance(100 * time.Millisecond)
 		}
 		if took := time.Since(back); took > 7*time.Second {
 			t.Errorf("back after %s", took)
@@ -218,69 +220,69 @@ func TestBackoffIsBounded(t *testing.T) {
 }
 
 func TestNewAddressesAreTriedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
-		at := w.root.address
-		w.root.address = "10.0.0.1:1"
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		at := nw.root.address
+		nw.root.address = "10.0.0.1:1"
 		for range 30 { // until the backoff is long
-			_ = join(n.to(w.root))
-			later()
+			_ = callJoin(n.gossipClient(nw.root))
+			settle()
 		}
-		conn, err := n.pool.Conn(w.root.ID(), []string{"10.0.0.1:1", at})
+		conn, err := n.pool.Conn(nw.root.ID(), []string{"10.0.0.1:1", at})
 		if err != nil {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		for join(gossippb.NewGossipClient(conn)) != nil {
-			time.Sleep(10 * time.Millisecond)
+		for callJoin(gossippb.NewGossipClient(conn)) != nil {
+			advance(10 * time.Millisecond)
 		}
 		if took := time.Since(start); took > 100*time.Millisecond {
 			t.Errorf("reached after %s", took)
 		}
 		// And given up with the contact that names it no more, without failing a call.
-		w.root.address = at
-		expect(t, join(n.to(w.root)), codes.OK, "")
+		nw.root.address = at
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 	})
 }
 
 func TestRedialShowsTheLeavesOfNow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		slow := make(chan struct{})
-		w.root.gossip(gossipServer{push: func(context.Context) (*gossippb.PushResponse, error) {
+		nw.root.serveGossip(stubGossipServer{push: func(context.Context) (*gossippb.PushResponse, error) {
 			<-slow
 			return &gossippb.PushResponse{}, nil
 		}})
-		expect(t, join(n.to(w.root)), codes.OK, "")
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		pushed := make(chan error, 1)
 		go func() {
-			_, err := n.to(w.root).Push(context.Background(), &gossippb.PushRequest{})
+			_, err := n.gossipClient(nw.root).Push(context.Background(), &gossippb.PushRequest{})
 			pushed <- err
 		}()
-		later()
-		n.mint(2, time.Hour)
-		w.root.mint(3, time.Hour)
-		expect(t, join(n.to(w.root)), codes.OK, "")
-		if claims, _ := w.root.registry.Leaf(n.ID()); claims.Epoch != 1 {
+		settle()
+		n.issueCertificate(2, time.Hour)
+		nw.root.issueCertificate(3, time.Hour)
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		if claims, _ := nw.root.registry.Leaf(n.ID()); claims.Epoch != 1 {
 			t.Errorf("epoch %d before", claims.Epoch)
 		}
-		n.pool.Redial(w.root.ID())
-		expect(t, join(n.to(w.root)), codes.OK, "")
-		if claims, _ := w.root.registry.Leaf(n.ID()); claims.Epoch != 2 {
+		n.pool.Redial(nw.root.ID())
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		if claims, _ := nw.root.registry.Leaf(n.ID()); claims.Epoch != 2 {
 			t.Errorf("the caller's epoch is %d", claims.Epoch)
 		}
-		if claims, _ := n.registry.Leaf(w.root.ID()); claims.Epoch != 3 {
+		if claims, _ := n.registry.Leaf(nw.root.ID()); claims.Epoch != 3 {
 			t.Errorf("the server's epoch is %d", claims.Epoch)
 		}
 		close(slow)
 		if err := <-pushed; err != nil {
 			t.Errorf("the call under way: %v", err)
 		}
-		later()
-		if got := w.root.registry.Counts().Inbound; got != 1 {
+		settle()
+		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("%d connections", got)
 		}
 	})
@@ -318,10 +320,10 @@ func (a textAddr) String() string { return string(a) }
 // After a failed try gRPC fails every call by it, until another try has ended. Freshen forgets what failed, so that the next call
 // makes a connection and is answered on it; and it makes a new one where one stands, at most every connectTimeout.
 func TestFreshenMakesAConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.gossip(gossipServer{})
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveGossip(stubGossipServer{})
+		n := nw.newMember("10.0.0.2", pki.Server)
 		var up atomic.Bool
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			if !up.Load() {
@@ -331,13 +333,13 @@ func TestFreshenMakesAConnection(t *testing.T) {
 		}})
 		defer pool.Close()
 		ask := func() error {
-			conn, err := pool.Conn(w.root.ID(), []string{w.root.address})
+			conn, err := pool.Conn(nw.root.ID(), []string{nw.root.address})
 			if err != nil {
 				return err
 			}
-			return join(gossippb.NewGossipClient(conn))
+			return callJoin(gossippb.NewGossipClient(conn))
 		}
-		pool.Freshen(w.root.ID()) // nothing is there
+		pool.Freshen(nw.root.ID()) // nothing is there
 		if err := ask(); status.Code(err) != codes.Unavailable {
 			t.Fatalf("while the network is down: %v", err)
 		}
@@ -346,28 +348,28 @@ func TestFreshenMakesAConnection(t *testing.T) {
 			t.Errorf("by what failed before: %v", err)
 		}
 		synctest.Wait() // gRPC fails calls a moment before it reports the failure in its state
-		pool.Freshen(w.root.ID())
-		expect(t, ask(), codes.OK, "")
+		pool.Freshen(nw.root.ID())
+		expectStatus(t, ask(), codes.OK, "")
 		for range 5 {
-			pool.Freshen(w.root.ID())
-			expect(t, ask(), codes.OK, "")
+			pool.Freshen(nw.root.ID())
+			expectStatus(t, ask(), codes.OK, "")
 		}
-		later()
-		if got := w.root.registry.Counts().Inbound; got != 1 {
+		settle()
+		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("%d connections are left", got)
 		}
 		pool.Close()
-		pool.Freshen(w.root.ID())
+		pool.Freshen(nw.root.ID())
 	})
 }
 
 // A dial into a cut hangs until its time is over. Once the cut has healed, the next fresh call is answered, rather than after that time;
 // a dial that has only just begun is left alone.
 func TestFreshenEndsADialThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.gossip(gossipServer{})
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveGossip(stubGossipServer{})
+		n := nw.newMember("10.0.0.2", pki.Server)
 		var healed atomic.Bool
 		var dials atomic.Int32
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
@@ -379,7 +381,7 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 		}})
 		defer pool.Close()
 		ask := func(within time.Duration) error {
-			conn, err := pool.Conn(w.root.ID(), []string{w.root.address})
+			conn, err := pool.Conn(nw.root.ID(), []string{nw.root.address})
 			if err != nil {
 				return err
 			}
@@ -391,16 +393,16 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 		if err := ask(hangTimeout - time.Millisecond); status.Code(err) != codes.DeadlineExceeded {
 			t.Fatalf("into the cut: %v", err)
 		}
-		pool.Freshen(w.root.ID())
+		pool.Freshen(nw.root.ID())
 		synctest.Wait()
 		if dials.Load() != 1 {
 			t.Errorf("%d dials within %s", dials.Load(), hangTimeout)
 		}
 		healed.Store(true)
-		time.Sleep(time.Millisecond)
+		advance(time.Millisecond)
 		began := time.Now()
-		pool.Freshen(w.root.ID())
-		expect(t, ask(connectTimeout), codes.OK, "")
+		pool.Freshen(nw.root.ID())
+		expectStatus(t, ask(connectTimeout), codes.OK, "")
 		if took := time.Since(began); took > 100*time.Millisecond {
 			t.Errorf("it was answered after %s, %d dials", took, dials.Load())
 		}
@@ -410,29 +412,29 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 // Whoever hears of a connection that broke holds nobody up: neither the reader that saw it, nor the pool, which waits for that
 // reader when it gives the connection up at the same moment.
 func TestBrokenConnectionHoldsNobodyUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.gossip(gossipServer{})
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveGossip(stubGossipServer{})
+		n := nw.newMember("10.0.0.2", pki.Server)
 		heard, release := make(chan struct{}, 8), make(chan struct{})
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: n.host.Dial, Broken: func(pki.ID) {
 			heard <- struct{}{}
 			<-release
 		}})
-		conn, err := pool.Conn(w.root.ID(), []string{w.root.address})
+		conn, err := pool.Conn(nw.root.ID(), []string{nw.root.address})
 		if err != nil {
 			t.Fatal(err)
 		}
-		expect(t, join(gossippb.NewGossipClient(conn)), codes.OK, "")
-		w.root.registry.CloseAll()
+		expectStatus(t, callJoin(gossippb.NewGossipClient(conn)), codes.OK, "")
+		nw.root.registry.CloseAll()
 		<-heard
 		done := make(chan struct{})
 		go func() {
-			pool.Redial(w.root.ID())
-			pool.Freshen(w.root.ID())
+			pool.Redial(nw.root.ID())
+			pool.Freshen(nw.root.ID())
 			close(done)
 		}()
-		later()
+		settle()
 		select {
 		case <-done:
 		default:

@@ -4,21 +4,22 @@ import (
 	"fmt"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func TestRegistrationsAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		n := w.node("10.0.0.2")
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		n := nw.newNonMember("10.0.0.2")
 		try := func() codes.Code {
-			stream := n.register(w.root)
+			stream := n.register(nw.root)
 			_, err := ask(stream, aHello)
 			_ = stream.CloseSend()
 			_, _ = stream.Recv()
@@ -38,7 +39,7 @@ func TestRegistrationsAreLimited(t *testing.T) {
 		if passed > 2 {
 			t.Errorf("%d more passed", passed)
 		}
-		later()
+		settle()
 		if code := try(); code != codes.OK {
 			t.Errorf("a second later: %s", code)
 		}
@@ -46,7 +47,7 @@ func TestRegistrationsAreLimited(t *testing.T) {
 }
 
 func TestLimiterIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLimiter()
 		source := func(i int) string { return fmt.Sprintf("10.%d.%d.1", i>>8, i&255) }
 		passed := 0
@@ -61,7 +62,7 @@ func TestLimiterIsBounded(t *testing.T) {
 		if passed != RegistrationRateInAll {
 			t.Errorf("%d passed at once", passed)
 		}
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		// One that keeps coming is not forgotten while others pass by.
 		for i := range 3 * maxBuckets {
 			l.bucket(sourceOf(hostOf(mustTCP(source(i)))))
@@ -92,28 +93,28 @@ func TestRegistrationsAtOnceAreBounded(t *testing.T) {
 		<-started
 	}
 	nothing := func(any, grpc.ServerStream) error { return nil }
-	expect(t, wrap(nil, nil, info, nothing), codes.ResourceExhausted, "refused /m: too many run at once, try again in a second")
+	expectStatus(t, wrap(nil, nil, info, nothing), codes.ResourceExhausted, "refused /m: too many run at once, try again in a second")
 	close(free)
 	for range 2 {
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}
-	expect(t, wrap(nil, nil, info, nothing), codes.OK, "")
+	expectStatus(t, wrap(nil, nil, info, nothing), codes.OK, "")
 }
 
 func TestRegistrationsAtOnceAreBoundedOnTheWire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
 		for i := range MaxRegistrations + 1 {
-			_, err := ask(w.node(fmt.Sprintf("10.1.0.%d", i)).register(w.root), aClaim)
+			_, err := ask(nw.newNonMember(fmt.Sprintf("10.1.0.%d", i)).register(nw.root), aClaim)
 			if i < MaxRegistrations {
-				expect(t, err, codes.OK, "")
+				expectStatus(t, err, codes.OK, "")
 			} else {
-				expect(t, err, codes.ResourceExhausted, "refused /g2g.gossip.v1.Registration/Register: too many run at once, try again in a second")
+				expectStatus(t, err, codes.ResourceExhausted, "refused /g2g.gossip.v1.Registration/Register: too many run at once, try again in a second")
 			}
-			time.Sleep(50 * time.Millisecond) // below the rate of all
+			advance(50 * time.Millisecond) // below the rate of all
 		}
 	})
 }

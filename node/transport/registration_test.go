@@ -8,13 +8,12 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -54,30 +53,30 @@ func (r *registrar) Register(s grpc.BidiStreamingServer[gossippb.RegisterRequest
 type registrationStream = grpc.BidiStreamingClient[gossippb.RegisterRequest, gossippb.RegisterResponse]
 
 // dial opens the connection of a registration.
-func (n *node) dial(acceptor *node) *grpc.ClientConn {
-	n.world.t.Helper()
-	conn, claims, err := DialRegistration(n.world.t.Context(), n.host.Dial, acceptor.address, n.world.genesis.Network().Pin())
+func (n *testNode) dial(acceptor *testNode) *grpc.ClientConn {
+	n.nw.t.Helper()
+	conn, claims, err := DialRegistration(n.nw.t.Context(), n.host.Dial, acceptor.address, n.nw.genesis.Network().Pin())
 	if err != nil {
-		n.world.t.Fatal(err)
+		n.nw.t.Fatal(err)
 	}
 	if claims.ID != acceptor.ID() {
-		n.world.t.Errorf("found %s", claims.ID)
+		n.nw.t.Errorf("found %s", claims.ID)
 	}
-	n.world.t.Cleanup(func() { _ = conn.Close() })
+	n.nw.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
 // register begins a registration.
-func (n *node) register(acceptor *node) registrationStream {
-	n.world.t.Helper()
+func (n *testNode) register(acceptor *testNode) registrationStream {
+	n.nw.t.Helper()
 	return n.begin(n.dial(acceptor))
 }
 
-func (n *node) begin(conn *grpc.ClientConn) registrationStream {
-	n.world.t.Helper()
+func (n *testNode) begin(conn *grpc.ClientConn) registrationStream {
+	n.nw.t.Helper()
 	stream, err := gossippb.NewRegistrationClient(conn).Register(context.Background())
 	if err != nil {
-		n.world.t.Fatal(err)
+		n.nw.t.Fatal(err)
 	}
 	return stream
 }
@@ -97,13 +96,13 @@ func ask(s registrationStream, request *gossippb.RegisterRequest) (string, error
 }
 
 func TestBothEndsExportTheSame(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		n := w.node("10.0.0.2")
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		n := nw.newNonMember("10.0.0.2")
 		seen := make(map[string]bool)
 		for range 2 {
-			stream := n.register(w.root)
+			stream := n.register(nw.root)
 			ours, err := Exporter(stream.Context())
 			if err != nil {
 				t.Fatal("before the first message:", err)
@@ -127,13 +126,13 @@ func TestBothEndsExportTheSame(t *testing.T) {
 }
 
 func TestDialRegistrationFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		foreign := w.other().root.registration(new(registrar))
-		n := w.node("10.0.0.2")
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		foreign := nw.foreignNetwork().root.serveRegistration(new(registrar))
+		n := nw.newNonMember("10.0.0.2")
 		dial := func(address string) error {
-			conn, _, err := DialRegistration(t.Context(), n.host.Dial, address, w.genesis.Network().Pin())
+			conn, _, err := DialRegistration(t.Context(), n.host.Dial, address, nw.genesis.Network().Pin())
 			if err == nil {
 				_ = conn.Close()
 			}
@@ -149,7 +148,7 @@ func TestDialRegistrationFails(t *testing.T) {
 		}
 		// Servers that hang up before, and after, the handshake.
 		for _, shake := range []bool{false, true} {
-			l, err := w.net.Host("10.0.0.3").Listen(":0")
+			l, err := nw.net.Host("10.0.0.3").Listen(":0")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -159,7 +158,7 @@ func TestDialRegistrationFails(t *testing.T) {
 					return
 				}
 				if shake {
-					_ = plainServer(careless(w.root.Leaf().Certificate))(&tlsEnd{c})
+					_ = plainServer(insecureTLSConfig(nw.root.Leaf().Certificate))(&tlsEnd{c})
 				}
 				_ = c.Close()
 			}()
@@ -173,36 +172,36 @@ func TestDialRegistrationFails(t *testing.T) {
 
 // What was said of the connection must stay true of all that is sent over it.
 func TestRegistrationNeverReconnects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		n := w.node("10.0.0.2")
-		conn := n.dial(w.root)
-		w.root.registry.CloseAll()
-		later()
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		n := nw.newNonMember("10.0.0.2")
+		conn := n.dial(nw.root)
+		nw.root.registry.CloseAll()
+		settle()
 		stream, err := gossippb.NewRegistrationClient(conn).Register(t.Context())
 		if err == nil {
 			_, err = ask(stream, aHello)
 		}
-		expect(t, err, codes.Unavailable, `connection error: desc = "transport: Error while dialing: the registration connection is closed"`)
+		expectStatus(t, err, codes.Unavailable, `connection error: desc = "transport: Error while dialing: the registration connection is closed"`)
 	})
 }
 
 func TestProvenConnectionsLeaveTheGate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
 		r := new(registrar)
-		w.root.registration(r)
-		proven, unproven := w.node("10.0.0.2").register(w.root), w.node("10.0.0.3").register(w.root)
+		nw.root.serveRegistration(r)
+		proven, unproven := nw.newNonMember("10.0.0.2").register(nw.root), nw.newNonMember("10.0.0.3").register(nw.root)
 		for s, request := range map[registrationStream]*gossippb.RegisterRequest{proven: aClaim, unproven: aHello} {
 			if _, err := ask(s, request); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if counts := w.root.gate.Counts(); counts != (GateCounts{Unknown: 1, Proven: 1}) {
+		if counts := nw.root.gate.Counts(); counts != (GateCounts{Unknown: 1, Proven: 1}) {
 			t.Errorf("%+v", counts)
 		}
-		time.Sleep(UnprovenLife)
+		advance(UnprovenLife)
 		if _, err := ask(proven, aClaim); err != nil {
 			t.Errorf("the proven one: %v", err)
 		}
@@ -220,10 +219,10 @@ func TestProvenConnectionsLeaveTheGate(t *testing.T) {
 
 // The relay has a handshake of its own with each side, and so another exporter.
 func TestRelayDoesNotFit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		relay := w.member("10.0.0.3", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		relay := nw.newMember("10.0.0.3", pki.Server)
 		l, err := relay.host.Listen(":0")
 		if err != nil {
 			t.Fatal(err)
@@ -235,13 +234,13 @@ func TestRelayDoesNotFit(t *testing.T) {
 			if err != nil {
 				return
 			}
-			out, err := relay.host.Dial(context.Background(), w.root.address)
+			out, err := relay.host.Dial(context.Background(), nw.root.address)
 			if err != nil {
 				return
 			}
-			splice(tls.Server(in, careless(relay.Leaf().Certificate)), tls.Client(out, careless()))
+			splice(tls.Server(in, insecureTLSConfig(relay.Leaf().Certificate)), tls.Client(out, insecureTLSConfig()))
 		}()
-		stream := w.node("10.0.0.2").register(relay)
+		stream := nw.newNonMember("10.0.0.2").register(relay)
 		ours, err := Exporter(stream.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -250,8 +249,8 @@ func TestRelayDoesNotFit(t *testing.T) {
 		if err != nil || theirs == "" || theirs == string(ours[:]) {
 			t.Errorf("ours %x, theirs %x, %v", ours, theirs, err)
 		}
-		w.root.registry.CloseAll()
-		later() // for the relay to notice
+		nw.root.registry.CloseAll()
+		settle() // for the relay to notice
 	})
 }
 
@@ -266,27 +265,27 @@ func splice(a, b net.Conn) {
 }
 
 func TestRegistrationPortHasNothingElse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		server := NewRegistrationServer(ServerConfig{Source: w.root, Registry: w.root.registry})
-		gossippb.RegisterGossipServer(server, gossipServer{})
-		w.root.serve(server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		server := NewRegistrationServer(ServerConfig{Source: nw.root, Registry: nw.root.registry})
+		gossippb.RegisterGossipServer(server, stubGossipServer{})
+		nw.root.serve(server)
 		for _, r := range Table() {
 			if r.Anonymous {
 				continue
 			}
-			conn := w.member("10.0.0.2", pki.Server).dial(w.root)
-			expect(t, call(conn, r.Method), codes.PermissionDenied, "refused "+r.Method+": not allowed on this port")
+			conn := nw.newMember("10.0.0.2", pki.Server).dial(nw.root)
+			expectStatus(t, callMethod(conn, r.Method), codes.PermissionDenied, "refused "+r.Method+": not allowed on this port")
 		}
 	})
 }
 
 func TestRegistrationAtGossipPortSuggestsRegistrationPort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		address := w.root.gossip(gossipServer{}).address
-		network := w.root.Trust().Genesis.Network().Pin()
-		_, _, err := DialRegistration(t.Context(), w.net.Host("10.0.0.2").Dial, address, network)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		address := nw.root.serveGossip(stubGossipServer{}).address
+		network := nw.root.Trust().Genesis.Network().Pin()
+		_, _, err := DialRegistration(t.Context(), nw.net.Host("10.0.0.2").Dial, address, network)
 		want := "register: unreachable: this is a gossip port; use the registration port (default 7402)"
 		if errors.Is(err, ErrCrowded) || !errors.Is(err, ErrUnreachable) || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)

@@ -7,13 +7,14 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // hang answers when the call's context ends.
@@ -23,69 +24,69 @@ func hang(ctx context.Context) (*gossippb.JoinResponse, error) {
 }
 
 func TestCloseEndsTheCallsOfANode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		guest, other := w.member("10.0.0.2", pki.Server), w.member("10.0.0.3", pki.Server)
-		w.root.gossip(gossipServer{join: hang})
-		ended := make(map[*node]error)
-		for _, n := range []*node{guest, other} {
-			go func() { ended[n] = join(n.to(w.root)) }()
-			later() // one after the other: the map has no lock
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		guest, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
+		nw.root.serveGossip(stubGossipServer{join: hang})
+		ended := make(map[*testNode]error)
+		for _, n := range []*testNode{guest, other} {
+			go func() { ended[n] = callJoin(n.gossipClient(nw.root)) }()
+			settle() // one after the other: the map has no lock
 		}
-		if counts := w.root.registry.Counts(); counts != (Counts{Inbound: 2, Peers: 2}) {
+		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 2, Peers: 2}) {
 			t.Errorf("%+v", counts)
 		}
-		if n := w.root.registry.Close(guest.ID()); n != 1 {
+		if n := nw.root.registry.Close(guest.ID()); n != 1 {
 			t.Errorf("closed %d", n)
 		}
-		later()
+		settle()
 		if status.Code(ended[guest]) != codes.Unavailable || ended[other] != nil {
 			t.Errorf("the guest's call: %v, the other's: %v", ended[guest], ended[other])
 		}
-		if counts := w.root.registry.Counts(); counts != (Counts{Inbound: 1, Peers: 1}) {
+		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 1, Peers: 1}) {
 			t.Errorf("%+v", counts)
 		}
 		// The other way: what a node closes itself was dialled by it.
-		if n := other.registry.Close(w.root.ID()); n != 1 {
+		if n := other.registry.Close(nw.root.ID()); n != 1 {
 			t.Errorf("closed %d", n)
 		}
-		later()
+		settle()
 		if status.Code(ended[other]) != codes.Unavailable {
 			t.Errorf("the other's call: %v", ended[other])
 		}
-		if a, b := w.root.registry.Counts(), other.registry.Counts(); a != (Counts{}) || b != (Counts{}) {
+		if a, b := nw.root.registry.Counts(), other.registry.Counts(); a != (Counts{}) || b != (Counts{}) {
 			t.Errorf("%+v and %+v", a, b)
 		}
 	})
 }
 
 func TestCloseBelowEndsOldEpochsOnly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
-		n.mint(7, time.Hour)
-		expect(t, join(n.to(w.root)), codes.OK, "")
-		if k := w.root.registry.CloseBelow(n.ID(), 7); k != 0 {
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		n.issueCertificate(7, time.Hour)
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		if k := nw.root.registry.CloseBelow(n.ID(), 7); k != 0 {
 			t.Errorf("closed %d of epoch 7", k)
 		}
-		if k := w.root.registry.CloseBelow(n.ID(), 8); k != 1 {
+		if k := nw.root.registry.CloseBelow(n.ID(), 8); k != 1 {
 			t.Errorf("closed %d below epoch 8", k)
 		}
 	})
 }
 
 func TestCloseAllEndsRegistrationsToo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		stranger := w.node("10.0.0.2")
-		stream := stranger.register(w.root)
-		later()
-		if counts := w.root.registry.Counts(); counts != (Counts{Inbound: 1}) {
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		stranger := nw.newNonMember("10.0.0.2")
+		stream := stranger.register(nw.root)
+		settle()
+		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 1}) {
 			t.Errorf("%+v", counts)
 		}
-		if n := w.root.registry.CloseAll(); n != 1 {
+		if n := nw.root.registry.CloseAll(); n != 1 {
 			t.Errorf("closed %d", n)
 		}
 		if _, err := stream.Recv(); status.Code(err) != codes.Unavailable {
@@ -95,21 +96,21 @@ func TestCloseAllEndsRegistrationsToo(t *testing.T) {
 }
 
 func TestLeavesAreRemembered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n, stranger := w.member("10.0.0.2", pki.Server), w.node("10.0.0.3")
-		w.root.gossip(gossipServer{})
-		expect(t, join(n.to(w.root)), codes.OK, "")
-		_ = call(stranger.attack(w.root), "/g2g.gossip.v1.Gossip/Join")
-		n.pool.Drop(w.root.ID())
-		later()
-		if got, ok := w.root.registry.Leaf(n.ID()); !ok || got.Hash != n.Leaf().Claims.Hash {
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n, stranger := nw.newMember("10.0.0.2", pki.Server), nw.newNonMember("10.0.0.3")
+		nw.root.serveGossip(stubGossipServer{})
+		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		_ = callMethod(stranger.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join")
+		n.pool.Drop(nw.root.ID())
+		settle()
+		if got, ok := nw.root.registry.Leaf(n.ID()); !ok || got.Hash != n.Leaf().Claims.Hash {
 			t.Errorf("the caller's invalid certificate: %t, %s", ok, got.Fingerprint())
 		}
-		if got, ok := n.registry.Leaf(w.root.ID()); !ok || got.Hash != w.root.Leaf().Claims.Hash {
+		if got, ok := n.registry.Leaf(nw.root.ID()); !ok || got.Hash != nw.root.Leaf().Claims.Hash {
 			t.Errorf("the server's invalid certificate: %t, %s", ok, got.Fingerprint())
 		}
-		if _, ok := w.root.registry.Leaf(stranger.ID()); ok {
+		if _, ok := nw.root.registry.Leaf(stranger.ID()); ok {
 			t.Error("a stranger's leaf is remembered")
 		}
 	})
@@ -134,25 +135,25 @@ func TestLeavesAreBounded(t *testing.T) {
 }
 
 func TestOldestConnectionOfAPeerMakesWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n, other := w.member("10.0.0.2", pki.Server), w.member("10.0.0.3", pki.Server)
-		w.root.gossip(gossipServer{join: hang})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
+		nw.root.serveGossip(stubGossipServer{join: hang})
 		results := make(chan error, 1)
-		go func() { results <- join(n.to(w.root)) }()
-		go func() { _ = join(other.to(w.root)) }()
-		later()
+		go func() { results <- callJoin(n.gossipClient(nw.root)) }()
+		go func() { _ = callJoin(other.gossipClient(nw.root)) }()
+		settle()
 		for range MaxInboundPerPeer - 1 {
-			go func() { _ = call(n.attack(w.root), "/g2g.gossip.v1.Gossip/Join") }()
-			later()
+			go func() { _ = callMethod(n.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join") }()
+			settle()
 		}
 		select {
 		case err := <-results:
 			t.Fatalf("the first ended too soon: %v", err)
 		default:
 		}
-		go func() { _ = call(n.attack(w.root), "/g2g.gossip.v1.Gossip/Join") }()
-		later()
+		go func() { _ = callMethod(n.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join") }()
+		settle()
 		select {
 		case err := <-results:
 			if status.Code(err) != codes.Unavailable {
@@ -161,7 +162,7 @@ func TestOldestConnectionOfAPeerMakesWay(t *testing.T) {
 		default:
 			t.Error("the first goes on")
 		}
-		if counts := w.root.registry.Counts(); counts.Inbound != MaxInboundPerPeer+1 || counts.Peers != 2 {
+		if counts := nw.root.registry.Counts(); counts.Inbound != MaxInboundPerPeer+1 || counts.Peers != 2 {
 			t.Errorf("%+v", counts)
 		}
 	})
@@ -169,30 +170,30 @@ func TestOldestConnectionOfAPeerMakesWay(t *testing.T) {
 
 // A connection that breaks between TLS and HTTP/2 leaves nothing behind, whichever end breaks it.
 func TestBrokenStartsLeaveNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
 		for _, send := range []string{"", "GET / HTTP/1.1\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "silence"} {
-			raw, err := n.host.Dial(t.Context(), w.root.address)
+			raw, err := n.host.Dial(t.Context(), nw.root.address)
 			if err != nil {
 				t.Fatal(err)
 			}
-			conn := tls.Client(raw, careless(n.Leaf().Certificate))
+			conn := tls.Client(raw, insecureTLSConfig(n.Leaf().Certificate))
 			if err := conn.Handshake(); err != nil {
 				t.Fatal(err)
 			}
 			if send == "silence" {
-				time.Sleep(time.Minute)
+				advance(time.Minute)
 			}
 			_, _ = io.WriteString(conn, send)
 			_ = raw.Close()
 		}
-		later()
-		if counts := w.root.registry.Counts(); counts != (Counts{}) {
+		settle()
+		if counts := nw.root.registry.Counts(); counts != (Counts{}) {
 			t.Errorf("server: %+v", counts)
 		}
-		if counts := w.root.gate.Counts(); counts.Unknown+counts.Known+counts.Proven != 0 {
+		if counts := nw.root.gate.Counts(); counts.Unknown+counts.Known+counts.Proven != 0 {
 			t.Errorf("gate: %+v", counts)
 		}
 		// A server that shakes hands and hangs up.
@@ -208,16 +209,16 @@ func TestBrokenStartsLeaveNothing(t *testing.T) {
 				if err != nil {
 					return
 				}
-				_ = plainServer(careless(n.Leaf().Certificate))(&tlsEnd{c})
+				_ = plainServer(insecureTLSConfig(n.Leaf().Certificate))(&tlsEnd{c})
 				_ = c.Close()
 			}
 		}()
-		if err := join(w.root.to(n)); status.Code(err) != codes.Unavailable {
+		if err := callJoin(nw.root.gossipClient(n)); status.Code(err) != codes.Unavailable {
 			t.Errorf("a server that hangs up: %v", err)
 		}
-		w.root.pool.Drop(n.ID())
-		later()
-		if counts := w.root.registry.Counts(); counts != (Counts{}) {
+		nw.root.pool.Drop(n.ID())
+		settle()
+		if counts := nw.root.registry.Counts(); counts != (Counts{}) {
 			t.Errorf("client: %+v", counts)
 		}
 	})
@@ -225,25 +226,25 @@ func TestBrokenStartsLeaveNothing(t *testing.T) {
 
 // Two connections that show the very same certificate are told apart.
 func TestEqualCertificatesAreTwoConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
-		first, second := n.attack(w.root), n.attack(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		first, second := n.dialUnverified(nw.root), n.dialUnverified(nw.root)
 		const method = "/g2g.gossip.v1.Gossip/Join"
-		expect(t, call(first, method), codes.OK, "")
-		expect(t, call(second, method), codes.OK, "")
+		expectStatus(t, callMethod(first, method), codes.OK, "")
+		expectStatus(t, callMethod(second, method), codes.OK, "")
 		_ = first.Close()
-		later()
-		expect(t, call(second, method), codes.OK, "")
-		if counts := w.root.registry.Counts(); counts.Inbound != 1 {
+		settle()
+		expectStatus(t, callMethod(second, method), codes.OK, "")
+		if counts := nw.root.registry.Counts(); counts.Inbound != 1 {
 			t.Errorf("%+v", counts)
 		}
 		keys := make(map[any]bool)
 		for range 2 {
-			client, server := w.pipe()
-			go func() { _ = plainServer(careless(w.root.Leaf().Certificate))(&tlsEnd{server}) }()
-			_, info, err := n.credentialsTo(w.root.ID()).ClientHandshake(t.Context(), "", client)
+			client, server := nw.connPair()
+			go func() { _ = plainServer(insecureTLSConfig(nw.root.Leaf().Certificate))(&tlsEnd{server}) }()
+			_, info, err := n.credentialsTo(nw.root.ID()).ClientHandshake(t.Context(), "", client)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -264,19 +265,19 @@ func TestClosedConnectionsCarryNoCalls(t *testing.T) {
 	if _, err := NewRegistry().find(t.Context()); err == nil || !strings.Contains(err.Error(), "no connection in the context") {
 		t.Errorf("no peer: %v", err)
 	}
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
 		var again error
-		a := newAuthorizer(ServerConfig{Source: w.root, Registry: w.root.registry})
-		w.root.gossip(gossipServer{join: func(ctx context.Context) (*gossippb.JoinResponse, error) {
-			w.root.registry.CloseAll()
+		a := newAuthorizer(ServerConfig{Source: nw.root, Registry: nw.root.registry})
+		nw.root.serveGossip(stubGossipServer{join: func(ctx context.Context) (*gossippb.JoinResponse, error) {
+			nw.root.registry.CloseAll()
 			_, again = a.authorize(ctx, gossippb.Gossip_Join_FullMethodName)
 			return &gossippb.JoinResponse{}, nil
 		}})
-		_ = join(n.to(w.root))
-		later()
-		expect(t, again, codes.Unavailable, "the connection was closed")
+		_ = callJoin(n.gossipClient(nw.root))
+		settle()
+		expectStatus(t, again, codes.Unavailable, "the connection was closed")
 	})
 }
 

@@ -7,11 +7,8 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
@@ -19,6 +16,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 func TestServicesAreChecked(t *testing.T) {
@@ -75,15 +76,15 @@ func TestServicesOfAServerAreChecked(t *testing.T) {
 }
 
 func TestServiceWithoutHandlerType(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, desc := newWorld(t), echoDesc("test.Echo")
+	testutil.Bubble(t, func(t *testing.T) {
+		nw, desc := newNetwork(t), echoDesc("test.Echo")
 		desc.HandlerType = nil
 		services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(desc, &echo{}) }})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.root.gossip(gossipServer{}, func(c *ServerConfig) { c.Services = services })
-		expect(t, shout(w.member("10.0.0.2", pki.Client).channel(w.root), 1), codes.OK, "")
+		nw.root.serveGossip(stubGossipServer{}, func(c *ServerConfig) { c.Services = services })
+		expectStatus(t, shout(nw.newMember("10.0.0.2", pki.Client).channel(nw.root), 1), codes.OK, "")
 	})
 }
 
@@ -102,63 +103,63 @@ func TestLateServiceIsRefused(t *testing.T) {
 
 // Services of programs answer members in either mode, who are told what is not there too. Strangers learn nothing.
 func TestServicesAreForMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
 		var caller pki.Member
-		w.root.serves(&echo{before: func(ctx context.Context) error {
+		nw.root.serves(&echo{before: func(ctx context.Context) error {
 			caller, _ = MemberFrom(ctx)
 			return nil
 		}})
 		for i, mode := range []pki.Mode{pki.Server, pki.Client} {
-			n := w.member("10.0.1."+string(rune('1'+i)), mode)
-			conn := n.attack(w.root)
+			n := nw.newMember("10.0.1."+string(rune('1'+i)), mode)
+			conn := n.dialUnverified(nw.root)
 			if err := shout(conn, 1); err != nil || caller.ID != n.ID() || caller.Mode() != mode {
 				t.Errorf("%s: %v, by %s in %s mode", mode, err, caller.ID, caller.Mode())
 			}
 			for _, method := range []string{"/test.Echo/Other", "/test.Other/Unary", "/other"} {
-				err := call(conn, method)
+				err := callMethod(conn, method)
 				if status.Code(err) != codes.Unimplemented || method != "/other" && status.Convert(err).Message() != "no method "+method+" here" {
 					t.Errorf("%s: %v", method, err)
 				}
 			}
-			later()
+			settle()
 			if conn.GetState() != connectivity.Ready {
 				t.Errorf("after calls of what is not there the connection is %s", conn.GetState())
 			}
 		}
-		stranger := w.node("10.0.2.1")
+		stranger := nw.newNonMember("10.0.2.1")
 		for _, method := range []string{echoUnary, echoStream, "/test.Echo/Other", "/test.Other/Unary"} {
-			expect(t, call(stranger.attack(w.root), method), codes.PermissionDenied, "refused "+method+": not a member of this network: its leaf is for another network")
+			expectStatus(t, callMethod(stranger.dialUnverified(nw.root), method), codes.PermissionDenied, "refused "+method+": not a member of this network: its leaf is for another network")
 		}
 	})
 }
 
 // The node's own methods keep their bound beside services that take much more.
 func TestEachServiceHasItsOwnBound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.serves(&echo{})
-		n := w.member("10.0.0.2", pki.Server)
-		conn := n.attack(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serves(&echo{})
+		n := nw.newMember("10.0.0.2", pki.Server)
+		conn := n.dialUnverified(nw.root)
 		join := func(size int) error {
 			_, err := gossippb.NewGossipClient(conn).Join(t.Context(), &gossippb.JoinRequest{Beat: make([]byte, size)})
 			return err
 		}
 		for _, size := range []int{MaxMessage - 100, MaxMessage - 4} {
-			expect(t, join(size), codes.OK, "")
+			expectStatus(t, join(size), codes.OK, "")
 		}
-		expect(t, join(MaxMessage), codes.ResourceExhausted, "grpc: received message larger than max (65540 vs. 65536)")
-		expect(t, join(programMessage-100), codes.ResourceExhausted, "grpc: received message larger than max (4194209 vs. 65536)")
-		expect(t, join(programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
+		expectStatus(t, join(MaxMessage), codes.ResourceExhausted, "grpc: received message larger than max (65540 vs. 65536)")
+		expectStatus(t, join(programMessage-100), codes.ResourceExhausted, "grpc: received message larger than max (4194209 vs. 65536)")
+		expectStatus(t, join(programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
 		if err := shout(conn, programMessage-100); err != nil {
 			t.Errorf("the program's: %v", err)
 		}
-		expect(t, shout(conn, programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
-		channel := n.channel(w.root)
+		expectStatus(t, shout(conn, programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
+		channel := n.channel(nw.root)
 		if err := shout(channel, programMessage-100); err != nil {
 			t.Errorf("by a channel: %v", err)
 		}
-		expect(t, shout(channel, programMessage), codes.ResourceExhausted, "trying to send message larger than max (4194309 vs. 4194304)")
+		expectStatus(t, shout(channel, programMessage), codes.ResourceExhausted, "trying to send message larger than max (4194309 vs. 4194304)")
 	})
 }
 
@@ -171,8 +172,8 @@ func TestOwnAnswersAreBounded(t *testing.T) {
 		_, err := bounded(desc, NewRegistry()).Methods[0].Handler(nil, t.Context(), nil, nil)
 		return err
 	}
-	expect(t, answer(MaxMessage-4), codes.OK, "")
-	expect(t, answer(MaxMessage), codes.ResourceExhausted, "trying to send message larger than max (65540 vs. 65536)")
+	expectStatus(t, answer(MaxMessage-4), codes.OK, "")
+	expectStatus(t, answer(MaxMessage), codes.ResourceExhausted, "trying to send message larger than max (65540 vs. 65536)")
 }
 
 func TestOwnMessagesAreProtobuf(t *testing.T) {
@@ -184,10 +185,10 @@ func TestOwnMessagesAreProtobuf(t *testing.T) {
 	if err := decodeBounded(func(any) error { return broken }, m, MaxMessage); !errors.Is(err, broken) {
 		t.Error(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.serves(&echo{})
-		conn := w.member("10.0.0.2", pki.Server).attack(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serves(&echo{})
+		conn := nw.newMember("10.0.0.2", pki.Server).dialUnverified(nw.root)
 		in := &wrapperspb.BytesValue{Value: []byte{0xff}} // field 1 of a join is a message
 		err := conn.Invoke(t.Context(), gossippb.Gossip_Join_FullMethodName, in, &gossippb.JoinResponse{})
 		if status.Code(err) != codes.Internal || !strings.Contains(err.Error(), "failed to unmarshal the received message") {
@@ -198,17 +199,17 @@ func TestOwnMessagesAreProtobuf(t *testing.T) {
 
 // A stranger is cut off at the gate's budget, however large the messages are that members may send.
 func TestStrangersAreBoundedBesideServices(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.serves(&echo{})
-		stranger := w.node("10.0.0.2")
-		conn := stranger.attack(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serves(&echo{})
+		stranger := nw.newNonMember("10.0.0.2")
+		conn := stranger.dialUnverified(nw.root)
 		// The call is refused by its headers, and that answer may get out before the cut.
 		if err := shout(conn, programMessage-100); status.Code(err) != codes.Unavailable && status.Code(err) != codes.PermissionDenied {
 			t.Errorf("got %v", err)
 		}
-		later()
-		if dropped := w.root.gate.Counts().Dropped; dropped != 1 {
+		settle()
+		if dropped := nw.root.gate.Counts().Dropped; dropped != 1 {
 			t.Errorf("the gate dropped %d", dropped)
 		}
 	})
@@ -216,11 +217,11 @@ func TestStrangersAreBoundedBesideServices(t *testing.T) {
 
 // Headers of a program's call have the bound that all have.
 func TestProgramsHeadersAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.serves(&echo{})
-		channel := w.member("10.0.0.2", pki.Server).channel(w.root)
-		expect(t, shout(channel, 1), codes.OK, "")
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serves(&echo{})
+		channel := nw.newMember("10.0.0.2", pki.Server).channel(nw.root)
+		expectStatus(t, shout(channel, 1), codes.OK, "")
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "x", strings.Repeat("x", programHeaders))
 		if err := channel.Invoke(ctx, echoUnary, &wrapperspb.BytesValue{}, &wrapperspb.BytesValue{}); status.Code(err) != codes.Internal {
 			t.Errorf("got %v", err)
@@ -236,11 +237,11 @@ func TestProgramsHaveWideWindows(t *testing.T) {
 		up, down int // messages
 	}{{"up", messages, 1}, {"down", 1, messages}} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorldAt(t, 40*time.Millisecond)
-				w.root.serves(&echo{times: c.down})
-				channel := w.member("10.0.0.2", pki.Server).channel(w.root)
-				expect(t, shout(channel, 1), codes.OK, "")
+			testutil.Bubble(t, func(t *testing.T) {
+				nw := newNetworkWithLatency(t, 40*time.Millisecond)
+				nw.root.serves(&echo{times: c.down})
+				channel := nw.newMember("10.0.0.2", pki.Server).channel(nw.root)
+				expectStatus(t, shout(channel, 1), codes.OK, "")
 				began := time.Now()
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
@@ -275,15 +276,15 @@ func TestProgramsHaveWideWindows(t *testing.T) {
 
 // The windows of gossip's own connections stay small: a static one costs a peer as much memory as it lets others send.
 func TestGossipKeepsSmallWindows(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorldAt(t, 40*time.Millisecond)
-		w.root.serves(&echo{times: 64})
-		n := w.member("10.0.0.2", pki.Server)
-		conn, err := n.pool.Conn(w.root.ID(), []string{w.root.address})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetworkWithLatency(t, 40*time.Millisecond)
+		nw.root.serves(&echo{times: 64})
+		n := nw.newMember("10.0.0.2", pki.Server)
+		conn, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
 		if err != nil {
 			t.Fatal(err)
 		}
-		expect(t, shout(conn, 1), codes.OK, "")
+		expectStatus(t, shout(conn, 1), codes.OK, "")
 		began := time.Now()
 		s, err := talk(t.Context(), conn, window-100)
 		if err != nil {
@@ -304,10 +305,10 @@ const programMessage = 4 << 20
 
 // New calls move to a new connection at the maximum age, and a stream stays on the old one.
 func TestStreamsOutliveTheConnectionAge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.serves(&echo{}, func(c *ServerConfig) { c.MaxConnectionAge = 10 * time.Second })
-		channel := w.member("10.0.0.2", pki.Client).channel(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serves(&echo{}, func(c *ServerConfig) { c.MaxConnectionAge = 10 * time.Second })
+		channel := nw.newMember("10.0.0.2", pki.Client).channel(nw.root)
 		var streams []grpc.ClientStream
 		for range 2 * MaxInboundPerPeer {
 			s, err := talk(t.Context(), channel, 1)
@@ -315,10 +316,10 @@ func TestStreamsOutliveTheConnectionAge(t *testing.T) {
 				t.Fatal(err)
 			}
 			streams = append(streams, s)
-			time.Sleep(12 * time.Second)
+			advance(12 * time.Second)
 		}
-		time.Sleep(time.Hour)
-		if got := w.root.registry.Counts().Inbound; got != len(streams) {
+		advance(time.Hour)
+		if got := nw.root.registry.Counts().Inbound; got != len(streams) {
 			t.Errorf("%d connections carry %d streams", got, len(streams))
 		}
 		for i, s := range streams {
@@ -331,20 +332,20 @@ func TestStreamsOutliveTheConnectionAge(t *testing.T) {
 
 // At the limit, a peer's idle connections are closed before one that carries a stream.
 func TestIdleConnectionsMakeWayFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.serves(&echo{})
-		n := w.member("10.0.0.2", pki.Client)
-		s, err := talk(t.Context(), n.channel(w.root), 1)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serves(&echo{})
+		n := nw.newMember("10.0.0.2", pki.Client)
+		s, err := talk(t.Context(), n.channel(nw.root), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range MaxServingPerPeer + 4 {
 			pool := NewPool(PoolConfig{Source: n, Registry: NewRegistry(), Dial: n.pool.config.Dial})
 			t.Cleanup(pool.Close)
-			expect(t, shout(pool.Channel(w.root.ID(), []string{w.root.address}, func(context.Context) []string { return nil }), 1), codes.OK, "")
+			expectStatus(t, shout(pool.Channel(nw.root.ID(), []string{nw.root.address}, func(context.Context) []string { return nil }), 1), codes.OK, "")
 		}
-		if got := w.root.registry.Counts().Inbound; got != MaxServingPerPeer {
+		if got := nw.root.registry.Counts().Inbound; got != MaxServingPerPeer {
 			t.Errorf("%d connections are open", got)
 		}
 		if err := errors.Join(s.SendMsg(wrapperspb.Bytes([]byte("x"))), s.RecvMsg(new(wrapperspb.BytesValue))); err != nil {
@@ -355,24 +356,24 @@ func TestIdleConnectionsMakeWayFirst(t *testing.T) {
 
 // The limits of g2g's own methods assume uncompressed messages.
 func TestOwnMethodsRefuseCompression(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.serves(&echo{})
-		conn := w.member("10.0.0.2", pki.Server).to(w.root)
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serves(&echo{})
+		conn := nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)
 		_, err := conn.Join(t.Context(), &gossippb.JoinRequest{}, grpc.UseCompressor(gzip.Name))
-		expect(t, err, codes.Unimplemented, `g2g's own methods do not accept "gzip" compression`)
+		expectStatus(t, err, codes.Unimplemented, `g2g's own methods do not accept "gzip" compression`)
 	})
 }
 
 // A stranger must not make a node decompress anything.
 func TestRegistrationRefusesCompression(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.root.registration(new(registrar))
-		stream, err := gossippb.NewRegistrationClient(w.node("10.0.0.2").dial(w.root)).Register(t.Context(), grpc.UseCompressor(gzip.Name))
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		nw.root.serveRegistration(new(registrar))
+		stream, err := gossippb.NewRegistrationClient(nw.newNonMember("10.0.0.2").dial(nw.root)).Register(t.Context(), grpc.UseCompressor(gzip.Name))
 		if err == nil {
 			_, err = ask(stream, aHello)
 		}
-		expect(t, err, codes.Unimplemented, `g2g's own methods do not accept "gzip" compression`)
+		expectStatus(t, err, codes.Unimplemented, `g2g's own methods do not accept "gzip" compression`)
 	})
 }

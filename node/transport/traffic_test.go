@@ -4,12 +4,13 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
-	"google.golang.org/grpc/codes"
 )
 
 func (t Traffic) of(method string) MethodTraffic {
@@ -22,15 +23,15 @@ func (t Traffic) of(method string) MethodTraffic {
 }
 
 func TestTrafficIsCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		w.root.gossip(gossipServer{})
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
 		for range 3 {
-			expect(t, join(n.to(w.root)), codes.OK, "")
+			expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		}
-		later()
-		here, there := n.registry.Traffic(), w.root.registry.Traffic()
+		settle()
+		here, there := n.registry.Traffic(), nw.root.registry.Traffic()
 		method := gossippb.Gossip_Join_FullMethodName
 		if asked, answered := here.of(method).Asked, there.of(method).Answered; asked.Count != 3 || answered.Count != 3 ||
 			asked.Sent != answered.Received || asked.Received != answered.Sent {
@@ -47,21 +48,21 @@ func TestTrafficIsCounted(t *testing.T) {
 		if sent, received := here.Handshake.Written+here.Socket.Written, there.Handshake.Read+there.Socket.Read; sent != received {
 			t.Errorf("%d bytes were written, %d read", sent, received)
 		}
-		conn, err := n.pool.Conn(w.root.ID(), []string{w.root.address})
-		expect(t, err, codes.OK, "")
-		if _ = call(conn, "/other.Service/Method"); n.registry.Traffic().of(Programs).Asked.Count != 1 {
+		conn, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
+		expectStatus(t, err, codes.OK, "")
+		if _ = callMethod(conn, "/other.Service/Method"); n.registry.Traffic().of(Programs).Asked.Count != 1 {
 			t.Error("a program's call is not counted")
 		}
 	})
 }
 
 func TestFailedHandshakesAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n, other := w.member("10.0.0.2", pki.Server), w.member("10.0.0.3", pki.Server)
-		w.root.gossip(gossipServer{})
-		other.address = w.root.address
-		_ = join(n.to(other))
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
+		nw.root.serveGossip(stubGossipServer{})
+		other.address = nw.root.address
+		_ = callJoin(n.gossipClient(other))
 		if got := n.registry.Traffic(); got.Failed == 0 || got.Failed != got.Dialled {
 			t.Errorf("%d of %d failed", got.Failed, got.Dialled)
 		}
@@ -70,10 +71,10 @@ func TestFailedHandshakesAreCounted(t *testing.T) {
 
 // A leaf that was verified is not verified again, but its life is; another leaf is.
 func TestVerifiedLeavesAreRemembered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		n := w.member("10.0.0.2", pki.Server)
-		r := w.root.registry
+	testutil.Bubble(t, func(t *testing.T) {
+		nw := newNetwork(t)
+		n := nw.newMember("10.0.0.2", pki.Server)
+		r := nw.root.registry
 		r.remember(n.Leaf().Claims)
 		shown := func(raw []byte) tls.ConnectionState {
 			return tls.ConnectionState{Version: tls.VersionTLS13, NegotiatedProtocol: http2, PeerCertificates: []*x509.Certificate{{Raw: raw}}}
@@ -92,12 +93,12 @@ func TestVerifiedLeavesAreRemembered(t *testing.T) {
 		if _, err := r.verifyCert(resumed); err == nil {
 			t.Error("a resumed session")
 		}
-		time.Sleep(time.Until(n.Leaf().Claims.NotAfter.Add(2 * pki.Tolerance)))
+		advance(time.Until(n.Leaf().Claims.NotAfter.Add(2 * pki.Tolerance)))
 		if claims, err := r.verifyCert(shown(raw)); err == nil || claims.ID == n.ID() {
 			t.Errorf("past its life: %v, %v", claims.ID, err)
 		}
 		old := n.Leaf().Claims
-		n.mint(9, time.Hour)
+		n.issueCertificate(9, time.Hour)
 		r.remember(n.Leaf().Claims)
 		if _, ok := r.owners[old.Hash]; ok || len(r.owners) != len(r.certs) {
 			t.Errorf("%d hashes of %d leaves", len(r.owners), len(r.certs))
