@@ -81,7 +81,7 @@ func TestAddressesRefused(t *testing.T) {
 		{"[fe80::1%eth0]:80", `address "[fe80::1%eth0]:80": IPv6 zones are not allowed because they are local to one host`},
 		{"[fe80::1%\x1b[2J]:80", `address "[fe80::1%\x1b[2J]:80": IPv6 zones are not allowed because they are local to one host`},
 	} {
-		refused(t, nil, CheckAddress(c.address), c.want)
+		expectRejected(t, nil, CheckAddress(c.address), c.want)
 	}
 }
 
@@ -110,6 +110,6 @@ func TestAddressBytesRefused(t *testing.T) {
 	} {
 		r := reader{b: []byte(c.bytes)}
 		r.address()
-		refused(t, nil, r.done(), c.want)
+		expectRejected(t, nil, r.done(), c.want)
 	}
 }

@@ -3,20 +3,20 @@ package pki
 import "testing"
 
 func BenchmarkVerifyChain(b *testing.B) {
-	w := newWorld(b, "home")
-	chain, _ := w.line(b, 8)
+	nw := newNetwork(b, "home")
+	chain, _ := nw.chainOfDepth(b, 8)
 	bytes := chain.Bytes()
 	for b.Loop() {
-		if _, err := VerifyChain(bytes, w.genesis); err != nil {
+		if _, err := VerifyChain(bytes, nw.genesis); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
 func BenchmarkVerifyLeaf(b *testing.B) {
-	leaf := newWorld(b, "home").leaf(b, "leaf").Certificate.Certificate
+	leaf := newNetwork(b, "home").leaf(b, "leaf").Certificate.Certificate
 	for b.Loop() {
-		if _, err := VerifyLeaf(noon, leaf); err != nil {
+		if _, err := VerifyLeaf(testTime, leaf); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -12,17 +12,17 @@ import (
 )
 
 // claim is a good one, with the token and the joiner that made it.
-func (w world) claim(t testing.TB) (Claim, Token, *Identity) {
+func (nw testNetwork) claim(t testing.TB) (Claim, Token, *Identity) {
 	t.Helper()
-	joiner := someone(t, "joiner")
-	token, err := NewToken(chance("token"), Server, noon.Add(time.Hour), w.genesis.Network(), w.root.ID(), nil)
-	must(t, err)
-	b := Binding{Network: w.genesis.Network(), Acceptor: w.root.ID(), Joiner: joiner.ID(), Token: token.ID(), Mode: Server, Contact: sha256.Sum256([]byte("contact"))}
-	_, _ = chance("exporter").Read(b.Exporter[:])
-	_, _ = chance("nonce").Read(b.Nonce[:])
+	joiner := namedIdentity(t, "joiner")
+	token, err := NewToken(seededRandom("token"), Server, testTime.Add(time.Hour), nw.genesis.Network(), nw.root.ID(), nil)
+	noError(t, err)
+	b := Binding{Network: nw.genesis.Network(), Acceptor: nw.root.ID(), Joiner: joiner.ID(), Token: token.ID(), Mode: Server, Contact: sha256.Sum256([]byte("contact"))}
+	_, _ = seededRandom("exporter").Read(b.Exporter[:])
+	_, _ = seededRandom("nonce").Read(b.Nonce[:])
 	c := Claim{Binding: b, Nominator: token.Nominator, TokenKey: token.Key(), JoinerKey: joiner.Key()}
 	c.TokenSeal, c.IdentitySeal, err = token.Claim(joiner, b)
-	must(t, err)
+	noError(t, err)
 	return c, token, joiner
 }
 
@@ -34,7 +34,7 @@ const (
 // refusal wants a Refusal with this reason.
 func refusal(t *testing.T, err error, reason string, proven bool) {
 	t.Helper()
-	refused(t, nil, err, reason)
+	expectRejected(t, nil, err, reason)
 	var r *Refusal
 	if !errors.As(err, &r) || r.Proven != proven || r.Reason != reason {
 		t.Errorf("%#v, want proven %t", err, proven)
@@ -63,9 +63,9 @@ func changes(b Binding) map[string]Binding {
 }
 
 func TestClaimBindsEverything(t *testing.T) {
-	w := newWorld(t, "home")
-	good, token, joiner := w.claim(t)
-	must(t, good.Verify())
+	nw := newNetwork(t, "home")
+	good, token, joiner := nw.claim(t)
+	noError(t, good.Verify())
 	all := changes(good.Binding)
 	if len(all) != 6*32+8+1 {
 		t.Fatalf("%d changes: a field is missing", len(all))
@@ -77,7 +77,7 @@ func TestClaimBindsEverything(t *testing.T) {
 			refusal(t, c.Verify(), noToken, false)
 			// With one of the two keys the thief can seal anew, and the other seal must still not fit.
 			tokenSignature, identitySignature, err := token.Claim(joiner, b)
-			must(t, err)
+			noError(t, err)
 			c.IdentitySeal = identitySignature
 			refusal(t, c.Verify(), noToken, false)
 			c.TokenSeal, c.IdentitySeal = tokenSignature, good.IdentitySeal
@@ -89,15 +89,15 @@ func TestClaimBindsEverything(t *testing.T) {
 }
 
 func TestClaimRefusals(t *testing.T) {
-	w := newWorld(t, "home")
-	good, token, joiner := w.claim(t)
-	thief := someone(t, "thief")
+	nw := newNetwork(t, "home")
+	good, token, joiner := nw.claim(t)
+	thief := namedIdentity(t, "thief")
 	_, byThief, err := token.Claim(thief, good.Binding)
-	must(t, err)
-	other, err := NewToken(chance("other"), Server, noon, w.genesis.Network(), w.root.ID(), nil)
-	must(t, err)
+	noError(t, err)
+	other, err := NewToken(seededRandom("other"), Server, testTime, nw.genesis.Network(), nw.root.ID(), nil)
+	noError(t, err)
 	byOther, _, err := other.Claim(joiner, good.Binding)
-	must(t, err)
+	noError(t, err)
 	with := func(change func(*Claim)) error { c := good; change(&c); return c.Verify() }
 
 	refusal(t, with(func(c *Claim) { c.TokenKey = other.Key() }), noToken, false)
@@ -106,7 +106,7 @@ func TestClaimRefusals(t *testing.T) {
 	refusal(t, with(func(c *Claim) { c.TokenSeal = byOther }), noToken, false)
 	refusal(t, with(func(c *Claim) { c.TokenSeal = nil }), noToken, false)
 	refusal(t, with(func(c *Claim) { c.TokenSeal = c.IdentitySeal }), noToken, false)
-	refusal(t, with(func(c *Claim) { c.TokenSeal = malleated(c.TokenSeal) }), noToken, false)
+	refusal(t, with(func(c *Claim) { c.TokenSeal = malleateSignature(c.TokenSeal) }), noToken, false)
 	refusal(t, with(func(c *Claim) { c.JoinerKey = thief.Key() }), noIdentity, true)
 	refusal(t, with(func(c *Claim) { c.JoinerKey, c.IdentitySeal = thief.Key(), byThief }), noIdentity, true) // another joiner under this one's ID
 	refusal(t, with(func(c *Claim) { c.IdentitySeal = byThief }), noIdentity, true)
@@ -120,8 +120,8 @@ func TestClaimRefusals(t *testing.T) {
 
 // Whatever an acceptor may come to seal with the same keys in another role, in another network or with the names changed over is no claim.
 func TestClaimIsNotReflected(t *testing.T) {
-	w, away := newWorld(t, "home"), newWorld(t, "away")
-	good, token, joiner := w.claim(t)
+	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
+	good, token, joiner := nw.claim(t)
 	transcript := good.Binding.transcript()
 	swapped := good.Binding
 	swapped.Acceptor, swapped.Joiner = swapped.Joiner, swapped.Acceptor
@@ -129,7 +129,7 @@ func TestClaimIsNotReflected(t *testing.T) {
 	acceptor.short([]byte("acceptor"))
 	acceptor.raw(good.Binding.fields()[1+len("joiner"):])
 	asAcceptor := sha256.Sum256(acceptor)
-	network := w.genesis.Network()
+	network := nw.genesis.Network()
 	for what, m := range map[string]struct {
 		network NetworkID
 		payload []byte
@@ -144,13 +144,13 @@ func TestClaimIsNotReflected(t *testing.T) {
 		c := good
 		var err error
 		c.TokenSeal, err = signWith(token.identity().signer, DomainRegisterToken, m.network, m.payload)
-		must(t, err)
+		noError(t, err)
 		if err := c.Verify(); err == nil || err.Error() != noToken {
 			t.Errorf("%s, token: %v", what, err)
 		}
 		c = good
 		c.IdentitySeal, err = signWith(joiner.signer, DomainRegisterIdentity, m.network, m.payload)
-		must(t, err)
+		noError(t, err)
 		if err := c.Verify(); err == nil || err.Error() != noIdentity {
 			t.Errorf("%s, identity: %v", what, err)
 		}
@@ -161,12 +161,12 @@ func TestClaimIsNotReflected(t *testing.T) {
 }
 
 func TestJudge(t *testing.T) {
-	w := newWorld(t, "home")
-	c, token, joiner := w.claim(t)
+	nw := newNetwork(t, "home")
+	c, token, joiner := nw.claim(t)
 	good := Nomination{
-		Network: w.genesis.Network(), Nominator: w.root.Key(), TokenKey: token.Key(), Mode: Server, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 1800, Uses: 2,
+		Network: nw.genesis.Network(), Nominator: nw.root.Key(), TokenKey: token.Key(), Mode: Server, NotBefore: testTime.Unix(), NotAfter: testTime.Unix() + 1800, Uses: 2,
 	}
-	other, last := someone(t, "other").ID(), someone(t, "last").ID()
+	other, last := namedIdentity(t, "other").ID(), namedIdentity(t, "last").ID()
 	for _, k := range []struct {
 		want   string
 		at     time.Duration
@@ -181,18 +181,18 @@ func TestJudge(t *testing.T) {
 		{"the token belongs to another nomination", 0, func(n *Nomination) { n.Network[0] ^= 1 }},
 		{"the token admits in client mode, server mode was asked for", 0, func(n *Nomination) { n.Mode = Client }},
 		{fmt.Sprintf("the token is for node %s, not for %s", other, joiner.ID()), 0, func(n *Nomination) { n.For = other }},
-		{"the token was revoked 3m ago", 3 * time.Minute, func(n *Nomination) { n.RevokedAt = noon.Unix() }},
+		{"the token was revoked 3m ago", 3 * time.Minute, func(n *Nomination) { n.RevokedAt = testTime.Unix() }},
 		{"the token is valid only in 5m1s: is a clock wrong?", -5*time.Minute - time.Second, func(*Nomination) {}},
 		{"the token is valid only in 9m: is a clock wrong?", -9 * time.Minute, func(*Nomination) {}},
 		{"the token expired 0s ago", 30 * time.Minute, func(*Nomination) {}},
 		{"the token expired 2h5m ago", 155 * time.Minute, func(*Nomination) {}},
 		{"the token is used up: 2 of 2, last by an unknown node", 0, func(n *Nomination) { n.Used = 2 }},
 		{"the token is used up: 2 of 2, last by " + last.String(), 0, func(n *Nomination) { n.Used, n.Users = 2, []TokenUse{{other, 1}, {last, 2}} }},
-		{"the token was revoked 0s ago", 0, func(n *Nomination) { n.RevokedAt, n.NotAfter, n.Used = noon.Unix(), noon.Unix()-1, 2 }},
+		{"the token was revoked 0s ago", 0, func(n *Nomination) { n.RevokedAt, n.NotAfter, n.Used = testTime.Unix(), testTime.Unix()-1, 2 }},
 	} {
 		n := good
 		k.change(&n)
-		err := n.Judge(noon.Add(k.at), c)
+		err := n.Judge(testTime.Add(k.at), c)
 		if k.want != "" {
 			refusal(t, err, k.want, true)
 		} else if err != nil {

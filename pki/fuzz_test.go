@@ -18,7 +18,7 @@ func nothing(t *testing.T, value any, err error) bool {
 }
 
 func FuzzID(f *testing.F) {
-	id := someone(f, "a").ID()
+	id := namedIdentity(f, "a").ID()
 	for _, s := range []string{id.String(), NetworkID(id).String(), "server", "client", "192.0.2.1:7402", "[2001:db8::1]:80", "a.example:1", "g2gn1_", ""} {
 		f.Add(s)
 	}
@@ -44,8 +44,8 @@ func FuzzID(f *testing.F) {
 }
 
 func FuzzToken(f *testing.F) {
-	w := newWorld(f, "home")
-	for _, token := range []Token{w.token(f, Server), w.token(f, Client, "192.0.2.1:7402"), w.token(f, Server, "a.example:1", "[2001:db8::1]:80"), w.standing(f, 0, Server), w.standing(f, 1, Client)} {
+	nw := newNetwork(f, "home")
+	for _, token := range []Token{nw.token(f, Server), nw.token(f, Client, "192.0.2.1:7402"), nw.token(f, Server, "a.example:1", "[2001:db8::1]:80"), nw.standing(f, 0, Server), nw.standing(f, 1, Client)} {
 		f.Add(token.Reveal(), body(f, token))
 	}
 	f.Fuzz(func(t *testing.T, s string, body []byte) {
@@ -58,7 +58,7 @@ func FuzzToken(f *testing.F) {
 			if token.Reveal() != s {
 				t.Errorf("%q prints as %q", s, token.Reveal())
 			}
-			if _, err := NewToken(chance(""), token.Mode, noon, NetworkID{}, ID{}, token.Addresses); err != nil {
+			if _, err := NewToken(seededRandom(""), token.Mode, testTime, NetworkID{}, ID{}, token.Addresses); err != nil {
 				t.Errorf("%q holds what no token may: %v", s, err)
 			}
 		}
@@ -66,8 +66,8 @@ func FuzzToken(f *testing.F) {
 }
 
 func FuzzEnvelope(f *testing.F) {
-	e, err := someone(f, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
-	must(f, err)
+	e, err := namedIdentity(f, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
+	noError(f, err)
 	f.Add(e.AppendBinary(nil))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -83,13 +83,13 @@ func FuzzEnvelope(f *testing.F) {
 }
 
 func FuzzGenesis(f *testing.F) {
-	w := newWorld(f, "home")
-	f.Add(w.genesis.Bytes(), w.genesis.envelope.Payload)
+	nw := newNetwork(f, "home")
+	f.Add(nw.genesis.Bytes(), nw.genesis.envelope.Payload)
 	f.Add([]byte{}, []byte{1})
 	f.Fuzz(func(t *testing.T, b, payload []byte) {
 		inputs := [][]byte{b}
 		// The second argument gets past the seal.
-		if e, err := w.founder.Seal(DomainGenesis, NetworkID{}, payload); err == nil {
+		if e, err := nw.founder.Seal(DomainGenesis, NetworkID{}, payload); err == nil {
 			inputs = append(inputs, e.AppendBinary(nil))
 		}
 		for _, b := range inputs {
@@ -105,21 +105,21 @@ func FuzzGenesis(f *testing.F) {
 }
 
 func FuzzChain(f *testing.F) {
-	w := newWorld(f, "home")
+	nw := newNetwork(f, "home")
 	for _, depth := range []int{1, 2, MaxDepth} {
-		chain, _ := w.line(f, depth)
+		chain, _ := nw.chainOfDepth(f, depth)
 		f.Add(chain.Bytes())
 	}
-	f.Add(w.pod(f, 1, Client).Bytes())
-	f.Add(w.standing(f, 0, Server).chain.Bytes())
+	f.Add(nw.pod(f, 1, Client).Bytes())
+	f.Add(nw.standing(f, 0, Server).chain.Bytes())
 	f.Add([]byte{0})
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		links, err := parseLinks(b)
-		if !nothing(t, links, err) && !bytes.Equal(chained(links...), b) {
-			t.Errorf("%x encodes as %x", b, chained(links...))
+		if !nothing(t, links, err) && !bytes.Equal(encodeChain(links...), b) {
+			t.Errorf("%x encodes as %x", b, encodeChain(links...))
 		}
-		chain, err := VerifyChain(b, w.genesis)
+		chain, err := VerifyChain(b, nw.genesis)
 		if !nothing(t, chain, err) && !bytes.Equal(chain.Bytes(), b) {
 			t.Errorf("%x verifies as %x", b, chain.Bytes())
 		}
@@ -127,12 +127,12 @@ func FuzzChain(f *testing.F) {
 }
 
 func FuzzNomination(f *testing.F) {
-	w := newWorld(f, "home")
-	network := w.genesis.Network()
-	f.Add(w.nomination(f).payload())
-	f.Add(Nomination{Network: network, Nominator: w.root.Key(), Mode: Client, NotAfter: 1, Uses: 1}.payload())
+	nw := newNetwork(f, "home")
+	network := nw.genesis.Network()
+	f.Add(nw.nomination(f).payload())
+	f.Add(Nomination{Network: network, Nominator: nw.root.Key(), Mode: Client, NotAfter: 1, Uses: 1}.payload())
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		e, err := w.root.Seal(DomainNomination, network, payload)
+		e, err := nw.root.Seal(DomainNomination, network, payload)
 		if err != nil {
 			return
 		}
@@ -147,12 +147,12 @@ func FuzzNomination(f *testing.F) {
 }
 
 func FuzzRuling(f *testing.F) {
-	w := newWorld(f, "home")
-	network := w.genesis.Network()
-	f.Add(w.fullRuling().Payload())
-	f.Add(evict(w.founder.Key(), w.chain).Payload())
+	nw := newNetwork(f, "home")
+	network := nw.genesis.Network()
+	f.Add(nw.fullRuling().Payload())
+	f.Add(evict(nw.founder.Key(), nw.rootChain).Payload())
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		e, err := w.root.Seal(DomainRuling, network, payload)
+		e, err := nw.root.Seal(DomainRuling, network, payload)
 		if err != nil {
 			return
 		}
@@ -160,25 +160,25 @@ func FuzzRuling(f *testing.F) {
 		if nothing(t, r, err) {
 			return
 		}
-		if !bytes.Equal(r.Payload(), payload) || r.Check() != nil || r.Sealer != w.root.Key() || !utf8.ValidString(r.Name) || !utf8.ValidString(r.Reason) {
+		if !bytes.Equal(r.Payload(), payload) || r.Check() != nil || r.Sealer != nw.root.Key() || !utf8.ValidString(r.Name) || !utf8.ValidString(r.Reason) {
 			t.Errorf("%x opens as %+v", payload, r)
 		}
-		_, _ = NewRulings([]Ruling{r}).Judge(w.chain)
+		_, _ = NewRulings([]Ruling{r}).Judge(nw.rootChain)
 	})
 }
 
 func FuzzBroadcast(f *testing.F) {
-	w := newWorld(f, "home")
-	network := w.genesis.Network()
+	nw := newNetwork(f, "home")
+	network := nw.genesis.Network()
 	for _, b := range []Broadcast{{Number: 1, Name: "x"}, {Number: 1 << 63, Name: "deploy", Payload: []byte("v2")}} {
-		e, err := b.Seal(w.root, network)
+		e, err := b.Seal(nw.root, network)
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(e.Payload)
 	}
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		e, err := w.root.Seal(DomainBroadcast, network, payload)
+		e, err := nw.root.Seal(DomainBroadcast, network, payload)
 		if err != nil {
 			return
 		}
@@ -186,8 +186,8 @@ func FuzzBroadcast(f *testing.F) {
 		if nothing(t, b, err) {
 			return
 		}
-		again, err := b.Seal(w.root, network)
-		if err != nil || !bytes.Equal(again.Payload, payload) || b.Sender != w.root.Key() {
+		again, err := b.Seal(nw.root, network)
+		if err != nil || !bytes.Equal(again.Payload, payload) || b.Sender != nw.root.Key() {
 			t.Errorf("%x opens as %+v, %v", payload, b, err)
 		}
 	})
@@ -195,13 +195,13 @@ func FuzzBroadcast(f *testing.F) {
 
 // The extension is put into a certificate of a fixed key, so that what stands behind the certificate's own signature is reached.
 func FuzzLeaf(f *testing.F) {
-	w := newWorld(f, "home")
-	leaf := w.leaf(f, "leaf")
+	nw := newNetwork(f, "home")
+	leaf := nw.leaf(f, "leaf")
 	stolen := draftOf(f, leaf)
 	f.Add(leaf.Certificate.Certificate[0], stolen.extensions[0].Value, stolen.extensions[1].Value)
 	f.Add([]byte{}, []byte{1}, []byte{})
 	f.Fuzz(func(t *testing.T, der, vouch, chain []byte) {
-		claims, err := VerifyLeaf(noon, [][]byte{der})
+		claims, err := VerifyLeaf(testTime, [][]byte{der})
 		if !nothing(t, claims, err) && (claims.Hash != leaf.Claims.Hash || !reflect.DeepEqual(claims, leaf.Claims)) {
 			t.Errorf("%x says %+v", der, claims)
 		}
@@ -210,7 +210,7 @@ func FuzzLeaf(f *testing.F) {
 		}
 		d := stolen
 		d.extensions = []pkix.Extension{{Id: oidIdentity, Value: vouch}, {Id: oidChain, Value: chain}}
-		claims, err = VerifyLeaf(noon, [][]byte{d.der(t)})
+		claims, err = VerifyLeaf(testTime, [][]byte{d.der(t)})
 		if !nothing(t, claims, err) && (!bytes.Equal(vouch, stolen.extensions[0].Value) || !bytes.Equal(chain, stolen.extensions[1].Value)) {
 			t.Errorf("identity %x and chain %x say %+v", vouch, chain, claims)
 		}

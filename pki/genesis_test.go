@@ -8,13 +8,13 @@ import (
 )
 
 func TestGenesisParses(t *testing.T) {
-	w := newWorld(t, "home")
-	got, err := ParseGenesis(w.genesis.Bytes())
-	must(t, err)
-	if got.Network() != w.genesis.Network() || got.Founder != w.founder.Key() || got.Name != "home" || got.CreatedAt != noon.Unix() || got.IsZero() {
-		t.Errorf("parsed as %v of %v", got, w.genesis)
+	nw := newNetwork(t, "home")
+	got, err := ParseGenesis(nw.genesis.Bytes())
+	noError(t, err)
+	if got.Network() != nw.genesis.Network() || got.Founder != nw.founder.Key() || got.Name != "home" || got.CreatedAt != testTime.Unix() || got.IsZero() {
+		t.Errorf("parsed as %v of %v", got, nw.genesis)
 	}
-	if !bytes.Equal(got.Bytes(), w.genesis.Bytes()) {
+	if !bytes.Equal(got.Bytes(), nw.genesis.Bytes()) {
 		t.Error("it does not encode back")
 	}
 	if !(Genesis{}).IsZero() {
@@ -24,17 +24,17 @@ func TestGenesisParses(t *testing.T) {
 
 // Everything in the statement makes the network what it is.
 func TestGenesisNamesOneNetwork(t *testing.T) {
-	founder := someone(t, "founder")
+	founder := namedIdentity(t, "founder")
 	seen := map[NetworkID]string{}
 	for what, g := range map[string]func() (Genesis, error){
-		"it":              func() (Genesis, error) { return Found(chance("a"), founder, "name", noon) },
-		"another nonce":   func() (Genesis, error) { return Found(chance("b"), founder, "name", noon) },
-		"another founder": func() (Genesis, error) { return Found(chance("a"), someone(t, "other"), "name", noon) },
-		"another name":    func() (Genesis, error) { return Found(chance("a"), founder, "name2", noon) },
-		"another time":    func() (Genesis, error) { return Found(chance("a"), founder, "name", noon.Add(time.Second)) },
+		"it":              func() (Genesis, error) { return Found(seededRandom("a"), founder, "name", testTime) },
+		"another nonce":   func() (Genesis, error) { return Found(seededRandom("b"), founder, "name", testTime) },
+		"another founder": func() (Genesis, error) { return Found(seededRandom("a"), namedIdentity(t, "other"), "name", testTime) },
+		"another name":    func() (Genesis, error) { return Found(seededRandom("a"), founder, "name2", testTime) },
+		"another time":    func() (Genesis, error) { return Found(seededRandom("a"), founder, "name", testTime.Add(time.Second)) },
 	} {
 		genesis, err := g()
-		must(t, err)
+		noError(t, err)
 		if other, ok := seen[genesis.Network()]; ok {
 			t.Errorf("%s and %s are one network", what, other)
 		}
@@ -43,27 +43,27 @@ func TestGenesisNamesOneNetwork(t *testing.T) {
 }
 
 func TestFoundRefuses(t *testing.T) {
-	founder := someone(t, "founder")
-	g, err := Found(chance("a"), founder, "Name", noon)
-	refused(t, g, err, `create network: name "Name": must contain only lowercase letters, digits, hyphens and dots`)
-	g, err = Found(strings.NewReader("short"), founder, "name", noon)
-	refused(t, g, err, "create network: unexpected EOF")
+	founder := namedIdentity(t, "founder")
+	g, err := Found(seededRandom("a"), founder, "Name", testTime)
+	expectRejected(t, g, err, `create network: name "Name": must contain only lowercase letters, digits, hyphens and dots`)
+	g, err = Found(strings.NewReader("short"), founder, "name", testTime)
+	expectRejected(t, g, err, "create network: unexpected EOF")
 }
 
 func TestParseGenesisRefuses(t *testing.T) {
-	founder := someone(t, "founder")
-	good := newWorld(t, "home").genesis.envelope.Payload
+	founder := namedIdentity(t, "founder")
+	good := newNetwork(t, "home").genesis.envelope.Payload
 	payload := func(version byte, key Key, name string) []byte {
 		w := writer{version}
 		w.raw(key[:])
-		w.time(noon.Unix())
+		w.time(testTime.Unix())
 		w.raw(make([]byte, 16))
 		w.short([]byte(name))
 		return w
 	}
 	sign := func(network NetworkID, d Domain, payload []byte) []byte {
 		e, err := founder.Seal(d, network, payload)
-		must(t, err)
+		noError(t, err)
 		return e.AppendBinary(nil)
 	}
 	whole := sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name"))
@@ -76,7 +76,7 @@ func TestParseGenesisRefuses(t *testing.T) {
 	}{
 		{nil, "parse genesis: parse envelope: truncated input: 0 bytes left, need 32"},
 		{append(whole[:len(whole):len(whole)], 0), "parse genesis: parse envelope: unexpected trailing bytes"},
-		{flipped(whole, 8*40), "parse genesis: invalid signature"},
+		{flipBit(whole, 8*40), "parse genesis: invalid signature"},
 		{sign(NetworkID{1}, DomainGenesis, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
 		{sign(NetworkID{}, DomainContact, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
 		{sign(NetworkID{}, DomainGenesis, nil), "parse genesis: truncated input: 0 bytes left, need 1"},
@@ -88,7 +88,7 @@ func TestParseGenesisRefuses(t *testing.T) {
 		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "a\x1b[2J")), `parse genesis: name "a\x1b[2J": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
 		got, err := ParseGenesis(c.b)
-		refused(t, got, err, c.want)
+		expectRejected(t, got, err, c.want)
 	}
 }
 
@@ -101,12 +101,12 @@ func TestGenesisOfNobodyIsRefused(t *testing.T) {
 		payload.time(int64(n))
 		payload.raw(make([]byte, 16))
 		payload.short([]byte("name"))
-		signature := forge(Key{}, signedMessage(DomainGenesis, NetworkID{}, payload))
+		signature := forgeSignature(Key{}, signedMessage(DomainGenesis, NetworkID{}, payload))
 		if signature == nil {
 			continue
 		}
 		got, err := ParseGenesis(Envelope{Payload: payload, Seal: signature}.AppendBinary(nil))
-		refused(t, got, err, "parse genesis: invalid signature")
+		expectRejected(t, got, err, "parse genesis: invalid signature")
 		return
 	}
 	t.Error("no forgery was made, so nothing was shown")
@@ -128,6 +128,6 @@ func TestNames(t *testing.T) {
 		"é":                      `name "é": must contain only lowercase letters, digits, hyphens and dots`,
 		"a/b":                    `name "a/b": must contain only lowercase letters, digits, hyphens and dots`,
 	} {
-		refused(t, nil, CheckName(name), want)
+		expectRejected(t, nil, CheckName(name), want)
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func TestIDsPrintAndParse(t *testing.T) {
-	random := chance("ids")
+	random := seededRandom("ids")
 	for range 200 {
 		var id ID
 		_, _ = random.Read(id[:])
@@ -21,7 +21,7 @@ func TestIDsPrintAndParse(t *testing.T) {
 }
 
 func TestIDOfAKey(t *testing.T) {
-	a, b := someone(t, "a").Key(), someone(t, "b").Key()
+	a, b := namedIdentity(t, "a").Key(), namedIdentity(t, "b").Key()
 	pin, other := a.ID().Pin(), b.ID().Pin()
 	if a.ID() == b.ID() || a.TokenID(pin) == b.TokenID(pin) || a.TokenID(pin) == a.TokenID(other) {
 		t.Error("two keys have one ID")
@@ -38,7 +38,7 @@ func TestIDOfAKey(t *testing.T) {
 }
 
 func TestIDShortForms(t *testing.T) {
-	id := someone(t, "a").ID()
+	id := namedIdentity(t, "a").ID()
 	s := id.String()
 	if got := id.Short(); got != s[:14] || len(s) != 64 {
 		t.Errorf("Short is %q of %q", got, s)
@@ -65,7 +65,7 @@ func TestIDShortForms(t *testing.T) {
 func TestParseIDRefuses(t *testing.T) {
 	const wrong = "parse node ID: checksum mismatch: a character is wrong or missing"
 	const malformed = "parse node ID: a character is wrong or missing"
-	id := someone(t, "a").ID()
+	id := namedIdentity(t, "a").ID()
 	s := id.String()
 	// The last character carries two bits that belong to no byte.
 	spare := s[:63] + string("abcdefghijklmnopqrstuvwxyz234567"[strings.IndexByte("abcdefghijklmnopqrstuvwxyz234567", s[63])|1])
@@ -88,16 +88,16 @@ func TestParseIDRefuses(t *testing.T) {
 		{"g2gn1_" + NetworkID(id).String()[6:], wrong},
 	} {
 		got, err := ParseID(c.text)
-		refused(t, got, err, c.want)
+		expectRejected(t, got, err, c.want)
 	}
 	network, err := ParseNetworkID(s)
-	refused(t, network, err, `parse network ID: must start with "g2gw1_"`)
+	expectRejected(t, network, err, `parse network ID: must start with "g2gw1_"`)
 	network, err = ParseNetworkID("g2gw1_" + s[6:])
-	refused(t, network, err, "parse network ID: checksum mismatch: a character is wrong or missing")
+	expectRejected(t, network, err, "parse network ID: checksum mismatch: a character is wrong or missing")
 }
 
 func TestParseIDRefusesEveryWrongCharacter(t *testing.T) {
-	s := someone(t, "a").ID().String()
+	s := namedIdentity(t, "a").ID().String()
 	for i := range s {
 		for _, c := range "a7z_" {
 			changed := s[:i] + string(c) + s[i+1:]
@@ -112,7 +112,7 @@ func TestParseIDRefusesEveryWrongCharacter(t *testing.T) {
 }
 
 func TestKeyFromRefuses(t *testing.T) {
-	want := someone(t, "a").Key()
+	want := namedIdentity(t, "a").Key()
 	if got, err := KeyFrom(want[:]); err != nil || got != want {
 		t.Errorf("got %v, %v", got, err)
 	}
@@ -125,7 +125,7 @@ func TestKeyFromRefuses(t *testing.T) {
 		{make([]byte, 33), "public key is 33 bytes long, expected 32"},
 	} {
 		got, err := KeyFrom(c.b)
-		refused(t, got, err, c.want)
+		expectRejected(t, got, err, c.want)
 	}
 }
 
@@ -145,6 +145,6 @@ func TestModesPrintAndParse(t *testing.T) {
 	}
 	for _, s := range []string{"", "Server", "mode(3)", "client "} {
 		got, err := ParseMode(s)
-		refused(t, got, err, `invalid mode "`+s+`": must be "server" or "client"`)
+		expectRejected(t, got, err, `invalid mode "`+s+`": must be "server" or "client"`)
 	}
 }

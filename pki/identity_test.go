@@ -14,11 +14,11 @@ import (
 )
 
 func TestIdentityInPEM(t *testing.T) {
-	i := someone(t, "a")
+	i := namedIdentity(t, "a")
 	data, err := i.MarshalPEM()
-	must(t, err)
+	noError(t, err)
 	got, err := ParseIdentity(data)
-	must(t, err)
+	noError(t, err)
 	if got.Key() != i.Key() || got.ID() != i.Key().ID() {
 		t.Errorf("parsed as %s, want %s", got, i)
 	}
@@ -29,10 +29,10 @@ func TestIdentityInPEM(t *testing.T) {
 }
 
 func TestParseIdentityRefuses(t *testing.T) {
-	private, err := ecdsa.GenerateKey(elliptic.P256(), chance("ecdsa"))
-	must(t, err)
+	private, err := ecdsa.GenerateKey(elliptic.P256(), seededRandom("ecdsa"))
+	noError(t, err)
 	other, err := x509.MarshalPKCS8PrivateKey(private)
-	must(t, err)
+	noError(t, err)
 	block := func(kind string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}) }
 	for _, c := range []struct {
 		data []byte
@@ -45,7 +45,7 @@ func TestParseIdentityRefuses(t *testing.T) {
 		{block("PRIVATE KEY", other), "parse identity: unsupported key type *ecdsa.PrivateKey, expected Ed25519"},
 	} {
 		got, err := ParseIdentity(c.data)
-		refused(t, got, err, c.want)
+		expectRejected(t, got, err, c.want)
 	}
 }
 
@@ -67,44 +67,44 @@ func TestIdentityFromRefuses(t *testing.T) {
 		{ed25519.PublicKey(nil), "identity: public key is 0 bytes long, expected 32"},
 	} {
 		got, err := IdentityFrom(public{c.key})
-		refused(t, got, err, c.want)
+		expectRejected(t, got, err, c.want)
 	}
 	got, err := NewIdentity(strings.NewReader("short"))
-	refused(t, got, err, "generate identity key: unexpected EOF")
+	expectRejected(t, got, err, "generate identity key: unexpected EOF")
 }
 
 // A key in hardware seals as one in memory does, does not leave its place, and its failures leave nothing half made.
 func TestIdentityElsewhere(t *testing.T) {
-	i := someone(t, "a")
+	i := namedIdentity(t, "a")
 	elsewhere, err := IdentityFrom(struct{ crypto.Signer }{i.signer})
-	must(t, err)
+	noError(t, err)
 	e, err := elsewhere.Seal(DomainContact, NetworkID{}, []byte("x"))
-	must(t, err)
-	must(t, e.Verify(DomainContact, NetworkID{}))
+	noError(t, err)
+	noError(t, e.Verify(DomainContact, NetworkID{}))
 	data, err := elsewhere.MarshalPEM()
-	refused(t, data, err, "marshal identity: cannot export a key held by an external signer")
+	expectRejected(t, data, err, "marshal identity: cannot export a key held by an external signer")
 
-	w := newWorld(t, "hardware")
-	envelope, err := broken(i).Seal(DomainContact, NetworkID{}, nil)
-	refused(t, envelope, err, "sign g2g/contact/v1: no answer")
-	genesis, err := Found(chance("x"), broken(i), "name", noon)
-	refused(t, genesis, err, "create network: sign g2g/genesis/v1: no answer")
-	chain, err := AdmitRoot(broken(w.founder), w.genesis, i.Key(), noon)
-	refused(t, chain, err, "sign g2g/admission/v1: no answer")
-	leaf, err := MintLeaf(chance("x"), broken(i), w.genesis.Network(), Chain{}, 1, noon, LeafBackdate)
-	refused(t, leaf, err, "create certificate: sign g2g/leaf/v1: no answer")
-	token, err := NewToken(chance("x"), Server, noon, w.genesis.Network(), i.ID(), nil)
-	must(t, err)
-	tokenSignature, identitySignature, err := token.Claim(broken(i), Binding{})
-	refused(t, tokenSignature, err, "sign g2g/register-identity/v1: no answer")
-	refused(t, identitySignature, err, "sign g2g/register-identity/v1: no answer")
+	nw := newNetwork(t, "hardware")
+	envelope, err := withFailingSigner(i).Seal(DomainContact, NetworkID{}, nil)
+	expectRejected(t, envelope, err, "sign g2g/contact/v1: no answer")
+	genesis, err := Found(seededRandom("x"), withFailingSigner(i), "name", testTime)
+	expectRejected(t, genesis, err, "create network: sign g2g/genesis/v1: no answer")
+	chain, err := AdmitRoot(withFailingSigner(nw.founder), nw.genesis, i.Key(), testTime)
+	expectRejected(t, chain, err, "sign g2g/admission/v1: no answer")
+	leaf, err := MintLeaf(seededRandom("x"), withFailingSigner(i), nw.genesis.Network(), Chain{}, 1, testTime, LeafBackdate)
+	expectRejected(t, leaf, err, "create certificate: sign g2g/leaf/v1: no answer")
+	token, err := NewToken(seededRandom("x"), Server, testTime, nw.genesis.Network(), i.ID(), nil)
+	noError(t, err)
+	tokenSignature, identitySignature, err := token.Claim(withFailingSigner(i), Binding{})
+	expectRejected(t, tokenSignature, err, "sign g2g/register-identity/v1: no answer")
+	expectRejected(t, identitySignature, err, "sign g2g/register-identity/v1: no answer")
 }
 
 func TestIdentitySealsWithinItsBound(t *testing.T) {
-	i := someone(t, "a")
+	i := namedIdentity(t, "a")
 	e, err := i.Seal(DomainContact, NetworkID{1}, make([]byte, MaxPayload))
-	must(t, err)
-	must(t, e.Verify(DomainContact, NetworkID{1}))
+	noError(t, err)
+	noError(t, e.Verify(DomainContact, NetworkID{1}))
 	e, err = i.Seal(DomainContact, NetworkID{1}, make([]byte, MaxPayload+1))
-	refused(t, e, err, "sign g2g/contact/v1: payload is too large: 6145 bytes (maximum 6144)")
+	expectRejected(t, e, err, "sign g2g/contact/v1: payload is too large: 6145 bytes (maximum 6144)")
 }

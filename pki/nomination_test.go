@@ -10,30 +10,30 @@ import (
 	"time"
 )
 
-// nomination is one with every field set, by the world's root.
-func (w world) nomination(t testing.TB) Nomination {
+// nomination is one with every field set, by the test network's root.
+func (nw testNetwork) nomination(t testing.TB) Nomination {
 	t.Helper()
 	return Nomination{
-		Network: w.genesis.Network(), Nominator: w.root.Key(), TokenKey: someone(t, "token").Key(), Mode: Server, MayNominate: true,
-		NotBefore: noon.Unix(), NotAfter: noon.Unix() + 1800, Uses: 3, For: someone(t, "joiner").ID(), Label: "für café", Version: 5, RevokedAt: noon.Unix() + 60,
-		Used: 2, Users: []TokenUse{{someone(t, "a").ID(), noon.Unix() + 1}, {someone(t, "b").ID(), noon.Unix() + 2}},
+		Network: nw.genesis.Network(), Nominator: nw.root.Key(), TokenKey: namedIdentity(t, "token").Key(), Mode: Server, MayNominate: true,
+		NotBefore: testTime.Unix(), NotAfter: testTime.Unix() + 1800, Uses: 3, For: namedIdentity(t, "joiner").ID(), Label: "für café", Version: 5, RevokedAt: testTime.Unix() + 60,
+		Used: 2, Users: []TokenUse{{namedIdentity(t, "a").ID(), testTime.Unix() + 1}, {namedIdentity(t, "b").ID(), testTime.Unix() + 2}},
 	}
 }
 
 func TestNominationSealsAndOpens(t *testing.T) {
-	w := newWorld(t, "home")
+	nw := newNetwork(t, "home")
 	for _, n := range []Nomination{
-		w.nomination(t),
-		{Network: w.genesis.Network(), Nominator: w.root.Key(), Mode: Client, NotAfter: 1, Uses: 1},
+		nw.nomination(t),
+		{Network: nw.genesis.Network(), Nominator: nw.root.Key(), Mode: Client, NotAfter: 1, Uses: 1},
 		{
-			Network: w.genesis.Network(), Nominator: w.root.Key(), Mode: Client, NotAfter: int64(MaxTokenLife / time.Second), Uses: MaxUses, Used: MaxUses,
+			Network: nw.genesis.Network(), Nominator: nw.root.Key(), Mode: Client, NotAfter: int64(MaxTokenLife / time.Second), Uses: MaxUses, Used: MaxUses,
 			Label: strings.Repeat("x", MaxLabel), Version: math.MaxUint64, RevokedAt: math.MaxInt64, Users: make([]TokenUse, MaxUsers),
 		},
 	} {
-		e, err := n.Seal(w.root)
-		must(t, err)
-		got, err := OpenNomination(e, w.genesis.Network())
-		must(t, err)
+		e, err := n.Seal(nw.root)
+		noError(t, err)
+		got, err := OpenNomination(e, nw.genesis.Network())
+		noError(t, err)
 		if !reflect.DeepEqual(got, n) || !bytes.Equal(got.payload(), e.Payload) || got.TokenID() != n.TokenKey.TokenID(n.Nominator.ID().Pin()) {
 			t.Errorf("opened as\n%v, want\n%v", got, n)
 		}
@@ -41,7 +41,7 @@ func TestNominationSealsAndOpens(t *testing.T) {
 }
 
 func TestNominationFields(t *testing.T) {
-	w := newWorld(t, "home")
+	nw := newNetwork(t, "home")
 	const month = 30 * 24 * 3600
 	for _, c := range []struct {
 		want   string
@@ -71,33 +71,33 @@ func TestNominationFields(t *testing.T) {
 		{"inconsistent use counts: 17 recorded, 17 used, 20 allowed", func(n *Nomination) { n.Uses, n.Used, n.Users = 20, 17, make([]TokenUse, 17) }},
 		{"revocation time is before 1970", func(n *Nomination) { n.RevokedAt = -1 }},
 	} {
-		n := w.nomination(t)
+		n := nw.nomination(t)
 		c.change(&n)
-		refused(t, nil, n.Check(), c.want)
-		e, err := n.Seal(w.root)
-		refused(t, e, err, "sign nomination: "+c.want)
+		expectRejected(t, nil, n.Check(), c.want)
+		e, err := n.Seal(nw.root)
+		expectRejected(t, e, err, "sign nomination: "+c.want)
 		if len(n.Users) > MaxUsers || !n.Mode.Valid() {
 			continue // the parser has its own words for these
 		}
-		e, err = w.root.Seal(DomainNomination, n.Network, n.payload())
-		must(t, err)
+		e, err = nw.root.Seal(DomainNomination, n.Network, n.payload())
+		noError(t, err)
 		got, err := OpenNomination(e, n.Network)
-		refused(t, got, err, "parse nomination: "+c.want)
+		expectRejected(t, got, err, "parse nomination: "+c.want)
 	}
-	longest := w.nomination(t)
+	longest := nw.nomination(t)
 	longest.NotAfter = longest.NotBefore + month
-	must(t, longest.Check())
+	noError(t, longest.Check())
 }
 
 func TestNominationIsItsNominatorsOnly(t *testing.T) {
-	w, away := newWorld(t, "home"), newWorld(t, "away")
-	n, other := w.nomination(t), someone(t, "other")
+	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
+	n, other := nw.nomination(t), namedIdentity(t, "other")
 	network := n.Network
 	e, err := n.Seal(other)
-	refused(t, e, err, "sign nomination: the signing key does not belong to the nominator")
+	expectRejected(t, e, err, "sign nomination: the signing key does not belong to the nominator")
 	sign := func(i *Identity, d Domain, network NetworkID, payload []byte) Envelope {
 		e, err := i.Seal(d, network, payload)
-		must(t, err)
+		noError(t, err)
 		return e
 	}
 	elsewhere := n
@@ -115,22 +115,22 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 		want string
 	}{
 		{sign(other, DomainNomination, network, payload), "invalid signature: the signing key or network does not match the record"},
-		{sign(w.root, DomainNomination, network, elsewhere.payload()), "invalid signature: the signing key or network does not match the record"},
-		{sign(w.root, DomainNomination, away.genesis.Network(), payload), "invalid signature"},
-		{sign(w.root, DomainContact, network, payload), "invalid signature"},
-		{Envelope{Key: w.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload is too large: 6145 bytes (maximum 6144)"},
-		{sign(w.root, DomainNomination, network, nil), "truncated input: 0 bytes left, need 1"},
-		{sign(w.root, DomainNomination, network, at(0, 2)), "unsupported version 2, expected 1"},
-		{sign(w.root, DomainNomination, network, at(97, 0)), "mode 0 is unknown"},
-		{sign(w.root, DomainNomination, network, at(98, 2)), "flag 2 is neither 0 nor 1"},
-		{sign(w.root, DomainNomination, network, at(names, 255)), "truncated input: 111 bytes left, need 255"},
-		{sign(w.root, DomainNomination, network, at(count, 17)), "too many recorded token uses: 17 (maximum 16)"},
-		{sign(w.root, DomainNomination, network, at(count, 3)), "truncated input: 0 bytes left, need 32"},
-		{sign(w.root, DomainNomination, network, at(count, 1)), "unexpected trailing bytes"},
-		{sign(w.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "unexpected trailing bytes"},
+		{sign(nw.root, DomainNomination, network, elsewhere.payload()), "invalid signature: the signing key or network does not match the record"},
+		{sign(nw.root, DomainNomination, away.genesis.Network(), payload), "invalid signature"},
+		{sign(nw.root, DomainContact, network, payload), "invalid signature"},
+		{Envelope{Key: nw.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload is too large: 6145 bytes (maximum 6144)"},
+		{sign(nw.root, DomainNomination, network, nil), "truncated input: 0 bytes left, need 1"},
+		{sign(nw.root, DomainNomination, network, at(0, 2)), "unsupported version 2, expected 1"},
+		{sign(nw.root, DomainNomination, network, at(97, 0)), "mode 0 is unknown"},
+		{sign(nw.root, DomainNomination, network, at(98, 2)), "flag 2 is neither 0 nor 1"},
+		{sign(nw.root, DomainNomination, network, at(names, 255)), "truncated input: 111 bytes left, need 255"},
+		{sign(nw.root, DomainNomination, network, at(count, 17)), "too many recorded token uses: 17 (maximum 16)"},
+		{sign(nw.root, DomainNomination, network, at(count, 3)), "truncated input: 0 bytes left, need 32"},
+		{sign(nw.root, DomainNomination, network, at(count, 1)), "unexpected trailing bytes"},
+		{sign(nw.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "unexpected trailing bytes"},
 	} {
 		got, err := OpenNomination(c.e, network)
-		refused(t, got, err, "parse nomination: "+c.want)
+		expectRejected(t, got, err, "parse nomination: "+c.want)
 		if strings.Contains(c.want, ErrSeal.Error()) != errors.Is(err, ErrSeal) {
 			t.Errorf("errors.Is(%q, ErrSeal) is %t", err, errors.Is(err, ErrSeal))
 		}
@@ -138,23 +138,23 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 }
 
 func TestNominationChanges(t *testing.T) {
-	n := newWorld(t, "home").nomination(t)
+	n := newNetwork(t, "home").nomination(t)
 	n.Uses, n.RevokedAt = 100, 0
 	before := n.payload()
 	used := n
 	for i := range 20 {
-		used = used.WithUse(ID{byte(i)}, noon.Add(time.Duration(i)*time.Second))
-		must(t, used.Check())
+		used = used.WithUse(ID{byte(i)}, testTime.Add(time.Duration(i)*time.Second))
+		noError(t, used.Check())
 	}
-	if used.Used != 22 || used.Version != 25 || len(used.Users) != MaxUsers || used.Users[MaxUsers-1] != (TokenUse{ID{19}, noon.Unix() + 19}) || used.Users[0].Joiner != (ID{4}) {
+	if used.Used != 22 || used.Version != 25 || len(used.Users) != MaxUsers || used.Users[MaxUsers-1] != (TokenUse{ID{19}, testTime.Unix() + 19}) || used.Users[0].Joiner != (ID{4}) {
 		t.Errorf("after 20 uses: %v", used)
 	}
-	revoked := n.Revoked(noon)
-	if revoked.RevokedAt != noon.Unix() || revoked.Version != 6 || revoked.Check() != nil {
+	revoked := n.Revoked(testTime)
+	if revoked.RevokedAt != testTime.Unix() || revoked.Version != 6 || revoked.Check() != nil {
 		t.Errorf("after its revocation: %v", revoked)
 	}
 	n.Users = append(make([]TokenUse, 0, 8), n.Users...)
-	a, b := n.WithUse(ID{1}, noon), n.WithUse(ID{2}, noon)
+	a, b := n.WithUse(ID{1}, testTime), n.WithUse(ID{2}, testTime)
 	if a.Users[2].Joiner != (ID{1}) || b.Users[2].Joiner != (ID{2}) || !bytes.Equal(n.payload(), before) {
 		t.Error("one nomination wrote over another")
 	}

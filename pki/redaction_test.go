@@ -56,13 +56,13 @@ func TestSecretsNeverPrint(t *testing.T) {
 		l *Leaf
 		v Leaf
 	}
-	w := newWorld(t, "redaction")
-	i := w.root
-	token, err := NewToken(chance("seed"), Client, noon, w.genesis.Network(), i.ID(), []string{"192.0.2.1:7402"})
-	must(t, err)
-	standing := w.standing(t, 1, Server)
-	leaf, err := MintLeaf(chance("leaf"), i, w.genesis.Network(), w.chain, 7, noon, time.Hour)
-	must(t, err)
+	nw := newNetwork(t, "redaction")
+	i := nw.root
+	token, err := NewToken(seededRandom("seed"), Client, testTime, nw.genesis.Network(), i.ID(), []string{"192.0.2.1:7402"})
+	noError(t, err)
+	standing := nw.standing(t, 1, Server)
+	leaf, err := MintLeaf(seededRandom("leaf"), i, nw.genesis.Network(), nw.rootChain, 7, testTime, time.Hour)
+	noError(t, err)
 	var found []string
 	for _, secret := range [][]byte{
 		token.seed.reveal(),
@@ -93,7 +93,7 @@ func TestSecretsNeverPrint(t *testing.T) {
 
 // The search above must be able to find something.
 func TestSecretsWouldBeFound(t *testing.T) {
-	secret := chance("seed")
+	secret := seededRandom("seed")
 	var seed [seedSize]byte
 	_, _ = secret.Read(seed[:])
 	for _, v := range []any{seed, seed[:], struct{ s [seedSize]byte }{seed}, text.EncodeToString(seed[:])} {
@@ -110,17 +110,17 @@ func TestSecretsWouldBeFound(t *testing.T) {
 }
 
 func TestWhatPrintsInstead(t *testing.T) {
-	w := newWorld(t, "redaction")
-	token, err := NewToken(chance("seed"), Client, noon, w.genesis.Network(), w.root.ID(), nil)
-	must(t, err)
+	nw := newNetwork(t, "redaction")
+	token, err := NewToken(seededRandom("seed"), Client, testTime, nw.genesis.Network(), nw.root.ID(), nil)
+	noError(t, err)
 	for _, c := range []struct {
 		v    any
 		want string
 	}{
 		{token, "g2gc1_[" + token.ID().String() + "]"},
-		{w.standing(t, 1, Server), "g2gs2_[" + w.standing(t, 1, Server).ID().String() + "]"},
-		{w.standing(t, 0, Client), "g2gc2_[" + w.standing(t, 0, Client).ID().String() + "]"},
-		{w.root, w.root.ID().String()},
+		{nw.standing(t, 1, Server), "g2gs2_[" + nw.standing(t, 1, Server).ID().String() + "]"},
+		{nw.standing(t, 0, Client), "g2gc2_[" + nw.standing(t, 0, Client).ID().String() + "]"},
+		{nw.root, nw.root.ID().String()},
 	} {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%x", "%q"} {
 			if got := fmt.Sprintf(verb, c.v); got != c.want {

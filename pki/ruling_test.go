@@ -31,18 +31,18 @@ func evictToken(by Key, id TokenID, kept ...Chain) Ruling {
 // below admits a node by a token of its own.
 func below(t testing.TB, above Chain, nominator *Identity, name string) (Chain, *Identity) {
 	t.Helper()
-	i := someone(t, name)
-	c, err := above.Admit(nominator, i.Key(), Nomination{Mode: Server, MayNominate: true, TokenKey: someone(t, name+" token").Key()}, noon)
-	must(t, err)
+	i := namedIdentity(t, name)
+	c, err := above.Admit(nominator, i.Key(), Nomination{Mode: Server, MayNominate: true, TokenKey: namedIdentity(t, name+" token").Key()}, testTime)
+	noError(t, err)
 	return c, i
 }
 
 // The founder key admitted a, a admitted b and its sister, b admitted c. Whoever is not above what it names changes nothing.
 func TestOnlyWhoStandsAboveEvicts(t *testing.T) {
-	w := newWorld(t, "home")
-	f, a := w.founder.Key(), w.chain
-	b, bKey := below(t, a, w.root, "b")
-	sister, sisterKey := below(t, a, w.root, "sister")
+	nw := newNetwork(t, "home")
+	f, a := nw.founder.Key(), nw.rootChain
+	b, bKey := below(t, a, nw.root, "b")
+	sister, sisterKey := below(t, a, nw.root, "sister")
 	c, _ := below(t, b, bKey, "c")
 	niece, _ := below(t, sister, sisterKey, "niece")
 	short := func(c Chain) string { return c.Subject().ID().Short() }
@@ -63,7 +63,7 @@ func TestOnlyWhoStandsAboveEvicts(t *testing.T) {
 		{"the founder key", []Ruling{{Sealer: a.Subject(), Node: f.ID(), Out: true, Version: 1}}, "", "", ""},
 		{"sideways", []Ruling{evict(sister.Subject(), b), evict(sister.Subject(), c), evict(niece.Subject(), c)}, "", "", ""},
 		{"itself", []Ruling{evict(a.Subject(), a), evict(b.Subject(), b), evict(c.Subject(), c)}, "", "", ""},
-		{"a stranger", []Ruling{evict(someone(t, "stranger").Key(), a), evict(Key{}, b)}, "", "", ""},
+		{"a stranger", []Ruling{evict(namedIdentity(t, "stranger").Key(), a), evict(Key{}, b)}, "", "", ""},
 		{"a and b each other", []Ruling{evict(a.Subject(), b), evict(b.Subject(), a)}, "", "evicted by " + short(a), above(b) + short(a)},
 		{"b, which is out, evicts c", []Ruling{evict(a.Subject(), b, c), evict(b.Subject(), c)}, "", "evicted by " + short(a), ""},
 		{"the founder key lets b stay, which a evicted", []Ruling{evict(a.Subject(), b), evict(f, b, b)}, "", "", ""},
@@ -92,35 +92,35 @@ func TestOnlyWhoStandsAboveEvicts(t *testing.T) {
 }
 
 func TestEvictionSaysWhy(t *testing.T) {
-	w := newWorld(t, "home")
-	b, _ := below(t, w.chain, w.root, "b")
-	r := evict(w.founder.Key(), w.chain)
+	nw := newNetwork(t, "home")
+	b, _ := below(t, nw.rootChain, nw.root, "b")
+	r := evict(nw.founder.Key(), nw.rootChain)
 	r.Name, r.Reason = "node-a", "laptop stolen"
-	leaf, err := MintLeaf(chance("leaf"), someone(t, "b"), w.genesis.Network(), b, 1, noon, time.Hour)
-	must(t, err)
-	member, err := (&Trust{Genesis: w.genesis, Rulings: NewRulings([]Ruling{r})}).Judge(leaf.Claims)
-	refused(t, member, err, "not a member of this network: its ancestor node-a was evicted by the founder key: laptop stolen")
+	leaf, err := MintLeaf(seededRandom("leaf"), namedIdentity(t, "b"), nw.genesis.Network(), b, 1, testTime, time.Hour)
+	noError(t, err)
+	member, err := (&Trust{Genesis: nw.genesis, Rulings: NewRulings([]Ruling{r})}).Judge(leaf.Claims)
+	expectRejected(t, member, err, "not a member of this network: its ancestor node-a was evicted by the founder key: laptop stolen")
 	var e *Eviction
-	if !errors.Is(err, ErrStranger) || !errors.As(err, &e) || !e.Founder || e.Ruling.Node != w.root.ID() {
+	if !errors.Is(err, ErrStranger) || !errors.As(err, &e) || !e.Founder || e.Ruling.Node != nw.root.ID() {
 		t.Errorf("it says %+v", e)
 	}
 	r.Node, r.Token, r.Name = ID{}, b.last().Token, "a label"
-	c, _ := below(t, b, someone(t, "b"), "c")
+	c, _ := below(t, b, namedIdentity(t, "b"), "c")
 	_, err = NewRulings([]Ruling{r}).Judge(c)
-	refused(t, nil, err, fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by the founder key: laptop stolen",
+	expectRejected(t, nil, err, fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by the founder key: laptop stolen",
 		b.Subject().ID().Short(), r.Token))
 }
 
 // The founder key evicts b from a, b, c, d and keeps a chain.
 func TestKeptChains(t *testing.T) {
-	w := newWorld(t, "home")
-	b, bKey := below(t, w.chain, w.root, "b")
+	nw := newNetwork(t, "home")
+	b, bKey := below(t, nw.rootChain, nw.root, "b")
 	c, cKey := below(t, b, bKey, "c")
 	d, _ := below(t, c, cKey, "d")
 	// Whoever has b's key dates another link for c back. It is as good as the first, but for the ruling.
-	dated, err := b.Admit(bKey, c.Subject(), Nomination{Mode: Server, MayNominate: true}, noon.Add(-time.Hour))
-	must(t, err)
-	f := w.founder.Key()
+	dated, err := b.Admit(bKey, c.Subject(), Nomination{Mode: Server, MayNominate: true}, testTime.Add(-time.Hour))
+	noError(t, err)
+	f := nw.founder.Key()
 	for _, x := range []struct {
 		what    string
 		rulings []Ruling
@@ -136,11 +136,11 @@ func TestKeptChains(t *testing.T) {
 		{"that of d, and c, which is out, too, speaks no more", []Ruling{evict(f, b, d), evict(c.Subject(), d)}, "ad"},
 		{"those of c and d, and c speaks", []Ruling{evict(f, b, d, c), evict(c.Subject(), d)}, "ac"},
 		{"the dated one of c", []Ruling{evict(f, b, dated)}, "a+"},
-		{"that of a, which says nothing of b", []Ruling{evict(f, b, w.chain)}, "a"},
+		{"that of a, which says nothing of b", []Ruling{evict(f, b, nw.rootChain)}, "a"},
 	} {
 		t.Run(x.what, func(t *testing.T) {
 			rulings, members := NewRulings(x.rulings), ""
-			for i, chain := range []Chain{w.chain, b, c, d, dated} {
+			for i, chain := range []Chain{nw.rootChain, b, c, d, dated} {
 				if _, err := rulings.Judge(chain); err == nil {
 					members += "abcd+"[i : i+1]
 				}
@@ -253,11 +253,11 @@ func babble(r *rand.Rand, depth, standing int) (all []said) {
 }
 
 func TestRulingsAgreeWithTheirRule(t *testing.T) {
-	w := newWorld(t, "home")
+	nw := newNetwork(t, "home")
 	var chains []told
 	for depth := 1; depth <= 5; depth++ {
-		line, _ := w.line(t, depth)
-		chains = append(chains, told{chain: line}, told{chain: w.pod(t, depth-1, Server), by: depth})
+		line, _ := nw.chainOfDepth(t, depth)
+		chains = append(chains, told{chain: line}, told{chain: nw.pod(t, depth-1, Server), by: depth})
 	}
 	members, outs := 0, 0
 	for seed := range uint64(4000) {
@@ -274,9 +274,9 @@ func TestRulingsAgreeWithTheirRule(t *testing.T) {
 
 // In the chain of the founder key, a, b, c and d, b is a rogue.
 func TestOneRulingRepairs(t *testing.T) {
-	w := newWorld(t, "home")
+	nw := newNetwork(t, "home")
 	const a, b, c, d = 1, 2, 3, 4
-	chain, _ := w.line(t, d)
+	chain, _ := nw.chainOfDepth(t, d)
 
 	// c may be with the rogue: each of them says nothing on each of the chain, that it is out, or that it is and d stays.
 	t.Run("whatever those below it say", func(t *testing.T) {
@@ -335,23 +335,23 @@ func TestOneRulingRepairs(t *testing.T) {
 }
 
 // fullRuling has every field.
-func (w world) fullRuling() Ruling {
+func (nw testNetwork) fullRuling() Ruling {
 	return Ruling{
-		Sealer: w.root.Key(), Token: TokenID{1, 2, 3}, Out: true, Version: 7, Mode: Client, Joins: noon.Unix(),
+		Sealer: nw.root.Key(), Token: TokenID{1, 2, 3}, Out: true, Version: 7, Mode: Client, Joins: testTime.Unix(),
 		Name: "web", Reason: "leaked, été 2026", Kept: []ChainPin{{1}, {2}},
 	}
 }
 
 func TestRulingsSealAndOpen(t *testing.T) {
-	w := newWorld(t, "home")
-	network := w.genesis.Network()
-	largest := w.fullRuling()
+	nw := newNetwork(t, "home")
+	network := nw.genesis.Network()
+	largest := nw.fullRuling()
 	largest.Name, largest.Reason, largest.Kept = strings.Repeat("n", 63), strings.Repeat("r", 63), make([]ChainPin, 255)
-	for _, r := range []Ruling{w.fullRuling(), largest, evict(w.root.Key(), w.chain), {Sealer: w.root.Key(), Node: ID{31: 1}, Version: 1, Until: 1}} {
-		e, err := r.Seal(w.root, network)
-		must(t, err)
+	for _, r := range []Ruling{nw.fullRuling(), largest, evict(nw.root.Key(), nw.rootChain), {Sealer: nw.root.Key(), Node: ID{31: 1}, Version: 1, Until: 1}} {
+		e, err := r.Seal(nw.root, network)
+		noError(t, err)
 		got, err := OpenRuling(e, network)
-		must(t, err)
+		noError(t, err)
 		if !reflect.DeepEqual(got, r) {
 			t.Errorf("%+v opens as %+v", r, got)
 		}
@@ -359,13 +359,13 @@ func TestRulingsSealAndOpen(t *testing.T) {
 }
 
 func TestRulingRefusesEveryChange(t *testing.T) {
-	w := newWorld(t, "home")
-	network := w.genesis.Network()
-	e, err := w.fullRuling().Seal(w.root, network)
-	must(t, err)
+	nw := newNetwork(t, "home")
+	network := nw.genesis.Network()
+	e, err := nw.fullRuling().Seal(nw.root, network)
+	noError(t, err)
 	for bit := range len(e.Payload) * 8 {
-		got, err := OpenRuling(Envelope{Key: e.Key, Payload: flipped(e.Payload, bit), Seal: e.Seal}, network)
-		refused(t, got, err, "parse revocation record: invalid signature")
+		got, err := OpenRuling(Envelope{Key: e.Key, Payload: flipBit(e.Payload, bit), Seal: e.Seal}, network)
+		expectRejected(t, got, err, "parse revocation record: invalid signature")
 	}
 	for n := range e.Payload {
 		if got, err := ParseRuling(e.Payload[:n]); err == nil || !reflect.ValueOf(got).IsZero() {
@@ -373,17 +373,17 @@ func TestRulingRefusesEveryChange(t *testing.T) {
 		}
 	}
 	got, err := ParseRuling(append(e.Payload[:len(e.Payload):len(e.Payload)], 0))
-	refused(t, got, err, "parse revocation record: unexpected trailing bytes")
+	expectRejected(t, got, err, "parse revocation record: unexpected trailing bytes")
 	got, err = OpenRuling(e, NetworkID{1})
-	refused(t, got, err, "parse revocation record: invalid signature")
-	e, err = w.root.Seal(DomainNomination, network, w.fullRuling().Payload())
-	must(t, err)
+	expectRejected(t, got, err, "parse revocation record: invalid signature")
+	e, err = nw.root.Seal(DomainNomination, network, nw.fullRuling().Payload())
+	noError(t, err)
 	got, err = OpenRuling(e, network)
-	refused(t, got, err, "parse revocation record: invalid signature")
+	expectRejected(t, got, err, "parse revocation record: invalid signature")
 }
 
 func TestRulingRefuses(t *testing.T) {
-	w := newWorld(t, "home")
+	nw := newNetwork(t, "home")
 	unprinted := func(name, reason string) string {
 		return fmt.Sprintf("name %q or reason %q contains non-printable characters", name, reason)
 	}
@@ -405,22 +405,22 @@ func TestRulingRefuses(t *testing.T) {
 		{func(r *Ruling) { r.Name, r.Reason = "\xc3", "\xa9" }, unprinted("\xc3", "\xa9")}, // together they are é
 		{func(r *Ruling) { r.Until = 1 }, "a record that exempts members must not expire"},
 	} {
-		r := w.fullRuling()
+		r := nw.fullRuling()
 		c.change(&r)
-		e, err := r.Seal(w.root, w.genesis.Network())
-		refused(t, e, err, "sign revocation record: "+c.want)
-		e, err = w.root.Seal(DomainRuling, w.genesis.Network(), r.Payload())
-		must(t, err)
-		got, err := OpenRuling(e, w.genesis.Network())
-		refused(t, got, err, "parse revocation record: "+c.want)
+		e, err := r.Seal(nw.root, nw.genesis.Network())
+		expectRejected(t, e, err, "sign revocation record: "+c.want)
+		e, err = nw.root.Seal(DomainRuling, nw.genesis.Network(), r.Payload())
+		noError(t, err)
+		got, err := OpenRuling(e, nw.genesis.Network())
+		expectRejected(t, got, err, "parse revocation record: "+c.want)
 	}
-	r := w.fullRuling()
+	r := nw.fullRuling()
 	r.Kept = make([]ChainPin, 256)
-	refused(t, nil, r.Check(), "too many members to keep: 256 (maximum 255)")
+	expectRejected(t, nil, r.Check(), "too many members to keep: 256 (maximum 255)")
 	r.Kept, r.Node = nil, ID{1}
-	refused(t, nil, r.Check(), "the subject must be exactly one node or one token")
+	expectRejected(t, nil, r.Check(), "the subject must be exactly one node or one token")
 
-	good := w.fullRuling().Payload() // version, 8 bytes, length, 8 bytes of token, out
+	good := nw.fullRuling().Payload() // version, 8 bytes, length, 8 bytes of token, out
 	for _, c := range []struct {
 		payload []byte
 		want    string
@@ -432,29 +432,29 @@ func TestRulingRefuses(t *testing.T) {
 		{setByte(good, 18, 2), "flag 2 is neither 0 nor 1"},
 	} {
 		got, err := ParseRuling(c.payload)
-		refused(t, got, err, "parse revocation record: "+c.want)
+		expectRejected(t, got, err, "parse revocation record: "+c.want)
 	}
 }
 
 // A ruling keeps nothing of the buffer that it came in.
 func TestRulingKeepsNothingOfItsInput(t *testing.T) {
-	w := newWorld(t, "home")
-	payload := w.fullRuling().Payload()
+	nw := newNetwork(t, "home")
+	payload := nw.fullRuling().Payload()
 	got, err := ParseRuling(payload)
-	must(t, err)
+	noError(t, err)
 	clear(payload)
-	if !bytes.Equal(got.Payload(), w.fullRuling().Payload()) {
+	if !bytes.Equal(got.Payload(), nw.fullRuling().Payload()) {
 		t.Error("the ruling changed with its input")
 	}
 }
 
 // A sealer's next ruling has a higher version, even if its clock went back.
 func TestNextRuling(t *testing.T) {
-	r := Ruling{Version: uint64(noon.UnixMilli())}
+	r := Ruling{Version: uint64(testTime.UnixMilli())}
 	for _, c := range []struct {
 		now  time.Time
 		want uint64
-	}{{noon, r.Version + 1}, {noon.Add(-time.Hour), r.Version + 1}, {time.Time{}, r.Version + 1}, {noon.Add(time.Second), r.Version + 1000}} {
+	}{{testTime, r.Version + 1}, {testTime.Add(-time.Hour), r.Version + 1}, {time.Time{}, r.Version + 1}, {testTime.Add(time.Second), r.Version + 1000}} {
 		if got := r.Next(c.now); got != c.want {
 			t.Errorf("at %s version %d follows, want %d", c.now, got, c.want)
 		}

@@ -2,10 +2,8 @@ package pki
 
 import (
 	"bytes"
-	"crypto/ed25519"
 	"encoding/hex"
 	"errors"
-	"math/big"
 	"testing"
 )
 
@@ -14,10 +12,10 @@ var domains = []Domain{
 }
 
 func TestSealFitsOneDomainOnly(t *testing.T) {
-	i := someone(t, "a")
+	i := namedIdentity(t, "a")
 	for _, made := range domains {
 		e, err := i.Seal(made, NetworkID{1}, []byte("payload"))
-		must(t, err)
+		noError(t, err)
 		for _, used := range domains {
 			if err := e.Verify(used, NetworkID{1}); (err == nil) != (made == used) || err != nil && !errors.Is(err, ErrSeal) {
 				t.Errorf("made for %s, verified for %s: %v", made, used, err)
@@ -27,15 +25,15 @@ func TestSealFitsOneDomainOnly(t *testing.T) {
 }
 
 func TestSealFitsNothingElse(t *testing.T) {
-	i := someone(t, "a")
+	i := namedIdentity(t, "a")
 	payload, network := []byte("payload"), NetworkID{1}
 	good, err := i.Seal(DomainContact, network, payload)
-	must(t, err)
-	must(t, good.Verify(DomainContact, network))
+	noError(t, err)
+	noError(t, good.Verify(DomainContact, network))
 	key := i.Key()
 	with := func(signature []byte) Envelope { return Envelope{Key: key, Payload: payload, Seal: signature} }
 	for name, e := range map[string]Envelope{
-		"another key":     {Key: someone(t, "b").Key(), Payload: payload, Seal: good.Seal},
+		"another key":     {Key: namedIdentity(t, "b").Key(), Payload: payload, Seal: good.Seal},
 		"no key":          {Payload: payload, Seal: good.Seal},
 		"longer payload":  {Key: key, Payload: append(payload[:7:7], 0), Seal: good.Seal},
 		"shorter payload": {Key: key, Payload: payload[:6], Seal: good.Seal},
@@ -44,14 +42,14 @@ func TestSealFitsNothingElse(t *testing.T) {
 		"short seal":      with(good.Seal[:63]),
 		"long seal":       with(append(good.Seal[:64:64], 0)),
 		"zero seal":       with(make([]byte, 64)),
-		"S + L":           with(malleated(good.Seal)),
+		"S + L":           with(malleateSignature(good.Seal)),
 	} {
 		if err := e.Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for bit := range SealSize * 8 {
-		if err := with(flipped(good.Seal, bit)).Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
+		if err := with(flipBit(good.Seal, bit)).Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
 			t.Errorf("bit %d of the seal changed: %v", bit, err)
 		}
 	}
@@ -61,22 +59,7 @@ func TestSealFitsNothingElse(t *testing.T) {
 		}
 	}
 	over := Envelope{Key: key, Payload: make([]byte, MaxPayload+1), Seal: good.Seal}
-	refused(t, nil, over.Verify(DomainContact, network), "payload is too large: 6145 bytes (maximum 6144)")
-}
-
-// malleated adds the order of the group to the second half of a seal, which a lax verifier takes for the same.
-func malleated(signature []byte) []byte {
-	order, _ := new(big.Int).SetString("1000000000000000000000000000000014def9dea2f79cd65812631a5cf5d3ed", 16)
-	half := append([]byte(nil), signature[32:]...)
-	reverse := func(b []byte) {
-		for i := range len(b) / 2 {
-			b[i], b[len(b)-1-i] = b[len(b)-1-i], b[i]
-		}
-	}
-	reverse(half)
-	sum := order.Add(order, new(big.Int).SetBytes(half)).FillBytes(make([]byte, 32))
-	reverse(sum)
-	return append(signature[:32:32], sum...)
+	expectRejected(t, nil, over.Verify(DomainContact, network), "payload is too large: 6145 bytes (maximum 6144)")
 }
 
 // Lengths stand in front of the fields, so that no byte can pass from one to the next.
@@ -102,46 +85,31 @@ func TestSealOfAWeakKeyNeverFits(t *testing.T) {
 	for _, y := range smallOrder {
 		for _, sign := range []byte{0, 0x80} {
 			b, err := hex.DecodeString(y)
-			must(t, err)
+			noError(t, err)
 			key := Key(b)
 			key[31] |= sign
-			if signature := forge(key, message); signature != nil {
+			if signature := forgeSignature(key, message); signature != nil {
 				forgeries++
-				refused(t, nil, Envelope{Key: key, Payload: []byte("payload"), Seal: signature}.Verify(DomainContact, NetworkID{1}), "invalid signature")
+				expectRejected(t, nil, Envelope{Key: key, Payload: []byte("payload"), Seal: signature}.Verify(DomainContact, NetworkID{1}), "invalid signature")
 			}
 		}
 	}
 	if forgeries < 8 {
 		t.Errorf("%d forgeries were made, which is too few to show anything", forgeries)
 	}
-	if someone(t, "a").Key().weak() {
+	if namedIdentity(t, "a").Key().weak() {
 		t.Error("an honest key is called weak")
 	}
 }
 
-// forge makes a signature without any private key, if the public key is weak.
-func forge(key Key, message []byte) []byte {
-	for _, y := range smallOrder {
-		for _, sign := range []byte{0, 0x80} {
-			signature := make([]byte, SealSize)
-			_, _ = hex.Decode(signature, []byte(y))
-			signature[31] |= sign
-			if ed25519.Verify(key[:], message, signature) {
-				return signature
-			}
-		}
-	}
-	return nil
-}
-
 func TestEnvelopeParses(t *testing.T) {
 	for _, n := range []int{0, 1, 255, 256, MaxPayload} {
-		e, err := someone(t, "a").Seal(DomainContact, NetworkID{1}, bytes.Repeat([]byte{7}, n))
-		must(t, err)
+		e, err := namedIdentity(t, "a").Seal(DomainContact, NetworkID{1}, bytes.Repeat([]byte{7}, n))
+		noError(t, err)
 		b := e.AppendBinary([]byte("before"))[6:]
 		got, err := ParseEnvelope(b)
-		must(t, err)
-		must(t, got.Verify(DomainContact, NetworkID{1}))
+		noError(t, err)
+		noError(t, got.Verify(DomainContact, NetworkID{1}))
 		if !bytes.Equal(got.AppendBinary(nil), b) {
 			t.Errorf("a payload of %d bytes does not encode back", n)
 		}
@@ -150,11 +118,11 @@ func TestEnvelopeParses(t *testing.T) {
 
 // What was verified cannot change with the buffer that it came in.
 func TestEnvelopeKeepsNothingOfItsInput(t *testing.T) {
-	e, err := someone(t, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
-	must(t, err)
+	e, err := namedIdentity(t, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
+	noError(t, err)
 	b := e.AppendBinary(nil)
 	got, err := ParseEnvelope(b)
-	must(t, err)
+	noError(t, err)
 	clear(b)
 	if string(got.Payload) != "payload" || got.Verify(DomainContact, NetworkID{1}) != nil {
 		t.Error("the envelope changed with its input")
@@ -162,8 +130,8 @@ func TestEnvelopeKeepsNothingOfItsInput(t *testing.T) {
 }
 
 func TestParseEnvelopeRefuses(t *testing.T) {
-	e, err := someone(t, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
-	must(t, err)
+	e, err := namedIdentity(t, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
+	noError(t, err)
 	good := e.AppendBinary(nil)
 	long := append(append([]byte(nil), good[:32]...), 0x18, 0x01)
 	for _, c := range []struct {
@@ -181,6 +149,6 @@ func TestParseEnvelopeRefuses(t *testing.T) {
 		{append(long, make([]byte, 6145+64)...), "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
 	} {
 		got, err := ParseEnvelope(c.b)
-		refused(t, got, err, c.want)
+		expectRejected(t, got, err, c.want)
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-func (w world) token(t testing.TB, mode Mode, addresses ...string) Token {
+func (nw testNetwork) token(t testing.TB, mode Mode, addresses ...string) Token {
 	t.Helper()
-	token, err := NewToken(chance("seed"), mode, noon.Add(30*time.Minute), w.genesis.Network(), w.root.ID(), addresses)
-	must(t, err)
+	token, err := NewToken(seededRandom("seed"), mode, testTime.Add(30*time.Minute), nw.genesis.Network(), nw.root.ID(), addresses)
+	noError(t, err)
 	return token
 }
 
@@ -23,22 +23,22 @@ func minted(prefix string, body []byte) string {
 func body(t testing.TB, token Token) []byte {
 	t.Helper()
 	b, err := text.DecodeString(token.Reveal()[len(serverTokenPrefix):])
-	must(t, err)
+	noError(t, err)
 	return b[:len(b)-checksumSize]
 }
 
 func TestTokensPrintAndParse(t *testing.T) {
-	w := newWorld(t, "home")
+	nw := newNetwork(t, "home")
 	name := longest + ":65535"
 	for _, token := range []Token{
-		w.token(t, Server), w.token(t, Client), w.token(t, Server, "192.0.2.1:7402"), w.token(t, Client, "[2001:db8::1]:1", "a.example:65535"),
-		w.token(t, Server, name, name, name, name, name, name, name, name),
-		w.standing(t, 0, Server), w.standing(t, 1, Client, "192.0.2.1:7402"),
-		w.standing(t, MaxDepth-2, Server, name, name, name, name, name, name, name, name), // the longest there is
+		nw.token(t, Server), nw.token(t, Client), nw.token(t, Server, "192.0.2.1:7402"), nw.token(t, Client, "[2001:db8::1]:1", "a.example:65535"),
+		nw.token(t, Server, name, name, name, name, name, name, name, name),
+		nw.standing(t, 0, Server), nw.standing(t, 1, Client, "192.0.2.1:7402"),
+		nw.standing(t, MaxDepth-2, Server, name, name, name, name, name, name, name, name), // the longest there is
 	} {
 		s := token.Reveal()
 		got, err := ParseToken(s)
-		must(t, err)
+		noError(t, err)
 		if !reflect.DeepEqual(got, token) || got.Reveal() != s || got.Key() != token.Key() || got.ID() != token.ID() {
 			t.Errorf("%d characters parse as %v with %v", len(s), got, got.Addresses)
 		}
@@ -46,21 +46,21 @@ func TestTokensPrintAndParse(t *testing.T) {
 			t.Errorf("%d characters are over the bound", len(s))
 		}
 	}
-	if got := w.token(t, Server, "192.0.2.1:7402").NotAfter; got != noon.Unix()+1800 {
+	if got := nw.token(t, Server, "192.0.2.1:7402").NotAfter; got != testTime.Unix()+1800 {
 		t.Errorf("not after %d", got)
 	}
 }
 
 func TestTokenKeys(t *testing.T) {
-	w, away := newWorld(t, "home"), newWorld(t, "away")
-	token := w.token(t, Server)
-	if token.Key() != w.token(t, Client).Key() {
+	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
+	token := nw.token(t, Server)
+	if token.Key() != nw.token(t, Client).Key() {
 		t.Error("the key comes from more than seed and network") // the nomination decides on the mode
 	}
 	if token.Key() == away.token(t, Server).Key() {
 		t.Error("one seed has one key in two networks")
 	}
-	if other, err := NewToken(chance("other"), Server, noon, w.genesis.Network(), w.root.ID(), nil); err != nil || other.Key() == token.Key() {
+	if other, err := NewToken(seededRandom("other"), Server, testTime, nw.genesis.Network(), nw.root.ID(), nil); err != nil || other.Key() == token.Key() {
 		t.Errorf("two seeds have one key, %v", err)
 	}
 	if (Token{}).Key().IsZero() {
@@ -69,7 +69,7 @@ func TestTokenKeys(t *testing.T) {
 }
 
 func TestNewTokenRefuses(t *testing.T) {
-	w := newWorld(t, "home")
+	nw := newNetwork(t, "home")
 	for _, c := range []struct {
 		mode      Mode
 		addresses []string
@@ -82,8 +82,8 @@ func TestNewTokenRefuses(t *testing.T) {
 		{Server, []string{"a.example:1", "a.example"}, "0123456789abcdef", `create token: address "a.example": missing port`},
 		{Server, nil, "0123456789abcde", "create token: unexpected EOF"},
 	} {
-		got, err := NewToken(strings.NewReader(c.random), c.mode, noon, w.genesis.Network(), w.root.ID(), c.addresses)
-		refused(t, got, err, c.want)
+		got, err := NewToken(strings.NewReader(c.random), c.mode, testTime, nw.genesis.Network(), nw.root.ID(), c.addresses)
+		expectRejected(t, got, err, c.want)
 	}
 }
 
@@ -93,10 +93,10 @@ func TestParseTokenRefuses(t *testing.T) {
 		malformed = "parse token: a character is wrong or missing"
 		checksum  = "parse token: checksum mismatch: a character is wrong or missing"
 	)
-	w := newWorld(t, "home")
-	server, client := w.token(t, Server, "192.0.2.1:7402").Reveal(), w.token(t, Client, "192.0.2.1:7402").Reveal()
-	head := body(t, w.token(t, Server)) // ends with the count of addresses, 0
-	standing := body(t, w.standing(t, 1, Server))
+	nw := newNetwork(t, "home")
+	server, client := nw.token(t, Server, "192.0.2.1:7402").Reveal(), nw.token(t, Client, "192.0.2.1:7402").Reveal()
+	head := body(t, nw.token(t, Server)) // ends with the count of addresses, 0
+	standing := body(t, nw.standing(t, 1, Server))
 	with := func(count byte, addresses string) string {
 		return minted(serverTokenPrefix, append(append(head[:56:56], count), addresses...))
 	}
@@ -106,7 +106,7 @@ func TestParseTokenRefuses(t *testing.T) {
 		{strings.ToUpper(server), neither},
 		{"g2gs3_" + server[6:], neither},
 		{"g2gs2_" + server[6:], checksum},
-		{w.root.ID().String(), neither},
+		{nw.root.ID().String(), neither},
 		{"g2gs1_", checksum},
 		{"g2gs1_aaaaaa", malformed},
 		{"g2gs1_aaaaaaaa", checksum},
@@ -140,17 +140,17 @@ func TestParseTokenRefuses(t *testing.T) {
 		{minted("g2gs2_", head), "parse token: truncated input: 0 bytes left, need 1"},
 		{minted("g2gs2_", append(head[:57:57], 17)), "parse token: chain has 17 links, expected 1 to 16"},
 		{minted("g2gs2_", append(standing[:len(standing):len(standing)], 0)), "parse token: unexpected trailing bytes"},
-		{minted("g2gs2_", append(head[:57:57], w.chain.Bytes()...)), "parse token: the embedded chain does not end in a standing token of the same mode"},
+		{minted("g2gs2_", append(head[:57:57], nw.rootChain.Bytes()...)), "parse token: the embedded chain does not end in a standing token of the same mode"},
 		{minted("g2gc2_", standing), "parse token: the embedded chain does not end in a standing token of the same mode"},
 	} {
 		got, err := ParseToken(c.text)
-		refused(t, got, err, c.want)
+		expectRejected(t, got, err, c.want)
 	}
 }
 
 func TestParseTokenRefusesEveryChange(t *testing.T) {
-	w := newWorld(t, "home")
-	for _, token := range []Token{w.token(t, Server, "192.0.2.1:7402"), w.token(t, Client), w.standing(t, 0, Server)} {
+	nw := newNetwork(t, "home")
+	for _, token := range []Token{nw.token(t, Server, "192.0.2.1:7402"), nw.token(t, Client), nw.standing(t, 0, Server)} {
 		s := token.Reveal()
 		for i := range s {
 			for _, c := range "abcdefghijklmnopqrstuvwxyz234567_A1= \x00" {

@@ -14,25 +14,25 @@ type sworn struct {
 }
 
 // forest admits at random: some links are by those who may not, too deep, forged or another network's. Every one is well formed.
-func forest(t *testing.T, r *rand.Rand, home, away world) []sworn {
+func forest(t *testing.T, r *rand.Rand, home, away testNetwork) []sworn {
 	people := make([]*Identity, 12)
 	for i := range people {
-		people[i] = someone(t, fmt.Sprint("person ", i))
+		people[i] = namedIdentity(t, fmt.Sprint("person ", i))
 	}
 	pick := func() *Identity { return people[r.IntN(len(people))] }
 	var all []sworn
 	swear := func(nominator *Identity, depth uint8) {
-		w, sealer := home, nominator
+		nw, sealer := home, nominator
 		if r.IntN(12) == 0 {
-			w = away
+			nw = away
 		}
 		if r.IntN(12) == 0 {
 			sealer = pick()
 		}
 		a := Admission{
-			Network: w.genesis.Network(), Subject: pick().Key(), Nominator: nominator.Key(), Mode: Mode(1 + r.IntN(6)/5), MayNominate: r.IntN(6) > 0, Depth: depth,
+			Network: nw.genesis.Network(), Subject: pick().Key(), Nominator: nominator.Key(), Mode: Mode(1 + r.IntN(6)/5), MayNominate: r.IntN(6) > 0, Depth: depth,
 		}
-		all = append(all, sworn{link(t, sealer, a), sealer.Key()})
+		all = append(all, sworn{signAdmission(t, sealer, a), sealer.Key()})
 	}
 	for range 8 {
 		swear(home.founder, 1)
@@ -44,7 +44,7 @@ func forest(t *testing.T, r *rand.Rand, home, away world) []sworn {
 }
 
 // truePath is the rule of Chain said again, in the words of the forest.
-func truePath(path []sworn, home world) bool {
+func truePath(path []sworn, home testNetwork) bool {
 	if len(path) == 0 || len(path) > MaxDepth {
 		return false
 	}
@@ -102,7 +102,7 @@ func disturb(r *rand.Rand, path, all []sworn) []sworn {
 }
 
 func TestOnlyTruePathsVerify(t *testing.T) {
-	home, away := newWorld(t, "home"), newWorld(t, "away")
+	home, away := newNetwork(t, "home"), newNetwork(t, "away")
 	accepted, refused := 0, 0
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -113,7 +113,7 @@ func TestOnlyTruePathsVerify(t *testing.T) {
 			for i, a := range path {
 				links[i] = a.Admission
 			}
-			b := chained(links...)
+			b := encodeChain(links...)
 			got, err := VerifyChain(b, home.genesis)
 			if want := truePath(path, home); (err == nil) != want {
 				t.Fatalf("seed %d: %v is a true path: %t; verified: %v", seed, links, want, err)

@@ -8,29 +8,29 @@ import (
 )
 
 func TestTrustKnowsMembers(t *testing.T) {
-	w := newWorld(t, "home")
-	claims := w.leaf(t, "leaf").Claims
-	for _, lowest := range []map[ID]uint64{nil, {}, {w.root.ID(): 7}, {w.founder.ID(): 99}} {
-		trust := &Trust{Genesis: w.genesis, MinEpoch: lowest}
+	nw := newNetwork(t, "home")
+	claims := nw.leaf(t, "leaf").Claims
+	for _, lowest := range []map[ID]uint64{nil, {}, {nw.root.ID(): 7}, {nw.founder.ID(): 99}} {
+		trust := &Trust{Genesis: nw.genesis, MinEpoch: lowest}
 		got, err := trust.Judge(claims)
-		must(t, err)
-		if got.ID != w.root.ID() || got.Mode() != Server || got.Chain.Subject() != w.root.Key() || got.Leaf.Hash != claims.Hash {
+		noError(t, err)
+		if got.ID != nw.root.ID() || got.Mode() != Server || got.Chain.Subject() != nw.root.Key() || got.Leaf.Hash != claims.Hash {
 			t.Errorf("judged %+v", got)
 		}
 	}
 }
 
 func TestTrustKnowsStrangers(t *testing.T) {
-	home, away := newWorld(t, "home"), newWorld(t, "away")
+	home, away := newNetwork(t, "home"), newNetwork(t, "away")
 	trust := &Trust{Genesis: home.genesis, MinEpoch: map[ID]uint64{home.root.ID(): 8}}
 	mint := func(i *Identity, network NetworkID, chain Chain, epoch uint64) LeafClaims {
-		leaf, err := MintLeaf(chance("leaf"), i, network, chain, epoch, noon, time.Hour)
-		must(t, err)
+		leaf, err := MintLeaf(seededRandom("leaf"), i, network, chain, epoch, testTime, time.Hour)
+		noError(t, err)
 		return leaf.Claims
 	}
-	a, stranger := someone(t, "a"), someone(t, "stranger")
-	client, err := home.chain.Admit(home.root, a.Key(), Nomination{Mode: Client}, noon)
-	must(t, err)
+	a, stranger := namedIdentity(t, "a"), namedIdentity(t, "stranger")
+	client, err := home.rootChain.Admit(home.root, a.Key(), Nomination{Mode: Client}, testTime)
+	noError(t, err)
 	inside, outside := home.genesis.Network(), away.genesis.Network()
 	for _, c := range []struct {
 		what   string
@@ -38,28 +38,28 @@ func TestTrustKnowsStrangers(t *testing.T) {
 		claims LeafClaims
 		want   string
 	}{
-		{"nothing is trusted", nil, mint(home.root, inside, home.chain, 9), "this node has no network"},
+		{"nothing is trusted", nil, mint(home.root, inside, home.rootChain, 9), "this node has no network"},
 		{"no network", &Trust{}, mint(home.root, NetworkID{}, Chain{}, 9), "this node has no network"},
-		{"another network", trust, mint(away.root, outside, away.chain, 9), "its leaf is for another network"},
-		{"another network's leaf with this one's chain", trust, mint(home.root, outside, home.chain, 9), "its leaf is for another network"},
+		{"another network", trust, mint(away.root, outside, away.rootChain, 9), "its leaf is for another network"},
+		{"another network's leaf with this one's chain", trust, mint(home.root, outside, home.rootChain, 9), "its leaf is for another network"},
 		{"no network yet", trust, mint(stranger, NetworkID{}, Chain{}, 9), "its leaf is for another network"},
 		{"no chain", trust, mint(stranger, inside, Chain{}, 9), "parse chain: truncated input: 0 bytes left, need 1"},
-		{"another network's chain", trust, mint(away.root, inside, away.chain, 9),
+		{"another network's chain", trust, mint(away.root, inside, away.rootChain, 9),
 			fmt.Sprintf("verify chain: link 1: belongs to network %s, expected %s", outside, inside)},
-		{"another member's chain", trust, mint(stranger, inside, home.chain, 9), "the chain is " + home.root.ID().Short() + "'s"},
-		{"the nominator's chain", trust, mint(a, inside, home.chain, 9), "the chain is " + home.root.ID().Short() + "'s"},
+		{"another member's chain", trust, mint(stranger, inside, home.rootChain, 9), "the chain is " + home.root.ID().Short() + "'s"},
+		{"the nominator's chain", trust, mint(a, inside, home.rootChain, 9), "the chain is " + home.root.ID().Short() + "'s"},
 		{"the client's chain", trust, mint(home.root, inside, client, 9), "the chain is " + a.ID().Short() + "'s"},
-		{"revoked epoch", trust, mint(home.root, inside, home.chain, 7), "leaf epoch 7 is revoked, 8 is the lowest accepted"},
+		{"revoked epoch", trust, mint(home.root, inside, home.rootChain, 7), "leaf epoch 7 is revoked, 8 is the lowest accepted"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := c.trust.Judge(c.claims)
-			refused(t, got, err, "not a member of this network: "+c.want)
+			expectRejected(t, got, err, "not a member of this network: "+c.want)
 			if !errors.Is(err, ErrStranger) {
 				t.Error("it is not ErrStranger")
 			}
 		})
 	}
-	got, err := trust.Judge(mint(home.root, inside, home.chain, 8))
+	got, err := trust.Judge(mint(home.root, inside, home.rootChain, 8))
 	if err != nil || got.ID != home.root.ID() {
 		t.Errorf("the lowest epoch accepted: %v", err)
 	}

@@ -27,18 +27,18 @@ func makeVectors(t testing.TB) []vector {
 	t.Helper()
 	v := vectorWorld{founder: numbered(t, 1), root: numbered(t, 2), member: numbered(t, 3), client: numbered(t, 4), stranger: numbered(t, 6)}
 	var err error
-	v.genesis, err = Found(bytes.NewReader(bytes.Repeat([]byte{0xa0}, 16)), v.founder, "example", noon)
-	must(t, err)
-	v.token, err = NewToken(bytes.NewReader(bytes.Repeat([]byte{0xb0}, 16)), Server, noon.Add(30*time.Minute), v.genesis.Network(), v.root.ID(),
+	v.genesis, err = Found(bytes.NewReader(bytes.Repeat([]byte{0xa0}, 16)), v.founder, "example", testTime)
+	noError(t, err)
+	v.token, err = NewToken(bytes.NewReader(bytes.Repeat([]byte{0xb0}, 16)), Server, testTime.Add(30*time.Minute), v.genesis.Network(), v.root.ID(),
 		[]string{"192.0.2.1:7402", "[2001:db8::1]:7402", "g2g.example:7402"})
-	must(t, err)
+	noError(t, err)
 	return slices.Concat(v.ids(t), v.addresses(), v.seals(t), v.founding(t), v.chains(t), v.tokens(t), v.nominations(t), v.claims(t), v.leaves(t), v.standing(t), v.rulings(t))
 }
 
 func numbered(t testing.TB, n byte) *Identity {
 	t.Helper()
 	i, err := NewIdentity(bytes.NewReader(bytes.Repeat([]byte{n}, 32)))
-	must(t, err)
+	noError(t, err)
 	return i
 }
 
@@ -81,13 +81,13 @@ func (w vectorWorld) addresses() []vector {
 
 func (w vectorWorld) seals(t testing.TB) []vector {
 	e, err := w.root.Seal(DomainContact, w.genesis.Network(), []byte("payload"))
-	must(t, err)
+	noError(t, err)
 	good := e.AppendBinary(nil)
 	open := func(name string, d Domain, network string, b []byte) vector {
 		return vector{Kind: "envelope", Name: name, In: fields{"domain": string(d), "network": network, "envelope": hex.EncodeToString(b)}}
 	}
-	lax := Envelope{Key: e.Key, Payload: e.Payload, Seal: malleated(e.Seal)}
-	weak := Envelope{Key: Key{1}, Payload: e.Payload, Seal: forge(Key{1}, signedMessage(DomainContact, w.genesis.Network(), e.Payload))}
+	lax := Envelope{Key: e.Key, Payload: e.Payload, Seal: malleateSignature(e.Seal)}
+	weak := Envelope{Key: Key{1}, Payload: e.Payload, Seal: forgeSignature(Key{1}, signedMessage(DomainContact, w.genesis.Network(), e.Payload))}
 	return []vector{
 		{Kind: "seal", Name: "one", In: fields{
 			"private": hex.EncodeToString(bytes.Repeat([]byte{2}, 32)), "domain": string(DomainContact), "network": w.network(), "payload": hex.EncodeToString([]byte("payload")),
@@ -95,8 +95,8 @@ func (w vectorWorld) seals(t testing.TB) []vector {
 		open("one", DomainContact, w.network(), good),
 		open("bad: another domain", DomainNomination, w.network(), good),
 		open("bad: another network", DomainContact, otherNetwork, good),
-		open("bad: changed payload", DomainContact, w.network(), flipped(good, 8*35)),
-		open("bad: changed seal", DomainContact, w.network(), flipped(good, 8*50)),
+		open("bad: changed payload", DomainContact, w.network(), flipBit(good, 8*35)),
+		open("bad: changed seal", DomainContact, w.network(), flipBit(good, 8*50)),
 		open("bad: the group's order added to S", DomainContact, w.network(), lax.AppendBinary(nil)),
 		open("bad: a key of small order", DomainContact, w.network(), weak.AppendBinary(nil)),
 		open("bad: cut", DomainContact, w.network(), good[:len(good)-1]),
@@ -108,7 +108,7 @@ func (w vectorWorld) founding(t testing.TB) []vector {
 	payload := w.genesis.envelope.Payload
 	sign := func(i *Identity, d Domain, network NetworkID, payload []byte) string {
 		e, err := i.Seal(d, network, payload)
-		must(t, err)
+		noError(t, err)
 		return hex.EncodeToString(e.AppendBinary(nil))
 	}
 	named := slices.Concat(payload[:57], []byte("\x07Example"))
@@ -118,22 +118,22 @@ func (w vectorWorld) founding(t testing.TB) []vector {
 		{Kind: "genesis", Name: "bad: sealed in another domain", In: fields{"genesis": sign(w.founder, DomainContact, NetworkID{}, payload)}},
 		{Kind: "genesis", Name: "bad: sealed in a network", In: fields{"genesis": sign(w.founder, DomainGenesis, w.genesis.Network(), payload)}},
 		{Kind: "genesis", Name: "bad: name", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, named)}},
-		{Kind: "genesis", Name: "bad: version", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, flipped(payload, 1))}},
+		{Kind: "genesis", Name: "bad: version", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, flipBit(payload, 1))}},
 		{Kind: "genesis", Name: "bad: a byte behind it", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, append(payload[:len(payload):len(payload)], 0))}},
 	}
 }
 
 func (w vectorWorld) chains(t testing.TB) []vector {
-	root, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), noon)
-	must(t, err)
-	member, err := root.Admit(w.root, w.member.Key(), Nomination{Mode: Server, MayNominate: true, TokenKey: w.token.Key()}, noon.Add(time.Minute))
-	must(t, err)
-	client, err := member.Admit(w.member, w.client.Key(), Nomination{Mode: Client, TokenKey: w.token.Key()}, noon.Add(2*time.Minute))
-	must(t, err)
+	root, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), testTime)
+	noError(t, err)
+	member, err := root.Admit(w.root, w.member.Key(), Nomination{Mode: Server, MayNominate: true, TokenKey: w.token.Key()}, testTime.Add(time.Minute))
+	noError(t, err)
+	client, err := member.Admit(w.member, w.client.Key(), Nomination{Mode: Client, TokenKey: w.token.Key()}, testTime.Add(2*time.Minute))
+	noError(t, err)
 	network := w.genesis.Network()
 	below := Admission{Network: network, Subject: w.stranger.Key(), Nominator: w.client.Key(), Mode: Client, Depth: 4}
 	circle := Admission{Network: network, Subject: w.root.Key(), Nominator: w.member.Key(), Mode: Server, Depth: 3}
-	quiet := link(t, w.root, Admission{Network: network, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 2})
+	quiet := signAdmission(t, w.root, Admission{Network: network, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 2})
 	late := Admission{Network: network, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 3}
 	foreign := Admission{Network: NetworkID{0xff}, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 2}
 	orphan := Admission{Network: network, Subject: w.member.Key(), Nominator: w.stranger.Key(), Mode: Server, Depth: 1}
@@ -146,14 +146,14 @@ func (w vectorWorld) chains(t testing.TB) []vector {
 		one("a client", client.Bytes()),
 		one("bad: no links", []byte{0}),
 		one("bad: 17 links", []byte{17}),
-		one("bad: not from the founder", chained(link(t, w.stranger, orphan))),
-		one("bad: the middle cut out", chained(root.links[0], client.links[2])),
-		one("bad: another network", chained(root.links[0], link(t, w.root, foreign))),
-		one("bad: depth", chained(root.links[0], link(t, w.root, late))),
-		one("bad: nominated by a client", chained(append(client.Links(), link(t, w.client, below))...)),
-		one("bad: nominated without leave", chained(root.links[0], quiet, client.links[2])),
-		one("bad: a circle", chained(append(member.Links(), link(t, w.member, circle))...)),
-		one("bad: sealed by another", chained(root.links[0], link(t, w.member, member.links[1]))),
+		one("bad: not from the founder", encodeChain(signAdmission(t, w.stranger, orphan))),
+		one("bad: the middle cut out", encodeChain(root.links[0], client.links[2])),
+		one("bad: another network", encodeChain(root.links[0], signAdmission(t, w.root, foreign))),
+		one("bad: depth", encodeChain(root.links[0], signAdmission(t, w.root, late))),
+		one("bad: nominated by a client", encodeChain(append(client.Links(), signAdmission(t, w.client, below))...)),
+		one("bad: nominated without leave", encodeChain(root.links[0], quiet, client.links[2])),
+		one("bad: a circle", encodeChain(append(member.Links(), signAdmission(t, w.member, circle))...)),
+		one("bad: sealed by another", encodeChain(root.links[0], signAdmission(t, w.member, member.links[1]))),
 		one("bad: a mode unknown", setByte(root.Bytes(), 2+97, 3)),
 		one("bad: a flag that is no flag", setByte(root.Bytes(), 2+98, 2)),
 		one("bad: a byte behind it", append(root.Bytes(), 0)),
@@ -188,19 +188,19 @@ func (w vectorWorld) tokens(t testing.TB) []vector {
 
 func (w vectorWorld) nominations(t testing.TB) []vector {
 	n := Nomination{
-		Network: w.genesis.Network(), Nominator: w.root.Key(), TokenKey: w.token.Key(), Mode: Server, MayNominate: true, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 1800,
-		Uses: 2, For: w.member.ID(), Label: "laptop", Version: 2, Used: 1, Users: []TokenUse{{w.member.ID(), noon.Unix() + 60}},
+		Network: w.genesis.Network(), Nominator: w.root.Key(), TokenKey: w.token.Key(), Mode: Server, MayNominate: true, NotBefore: testTime.Unix(), NotAfter: testTime.Unix() + 1800,
+		Uses: 2, For: w.member.ID(), Label: "laptop", Version: 2, Used: 1, Users: []TokenUse{{w.member.ID(), testTime.Unix() + 60}},
 	}
 	one := func(name string, i *Identity, change func(*Nomination)) vector {
 		n := n
 		change(&n)
 		e, err := i.Seal(DomainNomination, w.genesis.Network(), n.payload())
-		must(t, err)
+		noError(t, err)
 		return vector{Kind: "nomination", Name: name, In: fields{"network": w.network(), "envelope": hex.EncodeToString(e.AppendBinary(nil))}}
 	}
 	return []vector{
 		one("one", w.root, func(*Nomination) {}),
-		one("revoked", w.root, func(n *Nomination) { n.Version, n.RevokedAt = 3, noon.Unix()+120 }),
+		one("revoked", w.root, func(n *Nomination) { n.Version, n.RevokedAt = 3, testTime.Unix()+120 }),
 		one("bad: sealed by another", w.stranger, func(*Nomination) {}),
 		one("bad: another network's", w.root, func(n *Nomination) { n.Network[0] ^= 1 }),
 		one("bad: a client that may nominate", w.root, func(n *Nomination) { n.Mode = Client }),
@@ -219,30 +219,30 @@ func (w vectorWorld) claims(t testing.TB) []vector {
 		"token_id": w.token.ID().String(), "mode": "1", "contact_hash": pattern(0xc3),
 	}
 	tokenSignature, identitySignature, err := w.token.Claim(w.member, in.binding())
-	must(t, err)
+	noError(t, err)
 	claim := in.with("nominator_pin", hex.EncodeToString(w.token.Nominator[:])).with("token_key", hex.EncodeToString(tokenKey[:])).with("joiner_key", hex.EncodeToString(joinerKey[:])).
 		with("token_seal", hex.EncodeToString(tokenSignature)).with("identity_seal", hex.EncodeToString(identitySignature))
 	out := []vector{{Kind: "binding", Name: "one", In: in}, {Kind: "claim", Name: "one", In: claim}}
 	for _, name := range []string{"exporter", "nonce", "network", "acceptor", "joiner", "token_id", "contact_hash", "nominator_pin", "token_key", "joiner_key", "token_seal", "identity_seal"} {
-		changed := claim.with(name, hex.EncodeToString(flipped(claim.bytes(name), 0)))
+		changed := claim.with(name, hex.EncodeToString(flipBit(claim.bytes(name), 0)))
 		out = append(out, vector{Kind: "claim", Name: "bad: another " + name, In: changed})
 	}
 	return append(out, vector{Kind: "claim", Name: "bad: another mode", In: claim.with("mode", "2")})
 }
 
 func (w vectorWorld) leaves(t testing.TB) []vector {
-	chain, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), noon)
-	must(t, err)
-	leaf, err := MintLeaf(bytes.NewReader(bytes.Repeat([]byte{5}, 32)), w.root, w.genesis.Network(), chain, 7, noon, 24*time.Hour)
-	must(t, err)
+	chain, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), testTime)
+	noError(t, err)
+	leaf, err := MintLeaf(bytes.NewReader(bytes.Repeat([]byte{5}, 32)), w.root, w.genesis.Network(), chain, 7, testTime, 24*time.Hour)
+	noError(t, err)
 	d := draftOf(t, leaf)
 	spki, err := x509.MarshalPKIXPublicKey(d.public)
-	must(t, err)
+	noError(t, err)
 	one := func(name string, now time.Time, der []byte) vector {
 		return vector{Kind: "leaf", Name: name, In: fields{"now": fmt.Sprint(now.Unix()), "certificate": hex.EncodeToString(der)}}
 	}
 	redated := d
-	redated.notAfter = noon.AddDate(1, 0, 0)
+	redated.notAfter = testTime.AddDate(1, 0, 0)
 	alone := d
 	alone.extensions = d.extensions[:1]
 	vouch := d.extensions[0].Value
@@ -251,26 +251,26 @@ func (w vectorWorld) leaves(t testing.TB) []vector {
 		{Kind: "leaf-payload", Name: "one", In: fields{
 			"spki": hex.EncodeToString(spki), "not_before": fmt.Sprint(d.notBefore.Unix()), "not_after": fmt.Sprint(d.notAfter.Unix()), "epoch": "7", "chain": hex.EncodeToString(chain.Bytes()),
 		}},
-		one("one", noon, der),
-		one("bad: expired", noon.AddDate(0, 1, 0), der),
-		one("bad: not yet valid", noon.AddDate(0, -1, 0), der),
-		one("bad: re-dated with the leaf's key", noon.AddDate(0, 1, 0), redated.der(t)),
-		one("bad: broken self-signature", noon, flipped(der, 8*len(der)-20)),
-		one("bad: another epoch", noon, d.set(0, flipped(vouch, 8*72)).der(t)),
-		one("bad: another chain", noon, d.set(1, []byte{0}).der(t)),
-		one("bad: no chain", noon, alone.der(t)),
-		one("bad: a byte behind the identity", noon, d.set(0, append(vouch[:len(vouch):len(vouch)], 0)).der(t)),
+		one("one", testTime, der),
+		one("bad: expired", testTime.AddDate(0, 1, 0), der),
+		one("bad: not yet valid", testTime.AddDate(0, -1, 0), der),
+		one("bad: re-dated with the leaf's key", testTime.AddDate(0, 1, 0), redated.der(t)),
+		one("bad: broken self-signature", testTime, flipBit(der, 8*len(der)-20)),
+		one("bad: another epoch", testTime, d.set(0, flipBit(vouch, 8*72)).der(t)),
+		one("bad: another chain", testTime, d.set(1, []byte{0}).der(t)),
+		one("bad: no chain", testTime, alone.der(t)),
+		one("bad: a byte behind the identity", testTime, d.set(0, append(vouch[:len(vouch):len(vouch)], 0)).der(t)),
 	}
 }
 
 // pod is the chain of the member that joins by the root node's standing token.
 func (w vectorWorld) pod(t testing.TB) (root, pod Chain, token Token) {
-	root, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), noon)
-	must(t, err)
-	token, _, err = NewStanding(bytes.NewReader(bytes.Repeat([]byte{0xb1}, 16)), w.root, root, w.genesis.Network(), Server, noon, 90*day, "web", []string{"192.0.2.1:7402"})
-	must(t, err)
-	pod, err = token.Admit(w.genesis, w.member.Key(), noon.Add(time.Hour))
-	must(t, err)
+	root, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), testTime)
+	noError(t, err)
+	token, _, err = NewStanding(bytes.NewReader(bytes.Repeat([]byte{0xb1}, 16)), w.root, root, w.genesis.Network(), Server, testTime, 90*day, "web", []string{"192.0.2.1:7402"})
+	noError(t, err)
+	pod, err = token.Admit(w.genesis, w.member.Key(), testTime.Add(time.Hour))
+	noError(t, err)
 	return root, pod, token
 }
 
@@ -283,8 +283,8 @@ func (w vectorWorld) standing(t testing.TB) []vector {
 	changed := func(change func(*Admission)) []byte {
 		links := pod.Links()
 		change(&links[2])
-		links[2] = link(t, token.identity(), links[2])
-		return chained(links...)
+		links[2] = signAdmission(t, token.identity(), links[2])
+		return encodeChain(links...)
 	}
 	return []vector{
 		{Kind: "token", Name: "standing", In: fields{"text": text}},
@@ -302,10 +302,10 @@ func (w vectorWorld) rulings(t testing.TB) []vector {
 	root, pod, token := w.pod(t)
 	sign := func(i *Identity, r Ruling) string {
 		e, err := i.Seal(DomainRuling, w.genesis.Network(), r.Payload())
-		must(t, err)
+		noError(t, err)
 		return hex.EncodeToString(e.AppendBinary(nil))
 	}
-	node := Ruling{Node: w.member.ID(), Out: true, Version: uint64(noon.UnixMilli()), Until: token.Ends(), Name: "node-c", Reason: "laptop stolen"}
+	node := Ruling{Node: w.member.ID(), Out: true, Version: uint64(testTime.UnixMilli()), Until: token.Ends(), Name: "node-c", Reason: "laptop stolen"}
 	revoked := Ruling{Token: token.ID(), Out: true, Version: 2, Mode: Server, Joins: token.NotAfter, Name: "web", Kept: []ChainPin{pod.Pin()}}
 	above := Ruling{Node: w.root.ID(), Out: true, Version: 1}
 	keeps := above

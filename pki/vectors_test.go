@@ -229,13 +229,13 @@ func TestVectors(t *testing.T) {
 	}
 	if *update {
 		b, err := json.MarshalIndent(made, "", "  ")
-		must(t, err)
-		must(t, os.WriteFile(vectorFile(), append(b, '\n'), 0o644))
+		noError(t, err)
+		noError(t, os.WriteFile(vectorFile(), append(b, '\n'), 0o644))
 	}
 	b, err := os.ReadFile(vectorFile())
-	must(t, err)
+	noError(t, err)
 	var published []vector
-	must(t, json.Unmarshal(b, &published))
+	noError(t, json.Unmarshal(b, &published))
 	if len(published) != len(made) {
 		t.Fatalf("%d vectors are published, %d are made: run with -update, and read the difference", len(published), len(made))
 	}
@@ -312,5 +312,5 @@ func TestProtocolPageShowsTheVectors(t *testing.T) {
 	if !*update {
 		t.Fatal("docs/internals/protocol.md shows other vectors: run with -update")
 	}
-	must(t, os.WriteFile(page, []byte(want), 0o644))
+	noError(t, os.WriteFile(page, []byte(want), 0o644))
 }
