@@ -49,6 +49,7 @@ var failingTests = []struct {
 		panic("on purpose")
 	}},
 	{"blocked-defer", "on purpose", func(nw *testNetwork) {
+		nw.startFounder()
 		defer blockForever()
 		nw.t.Fatal("on purpose")
 	}},

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -80,6 +81,7 @@ func runNetwork(t *testing.T, oneWay time.Duration, f func(nw *testNetwork)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		delay := func(netip.Addr, netip.Addr) time.Duration { return oneWay }
 		f(&testNetwork{t: t, net: memnet.New(delay)})
+		synctest.Wait() // let work in progress settle before the cleanups stop the nodes
 	})
 }
 
@@ -277,7 +279,9 @@ func (tn *testNode) supervise(run func(context.Context) error) {
 	go func() {
 		runErr <- run(ctx)
 		close(runErr)
+		cancel()
 	}()
+	go tn.cancelAfterFailure(ctx, cancel)
 	// The cleanup leaves tn.Node set, because goroutines of a failed test may still use it.
 	tn.nw.t.Cleanup(func() {
 		cancel()
@@ -285,6 +289,21 @@ func (tn *testNode) supervise(run func(context.Context) error) {
 			tn.expectCleanExit(runErr)
 		}
 	})
+}
+
+// cancelAfterFailure stops the node within a virtual hour of a test failure. A failed test may wait for
+// something that never happens, and the node's timers would keep synctest from detecting the deadlock.
+func (tn *testNode) cancelAfterFailure(ctx context.Context, cancel context.CancelFunc) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Hour):
+			if tn.nw.t.Failed() {
+				cancel()
+			}
+		}
+	}
 }
 
 // expectCleanExit waits for the result of a run, and fails the test if it is an error.
