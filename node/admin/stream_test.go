@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -19,7 +20,7 @@ func started(f func() error) <-chan error {
 
 func TestWatchSkipsForASlowReader(t *testing.T) {
 	w := newWorld(t)
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{picture: w.picture(t)}
 		step := func() {
 			node.mu.Lock()
@@ -55,7 +56,7 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 
 func TestWatchRate(t *testing.T) {
 	w := newWorld(t)
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{picture: w.picture(t)}
 		stream := newStream[adminpb.Snapshot](t.Context())
 		s := service{node: node, ring: NewRing(), past: NewHistory()}
@@ -96,7 +97,7 @@ func TestWatchRate(t *testing.T) {
 }
 
 func TestFollowLosesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: NewRing()}
 		s.ring.Add(time.Now().Add(-time.Hour), notice("long ago"))
 		s.ring.Add(time.Now().Add(-time.Second), notice("just now"))
@@ -131,7 +132,7 @@ func TestFollowLosesNothing(t *testing.T) {
 }
 
 func TestFollowTellsOfAGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: NewRing()}
 		for range RingSize + 7 { // what was dropped before a reader came is no gap
 			s.ring.Add(time.Now(), notice(""))

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -172,7 +173,7 @@ func newChannel(tier int) (*channel, balancer.Balancer) {
 // may still connect, and fail when nobody can; who is not in the order has no connection; every place is given back.
 func TestPolicyFollowsTheOrder(t *testing.T) {
 	for seed := range uint64(40) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 9))
 			c, p := newChannel(int(1 + seed%3))
 			var order []pki.ID
@@ -263,7 +264,7 @@ func ready(n int) *channel {
 
 // One connection is made where one is needed, and the next only when its head start is over.
 func TestConnectionsAreLazy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p := newChannel(1)
 		a, b := pki.ID{1}, pki.ID{2}
 		// made checks who was connected to so far, and who is not dropped.
@@ -337,7 +338,7 @@ func peers(n int) (ids []pki.ID) {
 
 // The first call makes one connection; more calls are spread over some peers of the nearest group, and none goes farther.
 func TestCallsAreSpreadOverTheNearest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p := newChannel(6)
 		defer p.Close()
 		c.tell(p, peers(8))
@@ -369,7 +370,7 @@ func TestCallsAreSpreadOverTheNearest(t *testing.T) {
 func TestPeerThatFailsIsLeft(t *testing.T) {
 	for tier := 1; tier <= 3; tier++ {
 		for _, code := range []codes.Code{codes.Unavailable, codes.DeadlineExceeded} {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c, p := newChannel(tier)
 				defer p.Close()
 				all := peers(3)
@@ -409,7 +410,7 @@ func TestPeerThatFailsIsLeft(t *testing.T) {
 
 // Calls are picked for and end while the order changes: with the race detector it shows what they share with the policy.
 func TestCallsWhileTheOrderChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p := newChannel(3)
 		defer p.Close()
 		c.tell(p, peers(3))
@@ -439,7 +440,7 @@ func (c *channel) picker() balancer.Picker {
 }
 
 func TestPickAllocatesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		p := ready(256).picker()
 		if n := testing.AllocsPerRun(1000, func() { pick(t, p) }); n != 0 {
 			t.Errorf("%v allocations a pick", n)
@@ -451,7 +452,7 @@ func BenchmarkPick(b *testing.B) {
 	for _, n := range []int{1, 16, 256} {
 		b.Run(fmt.Sprintf("peers=%d", n), func(b *testing.B) {
 			var c *channel
-			synctest.Test(new(testing.T), func(*testing.T) { c = ready(n) })
+			testutil.Bubble(new(testing.T), func(*testing.T) { c = ready(n) })
 			b.ReportAllocs()
 			p := c.picker()
 			for b.Loop() {

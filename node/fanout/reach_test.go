@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -140,7 +141,7 @@ type reachResult struct {
 // rebuild it now and then.
 func (g *graph) ask(t *testing.T, seed uint64, origins int, q Query, p policy) (all []reachResult) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := &world{nodes: map[pki.ID]*node{}}
 		r := rand.New(rand.NewPCG(seed, 1))
 		for i := range reachNodes {

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -204,7 +204,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 func inWorld(t *testing.T, n, view int, seed uint64, oneWay time.Duration, f func(w *world)) {
 	t.Helper()
-	synctest.Test(t, func(*testing.T) {
+	testutil.Bubble(t, func(*testing.T) {
 		f(newWorld(n, view, rand.New(rand.NewPCG(seed, 1)), func(pki.ID, pki.ID) time.Duration { return oneWay }))
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -86,7 +87,7 @@ func TestCheckOfProviderThatWithdraws(t *testing.T) {
 
 // Members can start tests at will, so a route limits those that hold a connection to its backend.
 func TestChecksOfOneBackendAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var dials atomic.Int32
 		r := NewRoutes(RoutesConfig{
 			Calls: inflight.NewTracker(inflight.Config{}), Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},

@@ -3,8 +3,9 @@ package chans
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func TestTrySendAndClosedDoNotBlock(t *testing.T) {
@@ -22,7 +23,7 @@ func TestTrySendAndClosedDoNotBlock(t *testing.T) {
 }
 
 func TestSleepEndsWithItsContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		began := time.Now()

@@ -9,8 +9,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func TestSelect(t *testing.T) {
@@ -93,7 +94,7 @@ func TestDial(t *testing.T) {
 		{"socks5", "connection refused", []string{methods, "\x05\x00", request, "\x05\x05" + bound}},
 		{"socks5", "no response", nil},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			via, _ := parse(c.scheme + "://u:secret%40@p:1")

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -30,7 +31,7 @@ type fixture struct {
 }
 
 func withHub(t *testing.T, f func(fixture)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		h := fixture{t, new(Hub), map[pki.ID]Opening{}}
 		h.Configure(true, 0)
 		defer h.Close()

@@ -5,15 +5,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // However many connections the edges keep busy, the rate holds, edges get equal shares, gossip
 // waits briefly, and an edge that labels everything as gossip cannot starve the programs.
 func TestPacerSharesTheRate(t *testing.T) {
 	for seed := range uint64(12) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			rate, greedy := int64(32<<10)<<random.IntN(5), seed%2 == 1
 			p, done := new(pacer), make(chan struct{})
@@ -68,7 +69,7 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 func TestLiftingTheRateReleasesWaiters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		p := new(pacer)
 		p.setRate(32 << 10)
 		time.AfterFunc(time.Second, func() { p.setRate(0) })

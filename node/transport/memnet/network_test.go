@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // connect opens a connection between two hosts.
@@ -34,7 +36,7 @@ func connect(t *testing.T, n *Network) (client, server net.Conn) {
 }
 
 func TestLatencyIsExact(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := New(func(from, _ netip.Addr) time.Duration {
 			if from == netip.MustParseAddr("10.0.0.1") {
 				return 10 * time.Millisecond
@@ -76,7 +78,7 @@ func TestAddressesAreTheHosts(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		client, server := connect(t, New(nil))
 		start := time.Now()
 		_ = client.SetDeadline(start.Add(time.Second))
@@ -96,7 +98,7 @@ func TestDeadlines(t *testing.T) {
 }
 
 func TestWriterWaitsForTheReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		client, server := connect(t, New(func(netip.Addr, netip.Addr) time.Duration { return time.Millisecond }))
 		sent := bytes.Repeat([]byte("0123456789abcdef"), 3*inFlight/16)
 		done := make(chan error, 1)
@@ -123,7 +125,7 @@ func TestWriterWaitsForTheReader(t *testing.T) {
 }
 
 func TestDialFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := New(func(netip.Addr, netip.Addr) time.Duration { return time.Second })
 		h := n.Host("10.0.0.1")
 		l, err := n.Host("10.0.0.2").Listen("10.0.0.2:0")
