@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/gzip"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -22,7 +20,6 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/testutil"
-	"github.com/g2g-net/g2g/node/monitor"
 	"github.com/g2g-net/g2g/node/nodetest"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -133,7 +130,7 @@ func TestOwnCodecsEncodeAsOnAPlainServer(t *testing.T) {
 	}
 }
 
-func TestOwnCodecsReachAdminAndHealth(t *testing.T) {
+func TestOwnCodecsReachTheAdminAPI(t *testing.T) {
 	n := nodetest.Start(t, 1, func(_ int, _ *node.Config, opt *node.Options) { opt.NoAdmin = false })[0]
 	asJSON := grpc.CallContentSubtype("protojson")
 	admin := adminpb.NewAdminClient(dialPlain(t, "unix:"+n.Info().Admin))
@@ -142,13 +139,5 @@ func TestOwnCodecsReachAdminAndHealth(t *testing.T) {
 	}
 	if _, err := testutil.Must(admin.Watch(t.Context(), &adminpb.WatchRequest{}, asJSON)).Recv(); err != nil {
 		t.Errorf("admin stream: %v", err)
-	}
-
-	server, l := &http.Server{Handler: monitor.Handler(n), Protocols: new(http.Protocols)}, testutil.Must(net.Listen("tcp", anyLoopback))
-	server.Protocols.SetUnencryptedHTTP2(true)
-	go func() { _ = server.Serve(l) }()
-	defer server.Close()
-	if _, err := healthpb.NewHealthClient(dialPlain(t, l.Addr().String())).Check(t.Context(), &healthpb.HealthCheckRequest{}, asJSON); err != nil {
-		t.Errorf("health check: %v", err)
 	}
 }

@@ -36,7 +36,8 @@ func (c *programContext) Value(key any) any {
 // other way to turn compression off for one message.
 func Uncompressed(m Custom) (*grpc.PreparedMsg, error) {
 	prepared := new(grpc.PreparedMsg)
-	return prepared, prepared.Encode(plainStream(), m)
+	err := prepared.Encode(plainStream(), m)
+	return prepared, err
 }
 
 var plainStream = sync.OnceValue(func() *unstartedStream { return newUnstartedStream(grpc.ForceCodecV2(Codec{})) })
