@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/doctor"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -297,6 +298,7 @@ func TestDoctorOfAStalledPeer(t *testing.T) {
 }
 
 func TestDoctorOfANodeThatHangs(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	f := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
 	found, code := examined(t, f.Dir)

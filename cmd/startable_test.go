@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -197,10 +198,7 @@ func TestAcceptedConfigurationsStart(t *testing.T) {
 		}
 	}
 	const margin = 64 // for leaving, revoking and the address of localhost
-	seeds, started := uint64(60), 0
-	if testing.Short() {
-		seeds = 15
-	}
+	seeds, started := testenv.ByTier[uint64](15, 60, 60), 0
 	sinks := silentListeners(t, 68)
 	for seed := range seeds {
 		d := draw{rand.New(rand.NewPCG(seed, 0)), append(freePorts(t, 3), "0", "0", "0"), sinks}

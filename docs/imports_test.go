@@ -22,6 +22,7 @@ var layers = map[string]int{
 	"node/spelling":             0,
 	"node/testenv":              0,
 	"node/text":                 0,
+	"node/internal/testhook":    0,
 	"node/internal/linked":      0,
 	"node/internal/refusal":     1,
 	"node/signature":            1,
@@ -96,6 +97,8 @@ var importers = map[string][]string{
 	protobuf:         {"proto/", "node/wire", "node/transport", "node/internal/codec", "node/admin", "node/example/admin", "node/example/hello", "tui", "tui/", "cmd", "cmd/"},
 	"proto/gossippb": {"node/wire", "node/transport"},
 	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
+	// Only tests set the switches, and only these packages read them.
+	"node/internal/testhook": {"node/view"},
 	// The simulator is not part of a node.
 	"node/sim": {"cmd/internal/sim"},
 	// cli needs only node's error values. Commands that do not run a node use the admin socket.

@@ -2,14 +2,15 @@ package docs_test
 
 import (
 	"go/ast"
+	"go/types"
 	"testing"
 )
 
 // noSleep forbids tests to sleep on the wall clock, including on a timer that nothing can
-// interrupt. Files that use testing/synctest are exempt, because their clock is virtual.
+// interrupt. Files that use testing/synctest or testutil.Bubble are exempt, because their clock is virtual.
 func noSleep(s source) []string {
 	names := s.names()
-	if !s.test() || names["synctest"] == "testing/synctest" {
+	if !s.test() || names["synctest"] == "testing/synctest" || usesBubble(s.file) {
 		return nil
 	}
 	var complaints []string
@@ -20,6 +21,15 @@ func noSleep(s source) []string {
 		return true
 	})
 	return complaints
+}
+
+func usesBubble(file *ast.File) bool {
+	for n := range ast.Preorder(file) {
+		if sel, ok := n.(*ast.SelectorExpr); ok && types.ExprString(sel) == "testutil.Bubble" {
+			return true
+		}
+	}
+	return false
 }
 
 // sleeps finds uses of time.Sleep, and statements that consist only of <-time.After(...). In a
@@ -75,5 +85,6 @@ func TestPatienceRuleBites(t *testing.T) {
 		{"cmd/a_test.go", "package a; import \"time\"\nfunc f() { <-time.After(1) }", []string{"cmd/a_test.go:2: " + why}},
 		{"cmd/a_test.go", "package a; import \"time\"\nfunc f() { select { case <-c: case <-time.After(1): t.Fatal() } }", nil},
 		{"cmd/a_test.go", "package a; import (\"time\"; \"testing/synctest\")\nfunc f() { synctest.Wait(); time.Sleep(1) }", nil},
+		{"node/a_test.go", "package a; import \"time\"\nfunc f() { testutil.Bubble(t, g); time.Sleep(1) }", nil},
 	})
 }

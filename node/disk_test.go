@@ -134,7 +134,7 @@ func everyStep(t *testing.T, tell func(nw *testNetwork, step int, dies bool) (br
 		t.Run(fmt.Sprintf("dies %t", dies), func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				step, stride := 1, 1
-				if testenv.Race || testing.Short() {
+				if testenv.Race || testenv.Quick() {
 					stride = 5 // only the full run tries every step
 				}
 				for tell(nw, step, dies) {

@@ -61,14 +61,14 @@ type testNode struct {
 	hosts       func() []netip.Addr                                          // addresses of the network interfaces
 	resolve     func(ctx context.Context, host string) ([]netip.Addr, error) // optional DNS resolver
 	services    func(grpc.ServiceRegistrar)                                  // optional; registers the application's services
-	onStart     func(*Node)                                                  // optional; runs in tn goroutine after each start
+	onStart     func(*Node)                                                  // optional; runs in a goroutine after each start
 	editOptions func(*Options)                                               // optional
 
 	offline     atomic.Bool // dials and writes fail
 	partitioned atomic.Bool // dials succeed, but each connection breaks at its next write
 
 	// Each start replaces these fields.
-	cancel context.CancelFunc // begins tn shutdown without waiting for it
+	cancel context.CancelFunc // begins a shutdown without waiting for it
 	runErr chan error         // yields the result of Run once, and is then closed
 	closed *atomic.Bool       // whether the test has called Close
 }

@@ -218,7 +218,7 @@ func (m *diskModel) finish() {
 func TestRandomDiskDelaysAndCrashes(t *testing.T) {
 	parallel(t)
 	seeds := uint64(3)
-	if testing.Short() || testenv.Race {
+	if testenv.Quick() || testenv.Race {
 		seeds = 1
 	}
 	for seed := range seeds {

@@ -4,12 +4,15 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestTwoAddresses: a node advertises an address at which nobody answers before the one at which it is reached. Peers use the other:
 // they list it, call it, and find it again after they started anew. At the dead address there is a listener that takes connections
 // and says nothing, or a router that drops what is sent there.
 func TestTwoAddresses(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	t.Run("nobody speaks there", func(t *testing.T) {
 		silent, err := net.Listen("tcp", "127.0.0.1:0")

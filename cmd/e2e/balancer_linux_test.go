@@ -24,6 +24,7 @@ import (
 // to the next of their six gossip ports: they find each other, none lists itself, and nobody advertises the balancer's address,
 // though every visit comes from there. It leads to ready nodes alone: it asks their monitoring ports.
 func TestHAProxy(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	testenv.NeedPrograms(t, "bash", "haproxy", "sleep", "timeout")
 	l := newLab(t, 6)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // slowLink passes each connection of a new listener on at 4 Mbit/s. Its buffers are as small as a
@@ -64,6 +66,7 @@ func (zeros) Read(b []byte) (int, error) {
 // A request in a new session waits for less of a bulk transfer than the link carries in 2 s. With -v,
 // the test prints how long it took.
 func TestRequestBesideBulkTransfer(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	far, near := newSite(t, "far"), newSite(t, "near")
 	var gossip atomic.Pointer[string]

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // serveModes serves connections whose first line says what the server does.
@@ -68,6 +69,7 @@ func wantExit(t *testing.T, why string, c *exec.Cmd, code int) {
 
 // TestConnectAndUnixSockets checks what g2g connect prints and how it exits, and then a tunnel between two Unix sockets.
 func TestConnectAndUnixSockets(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	far, near := newSite(t, "far"), newSite(t, "near")
 	near.env = append(near.env, "G2G_STOP_TIMEOUT=1s")

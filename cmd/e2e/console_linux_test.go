@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/tui/ptytest"
 )
 
@@ -113,6 +114,7 @@ const (
 )
 
 func TestConsoleEvictsAndVouches(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t, "bravo<root", "child<bravo", "delta<root")
 
@@ -156,6 +158,7 @@ func (c topSession) vouchFor(name string, want ...string) {
 
 // An eviction never removes a member that joined after the preview.
 func TestConsoleRefusesAnOutdatedPreview(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t, "bravo<root")
 	c := n.openConsole("root", "--allow-actions")
@@ -167,6 +170,7 @@ func TestConsoleRefusesAnOutdatedPreview(t *testing.T) {
 }
 
 func TestConsoleForgets(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root", "bravo<root")
 	c := n.openConsole("root", "--allow-actions")
@@ -186,6 +190,7 @@ func TestConsoleForgets(t *testing.T) {
 }
 
 func TestConsoleIssuesAndRevokesTokens(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root")
 	standing := strings.TrimSpace(n.on("root", "nominate", "-q", "--standing", "--label", "web"))
@@ -240,6 +245,7 @@ func (n *consoleNetwork) wantTokens(want ...string) {
 }
 
 func TestConsoleEditsTags(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root")
 	n.on("root", "tags", "set", "old=1")
@@ -271,6 +277,7 @@ func TestConsoleEditsTags(t *testing.T) {
 }
 
 func TestConsoleIsReadOnlyByDefault(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t, "alpha<root")
 	n.on("root", "nominate", "-q")

@@ -3,9 +3,12 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func TestConsoleSetsRoles(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t)
 	n.add("alpha", "join", strings.TrimSpace(n.on("root", "nominate", "-q", "--role", "db", "--may-grant", "web")))

@@ -9,12 +9,14 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestCutProcesses cuts one of several real nodes off, and then splits them in halves, on a network that drops what crosses, and
 // tells how long after healing all list all again. By default it has 8 nodes, a cut that is just long enough to be believed, and
 // one round. CUT_NODES, CUT_ROUNDS and CUT_SECONDS set more; with CUT_BOUND_MS a round that takes longer fails.
 func TestCutProcesses(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	n, rounds, long := envInt(t, "CUT_NODES", 8), envInt(t, "CUT_ROUNDS", 1), envInt(t, "CUT_SECONDS", 0)
 	bound := time.Duration(envInt(t, "CUT_BOUND_MS", int(clitest.Timeout.Milliseconds()))) * time.Millisecond

@@ -8,12 +8,14 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/tui/ptytest"
 )
 
 // On a terminal, a replacement that changes the dimension needs confirmation, also if the data
 // comes from a pipe.
 func TestReplaceAsksBeforeChangingTheDimension(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	k := &killer{t: t}
 	tmp := clitest.ShortTempDir(t)

@@ -138,6 +138,7 @@ func monitoredNetwork(t *testing.T, size int) []*site {
 // For each failure, doctor, status, top, readiness and the metrics report the same finding and no
 // other. The liveness check passes, because a restart fixes none of them.
 func TestOutputsAgreeOnDiagnosis(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	var all sync.WaitGroup // the cases mostly wait, so they share one of the test's parallel slots
 	for name, c := range diagnosisCases {

@@ -87,12 +87,13 @@ func replaceFile(path string, data []byte) error {
 // TestAccidentsToEveryFile damages each file of a node that has no peer to help it. Afterward, the
 // node must be the same node, with its evictions, its revocations and its settings.
 func TestAccidentsToEveryFile(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	testenv.NeedPrograms(t, "sh", "cp", "chown", "setpriv", "sleep")
 	clitest.NeedOtherUser(t)
 	var model, backup, facts string
 	t.Run("setup", func(setup *testing.T) {
-		takeSlot(setup)
+		slots.hold(setup)
 		model, backup = filepath.Join(sharedDir(t), "model"), filepath.Join(sharedDir(t), "backup.tar.gz")
 		facts = makeEveryFile(setup, model, backup)
 	})
@@ -106,10 +107,13 @@ func TestAccidentsToEveryFile(t *testing.T) {
 	if files := namesIn(t, model); !slices.Equal(files, known) {
 		t.Fatalf("a node that uses every feature has the files\n%v, but the table has\n%v", files, known)
 	}
+	// Each case spends most of its time waiting for absent peers, so the cases do not take the package's slots.
+	running := make(semaphore, cap(slots))
 	for name, row := range outcomes {
 		for i, accident := range accidents {
 			t.Run(name+"/"+accident.name, func(t *testing.T) {
-				parallel(t)
+				t.Parallel()
+				running.hold(t)
 				s := serviceSite(t, "a")
 				asRoot(t, "cp", "-a", model, s.dir)
 				if err := accident.apply(filepath.Join(s.dir, name)); err != nil {
@@ -353,6 +357,7 @@ func (s *site) applyRemedy(hint, backup string) {
 
 // Some network shares fail every sync of a directory with EINVAL.
 func TestDirectoryThatCannotBeSynced(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	testenv.NeedRoot(t, "trace a process")
 	testenv.NeedPrograms(t, "strace")

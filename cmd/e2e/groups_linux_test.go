@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/bench"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestGroupsOfProcesses runs nodes as processes on hosts of four regions, whose packets a user-space delayer holds up, and tells
@@ -20,6 +21,7 @@ import (
 // is all. GROUPS_NODES and GROUPS_REGIONS set others. GROUPS_HOGS=60 then takes the processors away for so many seconds, and no
 // node may regroup; GROUPS_MOVE=1 moves a node to another region, and all must regroup it within 6 minutes.
 func TestGroupsOfProcesses(t *testing.T) {
+	testenv.Long(t)
 	n, regions := envInt(t, "GROUPS_NODES", 4), envInt(t, "GROUPS_REGIONS", len(regionBands))
 	hogs, move := envInt(t, "GROUPS_HOGS", 0), envInt(t, "GROUPS_MOVE", 0)
 	if regions < 1 || regions > len(regionBands) {

@@ -16,6 +16,7 @@ import (
 
 // The program in Python that docs/reference/api.md prints sees a peer, and what all are told.
 func TestAdminAPIInPython(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	interpreter, modules := adminInPython(t)
 	sites := []*site{newSite(t, "far"), newSite(t, "near")}
@@ -50,10 +51,12 @@ func TestAdminAPIInPython(t *testing.T) {
 // TestItemsOfPrograms checks that the Go and Python programs in docs/reference/go.md converge. Their sets
 // need several transfers and start with the same data signature, so only the content hashes differ.
 func TestItemsOfPrograms(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	testenv.NeedPrograms(t, "go")
 	interpreter, modules := adminInPython(t)
 	binary := filepath.Join(modules, "items")
+	testenv.DependOn(t, "../../node/example/items")
 	if out, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "../../node/example/items").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

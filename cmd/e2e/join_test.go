@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // g2g join runs a node for a moment. If that node recorded a broadcast as delivered, g2g serve
 // would never run a handler for it. Whether it receives one depends on timing, so many nodes join.
 func TestJoinDoesNotConsumeBroadcasts(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	founder := newSite(t, "founder")
 	founder.found()
@@ -29,6 +31,7 @@ func TestJoinDoesNotConsumeBroadcasts(t *testing.T) {
 }
 
 func TestJoiningAgainKeepsDeliveredBroadcasts(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	founder, s := newSite(t, "founder"), newSite(t, "member")
 	founder.found()

@@ -17,12 +17,14 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestKilledAtRandom kills real processes with SIGKILL at a random moment of init, of join (the joiner's, and the nominator's) and
 // of serve. Whatever the moment, the node starts again, is the same member, and no use of a token is lost or doubled.
 // KILL_ROUNDS sets the number of rounds, KILL_SEED repeats a run.
 func TestKilledAtRandom(t *testing.T) {
+	testenv.Long(t)
 	rounds := envInt(t, "KILL_ROUNDS", 8)
 	seed := envInt(t, "KILL_SEED", int(time.Now().UnixNano()%1_000_000))
 	t.Logf("KILL_ROUNDS=%d KILL_SEED=%d", rounds, seed)

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestRotationCostsNoCallOfProcesses: six programs, each a process with a node and a service of its own, call each other without a
 // pause, while their leaves rotate every few seconds and their connections are made anew. No unary call fails, without a retry
 // by its caller; no stream ends. ROTATE_SECONDS sets for how long; a busy machine gets more until enough went on.
 func TestRotationCostsNoCallOfProcesses(t *testing.T) {
+	testenv.Long(t)
 	seconds := envInt(t, "ROTATE_SECONDS", 15)
 	sites := make([]*site, 6)
 	for i := range sites {

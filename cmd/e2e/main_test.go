@@ -1,5 +1,5 @@
 // Package e2e tests g2g as real processes: scripts, terminals, programs in other languages and
-// network namespaces. go test -short skips the whole package.
+// network namespaces. Only the shortest tests are in the quick tier.
 package e2e
 
 import (
@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv("GORACE") == "" {
 		_ = os.Setenv("GORACE", "atexit_sleep_ms=10") // by default every process lingers for a second under -race
 	}
-	testscript.Main(skipIfShort{m}, map[string]func(){"g2g": g2gMain, "g2g-echo": echoMain})
+	testscript.Main(scheduled{m}, map[string]func(){"g2g": g2gMain, "g2g-echo": echoMain})
 }
 
 // These variables control g2gMain.
@@ -45,15 +45,11 @@ func g2gMain() {
 	os.Exit(cmd.Main())
 }
 
-// skipIfShort selects no test under -short, which go test reports as "no tests to run".
-type skipIfShort struct{ *testing.M }
+// scheduled runs the tests with this package's own limit on parallelism.
+type scheduled struct{ *testing.M }
 
-func (m skipIfShort) Run() int {
-	if flag.Parse(); testing.Short() {
-		if err := flag.Set("test.skip", "."); err != nil {
-			panic(err)
-		}
-	}
+func (m scheduled) Run() int {
+	flag.Parse()
 	if err := liftParallelLimit(); err != nil {
 		panic(err)
 	}

@@ -20,6 +20,7 @@ import (
 
 // A load that outgrows the virtual memory limit fails, and the node carries on with its old data.
 func TestLoadBeyondTheVirtualMemoryLimit(t *testing.T) {
+	testenv.Long(t)
 	if testenv.Race {
 		t.Skip("the race detector needs unlimited virtual memory")
 	}

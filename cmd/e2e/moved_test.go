@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestAllOthersMovedProcesses: while a process is killed all others rotate ten times, then start again at other ports. It comes back
 // by itself, through their reserves; and where its own port is taken as well, through a service that leads to them.
 func TestAllOthersMovedProcesses(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	sites := make([]*site, 4)
 	for i := range sites {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestAddressTranslation puts a node with the default settings behind address translation: what it sends comes from the translator's
@@ -17,6 +18,7 @@ import (
 // it dialled back, advertises it, and is reached at it from the other side. A second one, to which no port is led, advertises
 // nothing that nobody can reach.
 func TestAddressTranslation(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	l := newLab(t, 2)
 	sites := l.sites()

@@ -35,6 +35,7 @@ func (h *host) background(script string) {
 //
 //	desk - tinyproxy - NAT - vm:443 - laptop
 func TestSSHThroughAProxy(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	testenv.NeedPrograms(t, "tinyproxy", "ssh", "ssh-keygen", "sshd", "rsync", "unshare")
 	l, dir := newLab(t, 2), t.TempDir()

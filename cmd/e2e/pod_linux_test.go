@@ -33,6 +33,7 @@ import (
 // restarts at a new address while DNS is stale, and no call through the manual's sidecar fails.
 // Finally, all restart at once.
 func TestPods(t *testing.T) {
+	testenv.Long(t)
 	s := newPods(t)
 	first, second := s.start(), s.start()
 	s.start()

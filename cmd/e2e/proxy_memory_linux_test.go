@@ -92,6 +92,7 @@ func (s *site) peakMemory() (mib int) {
 
 // Without the limit, the unread streams would hold 640 MiB.
 func TestClientThatNeverReads(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	const streams = 80
 	far, near := pair(t)

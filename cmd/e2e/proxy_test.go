@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/bench"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // pythonServes starts a script that serves on a free port, and tells its address.
@@ -103,6 +104,7 @@ func (s *site) knows(service string, peers int) {
 // TestPassageBetweenPrograms has a server and a client in Python talk through two nodes, each beside one of them,
 // call by call and in connection mode.
 func TestPassageBetweenPrograms(t *testing.T) {
+	testenv.Long(t)
 	program := python(t)
 	backend := pythonServes(t, program, "testdata/python/program.py", "serve")
 	far, near := newSite(t, "far"), newSite(t, "near")
@@ -138,6 +140,7 @@ func TestPassageBetweenPrograms(t *testing.T) {
 
 // TestServicesPageInPython runs the program that docs/services.md prints, on both sides of two nodes.
 func TestServicesPageInPython(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	program, script := python(t), "testdata/python/hello.py"
 	far, near := newSite(t, "far"), newSite(t, "near")

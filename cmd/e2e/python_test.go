@@ -29,6 +29,7 @@ func adminInPython(t *testing.T) (interpreter, modules string) {
 	testenv.NeedPrograms(t, "protoc")
 	interpreter, modules = python(t, "google.protobuf"), t.TempDir()
 	// protoc can be too old for the file, and its output too old or too new for the Python runtime.
+	testenv.DependOn(t, "../../proto/adminpb")
 	if out, err := exec.Command("protoc", "-I", "../../proto/adminpb", "--python_out="+modules, "admin.proto").CombinedOutput(); err != nil {
 		testenv.Missing(t, "protoc cannot compile admin.proto: %v: %s", err, out)
 	}

@@ -190,6 +190,7 @@ func newFounder(t *testing.T) (node *site, key string) {
 }
 
 func TestRecipesKeepTheFounderKey(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	node, key := newFounder(t)
 	_, otherKey := newFounder(t)
@@ -229,6 +230,7 @@ func TestRecipesKeepTheFounderKey(t *testing.T) {
 }
 
 func TestRecipesKeepTheSecret(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	node, key := newFounder(t)
 	token := node.run("nominate", "--standing")
@@ -244,6 +246,7 @@ func TestRecipesKeepTheSecret(t *testing.T) {
 }
 
 func TestRunbooksSurviveFailures(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	node, _ := newFounder(t)
 	inPod := regexp.MustCompile("`(g2g\\(\\) .*?)`").FindStringSubmatch(readRepoFile(t, "docs/security.md"))[1] + "\n"

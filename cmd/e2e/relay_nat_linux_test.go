@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -218,8 +217,8 @@ func TestRelayBetweenIPv4AndIPv6(t *testing.T) {
 
 // A node looks for a new port forward only once a minute, so this test takes several minutes.
 func TestRelayWhilePortForwardComesAndGoes(t *testing.T) {
-	if os.Getenv("RELAY_PORT_FORWARD") == "" {
-		t.Skip("takes several minutes: set RELAY_PORT_FORWARD=1")
+	if testenv.ByTier(true, true, false) {
+		t.Skip("takes several minutes: set TESTENV_TIER=soak")
 	}
 	parallel(t)
 	l := newLab(t, 0)

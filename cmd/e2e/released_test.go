@@ -12,6 +12,7 @@ import (
 // TestOldFolderOpens runs a node in a folder that g2g of commit 43d13df made, with three samples. It is the same node, takes data of a peer, and gives its
 // own.
 func TestOldFolderOpens(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	testenv.NeedPrograms(t, "gzip", "tar")
 	old, peer := newSite(t, "old"), newSite(t, "peer")

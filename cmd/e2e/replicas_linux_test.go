@@ -21,12 +21,14 @@ import (
 	"github.com/g2g-net/g2g/node"
 	balancer "github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // TestCallsSurviveReplicas has eight callers with gRPC's retry policy, and eight without, call a service that six processes serve. Leaves rotate all the
 // time, after a while with revoke, too. The process that is called most is killed, then another is stopped (SIGSTOP), then a third leaves. It prints how many
 // calls failed; with the policy, only those whose response had begun may. REPLICAS_SECONDS sets for how long.
 func TestCallsSurviveReplicas(t *testing.T) {
+	testenv.Long(t)
 	quarter := time.Duration(envInt(t, "REPLICAS_SECONDS", 6)) * time.Second / 4
 	r := newReplicas(t, 6)
 	plain, retrying := r.callers(balancer.ServiceConfig), r.callers(retryUnavailable)

@@ -25,6 +25,7 @@ func startCaller(t *testing.T, name, token string) (s *site, port string) {
 
 // A fleet gets and loses access to PostgreSQL by its role alone. No allow list is ever edited.
 func TestPodsUsePostgresByRole(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	testenv.NeedPrograms(t, "psql")
 	admin, db, impostor := newSite(t, "admin"), newSite(t, "db"), newSite(t, "impostor")

@@ -10,7 +10,7 @@ import (
 
 // slots limits how many tests run at once. Most of them wait, so the limit is above the default of
 // go test. Tests that generate load or depend on timing do not call parallel, and run alone first.
-var slots = make(chan struct{}, slotCount())
+var slots = make(semaphore, slotCount())
 
 func slotCount() int {
 	if testenv.Race {
@@ -32,11 +32,14 @@ func liftParallelLimit() error {
 // parallel is t.Parallel for this package. It blocks until a slot is free.
 func parallel(t *testing.T) {
 	t.Parallel()
-	takeSlot(t)
+	slots.hold(t)
 }
 
-// takeSlot blocks until a slot is free, and holds it until the test has stopped its processes.
-func takeSlot(t testing.TB) {
-	slots <- struct{}{}
-	t.Cleanup(func() { <-slots })
+// A semaphore limits how many tests run at once.
+type semaphore chan struct{}
+
+// hold blocks until a slot is free, and holds it until the test has stopped its processes.
+func (s semaphore) hold(t testing.TB) {
+	s <- struct{}{}
+	t.Cleanup(func() { <-s })
 }

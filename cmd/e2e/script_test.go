@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 var update = flag.Bool("update", false, "rewrite the expected output in the scripts")
@@ -22,6 +24,7 @@ var update = flag.Bool("update", false, "rewrite the expected output in the scri
 // The scripts run real processes on loopback: this test binary, called g2g.
 func TestScripts(t *testing.T) {
 	t.Parallel()
+	testenv.DependOn(t, "testdata") // for the whole package: Python and tar read files there
 	testscript.Run(t, testscript.Params{
 		Dir:                 scriptDir,
 		Setup:               setUpScript,
@@ -42,11 +45,19 @@ func TestScripts(t *testing.T) {
 // slot, so that it starts at once and the other tests run during that wait.
 const idleScript = "regions"
 
+// quickScripts are the scripts of the quick tier.
+var quickScripts = []string{"backup", "config", "found", "ping", "second_node"}
+
 func setUpScript(env *testscript.Env) error {
-	if t := env.T().(testing.TB); t.Name() != "TestScripts/"+idleScript {
-		takeSlot(t)
+	t := env.T().(testing.TB)
+	name := strings.TrimPrefix(t.Name(), "TestScripts/")
+	if !slices.Contains(quickScripts, name) {
+		testenv.Long(t)
 	}
-	if err := isolateLoopback(env.T().(testing.TB)); err != nil {
+	if name != idleScript {
+		slots.hold(t)
+	}
+	if err := isolateLoopback(t); err != nil {
 		return err
 	}
 	return provideTools(env)

@@ -64,6 +64,7 @@ func (h packagedHost) expect(uid int, command string, code int, text string, env
 }
 
 func TestDefaultDirOnPackagedHost(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	h := newPackagedHost(t)
 	selects := func(uid int, dir string, environ ...string) {
@@ -110,6 +111,7 @@ func TestDefaultDirOnPackagedHost(t *testing.T) {
 
 // Nodes are not dumpable, which hides parts of /proc from their own user.
 func TestBenchAsOrdinaryUser(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	h := newPackagedHost(t)
 	h.expect(ordinaryUser, "bench --nodes 2 --settle 1s --seconds 1", cli.ExitDone, "memory", "TMPDIR="+filepath.Dir(h.ownDir(ordinaryUser)))

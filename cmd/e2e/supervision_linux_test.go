@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // awaitStatus waits for a process to end, and kills it if that takes too long.
@@ -105,6 +106,7 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 }
 
 func TestServeWithBlockedOutput(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	s := newSite(t, "n")
 	s.found()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/tui/ptytest"
 )
@@ -33,6 +34,7 @@ func onTerminal(t *testing.T, term *ptytest.Terminal, tmp string, args ...string
 // A demo on a terminal: a key acts on the selected node and names the command that it equals. Ctrl-C ends all, in the dashboard or
 // before it, and nothing is left: no process, no folder, no other mode of the terminal.
 func TestDemoOnATerminal(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	tmp := clitest.ShortTempDir(t)
 	for _, c := range []struct {

@@ -182,6 +182,7 @@ func (c console) line() string {
 
 // The session IDs show that neither client has reconnected.
 func TestDatabaseSessions(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	testenv.NeedPrograms(t, "psql", "redis-server", "redis-cli")
 	far, near := pair(t)
@@ -252,6 +253,7 @@ func dialTCP(t testing.TB, address string) net.Conn {
 }
 
 func TestLargeTransfer(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	size := int64(1 << 30)
 	if testenv.Race {

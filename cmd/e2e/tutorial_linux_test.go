@@ -19,12 +19,14 @@ var tutorialStep = regexp.MustCompile("(?s)```sh\n(.*?)```\n(?:\n```text\n(.*?)`
 // output that the page shows. A network namespace keeps the page's fixed ports private, and a PID
 // namespace stops the background processes if a step fails.
 func TestTutorial(t *testing.T) {
+	testenv.Long(t)
 	testenv.NeedRoot(t, "create namespaces")
 	testenv.NeedPrograms(t, "bash", "ip", "unshare", "go", "cat", "grep", "mktemp", "rm", "seq")
 	if out, err := exec.Command("unshare", "--net", "--pid", "--fork", "true").CombinedOutput(); err != nil {
 		testenv.Missing(t, "cannot create namespaces: %v: %s", err, out)
 	}
 	parallel(t)
+	testenv.DependOn(t, "../../main.go", "../../node/example")
 	page, err := os.ReadFile("../../docs/tutorial.md")
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,8 @@ import (
 	"math"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // smallGap replaces MaxGap and MaxGapLines, which take too long to reach.
@@ -28,6 +30,7 @@ func (r *repeater) Read(p []byte) (int, error) {
 }
 
 func TestEndlessInputIsRefused(t *testing.T) {
+	testenv.Long(t)
 	const tooLong, gap = "record exceeds", "found no sample"
 	rows := strings.Repeat("a,1.5,2\n", 2*sniffRecords)
 	wide := make([]float32, 1000)

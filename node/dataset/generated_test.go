@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A generated table knows its samples, and the options that state how it was written.
@@ -172,10 +174,7 @@ func leadsTo(text string, o Options, want [][]float32) bool {
 // Every table loads exactly, or warns and names the options that load it exactly, or is refused with
 // a cause. A table without a second reading loads exactly and without a warning.
 func TestGeneratedTables(t *testing.T) {
-	seeds := uint64(600)
-	if testing.Short() {
-		seeds = 200
-	}
+	seeds := testenv.ByTier[uint64](200, 600, 600)
 	outcomes := map[string]uint64{}
 	for seed := range seeds {
 		g := generate(rand.New(rand.NewPCG(seed, 0)))

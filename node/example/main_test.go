@@ -27,7 +27,7 @@ func TestProgramStartsCallsAndComesBack(t *testing.T) {
 	dir := t.TempDir()
 	program, g2g := filepath.Join(dir, "program"), filepath.Join(dir, "g2g")
 	output(ctx, t, "go", "build", noDebugInfo, "-o", program, ".")
-	output(ctx, t, "go", "build", noDebugInfo, "-o", g2g, "../..")
+	buildG2G(ctx, t, g2g)
 
 	alder, birch := filepath.Join(dir, "alder"), filepath.Join(dir, "birch")
 	first := begin(ctx, t, program, alder, "FOUND=forest")
@@ -55,7 +55,7 @@ func TestRing(t *testing.T) {
 	dir, keys := t.TempDir(), strings.Fields("a b c d e f g h i j k l m n o p q r s t")
 	program, g2g := filepath.Join(dir, "ring"), filepath.Join(dir, "g2g")
 	output(ctx, t, "go", "build", noDebugInfo, "-o", program, "./ring")
-	output(ctx, t, "go", "build", noDebugInfo, "-o", g2g, "../..")
+	buildG2G(ctx, t, g2g)
 	names, variable := []string{"ash", "birch", "cedar", "elm"}, "FOUND=forest"
 	var caches []process
 	for _, name := range names {
@@ -150,4 +150,11 @@ func output(ctx context.Context, t *testing.T, name string, args ...string) stri
 		t.Fatalf("%s %v: %v", filepath.Base(name), args, err)
 	}
 	return string(out)
+}
+
+// buildG2G builds the g2g binary at path.
+func buildG2G(ctx context.Context, t *testing.T, path string) {
+	t.Helper()
+	testenv.DependOn(t, "../../go.mod", "../../main.go", "../../cmd", "../../node", "../../pki", "../../proto", "../../tui")
+	output(ctx, t, "go", "build", noDebugInfo, "-o", path, "../..")
 }

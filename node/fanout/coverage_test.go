@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -109,7 +109,7 @@ func (n *network) addHandler(t *testing.T, a *node, random *rand.Rand, f faults)
 func TestCompleteMeansEveryMember(t *testing.T) {
 	outcomes := map[Coverage]int{}
 	for seed := range uint64(300) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			defer time.Sleep(2 * MaxBudget)
 			random := rand.New(rand.NewPCG(seed, 32))
 			size := 2 + random.IntN([]int{6, 30, 120}[seed%3])
@@ -161,7 +161,7 @@ func (n *network) violations(r Result, f faults) (out []string) {
 
 // A small network costs one call per member, in the query order.
 func TestSmallNetworksAreAskedDirectly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 50, 256, 1, faults{})
 		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
 		if err != nil || len(r.Answers) != 50 || len(n.asked) != 49 || n.most != 1 {
@@ -172,7 +172,7 @@ func TestSmallNetworksAreAskedDirectly(t *testing.T) {
 
 // A relay that fails after forwarding takes the answers behind it along. Their nodes are named.
 func TestLostAnswersAreNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := newNetwork(t, rand.New(rand.NewPCG(2, 1)), 60, 8, 1, faults{})
 		n.nodes[n.ids[1]].crashes = true
 		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
@@ -190,7 +190,7 @@ func TestOverloadWaitsOrFails(t *testing.T) {
 		budget  time.Duration
 		busy    bool
 	}{{2 * MaxRunningPeer, 10 * time.Second, false}, {2 * MaxRunning, 30 * time.Second, false}, {2 * MaxRunning, 2 * time.Second, true}} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			defer time.Sleep(MaxBudget)
 			n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
 			for _, a := range n.nodes {
@@ -229,7 +229,7 @@ func (c *countedIDs) Read(b []byte) (int, error) {
 }
 
 func TestRequireAll(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
 		asker, other := n.views[n.ids[0]], n.nodes[n.ids[1]]
 		if err := other.engine.Handle("fails", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("no disk") }); err != nil {
@@ -276,7 +276,7 @@ func TestForgedMembers(t *testing.T) {
 		"too many":  {many, "[n1 unreachable]"},
 		"the asker": {[]Member{{ID: pki.ID{1}, Name: "forged", Reason: Busy}}, "[]"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 2, 256, 1, faults{})
 			n.nodes[n.ids[1]].forges = func(_ Request, r Response) Response { r.Members = c.members; return r }
 			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{})

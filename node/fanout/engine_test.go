@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -17,7 +17,7 @@ import (
 // time, and a network in which every message comes is answered by nearly all.
 func TestQueriesReachTheNetwork(t *testing.T) {
 	for seed := range uint64(6) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 7))
 			n := 20 + random.IntN(60)
 			w := newWorld(n, 12, random, func(a, b pki.ID) time.Duration { return time.Duration(1+(a[2]^b[2])%40) * time.Millisecond })

@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -45,6 +46,7 @@ func expectMissing(t *testing.T, when string, observers, missing []*testNode) {
 
 // Both sides of a random split miss each other for as long as it lasts, whatever happens to a node.
 func TestPartitionStaysVisible(t *testing.T) {
+	testenv.Long(t)
 	for seed := range uint64(4) {
 		nw := convergedNetwork(t, seed, 6+int(seed%2), 10*time.Second)
 		nodes := slices.Clone(nw.nodes)

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,6 +22,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
 	"github.com/g2g-net/g2g/node/view"
@@ -35,17 +35,19 @@ const (
 	relayedStock = "stock-1" // can be reached only through relays
 )
 
-// TestNetworkLargerThanTheView runs complete nodes with default settings in virtual time, through
-// the public API (M13). The last nodes to join appear in few views. The test is not in package node,
-// whose tests already take several minutes. TestScale in package sim covers larger networks.
+// viewSize returns the view.size of a fleet's nodes. Their other settings are the defaults.
+func viewSize() int { return testenv.ByTier(64, 64, view.MaxServers) }
+
+// TestNetworkLargerThanTheView runs complete nodes in virtual time, through the public API (M13). The
+// last nodes to join appear in few views. TestScale in package sim covers larger networks.
 func TestNetworkLargerThanTheView(t *testing.T) {
 	testenv.Long(t)
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		f := newFleet(t)
 		defer f.close()
 		founder := f.add("founder", node.Options{Found: "test"})
 		main, other := f.standingToken(), f.standingToken()
-		for len(f.nodes) < view.MaxServers+4 {
+		for len(f.nodes) < viewSize()+4 {
 			f.add(fmt.Sprint("web-", len(f.nodes)), node.Options{Token: main.Reveal()})
 		}
 		time.Sleep(5 * time.Second)
@@ -93,6 +95,7 @@ func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	ip := fmt.Sprintf("10.0.%d.%d", f.added/250, f.added%250+1)
 	host, cfg := f.net.Host(ip), node.DefaultConfig()
 	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = name, ip+":0", ip+":0"
+	cfg.View.Size = viewSize()
 	if name == relayedStock {
 		cfg.Gossip.Advertise = []string{"192.168.0.2:7401"}
 	}
@@ -195,7 +198,7 @@ func (f *fleet) calls(stock []*node.Node) {
 			return n.Ping(ctx, stock[0].ID(), 1, func(_ time.Duration, err error) error { return err })
 		},
 	}
-	const each = 15
+	each := viewSize()/16 - 1
 	var all sync.WaitGroup
 	callers := f.strangers(each*len(ways), stock...)
 	for what, try := range ways {

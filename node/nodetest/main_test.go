@@ -3,6 +3,7 @@ package nodetest_test
 import (
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/testhook"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -10,5 +11,6 @@ import (
 func TestMain(m *testing.M) {
 	store.SkipSync()
 	testenv.TuneHeap(150) // the largest network has a live heap of about 1 GB
+	testhook.SmallViews = true
 	m.Run()
 }

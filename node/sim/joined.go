@@ -11,7 +11,7 @@ import (
 // The initial state of a plan with Joined set. Each view keeps a few free slots for the nodes that
 // choose its owner as an active peer.
 const (
-	heldAtFirst  = view.MaxServers - 16
+	freeAtFirst  = 16
 	linksAtFirst = 6 // requested by each node, which ends up with about twice as many
 	// linksAfter delays the links until the views are filled, so that no node has an active peer to
 	// which it would announce every newcomer.
@@ -23,7 +23,7 @@ const (
 func (w *world) acquaint() {
 	others := lists.Filter(w.nodes, (*node).up)
 	for _, n := range append([]*node(nil), others...) {
-		n.learns(w.some(others, heldAtFirst))
+		n.learns(w.some(others, min(w.plan.viewSize(), view.MaxServers)-freeAtFirst))
 	}
 	w.at(w.now+int64(linksAfter), func() {
 		for _, n := range others {

@@ -3,10 +3,15 @@ package sim
 import (
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/testhook"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func TestMain(m *testing.M) {
 	testenv.TuneHeap(200)
+	testhook.SmallViews = true
 	m.Run()
 }
+
+// smallView replaces the default view.size in networks that must be larger than the view, except in the soak tier.
+const smallView = 64

@@ -160,9 +160,10 @@ func TestWrongClocksChangeNothing(t *testing.T) {
 func TestLargerThanAView(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	r := play(t, plan("nodes 260\nlength 20s\nstart 6s"), 1)
+	p := plan("nodes 260\nlength 20s\nstart 6s")
+	r := play(t, p, 1)
 	settled(t, r)
-	if o := r.Overlay[0]; o.ActiveComponents != 1 || o.ViewComponents != 1 || o.ActiveMin < 1 || o.InMean < enough || o.InMean > view.MaxServers {
+	if o := r.Overlay[0]; o.ActiveComponents != 1 || o.ViewComponents != 1 || o.ActiveMin < 1 || o.InMean < float64(p.enoughPeers()) || o.InMean > view.MaxServers {
 		t.Errorf("%+v", o)
 	}
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -8,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	scaleNodes = flag.Int("nodes", 1000, "number of nodes in TestScale")
+	scaleNodes = flag.Int("nodes", 0, "number of nodes in TestScale, which then have the default view")
 	scaleChurn = flag.Int("churn", 0, "number of nodes that TestScale replaces at the end, two per second")
 	scaleSeed  = flag.Uint64("seed", 1, "seed of TestScale")
 )
@@ -35,8 +35,14 @@ const lateService = "shop.Stock"
 func TestScale(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := scale{T: t, fleet: newFleet(t, plan(fmt.Sprintf("nodes %d\ntoken\nstart 60s\nlength 1h", *scaleNodes)), *scaleSeed)}
+	nodes, viewSize := cmp.Or(*scaleNodes, testenv.ByTier(0, 0, 1000)), view.MaxServers
+	if nodes == 0 {
+		nodes, viewSize = 250, smallView
+	}
+	p := plan(fmt.Sprintf("nodes %d\ntoken\nstart 60s\nlength 1h", nodes))
+	p.View = viewSize
+	testutil.Bubble(t, func(t *testing.T) {
+		s := scale{T: t, fleet: newFleet(t, p, *scaleSeed)}
 		time.Sleep(70 * time.Second)
 		late := s.add(3, lateService)
 		time.Sleep(20 * time.Second)
@@ -44,7 +50,7 @@ func TestScale(t *testing.T) {
 		s.queries()
 		s.lookups("one node finds a late member by name", 1, wire.Lookup{Peer: late[0].name})
 		s.lookups("50 nodes find a late member by ID at once", 50, wire.Lookup{Peer: late[1].id.String()})
-		s.lookups("every node finds a late service at once", *scaleNodes, wire.Lookup{Service: lateService})
+		s.lookups("every node finds a late service at once", nodes, wire.Lookup{Service: lateService})
 		s.missingService()
 		s.revocation(s.add(1)[0])
 		s.deaths()
@@ -94,7 +100,11 @@ func (s scale) payload(do func()) (perSecond int) {
 }
 
 func (s scale) idle(late []*member) {
-	const period, limit = 20 * time.Second, 1500
+	const period = 20 * time.Second
+	limit := 1500
+	if s.w.plan.View == smallView {
+		limit = 650
+	}
 	payload := s.payload(func() { time.Sleep(period) })
 	listers := map[pki.ID]int{}
 	s.count(func(m *gossip.Machine) bool {
@@ -163,9 +173,10 @@ func (s scale) lookups(what string, callers int, l wire.Lookup) {
 	}
 }
 
-// missingService has 200 nodes wait for a service that does not exist, and then starts it.
+// missingService has a fifth of the nodes, at most 200, wait for a service that does not exist, and then starts it.
 func (s scale) missingService() {
-	const callers, period, service = 200, 30 * time.Second, "shop.Missing"
+	const period, service = 30 * time.Second, "shop.Missing"
+	callers := min(200, s.w.plan.Nodes/5)
 	ctx, cancel := context.WithCancel(s.Context())
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -184,7 +195,7 @@ func (s scale) missingService() {
 	s.Logf("%d callers of a missing service: %.1f calls per node and second at first, then %.1f", callers, first, steady)
 	// Each node relays three rings at a limited rate, and each caller tries four rings per pause.
 	relayed := 3 * gossip.MaxActive / lookup.RelayEvery.Seconds()
-	own := 4 * gossip.MaxActive * callers / size / (lookup.MissPause * 3 / 4).Seconds()
+	own := 4 * gossip.MaxActive * float64(callers) / size / (lookup.MissPause * 3 / 4).Seconds()
 	if steady > relayed+own {
 		s.Errorf("%.1f calls per node and second, want at most %.1f", steady, relayed+own)
 	}
@@ -255,10 +266,10 @@ func (s scale) revocation(revoker *member) {
 	s.until("both reach a node that was offline", 15*time.Second, either)
 }
 
-// deaths suspends 50 nodes. A query must name them, and one node must learn that all are dead.
+// deaths suspends 5% of the nodes, at most 50. A query must name them, and one node must learn that all are dead.
 func (s scale) deaths() {
 	time.Sleep(5 * time.Second)
-	observer, size, hung := s.running()[0], len(s.running()), s.suspend(50)
+	observer, size, hung := s.running()[0], len(s.running()), s.suspend(min(50, s.w.plan.Nodes/20))
 	began := time.Now()
 	r, err := observer.engine.Query(s.Context(), fanout.Query{})
 	named := 0

@@ -6,14 +6,21 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 )
 
-const (
-	// calm is the delay between the last start and the measurement of idle traffic.
-	calm = 30 * time.Second
-	// enough is how many alive peers every node must list in a network larger than the view.
-	enough = view.MaxServers * 3 / 4
-)
+// calm is the delay between the last start and the measurement of idle traffic.
+const calm = 30 * time.Second
+
+// viewSize returns the number of peers that each node tracks.
+func (p *Plan) viewSize() int {
+	v := view.New(pki.ID{})
+	v.Size(p.View)
+	return v.Bound()
+}
+
+// enoughPeers returns how many alive peers every node must list in a network larger than the view.
+func (p *Plan) enoughPeers() int { return min(p.viewSize(), view.MaxServers) * 3 / 4 }
 
 // settling tracks how long the network takes to converge after each action.
 type settling struct {
@@ -68,8 +75,8 @@ func (n *node) viewProblem(up int) string {
 		}
 	}
 	most := up - 1
-	if most > max(n.w.plan.View, view.MaxServers) {
-		most = enough
+	if most > n.w.plan.viewSize() {
+		most = n.w.plan.enoughPeers()
 	}
 	if alive < most {
 		return fmt.Sprintf("%s lists only %d of %d expected peers as alive", n.name, alive, most)

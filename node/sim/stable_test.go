@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 // TestStableNetwork prints detection times, false deaths and idle cost over STABLE_SEEDS seeds. It
 // compares versions of the protocol; TestOutcomes asserts the bounds.
 func TestStableNetwork(t *testing.T) {
-	seeds := uint64(number("STABLE_SEEDS", 0))
+	seeds := uint64(number("STABLE_SEEDS", testenv.ByTier(0, 0, 1)))
 	if seeds == 0 {
 		t.Skip("set STABLE_SEEDS")
 	}

@@ -319,7 +319,7 @@ func TestWalkDuringLoad(t *testing.T) {
 }
 
 // The sign of life does not wait for a change of many samples, as long as that goes on. Where it hangs, so does the next Pass.
-func TestPassDuringLongChange(t *testing.T) { synctest.Test(t, testPassDuringLongChange) }
+func TestPassDuringLongChange(t *testing.T) { testutil.Bubble(t, testPassDuringLongChange) }
 
 func testPassDuringLongChange(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()

@@ -41,7 +41,7 @@ const modelValues = 300 // few enough that nodes load the same samples, and load
 // that the remaining nodes loaded, or as many of them as fit.
 func TestSampleModel(t *testing.T) {
 	seeds := *modelSeeds
-	if testenv.Race || testing.Short() {
+	if testenv.Race || testenv.Quick() {
 		seeds = 1
 	}
 	for seed := range seeds {

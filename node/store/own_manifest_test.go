@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // A sampleChange is a load, a replacement or, if it replaces with nothing, a clear.
@@ -62,6 +63,7 @@ func valuesOf(t *testing.T, s *Samples) []int {
 // A node loses a change to its samples, and makes another before it reaches a peer. Whatever its
 // clock says, the new load survives. A new deletion takes effect, or the node reports that it may not.
 func TestChangeAfterRollback(t *testing.T) {
+	testenv.Long(t)
 	rollbacks := map[string]rollback{
 		"restore":                 {[]string{IdentityFile, SamplesFile}, true},
 		"restore without samples": {[]string{IdentityFile}, true},

@@ -44,11 +44,3 @@ func NeedRoot(t testing.TB, purpose string) {
 		Missing(t, "root is required to %s", purpose)
 	}
 }
-
-// Long skips a slow test under go test -short.
-func Long(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("slow test: run without -short")
-	}
-}

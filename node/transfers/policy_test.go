@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/signature"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -174,7 +175,7 @@ func TestPolicy(t *testing.T) {
 		nodes, liars int
 		most         time.Duration
 	}{{4, 0, 15 * time.Second}, {32, 0, 15 * time.Second}, {32, 3, 30 * time.Second}} {
-		if testing.Short() && c.nodes > 4 {
+		if testenv.Quick() && c.nodes > 4 {
 			continue
 		}
 		alike, until, later := trade(t, 1, c.nodes, c.liars)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testhook"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -78,7 +79,12 @@ func (v *View) Unlist(e *Entry) bool {
 }
 
 // Size sets the limit on server-mode peers, clamped to between MaxServers and MostServers.
-func (v *View) Size(servers int) { v.size = min(max(servers, MaxServers), MostServers) }
+func (v *View) Size(servers int) {
+	if servers <= 0 || !testhook.SmallViews {
+		servers = max(servers, MaxServers)
+	}
+	v.size = min(servers, MostServers)
+}
 
 // Bound returns the limit on server-mode peers.
 func (v *View) Bound() int { return v.size }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -46,10 +47,7 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 func TestSizeIsThatOfTheEncoding(t *testing.T) {
 	nw, r := newNetwork(), rand.New(rand.NewPCG(1, 2))
 	messages := slices.Concat(nw.requests(), nw.responses())
-	count := 200
-	if testing.Short() {
-		count = 20
-	}
+	count := testenv.ByTier(20, 200, 200)
 	for range count {
 		messages = append(messages, anyMessage(r, []*view.Contact{nw.signedServerRecord(), nw.largestRecord(20), nw.sign(nw.client, nw.clientRecord)}))
 	}

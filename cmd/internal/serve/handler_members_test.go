@@ -79,7 +79,7 @@ func (b *balancer) check(observer *host, count int) error {
 // Once things settle, a list kept by handlers equals the node's live peers, by name and by ID.
 func TestHandlerListsEqualPeers(t *testing.T) {
 	seeds, steps := uint64(3), 30
-	if testing.Short() || testenv.Race {
+	if testenv.Quick() || testenv.Race {
 		seeds, steps = 1, 20
 	}
 	for seed := range seeds {

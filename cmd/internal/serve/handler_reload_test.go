@@ -74,7 +74,7 @@ func (m *queueModel) advance(program string) {
 // whose sender it allows both on arrival and at the start, and a reload ends no program.
 func TestBroadcastsUnderRandomReloads(t *testing.T) {
 	seeds := uint64(3)
-	if testing.Short() || testenv.Race {
+	if testenv.Quick() || testenv.Race {
 		seeds = 1
 	}
 	for seed := range seeds {

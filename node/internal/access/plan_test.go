@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -141,6 +142,7 @@ func TestRevocationKeepsTheExpiry(t *testing.T) {
 
 // Thousands of pods have come and gone, and one is running.
 func TestRevocationAfterManyGenerations(t *testing.T) {
+	testenv.Long(t)
 	w, root := newWorld(t)
 	token := w.standing(root)
 	w.pod(token, "stays")

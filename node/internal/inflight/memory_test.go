@@ -5,13 +5,13 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -34,7 +34,7 @@ type scene struct {
 }
 
 func inScene(t *testing.T, ownsHeap bool, f func(s *scene)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := &scene{T: t}
 		s.tracker = NewTracker(Config{Window: testWindow, MaxMessage: 4, OwnsHeap: ownsHeap, heap: func(bool) int64 { return s.heap.Load() }})
 		s.tracker.SetMemory(testLimit)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
@@ -65,7 +64,7 @@ func TestRank(t *testing.T) {
 }
 
 func TestRelayedSearchesAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		limit := newThrottle()
 		count := func(tries int, key func(int) string) (allowed int) {
 			for i := range tries {
@@ -94,7 +93,7 @@ func TestRelayedSearchesAreLimited(t *testing.T) {
 }
 
 func TestFailedSearchesAreCached(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		f, l := NewFinder(nil, nil, nil), wire.Lookup{Peer: "nobody"} // a search would panic
 		for range 10 {
 			f.target(key(l)).record(ErrNotFound, 0)
@@ -115,7 +114,7 @@ func TestFailedSearchesAreCached(t *testing.T) {
 }
 
 func TestRelayedResultsExpire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var a, b recent
 		for i := range 2 * maxRecent {
 			a.add(wire.Record{Contact: &view.Contact{ID: pki.ID{byte(i)}}})

@@ -7,11 +7,12 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 func fail(r *Recoverer, in string) (err error) {
@@ -21,7 +22,7 @@ func fail(r *Recoverer, in string) (err error) {
 
 // Each name has its own place in the log, so that a panic that comes often hides no other, and names without end fill nothing.
 func TestPanicsAreLoggedNowAndThen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var log bytes.Buffer
 		r := New(slog.New(slog.NewTextHandler(&log, nil)))
 		for range 10 {

@@ -6,13 +6,14 @@ import (
 	"net"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // TestJitterKeepsTheOrder: what is sent later never arrives earlier, however the latency scatters.
 func TestJitterKeepsTheOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 1))
 		n := New(func(netip.Addr, netip.Addr) time.Duration { return time.Duration(r.IntN(50)) * time.Millisecond })
 		a, b := connected(t, n)
@@ -54,7 +55,7 @@ func connected(t *testing.T, n *Network) (dialled, accepted net.Conn) {
 }
 
 func TestSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		near, end := connected(t, New(nil))
 		var there time.Duration
 		back := 50 * time.Millisecond

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 func check(t *testing.T, err error) {
@@ -84,6 +85,7 @@ func accept(t *testing.T, s *Store, records ...[]byte) (fresh int, err error) {
 // TestConverges applies random writes, deletes, transfers and restarts to stores with skewed clocks.
 // Afterward, every store must hold exactly the winning write of each key.
 func TestConverges(t *testing.T) {
+	testenv.Long(t)
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			const dimension, keys = 100, 60

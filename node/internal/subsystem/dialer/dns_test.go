@@ -7,8 +7,9 @@ import (
 	"net"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // resolveMesh knows one host, unless *failure is set.
@@ -26,7 +27,7 @@ func resolveMesh(failure *error) func(context.Context, string) ([]netip.Addr, er
 
 // While name servers fail the last answer stands; one that says that there is no such host ends it.
 func TestNamesOutliveTheirServers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var fault error
 		n := newDNSCache(resolveMesh(&fault))
 		defer n.cancel()
@@ -55,7 +56,7 @@ func TestNamesOutliveTheirServers(t *testing.T) {
 
 // Joiners name more hosts than a node remembers. It still knows where its peers are while name servers fail.
 func TestJoinersPushOutNoNames(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var failure error
 		d := New(Config{Resolve: resolveMesh(&failure)})
 		defer d.Close()

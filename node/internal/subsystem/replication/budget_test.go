@@ -2,16 +2,16 @@ package replication
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
 )
 
 // The debt of a bulk batch does not stop replication for long after the rate is lowered.
 func TestLoweredRateLimitsTheDebt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var b budget
 		b.setRate(64 << 20)
 		b.spend(transfers.MaxBulk)
