@@ -50,9 +50,9 @@ func TestTopLevelHasOnlyItsRooms(t *testing.T) {
 	}
 }
 
-// CI must end with the same test command that the README gives.
+// CI must begin with the same test command that the README gives.
 func TestCIRunsTheTestsAsTheReadmeSays(t *testing.T) {
-	const command = "go test ./... -timeout 20m"
+	const command = "go test ./..."
 	script, err := os.ReadFile(filepath.Join(root, ".ci", "run"))
 	if err != nil {
 		t.Fatal(err)
@@ -61,11 +61,11 @@ func TestCIRunsTheTestsAsTheReadmeSays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(readme), command) {
+	if !strings.Contains(string(readme), "\n"+command+"\n") {
 		t.Errorf("README.md does not name %q", command)
 	}
-	if _, tail, found := strings.Cut(string(script), "\necho \"== test\"\n"); !found || !strings.HasPrefix(tail, command+" ") {
-		t.Errorf(".ci/run does not end with %q", command)
+	if !strings.Contains(string(script), "\nquick() { "+command+"; }\n") || !strings.Contains(string(script), "\n\tstep quick\n") {
+		t.Errorf(".ci/run does not run %q", command)
 	}
 }
 
