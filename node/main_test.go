@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 var scheduled sync.Map
 
 // parallel calls t.Parallel in a top-level test, unless the test has already called parallel or
-// serial. Every world calls it, because load does not affect virtual time. Subtests stay serial,
+// serial. runNetwork calls it, because load does not affect virtual time. Subtests stay serial,
 // since they may share variables.
 func parallel(t *testing.T) {
 	if _, done := scheduled.LoadOrStore(t, true); !done && !strings.Contains(t.Name(), "/") {

@@ -87,6 +87,7 @@ func (*wireSize) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Cont
 func (*wireSize) HandleConn(context.Context, stats.ConnStats)                       {}
 
 func TestOwnCodecsEncodeAsOnAPlainServer(t *testing.T) {
+	t.Parallel()
 	if os.Getenv(codecVariable) == "" {
 		rerunWithCodec(t, "replaced")
 	} else {

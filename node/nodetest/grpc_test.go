@@ -86,6 +86,7 @@ func rerunWithCodec(t *testing.T, kind string) {
 }
 
 func TestProgramWithItsOwnCodecs(t *testing.T) {
+	t.Parallel()
 	switch os.Getenv(codecVariable) {
 	case "v1":
 		encoding.RegisterCodec(textCodec("proto"))

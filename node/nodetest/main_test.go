@@ -10,7 +10,7 @@ import (
 
 func TestMain(m *testing.M) {
 	store.SkipSync()
-	testenv.TuneHeap(150) // the largest network has a live heap of about 1 GB
+	testenv.TuneHeap(150) // the soak tier's network has a live heap of about 1 GB
 	testhook.SmallViews = true
 	m.Run()
 }
