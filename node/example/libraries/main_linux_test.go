@@ -56,7 +56,6 @@ type machine struct {
 
 func newMachine(t *testing.T) machine {
 	t.Helper()
-	testenv.Long(t)
 	testenv.NeedPrograms(t, "go")
 	t.Parallel()
 	if out, err := build(); err != nil {
