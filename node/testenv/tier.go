@@ -40,6 +40,6 @@ func Quick() bool { return ByTier(true, false, false) }
 func Long(t testing.TB) {
 	t.Helper()
 	if Quick() {
-		t.Skip("long test: name it with -run, or set " + tierVariable + "=long")
+		t.Skip("not in the quick tier: set " + tierVariable + "=long and omit -short")
 	}
 }

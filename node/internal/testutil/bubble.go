@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 )
@@ -32,18 +33,27 @@ func Bubble(t *testing.T, f func(t *testing.T)) {
 		}
 		t.FailNow()
 	}()
+	var skipped atomic.Bool
 	synctest.Test(t, func(t *testing.T) {
 		label <- bubbleLabel.FindString(string(debug.Stack()))
 		// This cleanup runs last. Goroutines that the others wake may still call t.Error, which
 		// panics once the test has completed.
 		t.Cleanup(synctest.Wait)
+		returned := false
 		defer func() {
+			skipped.Store(t.Skipped())
 			if r := recover(); r != nil {
 				t.Errorf("panic: %v\n\n%s", r, debug.Stack())
+			} else if !returned && !t.Skipped() {
+				t.FailNow() // f may have called Fatal on the outer test, which this one would report as a stray Goexit
 			}
 		}()
 		f(t)
+		returned = true
 	})
+	if skipped.Load() {
+		t.SkipNow()
+	}
 }
 
 // bubbleLabel matches the part of a stack trace that identifies the goroutine's bubble.
