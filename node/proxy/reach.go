@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -26,6 +27,10 @@ type reach struct {
 	inflight.Attempt
 	handed, heard, unsent, denied atomic.Bool
 	gzip, plain                   atomic.Bool // the response uses gzip, and its latest message does not
+
+	// header, if not nil, gets a value once the response's header is recorded. gRPC returns the header to
+	// the caller before it reports it here.
+	header chan struct{}
 
 	peer    atomic.Pointer[pki.ID] // of the last attempt, if a balancer chose one
 	call    *inflight.Call         // of a forward; nil otherwise
@@ -80,6 +85,17 @@ func (r *reach) allowed() error {
 	return nil
 }
 
+// usesGzip reports whether a response whose header has arrived uses gzip. It blocks until that is recorded.
+func (r *reach) usesGzip(ctx context.Context) bool {
+	if r.handed.Load() { // otherwise the connection lacks the stats handler
+		select {
+		case <-r.header:
+		case <-ctx.Done():
+		}
+	}
+	return r.gzip.Load()
+}
+
 // name adds the ID of the peer that may have seen the call to md, and returns md.
 func (r *reach) name(md metadata.MD) metadata.MD {
 	if id := r.peer.Load(); id != nil && r.handed.Load() {
@@ -126,6 +142,7 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.InHeader:
 		r.gzip.Store(event.Compression == "gzip")
 		r.answered()
+		chans.TrySend(r.header, struct{}{})
 	case *stats.InPayload:
 		r.plain.Store(event.CompressedLength == event.Length)
 	case *stats.InTrailer:

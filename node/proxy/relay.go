@@ -56,6 +56,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 	if compression != "" {
 		options = append(options, grpc.UseCompressor(compression))
 	}
+	seen.header = make(chan struct{}, 1)
 	out, err := conn.NewStream(seen.watch(ctx), bidiStream, r.method, options...)
 	if err == nil {
 		err = seen.allowed()
@@ -82,7 +83,7 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 		if size := sizeOf(header); size > maxHeaders {
 			return nil, headersTooLarge("response headers", size)
 		}
-		if !seen.gzip.Load() || grpc.SetSendCompressor(in.Context(), "gzip") != nil { // the caller may not accept it
+		if !seen.usesGzip(in.Context()) || grpc.SetSendCompressor(in.Context(), "gzip") != nil { // the caller may not accept it
 			_ = grpc.SetSendCompressor(in.Context(), encoding.Identity)
 		}
 		if err := in.SendHeader(seen.name(header)); err != nil {

@@ -1,0 +1,48 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/stats"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+// answeredCall is an outbound call whose response header has arrived.
+type answeredCall struct{ grpc.ClientStream }
+
+func (answeredCall) Header() (metadata.MD, error) { return metadata.MD{}, nil }
+
+// headerRecorder is an inbound call that ends when its response header is sent.
+type headerRecorder struct {
+	grpc.ServerStream
+	sent bool
+}
+
+func (*headerRecorder) Context() context.Context { return context.Background() }
+
+func (h *headerRecorder) SendHeader(metadata.MD) error {
+	h.sent = true
+	return io.EOF
+}
+
+func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		in, seen := new(headerRecorder), &reach{backend: true, header: make(chan struct{}, 1)}
+		Reach().HandleRPC(seen.watch(t.Context()), &stats.OutHeader{})
+		go newRelay(in, new(inflight.Call), "/test.Service/Method", 1).relayResponse(answeredCall{}, seen)
+		if synctest.Wait(); in.sent {
+			t.Error("the header was passed on before gRPC reported its compression")
+		}
+		Reach().HandleRPC(seen.watch(t.Context()), &stats.InHeader{Compression: "gzip"})
+		if synctest.Wait(); !in.sent {
+			t.Error("the header was not passed on")
+		}
+	})
+}
