@@ -150,7 +150,7 @@ func TestFakeAcceptor(t *testing.T) {
 	})
 }
 
-// other is the founder of another network, whom no node of this test network has heard of.
+// other is the founder of another network, unknown to the nodes of this test network.
 func (nw *testNetwork) other(of *testNode) *attacker {
 	nw.t.Helper()
 	a := nw.unauthenticatedAttacker("10.0.9.9", of)

@@ -21,7 +21,7 @@ func TestDeadAreKeptAsLongAsWanted(t *testing.T) {
 		cfg.Dead.Keep = 30 * time.Minute
 		keeps.reload(cfg)
 		id := dies.ID()
-		nw.advance(10 * time.Second) // no dial is under way that would carry a goodbye
+		nw.advance(10 * time.Second) // no dial that could announce the leave is in progress
 		dies.kill()
 		nw.advance(view.Forget + time.Minute)
 		expectErrorContains(t, errors.New(f.eventDetails(gossip.KindForgotten)[0]), "no longer tracked after being dead for 10m")

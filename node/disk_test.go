@@ -65,7 +65,7 @@ func (d *disk) ask(folder, step string) error {
 	return nil
 }
 
-// mended ends the faults, and gives the node the folder that there is now. It tells whether there was a fault at all.
+// mended ends the faults, and gives the node its current data directory. It reports whether any fault occurred.
 func (d *disk) mended() (failed bool) {
 	d.undo()
 	d.mu.Lock()

@@ -69,7 +69,7 @@ func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(nw 
 		}
 		f(nw, m, nodes)
 		stopAll(nodes)
-		nw.advance(time.Second) // what is under way in the network arrives
+		nw.advance(time.Second) // messages in flight arrive
 	})
 }
 

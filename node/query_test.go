@@ -55,7 +55,7 @@ func TestQuery(t *testing.T) {
 			}
 		}
 		guest := nw.joinClient(9, nodes[0])
-		nw.waitFor(30*time.Second, "the guest knows whom to ask", func() bool { return len(guest.Order()) == 7 })
+		nw.waitFor(30*time.Second, "the guest has its query order", func() bool { return len(guest.Order()) == 7 })
 		r, err = guest.Query(context.Background(), fanout.Query{Name: "double", Question: []byte("ab")})
 		if got := answers(r); err != nil || got != "n2 abab, n4 abab" {
 			t.Errorf("%v, %s: %+v", err, got, r)

@@ -29,7 +29,7 @@ func crowd(t *testing.T, seed uint64) *testNetwork {
 	nw := newNetwork(t, seed)
 	nw.startServers(MaxActive + 6)
 	nw.advance(30 * time.Second)
-	nw.waitFor(10*time.Second, nw.oneSided) // a join may be under way
+	nw.waitFor(10*time.Second, nw.oneSided) // a join may be in progress
 	return nw
 }
 

@@ -186,7 +186,7 @@ func (s randomReader) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// sign stands in for signing a member record. Different versions of a record get different payloads.
+// sign simulates signing a member record. Different versions of a record get different payloads.
 func (tn *testNode) sign(c view.Contact) (*view.Contact, error) {
 	c.ID, c.Key = tn.identity.ID(), tn.identity.Key()
 	c.Sealed = pki.Envelope{Key: c.Key, Payload: fmt.Appendf(nil, "%s %d %d %x %t", c.ID, c.Sequence, c.Incarnation, c.Anchor, c.Left)}
