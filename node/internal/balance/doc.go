@@ -1,0 +1,2 @@
+// Package balance chooses the provider for each call to a service (B10).
+package balance
