@@ -14,6 +14,9 @@ const (
 	// MaxFloor bounds how far jitter can raise the floor. A higher floor would merge groups that
 	// are a factor of two apart.
 	MaxFloor = 0.25
+	// ceiling is the maximum standard deviation assumed for a group, unless jitter raises the floor
+	// above it. Without it, one wide group would be a good fit for a continuum of distances.
+	ceiling = 0.15
 )
 
 // sums holds the prefix sums of sorted values, to compute the cost of a group in constant time. The
@@ -133,7 +136,7 @@ func sizes(ends []int) []int {
 // and cost. Lower is better. The model is normal distributions with a common standard deviation of
 // at least floor:
 //
-//	n ln v + cost / v + 2 sum(size ln(n / size)) + 3 k ln n, where v = max(cost / n, floor^2)
+//	n ln v + cost / v + 2 sum(size ln(n / size)) + 3 k ln n, where v = max(min(cost / n, ceiling^2), floor^2)
 //
 // The third term is the cost of encoding each peer's group. Without it, every cluster would be
 // split. The last term charges three parameters per group, as if each also had its own deviation.
@@ -143,7 +146,9 @@ func criterion(sizes []int, cost, floor float64) float64 {
 }
 
 // variance returns the variance assumed for every group in a partition of n values.
-func variance(cost float64, n int, floor float64) float64 { return max(cost/float64(n), floor*floor) }
+func variance(cost float64, n int, floor float64) float64 {
+	return max(min(cost/float64(n), ceiling*ceiling), floor*floor)
+}
 
 // criterionAt is like criterion, with a given variance.
 func criterionAt(sizes []int, cost, v float64) float64 {
