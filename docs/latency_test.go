@@ -146,7 +146,7 @@ func squares(x []float64) (sum float64) {
 
 func criterionRow(b *strings.Builder, x []float64, k int, ends []int, cost float64) float64 {
 	n := float64(len(x))
-	v := max(cost/n, latency.Floor*latency.Floor)
+	v := max(min(cost/n, 0.15*0.15), latency.Floor*latency.Floor)
 	shares, from := 0.0, 0
 	for _, end := range ends {
 		shares += 2 * float64(end-from) * math.Log(n/float64(end-from))

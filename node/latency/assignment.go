@@ -112,15 +112,19 @@ func (a assignment) numbered(peers []Peer) assignment {
 }
 
 // merged repeatedly merges adjacent groups whose labels differ by less than Alike, or by less than
-// times their combined uncertainty.
+// times their combined uncertainty. Within a site, it also merges those whose gap is less than
+// times Floor, because uneven paths on a LAN are a continuum that is not worth dividing.
 func (a assignment) merged(peers []Peer, times float64) assignment {
 	out := slices.Clone(a)
 	for {
 		labels, unsure := out.labels(peers), groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
 		near := -1
 		for group := 1; group < len(labels) && near < 0; group++ {
-			apart := times * (unsure[group] + unsure[group-1])
-			if labels[group]-labels[group-1] < max(Alike, time.Duration(apart)) {
+			// Without the bound, jitter would merge a continuum of regions, one after another. The
+			// nearest group shows how much of the uncertainty is due to this node's own load.
+			noise := time.Duration(times * min(unsure[group]+unsure[group-1], max(2*unsure[0], float64(MaxWaiting))))
+			apart := labels[group] - labels[group-1]
+			if apart < max(Alike, noise) || apart < sameSite && out.gap(peers, group) < times*Floor {
 				near = group
 			}
 		}
@@ -133,6 +137,12 @@ func (a assignment) merged(peers []Peer, times float64) assignment {
 			}
 		}
 	}
+}
+
+// gap returns the difference in log distance between a group's nearest member and the peer before it.
+func (a assignment) gap(peers []Peer, group int) float64 {
+	first := slices.Index(a, group)
+	return peers[first].log() - peers[max(first-1, 0)].log()
 }
 
 // cost returns the sum of the squared differences from the group means, and the group sizes. The

@@ -13,6 +13,8 @@ import (
 const (
 	// Alike is the difference between labels below which adjacent groups are merged.
 	Alike = 100 * time.Microsecond
+	// sameSite is the difference between labels below which only a clear gap separates two groups.
+	sameSite = time.Millisecond
 	// Groups are also merged if their labels differ by less than these multiples of their combined
 	// uncertainty. A new partition must meet a stricter bound than the current one, so that groups
 	// do not flap.
@@ -142,10 +144,9 @@ func (g *Grouping) Update(peers []Peer) ([]Group, Change) {
 	}
 	floor := FloorOf(established)
 	g.floor = floor
-	best := r.assign(established, floor)
-	old, fresh := g.carried(established), best.merged(established, surelyApart)
+	old, fresh := g.carried(established), r.assign(established, floor).merged(established, surelyApart)
 	next := fresh
-	if old != nil && !g.better(established, old, fresh, floor, best.variance(established, floor)) {
+	if old != nil && !g.better(established, old, fresh, floor) {
 		next = old.merged(established, stillApart)
 	}
 	change := g.change(established, old, next)
@@ -189,10 +190,9 @@ func (g *Grouping) carried(peers []Peer) assignment {
 	return known.numbered(peers)
 }
 
-// better reports whether fresh should replace old, and counts the rounds of strays. Both are scored
-// with v, the variance of the best unmerged partition. Groups that were merged only for lack of
-// certainty would otherwise inflate the variance of all the others.
-func (g *Grouping) better(peers []Peer, old, fresh assignment, floor, v float64) bool {
+// better reports whether fresh should replace old, and counts the rounds of strays. Each is scored
+// with its own variance and fresh must score better, or two partitions could replace each other in turn.
+func (g *Grouping) better(peers []Peer, old, fresh assignment, floor float64) bool {
 	moved, strays := movedBetween(old, fresh), old.strays(peers, floor)
 	rehome := false
 	for i, p := range peers {
@@ -203,7 +203,8 @@ func (g *Grouping) better(peers []Peer, old, fresh assignment, floor, v float64)
 		g.strays[p.ID]++
 		rehome = rehome || g.strays[p.ID] >= strayRounds && moved[i]
 	}
-	return rehome || fresh.criterion(peers, v)+Strong < old.criterion(peers, v)
+	gain := old.criterion(peers, old.variance(peers, floor)) - fresh.criterion(peers, fresh.variance(peers, floor))
+	return rehome && gain > 0 || gain > Strong
 }
 
 // change compares two partitions, considering only the peers of the last round.
