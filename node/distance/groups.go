@@ -16,6 +16,8 @@ const (
 	peersPerUnit     = 4           // measured peers per extra unit of that delay
 	peersPerMultiple = 32          // the delay is multiplied by the number of measured peers divided by this
 	maxNamed         = 8           // peers named in one message
+
+	providerDelay = 200 * time.Millisecond // before a provider is grouped, so that one regrouping covers many
 )
 
 // A Group is a latency group as of the last round.
@@ -61,13 +63,15 @@ func (t *Tracker) Round(now time.Time) (change string) {
 // regroup recomputes the groups, and forgets the peers that are no longer in the view.
 func (t *Tracker) regroup(now time.Time) (change string) {
 	peers := t.cfg.Scratch.peers[:0]
-	for id := range t.paths { // iteration order does not matter, because Update sorts
+	for id, p := range t.paths { // iteration order does not matter, because Update sorts
 		e := t.cfg.View.Get(id)
 		if e == nil {
 			delete(t.paths, id)
 			continue
 		}
-		if estimate := t.Estimate(now, e); estimate.N > 0 && measurable(e) {
+		estimate := t.Estimate(now, e)
+		p.grouped = estimate.N >= latency.Enough && measurable(e)
+		if estimate.N > 0 && measurable(e) {
 			peers = append(peers, latency.Peer{ID: id, Estimate: estimate})
 		}
 	}
@@ -92,7 +96,11 @@ func (t *Tracker) regroupSoon(now time.Time) {
 	if t.cfg.View.Full() {
 		in = max(in, t.cfg.Rebuild)
 	}
-	soon := now.Add(in)
+	t.regroupBy(now.Add(in))
+}
+
+// regroupBy schedules a regrouping for the given time, unless one is due earlier.
+func (t *Tracker) regroupBy(soon time.Time) {
 	t.nextRound, t.nextGroups = earliest(t.nextRound, soon), earliest(t.nextGroups, soon)
 }
 

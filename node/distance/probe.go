@@ -21,6 +21,17 @@ const (
 	idleLife      = 45 * time.Second // how long a probe's connection is assumed to stay open
 )
 
+// Limits on the probes of providers. See [Tracker.PingProviders].
+const (
+	providersAtOnce  = 32               // probes in flight
+	overloadedAtOnce = 8                // the same, on an overloaded node
+	providerSpacing  = time.Second      // between probes of one provider
+	renewAhead       = 30 * time.Second // how long before they expire its samples are replaced
+
+	// providerSamples takes two probes, because the first competes with the handshakes of the others.
+	providerSamples = 2 * latency.Enough
+)
+
 // A Ping is a request to measure the RTT to a peer.
 type Ping struct {
 	To    pki.ID
@@ -61,6 +72,43 @@ func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func
 			t.nextProbe = now.Add(firstSpacing)
 		}
 		pings = append(pings, t.ping(now, t.cfg.View.Get(next.id)))
+	}
+	return pings
+}
+
+// PingProviders returns the probes that keep the given peers measured and grouped, without waiting
+// for their turns. While their service is in use, call it every few seconds and whenever the order
+// changes. Pass each result to Answered.
+//
+// Samples stay valid longer in a larger view, so the cost of replacing them does not grow with the
+// number of providers.
+func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (pings []Ping) {
+	var first, again []pki.ID
+	for _, id := range ids {
+		e := t.cfg.View.Get(id)
+		if !eligible(e) {
+			continue
+		}
+		p, oldest := t.path(id), now.Add(-t.sampleLife(e))
+		measured := p.samples.Count(oldest) >= latency.Enough
+		if measured && !p.grouped {
+			t.regroupBy(now.Add(providerDelay))
+		}
+		switch {
+		case p.probing, now.Sub(p.dialed) < providerSpacing:
+		case !measured:
+			first = append(first, id)
+		case p.samples.Count(oldest.Add(renewAhead)) < providerSamples:
+			again = append(again, id)
+		}
+	}
+	for _, id := range append(first, again...) {
+		if len(t.urgent) >= providersAtOnce || overloaded && len(t.urgent) >= overloadedAtOnce {
+			break
+		}
+		p := t.path(id)
+		p.probed, p.dialed, p.probing, t.urgent[id] = now, now, true, true
+		pings = append(pings, Ping{id, latency.Enough})
 	}
 	return pings
 }

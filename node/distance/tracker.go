@@ -49,6 +49,8 @@ type Tracker struct {
 	nextProbe  time.Time
 	nextBusy   time.Time // a busy node sends no probes before this time
 
+	urgent map[pki.ID]bool // peers with a probe from PingProviders in flight
+
 	grouping   *latency.Grouping
 	groups     []latency.Group // of the last round, farthest first
 	nextRound  time.Time
@@ -67,6 +69,7 @@ type path struct {
 	probed  time.Time // last probe in either direction
 	dialed  time.Time // last probe by this node, whose connection stays open for a while
 	probing bool
+	grouped bool // its estimate counted in the last regrouping
 }
 
 // New returns a Tracker with no samples. Its first round is due immediately.
@@ -78,7 +81,7 @@ func New(cfg Config, now time.Time) *Tracker {
 		cfg.Scratch = &Scratch{}
 	}
 	return &Tracker{
-		cfg: cfg, paths: map[pki.ID]*path{}, nextProbe: now,
+		cfg: cfg, paths: map[pki.ID]*path{}, urgent: map[pki.ID]bool{}, nextProbe: now,
 		grouping: latency.NewGrouping(&cfg.Scratch.grouping), nextRound: now, stale: true, moved: true,
 	}
 }
@@ -95,6 +98,10 @@ func (t *Tracker) path(id pki.ID) *path {
 // Answered records the result of a [Ping]. rtts is empty if the peer did not answer.
 func (t *Tracker) Answered(now time.Time, id pki.ID, rtts []time.Duration) {
 	t.path(id).probing = false
+	if t.urgent[id] {
+		delete(t.urgent, id)
+		t.regroupBy(now.Add(providerDelay))
+	}
 	if t.cfg.View.Get(id) != nil {
 		t.add(now, id, rtts)
 	}

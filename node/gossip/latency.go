@@ -47,7 +47,20 @@ func (m *Machine) measure(now time.Time) {
 	if m.unreachable {
 		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && !now.Before(m.peerState(id).next) }
 	}
-	for _, p := range m.distances.Pings(now, m.active.ids, m.busy(now), dialable) {
+	m.sendPings(now, m.distances.Pings(now, m.active.ids, m.busy(now), dialable))
+}
+
+// MeasureProviders probes those providers of a service in use that lack RTT samples. It does so even
+// on a starting or busy node, because calls need a rough estimate at once. Call it every few seconds
+// and whenever the order changes.
+func (m *Machine) MeasureProviders(now time.Time, ids []pki.ID) {
+	if !m.left {
+		m.sendPings(now, m.distances.PingProviders(now, ids, m.Overloaded()))
+	}
+}
+
+func (m *Machine) sendPings(now time.Time, pings []distance.Ping) {
+	for _, p := range pings {
 		m.send(now, p.To, PingRequest{Count: p.Count})
 		if p.Count > 1 {
 			m.lastSend().Timeout = measureTimeout

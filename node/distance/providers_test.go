@@ -1,0 +1,64 @@
+package distance
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// No round-robin probes help here, as on a node that is always busy.
+func TestProvidersStayMeasuredInAFullView(t *testing.T) {
+	const length = 3 * time.Hour
+	d := tracker(view.MaxServers, Config{})
+	providers, probes := ids(d.Order(start))[:2*providersAtOnce], 0
+	for at, step := time.Duration(0), providerDelay; at < length; at += step {
+		now := start.Add(at)
+		if !now.Before(d.NextRound()) {
+			d.Round(now)
+		}
+		if at >= time.Second {
+			step = renewAhead / 3
+			for _, p := range d.Order(now)[:len(providers)] {
+				if p.Rank == order.Unmeasured || p.N < latency.Enough {
+					t.Fatalf("after %s, a provider has rank %d and %d samples", at, p.Rank, p.N)
+				}
+			}
+		}
+		for _, p := range d.PingProviders(now, providers, false) {
+			d.Answered(now, p.To, slices.Repeat([]time.Duration{time.Millisecond}, p.Count))
+			probes++
+		}
+	}
+	if limit := int(length / probeSpacing); probes > limit {
+		t.Errorf("%d probes, more than the %d of the round-robin", probes, limit)
+	}
+}
+
+func TestProviderProbesAreLimited(t *testing.T) {
+	d := tracker(100, Config{})
+	providers := ids(d.Order(start))
+	expect := func(what string, pings []Ping, want int) {
+		t.Helper()
+		if len(pings) != want {
+			t.Errorf("%s: %d probes, want %d", what, len(pings), want)
+		}
+	}
+	expect("overloaded", d.PingProviders(start, providers, true), overloadedAtOnce)
+	expect("not overloaded", d.PingProviders(start, providers, false), providersAtOnce-overloadedAtOnce)
+	d.Answered(start, providers[0], nil)
+	expect("just failed", d.PingProviders(start, providers[:1], false), 0)
+	expect("one free slot", d.PingProviders(start, providers, false), 1)
+}
+
+func TestMeasuredProviderIsGroupedAtOnce(t *testing.T) {
+	d := tracker(view.MaxServers, Config{})
+	d.Round(start)
+	d.measured(start, 0, providerSamples, time.Millisecond)
+	if pings := d.PingProviders(start, d.cfg.View.IDs()[:1], false); len(pings) > 0 || d.NextRound().Sub(start) > providerDelay {
+		t.Errorf("%d probes, and a round in %s", len(pings), d.NextRound().Sub(start))
+	}
+}
