@@ -125,6 +125,7 @@ var userLimits = []limitGroup{
 	}},
 	{"Lookups", []limit{
 		{"Providers of a service that a node keeps in its view", 8, ""},
+		{"Providers that it keeps while all of them are busy", 64, ""},
 		{"Peers that a node keeps in its view after lookups", gossip.MaxPinned, ""},
 		{"Time that such a peer is kept after its last use", gossip.PinLife, ""},
 		{"Longest pause after a search that found nothing", 15 * time.Second, ""},

@@ -25,6 +25,7 @@ func TestInternalLimitsAreDocumented(t *testing.T) {
 		"Admission records on a node":                                        admissions.Max,
 		"Members that have run a restricted handler in the last 5.5 minutes": replay.MaxSenders,
 		"Providers of a service that a node keeps in its view":               lookup.MaxProviders,
+		"Providers that it keeps while all of them are busy":                 lookup.MaxBusyProviders,
 		"Longest pause after a search that found nothing":                    lookup.MissPause.Seconds(),
 		"Searches per second that a node starts":                             lookup.SearchRate,
 		"Burst of searches that a node starts":                               lookup.SearchBurst,

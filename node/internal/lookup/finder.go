@@ -16,8 +16,10 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // Limits on the searches that a node starts.
@@ -34,6 +36,11 @@ const (
 
 	// pinRefresh is how often the providers of a service in use are pinned again.
 	pinRefresh = gossip.PinLife / 4
+
+	// A node whose providers are all farther than farRTT searches for others after firstFarPause. The
+	// pause doubles up to refreshPause.
+	farRTT        = 10 * time.Millisecond
+	firstFarPause = 2 * time.Second
 )
 
 // Errors of a search that did not find a member that responds.
@@ -53,6 +60,7 @@ type Finder struct {
 
 	mu      sync.Mutex
 	targets map[string]*target
+	raised  chan struct{} // closed and replaced when Widen raises a quota
 }
 
 // A target is the state that all searches for the same thing share.
@@ -62,13 +70,16 @@ type target struct {
 	had   int           // how many matches the node had then
 	pause time.Duration
 	next  time.Time // no new search before this, unless a match is lost
+
+	widened time.Time // last call of Widen
+	wanted  int       // how many matches to keep since then
 }
 
 // NewFinder returns a finder that sends its lookups through engine.
 func NewFinder(d *Directory, engine *fanout.Engine, loop overlay.Loop) *Finder {
 	return &Finder{
 		directory: d, engine: engine, loop: loop,
-		starts: rate.NewLimiter(SearchRate, SearchBurst), targets: map[string]*target{},
+		starts: rate.NewLimiter(SearchRate, SearchBurst), targets: map[string]*target{}, raised: make(chan struct{}),
 	}
 }
 
@@ -78,7 +89,7 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 	var failed error
 	for {
 		// Check the view even after a failed search, because gossip may have brought a match.
-		found, err := f.listed(ctx, l)
+		found, err := f.listed(ctx, l, MaxProviders)
 		if len(found) > 0 {
 			return found, nil
 		}
@@ -89,39 +100,63 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 	}
 }
 
-// Maintain keeps up to MaxProviders matches of l in the view until ctx is done. It calls ready as
-// soon as there is one, or when it is clear that there is none. Changed must return a channel that
-// is closed when the node's peers next change.
+// Maintain keeps the nearest MaxProviders matches of l in the view until ctx is done, or more after
+// Widen. It calls ready as soon as there is one, or when it is clear that there is none. Changed must
+// return a channel that is closed when the node's peers next change.
 func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-chan struct{}, ready func()) {
+	farPause, farSearch := firstFarPause, time.Now()
 	for ctx.Err() == nil {
+		var raised <-chan struct{}
 		change, wait := changed(), pinRefresh
 		if s, err := f.directory.peers.Get(ctx); err == nil && !s.Whole {
-			found, _ := f.listed(ctx, l) // an error means that the node has stopped or ctx is done
+			var quota int
+			quota, raised = f.quota(l)
+			found, _ := f.listed(ctx, l, quota) // an error means that the node has stopped or ctx is done
 			if len(found) > 0 {
 				ready()
 			}
-			if len(found) < MaxProviders {
+			if len(found) < quota {
 				next, _ := f.extend(ctx, l, len(found)) // the pause covers any error
 				wait = min(wait, time.Until(next))
+			} else if peersOf(s)[found[0].ID].Distance > farRTT {
+				if time.Since(farSearch) >= farPause {
+					_, _ = f.extend(ctx, l, len(found)) // the pause covers any error
+					farPause, farSearch = min(2*farPause, refreshPause), time.Now()
+				}
+				wait = min(wait, farPause-time.Since(farSearch))
 			}
 		}
 		ready()
 		select {
 		case <-change:
+		case <-raised:
 		case <-time.After(wait):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// listed pins up to MaxProviders matches in the view, and returns those that respond.
-func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
+// listed pins up to limit matches in the view, nearest group first, and returns those that respond.
+func (f *Finder) listed(ctx context.Context, l wire.Lookup, limit int) ([]*view.Contact, error) {
 	s, err := f.directory.peers.Get(ctx)
 	if err != nil {
 		return nil, err
 	}
 	members := lists.Map(f.directory.candidates(s, l), func(e overlay.Entry) *view.Contact { return e.Contact })
-	return f.confirm(ctx, members[:min(len(members), MaxProviders)])
+	if len(members) > 1 {
+		peers := peersOf(s)
+		members = order.Nearest(members, func(c *view.Contact) int { return peers[c.ID].Rank })
+	}
+	return f.confirm(ctx, members[:min(len(members), limit)])
+}
+
+// peersOf returns the peers of a snapshot, which have RTTs and ranks, by ID.
+func peersOf(s *overlay.Snapshot) map[pki.ID]fanout.Peer {
+	peers := make(map[pki.ID]fanout.Peer, len(s.Peers))
+	for _, p := range s.Peers {
+		peers[p.ID] = p
+	}
+	return peers
 }
 
 // extend searches for a match in addition to the given number that the node has, unless a search is

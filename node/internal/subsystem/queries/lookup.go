@@ -102,6 +102,9 @@ func (q *Queries) Maintain(ctx context.Context, l wire.Lookup, ready func()) {
 	q.finder.Maintain(ctx, l, q.Self.OrderReplaced, ready)
 }
 
+// Widen makes Maintain keep more members that match l for a while. It does not block.
+func (q *Queries) Widen(l wire.Lookup) { q.finder.Widen(l) }
+
 // List asks every member for the members that match l.
 func (q *Queries) List(ctx context.Context, l wire.Lookup) (listing lookup.Listing, err error) {
 	err = q.asMember(ctx, lookupPatience, func(ctx context.Context) (int, []fanout.Member, error) {

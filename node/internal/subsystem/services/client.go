@@ -1,11 +1,9 @@
 package services
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"google.golang.org/grpc"
 
@@ -16,7 +14,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/view"
-	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -86,41 +83,6 @@ func (c providers) Stopped() <-chan struct{} { return c.services.Life.Stopped }
 
 // Settled returns a channel that is closed once a new member has had time to hear of providers.
 func (c providers) Settled() <-chan struct{} { return c.services.Life.Settled }
-
-// Discover keeps providers of the service in the view until ctx is done. It calls ready once it has
-// found one or given up for now.
-func (c providers) Discover(ctx context.Context, service string, ready func()) {
-	selector, err := pki.ParseSelector(service)
-	if err != nil {
-		ready() // the resolver has validated it
-		return
-	}
-	ctx, cancel := c.services.Life.Bind(ctx)
-	defer cancel()
-	searches := []proxy.Search{{Service: selector}}
-	if c.forward != nil {
-		searches = c.forward.Find
-	}
-	if slices.ContainsFunc(searches, func(s proxy.Search) bool { return s.Role != "" }) {
-		_ = c.services.Self.AwaitRoles(ctx) // if ctx has ended, so do the searches
-	}
-	var running, first sync.WaitGroup
-	for _, s := range searches {
-		l := wire.Lookup{Service: s.Service.Service, Tags: pki.TagList(s.Service.Tags), Role: s.Role}
-		if !s.Peer.IsZero() {
-			l.Peer = s.Peer.String()
-		}
-		first.Add(1)
-		done := sync.OnceFunc(first.Done)
-		running.Go(func() {
-			defer done()
-			c.services.Maintain(ctx, l, done)
-		})
-	}
-	first.Wait()
-	ready()
-	running.Wait()
-}
 
 // Lend leases a slot in the connection pool.
 func (c providers) Lend(peer pki.ID, addresses []string, reconnect func()) (client.Loan, error) {

@@ -78,6 +78,9 @@ type Config struct {
 	// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
 	// found one or given up for now.
 	Maintain func(ctx context.Context, l wire.Lookup, ready func())
+
+	// Widen makes Maintain keep more members for a while. It must not block.
+	Widen func(wire.Lookup)
 }
 
 // Services holds what a node provides to members and calls on behalf of local programs.

@@ -1,0 +1,59 @@
+package node
+
+import (
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// A caller measures the providers of its service first, so that it soon calls the nearest.
+func TestNewCallerFindsTheNearestProviders(t *testing.T) {
+	testenv.Long(t)
+	const home, near, far, distant = 0, 1, 2, 3 // indexes of bands
+	inRegions(t, 1, .05, func(int) int { return far }, func(nw *testNetwork, m *regions, nodes []*testNode) {
+		var served [len(bands)]atomic.Int64
+		provide := func(region int) {
+			nodes = append(nodes, nw.joinServer(len(nodes), nodes[0], func(tn *testNode) {
+				m.move(tn, region)
+				tn.services = (&echoService{onCaller: func(Caller) { served[region].Add(1) }}).register
+			}))
+		}
+		for _, region := range append(slices.Repeat([]int{far, distant}, testenv.ByTier(6, 6, 30)), near, near) {
+			provide(region)
+		}
+		nw.settle()
+		// expect starts calling, runs then, and checks where the calls go four seconds later.
+		expect := func(what string, caller *testNode, region int, then func()) {
+			conn := caller.newClient("test.Echo")
+			defer conn.Close()
+			conn.Connect()
+			then()
+			for began := time.Now(); time.Since(began) < 4*time.Second; nw.advance(100 * time.Millisecond) {
+				testutil.NoError(nw.t, callEcho(conn, 0))
+			}
+			served[region].Store(0)
+			for range 20 {
+				testutil.NoError(nw.t, callEcho(conn, 0))
+			}
+			if n := served[region].Load(); n < 18 {
+				nw.t.Errorf("%s: %d of 20 calls went to the nearest group", what, n)
+			}
+		}
+		atHome := func(tn *testNode) { m.move(tn, home) }
+		server := nw.joinServer(100, nodes[0], atHome)
+		expect("new server", server, near, func() {})
+		client := nw.joinClient(101, nodes[0], atHome)
+		expect("new client", client, near, func() {})
+		for _, caller := range []*testNode{server, client} {
+			caller.stop()
+			caller.start()
+			expect("restarted "+caller.name, caller, near, func() {})
+		}
+		expect("later provider", client, home, func() { provide(home) })
+		stopAll(append(nodes[1:], server, client))
+	})
+}
