@@ -6,50 +6,54 @@ import (
 	"time"
 
 	"google.golang.org/grpc/balancer"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+
+	"github.com/g2g-net/g2g/node/internal/balance"
 )
 
 // A branch is the balancer's state for one peer. Invariants:
 //
 //  1. link and target change with both of the policy's locks held, so either lock is enough to read
 //     them.
-//  2. generation is guarded by policy.calls, and state, since and err by policy.mu.
-//  3. Without a link the state is Idle, or TransientFailure if the pool had no free slot.
+//  2. generation is guarded by policy.calls, and provider, picker and err by policy.mu.
+//  3. Without a link the state is Idle, Connecting until the next reconcile, or Down if the pool had no free slot.
 type branch struct {
 	policy     *policy
 	target     target
 	generation int
 	link       *link
 
-	state  balancer.State
-	since  time.Time // when the connectivity state last changed
-	err    error     // why the connection failed
-	wanted bool      // a call that other peers refused waits for a connection; guarded by policy.mu
-
-	breaker breaker
-}
-
-func newBranch(p *policy, t target) *branch {
-	return &branch{policy: p, target: t, state: balancer.State{ConnectivityState: connectivity.Idle}}
-}
-
-// connected reports whether the connection is ready. The caller holds policy.mu.
-func (b *branch) connected() bool { return b.state.ConnectivityState == connectivity.Ready }
-
-// usable reports whether the peer is healthy and not known to be unreachable. The caller holds policy.mu.
-func (b *branch) usable() bool {
-	return !b.target.unhealthy && b.state.ConnectivityState != connectivity.TransientFailure
+	provider balance.Provider
+	picker   balancer.Picker // of the link's pick_first
+	err      error           // why the connection failed
 }
 
 // set records a state. The caller holds policy.mu.
 func (b *branch) set(s balancer.State) {
-	if s.ConnectivityState != b.state.ConnectivityState {
-		b.since = time.Now()
+	state := balance.Down
+	if i := slices.Index(grpcStates[:], s.ConnectivityState); i >= 0 {
+		state = balance.State(i)
 	}
-	b.state, b.err = s, nil
-	if s.ConnectivityState == connectivity.TransientFailure && s.Picker != nil {
+	b.provider.SetState(time.Now(), state)
+	b.picker, b.err = s.Picker, nil
+	if state == balance.Down && s.Picker != nil {
 		_, b.err = s.Picker.Pick(balancer.PickInfo{Ctx: context.Background()})
 	}
+}
+
+// Observe implements [inflight.Observer].
+func (b *branch) Observe(begins bool, code codes.Code) {
+	b.policy.mu.Lock()
+	defer b.policy.mu.Unlock()
+	b.policy.rules.Observe(time.Now(), &b.provider, begins, providerFault(code))
+}
+
+// Responded implements [inflight.Observer].
+func (b *branch) Responded() {
+	b.policy.mu.Lock()
+	defer b.policy.mu.Unlock()
+	b.provider.Restore()
 }
 
 // connect creates a connection, or reconnects an idle one.
@@ -58,7 +62,7 @@ func (b *branch) connect() {
 		b.link.first.ExitIdle()
 		return
 	}
-	lease, err := b.policy.node.Lend(b.target.id, b.target.addresses, b.reconnect)
+	lease, err := b.policy.node.Lend(b.target.ID, b.target.addresses, b.reconnect)
 	if err != nil {
 		b.policy.mu.Lock()
 		b.set(balancer.State{ConnectivityState: connectivity.TransientFailure})
@@ -78,7 +82,7 @@ func (b *branch) update(t target) {
 	moved := !slices.Equal(t.addresses, b.target.addresses)
 	b.policy.mu.Lock()
 	b.target = t
-	if b.link == nil { // the pool may have a free slot now
+	if b.link == nil && b.provider.State() == balance.Down { // the pool may have a free slot now
 		b.set(balancer.State{ConnectivityState: connectivity.Idle})
 	}
 	b.policy.mu.Unlock()

@@ -7,10 +7,10 @@
 // # Load balancing
 //
 // The resolver lists the peers that serve the service, nearest first, and updates the list whenever
-// the node's query order changes. The balancer spreads calls over up to four connected peers in the
-// nearest available latency group. As long as calls are being made, the balancer also tries to
-// connect to any peers that come earlier in the list than the ones in use. It backs off from a peer
-// whose calls fail, and disconnects from a peer that leaves the query order.
+// the node's query order changes. The balancer spreads calls over four peers in the nearest available
+// latency group, and over up to 64 under load. It avoids a peer that is much slower than the others
+// or fails more calls. Unary calls overflow to a farther group while they would queue for longer than
+// the detour takes. The balancer disconnects from a peer that leaves the query order.
 //
 // With the target g2g:///pkg.Service?pick=order, peers are listed in the virtual query order
 // instead, and each call goes to the first connected peer.
@@ -37,6 +37,7 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -99,6 +100,14 @@ type explainer interface{ WhyNone(service string) error }
 
 // A standbyLister is a Node that knows the peers that have withdrawn a service, and may have recovered.
 type standbyLister interface{ Unhealthy(string) []gossip.Place }
+
+// A widener is a Node that can look up more providers than usual. Widen must not block.
+type widener interface{ Widen(service string) }
+
+// A tracker is a Node that shows where the calls of its balancers go.
+type tracker interface {
+	Track(service, pick string, report func() balance.Report) (untrack func())
+}
 
 // A Loan is a lease on a slot in a node's connection pool, for one of the balancer's connections.
 // The balancer reports calls and state changes through it to keep the pool's statistics up to date.

@@ -22,7 +22,6 @@ type link struct {
 	peer   pki.ID
 	lease  Loan
 	first  balancer.Balancer
-	done   func(balancer.DoneInfo)
 
 	presenter presenter              // may be nil
 	accepted  atomic.Pointer[string] // the credentials of a call that succeeded; nil after a failure
@@ -32,8 +31,7 @@ type link struct {
 }
 
 func newLink(b *branch, lease Loan) *link {
-	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.id, lease: lease}
-	l.done = l.end // bound once, because a method value allocates
+	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.ID, lease: lease}
 	l.presenter, _ = b.policy.node.(presenter)
 	l.used.Store(time.Now().UnixNano())
 	l.first = balancer.Get(pickfirst.Name).Build(l, b.policy.options)
@@ -65,40 +63,30 @@ func (l *link) begin() {
 	l.lease.Begin()
 }
 
-// present adds the node's credentials to a call, unless the peer has accepted them already. Sending
-// them every time would make a small call several percent slower.
-func (l *link) present(r *balancer.PickResult) {
+// present adds the node's credentials to a call and returns them, unless the peer has accepted them
+// already. Sending them every time would make a small call several percent slower.
+func (l *link) present(r *balancer.PickResult) []byte {
 	if l.presenter == nil {
-		return
+		return nil
 	}
 	key, value := l.presenter.Credentials()
 	if accepted := l.accepted.Load(); len(value) == 0 || accepted != nil && *accepted == string(value) {
-		return
+		return nil
 	}
 	r.Metadata = metadata.Join(r.Metadata, metadata.Pairs(key, string(value)))
-	r.Done = func(info balancer.DoneInfo) {
-		if info.Err == nil && info.BytesReceived {
-			l.accepted.Store(new(string(value)))
-		}
-		l.end(info)
-	}
+	return value
 }
 
-// end records the result of a call. gRPC also calls it for a call that found the connection closed
-// and was never sent, and calls it before it picks a peer for a retry.
-func (l *link) end(info balancer.DoneInfo) {
-	now := time.Now()
+// end records the result of a call that carried the given credentials, if any.
+func (l *link) end(now time.Time, info balancer.DoneInfo, presented []byte) {
 	if info.Err != nil {
 		l.accepted.Store(nil)
+	} else if presented != nil && info.BytesReceived {
+		l.accepted.Store(new(string(presented)))
 	}
 	l.lease.End(info.Err, info.BytesSent || info.Err != nil)
 	l.used.Store(now.UnixNano())
 	l.running.Add(-1)
-	if p := l.branch.policy; l.branch.breaker.record(now, info) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.publish()
-	}
 }
 
 // idle reports whether the link has been unused for idleTimeout.

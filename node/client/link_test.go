@@ -2,6 +2,7 @@ package client
 
 import (
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/codes"
@@ -22,11 +23,12 @@ func TestCredentialsArePresentedUntilAccepted(t *testing.T) {
 		{"", nil, false}, {"a", failure, true}, {"a", nil, true}, {"a", nil, false},
 		{"b", nil, true}, {"b", failure, false}, {"b", nil, true},
 	} {
-		r := balancer.PickResult{Done: l.end}
+		r := balancer.PickResult{}
 		l.presenter = call.credentials
-		if l.present(&r); (r.Metadata != nil) != call.presented {
+		presented := l.present(&r)
+		if (r.Metadata != nil) != call.presented {
 			t.Errorf("call %d has the metadata %v", i, r.Metadata)
 		}
-		r.Done(balancer.DoneInfo{Err: call.err, BytesSent: true, BytesReceived: true})
+		l.end(time.Now(), balancer.DoneInfo{Err: call.err, BytesSent: true, BytesReceived: true}, presented)
 	}
 }

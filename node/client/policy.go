@@ -2,27 +2,19 @@ package client
 
 import (
 	"errors"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
-const (
-	// headStart is how long a peer may take to connect before the next one is tried in parallel.
-	// gRPC uses the same delay between the addresses of one target.
-	headStart = 250 * time.Millisecond
-	// idleTimeout is how long an unused connection is kept.
-	idleTimeout = time.Minute
-	// maxActive limits the connections that calls are spread over. Other callers spread theirs over
-	// other peers.
-	maxActive = 4
-)
+// idleTimeout is how long an unused connection is kept.
+const idleTimeout = time.Minute
 
 func init() { balancer.Register(policyBuilder{}) }
 
@@ -34,27 +26,31 @@ func (policyBuilder) Build(cc balancer.ClientConn, options balancer.BuildOptions
 	return &policy{cc: cc, options: options, branches: map[pki.ID]*branch{}}
 }
 
-// A policy is the balancer of one ClientConn. It spreads calls over the first connected peer that
-// is not ejected and the other peers in its tier. Invariants:
+// A policy is the balancer and the picker of one ClientConn. It drives a [balance.Policy], which makes
+// the decisions. Invariants:
 //
 //  1. calls is held for every call into a link, and is acquired before mu. Links call back with
 //     their own lock held, so callbacks acquire only mu.
-//  2. order holds exactly the values of branches. Both change under both locks.
+//  2. order holds exactly the values of branches. They and closed change under both locks.
 type policy struct {
 	cc      balancer.ClientConn
 	options balancer.BuildOptions
 
-	calls  sync.Mutex
-	node   Node
-	closed bool
+	calls   sync.Mutex
+	node    Node
+	closed  bool
+	untrack func() // may be nil
 
 	mu          sync.Mutex
+	rules       balance.Policy
 	branches    map[pki.ID]*branch
 	order       []*branch
 	none        error // why order has no healthy peer
 	reconciling bool  // a goroutine is about to call reconcile
 	timer       *time.Timer
-	turn        atomic.Uint32
+	wake        time.Time // when timer fires; zero if it is not set
+	widen       func()    // asks the node for more providers; may be nil
+	widened     time.Time
 }
 
 // UpdateClientConnState applies a new list of peers from the resolver.
@@ -66,7 +62,9 @@ func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
 	p.calls.Lock()
 	defer p.calls.Unlock()
 	first := p.node == nil
-	p.node = n.node
+	if first {
+		p.attach(n)
+	}
 	for _, gone := range p.setTargets(n) {
 		gone.disconnect()
 	}
@@ -74,27 +72,45 @@ func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
 	return nil
 }
 
+// attach connects the policy to the node of its first resolution.
+func (p *policy) attach(n *resolution) {
+	p.node = n.node
+	if t, ok := n.node.(tracker); ok {
+		p.untrack = t.Track(n.service, n.pick, p.report)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rules.Ordered = n.pick == PickOrder
+	if w, ok := n.node.(widener); ok {
+		p.widen = func() { w.Widen(n.service) }
+	}
+}
+
 // setTargets replaces the peers, and returns the branches of those that were removed.
 func (p *policy) setTargets(n *resolution) (gone []*branch) {
 	next := make(map[pki.ID]*branch, len(n.targets))
 	order := make([]*branch, 0, len(n.targets))
 	for _, t := range n.targets {
-		b := p.branches[t.id]
+		b := p.branches[t.ID]
 		if b == nil {
-			b = newBranch(p, t)
+			b = &branch{policy: p, target: t}
 		} else {
 			b.update(t)
 		}
-		next[t.id] = b
+		next[t.ID] = b
 		order = append(order, b)
 	}
 	for _, b := range p.order {
-		if next[b.target.id] == nil {
+		if next[b.target.ID] == nil {
 			gone = append(gone, b)
 		}
 	}
 	p.mu.Lock()
 	p.branches, p.order, p.none = next, order, n.none
+	p.rules.Set(time.Now(), lists.Map(order, func(b *branch) *balance.Provider {
+		b.provider.Target = b.target.Target
+		return &b.provider
+	}))
 	p.mu.Unlock()
 	return gone
 }
@@ -116,23 +132,28 @@ func (p *policy) ExitIdle() {
 func (p *policy) Close() {
 	p.calls.Lock()
 	defer p.calls.Unlock()
-	p.closed = true
 	p.mu.Lock()
+	p.closed = true
 	p.stopTimer()
 	p.mu.Unlock()
+	if p.untrack != nil {
+		p.untrack()
+	}
 	for _, b := range p.order {
 		b.disconnect()
 	}
 }
 
-// reconcile connects to the preferred peers and closes unneeded connections. wanted means that a
-// call is waiting; without it, no connection is added to a usable one. The caller holds p.calls.
+// reconcile opens the connections that the rules ask for, and closes unneeded ones. wanted means that
+// the program wants a connection. The caller holds p.calls.
 func (p *policy) reconcile(wanted bool) {
-	if p.closed {
+	if p.closed || p.node == nil {
 		return
 	}
-	for b := p.due(wanted); b != nil; b = p.due(wanted) {
-		b.connect()
+	for due := p.due(wanted); len(due) > 0; due = p.due(wanted) {
+		for _, v := range due {
+			p.branches[v.ID].connect()
+		}
 	}
 	for _, b := range p.unneeded() {
 		b.disconnect()
@@ -140,124 +161,57 @@ func (p *policy) reconcile(wanted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.publish()
-	p.schedule()
 }
 
-// due returns the peer to connect to now, or nil.
-func (p *policy) due(wanted bool) *branch {
+// due returns the providers to connect to now.
+func (p *policy) due(wanted bool) []*balance.Provider {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if i := slices.IndexFunc(p.order, func(b *branch) bool { return b.wanted }); i >= 0 {
-		p.order[i].wanted = false
-		return p.order[i]
-	}
-	if !wanted && (len(p.active()) > 0 || !p.trying()) {
-		return nil
-	}
-	return p.next(time.Now())
+	p.wakeAt(p.rules.Prepare(time.Now(), wanted))
+	return p.rules.TakeWanted()
 }
 
-// candidates returns the peers for the first attempt of a call. They include the unhealthy ones only if
-// no other is usable. The caller holds p.mu.
-func (p *policy) candidates() []*branch {
-	if i := slices.IndexFunc(p.order, func(b *branch) bool { return b.target.unhealthy }); i > 0 && slices.ContainsFunc(p.order, (*branch).usable) {
-		return p.order[:i]
-	}
-	return p.order
-}
-
-// next returns the first idle peer. It returns nil if an earlier peer still has its head start, or
-// if enough are connected. The caller holds p.mu.
-func (p *policy) next(now time.Time) *branch {
-	connected, tier := 0, 0
-	for _, b := range p.candidates() {
-		if connected == maxActive || connected > 0 && b.target.tier != tier {
-			return nil
-		}
-		switch b.state.ConnectivityState {
-		case connectivity.Idle:
-			return b
-		case connectivity.Connecting:
-			if now.Sub(b.since) < headStart {
-				return nil
-			}
-		case connectivity.Ready:
-			if !b.breaker.ejected() {
-				connected++
-				tier = b.target.tier
-			}
-		case connectivity.TransientFailure, connectivity.Shutdown: // try the next peer
-		}
-	}
-	return nil
-}
-
-// trying reports whether a connection attempt is in progress or has failed. The caller holds p.mu.
-func (p *policy) trying() bool {
-	return slices.ContainsFunc(p.order, func(b *branch) bool {
-		return b.state.ConnectivityState == connectivity.Connecting || b.state.ConnectivityState == connectivity.TransientFailure
-	})
-}
-
-// active returns the peers that calls are spread over: the first connected peer that is not
-// ejected, and others in its tier. If there is none and none can connect soon, it returns the
-// ejected peers that are connected. The caller holds p.mu.
-func (p *policy) active() (active []*branch) {
-	pending := false
-	for _, b := range p.candidates() {
-		switch state := b.state.ConnectivityState; {
-		case len(active) == maxActive || len(active) > 0 && b.target.tier != active[0].target.tier:
-			return active
-		case b.breaker.ejected():
-		case state == connectivity.Ready:
-			active = append(active, b)
-		default:
-			pending = pending || state == connectivity.Idle || state == connectivity.Connecting
-		}
-	}
-	if len(active) > 0 || pending {
-		return active
-	}
-	return slices.DeleteFunc(slices.Clone(p.candidates()), func(b *branch) bool { return !b.connected() })
-}
-
-// unneeded returns the branches to disconnect: those that are inactive and idle. It spares one that
-// ranks ahead of the active peers and is still trying to connect.
+// unneeded returns the branches to disconnect, and schedules the next check.
 func (p *policy) unneeded() (out []*branch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	active := p.active()
-	if len(active) == 0 {
-		return nil
-	}
-	behind := false
-	for _, b := range p.order {
-		behind = behind || b == active[0]
-		if b.link != nil && (behind || b.connected()) && !slices.Contains(active, b) && b.link.idle(now) {
+	for _, v := range p.rules.Spare() {
+		switch b := p.branches[v.ID]; {
+		case b.link == nil:
+		case b.link.idle(now):
 			out = append(out, b)
+		default:
+			p.wakeAt(now.Add(idleTimeout))
 		}
 	}
 	return out
 }
 
-// schedule sets the timer for the next reconcile: when a head start ends, or when one of several
-// connections may have become idle. The caller holds p.mu.
-func (p *policy) schedule() {
+var grpcStates = [...]connectivity.State{
+	balance.Idle: connectivity.Idle, balance.Connecting: connectivity.Connecting,
+	balance.Ready: connectivity.Ready, balance.Down: connectivity.TransientFailure,
+}
+
+// publish gives gRPC the current state, which makes waiting calls pick again. The caller holds p.mu.
+func (p *policy) publish() {
+	if !p.closed {
+		p.cc.UpdateState(balancer.State{ConnectivityState: grpcStates[p.rules.State()], Picker: p})
+	}
+}
+
+// wakeAt schedules a reconcile for no later than at, unless that is zero. The caller holds p.mu.
+func (p *policy) wakeAt(at time.Time) {
+	if at.IsZero() || p.closed || !p.wake.IsZero() && !at.Before(p.wake) {
+		return
+	}
 	p.stopTimer()
-	links, starting := 0, false
-	for _, b := range p.order {
-		if b.link != nil {
-			links++
-			starting = starting || b.state.ConnectivityState == connectivity.Connecting && time.Since(b.since) < headStart
-		}
-	}
-	switch {
-	case starting:
-		p.timer = time.AfterFunc(headStart, p.reconcileAsync)
-	case links > 1:
-		p.timer = time.AfterFunc(idleTimeout, p.reconcileAsync)
-	}
+	p.wake, p.timer = at, time.AfterFunc(time.Until(at), func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.wake = time.Time{}
+		p.reconcileAsyncLocked()
+	})
 }
 
 func (p *policy) stopTimer() {
@@ -266,10 +220,10 @@ func (p *policy) stopTimer() {
 	}
 }
 
-func (p *policy) reconcileAsync() {
+func (p *policy) report() balance.Report {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.reconcileAsyncLocked()
+	return p.rules.Report(time.Now())
 }
 
 // reconcileAsyncLocked calls reconcile in a new goroutine, because the caller may hold a link's

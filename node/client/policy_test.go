@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -156,7 +157,7 @@ func (c *channel) Lend(id pki.ID, _ []string, _ func()) (Loan, error) {
 func (c *channel) tell(p balancer.Balancer, order []pki.ID) {
 	n := &resolution{node: c, none: errors.New("nobody serves it")}
 	for i, id := range order {
-		n.targets = append(n.targets, target{id: id, name: fmt.Sprint("n", id[0]), addresses: []string{"10.0.0.1:1"}, tier: i / c.tier})
+		n.targets = append(n.targets, target{Target: balance.Target{ID: id, Tier: i / c.tier, RTT: time.Millisecond}, name: fmt.Sprint("n", id[0]), addresses: []string{"10.0.0.1:1"}})
 	}
 	if err := p.UpdateClientConnState(balancer.ClientConnState{ResolverState: resolver.State{Attributes: attributes.New(resolutionKey{}, n)}}); err != nil {
 		panic(err)
@@ -284,7 +285,7 @@ func TestConnectionsAreLazy(t *testing.T) {
 		}
 		c.tell(p, []pki.ID{a, b})
 		made("the first call", "a+")[0].become(connectivity.Connecting)
-		time.Sleep(headStart + time.Millisecond)
+		time.Sleep(balance.HeadStart + time.Millisecond)
 		subs := made("the head start is over", "a+b+")
 		subs[1].become(connectivity.Connecting)
 		subs[1].become(connectivity.Ready)
@@ -355,11 +356,11 @@ func TestCallsAreSpreadOverTheNearest(t *testing.T) {
 			id, _ := c.call(t, well)
 			got[id]++
 		}
-		if len(got) != maxActive || len(c.subs) != maxActive {
+		if len(got) != balance.MinWidth || len(c.subs) != balance.MinWidth {
 			t.Errorf("over %d connections calls went to %v", len(c.subs), got)
 		}
 		for id, n := range got {
-			if n != 100/maxActive || id[0] > 6 {
+			if n != 100/balance.MinWidth || id[0] > 6 {
 				t.Errorf("%d calls went to %v", n, id)
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/url"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -133,7 +133,7 @@ func (l *peerResolver) update(places []gossip.Place, none error) {
 	if none == nil && len(places) == 0 {
 		none = fmt.Errorf("no available peer serves %s", l.service)
 	}
-	r := &resolution{node: l.node, none: none}
+	r := &resolution{node: l.node, service: l.service, pick: l.pick, none: none}
 	s := resolver.State{Attributes: attributes.New(resolutionKey{}, r)}
 	rank := func(p gossip.Place) int { return p.Rank }
 	if l.pick == PickNear {
@@ -147,12 +147,13 @@ func (l *peerResolver) update(places []gossip.Place, none error) {
 	}
 	name, _, _ := strings.Cut(l.service, "?")
 	for i, p := range places {
-		t := target{id: p.ID, name: p.Name, addresses: view.Paths(p.Addresses, p.Relays), tier: i, unhealthy: i >= healthy}
+		t := target{Target: balance.Target{ID: p.ID, Tier: i, Unhealthy: i >= healthy}, name: p.Name, addresses: view.Paths(p.Addresses, p.Relays)}
 		t.route = slices.ContainsFunc(p.Offers, func(o view.Offer) bool { return o.Name == name && o.Has(view.OfferChecked) })
-		if t.unhealthy {
-			t.tier = math.MaxInt
-		} else if l.pick == PickNear {
-			t.tier = rank(p)
+		if l.pick == PickNear {
+			t.Tier = -p.Rank // the nearest group has the highest rank
+		}
+		if p.Rank != order.Unmeasured {
+			t.RTT = max(p.Distance, 1)
 		}
 		r.targets = append(r.targets, t)
 		s.Endpoints = append(s.Endpoints, t.endpoints(0)...)
@@ -175,25 +176,24 @@ type resolutionKey struct{}
 // endpoints, but the balancer ignores those, because they would merge two peers that advertise the
 // same addresses.
 type resolution struct {
-	node    Node
-	targets []target // in the order to try
-	none    error    // why no target is healthy
+	node          Node
+	service, pick string
+	targets       []target // in the order to try
+	none          error    // why no target is healthy
 }
 
 // A target is a peer to call.
 type target struct {
-	id        pki.ID
+	balance.Target
 	name      string
 	addresses []string
-	tier      int  // calls are spread within a tier, whose peers are adjacent in the list
 	route     bool // the service is known to be a route, not a Go service
-	unhealthy bool // the peer has withdrawn the service; these come last
 }
 
 // endpoints returns one endpoint per address, in the order to try.
 func (t target) endpoints(generation int) (out []resolver.Endpoint) {
 	for _, a := range t.addresses {
-		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{addressOf(a, expectation{t.id, generation})}})
+		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{addressOf(a, expectation{t.ID, generation})}})
 	}
 	return out
 }

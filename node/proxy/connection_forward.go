@@ -67,7 +67,12 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		timeout.Stop()
 		taken <- true
 		context.AfterFunc(ctx, func() { _ = c.Close() })
-		responses := newResponseFilter(client.write, call.Observe, field(PeerID, seen.peer.Load().String()))
+		observe := func(begins bool, code codes.Code) {
+			if call.Observe(begins, code); seen.Observer != nil {
+				seen.Observer.Observe(begins, code)
+			}
+		}
+		responses := newResponseFilter(client.write, observe, field(PeerID, seen.peer.Load().String()))
 		watch := sync.OnceFunc(func() { // the first message has the backend's SETTINGS
 			for _, draining := range []context.Context{up.draining, s.closing} {
 				stop := context.AfterFunc(draining, responses.goAway)

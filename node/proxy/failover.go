@@ -35,7 +35,7 @@ func (providers Providers) unaryFailover(ctx context.Context, method string, req
 
 func (providers Providers) streamFailover(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s := &stream{open: func(tried tries) (grpc.ClientStream, *reach, error) {
-		seen := &reach{Attempt: inflight.Attempt{Refused: tried, Waits: waits(opts)}}
+		seen := &reach{Attempt: inflight.Attempt{Refused: tried, Waits: waits(opts), Stream: desc.ClientStreams || desc.ServerStreams}}
 		now, err := open(seen.watch(ctx), desc, cc, method, opts...)
 		return now, seen, err
 	}}

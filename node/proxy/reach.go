@@ -137,13 +137,17 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 		r.handed.Store(false)
 		r.heard.Store(false)
 		r.unsent.Store(false)
+		r.Requests.Store(0)
 	case *stats.OutHeader:
 		r.handed.Store(true)
 	case *stats.InHeader:
 		r.gzip.Store(event.Compression == "gzip")
 		r.answered()
 		chans.TrySend(r.header, struct{}{})
+	case *stats.OutPayload:
+		r.Sent(event.Length)
 	case *stats.InPayload:
+		r.Received(event.Length)
 		r.plain.Store(event.CompressedLength == event.Length)
 	case *stats.InTrailer:
 		r.unsent.Store(len(event.Trailer[inflight.Unsent]) > 0)

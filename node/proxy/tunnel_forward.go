@@ -121,6 +121,7 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 	limit := connectTime
 	timeout := time.AfterFunc(limit, cancel)
 	defer timeout.Stop()
+	seen.Tunnel = true
 	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec)
 	if err == nil {
 		err = seen.allowed()
@@ -143,6 +144,7 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 		return true, err
 	}
 	s.call.Connected()
+	seen.Responded()
 	if s.established = true; s.connected != nil {
 		s.connected(seen)
 	}

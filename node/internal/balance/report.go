@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"math"
 	"time"
 
 	"github.com/g2g-net/g2g/pki"
@@ -12,7 +13,7 @@ type Condition string
 // The conditions. The empty one means that nothing holds the provider back.
 const (
 	Busy        Condition = "busy"        // calls queue there
-	Slow        Condition = "slow"        // it responds much later than others, even without a queue
+	Slow        Condition = "slow"        // it responds much later than others or than before, and not because of this caller
 	Failing     Condition = "failing"     // it refuses calls, or fails more of them than others
 	Unreachable Condition = "unreachable" // the connection to it has failed
 	Unhealthy   Condition = "unhealthy"   // it has withdrawn the service
@@ -39,4 +40,81 @@ type ProviderReport struct {
 	Share           float64       // of recent calls, from 0 to 1
 	FailureRate     float64       // of its recent calls, from 0 to 1
 	ResponseTime    time.Duration // recent mean, including the RTT; zero if no call was timed
+}
+
+// usageMemory is the time constant with which the recent figures of a report fade.
+const usageMemory = 3 * time.Second
+
+// usage holds the figures of one provider that only reports need.
+type usage struct {
+	calls, failures uint64
+	recent          tally
+	timed, seconds  float64
+}
+
+func (u *usage) begin() { u.calls, u.recent.calls = u.calls+1, u.recent.calls+1 }
+
+func (u *usage) fail() { u.failures, u.recent.failed = u.failures+1, u.recent.failed+1 }
+
+func (u *usage) observe(took time.Duration) { u.timed, u.seconds = u.timed+1, u.seconds+took.Seconds() }
+
+func (p *Policy) fadeUsage(elapsed time.Duration) {
+	factor := math.Exp(-min(elapsed, 10*usageMemory).Seconds() / usageMemory.Seconds())
+	p.overflow.calls *= factor
+	for _, v := range p.providers {
+		u := &v.usage
+		u.recent, u.timed, u.seconds = u.recent.times(factor), u.timed*factor, u.seconds*factor
+		if u.recent.calls+u.recent.failed+u.timed < 1e-4 { // about half a minute after its last call
+			*u = usage{calls: u.calls, failures: u.failures}
+		}
+	}
+}
+
+func (v *Provider) condition(now time.Time) (c Condition) {
+	switch {
+	case v.Unhealthy:
+		return Unhealthy
+	case v.state == Down:
+		return Unreachable
+	case v.breaker.ejected() || v.failures.failing:
+		return Failing
+	}
+	for _, l := range v.lanes {
+		if l == nil {
+			continue
+		}
+		avoided := now.Sub(l.avoided) < overflowLife
+		queues := now.Sub(l.queued.at) < overflowLife && l.running > 1 && l.recent.load > l.baseline.load+tolerance
+		if queues || avoided && l.queueAge(now) < queueMemory && l.recent.mean-l.recent.load < l.baseline.mean+tolerance {
+			return Busy
+		} else if avoided {
+			c = Slow
+		}
+	}
+	return c
+}
+
+// Report describes where calls go now.
+func (p *Policy) Report(now time.Time) Report {
+	r, total := Report{LastCall: p.lastCall}, math.SmallestNonzeroFloat64
+	for _, v := range p.providers {
+		total += v.usage.recent.calls
+	}
+	for _, v := range p.providers {
+		u := v.usage
+		one := ProviderReport{
+			ID: v.ID, Condition: v.condition(now), Running: v.running, Calls: u.calls, Failures: u.failures,
+			Share: u.recent.calls / total, FailureRate: u.recent.rate(),
+		}
+		if u.timed > 0 {
+			one.ResponseTime = time.Duration(u.seconds / u.timed * float64(time.Second))
+		}
+		if one.Calls > 0 || one.Condition != "" {
+			r.Providers = append(r.Providers, one)
+		}
+	}
+	if p.overflow.active(now) {
+		r.Overflow, r.Cause = min(1, p.overflow.calls/total), p.overflow.cause
+	}
+	return r
 }

@@ -363,23 +363,3 @@ func Compression(ctx context.Context) string {
 	}
 	return s.RecvCompress()
 }
-
-// Unsent is the trailer of a call that did not reach its backend or handler, so that the caller may
-// send it to another provider.
-const Unsent = "g2g-unsent"
-
-// Last is the request header of a call whose caller has no other healthy provider to try.
-const Last = "g2g-last"
-
-// AttemptKey is the context key of an *Attempt.
-type AttemptKey struct{}
-
-// An Attempt is what the balancer and a caller that fails over tell each other about one try of a call.
-type Attempt struct {
-	Refused   []pki.ID // the peers that have refused the call
-	Forwarded bool     // the call came through a forward
-	Waits     bool     // the call waits for a healthy provider instead of trying unhealthy ones
-
-	Last atomic.Bool // set by the balancer: no other healthy provider is left
-	More atomic.Bool // set by the balancer: another attempt could have another result
-}

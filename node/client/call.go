@@ -1,0 +1,101 @@
+package client
+
+import (
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/balancer"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+)
+
+// A call is one attempt of gRPC, from its pick to its end.
+type call struct {
+	balance.Call
+	attempt   *inflight.Attempt // nil on a connection without the node's dial options
+	link      *link
+	presented []byte // the credentials that it carries
+	done      func(balancer.DoneInfo)
+}
+
+var freeCalls sync.Pool
+
+func newCall(info balancer.PickInfo) *call {
+	c, _ := freeCalls.Get().(*call)
+	if c == nil {
+		c = new(call)
+		c.done = c.end // bound once, because a method value allocates
+	}
+	c.Method = info.FullMethodName
+	c.attempt, _ = info.Ctx.Value(inflight.AttemptKey{}).(*inflight.Attempt)
+	return c
+}
+
+func (c *call) release() {
+	*c = call{done: c.done}
+	freeCalls.Put(c)
+}
+
+// end records the result. gRPC calls it once, also for a call that found the connection closed and was
+// never sent, and before it picks a peer for a retry.
+func (c *call) end(info balancer.DoneInfo) {
+	defer c.release()
+	now, p, outcome := time.Now(), c.link.branch.policy, outcomeOf(info, c.attempt)
+	c.link.end(now, info, c.presented)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c.attempt != nil && outcome == balance.Unavailable {
+		c.attempt.Failed = c.link.peer
+	}
+	if p.rules.Finish(now, &c.Call, outcome) {
+		p.publish()
+	}
+}
+
+// outcomeOf classifies the end of a call. The attempt may be nil, and the call is then not timed.
+func outcomeOf(info balancer.DoneInfo, a *inflight.Attempt) balance.Outcome {
+	code := status.Code(info.Err)
+	switch {
+	case !info.BytesSent:
+		return balance.Unsent
+	case len(info.Trailer[inflight.Unsent]) > 0, code == codes.Unavailable && len(info.Trailer) == 0: // an immediate error has at least a content type
+		return balance.Refused
+	case code == codes.Unavailable:
+		return balance.Unavailable
+	case !info.BytesReceived && code == codes.DeadlineExceeded:
+		return balance.TimedOut
+	case !info.BytesReceived:
+		return balance.Canceled
+	case a != nil && a.Tunnel:
+		return tunnelOutcome(code, a)
+	case providerFault(code), code == codes.DeadlineExceeded && a != nil && a.Responses.Load() == 0:
+		return balance.Failed
+	case a == nil || a.Stream || a.Requests.Load() > 1 || a.Responses.Load() > 1 || code == codes.OK && a.Responses.Load() == 0:
+		return balance.Streamed
+	case code == codes.OK:
+		return balance.Succeeded
+	}
+	return balance.Answered
+}
+
+// tunnelOutcome classifies a tunnel by whether its backend replied, and otherwise by which side closed first.
+func tunnelOutcome(code codes.Code, a *inflight.Attempt) balance.Outcome {
+	switch {
+	case a.Responses.Load() > 0:
+		return balance.Streamed
+	case a.BackendClosedFirst.Load(), code == codes.Aborted && !a.ClientClosed.Load(), providerFault(code):
+		return balance.Failed
+	case a.Requests.Load() > 0:
+		return balance.Unanswered
+	}
+	return balance.Answered
+}
+
+// providerFault reports whether another provider might not have returned the code for the same request.
+func providerFault(code codes.Code) bool {
+	return code == codes.Unknown || code == codes.ResourceExhausted || code == codes.Unimplemented ||
+		code == codes.Internal || code == codes.Unavailable || code == codes.DataLoss
+}

@@ -1,0 +1,61 @@
+package balance
+
+import "time"
+
+const (
+	// An ejected provider gets no calls for firstPause. The pause doubles with each failed probe.
+	firstPause = time.Second
+	maxPause   = 30 * time.Second
+
+	// maxSilent is how many calls in a row must time out without a response before a provider is ejected.
+	maxSilent = 3
+)
+
+// A breaker is the circuit breaker of one provider. A provider that does not take calls is ejected:
+// it gets only one probe call after each pause, and is restored by its first response.
+type breaker struct {
+	pause       time.Duration // zero unless the provider is ejected
+	next        time.Time     // when the next probe is allowed
+	silent      int           // consecutive calls that timed out
+	unavailable time.Time     // when the backend last returned UNAVAILABLE
+}
+
+func (b *breaker) ejected() bool { return b.pause > 0 }
+
+// Ejected reports whether the provider gets only probes.
+func (v *Provider) Ejected() bool { return v.breaker.ejected() }
+
+// Restore ends an ejection, because a probe that may last for hours has got a response.
+func (v *Provider) Restore() { v.breaker.silent, v.breaker.pause = 0, 0 }
+
+// paused reports whether the provider is ejected and not due for a probe.
+func (b *breaker) paused(now time.Time) bool { return b.ejected() && now.Before(b.next) }
+
+// begin records the start of a call. For a probe, it doubles the pause in advance.
+func (b *breaker) begin(now time.Time) {
+	if b.ejected() && !b.paused(now) {
+		b.pause = min(2*b.pause, maxPause)
+		b.next = now.Add(b.pause)
+	}
+}
+
+// finish records the outcome of a call, and reports whether it ejected or restored the provider.
+func (b *breaker) finish(now time.Time, o Outcome) (changed bool) {
+	was, eject := b.ejected(), false
+	switch o {
+	case Unsent, Canceled:
+	case Refused:
+		eject = true
+	case TimedOut:
+		b.silent++
+		eject = b.silent >= maxSilent
+	case Unavailable: // if it recurs between responses, the requests may be at fault, so failure rates decide
+		eject, b.unavailable = now.Sub(b.unavailable) > maxPause, now
+	case Succeeded, Streamed, Answered, Unanswered, Failed:
+		b.silent, b.pause = 0, 0
+	}
+	if eject && !was {
+		b.pause, b.next = firstPause, now.Add(firstPause)
+	}
+	return was != b.ejected()
+}

@@ -1,0 +1,315 @@
+package balance
+
+import (
+	"container/heap"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	ms     = time.Millisecond
+	second = time.Second
+)
+
+var epoch = time.Unix(1e9, 0)
+
+// A replica is a backend with a fixed number of workers and one queue.
+type replica struct {
+	rtt      time.Duration
+	free     []time.Duration // when each worker is next free
+	slowdown float64
+	failRate float64
+	failure  Outcome
+	silent   bool // connection attempts get no answer
+}
+
+// A model runs callers and replicas in virtual time.
+type model struct {
+	random   *rand.Rand
+	now      time.Duration
+	events   events
+	replicas []*replica
+	callers  []*caller
+
+	// These describe the requests.
+	method  func() string
+	work    func(method string) time.Duration
+	success Outcome
+	poison  float64 // the fraction that fails everywhere
+	failure Outcome // of those
+
+	generation int // load ends when this changes
+	result     *result
+}
+
+type event struct {
+	at time.Duration
+	do func()
+}
+
+type events []event
+
+func (e *events) Len() int           { return len(*e) }
+func (e *events) Less(i, j int) bool { return (*e)[i].at < (*e)[j].at }
+func (e *events) Swap(i, j int)      { (*e)[i], (*e)[j] = (*e)[j], (*e)[i] }
+func (e *events) Push(x any)         { *e = append(*e, x.(event)) }
+func (e *events) Pop() any {
+	last := (*e)[len(*e)-1]
+	*e = (*e)[:len(*e)-1]
+	return last
+}
+
+func newModel(seed uint64) *model {
+	m := &model{random: rand.New(rand.NewPCG(seed, 73)), success: Succeeded, failure: Failed, result: &result{calls: map[int]int{}}}
+	m.method = func() string { return "Do" }
+	return m.fixed(40 * ms)
+}
+
+func (m *model) time() time.Time { return epoch.Add(m.now) }
+
+func (m *model) after(d time.Duration, do func()) { heap.Push(&m.events, event{m.now + d, do}) }
+
+func scale(d time.Duration, factor float64) time.Duration { return time.Duration(float64(d) * factor) }
+
+// add adds replicas, which must not be nearer than the earlier ones.
+func (m *model) add(count, workers int, rtt time.Duration) *model {
+	for range count {
+		m.replicas = append(m.replicas, &replica{rtt: rtt, free: make([]time.Duration, workers), slowdown: 1, failure: Failed})
+	}
+	return m
+}
+
+// lone adds one near replica and five far ones.
+func (m *model) lone(workers int) *model { return m.add(1, workers, ms).add(5, workers, 21*ms) }
+
+func (m *model) draw(typical time.Duration, factor func() float64) *model {
+	m.work = func(string) time.Duration { return scale(typical, factor()) }
+	return m
+}
+
+func (m *model) fixed(d time.Duration) *model { return m.draw(d, func() float64 { return 1 }) }
+
+func (m *model) exponential(mean time.Duration) *model { return m.draw(mean, m.random.ExpFloat64) }
+
+func (m *model) logNormal(median time.Duration) *model {
+	return m.draw(median, func() float64 { return math.Exp(m.random.NormFloat64()) })
+}
+
+// bimodal multiplies the work of a fraction of the calls by a factor.
+func (m *model) bimodal(usual time.Duration, fraction, factor float64) *model {
+	return m.draw(usual, func() float64 {
+		if m.random.Float64() < fraction {
+			return factor
+		}
+		return 1
+	})
+}
+
+// tunnels makes the calls streams that last for the given time.
+func (m *model) tunnels(life time.Duration) *model {
+	m.success = Streamed
+	return m.fixed(life)
+}
+
+// A caller drives one policy.
+type caller struct {
+	*model
+	policy      Policy
+	blocked     []func()
+	connections int
+}
+
+// caller adds a caller, which shuffles each group every 30 s as a node does.
+func (m *model) caller() *caller {
+	c := &caller{model: m}
+	var providers []*Provider
+	for i, r := range m.replicas {
+		providers = append(providers, &Provider{Target: Target{ID: pki.ID{byte(i)}, Tier: int(r.rtt), RTT: r.rtt}})
+	}
+	var shuffle func()
+	shuffle = func() {
+		m.random.Shuffle(len(providers), func(i, j int) { providers[i], providers[j] = providers[j], providers[i] })
+		slices.SortStableFunc(providers, func(a, b *Provider) int { return a.Tier - b.Tier })
+		c.policy.Set(m.time(), providers)
+		m.after(30*second, shuffle)
+	}
+	shuffle()
+	m.callers = append(m.callers, c)
+	return c
+}
+
+func (c *caller) wake() {
+	blocked := c.blocked
+	c.blocked = nil
+	for _, pick := range blocked {
+		pick()
+	}
+}
+
+func (c *caller) connect() {
+	for _, v := range c.policy.TakeWanted() {
+		c.connections++
+		if r := c.replicas[v.ID[0]]; !r.silent {
+			c.after(3*r.rtt+scale(5*ms, c.random.Float64()), func() {
+				v.SetState(c.time(), Ready)
+				c.wake()
+			})
+		}
+	}
+}
+
+// call makes one call, and calls done at its end.
+func (c *caller) call(done func()) {
+	call, began, result := &Call{Method: c.method()}, c.now, c.result
+	var pick func()
+	pick = func() {
+		d := c.policy.Pick(c.time(), call)
+		if c.policy.Wants() {
+			c.connect()
+		}
+		if d.Wait {
+			c.blocked = append(c.blocked, pick)
+			if len(c.blocked) == 1 {
+				c.after(d.Until.Sub(c.time()), c.wake)
+			}
+			return
+		}
+		index, poisoned := int(d.Provider.ID[0]), c.random.Float64() < c.poison
+		took, outcome := c.serve(c.replicas[index], call.Method, poisoned)
+		if !poisoned {
+			result.add(index, c.now-began, took, outcome != c.success)
+		}
+		c.after(took, func() {
+			if c.policy.Finish(c.time(), call, outcome) {
+				c.wake()
+			}
+			done()
+		})
+	}
+	pick()
+}
+
+func (m *model) serve(r *replica, method string, poisoned bool) (time.Duration, Outcome) {
+	travel := r.rtt + scale(ms/2, m.random.ExpFloat64())
+	if poisoned {
+		return travel, m.failure
+	}
+	if m.random.Float64() < r.failRate {
+		return travel, r.failure
+	}
+	worker := slices.Index(r.free, slices.Min(r.free))
+	r.free[worker] = max(r.free[worker], m.now) + scale(m.work(method), r.slowdown)
+	return r.free[worker] - m.now + travel, m.success
+}
+
+// clients starts clients that each make one call after another.
+func (c *caller) clients(count int) *caller {
+	generation := c.generation
+	var next func()
+	next = func() {
+		if generation == c.generation {
+			c.call(next)
+		}
+	}
+	for range count {
+		c.after(0, next)
+	}
+	return c
+}
+
+// arrivals starts calls at random times, whether or not earlier ones have ended.
+func (c *caller) arrivals(perSecond float64) *caller {
+	generation := c.generation
+	var next func()
+	next = func() {
+		if generation == c.generation {
+			c.call(func() {})
+			c.after(scale(second, c.random.ExpFloat64()/perSecond), next)
+		}
+	}
+	c.after(0, next)
+	return c
+}
+
+// burst starts a number of calls, with a gap between them.
+func (c *caller) burst(count int, gap time.Duration) *caller {
+	for i := range count {
+		c.after(time.Duration(i)*gap, func() { c.call(func() {}) })
+	}
+	return c
+}
+
+func (m *model) stopLoad() { m.generation++ }
+
+// run advances the time, and describes the calls that began meanwhile.
+func (m *model) run(length time.Duration) *result {
+	m.result = &result{length: length, calls: map[int]int{}}
+	end := m.now + length
+	for m.events[0].at < end {
+		e := heap.Pop(&m.events).(event)
+		m.now = e.at
+		e.do()
+	}
+	m.now = end
+	slices.Sort(m.result.times)
+	return m.result
+}
+
+// measure is run after a warm-up.
+func (m *model) measure(warmUp, length time.Duration) *result {
+	m.run(warmUp)
+	return m.run(length)
+}
+
+type result struct {
+	length        time.Duration
+	calls         map[int]int // by replica
+	total, failed int
+	times         []time.Duration
+	held          time.Duration // the longest wait for a provider
+}
+
+func (r *result) add(replica int, held, took time.Duration, failed bool) {
+	r.calls[replica]++
+	r.total++
+	r.held = max(r.held, held)
+	if r.times = append(r.times, held+took); failed {
+		r.failed++
+	}
+}
+
+func (r *result) rate() float64   { return float64(r.total-r.failed) / r.length.Seconds() }
+func (r *result) errors() float64 { return 100 * float64(r.failed) / float64(r.total) }
+func (r *result) p99() float64    { return r.times[len(r.times)*99/100].Seconds() * 1000 }
+
+// share returns the percentage of the calls that went to one replica.
+func (r *result) share(replica int) float64 {
+	return 100 * float64(r.calls[replica]) / float64(r.total)
+}
+
+// from returns the percentage of the calls that went to a replica or to later ones.
+func (r *result) from(first int) (percent float64) {
+	for replica := range r.calls {
+		if replica >= first {
+			percent += r.share(replica)
+		}
+	}
+	return percent
+}
+
+// top returns the largest share.
+func (r *result) top() (percent float64) {
+	for replica := range r.calls {
+		percent = max(percent, r.share(replica))
+	}
+	return percent
+}
+
+func (r *result) String() string {
+	return fmt.Sprintf("%.0f calls/s, %.1f%% errors, p99 %.0f ms, calls per replica %v", r.rate(), r.errors(), r.p99(), r.calls)
+}

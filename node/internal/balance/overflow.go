@@ -1,0 +1,128 @@
+package balance
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// A method is compared with a farther group after firstComparison calls, and again whenever its calls have
+	// doubled, but only if its baseline exceeds the extra RTT by comparisonRatio.
+	firstComparison = 32
+	comparisonRatio = 4
+
+	// overflowLife is how long after its last call an overflow is still reported.
+	overflowLife = 3 * time.Second
+)
+
+// nearestThatCan returns the provider that the first of the groups has offered, unless calls queue there for
+// longer than the detour to a farther group takes, or a farther group is due for a comparison.
+func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*Provider) *Provider {
+	if v := p.comparison(now, c, near.best, groups); v != nil {
+		c.bypassed = near.best
+		return v
+	}
+	if near.delay == 0 {
+		return near.best
+	}
+	l := near.quickest.lane(c.method)
+	chosen, unloaded := near, math.Exp(l.baseline.mean)
+	least := unloaded + near.delay
+	for _, group := range groups[1:] {
+		atBest := unloaded + extraRTT(near.quickest, group[0]).Seconds()
+		if atBest >= least {
+			continue
+		}
+		if chosen.narrow && p.width < MaxWidth { // the rest of the nearer group comes first
+			p.widen(now, p.width+1)
+			break
+		}
+		if chosen.idle != nil || now.Sub(chosen.connecting) < HeadStart {
+			break
+		}
+		far := p.reach(now, c, group)
+		if far.best != nil {
+			if expected := max(atBest, far.best.lane(c.method).expected(now)); expected < least {
+				chosen, least = far, expected
+			}
+		} else if now.Sub(far.connecting) < HeadStart+handshakeRTTs*group[0].RTT {
+			break
+		}
+	}
+	if chosen.best != near.best {
+		c.bypassed, l.avoided = near.quickest, now
+		p.widen(now, p.width)
+	}
+	return chosen.best
+}
+
+// reach returns the offer of a farther group, and adds a connection to it unless a provider there is free.
+func (p *Policy) reach(now time.Time, c *Call, group []*Provider) offer {
+	o := p.offer(now, c, group)
+	if o.idle != nil && (o.best == nil && now.Sub(o.connecting) >= HeadStart || o.best != nil && (o.best.running > 0 || o.delay > 0)) {
+		p.connect(now, o.idle)
+		o.connecting = now
+	}
+	return o
+}
+
+// comparison returns a provider beyond the first group if the call should test whether that one fails less
+// or responds much sooner than near. Otherwise, it returns nil.
+func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*Provider) *Provider {
+	l := near.lane(c.method)
+	timeIt := l.calls >= max(firstComparison, 2*l.compared) && l.baseline.weight > 0 && l.known(now)
+	if p.doubt < 1 && !timeIt {
+		return nil
+	}
+	here := tallyOf(groups[0])
+	for _, group := range groups[1:] {
+		there := tallyOf(group)
+		mayFailLess := p.doubt >= 1 && near.failures.failed >= minFailures && (there.failed < minFailures || there.rate() < here.rate()/2)
+		mayBeFaster := timeIt && group[0].RTT > 0 && l.baseline.mean > logOf(near.RTT+comparisonRatio*max(resolution, extraRTT(near, group[0])))
+		if !mayFailLess && !mayBeFaster {
+			continue
+		}
+		if o := p.reach(now, c, group); o.best != nil {
+			if p.doubt = max(0, p.doubt-1); mayBeFaster {
+				l.compared = l.calls
+			}
+			return o.best
+		} else if now.Sub(o.connecting) < maxHold {
+			return nil // a later call takes its place
+		}
+	}
+	if p.doubt = 0; timeIt {
+		l.compared = l.calls
+	}
+	return nil
+}
+
+// overflow counts the recent calls that went beyond the nearest group.
+type overflow struct {
+	calls float64
+	last  time.Time
+	cause Condition
+}
+
+func (o overflow) active(now time.Time) bool { return o.cause != "" && now.Sub(o.last) < overflowLife }
+
+// noteOverflow counts a call if the condition of a nearer provider has sent it farther.
+func (p *Policy) noteOverflow(now time.Time, c *Call) {
+	if p.Ordered || c.provider.Tier == p.providers[0].Tier && p.standby == nil {
+		return
+	}
+	var cause Condition
+	if c.bypassed != nil && c.bypassed.Tier == p.providers[0].Tier {
+		if cause = c.bypassed.condition(now); cause == "" {
+			return // a comparison
+		}
+	}
+	for _, v := range p.providers {
+		if cause == "" && v.Tier < c.provider.Tier {
+			cause = v.condition(now)
+		}
+	}
+	if cause != "" {
+		p.overflow = overflow{p.overflow.calls + 1, now, cause}
+	}
+}

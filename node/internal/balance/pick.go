@@ -1,0 +1,133 @@
+package balance
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	maxHold  = time.Second            // how long a burst waits for more providers
+	burstGap = 100 * time.Millisecond // calls that are further apart are not a burst
+)
+
+// A Decision is the result of [Policy.Pick]. The zero value means that no provider can take the call.
+type Decision struct {
+	Provider *Provider
+
+	// Wait means that the call must pick again when the providers or their connections change, and at
+	// Until unless that is zero.
+	Wait  bool
+	Until time.Time
+}
+
+func (d Decision) none() bool { return d.Provider == nil && !d.Wait }
+
+// Pick chooses the provider for a call. If it returns one, [Policy.Finish] must follow. The driver must
+// check [Policy.Wants] in any case.
+func (p *Policy) Pick(now time.Time, c *Call) Decision {
+	p.review(now)
+	c.method = p.method(c.Method)
+	if !c.Waiting.IsZero() {
+		p.waiting = max(0, p.waiting-1)
+	}
+	if demand := p.running + p.waiting + 1; demand > MinWidth {
+		p.widen(now, 2*demand) // other callers use the same providers
+	}
+	d := p.pickFrom(now, c, p.groups)
+	if d.none() && c.Standby {
+		d = p.pickFrom(now, c, p.standby)
+	}
+	if d.none() && len(c.Refused) > 0 { // the caller needs a provider's own reason
+		d = p.lastResort(now, p.groups, &Call{})
+	}
+	if d.Provider != nil {
+		p.begin(now, c, d.Provider)
+	} else if d.Wait {
+		if p.waiting, p.waitedAt = p.waiting+1, now; c.Waiting.IsZero() {
+			c.Waiting = now
+		}
+	}
+	return d
+}
+
+// pickFrom starts from the first group that has a connected provider. On the way, it connects to the
+// providers that are preferred to that one.
+func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision {
+	var connecting time.Time
+	for i, group := range groups {
+		o := p.offer(now, c, group)
+		burst := o.best != nil && p.inBurst(now, c, o.best)
+		another := c.Waiting.IsZero() && (p.calls > 0 || p.waiting > 1) // a program that makes one call needs one connection
+		if o.idle != nil && now.Sub(connecting) >= HeadStart && (another || burst || o.best == nil && now.Sub(o.connecting) >= HeadStart) {
+			p.connect(now, o.idle)
+			o.connecting = now
+		}
+		if connecting = latest(connecting, o.connecting); o.best == nil {
+			continue
+		}
+		if burst {
+			if until := p.holdUntil(c, connecting); now.Before(until) {
+				return Decision{Wait: true, Until: until}
+			}
+		}
+		if p.Ordered || o.best.breaker.ejected() {
+			return Decision{Provider: o.best}
+		}
+		return Decision{Provider: p.nearestThatCan(now, c, o, groups[i:])}
+	}
+	switch {
+	case connecting.IsZero():
+		return p.lastResort(now, groups, c)
+	case now.Sub(connecting) < HeadStart:
+		return Decision{Wait: true, Until: connecting.Add(HeadStart)}
+	}
+	return Decision{Wait: true, Until: now.Add(maxHold)} // a pause or a penalty may end first
+}
+
+// inBurst reports whether a call may last long, and even the least loaded provider has just got another like it.
+func (p *Policy) inBurst(now time.Time, c *Call, best *Provider) bool {
+	if !c.Waiting.IsZero() {
+		now = c.Waiting
+	}
+	l := best.lane(c.method)
+	return !p.Ordered && !l.timed() && l.running > 0 && len(p.providers) > 1 && now.Sub(l.began) < burstGap
+}
+
+// holdUntil returns how long a call of a burst waits for providers that are being connected or measured.
+func (p *Policy) holdUntil(c *Call, connecting time.Time) time.Time {
+	from := connecting
+	for _, v := range p.providers {
+		if v.RTT == 0 && v.Usable() {
+			from = latest(from, v.listed)
+		}
+	}
+	if !c.Waiting.IsZero() && c.Waiting.Before(from) {
+		from = c.Waiting
+	}
+	return from.Add(maxHold)
+}
+
+// lastResort takes the ejected and failing providers in turn.
+func (p *Policy) lastResort(now time.Time, groups [][]*Provider, c *Call) (d Decision) {
+	var next *Provider // not connected
+	for _, group := range groups {
+		for _, v := range group {
+			switch {
+			case v.state == Down || slices.Contains(c.Refused, v.ID):
+			case v.state != Ready:
+				if next == nil || next.state == Connecting && now.Sub(next.since) >= HeadStart {
+					next = v
+				}
+			case d.Provider == nil || v.turn < d.Provider.turn:
+				d.Provider = v
+			}
+		}
+	}
+	if next != nil && next.state == Idle {
+		p.connect(now, next)
+	}
+	if d.Provider == nil && next != nil {
+		return Decision{Wait: true, Until: now.Add(HeadStart)}
+	}
+	return d
+}

@@ -1,0 +1,248 @@
+// Package balance chooses the provider for each call to a service: the nearest one that can take it
+// (B10). It also decides which providers need a connection. docs/internals/algorithms.md gives the
+// reasons for its rules.
+//
+// The package is pure, so it must not perform I/O or read a clock. Package client drives it.
+package balance
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// HeadStart is how long a provider may take to connect before the next one is tried in parallel.
+	// gRPC uses the same delay between the addresses of one target.
+	HeadStart = 250 * time.Millisecond
+
+	// Calls are spread over MinWidth providers of a group, and over up to MaxWidth under load.
+	MinWidth = 4
+	MaxWidth = 64
+
+	// MaxMethods limits the methods whose response times are tracked. Others are balanced like streams.
+	MaxMethods = 128
+
+	widthLife  = 30 * time.Second       // how long a width outlasts the load that needed it
+	reviewTime = 100 * time.Millisecond // between updates of what fades with time
+)
+
+// A State is the state of the connection to a provider.
+type State int
+
+// The states.
+const (
+	Idle State = iota
+	Connecting
+	Ready
+	Down
+)
+
+// A Target is what the node knows about a provider.
+type Target struct {
+	ID        pki.ID
+	Tier      int           // the same within a latency group; lower is preferred
+	RTT       time.Duration // zero until the provider is in a latency group
+	Unhealthy bool          // it has withdrawn the service
+}
+
+// A Provider is the policy's state for one peer. A change of its Target must be followed by [Policy.Set].
+type Provider struct {
+	Target
+	listed time.Time
+	state  State
+	since  time.Time // when state last changed
+	wanted bool      // the driver has yet to connect
+
+	running int
+	turn    uint64  // the number of its latest call
+	lanes   []*lane // by method.index; nil if the method was never called there
+
+	breaker  breaker
+	failures failures
+	usage    usage
+}
+
+// State returns the state of the connection.
+func (v *Provider) State() State { return v.state }
+
+// SetState records the state of the connection.
+func (v *Provider) SetState(now time.Time, s State) {
+	if s != v.state {
+		v.state, v.since = s, now
+	}
+}
+
+// Usable reports whether the provider is healthy and not known to be unreachable.
+func (v *Provider) Usable() bool { return !v.Unhealthy && v.state != Down }
+
+// A Policy balances the calls of one client. It is not safe for concurrent use. The zero value has no providers.
+type Policy struct {
+	// Ordered makes each call go to the first provider that accepts it, whatever its load.
+	Ordered bool
+
+	providers []*Provider
+	groups    [][]*Provider // the healthy providers, by tier
+	standby   [][]*Provider // the unhealthy ones, as one group
+	methods   map[string]*method
+	untimed   method // stands for all methods beyond MaxMethods
+
+	calls    uint64 // that have begun
+	running  int
+	waiting  int // calls that wait for a connection; an estimate, because a canceled one goes unnoticed
+	waitedAt time.Time
+	wanted   bool // some provider may be wanted
+
+	width     int
+	widenedAt time.Time
+	reviewed  moment
+	doubt     float64 // a call goes to a farther group when this reaches 1; see Policy.fail
+	overflow  overflow
+	lastCall  time.Time
+
+	// Scratch space.
+	members []*Provider
+	sums    []tally
+}
+
+// Set replaces the providers. They must be sorted by tier, with the unhealthy ones last.
+func (p *Policy) Set(now time.Time, providers []*Provider) {
+	p.providers, p.groups, p.standby = providers, nil, nil
+	first := 0
+	for i, v := range providers {
+		if v.listed.IsZero() {
+			v.listed = now
+		}
+		switch {
+		case v.Unhealthy:
+			p.standby = [][]*Provider{providers[first:]}
+		case i+1 == len(providers) || providers[i+1].Tier != v.Tier || providers[i+1].Unhealthy:
+			p.groups, first = append(p.groups, providers[first:i+1]), i+1
+		}
+	}
+	p.compareFailures()
+}
+
+// State returns the best state among the healthy providers.
+func (p *Policy) State() State {
+	best := Down
+	for _, v := range p.providers {
+		if v.Usable() && (best == Down || v.state > best) {
+			best = v.state
+		}
+	}
+	return best
+}
+
+// Alternatives reports whether a healthy provider is left if chosen also refuses a call, and
+// whether there is an unhealthy one.
+func (p *Policy) Alternatives(chosen *Provider, refused []pki.ID) (healthy, unhealthy bool) {
+	return slices.ContainsFunc(p.providers, func(v *Provider) bool {
+		return v != chosen && v.Usable() && !slices.Contains(refused, v.ID)
+	}), p.standby != nil
+}
+
+// Prepare asks for one working connection although no call may be waiting. Unless start is set, it
+// only continues an attempt that has begun. It returns when to call it again, or the zero time.
+func (p *Policy) Prepare(now time.Time, start bool) time.Time {
+	trying := func(v *Provider) bool { return v.state == Connecting || v.state == Down }
+	if p.State() == Ready || !start && !slices.ContainsFunc(p.providers, trying) {
+		return time.Time{}
+	}
+	for _, v := range p.providers {
+		if v.state == Idle && !v.Unhealthy {
+			p.connect(now, v)
+		}
+		if end := v.since.Add(HeadStart); v.state == Connecting && now.Before(end) {
+			return end
+		}
+	}
+	return time.Time{}
+}
+
+func (p *Policy) connect(now time.Time, v *Provider) {
+	v.SetState(now, Connecting)
+	v.wanted, p.wanted = true, true
+}
+
+// Wants reports whether [Policy.TakeWanted] may return a provider.
+func (p *Policy) Wants() bool { return p.wanted }
+
+// TakeWanted returns the providers that the driver must connect to. Their state is already Connecting.
+func (p *Policy) TakeWanted() (wanted []*Provider) {
+	for _, v := range p.providers {
+		if v.wanted {
+			v.wanted, wanted = false, append(wanted, v)
+		}
+	}
+	p.wanted = false
+	return wanted
+}
+
+// Spare returns the providers whose connections may be closed once they are unused. That excludes the
+// few that a light load needs, and any that precede those and are still trying to connect.
+func (p *Policy) Spare() (spare []*Provider) {
+	kept, tier := 0, 0
+	for _, v := range p.providers {
+		switch {
+		case v.state == Ready && !v.breaker.ejected() && (kept == 0 || kept < MinWidth && v.Tier == tier && !v.Unhealthy):
+			kept, tier = kept+1, v.Tier
+		case kept > 0 || v.state == Ready:
+			spare = append(spare, v)
+		}
+	}
+	if kept == 0 {
+		return nil
+	}
+	return spare
+}
+
+// NeedsMore reports whether all known providers are busy, or calls overflow.
+func (p *Policy) NeedsMore(now time.Time) bool {
+	return !p.Ordered && (p.running > len(p.providers) || p.overflow.active(now))
+}
+
+// widen spreads calls over at least width providers of a group for a while.
+func (p *Policy) widen(now time.Time, width int) {
+	if width = min(width, MaxWidth); width >= p.width {
+		p.width, p.widenedAt = width, now
+	}
+}
+
+// review lets old observations fade. It does nothing if it has just run.
+func (p *Policy) review(now time.Time) {
+	elapsed := now.Sub(p.reviewed.at)
+	if elapsed < reviewTime {
+		return
+	}
+	if now.Sub(p.widenedAt) > widthLife {
+		p.width = MinWidth
+	}
+	if now.Sub(p.waitedAt) > maxHold {
+		p.waiting = 0
+	}
+	current := moment{now, p.calls}
+	p.fadeFailures(elapsed, current.since(p.reviewed))
+	p.fadeUsage(elapsed)
+	p.reviewed = current
+}
+
+// A moment is a time, with the number of calls that had begun by then.
+type moment struct {
+	at    time.Time
+	calls uint64
+}
+
+// Observations age more slowly below fullRate calls per second, by up to maxSlowdown. A light caller
+// would otherwise spend most of its calls on finding out what it already knew.
+const (
+	fullRate    = 20
+	maxSlowdown = 5
+)
+
+// since returns the age of an earlier observation, in seconds.
+func (m moment) since(earlier moment) float64 {
+	seconds := m.at.Sub(earlier.at).Seconds()
+	return max(0, min(seconds, max(float64(m.calls-earlier.calls)/fullRate, seconds/maxSlowdown)))
+}

@@ -1,0 +1,259 @@
+package balance
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// A scene measures one figure, which must be within its bounds for every seed.
+type scene struct {
+	name      string
+	low, high float64
+	figure    func(*model) float64
+}
+
+var unbounded = math.Inf(1)
+
+func runScenes(t *testing.T, scenes []scene) {
+	t.Helper()
+	for _, s := range scenes {
+		t.Run(s.name, func(t *testing.T) {
+			var figures []float64
+			for seed := range testenv.ByTier[uint64](2, 10, 100) {
+				m := newModel(seed)
+				figure := s.figure(m)
+				if figures = append(figures, figure); !(figure >= s.low && figure <= s.high) {
+					t.Errorf("seed %d: got %.1f, want %g to %g: %v", seed, figure, s.low, s.high, m.result)
+				}
+			}
+			slices.Sort(figures)
+			t.Logf("lowest %.1f, median %.1f, highest %.1f", figures[0], figures[len(figures)/2], figures[len(figures)-1])
+		})
+	}
+}
+
+// B10: under load, the replicas deliver nearly what they can. The figures are calls per second.
+func TestCapacityIsUsed(t *testing.T) {
+	runScenes(t, []scene{
+		{"equal replicas", 92, unbounded, func(m *model) float64 {
+			return m.add(12, 2, ms).fixed(250*ms).caller().clients(48).measure(3*second, 6*second).rate()
+		}},
+		{"mixed requests", 80, unbounded, func(m *model) float64 {
+			return m.add(4, 2, ms).bimodal(20*ms, 0.1, 30).caller().clients(16).measure(2*second, time.Minute).rate()
+		}},
+		{"near replica is full", 90, unbounded, func(m *model) float64 {
+			return m.lone(2).fixed(120*ms).caller().clients(24).measure(4*second, 6*second).rate()
+		}},
+		{"random work", 250, unbounded, func(m *model) float64 {
+			return m.lone(2).exponential(40*ms).caller().clients(24).measure(5*second, 20*second).rate()
+		}},
+		{"lasting overload", 80, unbounded, func(m *model) float64 {
+			return m.lone(2).exponential(120*ms).caller().clients(24).measure(10*time.Minute, time.Minute).rate()
+		}},
+		{"calls of seconds", 3.5, unbounded, func(m *model) float64 {
+			return m.lone(2).fixed(3*second).caller().clients(24).measure(2*time.Minute, 2*time.Minute).rate()
+		}},
+		{"ten methods", 240, unbounded, func(m *model) float64 {
+			m.method = func() string { return fmt.Sprint(m.random.IntN(10)) }
+			return m.lone(2).caller().clients(24).measure(10*second, 20*second).rate()
+		}},
+		{"three groups", 220, unbounded, func(m *model) float64 {
+			return m.add(1, 2, ms).add(1, 2, 20*ms).add(3, 2, 80*ms).caller().clients(48).measure(5*second, 10*second).rate()
+		}},
+		{"many light callers", 100, unbounded, func(m *model) float64 {
+			m.lone(2)
+			for range 8 {
+				m.caller().clients(1)
+			}
+			return m.measure(10*second, 20*second).rate()
+		}},
+	})
+}
+
+// B10: calls avoid queues and slow replicas. The figures are the 99th percentile in ms, or a share in percent.
+func TestDelaysAreAvoided(t *testing.T) {
+	runScenes(t, []scene{
+		{"arrivals exceed the near replica", 0, 600, func(m *model) float64 {
+			return m.lone(2).fixed(120*ms).caller().arrivals(50).measure(4*second, 30*second).p99()
+		}},
+		{"the same with random work", 0, 800, func(m *model) float64 {
+			return m.lone(2).exponential(40*ms).caller().arrivals(150).measure(5*second, 30*second).p99()
+		}},
+		{"near replica stays in use", 70, 90, func(m *model) float64 {
+			return m.lone(8).caller().arrivals(240).measure(5*second, 20*second).share(0)
+		}},
+		{"six callers spread evenly", 0, 10.8, func(m *model) float64 {
+			m.add(12, 2, ms).fixed(200 * ms)
+			for range 6 {
+				m.caller().arrivals(14)
+			}
+			return m.measure(3*second, 12*second).top()
+		}},
+		{"slow replica, light load", 0, 2, func(m *model) float64 {
+			m.add(4, 2, ms).replicas[0].slowdown = 10
+			return m.caller().clients(1).measure(3*second, 8*second).share(0)
+		}},
+		{"slow replica, full load", 0, 1, func(m *model) float64 {
+			m.add(4, 2, ms).fixed(80 * ms).replicas[0].slowdown = 10
+			return m.caller().clients(16).measure(4*second, 6*second).share(0)
+		}},
+		{"slow replica, random work", 0, 10, func(m *model) float64 {
+			m.add(4, 8, ms).exponential(10 * ms).replicas[0].slowdown = 10
+			return m.caller().clients(1).measure(5*second, 30*second).share(0)
+		}},
+		{"slow replica recovers", 20, 30, func(m *model) float64 {
+			m.add(4, 2, ms).replicas[0].slowdown = 10
+			m.caller().clients(2).run(10 * second)
+			m.replicas[0].slowdown = 1
+			return m.measure(8*second, 5*second).share(0)
+		}},
+		{"one replica skips the work", 0, 30, func(m *model) float64 {
+			m.add(4, 2, ms).replicas[0].slowdown = 0
+			return m.caller().clients(1).run(10 * second).share(0)
+		}},
+		{"near replica turns slow", 0, 5, func(m *model) float64 {
+			m.lone(8).caller().clients(2).run(5 * second)
+			m.replicas[0].slowdown = 10
+			return m.measure(5*second, 3*time.Minute).share(0)
+		}},
+		{"near replica was always slow", 0, 5, func(m *model) float64 {
+			m.lone(8).replicas[0].slowdown = 10
+			return m.caller().clients(4).measure(10*second, 20*second).share(0)
+		}},
+		{"near replica hangs", 0, 5, func(m *model) float64 {
+			m.lone(8).caller().arrivals(50).run(5 * second)
+			m.replicas[0].slowdown = 1e5
+			return m.measure(2*second, 20*second).share(0)
+		}},
+	})
+}
+
+// B10: nothing but a queue or a fault sends calls far away. The figures are the percentage that goes there.
+func TestCallsStayNear(t *testing.T) {
+	scenes := []scene{
+		{"light load", 0, 0, func(m *model) float64 { return m.lone(2).caller().clients(2).run(time.Minute).from(1) }},
+		{"tunnels", 0, 0, func(m *model) float64 { return m.lone(2).tunnels(second).caller().clients(50).run(time.Minute).from(1) }},
+		{"queue is shorter than the detour", 0, 0, func(m *model) float64 {
+			return m.add(1, 2, ms).add(5, 2, 200*ms).caller().clients(8).run(30 * second).from(1)
+		}},
+		{"near replicas differ in size", 0, 1, func(m *model) float64 {
+			return m.add(1, 2, ms).lone(64).caller().clients(32).run(10 * second).from(2)
+		}},
+		{"after an overload", 0, 1, func(m *model) float64 {
+			c := m.lone(2).caller().clients(24)
+			m.run(10 * second)
+			m.stopLoad()
+			return c.clients(2).measure(3*second, 5*second).from(1)
+		}},
+		{"after a slow period", 0, 1, func(m *model) float64 {
+			m.lone(16).caller().clients(8).run(5 * second)
+			m.replicas[0].slowdown = 10
+			m.run(10 * second)
+			m.replicas[0].slowdown = 1
+			return m.measure(8*second, 5*second).from(1)
+		}},
+		{"after one UNAVAILABLE", 0, 0, func(m *model) float64 {
+			m.lone(2).caller().clients(1).run(second)
+			m.replicas[0].failRate, m.replicas[0].failure = 1, Unavailable
+			m.run(200 * ms)
+			m.replicas[0].failRate = 0
+			return m.measure(2*second, 5*second).from(1)
+		}},
+		{"requests become expensive", 0, 3, func(m *model) float64 {
+			m.lone(64).caller().clients(12).run(5 * second)
+			return m.fixed(200*ms).measure(5*second, 30*second).from(1)
+		}},
+		{"methods alternate", 0, 0, func(m *model) float64 {
+			m.method = func() string { return []string{"Get", "Scan"}[m.now/(3*second)%2] }
+			m.work = func(method string) time.Duration {
+				return map[string]time.Duration{"Get": 5 * ms, "Scan": 70 * ms}[method]
+			}
+			return m.lone(8).caller().clients(2).run(20 * second).from(1)
+		}},
+	}
+	for name, failure := range map[string]Outcome{"INTERNAL": Failed, "UNAVAILABLE": Unavailable} {
+		scenes = append(scenes, scene{name + " everywhere", 0, 4, func(m *model) float64 {
+			m.poison, m.failure = 0.2, failure
+			return m.lone(2).caller().clients(2).measure(16*second, time.Minute).from(1)
+		}})
+	}
+	for name, work := range map[string]func(*model) *model{
+		"exponential":  func(m *model) *model { return m.exponential(150 * ms) },
+		"log-normal":   func(m *model) *model { return m.logNormal(150 * ms) },
+		"rarely long":  func(m *model) *model { return m.bimodal(40*ms, 0.1, 30) },
+		"rarely short": func(m *model) *model { return m.bimodal(150*ms, 0.05, 0.01) },
+	} {
+		for _, clients := range []int{1, 12, 100} {
+			scenes = append(scenes, scene{fmt.Sprintf("%s work, %d clients", name, clients), 0, 3, func(m *model) float64 {
+				return work(m).lone(100).caller().clients(clients).run(20 * time.Minute / time.Duration(clients)).from(1)
+			}})
+		}
+	}
+	runScenes(t, scenes)
+}
+
+// B10: a replica that fails gets few calls until it recovers. The figures are percentages of the calls.
+func TestFailuresAreAvoided(t *testing.T) {
+	errorsWith := func(m *model, bad int, rate, arrivals float64, length time.Duration) float64 {
+		m.caller().arrivals(arrivals).run(2 * second)
+		for _, r := range m.replicas[:bad] {
+			r.failRate = rate
+		}
+		return m.run(length).errors()
+	}
+	runScenes(t, []scene{
+		{"one of four", 0, 4, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 1, 80, 6*second) }},
+		{"half of its calls", 0, 4, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 0.5, 80, 6*second) }},
+		{"three of four", 0, 6, func(m *model) float64 { return errorsWith(m.add(4, 8, ms), 3, 1, 80, 30*second) }},
+		{"ten of twelve", 0, 8, func(m *model) float64 { return errorsWith(m.add(12, 8, ms), 10, 1, 200, 30*second) }},
+		{"a call per second", 0, 20, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 1, 1, 5*time.Minute) }},
+		{"the near one", 0, 15, func(m *model) float64 { return errorsWith(m.lone(2), 1, 1, 25, 6*second) }},
+		{"a third of the near one's calls", 0, 8, func(m *model) float64 { return errorsWith(m.lone(8), 1, 0.33, 80, 30*second) }},
+		{"two whole groups", 0, 10, func(m *model) float64 {
+			return errorsWith(m.add(2, 8, ms).add(2, 8, 20*ms).add(2, 8, 80*ms), 4, 1, 80, 30*second)
+		}},
+		{"long tunnels", 0, 10, func(m *model) float64 { return errorsWith(m.add(4, 64, ms).tunnels(time.Hour), 1, 1, 20, 10*second) }},
+		{"share after recovery", 20, 30, func(m *model) float64 {
+			errorsWith(m.add(4, 2, ms), 1, 1, 80, 30*second)
+			m.replicas[0].failRate = 0
+			return m.measure(5*second, 3*second).share(0)
+		}},
+	})
+}
+
+// B10, M13: a caller opens the connections that its load needs, and a burst waits briefly for them.
+func TestConnectionsFollowTheLoad(t *testing.T) {
+	connections := func(c *caller) float64 {
+		c.run(2 * second)
+		return float64(c.connections)
+	}
+	runScenes(t, []scene{
+		{"connections for one call", 1, 1, func(m *model) float64 { return connections(m.add(12, 2, ms).caller().burst(1, 0)) }},
+		{"for a light load", MinWidth, MinWidth, func(m *model) float64 { return connections(m.add(12, 2, ms).lone(2).caller().clients(2)) }},
+		{"for a heavy load", MaxWidth, MaxWidth, func(m *model) float64 { return connections(m.add(100, 2, ms).caller().clients(200)) }},
+		{"providers after the load", MinWidth, MinWidth, func(m *model) float64 {
+			c := m.add(20, 2, ms).caller().clients(40)
+			m.run(second)
+			m.stopLoad()
+			return float64(len(c.clients(1).measure(35*second, 10*second).calls))
+		}},
+		{"largest share of a pool", 0, 9, func(m *model) float64 {
+			return m.add(12, 64, 100*ms).tunnels(time.Hour).caller().burst(100, 0).run(2 * second).top()
+		}},
+		{"of a growing pool", 0, 9, func(m *model) float64 {
+			return m.add(12, 64, ms).tunnels(time.Hour).caller().burst(100, 30*ms).run(4 * second).top()
+		}},
+		{"seconds that a burst waits", 0.5, 1, func(m *model) float64 {
+			m.add(12, 64, ms).replicas[3].silent = true
+			return m.tunnels(time.Hour).caller().burst(100, 0).run(3 * second).held.Seconds()
+		}},
+		{"that a single call waits", 0, 0, func(m *model) float64 {
+			return m.add(12, 64, 50*ms).tunnels(time.Hour).caller().burst(20, 300*ms).measure(200*ms, 10*second).held.Seconds()
+		}},
+	})
+}

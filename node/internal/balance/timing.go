@@ -1,0 +1,230 @@
+package balance
+
+import (
+	"math"
+	"strings"
+	"time"
+)
+
+// Response times are averaged and compared as logarithms, so that a few long calls do not dominate.
+const (
+	// resolution is added to every response time. Smaller differences are mostly scheduling delay.
+	resolution = 2 * time.Millisecond
+
+	timeWindow  = 16   // calls that an estimate covers, plus twice those in flight
+	noiseWindow = 64   // calls that the noise of a method covers
+	confidence  = 2    // standard errors by which an estimate may be wrong
+	tolerance   = 0.22 // ln 1.25: a smaller difference is ignored
+	outlier     = math.Ln2
+
+	// persistence is how long responses must be late before that counts as a queue rather than a pause.
+	persistence = 250 * time.Millisecond
+
+	// A provider has stalled if it leaves stallCalls unanswered for stallTime plus ten response times.
+	stallCalls = 8
+	stallTime  = 500 * time.Millisecond
+
+	probeAge      = 3  // in seconds of age, before an estimate is renewed with a call
+	probeSpacing  = 10 // the same in response times, if that is longer, up to maxPause
+	queueMemory   = 5  // half-lives after which a queue is forgotten
+	maxMethodName = 512
+)
+
+func logOf(d time.Duration) float64 { return math.Log((max(d, 0) + resolution).Seconds()) }
+
+// A method is what the policy knows about one gRPC method. Each is timed separately, so that a change
+// in the mix of methods does not look like load.
+type method struct {
+	index    int
+	calls    uint64
+	samples  float64
+	noise    float64 // mean difference between consecutive samples of a provider, which a queue does not raise
+	streams  bool
+	compared uint64 // calls at the last comparison with a farther group
+}
+
+// timed reports whether the method is known to be unary. A forward cannot know before a call has ended.
+func (m *method) timed() bool { return m.samples > 0 && !m.streams }
+
+func (p *Policy) method(name string) *method {
+	if m := p.methods[name]; m != nil {
+		return m
+	}
+	if len(p.methods) == MaxMethods || len(name) > maxMethodName {
+		return &p.untimed
+	}
+	if p.methods == nil {
+		p.methods = map[string]*method{}
+	}
+	m := &method{index: len(p.methods) + 1}
+	p.methods[strings.Clone(name)] = m
+	return m
+}
+
+// An estimate is a moving average over calls.
+type estimate struct {
+	mean   float64 // of the log response time
+	load   float64 // mean log of the calls in flight at the start, including the call itself
+	weight float64 // number of samples; zero if there is none
+}
+
+func (e estimate) duration() time.Duration {
+	return time.Duration(math.Exp(e.mean)*float64(time.Second)) - resolution
+}
+
+// A lane tracks the calls of one method to one provider.
+type lane struct {
+	*method
+	running  int
+	recent   estimate
+	baseline estimate // the lowest that recent has reliably been
+	last     float64  // sample
+	sampled  moment
+	began    time.Time // of the latest call
+
+	unanswered int // calls that have begun since one ended
+	silentFrom time.Time
+	lateFrom   time.Time // since when all responses have been late; zero if the last was not
+	queued     moment    // when a queue was last seen
+	avoided    time.Time // when a call last went elsewhere because of the response time
+}
+
+func (v *Provider) lane(m *method) *lane {
+	for len(v.lanes) <= m.index {
+		v.lanes = append(v.lanes, nil)
+	}
+	if v.lanes[m.index] == nil {
+		v.lanes[m.index] = &lane{method: m}
+	}
+	return v.lanes[m.index]
+}
+
+func (m *method) margin(e estimate) float64  { return confidence * m.noise / math.Sqrt(e.weight) }
+func (m *method) atLeast(e estimate) float64 { return e.mean - m.margin(e) }
+func (m *method) atMost(e estimate) float64  { return e.mean + m.margin(e) }
+
+// begin records the start of a call, and returns how many were in flight.
+func (l *lane) begin(now time.Time) (ahead int) {
+	l.calls++
+	l.began = now
+	if l.unanswered++; l.unanswered == 1 {
+		l.silentFrom = now
+	}
+	if silence := now.Sub(l.silentFrom); l.unanswered > stallCalls && silence > stallTime && l.baseline.weight > 0 &&
+		(silence-stallTime).Seconds() > probeSpacing*math.Exp(l.atMost(l.baseline)) {
+		l.recent = estimate{mean: logOf(silence), load: math.Log(float64(l.running)), weight: 1}
+		l.queued = moment{now, l.calls}
+		l.sampled = l.queued
+	}
+	l.running++
+	return l.running - 1
+}
+
+// observe records the response time of a call that began with others ahead of it.
+func (l *lane) observe(now time.Time, took time.Duration, ahead int) {
+	x, e, current := logOf(took), &l.recent, moment{now, l.calls}
+	if e.weight > 0 {
+		l.noise += (math.Abs(x-l.last) - l.noise) / min(l.samples, noiseWindow)
+		e.weight *= math.Exp(-current.since(l.sampled))
+	}
+	l.samples++
+	e.weight = min(e.weight+1, float64(timeWindow+2*l.running))
+	e.mean += (x - e.mean) / e.weight
+	e.load += (math.Log(float64(ahead+1)) - e.load) / e.weight
+	l.last, l.sampled = x, current
+
+	// The short calls of a burst end first, so an estimate is too low while most calls are still in flight.
+	switch settled := e.weight > float64(l.running); {
+	case l.baseline.weight == 0 && ahead == 0:
+		l.baseline = estimate{mean: x, weight: 1}
+	case !settled:
+	case l.baseline.weight == 0, l.atMost(*e) < l.atMost(l.baseline) && (e.mean <= l.baseline.mean || l.samples > timeWindow):
+		l.baseline = *e
+	}
+	switch late := l.baseline.weight > 0 && min(x, l.atLeast(*e)) > l.atMost(l.baseline)+tolerance; {
+	case !late:
+		l.lateFrom = time.Time{}
+	case l.queueAge(now) < queueMemory, !l.lateFrom.IsZero() && now.Sub(l.lateFrom) >= persistence:
+		l.queued = current
+	case l.lateFrom.IsZero():
+		l.lateFrom = now
+	}
+}
+
+// queueAge returns how long ago a queue was seen, in half-lives of that knowledge.
+func (l *lane) queueAge(now time.Time) float64 {
+	if l.queued.at.IsZero() {
+		return queueMemory
+	}
+	return moment{now, l.calls}.since(l.queued) / max(1, 4*math.Exp(l.recent.mean))
+}
+
+// known reports whether the estimate is current, or is about to be renewed by a call in flight.
+func (l *lane) known(now time.Time) bool {
+	if l.recent.weight == 0 || l.streams {
+		return false
+	}
+	if l.running > 0 && l.unanswered == 0 {
+		return true
+	}
+	elapsed := now.Sub(l.sampled.at)
+	return elapsed < probeAge*time.Second || moment{now, l.calls}.since(l.sampled) < probeAge ||
+		elapsed < maxPause && (l.running > 0 || elapsed < probeSpacing*l.recent.duration())
+}
+
+// growth returns the logarithm of the factor by which another call would exceed the recent load.
+func (l *lane) growth() float64 { return math.Log(float64(l.running+1)) - l.recent.load }
+
+// delay returns how many seconds another call would take beyond the baseline. Behind a queue, the response
+// time is proportional to the calls in flight. The prediction fades, so that the provider gets more calls
+// until it either queues again or has them all.
+func (l *lane) delay(now time.Time) float64 {
+	age := l.queueAge(now)
+	if age >= queueMemory || !l.known(now) {
+		return 0
+	}
+	return max(0, math.Exp(l.recent.mean+l.growth()-age*math.Ln2)-math.Exp(l.baseline.mean))
+}
+
+// expected returns the seconds that another call would take, or zero if that is unknown.
+func (l *lane) expected(now time.Time) float64 {
+	switch {
+	case !l.known(now):
+		return 0
+	case l.queueAge(now) < queueMemory:
+		return math.Exp(l.baseline.mean) + l.delay(now)
+	}
+	return math.Exp(l.recent.mean - l.relief())
+}
+
+// relief returns by how much the estimate may overstate the log response time, because the provider
+// has fewer calls now.
+func (l *lane) relief() float64 {
+	if l.baseline.weight == 0 {
+		return 0
+	}
+	return max(0, min(-l.growth(), l.recent.mean-l.baseline.mean))
+}
+
+// correctBaseline compares a call that a farther provider had to itself with the baseline of the nearer
+// provider. If it was no faster, the requests have become more expensive. If it was much faster, the
+// nearer provider was already overloaded when its baseline was taken.
+func (c *Call) correctBaseline(took time.Duration) {
+	if c.bypassed == nil || c.ahead > 0 {
+		return
+	}
+	near, far := c.bypassed.lane(c.method), c.provider.lane(c.method)
+	extra := extraRTT(c.bypassed, c.provider)
+	switch {
+	case near.baseline.weight == 0:
+	case far.recent.weight > 2 && far.atMost(far.recent)+tolerance < min(near.baseline.mean, near.atLeast(near.recent)):
+		near.baseline = estimate{mean: logOf(far.recent.duration() - extra), weight: far.recent.weight}
+	case max(logOf(took), far.recent.mean)+tolerance < min(near.baseline.mean, near.recent.mean):
+		c.method.compared = 0 // too few calls to be sure
+	case far.atMost(far.recent) > near.recent.mean:
+		near.baseline.mean = max(near.baseline.mean, min(logOf(min(took, far.recent.duration())-extra), near.recent.mean))
+	}
+}
+
+// extraRTT returns how much farther far is than near. It is zero if far has not been measured.
+func extraRTT(near, far *Provider) time.Duration { return max(0, far.RTT-near.RTT) }

@@ -1,0 +1,77 @@
+package inflight
+
+import (
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Unsent is the trailer of a call that did not reach its backend or handler, so that the caller may
+// send it to another provider.
+const Unsent = "g2g-unsent"
+
+// Last is the request header of a call whose caller has no other healthy provider to try.
+const Last = "g2g-last"
+
+// AttemptKey is the context key of an *Attempt.
+type AttemptKey struct{}
+
+// An Attempt holds what the balancer and a caller that fails over share about one try of a call.
+type Attempt struct {
+	Refused   []pki.ID // the peers that have refused the call
+	Forwarded bool     // the call came through a forward
+	Waits     bool     // the call waits for a healthy provider instead of trying unhealthy ones
+	Stream    bool     // the method is known not to be unary
+	Tunnel    bool
+
+	// The caller counts the messages. An empty one in a tunnel is a half-close instead.
+	Requests, Responses              atomic.Int64
+	ClientClosed, BackendClosedFirst atomic.Bool
+
+	Last  atomic.Bool // set by the balancer: no other healthy provider is left
+	More  atomic.Bool // set by the balancer: another attempt could have another result
+	Probe atomic.Bool // set by the balancer: the peer is ejected until it responds
+
+	// The balancer sets these under its lock.
+	Waiting  time.Time // since when the call has waited for a provider
+	Failed   pki.ID    // the peer that a retry by gRPC should avoid
+	Observer Observer  // of the chosen peer
+}
+
+// An Observer is the balancer's record of a peer. It learns of what happens before an attempt ends.
+type Observer interface {
+	// Observe counts a call within a whole gRPC connection, like [Call.Observe].
+	Observe(begins bool, code codes.Code)
+
+	// Responded records that a probe has succeeded.
+	Responded()
+}
+
+// Responded records that the backend has accepted a tunnel or sent a message.
+func (a *Attempt) Responded() {
+	if a.Probe.Load() && a.Probe.Swap(false) {
+		a.Observer.Responded()
+	}
+}
+
+// Sent records a request message of the given size.
+func (a *Attempt) Sent(size int) {
+	if a.Tunnel && size == 0 {
+		a.ClientClosed.Store(true)
+	} else {
+		a.Requests.Add(1)
+	}
+}
+
+// Received records a response message of the given size.
+func (a *Attempt) Received(size int) {
+	if a.Tunnel && size == 0 {
+		a.BackendClosedFirst.Store(!a.ClientClosed.Load())
+	} else {
+		a.Responses.Add(1)
+		a.Responded()
+	}
+}
