@@ -98,7 +98,7 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 		case p.probing, now.Sub(p.dialed) < providerSpacing:
 		case !measured:
 			first = append(first, id)
-		case p.samples.Count(oldest.Add(renewAhead)) < providerSamples:
+		case p.samples.Count(oldest.Add(renewAhead)) < samplesNeeded(p.samples.Estimate(oldest)):
 			again = append(again, id)
 		}
 	}
@@ -111,6 +111,14 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 		pings = append(pings, Ping{id, latency.Enough})
 	}
 	return pings
+}
+
+// samplesNeeded returns how many samples to keep of a provider. It takes more if they vary widely.
+func samplesNeeded(e latency.Estimate) int {
+	if e.Spread > max(e.Distance/10, time.Millisecond) {
+		return latency.Kept
+	}
+	return providerSamples
 }
 
 func (t *Tracker) pingActive(now time.Time, active []pki.ID) (pings []Ping) {

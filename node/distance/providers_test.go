@@ -62,3 +62,16 @@ func TestMeasuredProviderIsGroupedAtOnce(t *testing.T) {
 		t.Errorf("%d probes, and a round in %s", len(pings), d.NextRound().Sub(start))
 	}
 }
+
+func TestNoisyProviderIsProbedMoreOften(t *testing.T) {
+	d, probes := tracker(1, Config{}), 0
+	for now := start; now.Sub(start) < time.Minute; now = now.Add(time.Second) {
+		for _, p := range d.PingProviders(now, d.cfg.View.IDs(), false) {
+			d.Answered(now, p.To, []time.Duration{10 * time.Millisecond, 20 * time.Millisecond, 90 * time.Millisecond})
+			probes++
+		}
+	}
+	if want := latency.Kept/latency.Enough + 1; probes != want {
+		t.Errorf("%d probes, want %d", probes, want)
+	}
+}

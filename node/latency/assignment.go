@@ -120,9 +120,8 @@ func (a assignment) merged(peers []Peer, times float64) assignment {
 		labels, unsure := out.labels(peers), groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
 		near := -1
 		for group := 1; group < len(labels) && near < 0; group++ {
-			// Without the bound, jitter would merge a continuum of regions, one after another. The
-			// nearest group shows how much of the uncertainty is due to this node's own load.
-			noise := time.Duration(times * min(unsure[group]+unsure[group-1], max(2*unsure[0], float64(MaxWaiting))))
+			// Without the bound, jitter would merge a continuum of regions, one after another.
+			noise := time.Duration(times * min(unsure[group]+unsure[group-1], float64(MaxWaiting)))
 			apart := labels[group] - labels[group-1]
 			if apart < max(Alike, noise) || apart < sameSite && out.gap(peers, group) < times*Floor {
 				near = group

@@ -98,7 +98,7 @@ func TestContinuumIsStable(t *testing.T) {
 // The paths of this LAN range from about 0.25 to 1 ms, and its hosts from idle to overloaded.
 func TestNoisyLANIsOneGroup(t *testing.T) {
 	const views = 100
-	for _, wait := range []float64{.02, .2, 2, 50} {
+	for _, wait := range []float64{.02, .2, 2, 20} {
 		r := rand.New(rand.NewPCG(11, 1))
 		split := 0
 		for range views {
@@ -113,5 +113,18 @@ func TestNoisyLANIsOneGroup(t *testing.T) {
 		if split > views/20 {
 			t.Errorf("with %g ms of queueing, %d of %d views are split", wait, split, views)
 		}
+	}
+}
+
+// The load of starting many processes adds tens of milliseconds to the first samples.
+func TestBusyHostKeepsContinentsApart(t *testing.T) {
+	r, single := rand.New(rand.NewPCG(12, 1)), 0
+	for range 100 {
+		if groups, _ := NewGrouping(nil).Update(sampled(r, append(globe(r, 16), 10), Enough, 50, 0)); len(groups) == 1 {
+			single++
+		}
+	}
+	if single > 5 {
+		t.Errorf("%d of 100 views have one group", single)
 	}
 }
