@@ -134,7 +134,12 @@ func (c *chart) drawLabels(lanes []lane) {
 		y := c.rows[i]
 		if i > 0 && c.rows[i-1] == y { // they share a line
 			c.a.at(0, y, c.left, 1).clear()
-			c.a.put(0, y, bold, "…")
+			first, label := slices.Index(c.rows, y), "…"
+			if lanes[first].letter != "" && l.letter != "" {
+				label = lanes[first].letter + "-" + l.letter
+			}
+			c.a.put(0, y, bold, label)
+			c.a.right(c.left-2, y, plain, fmt.Sprintf("%d groups", i-first+1))
 			c.a.put(c.left-1, y, faint, "│")
 			continue
 		}

@@ -348,6 +348,9 @@ func drawCell(a area, y int, s *scene, p *adminpb.Peer, sl placedColumn, selecte
 	c := columns[sl.kind]
 	w := c.cell(s, p)
 	text := fit(w.text, sl.w)
+	if sl.kind == nameColumn {
+		text = fitName(w.text, sl.w)
+	}
 	st := w.s
 	if gone(p) {
 		st = dim

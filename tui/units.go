@@ -92,6 +92,15 @@ func fit(text string, w int) string {
 	return text[:prefixEnd(text, w-1)] + "…"
 }
 
+// fitName is like fit, but keeps a number at the end, which is often all that distinguishes two names.
+func fitName(name string, w int) string {
+	stem := strings.TrimRight(name, "0123456789")
+	if number := name[len(stem):]; 2*len(number) < w {
+		return fit(stem, w-len(number)) + number
+	}
+	return fit(name, w)
+}
+
 // prefixEnd returns the length in bytes of the longest prefix of text that fits in width w.
 func prefixEnd(text string, w int) int {
 	for i, r := range text {

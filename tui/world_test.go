@@ -23,7 +23,8 @@ type world struct {
 	now   time.Time
 	self  string
 	nodes []*member
-	drift float64 // of the mean distance, a second
+	ends  []float64 // of the latency groups, in milliseconds
+	drift float64   // of the mean distance, a second
 	mean  float64
 	past  []float64 // of mean
 	seq   uint64
@@ -49,6 +50,7 @@ func idOf(name string) string { return pki.ID(sha256.Sum256([]byte(name))).Strin
 // newWorld has four regions, as seen from ams-1.
 func newWorld() *world {
 	w := &world{rand: rand.New(rand.NewPCG(6, 22)), now: start.Add(-70 * time.Second), self: "ams-1", mean: 0.35, drift: -0.004}
+	w.ends = []float64{2, 40, 150, math.Inf(1)}
 	for _, of := range []struct {
 		name string
 		ms   float64
@@ -115,11 +117,10 @@ const limitMs = 3200
 
 // groups parts the living by region, farthest first.
 func (w *world) groups() []*adminpb.Group {
-	ends := []float64{2, 40, 150, math.Inf(1)}
 	var groups []*adminpb.Group
 	from := 0.0
 	letter := 'A'
-	for _, to := range ends {
+	for _, to := range w.ends {
 		var g adminpb.Group
 		var sum float64
 		for _, m := range w.nodes {
