@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -186,4 +187,57 @@ func TestWhyServiceOnOlderNode(t *testing.T) {
 	if got.code == 0 || !strings.Contains(got.err, "does not support tests of services") {
 		t.Errorf("%+v", got)
 	}
+}
+
+// A checkingNode answers every test of a service with its snapshot.
+type checkingNode struct{ *clitest.FakeNode }
+
+func (n checkingNode) CheckService(ctx context.Context, _ *adminpb.FindRequest) (*adminpb.Snapshot, error) {
+	return n.Show(ctx, nil)
+}
+
+func TestWhyShowsWhereCallsGo(t *testing.T) {
+	why := func(listen, format string, balancers ...*adminpb.Balancer) call {
+		s := clitest.FakePicture()
+		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[2].Name = "B", new(0.4), "d\x1b[31m"
+		s.Self.Forwards = []*adminpb.ProxyRule{{Service: "db", Address: listen, Checks: []*adminpb.PathCheck{{ProviderId: clitest.FakeID(2)}}}}
+		s.Self.Balancers = balancers
+		fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}
+		clitest.ServeAdmin(t, fake, checkingNode{fake})
+		return run(t, "", nil, "why", "db", "-o", format, "--dir", fake.Dir)
+	}
+	now := clitest.FakePicture().GetTimeMs()
+	busy := &adminpb.Balancer{
+		Service: "db", Pick: "near", Calls: 900, LastCallMs: now + 1, Overflow: 0.25, OverflowCause: "busy", Others: 6, OmittedProviders: 2,
+		Providers: []*adminpb.Balancer_Provider{
+			{Id: clitest.FakeID(2), Condition: "busy", Share: 0.75, ResponseMs: 85, FailureRate: 0.001, Running: 4},
+			{Id: clitest.FakeID(9), Share: 0.25},
+		},
+	}
+	idle := &adminpb.Balancer{
+		Service: "db?zone=eu", Pick: "order", Calls: 8, LastCallMs: now - 90_000, Idle: true, Others: 6,
+		Providers: []*adminpb.Balancer_Provider{{Id: clitest.FakeID(4), Running: 8}},
+	}
+	const want = `
+balancer  db, pick near (1 of 7)
+calls     900, the latest 0ms ago
+overflow  25% of calls go beyond the nearest group, which is busy
+omitted   2 providers with the smallest share
+PROVIDER        GROUP  RTT    SHARE  RESPONSE  FAILED  RUNNING  CONDITION
+node-b          B      0.4ms  75%    85ms      <1%     4        busy
+g2gn1_beaaaaaa  -      -      25%    -         0%      0        -
+
+balancer  db?zone=eu, pick order (2 of 7)
+calls     8, the latest 1m30s ago
+PROVIDER   GROUP  RTT  SHARE  RESPONSE  FAILED  RUNNING  CONDITION
+d\x1b[31m  -      -    -      -         -       8        -
+`
+	for listen, code := range map[string]int{"127.0.0.1:1": 0, "": cli.ExitUnhealthy} { // a Go client needs no forward
+		if got := why(listen, "table", busy, idle); got.code != code || !strings.HasSuffix(got.out, want) {
+			t.Errorf("forward %q: exit %d\n%s", listen, got.code, got.out)
+		}
+	}
+	clitest.WantContains(t, why("127.0.0.1:1", "jsonl", busy).out, `"ok":true`, `"overflow":0.25,"overflow_cause":"busy"`, `"response_ms":null`,
+		`"name":"node-b","group":"B","latency_ms":0.4,"condition":"busy","share":0.75,"response_ms":85,"failure_rate":0.001,"running":4`)
+	clitest.WantContains(t, why("127.0.0.1:1", "jsonl").out, `"balancers":[]`)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/wire"
@@ -66,6 +67,10 @@ func (n adminBackend) Find(ctx context.Context, peer string, service pki.Selecto
 
 func (n adminBackend) CheckService(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
 	return n.services.Check(ctx, service)
+}
+
+func (n adminBackend) EachBalancer(visit func(service, pick string, r balance.Report)) {
+	n.services.EachBalancer(visit)
 }
 
 func (n adminBackend) DialService(ctx context.Context, service string, list config.AllowList) (admin.Tunnel, health.Check, error) {

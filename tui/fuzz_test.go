@@ -98,6 +98,12 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 		s.Peers = append(s.Peers, h.peer())
 	}
 	if s.Self != nil {
+		for _, p := range s.Peers {
+			s.Self.Balancers = append(s.Self.Balancers, &adminpb.Balancer{
+				Service: h.text(), Pick: h.text(), Overflow: h.number(), OverflowCause: h.text(), Others: uint32(h.IntN(2)),
+				Providers: []*adminpb.Balancer_Provider{{Id: p.Id, Condition: h.text(), Share: h.number(), ResponseMs: h.number(), FailureRate: h.number()}},
+			})
+		}
 		for range h.IntN(12) {
 			g := &adminpb.Group{Letter: h.text(), LabelMs: h.number()}
 			for range h.IntN(15) {

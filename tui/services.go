@@ -20,6 +20,7 @@ type service struct {
 	forwards       []*adminpb.ProxyRule // of this node
 	checks         []health.Check       // of the forwards that are failing
 	denied         []string             // names of the callers that the route has recently denied
+	balancer       *adminpb.Balancer    // the first of this node that is not idle, or nil
 	stats          serviceStats
 }
 
@@ -29,6 +30,7 @@ type provider struct {
 	obstacle         string // why this node's forwards cannot use it, although its health is good
 	roles            []string
 	inUse, throttled bool
+	load             *adminpb.Balancer_Provider // nil unless the service's balancer lists it
 }
 
 func (p provider) available() bool { return health.Available(p.health) }
@@ -70,7 +72,21 @@ func servicesOf(s *snapshot) []*service {
 			get(o.GetService(), o.GetProtocol()).addProvider(p, o)
 		}
 	}
+	for _, b := range self.GetBalancers() {
+		if svc := byName[serviceName(b.GetService())]; svc != nil && svc.balancer == nil && !b.GetIdle() {
+			svc.setBalancer(b)
+		}
+	}
 	return slices.SortedFunc(maps.Values(byName), func(a, b *service) int { return strings.Compare(a.name, b.name) })
+}
+
+func (svc *service) setBalancer(b *adminpb.Balancer) {
+	svc.balancer = b
+	for _, load := range b.GetProviders() {
+		if i := slices.IndexFunc(svc.providers, func(p provider) bool { return p.peer.GetId() == load.GetId() }); i >= 0 {
+			svc.providers[i].load = load
+		}
+	}
 }
 
 // addProvider adds a peer's offer, as the forwards of the service see it.
@@ -161,6 +177,8 @@ func (svc *service) status() word {
 		return word{bold | warn, "▲ denying"}
 	case slices.ContainsFunc(svc.providers, func(p provider) bool { return p.throttled }):
 		return word{bold | warn, "▲ throttled"}
+	case svc.balancer.GetOverflow() > 0:
+		return word{bold | warn, "▲ overflow"}
 	}
 	return word{good, "● up"}
 }

@@ -3,6 +3,7 @@ package tui
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -138,11 +139,19 @@ func drawServices(a area, s *scene) {
 }
 
 func drawService(a area, s *scene, svc *service) {
-	in := panel(a, s.framed(), "Providers of "+svc.name, nil)
-	y := drawFields(in, slices.Concat(svc.ruleFields(), svc.faultFields(), s.snap.ownRoles()))
+	var hint []word
+	if svc.balancer != nil {
+		hint = []word{{dim, "details: g2g why " + svc.name}}
+	}
+	in := panel(a, s.framed(), "Providers of "+svc.name, hint)
+	above := in
+	if svc.balancer != nil && len(svc.faultFields()) == 0 {
+		above = in.at(0, 0, in.w, max(3, in.h-4)) // leave space for some providers
+	}
+	y := drawFields(above, slices.Concat(svc.balancerFields(), svc.ruleFields(), svc.faultFields(), s.snap.ownRoles()))
 	providers := slices.Clone(svc.providers)
 	slices.SortStableFunc(providers, func(a, b provider) int {
-		return cmp.Or(compareBool(b.inUse, a.inUse), compareBool(a.usable(), b.usable()), natural(a.name, b.name))
+		return cmp.Or(compareLoad(a, b), compareBool(b.inUse, a.inUse), compareBool(a.usable(), b.usable()), natural(a.name, b.name))
 	})
 	rows := make([]listRow, len(providers))
 	for i, p := range providers {
@@ -152,7 +161,50 @@ func drawService(a area, s *scene, svc *service) {
 	if s.snap.hasRoles {
 		header = addRolesColumn(header, rows)
 	}
+	if svc.balancer != nil {
+		header = slices.Replace(header, 2, 3, "SHARE", "RESPONSE", "FAILED")
+		for i, p := range providers {
+			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2])...)
+		}
+		if in.w < 72 { // keep the names and figures whole
+			header = header[:slices.Index(header, "GROUP")]
+		}
+	}
 	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), header, rows, noCursor)
+}
+
+// compareLoad puts the providers that have figures first: those with a condition, and then the nearest.
+// An order by share would change with every snapshot.
+func compareLoad(a, b provider) int {
+	if a.load == nil || b.load == nil {
+		return compareBool(a.load == nil, b.load == nil)
+	}
+	return cmp.Or(compareBool(a.load.GetCondition() == "", b.load.GetCondition() == ""), cmp.Compare(a.peer.GetLatencyMs(), b.peer.GetLatencyMs()))
+}
+
+// loadCells returns a provider's share, response time and failure rate. Without figures, use stands in
+// for the share, because another balancer may be calling the provider.
+func (p provider) loadCells(use word) []word {
+	if p.load == nil {
+		return []word{use, {dim, "-"}, {dim, "-"}}
+	}
+	failed := word{plain, percent(p.load.GetFailureRate())}
+	if p.load.GetFailureRate() >= 0.01 {
+		failed.s = warn
+	}
+	return []word{{bold, percent(p.load.GetShare())}, {plain, latency(cmp.Or(p.load.GetResponseMs(), math.NaN()))}, failed}
+}
+
+// balancerFields says why calls overflow and, if there is a choice, whose figures the table shows.
+func (svc *service) balancerFields() (fields []field) {
+	b := svc.balancer
+	if b.GetOverflow() > 0 {
+		fields = append(fields, textField("overflow", warn, percent(b.GetOverflow())+" of calls go beyond the nearest group, which is "+b.GetOverflowCause()))
+	}
+	if b.GetOthers() > 0 {
+		fields = append(fields, textField("balancer", plain, fmt.Sprintf("%s, pick %s (1 of %d)", b.GetService(), b.GetPick(), b.GetOthers()+1)))
+	}
+	return fields
 }
 
 func providerRow(p provider) listRow {
@@ -164,6 +216,8 @@ func providerRow(p provider) listRow {
 		state = word{warn, "▲ " + p.obstacle}
 	case p.throttled:
 		state = word{warn, "▲ throttled by " + cmp.Or(health.RelayName(p.peer.GetVia()), "its relay")}
+	case p.load.GetCondition() != "":
+		state = word{warn, "▲ " + p.load.GetCondition()}
 	}
 	if p.inUse {
 		calls = word{bold, "◀ in use"}

@@ -81,6 +81,14 @@ func distance(d float64) string {
 	return fmt.Sprintf("%.2f", d)
 }
 
+// percent formats a fraction. A small one does not look like zero.
+func percent(f float64) string {
+	if f > 0 && f < 0.01 {
+		return "<1%"
+	}
+	return fmt.Sprintf("%.0f%%", 100*f)
+}
+
 // fit truncates text to width w, with an ellipsis.
 func fit(text string, w int) string {
 	switch {

@@ -92,7 +92,8 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	if !ok {
 		return s.UnimplementedAdminServer.CheckService(ctx, pb)
 	}
-	if _, err := pki.ParseSelector(pb.GetService()); err != nil && pb.GetService() != "" || pb.GetPeer() != "" {
+	selector, err := pki.ParseSelector(pb.GetService())
+	if err != nil && pb.GetService() != "" || pb.GetPeer() != "" {
 		return nil, invalidf("check service: %w", cmp.Or(err, errors.New("a peer cannot be specified")))
 	}
 	routes, forwards, err := node.CheckService(ctx, pb.GetService())
@@ -100,10 +101,12 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 		return nil, err
 	}
 	snapshot, err := s.Show(ctx, nil)
-	if err == nil {
-		snapshot.Self.Routes, snapshot.Self.Forwards = rulesOf(routes), rulesOf(forwards)
+	if err != nil {
+		return nil, err
 	}
-	return snapshot, err
+	snapshot.Self.Routes, snapshot.Self.Forwards = rulesOf(routes), rulesOf(forwards)
+	snapshot.Self.Balancers = s.balancers(time.Now(), selector.String())
+	return fit(snapshot), nil
 }
 
 func offersOf(offers []view.Offer) (out []*adminpb.Offer) {

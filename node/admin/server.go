@@ -50,7 +50,7 @@ func (s *service) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Sn
 	if err != nil {
 		return nil, err
 	}
-	return snapshotOf(p), nil
+	return snapshotOf(p, s.balancers(p.Now, "")...), nil
 }
 
 // Nominate issues a token. The token's secret appears only in the response.

@@ -18,8 +18,9 @@ import (
 
 // snapshotOf converts p to its admin API form. Ages are as of p.Now, and states are those of the
 // latest failure detection pass.
-func snapshotOf(p Picture) *adminpb.Snapshot {
+func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
+	s.Self.Balancers = balancers
 	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError, AwaitsRoles: p.AwaitsRoles}
 	if g := p.Gossip; g != nil {
 		relays := newRelayIndex(p)
@@ -56,7 +57,7 @@ func Findings(p Picture) []*adminpb.Finding { return snapshotOf(p).GetSelf().Get
 // none. Only a view that is full of maximum-size member records needs this.
 func fit(s *adminpb.Snapshot) *adminpb.Snapshot {
 	if proto.Size(s) > MaxMessage {
-		s.History = nil
+		s.History, s.Self.Balancers = nil, nil
 	}
 	for _, drop := range []func(*adminpb.Peer){
 		func(p *adminpb.Peer) { p.Chain = nil },

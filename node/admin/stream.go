@@ -30,7 +30,7 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 		if err != nil {
 			return err
 		}
-		snapshot := snapshotOf(p)
+		snapshot := snapshotOf(p, s.balancers(p.Now, "")...)
 		if past > 0 && p.Gossip != nil {
 			snapshot.History = s.past.recent(past)
 			fit(snapshot)

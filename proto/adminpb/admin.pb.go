@@ -377,7 +377,10 @@ type Self struct {
 	MayGrant     []string        `protobuf:"bytes,50,rep,name=may_grant,json=mayGrant,proto3" json:"may_grant,omitempty"` // The roles that this node may grant; "*" stands for all.
 	// "synchronizing" until a started node has fetched the grants that it missed, and then
 	// "synchronized". Empty if the node has not joined a network or its version has no roles.
-	RolesState    string `protobuf:"bytes,51,opt,name=roles_state,json=rolesState,proto3" json:"roles_state,omitempty"`
+	RolesState string `protobuf:"bytes,51,opt,name=roles_state,json=rolesState,proto3" json:"roles_state,omitempty"`
+	// The balancers that have a call in flight or had one in the last 30 s: up to 4 per service and 64
+	// in all. Those that overflow come first and idle ones last; otherwise, the one with the most calls leads.
+	Balancers     []*Balancer `protobuf:"bytes,55,rep,name=balancers,proto3" json:"balancers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -781,6 +784,13 @@ func (x *Self) GetRolesState() string {
 		return x.RolesState
 	}
 	return ""
+}
+
+func (x *Self) GetBalancers() []*Balancer {
+	if x != nil {
+		return x.Balancers
+	}
+	return nil
 }
 
 // RelayStatus describes how a node uses relays, and what it relays for others. See docs/reference/deployment.md.
@@ -1341,6 +1351,124 @@ func (x *ProxyRule) GetDenied() []string {
 	return nil
 }
 
+// Balancer says where the calls of one forward, dialer or Go client go. A stream or a tunnel counts
+// as one call. Recent figures cover about the last ten seconds in which there were calls.
+type Balancer struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Service          string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`                                            // May include tags.
+	Pick             string                 `protobuf:"bytes,2,opt,name=pick,proto3" json:"pick,omitempty"`                                                  // "near" or "order".
+	Calls            uint64                 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`                                               // The sum over its providers, including omitted ones.
+	LastCallMs       int64                  `protobuf:"varint,4,opt,name=last_call_ms,json=lastCallMs,proto3" json:"last_call_ms,omitempty"`                 // When the latest call began, in Unix milliseconds.
+	Idle             bool                   `protobuf:"varint,5,opt,name=idle,proto3" json:"idle,omitempty"`                                                 // No call began in the last 30 s. Conditions and recent figures are then unset.
+	Overflow         float64                `protobuf:"fixed64,6,opt,name=overflow,proto3" json:"overflow,omitempty"`                                        // While calls overflow, the fraction of recent ones that went beyond the nearest group.
+	OverflowCause    string                 `protobuf:"bytes,7,opt,name=overflow_cause,json=overflowCause,proto3" json:"overflow_cause,omitempty"`           // The condition of that group.
+	Providers        []*Balancer_Provider   `protobuf:"bytes,8,rep,name=providers,proto3" json:"providers,omitempty"`                                        // Up to 64 that have had calls or have a condition, in order of preference.
+	OmittedProviders uint32                 `protobuf:"varint,9,opt,name=omitted_providers,json=omittedProviders,proto3" json:"omitted_providers,omitempty"` // How many more there are. They have the smallest shares.
+	Others           uint32                 `protobuf:"varint,10,opt,name=others,proto3" json:"others,omitempty"`                                            // How many other balancers the service has, whether or not they are listed.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Balancer) Reset() {
+	*x = Balancer{}
+	mi := &file_adminpb_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Balancer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Balancer) ProtoMessage() {}
+
+func (x *Balancer) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Balancer.ProtoReflect.Descriptor instead.
+func (*Balancer) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Balancer) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *Balancer) GetPick() string {
+	if x != nil {
+		return x.Pick
+	}
+	return ""
+}
+
+func (x *Balancer) GetCalls() uint64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *Balancer) GetLastCallMs() int64 {
+	if x != nil {
+		return x.LastCallMs
+	}
+	return 0
+}
+
+func (x *Balancer) GetIdle() bool {
+	if x != nil {
+		return x.Idle
+	}
+	return false
+}
+
+func (x *Balancer) GetOverflow() float64 {
+	if x != nil {
+		return x.Overflow
+	}
+	return 0
+}
+
+func (x *Balancer) GetOverflowCause() string {
+	if x != nil {
+		return x.OverflowCause
+	}
+	return ""
+}
+
+func (x *Balancer) GetProviders() []*Balancer_Provider {
+	if x != nil {
+		return x.Providers
+	}
+	return nil
+}
+
+func (x *Balancer) GetOmittedProviders() uint32 {
+	if x != nil {
+		return x.OmittedProviders
+	}
+	return 0
+}
+
+func (x *Balancer) GetOthers() uint32 {
+	if x != nil {
+		return x.Others
+	}
+	return 0
+}
+
 // PathCheck is the outcome of a call or a test on the path from a forward to one provider.
 type PathCheck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1357,7 +1485,7 @@ type PathCheck struct {
 
 func (x *PathCheck) Reset() {
 	*x = PathCheck{}
-	mi := &file_adminpb_admin_proto_msgTypes[11]
+	mi := &file_adminpb_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1369,7 +1497,7 @@ func (x *PathCheck) String() string {
 func (*PathCheck) ProtoMessage() {}
 
 func (x *PathCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[11]
+	mi := &file_adminpb_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1382,7 +1510,7 @@ func (x *PathCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathCheck.ProtoReflect.Descriptor instead.
 func (*PathCheck) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{11}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PathCheck) GetTimeMs() int64 {
@@ -1441,7 +1569,7 @@ type ConnectRequest struct {
 
 func (x *ConnectRequest) Reset() {
 	*x = ConnectRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[12]
+	mi := &file_adminpb_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1581,7 @@ func (x *ConnectRequest) String() string {
 func (*ConnectRequest) ProtoMessage() {}
 
 func (x *ConnectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[12]
+	mi := &file_adminpb_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1594,7 @@ func (x *ConnectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectRequest.ProtoReflect.Descriptor instead.
 func (*ConnectRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{12}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConnectRequest) GetService() string {
@@ -1503,7 +1631,7 @@ type ConnectResponse struct {
 
 func (x *ConnectResponse) Reset() {
 	*x = ConnectResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[13]
+	mi := &file_adminpb_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1643,7 @@ func (x *ConnectResponse) String() string {
 func (*ConnectResponse) ProtoMessage() {}
 
 func (x *ConnectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[13]
+	mi := &file_adminpb_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1656,7 @@ func (x *ConnectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectResponse.ProtoReflect.Descriptor instead.
 func (*ConnectResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{13}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ConnectResponse) GetPath() *PathCheck {
@@ -1564,7 +1692,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_adminpb_admin_proto_msgTypes[14]
+	mi := &file_adminpb_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1704,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[14]
+	mi := &file_adminpb_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1717,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{14}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Offer) GetService() string {
@@ -1629,7 +1757,7 @@ type ServiceStats struct {
 
 func (x *ServiceStats) Reset() {
 	*x = ServiceStats{}
-	mi := &file_adminpb_admin_proto_msgTypes[15]
+	mi := &file_adminpb_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1769,7 @@ func (x *ServiceStats) String() string {
 func (*ServiceStats) ProtoMessage() {}
 
 func (x *ServiceStats) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[15]
+	mi := &file_adminpb_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1782,7 @@ func (x *ServiceStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceStats.ProtoReflect.Descriptor instead.
 func (*ServiceStats) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{15}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ServiceStats) GetService() string {
@@ -1721,7 +1849,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_adminpb_admin_proto_msgTypes[16]
+	mi := &file_adminpb_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1733,7 +1861,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[16]
+	mi := &file_adminpb_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1746,7 +1874,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{16}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Finding) GetKind() string {
@@ -1803,7 +1931,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +1943,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +1956,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Group) GetLetter() string {
@@ -1864,7 +1992,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2004,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2017,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetId() string {
@@ -1929,7 +2057,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1941,7 +2069,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1954,7 +2082,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Place) GetPosition() uint32 {
@@ -2019,7 +2147,7 @@ type Leaf struct {
 
 func (x *Leaf) Reset() {
 	*x = Leaf{}
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2159,7 @@ func (x *Leaf) String() string {
 func (*Leaf) ProtoMessage() {}
 
 func (x *Leaf) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2172,7 @@ func (x *Leaf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaf.ProtoReflect.Descriptor instead.
 func (*Leaf) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Leaf) GetEpoch() uint64 {
@@ -2089,7 +2217,7 @@ type Signature struct {
 
 func (x *Signature) Reset() {
 	*x = Signature{}
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2229,7 @@ func (x *Signature) String() string {
 func (*Signature) ProtoMessage() {}
 
 func (x *Signature) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2242,7 @@ func (x *Signature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signature.ProtoReflect.Descriptor instead.
 func (*Signature) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Signature) GetSequence() uint64 {
@@ -2161,7 +2289,7 @@ type ChainLink struct {
 
 func (x *ChainLink) Reset() {
 	*x = ChainLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2301,7 @@ func (x *ChainLink) String() string {
 func (*ChainLink) ProtoMessage() {}
 
 func (x *ChainLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2314,7 @@ func (x *ChainLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainLink.ProtoReflect.Descriptor instead.
 func (*ChainLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChainLink) GetSubject() string {
@@ -2303,7 +2431,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2443,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2456,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Peer) GetId() string {
@@ -2621,7 +2749,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2761,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2774,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EventsRequest) GetSinceMs() int64 {
@@ -2681,7 +2809,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2821,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2834,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -2801,7 +2929,7 @@ type NominateRequest struct {
 
 func (x *NominateRequest) Reset() {
 	*x = NominateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2941,7 @@ func (x *NominateRequest) String() string {
 func (*NominateRequest) ProtoMessage() {}
 
 func (x *NominateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2954,7 @@ func (x *NominateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateRequest.ProtoReflect.Descriptor instead.
 func (*NominateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NominateRequest) GetMode() string {
@@ -2911,7 +3039,7 @@ type NominateResponse struct {
 
 func (x *NominateResponse) Reset() {
 	*x = NominateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3051,7 @@ func (x *NominateResponse) String() string {
 func (*NominateResponse) ProtoMessage() {}
 
 func (x *NominateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3064,7 @@ func (x *NominateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateResponse.ProtoReflect.Descriptor instead.
 func (*NominateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NominateResponse) GetToken() string {
@@ -2968,7 +3096,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3108,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3121,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
 }
 
 type TokensResponse struct {
@@ -3005,7 +3133,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3145,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3158,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TokensResponse) GetNominations() []*Nomination {
@@ -3068,7 +3196,7 @@ type Nomination struct {
 
 func (x *Nomination) Reset() {
 	*x = Nomination{}
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3208,7 @@ func (x *Nomination) String() string {
 func (*Nomination) ProtoMessage() {}
 
 func (x *Nomination) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3221,7 @@ func (x *Nomination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nomination.ProtoReflect.Descriptor instead.
 func (*Nomination) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Nomination) GetTokenId() string {
@@ -3226,7 +3354,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3238,7 +3366,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3251,7 +3379,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TokenUse) GetId() string {
@@ -3284,7 +3412,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3296,7 +3424,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3309,7 +3437,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RevokeTokenRequest) GetTokenId() string {
@@ -3328,7 +3456,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3468,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3481,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RevokeTokenResponse) GetNomination() *Nomination {
@@ -3396,7 +3524,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3536,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3549,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EvictRequest) GetPeer() string {
@@ -3520,7 +3648,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +3660,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +3673,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VouchRequest) GetPeer() string {
@@ -3594,7 +3722,7 @@ type SetRolesRequest struct {
 
 func (x *SetRolesRequest) Reset() {
 	*x = SetRolesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3606,7 +3734,7 @@ func (x *SetRolesRequest) String() string {
 func (*SetRolesRequest) ProtoMessage() {}
 
 func (x *SetRolesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3619,7 +3747,7 @@ func (x *SetRolesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRolesRequest.ProtoReflect.Descriptor instead.
 func (*SetRolesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetRolesRequest) GetPeer() string {
@@ -3698,7 +3826,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3838,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3851,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PreviewRequest) GetRequest() isPreviewRequest_Request {
@@ -3776,7 +3904,7 @@ type AdmissionsRequest struct {
 
 func (x *AdmissionsRequest) Reset() {
 	*x = AdmissionsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3788,7 +3916,7 @@ func (x *AdmissionsRequest) String() string {
 func (*AdmissionsRequest) ProtoMessage() {}
 
 func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3801,7 +3929,7 @@ func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsRequest.ProtoReflect.Descriptor instead.
 func (*AdmissionsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AdmissionsRequest) GetPeer() string {
@@ -3823,7 +3951,7 @@ type AdmissionsResponse struct {
 
 func (x *AdmissionsResponse) Reset() {
 	*x = AdmissionsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3835,7 +3963,7 @@ func (x *AdmissionsResponse) String() string {
 func (*AdmissionsResponse) ProtoMessage() {}
 
 func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3848,7 +3976,7 @@ func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsResponse.ProtoReflect.Descriptor instead.
 func (*AdmissionsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AdmissionsResponse) GetMembers() []*Admission {
@@ -3904,7 +4032,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3916,7 +4044,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3929,7 +4057,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Admission) GetId() string {
@@ -4068,7 +4196,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4208,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4221,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Grant) GetBy() string {
@@ -4180,7 +4308,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4320,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4333,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *EvictResponse) GetName() string {
@@ -4315,7 +4443,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +4455,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +4468,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RulingsRequest) GetVerify() bool {
@@ -4361,7 +4489,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4373,7 +4501,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4386,7 +4514,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -4434,7 +4562,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4446,7 +4574,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4459,7 +4587,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Ruling) GetPeer() string {
@@ -4563,7 +4691,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4575,7 +4703,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4588,7 +4716,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -4621,7 +4749,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4633,7 +4761,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4646,7 +4774,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *JoinResponse) GetNetwork() string {
@@ -4714,7 +4842,7 @@ type FoundRequest struct {
 
 func (x *FoundRequest) Reset() {
 	*x = FoundRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4854,7 @@ func (x *FoundRequest) String() string {
 func (*FoundRequest) ProtoMessage() {}
 
 func (x *FoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4867,7 @@ func (x *FoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRequest.ProtoReflect.Descriptor instead.
 func (*FoundRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FoundRequest) GetNetwork() string {
@@ -4764,7 +4892,7 @@ type FoundResponse struct {
 
 func (x *FoundResponse) Reset() {
 	*x = FoundResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4776,7 +4904,7 @@ func (x *FoundResponse) String() string {
 func (*FoundResponse) ProtoMessage() {}
 
 func (x *FoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4789,7 +4917,7 @@ func (x *FoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundResponse.ProtoReflect.Descriptor instead.
 func (*FoundResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FoundResponse) GetId() string {
@@ -4850,7 +4978,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4862,7 +4990,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4875,7 +5003,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RotateRequest) GetRevoke() bool {
@@ -4897,7 +5025,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4909,7 +5037,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4922,7 +5050,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RotateResponse) GetLeaf() *Leaf {
@@ -4956,7 +5084,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4968,7 +5096,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4981,7 +5109,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PingRequest) GetPeer() string {
@@ -5011,7 +5139,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5023,7 +5151,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5036,7 +5164,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PingResponse) GetSeq() uint32 {
@@ -5075,7 +5203,7 @@ type ServicesRequest struct {
 
 func (x *ServicesRequest) Reset() {
 	*x = ServicesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5087,7 +5215,7 @@ func (x *ServicesRequest) String() string {
 func (*ServicesRequest) ProtoMessage() {}
 
 func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5100,7 +5228,7 @@ func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesRequest.ProtoReflect.Descriptor instead.
 func (*ServicesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
 }
 
 type ServicesResponse struct {
@@ -5112,7 +5240,7 @@ type ServicesResponse struct {
 
 func (x *ServicesResponse) Reset() {
 	*x = ServicesResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5124,7 +5252,7 @@ func (x *ServicesResponse) String() string {
 func (*ServicesResponse) ProtoMessage() {}
 
 func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5137,7 +5265,7 @@ func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesResponse.ProtoReflect.Descriptor instead.
 func (*ServicesResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ServicesResponse) GetServices() []*Service {
@@ -5165,7 +5293,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5177,7 +5305,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5190,7 +5318,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Service) GetAddress() string {
@@ -5265,7 +5393,7 @@ type AddServiceRequest struct {
 
 func (x *AddServiceRequest) Reset() {
 	*x = AddServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5277,7 +5405,7 @@ func (x *AddServiceRequest) String() string {
 func (*AddServiceRequest) ProtoMessage() {}
 
 func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5290,7 +5418,7 @@ func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServiceRequest.ProtoReflect.Descriptor instead.
 func (*AddServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AddServiceRequest) GetAddress() string {
@@ -5309,7 +5437,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5321,7 +5449,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5334,7 +5462,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveServiceRequest) GetAddress() string {
@@ -5353,7 +5481,7 @@ type ShowSignatureRequest struct {
 
 func (x *ShowSignatureRequest) Reset() {
 	*x = ShowSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5493,7 @@ func (x *ShowSignatureRequest) String() string {
 func (*ShowSignatureRequest) ProtoMessage() {}
 
 func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5506,7 @@ func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureRequest.ProtoReflect.Descriptor instead.
 func (*ShowSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ShowSignatureRequest) GetPeer() string {
@@ -5410,7 +5538,7 @@ type ShowSignatureResponse struct {
 
 func (x *ShowSignatureResponse) Reset() {
 	*x = ShowSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5422,7 +5550,7 @@ func (x *ShowSignatureResponse) String() string {
 func (*ShowSignatureResponse) ProtoMessage() {}
 
 func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5435,7 +5563,7 @@ func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureResponse.ProtoReflect.Descriptor instead.
 func (*ShowSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ShowSignatureResponse) GetId() string {
@@ -5529,7 +5657,7 @@ type PublishSignatureRequest struct {
 
 func (x *PublishSignatureRequest) Reset() {
 	*x = PublishSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5541,7 +5669,7 @@ func (x *PublishSignatureRequest) String() string {
 func (*PublishSignatureRequest) ProtoMessage() {}
 
 func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5554,7 +5682,7 @@ func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureRequest.ProtoReflect.Descriptor instead.
 func (*PublishSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PublishSignatureRequest) GetMean() []float64 {
@@ -5596,7 +5724,7 @@ type PublishSignatureResponse struct {
 
 func (x *PublishSignatureResponse) Reset() {
 	*x = PublishSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5608,7 +5736,7 @@ func (x *PublishSignatureResponse) String() string {
 func (*PublishSignatureResponse) ProtoMessage() {}
 
 func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5621,7 +5749,7 @@ func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureResponse.ProtoReflect.Descriptor instead.
 func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PublishSignatureResponse) GetSequence() uint64 {
@@ -5647,7 +5775,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5659,7 +5787,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5672,7 +5800,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Sample) GetValues() []float32 {
@@ -5696,7 +5824,7 @@ type LoadDataRequest struct {
 
 func (x *LoadDataRequest) Reset() {
 	*x = LoadDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5708,7 +5836,7 @@ func (x *LoadDataRequest) String() string {
 func (*LoadDataRequest) ProtoMessage() {}
 
 func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,7 +5849,7 @@ func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataRequest.ProtoReflect.Descriptor instead.
 func (*LoadDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LoadDataRequest) GetSamples() []*Sample {
@@ -5757,7 +5885,7 @@ type LoadDataResponse struct {
 
 func (x *LoadDataResponse) Reset() {
 	*x = LoadDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5769,7 +5897,7 @@ func (x *LoadDataResponse) String() string {
 func (*LoadDataResponse) ProtoMessage() {}
 
 func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5782,7 +5910,7 @@ func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataResponse.ProtoReflect.Descriptor instead.
 func (*LoadDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LoadDataResponse) GetAdded() uint32 {
@@ -5824,7 +5952,7 @@ type ClearDataRequest struct {
 
 func (x *ClearDataRequest) Reset() {
 	*x = ClearDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5836,7 +5964,7 @@ func (x *ClearDataRequest) String() string {
 func (*ClearDataRequest) ProtoMessage() {}
 
 func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5849,7 +5977,7 @@ func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataRequest.ProtoReflect.Descriptor instead.
 func (*ClearDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClearDataRequest) GetReceived() bool {
@@ -5868,7 +5996,7 @@ type ClearDataResponse struct {
 
 func (x *ClearDataResponse) Reset() {
 	*x = ClearDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5880,7 +6008,7 @@ func (x *ClearDataResponse) String() string {
 func (*ClearDataResponse) ProtoMessage() {}
 
 func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5893,7 +6021,7 @@ func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataResponse.ProtoReflect.Descriptor instead.
 func (*ClearDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClearDataResponse) GetRemoved() uint32 {
@@ -5913,7 +6041,7 @@ type PurgeDataRequest struct {
 
 func (x *PurgeDataRequest) Reset() {
 	*x = PurgeDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5925,7 +6053,7 @@ func (x *PurgeDataRequest) String() string {
 func (*PurgeDataRequest) ProtoMessage() {}
 
 func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5938,7 +6066,7 @@ func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PurgeDataRequest) GetOrigin() string {
@@ -5965,7 +6093,7 @@ type PurgeDataResponse struct {
 
 func (x *PurgeDataResponse) Reset() {
 	*x = PurgeDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5977,7 +6105,7 @@ func (x *PurgeDataResponse) String() string {
 func (*PurgeDataResponse) ProtoMessage() {}
 
 func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5990,7 +6118,7 @@ func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PurgeDataResponse) GetRemoved() uint32 {
@@ -6015,7 +6143,7 @@ type DataOriginsRequest struct {
 
 func (x *DataOriginsRequest) Reset() {
 	*x = DataOriginsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6155,7 @@ func (x *DataOriginsRequest) String() string {
 func (*DataOriginsRequest) ProtoMessage() {}
 
 func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6168,7 @@ func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOriginsRequest.ProtoReflect.Descriptor instead.
 func (*DataOriginsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 type DataOrigin struct {
@@ -6053,7 +6181,7 @@ type DataOrigin struct {
 
 func (x *DataOrigin) Reset() {
 	*x = DataOrigin{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6065,7 +6193,7 @@ func (x *DataOrigin) String() string {
 func (*DataOrigin) ProtoMessage() {}
 
 func (x *DataOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6078,7 +6206,7 @@ func (x *DataOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
 func (*DataOrigin) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DataOrigin) GetId() string {
@@ -6103,7 +6231,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6115,7 +6243,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6128,7 +6256,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 type DataStatResponse struct {
@@ -6147,7 +6275,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6159,7 +6287,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6172,7 +6300,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -6226,7 +6354,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6366,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6379,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -6280,7 +6408,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6292,7 +6420,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6305,7 +6433,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -6367,7 +6495,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6379,7 +6507,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6392,7 +6520,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -6447,7 +6575,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6459,7 +6587,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6472,7 +6600,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -6497,7 +6625,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6509,7 +6637,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6522,7 +6650,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 type SetTagsRequest struct {
@@ -6535,7 +6663,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6547,7 +6675,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6560,7 +6688,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -6586,7 +6714,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6726,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +6739,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -6632,7 +6760,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6644,7 +6772,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6657,7 +6785,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Tag) GetKey() string {
@@ -6690,7 +6818,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +6830,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +6843,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -6737,7 +6865,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6749,7 +6877,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6762,7 +6890,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -6809,7 +6937,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6821,7 +6949,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6834,7 +6962,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Verdict) GetTimeMs() int64 {
@@ -6896,7 +7024,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6908,7 +7036,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6921,7 +7049,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -6949,7 +7077,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6961,7 +7089,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6974,7 +7102,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *BackupRequest) GetSkipSamples() bool {
@@ -7001,7 +7129,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7141,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7154,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -7044,7 +7172,7 @@ type JoinStatusRequest struct {
 
 func (x *JoinStatusRequest) Reset() {
 	*x = JoinStatusRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7056,7 +7184,7 @@ func (x *JoinStatusRequest) String() string {
 func (*JoinStatusRequest) ProtoMessage() {}
 
 func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7069,7 +7197,7 @@ func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
 func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 type JoinStatusResponse struct {
@@ -7081,7 +7209,7 @@ type JoinStatusResponse struct {
 
 func (x *JoinStatusResponse) Reset() {
 	*x = JoinStatusResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7093,7 +7221,7 @@ func (x *JoinStatusResponse) String() string {
 func (*JoinStatusResponse) ProtoMessage() {}
 
 func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7106,7 +7234,7 @@ func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
 func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *JoinStatusResponse) GetRetrying() string {
@@ -7124,7 +7252,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7136,7 +7264,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7149,7 +7277,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 type ConfigResponse struct {
@@ -7163,7 +7291,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7175,7 +7303,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7188,7 +7316,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -7229,7 +7357,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7241,7 +7369,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7254,7 +7382,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Setting) GetKey() string {
@@ -7314,7 +7442,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7326,7 +7454,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7339,7 +7467,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -7354,7 +7482,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7494,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7507,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -7412,7 +7540,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7424,7 +7552,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7437,7 +7565,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -7463,7 +7591,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7475,7 +7603,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7488,7 +7616,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -7541,7 +7669,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7553,7 +7681,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7566,7 +7694,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 type LeaveResponse struct {
@@ -7577,7 +7705,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7589,7 +7717,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7602,7 +7730,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
 }
 
 type CountersRequest struct {
@@ -7613,7 +7741,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7625,7 +7753,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7638,7 +7766,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
 }
 
 type CountersResponse struct {
@@ -7651,7 +7779,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7663,7 +7791,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7676,7 +7804,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -7705,7 +7833,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7717,7 +7845,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7730,7 +7858,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Counter) GetName() string {
@@ -7775,7 +7903,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7787,7 +7915,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7800,7 +7928,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -7888,7 +8016,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7900,7 +8028,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7913,7 +8041,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -8027,7 +8155,7 @@ type QueryMatching struct {
 
 func (x *QueryMatching) Reset() {
 	*x = QueryMatching{}
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8039,7 +8167,7 @@ func (x *QueryMatching) String() string {
 func (*QueryMatching) ProtoMessage() {}
 
 func (x *QueryMatching) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8052,7 +8180,7 @@ func (x *QueryMatching) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMatching.ProtoReflect.Descriptor instead.
 func (*QueryMatching) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *QueryMatching) GetUnanswered() []*QueryMember {
@@ -8088,7 +8216,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8100,7 +8228,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8113,7 +8241,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *QueryMember) GetId() string {
@@ -8147,7 +8275,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8159,7 +8287,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8172,7 +8300,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -8199,7 +8327,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8211,7 +8339,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8224,7 +8352,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -8244,7 +8372,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8256,7 +8384,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8269,7 +8397,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -8304,7 +8432,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8316,7 +8444,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8329,7 +8457,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -8383,7 +8511,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8395,7 +8523,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8408,7 +8536,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -8478,7 +8606,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8490,7 +8618,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8503,7 +8631,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -8516,6 +8644,108 @@ func (x *QueryLink) GetIdBegins() []byte {
 func (x *QueryLink) GetLatencyMs() float64 {
 	if x != nil {
 		return x.LatencyMs
+	}
+	return 0
+}
+
+// Provider is a provider as this balancer sees it.
+type Balancer_Provider struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Why it gets fewer calls: "busy", "slow", "failing", "unreachable" or "unhealthy"; otherwise empty.
+	Condition     string  `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
+	Share         float64 `protobuf:"fixed64,3,opt,name=share,proto3" json:"share,omitempty"`                                // Of the balancer's recent calls, from 0 to 1.
+	ResponseMs    float64 `protobuf:"fixed64,4,opt,name=response_ms,json=responseMs,proto3" json:"response_ms,omitempty"`    // Recent mean, including the RTT; 0 if no call was timed.
+	FailureRate   float64 `protobuf:"fixed64,5,opt,name=failure_rate,json=failureRate,proto3" json:"failure_rate,omitempty"` // Of its recent calls, from 0 to 1.
+	Running       uint32  `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`                             // Calls in flight.
+	Calls         uint64  `protobuf:"varint,7,opt,name=calls,proto3" json:"calls,omitempty"`                                 // Since the balancer learned of the provider.
+	Failures      uint64  `protobuf:"varint,8,opt,name=failures,proto3" json:"failures,omitempty"`                           // Of those calls.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Balancer_Provider) Reset() {
+	*x = Balancer_Provider{}
+	mi := &file_adminpb_admin_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Balancer_Provider) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Balancer_Provider) ProtoMessage() {}
+
+func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Balancer_Provider.ProtoReflect.Descriptor instead.
+func (*Balancer_Provider) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{11, 0}
+}
+
+func (x *Balancer_Provider) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Balancer_Provider) GetCondition() string {
+	if x != nil {
+		return x.Condition
+	}
+	return ""
+}
+
+func (x *Balancer_Provider) GetShare() float64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+func (x *Balancer_Provider) GetResponseMs() float64 {
+	if x != nil {
+		return x.ResponseMs
+	}
+	return 0
+}
+
+func (x *Balancer_Provider) GetFailureRate() float64 {
+	if x != nil {
+		return x.FailureRate
+	}
+	return 0
+}
+
+func (x *Balancer_Provider) GetRunning() uint32 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *Balancer_Provider) GetCalls() uint64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *Balancer_Provider) GetFailures() uint64 {
+	if x != nil {
+		return x.Failures
 	}
 	return 0
 }
@@ -8545,7 +8775,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xf0\r\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xa6\x0e\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -8605,7 +8835,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05roles\x181 \x03(\tR\x05roles\x12\x1b\n" +
 	"\tmay_grant\x182 \x03(\tR\bmayGrant\x12\x1f\n" +
 	"\vroles_state\x183 \x01(\tR\n" +
-	"rolesStateJ\x04\b\x0e\x10\x0f\"\xd9\x02\n" +
+	"rolesState\x124\n" +
+	"\tbalancers\x187 \x03(\v2\x16.g2g.admin.v1.BalancerR\tbalancersJ\x04\b\x0e\x10\x0f\"\xd9\x02\n" +
 	"\vRelayStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x03(\tR\x03use\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\x12\x16\n" +
@@ -8659,7 +8890,30 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\abalance\x18\x0f \x01(\tR\abalance\x12\x1a\n" +
 	"\bfallback\x18\x10 \x01(\tR\bfallback\x12\x15\n" +
 	"\x06in_use\x18\x11 \x03(\tR\x05inUse\x12\x16\n" +
-	"\x06denied\x18\x12 \x03(\tR\x06denied\"\xbf\x01\n" +
+	"\x06denied\x18\x12 \x03(\tR\x06denied\"\xac\x04\n" +
+	"\bBalancer\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
+	"\x04pick\x18\x02 \x01(\tR\x04pick\x12\x14\n" +
+	"\x05calls\x18\x03 \x01(\x04R\x05calls\x12 \n" +
+	"\flast_call_ms\x18\x04 \x01(\x03R\n" +
+	"lastCallMs\x12\x12\n" +
+	"\x04idle\x18\x05 \x01(\bR\x04idle\x12\x1a\n" +
+	"\boverflow\x18\x06 \x01(\x01R\boverflow\x12%\n" +
+	"\x0eoverflow_cause\x18\a \x01(\tR\roverflowCause\x12=\n" +
+	"\tproviders\x18\b \x03(\v2\x1f.g2g.admin.v1.Balancer.ProviderR\tproviders\x12+\n" +
+	"\x11omitted_providers\x18\t \x01(\rR\x10omittedProviders\x12\x16\n" +
+	"\x06others\x18\n" +
+	" \x01(\rR\x06others\x1a\xde\x01\n" +
+	"\bProvider\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
+	"\tcondition\x18\x02 \x01(\tR\tcondition\x12\x14\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\x12\x1f\n" +
+	"\vresponse_ms\x18\x04 \x01(\x01R\n" +
+	"responseMs\x12!\n" +
+	"\ffailure_rate\x18\x05 \x01(\x01R\vfailureRate\x12\x18\n" +
+	"\arunning\x18\x06 \x01(\rR\arunning\x12\x14\n" +
+	"\x05calls\x18\a \x01(\x04R\x05calls\x12\x1a\n" +
+	"\bfailures\x18\b \x01(\x04R\bfailures\"\xbf\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
@@ -9327,7 +9581,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 116)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -9340,270 +9594,274 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*Relaying)(nil),                 // 8: g2g.admin.v1.Relaying
 	(*DialFailure)(nil),              // 9: g2g.admin.v1.DialFailure
 	(*ProxyRule)(nil),                // 10: g2g.admin.v1.ProxyRule
-	(*PathCheck)(nil),                // 11: g2g.admin.v1.PathCheck
-	(*ConnectRequest)(nil),           // 12: g2g.admin.v1.ConnectRequest
-	(*ConnectResponse)(nil),          // 13: g2g.admin.v1.ConnectResponse
-	(*Offer)(nil),                    // 14: g2g.admin.v1.Offer
-	(*ServiceStats)(nil),             // 15: g2g.admin.v1.ServiceStats
-	(*Finding)(nil),                  // 16: g2g.admin.v1.Finding
-	(*Group)(nil),                    // 17: g2g.admin.v1.Group
-	(*Member)(nil),                   // 18: g2g.admin.v1.Member
-	(*Place)(nil),                    // 19: g2g.admin.v1.Place
-	(*Leaf)(nil),                     // 20: g2g.admin.v1.Leaf
-	(*Signature)(nil),                // 21: g2g.admin.v1.Signature
-	(*ChainLink)(nil),                // 22: g2g.admin.v1.ChainLink
-	(*Peer)(nil),                     // 23: g2g.admin.v1.Peer
-	(*EventsRequest)(nil),            // 24: g2g.admin.v1.EventsRequest
-	(*Event)(nil),                    // 25: g2g.admin.v1.Event
-	(*NominateRequest)(nil),          // 26: g2g.admin.v1.NominateRequest
-	(*NominateResponse)(nil),         // 27: g2g.admin.v1.NominateResponse
-	(*TokensRequest)(nil),            // 28: g2g.admin.v1.TokensRequest
-	(*TokensResponse)(nil),           // 29: g2g.admin.v1.TokensResponse
-	(*Nomination)(nil),               // 30: g2g.admin.v1.Nomination
-	(*TokenUse)(nil),                 // 31: g2g.admin.v1.TokenUse
-	(*RevokeTokenRequest)(nil),       // 32: g2g.admin.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),      // 33: g2g.admin.v1.RevokeTokenResponse
-	(*EvictRequest)(nil),             // 34: g2g.admin.v1.EvictRequest
-	(*VouchRequest)(nil),             // 35: g2g.admin.v1.VouchRequest
-	(*SetRolesRequest)(nil),          // 36: g2g.admin.v1.SetRolesRequest
-	(*PreviewRequest)(nil),           // 37: g2g.admin.v1.PreviewRequest
-	(*AdmissionsRequest)(nil),        // 38: g2g.admin.v1.AdmissionsRequest
-	(*AdmissionsResponse)(nil),       // 39: g2g.admin.v1.AdmissionsResponse
-	(*Admission)(nil),                // 40: g2g.admin.v1.Admission
-	(*Grant)(nil),                    // 41: g2g.admin.v1.Grant
-	(*EvictResponse)(nil),            // 42: g2g.admin.v1.EvictResponse
-	(*RulingsRequest)(nil),           // 43: g2g.admin.v1.RulingsRequest
-	(*RulingsResponse)(nil),          // 44: g2g.admin.v1.RulingsResponse
-	(*Ruling)(nil),                   // 45: g2g.admin.v1.Ruling
-	(*JoinRequest)(nil),              // 46: g2g.admin.v1.JoinRequest
-	(*JoinResponse)(nil),             // 47: g2g.admin.v1.JoinResponse
-	(*FoundRequest)(nil),             // 48: g2g.admin.v1.FoundRequest
-	(*FoundResponse)(nil),            // 49: g2g.admin.v1.FoundResponse
-	(*RotateRequest)(nil),            // 50: g2g.admin.v1.RotateRequest
-	(*RotateResponse)(nil),           // 51: g2g.admin.v1.RotateResponse
-	(*PingRequest)(nil),              // 52: g2g.admin.v1.PingRequest
-	(*PingResponse)(nil),             // 53: g2g.admin.v1.PingResponse
-	(*ServicesRequest)(nil),          // 54: g2g.admin.v1.ServicesRequest
-	(*ServicesResponse)(nil),         // 55: g2g.admin.v1.ServicesResponse
-	(*Service)(nil),                  // 56: g2g.admin.v1.Service
-	(*AddServiceRequest)(nil),        // 57: g2g.admin.v1.AddServiceRequest
-	(*RemoveServiceRequest)(nil),     // 58: g2g.admin.v1.RemoveServiceRequest
-	(*ShowSignatureRequest)(nil),     // 59: g2g.admin.v1.ShowSignatureRequest
-	(*ShowSignatureResponse)(nil),    // 60: g2g.admin.v1.ShowSignatureResponse
-	(*PublishSignatureRequest)(nil),  // 61: g2g.admin.v1.PublishSignatureRequest
-	(*PublishSignatureResponse)(nil), // 62: g2g.admin.v1.PublishSignatureResponse
-	(*Sample)(nil),                   // 63: g2g.admin.v1.Sample
-	(*LoadDataRequest)(nil),          // 64: g2g.admin.v1.LoadDataRequest
-	(*LoadDataResponse)(nil),         // 65: g2g.admin.v1.LoadDataResponse
-	(*ClearDataRequest)(nil),         // 66: g2g.admin.v1.ClearDataRequest
-	(*ClearDataResponse)(nil),        // 67: g2g.admin.v1.ClearDataResponse
-	(*PurgeDataRequest)(nil),         // 68: g2g.admin.v1.PurgeDataRequest
-	(*PurgeDataResponse)(nil),        // 69: g2g.admin.v1.PurgeDataResponse
-	(*DataOriginsRequest)(nil),       // 70: g2g.admin.v1.DataOriginsRequest
-	(*DataOrigin)(nil),               // 71: g2g.admin.v1.DataOrigin
-	(*DataStatRequest)(nil),          // 72: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 73: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 74: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 75: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 76: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 77: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 78: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 79: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 80: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 81: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 82: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 83: g2g.admin.v1.WhyResponse
-	(*Verdict)(nil),                  // 84: g2g.admin.v1.Verdict
-	(*RoundTrip)(nil),                // 85: g2g.admin.v1.RoundTrip
-	(*BackupRequest)(nil),            // 86: g2g.admin.v1.BackupRequest
-	(*BackupResponse)(nil),           // 87: g2g.admin.v1.BackupResponse
-	(*JoinStatusRequest)(nil),        // 88: g2g.admin.v1.JoinStatusRequest
-	(*JoinStatusResponse)(nil),       // 89: g2g.admin.v1.JoinStatusResponse
-	(*ConfigRequest)(nil),            // 90: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 91: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 92: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 93: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 94: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 95: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 96: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 97: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 98: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 99: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 100: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 101: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 102: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 103: g2g.admin.v1.QueryResponse
-	(*QueryMatching)(nil),            // 104: g2g.admin.v1.QueryMatching
-	(*QueryMember)(nil),              // 105: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 106: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 107: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 108: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 109: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 110: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 111: g2g.admin.v1.QueryLink
-	nil,                              // 112: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 113: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 114: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 115: g2g.admin.v1.MembersRequest.TagsEntry
+	(*Balancer)(nil),                 // 11: g2g.admin.v1.Balancer
+	(*PathCheck)(nil),                // 12: g2g.admin.v1.PathCheck
+	(*ConnectRequest)(nil),           // 13: g2g.admin.v1.ConnectRequest
+	(*ConnectResponse)(nil),          // 14: g2g.admin.v1.ConnectResponse
+	(*Offer)(nil),                    // 15: g2g.admin.v1.Offer
+	(*ServiceStats)(nil),             // 16: g2g.admin.v1.ServiceStats
+	(*Finding)(nil),                  // 17: g2g.admin.v1.Finding
+	(*Group)(nil),                    // 18: g2g.admin.v1.Group
+	(*Member)(nil),                   // 19: g2g.admin.v1.Member
+	(*Place)(nil),                    // 20: g2g.admin.v1.Place
+	(*Leaf)(nil),                     // 21: g2g.admin.v1.Leaf
+	(*Signature)(nil),                // 22: g2g.admin.v1.Signature
+	(*ChainLink)(nil),                // 23: g2g.admin.v1.ChainLink
+	(*Peer)(nil),                     // 24: g2g.admin.v1.Peer
+	(*EventsRequest)(nil),            // 25: g2g.admin.v1.EventsRequest
+	(*Event)(nil),                    // 26: g2g.admin.v1.Event
+	(*NominateRequest)(nil),          // 27: g2g.admin.v1.NominateRequest
+	(*NominateResponse)(nil),         // 28: g2g.admin.v1.NominateResponse
+	(*TokensRequest)(nil),            // 29: g2g.admin.v1.TokensRequest
+	(*TokensResponse)(nil),           // 30: g2g.admin.v1.TokensResponse
+	(*Nomination)(nil),               // 31: g2g.admin.v1.Nomination
+	(*TokenUse)(nil),                 // 32: g2g.admin.v1.TokenUse
+	(*RevokeTokenRequest)(nil),       // 33: g2g.admin.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),      // 34: g2g.admin.v1.RevokeTokenResponse
+	(*EvictRequest)(nil),             // 35: g2g.admin.v1.EvictRequest
+	(*VouchRequest)(nil),             // 36: g2g.admin.v1.VouchRequest
+	(*SetRolesRequest)(nil),          // 37: g2g.admin.v1.SetRolesRequest
+	(*PreviewRequest)(nil),           // 38: g2g.admin.v1.PreviewRequest
+	(*AdmissionsRequest)(nil),        // 39: g2g.admin.v1.AdmissionsRequest
+	(*AdmissionsResponse)(nil),       // 40: g2g.admin.v1.AdmissionsResponse
+	(*Admission)(nil),                // 41: g2g.admin.v1.Admission
+	(*Grant)(nil),                    // 42: g2g.admin.v1.Grant
+	(*EvictResponse)(nil),            // 43: g2g.admin.v1.EvictResponse
+	(*RulingsRequest)(nil),           // 44: g2g.admin.v1.RulingsRequest
+	(*RulingsResponse)(nil),          // 45: g2g.admin.v1.RulingsResponse
+	(*Ruling)(nil),                   // 46: g2g.admin.v1.Ruling
+	(*JoinRequest)(nil),              // 47: g2g.admin.v1.JoinRequest
+	(*JoinResponse)(nil),             // 48: g2g.admin.v1.JoinResponse
+	(*FoundRequest)(nil),             // 49: g2g.admin.v1.FoundRequest
+	(*FoundResponse)(nil),            // 50: g2g.admin.v1.FoundResponse
+	(*RotateRequest)(nil),            // 51: g2g.admin.v1.RotateRequest
+	(*RotateResponse)(nil),           // 52: g2g.admin.v1.RotateResponse
+	(*PingRequest)(nil),              // 53: g2g.admin.v1.PingRequest
+	(*PingResponse)(nil),             // 54: g2g.admin.v1.PingResponse
+	(*ServicesRequest)(nil),          // 55: g2g.admin.v1.ServicesRequest
+	(*ServicesResponse)(nil),         // 56: g2g.admin.v1.ServicesResponse
+	(*Service)(nil),                  // 57: g2g.admin.v1.Service
+	(*AddServiceRequest)(nil),        // 58: g2g.admin.v1.AddServiceRequest
+	(*RemoveServiceRequest)(nil),     // 59: g2g.admin.v1.RemoveServiceRequest
+	(*ShowSignatureRequest)(nil),     // 60: g2g.admin.v1.ShowSignatureRequest
+	(*ShowSignatureResponse)(nil),    // 61: g2g.admin.v1.ShowSignatureResponse
+	(*PublishSignatureRequest)(nil),  // 62: g2g.admin.v1.PublishSignatureRequest
+	(*PublishSignatureResponse)(nil), // 63: g2g.admin.v1.PublishSignatureResponse
+	(*Sample)(nil),                   // 64: g2g.admin.v1.Sample
+	(*LoadDataRequest)(nil),          // 65: g2g.admin.v1.LoadDataRequest
+	(*LoadDataResponse)(nil),         // 66: g2g.admin.v1.LoadDataResponse
+	(*ClearDataRequest)(nil),         // 67: g2g.admin.v1.ClearDataRequest
+	(*ClearDataResponse)(nil),        // 68: g2g.admin.v1.ClearDataResponse
+	(*PurgeDataRequest)(nil),         // 69: g2g.admin.v1.PurgeDataRequest
+	(*PurgeDataResponse)(nil),        // 70: g2g.admin.v1.PurgeDataResponse
+	(*DataOriginsRequest)(nil),       // 71: g2g.admin.v1.DataOriginsRequest
+	(*DataOrigin)(nil),               // 72: g2g.admin.v1.DataOrigin
+	(*DataStatRequest)(nil),          // 73: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 74: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 75: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 76: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 77: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 78: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 79: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 80: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 81: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 82: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 83: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 84: g2g.admin.v1.WhyResponse
+	(*Verdict)(nil),                  // 85: g2g.admin.v1.Verdict
+	(*RoundTrip)(nil),                // 86: g2g.admin.v1.RoundTrip
+	(*BackupRequest)(nil),            // 87: g2g.admin.v1.BackupRequest
+	(*BackupResponse)(nil),           // 88: g2g.admin.v1.BackupResponse
+	(*JoinStatusRequest)(nil),        // 89: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 90: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 91: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 92: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 93: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 94: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 95: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 96: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 97: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 98: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 99: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 100: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 101: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 102: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 103: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 104: g2g.admin.v1.QueryResponse
+	(*QueryMatching)(nil),            // 105: g2g.admin.v1.QueryMatching
+	(*QueryMember)(nil),              // 106: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 107: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 108: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 109: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 110: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 111: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 112: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 113: g2g.admin.v1.Balancer.Provider
+	nil,                              // 114: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 115: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 116: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 117: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
-	23,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
+	24,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
 	3,   // 2: g2g.admin.v1.Snapshot.history:type_name -> g2g.admin.v1.History
 	4,   // 3: g2g.admin.v1.History.peers:type_name -> g2g.admin.v1.Series
-	20,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
-	21,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
-	22,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
-	17,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
-	19,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	81,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
-	16,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
+	21,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
+	22,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
+	23,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
+	18,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
+	20,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
+	82,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	17,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
 	10,  // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
 	10,  // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
-	14,  // 13: g2g.admin.v1.Self.offers:type_name -> g2g.admin.v1.Offer
-	15,  // 14: g2g.admin.v1.Self.service_stats:type_name -> g2g.admin.v1.ServiceStats
+	15,  // 13: g2g.admin.v1.Self.offers:type_name -> g2g.admin.v1.Offer
+	16,  // 14: g2g.admin.v1.Self.service_stats:type_name -> g2g.admin.v1.ServiceStats
 	6,   // 15: g2g.admin.v1.Self.relay:type_name -> g2g.admin.v1.RelayStatus
-	9,   // 16: g2g.admin.v1.RelayStatus.failures:type_name -> g2g.admin.v1.DialFailure
-	7,   // 17: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
-	8,   // 18: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
-	11,  // 19: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	11,  // 20: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
-	18,  // 21: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
-	20,  // 22: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
-	22,  // 23: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	112, // 24: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
-	14,  // 25: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
-	7,   // 26: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
-	7,   // 27: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
-	9,   // 28: g2g.admin.v1.Peer.dial_failures:type_name -> g2g.admin.v1.DialFailure
-	30,  // 29: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	30,  // 30: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
-	31,  // 31: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
-	30,  // 32: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	34,  // 33: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
-	35,  // 34: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
-	40,  // 35: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
-	41,  // 36: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
-	40,  // 37: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
-	41,  // 38: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
-	45,  // 39: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	20,  // 40: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	56,  // 41: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	63,  // 42: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	73,  // 43: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	113, // 44: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	81,  // 45: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	85,  // 46: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	84,  // 47: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	92,  // 48: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	92,  // 49: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	92,  // 50: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	92,  // 51: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	105, // 52: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	101, // 53: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	114, // 54: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	110, // 55: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	105, // 56: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	105, // 57: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	104, // 58: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
-	105, // 59: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	115, // 60: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	23,  // 61: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	105, // 62: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	111, // 63: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,   // 64: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 65: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	24,  // 66: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	26,  // 67: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	28,  // 68: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	32,  // 69: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	34,  // 70: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	35,  // 71: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	37,  // 72: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	36,  // 73: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
-	38,  // 74: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	43,  // 75: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	46,  // 76: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	88,  // 77: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	48,  // 78: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	50,  // 79: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	52,  // 80: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	102, // 81: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	106, // 82: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	108, // 83: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	54,  // 84: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	57,  // 85: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	58,  // 86: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	99,  // 87: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	59,  // 88: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	61,  // 89: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	64,  // 90: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	66,  // 91: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	64,  // 92: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	68,  // 93: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	70,  // 94: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	72,  // 95: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	74,  // 96: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	77,  // 97: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	79,  // 98: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	76,  // 99: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	82,  // 100: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	106, // 101: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	12,  // 102: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	86,  // 103: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	90,  // 104: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	93,  // 105: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	95,  // 106: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	97,  // 107: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 108: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 109: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	25,  // 110: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	27,  // 111: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	29,  // 112: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	33,  // 113: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	42,  // 114: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 115: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 116: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 117: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	39,  // 118: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	44,  // 119: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	47,  // 120: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	89,  // 121: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	49,  // 122: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	51,  // 123: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	53,  // 124: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	103, // 125: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	107, // 126: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	109, // 127: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	55,  // 128: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	55,  // 129: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	55,  // 130: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	100, // 131: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	60,  // 132: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	62,  // 133: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	65,  // 134: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	67,  // 135: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	65,  // 136: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	69,  // 137: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	71,  // 138: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	73,  // 139: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	63,  // 140: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	78,  // 141: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	80,  // 142: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	75,  // 143: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	83,  // 144: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 145: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	13,  // 146: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	87,  // 147: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	91,  // 148: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	94,  // 149: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	96,  // 150: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	98,  // 151: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	108, // [108:152] is the sub-list for method output_type
-	64,  // [64:108] is the sub-list for method input_type
-	64,  // [64:64] is the sub-list for extension type_name
-	64,  // [64:64] is the sub-list for extension extendee
-	0,   // [0:64] is the sub-list for field type_name
+	11,  // 16: g2g.admin.v1.Self.balancers:type_name -> g2g.admin.v1.Balancer
+	9,   // 17: g2g.admin.v1.RelayStatus.failures:type_name -> g2g.admin.v1.DialFailure
+	7,   // 18: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
+	8,   // 19: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
+	12,  // 20: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
+	113, // 21: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	12,  // 22: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
+	19,  // 23: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
+	21,  // 24: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
+	23,  // 25: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
+	114, // 26: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	15,  // 27: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
+	7,   // 28: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
+	7,   // 29: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
+	9,   // 30: g2g.admin.v1.Peer.dial_failures:type_name -> g2g.admin.v1.DialFailure
+	31,  // 31: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	31,  // 32: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
+	32,  // 33: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
+	31,  // 34: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	35,  // 35: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
+	36,  // 36: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
+	41,  // 37: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	42,  // 38: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
+	41,  // 39: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	42,  // 40: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
+	46,  // 41: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	21,  // 42: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	57,  // 43: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	64,  // 44: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	74,  // 45: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	115, // 46: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	82,  // 47: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	86,  // 48: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	85,  // 49: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	93,  // 50: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	93,  // 51: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	93,  // 52: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	93,  // 53: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	106, // 54: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	102, // 55: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	116, // 56: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	111, // 57: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	106, // 58: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	106, // 59: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	105, // 60: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	106, // 61: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	117, // 62: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	24,  // 63: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	106, // 64: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	112, // 65: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,   // 66: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 67: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	25,  // 68: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	27,  // 69: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	29,  // 70: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	33,  // 71: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	35,  // 72: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	36,  // 73: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	38,  // 74: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	37,  // 75: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	39,  // 76: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	44,  // 77: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	47,  // 78: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	89,  // 79: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	49,  // 80: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	51,  // 81: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	53,  // 82: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	103, // 83: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	107, // 84: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	109, // 85: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	55,  // 86: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	58,  // 87: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	59,  // 88: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	100, // 89: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	60,  // 90: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	62,  // 91: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	65,  // 92: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	67,  // 93: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	65,  // 94: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	69,  // 95: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	71,  // 96: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	73,  // 97: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	75,  // 98: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	78,  // 99: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	80,  // 100: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	77,  // 101: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	83,  // 102: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	107, // 103: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	13,  // 104: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	87,  // 105: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	91,  // 106: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	94,  // 107: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	96,  // 108: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	98,  // 109: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 110: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 111: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	26,  // 112: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	28,  // 113: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	30,  // 114: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	34,  // 115: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	43,  // 116: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	43,  // 117: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	43,  // 118: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	43,  // 119: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	40,  // 120: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	45,  // 121: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	48,  // 122: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	90,  // 123: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	50,  // 124: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	52,  // 125: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	54,  // 126: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	104, // 127: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	108, // 128: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	110, // 129: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	56,  // 130: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	56,  // 131: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	56,  // 132: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	101, // 133: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	61,  // 134: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	63,  // 135: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	66,  // 136: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	68,  // 137: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	66,  // 138: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	70,  // 139: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	72,  // 140: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	74,  // 141: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	64,  // 142: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	79,  // 143: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	81,  // 144: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	76,  // 145: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	84,  // 146: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 147: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	14,  // 148: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	88,  // 149: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	92,  // 150: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	95,  // 151: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	97,  // 152: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	99,  // 153: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	110, // [110:154] is the sub-list for method output_type
+	66,  // [66:110] is the sub-list for method input_type
+	66,  // [66:66] is the sub-list for extension type_name
+	66,  // [66:66] is the sub-list for extension extendee
+	0,   // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -9611,22 +9869,22 @@ func file_adminpb_admin_proto_init() {
 	if File_adminpb_admin_proto != nil {
 		return
 	}
-	file_adminpb_admin_proto_msgTypes[21].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[23].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[34].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[37].OneofWrappers = []any{
+	file_adminpb_admin_proto_msgTypes[22].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[24].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[35].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[38].OneofWrappers = []any{
 		(*PreviewRequest_Evict)(nil),
 		(*PreviewRequest_Vouch)(nil),
 	}
-	file_adminpb_admin_proto_msgTypes[60].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[92].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[61].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[93].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   116,
+			NumMessages:   118,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -44,6 +44,8 @@ type selfView struct {
 	Routes   []RouteView
 	Forwards []ForwardView
 	asPeer   PeerView
+
+	Balancers []BalancerView
 }
 
 // StatusView is what g2g status prints.
@@ -262,6 +264,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 		Leaf: cert, Chain: viewsOf(s.GetChain(), linkOf), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
 		PartialView: s.GetPartialView(), RolesState: s.GetRolesState(),
 		HasRules: s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
+		Balancers: balancersOf(s, peers),
 		Status: StatusView{
 			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 			Version: s.GetVersion(), UptimeS: s.GetUptimeMs() / 1000,

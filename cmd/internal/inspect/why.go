@@ -115,6 +115,10 @@ is a SERVICE, which may have tags. The command then tests this node's route and 
 protocol, both allow lists, the connection and the backend of up to 8 providers. It says which step
 fails and what to run on which node. A test sends no data and calls no method of the service.
 
+If this node is calling the service, the command also shows each provider's share of the recent
+calls, its response time and its failure rate. It says when calls overflow beyond the nearest
+latency group, and why. Overflow is not a failure.
+
 Exits with status 5 if neither a peer nor a service is found, and with status 7 if a test fails or
 this node has no rule for the service.`,
 		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples\n  g2g why postgres",

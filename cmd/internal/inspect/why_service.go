@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -20,6 +21,8 @@ type whyServiceView struct {
 	OK       bool              `json:"ok"`
 	Routes   []api.RouteView   `json:"routes"`
 	Forwards []api.ForwardView `json:"forwards"` // has one without a listen address if the node has no rule
+
+	Balancers []api.BalancerView `json:"balancers"`
 }
 
 // steps names the step of a call at which each cause stops it.
@@ -68,11 +71,56 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		}
 		fields = append(fields, pathFields(f, failed)...)
 	}
-	view := whyServiceView{Service: service, OK: len(failures) == 0, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards)}
+	view := whyServiceView{
+		Service: service, OK: len(failures) == 0, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards), Balancers: p.Self.Balancers,
+	}
 	if len(view.Forwards) == 0 && view.OK {
 		defer a.Note("to test the allow list and the connection, run the same command on a node that calls the service")
 	}
-	return cmp.Or(cli.WriteObject(a.Out, format, view, service, fields), cmp.Or(failures...))
+	if err = cli.WriteObject(a.Out, format, view, service, fields); err == nil && cli.IsTable(format) {
+		err = writeBalancers(a.Out, p)
+	}
+	return cmp.Or(err, cmp.Or(failures...))
+}
+
+// writeBalancers prints a table of providers for each balancer.
+func writeBalancers(w io.Writer, p api.Picture) error {
+	header := []string{"PROVIDER", "GROUP", "RTT", "SHARE", "RESPONSE", "FAILED", "RUNNING", "CONDITION"}
+	for i, b := range p.Self.Balancers {
+		title := b.Service + ", pick " + b.Pick
+		if b.Others > 0 {
+			title += fmt.Sprintf(" (%d of %d)", i+1, b.Others+1)
+		}
+		age := max(0, p.Taken.Sub(b.LastCall))
+		fields := [][]string{{"balancer", title}, {"calls", fmt.Sprintf("%d, the latest %s ago", b.Calls, cli.Span(age))}}
+		if b.Overflow > 0 {
+			fields = append(fields, []string{"overflow", percent(b.Overflow) + " of calls go beyond the nearest group, which is " + b.OverflowCause})
+		}
+		if b.OmittedProviders > 0 {
+			fields = append(fields, []string{"omitted", cli.Count(int(b.OmittedProviders), "provider") + " with the smallest share"})
+		}
+		rows := cli.Map(b.Providers, func(v api.ShareView) []string {
+			share, failed := percent(v.Share), percent(v.FailureRate)
+			if b.Idle {
+				share, failed = "", ""
+			}
+			name := cmp.Or(v.Name, cli.ShortID(v.ID))
+			return []string{name, v.Group, latencyText(v.LatencyMS), share, latencyText(v.ResponseMS), failed, fmt.Sprint(v.Running), v.Condition}
+		})
+		fmt.Fprintln(w)
+		if err := cmp.Or(cli.Table(w, nil, fields), cli.Table(w, header, rows)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// percent formats a fraction. A small one does not look like zero.
+func percent(f float64) string {
+	if f > 0 && f < 0.01 {
+		return "<1%"
+	}
+	return fmt.Sprintf("%.0f%%", 100*f)
 }
 
 // allowEntry returns the entry to suggest for a provider: its role if it has exactly one, and otherwise its ID.

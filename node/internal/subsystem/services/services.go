@@ -92,6 +92,8 @@ type Services struct {
 	Routes   *proxy.Routes
 	Forwards *proxy.Forwards
 
+	balancers sync.Map // a set of *tracked
+
 	mu    sync.Mutex
 	lists map[string]config.AllowList // of the registered services and the listeners
 

@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// A balancingNode has a balancer for each selector in reports.
+type balancingNode struct {
+	Node
+	reports map[string]balance.Report
+}
+
+func (n balancingNode) EachBalancer(visit func(service, pick string, r balance.Report)) {
+	for service, r := range n.reports {
+		visit(service, "near", r)
+	}
+}
+
+func TestOldFiguresAreNotReported(t *testing.T) {
+	now := time.Now()
+	providers := []balance.ProviderReport{{
+		ID: pki.ID{1}, Condition: balance.Busy, Running: 2, Calls: 9, Failures: 3, Share: 0.6, FailureRate: 0.25, ResponseTime: time.Second,
+	}}
+	s := &service{node: balancingNode{reports: map[string]balance.Report{
+		"db": {LastCall: now, Overflow: 0.4, Cause: balance.Busy, Providers: providers}, "db?never=called": {},
+	}}}
+	want := &adminpb.Balancer{
+		Service: "db", Pick: "near", Calls: 9, LastCallMs: now.UnixMilli(), Overflow: 0.4, OverflowCause: "busy",
+		Providers: []*adminpb.Balancer_Provider{{
+			Id: pki.ID{1}.String(), Condition: "busy", Running: 2, Calls: 9, Failures: 3, Share: 0.6, FailureRate: 0.25, ResponseMs: 1000,
+		}},
+	}
+	wantMessage(t, s.balancers(now, "")[0], want)
+
+	later := now.Add(balancerIdleTime + time.Second)
+	want.Idle, want.Overflow, want.OverflowCause = true, 0, ""
+	want.Providers[0] = &adminpb.Balancer_Provider{Id: pki.ID{1}.String(), Running: 2, Calls: 9, Failures: 3}
+	wantMessage(t, s.balancers(later, "")[0], want)
+
+	providers[0].Running = 0
+	if got := s.balancers(later, ""); len(got) > 0 {
+		t.Errorf("without calls: %v", got)
+	}
+}
+
+func TestBalancerLimitsKeepWhatMatters(t *testing.T) {
+	now, reports := time.Now(), map[string]balance.Report{}
+	for i := range uint64(100) {
+		r := balance.Report{LastCall: now, Providers: []balance.ProviderReport{{Calls: i}}}
+		reports[fmt.Sprint("db?n=", i)], reports[fmt.Sprint("db", i)] = r, r
+	}
+	wide := balance.Report{LastCall: now, Overflow: 1, Providers: make([]balance.ProviderReport, maxBalancedProviders+5)}
+	wide.Providers[maxBalancedProviders+4].Share = 1
+	reports["db"] = wide
+	s := &service{node: balancingNode{reports: reports}}
+	for selector, want := range map[string][]string{"db": {"db", "db?n=99", "db?n=98", "db?n=97"}, "db?n=1": {"db?n=1"}, "db1": {"db1"}} {
+		var got []string
+		for _, b := range s.balancers(now, selector) {
+			got = append(got, b.GetService())
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", selector, got, want)
+		}
+	}
+	all := s.balancers(now, "")
+	if b := all[0]; len(all) != maxBalancers || b.Others != 100 || b.OmittedProviders != 5 || b.Providers[maxBalancedProviders-1].Share != 1 {
+		t.Errorf("%d balancers, the first is %v", len(all), b)
+	}
+}

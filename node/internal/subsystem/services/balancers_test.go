@@ -1,0 +1,24 @@
+package services
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestBalancerCanCloseWhileItReports(t *testing.T) {
+	s := new(Services)
+	var untrack func()
+	report := func() balance.Report { untrack(); return balance.Report{} }
+	untrack = providers{services: s}.Track("db", "near", report)
+	defer providers{services: s, peer: pki.ID{1}}.Track("peer", "near", report)()
+	var got []string
+	for range 2 {
+		s.EachBalancer(func(service, _ string, _ balance.Report) { got = append(got, service) })
+	}
+	if !slices.Equal(got, []string{"db"}) {
+		t.Errorf("visited %q, want db once", got)
+	}
+}
