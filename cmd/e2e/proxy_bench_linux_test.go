@@ -88,7 +88,7 @@ func (p *proxyPair) cpu() (total time.Duration) {
 type workload struct{ conns, callsPerConn, bytes int }
 
 // measure returns the calls per second, and the proxies' CPU microseconds per call.
-func (p *proxyPair) measure(b *testing.B, w workload) (rate, micros float64) {
+func (p *proxyPair) measure(b *testing.B, w workload, d time.Duration) (rate, micros float64) {
 	request := wrapperspb.Bytes(make([]byte, w.bytes))
 	call := func(conn *grpc.ClientConn) {
 		if err := conn.Invoke(context.Background(), echoMethod, request, new(wrapperspb.BytesValue)); err != nil {
@@ -111,7 +111,7 @@ func (p *proxyPair) measure(b *testing.B, w workload) (rate, micros float64) {
 	began, cpu := time.Now(), p.cpu()
 	for _, conn := range slices.Repeat(conns, w.callsPerConn) {
 		callers.Go(func() {
-			for ; time.Since(began) < benchTime && !b.Failed(); calls.Add(1) {
+			for ; time.Since(began) < d && !b.Failed(); calls.Add(1) {
 				call(conn)
 			}
 		})
@@ -144,7 +144,7 @@ func comparePairs(b *testing.B, pairs []*proxyPair, w workload) {
 	rates, ratios, micros := map[*proxyPair][]float64{}, map[*proxyPair][]float64{}, map[*proxyPair][]float64{}
 	for round := range benchRounds {
 		for _, p := range pairs {
-			rate, cpu := p.measure(b, w)
+			rate, cpu := p.measure(b, w, benchTime)
 			rates[p], micros[p] = append(rates[p], rate), append(micros[p], cpu)
 			ratios[p] = append(ratios[p], rate/rates[p.baseline][round])
 		}

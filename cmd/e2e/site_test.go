@@ -26,6 +26,7 @@ type site struct {
 	name    string
 	dir     string
 	program string   // g2g, or a program with a node and services of its own
+	binary  string   // if set, the path to run as g2g instead of this test binary
 	flags   []string // of init, join and serve
 	env     []string
 	enter   []string // what stands before a program to have it run elsewhere
@@ -56,6 +57,9 @@ func newSite(t testing.TB, name string) *site {
 
 func (s *site) command(program string, args ...string) *exec.Cmd {
 	s.t.Helper()
+	if program == "g2g" && s.binary != "" {
+		program = s.binary
+	}
 	path, err := exec.LookPath(program)
 	if err != nil {
 		s.t.Fatal(err)
