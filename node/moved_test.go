@@ -103,7 +103,7 @@ func (nw *testNetwork) lead(gone *testNode, was string, others []*testNode) (sto
 	}
 	const shared = "10.8.0.3:7401"
 	gone.cfg.Services = []string{shared}
-	end := balance(nw.t, nw, shared, backends)
+	end := runLoadBalancer(nw.t, nw, shared, backends)
 	return func() {
 		end()
 		_ = taken.Close()

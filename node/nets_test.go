@@ -27,8 +27,8 @@ func forgetAddresses(t *testing.T, a *testNode) {
 	}
 }
 
-// balance leads each connection to the next backend, as a TCP load balancer does, until stop.
-func balance(t *testing.T, nw *testNetwork, address string, backends []string) (stop func()) {
+// runLoadBalancer leads each connection to the next backend, as a TCP load balancer does, until stop.
+func runLoadBalancer(t *testing.T, nw *testNetwork, address string, backends []string) (stop func()) {
 	t.Helper()
 	ip, _, err := net.SplitHostPort(address)
 	if err != nil {

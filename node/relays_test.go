@@ -326,7 +326,7 @@ func TestReturnToADirectPath(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		a, b := n.edges[0], n.edges[1]
 		stream := a.talk(b)
-		closePort := balance(n.t, n.testNetwork, b.cfg.Gossip.Advertise[0], []string{b.Info().Gossip})
+		closePort := runLoadBalancer(n.t, n.testNetwork, b.cfg.Gossip.Advertise[0], []string{b.Info().Gossip})
 		b.awaitRelayEvent(2*time.Minute, "peers can connect directly again")
 		n.advance(2 * time.Second)
 		if err := callEcho(a.dialPeer(b.name), 0); err != nil || n.relayBetween(a, b) != nil || len(stream) > 0 {
@@ -354,7 +354,7 @@ func TestNamedRelays(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		stream := caller.talk(edge)
-		closePort := balance(n.t, n.testNetwork, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
+		closePort := runLoadBalancer(n.t, n.testNetwork, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
 		n.waitFor(relaying.DirectEvery+time.Minute, "the caller connects directly", func() bool {
 			return callEcho(caller.dialPeer(edge.name), 5*time.Second) == nil && n.relayBetween(caller, edge) == nil
 		})

@@ -170,7 +170,7 @@ func TestServices(t *testing.T) {
 			backends = append(backends, a.self.Contact().Addresses[0])
 		}
 		stopAll(nodes)
-		stop := balance(t, nw, shared, backends)
+		stop := runLoadBalancer(t, nw, shared, backends)
 		for _, a := range nodes {
 			forgetAddresses(t, a)
 			a.cfg.Services = []string{shared}

@@ -54,7 +54,7 @@ func TestAllMoveAtOnce(t *testing.T) {
 			a.start()
 			backends = append(backends, a.Info().Gossip)
 		}
-		stop := balance(t, nw, shared, backends)
+		stop := runLoadBalancer(t, nw, shared, backends)
 		t.Logf("all list all after %s", nw.waitForAlivePeers(5*time.Minute, others, len(others)-1))
 		stopAll(others)
 		stop()
