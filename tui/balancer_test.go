@@ -18,14 +18,14 @@ func overflowing(s *adminpb.Snapshot, n int) {
 	s.Peers, s.Self.Balancers, s.Self.Forwards[0].Providers = nil, []*adminpb.Balancer{b}, uint32(n)
 	for i := range n {
 		p := proto.CloneOf(template)
-		p.Name, p.Group, p.LatencyMs = fmt.Sprint("replica-", i), "A", new(float64(20+i))
+		p.Name, p.Group, p.LatencyMs = fmt.Sprint("replica-", i), "B", new(float64(20+i))
 		p.Id = idOf(p.Name)
 		load := &adminpb.Balancer_Provider{Id: p.Id, Share: 0.6 / float64(n-2), ResponseMs: float64(60 + i)}
 		switch i {
 		case 0:
-			p.Group, *p.LatencyMs, load.Condition, load.Share, load.ResponseMs = "B", 0.4, "busy", 0.396, 85
+			p.Group, *p.LatencyMs, load.Condition, load.Share, load.ResponseMs = "A", 0.4, "busy", 0.396, 85
 		case 1:
-			p.Group, *p.LatencyMs, load.Condition, load.Share, load.ResponseMs, load.FailureRate = "B", 0.5, "failing", 0.004, 0, 1
+			p.Group, *p.LatencyMs, load.Condition, load.Share, load.ResponseMs, load.FailureRate = "A", 0.5, "failing", 0.004, 0, 1
 		}
 		s.Peers, b.Providers = append(s.Peers, p), append(b.Providers, load)
 	}

@@ -166,8 +166,10 @@ func drawService(a area, s *scene, svc *service) {
 		for i, p := range providers {
 			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2])...)
 		}
-		if in.w < 72 { // keep the names and figures whole
-			header = header[:slices.Index(header, "GROUP")]
+		// Drop the tags, roles and group rather than cut the names or the health.
+		whole := listWidths(header[:2], rows, in.w)
+		for slices.Contains(header, "GROUP") && !slices.Equal(listWidths(header, rows, in.w)[:2], whole) {
+			header = header[:len(header)-1]
 		}
 	}
 	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), header, rows, noCursor)
