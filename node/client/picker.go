@@ -48,6 +48,10 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 		c.Waiting = now
 	}
 	d := p.rules.Pick(now, &c.Call)
+	if d.Wait && inflight.DueWithin(info.Ctx, 2*balance.MaxHold) {
+		c.Urgent = true
+		d = p.rules.Pick(now, &c.Call)
+	}
 	p.followUp(now)
 	if d.Wait {
 		if p.wakeAt(d.Until); a != nil {

@@ -11,6 +11,7 @@ type Call struct {
 	Method  string
 	Refused []pki.ID  // providers to use only if no other is left
 	Standby bool      // an unhealthy provider may get the call if no healthy one takes it
+	Urgent  bool      // its deadline leaves no time to hold it
 	Waiting time.Time // when Pick first made the call wait; zero if it has not
 
 	method   *method
@@ -62,18 +63,20 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	v.running--
 	l.running--
 	l.unanswered = 0
-	m.streams = m.streams || o == Streamed
+	m.classify(o)
 	switch {
-	case o >= TimedOut, o == Unanswered && m.streams:
+	case o >= TimedOut, o == Unanswered && m.streams():
 		p.fail(now, v)
 	case o != Unsent && o != Canceled:
 		v.failures.streak = 0
 	}
-	if o == Succeeded && !m.streams {
+	unary := o == Succeeded && !m.streams()
+	if unary {
 		v.usage.observe(took)
 	}
 	// A call that was cut short shows only that the response would have taken longer.
-	if o == Succeeded && !m.streams && m != &p.untimed || timed && (o == TimedOut || o == Canceled) && logOf(took) > l.recent.mean && l.recent.weight > 0 {
+	overdue := timed && (o == TimedOut || o == Canceled) && l.recent.weight > 0 && logOf(took) > l.recent.mean
+	if unary && m != &p.untimed || overdue {
 		l.observe(now, took, c.ahead)
 		c.correctBaseline(took)
 	}

@@ -87,7 +87,7 @@ func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*
 				l.compared = l.calls
 			}
 			return o.best
-		} else if now.Sub(o.connecting) < maxHold {
+		} else if now.Sub(o.connecting) < MaxHold {
 			return nil // a later call takes its place
 		}
 	}

@@ -6,7 +6,9 @@ import (
 )
 
 const (
-	maxHold  = time.Second            // how long a burst waits for more providers
+	// MaxHold is how long a burst waits for more providers.
+	MaxHold = time.Second
+
 	burstGap = 100 * time.Millisecond // calls that are further apart are not a burst
 )
 
@@ -56,7 +58,7 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 	var connecting time.Time
 	for i, group := range groups {
 		o := p.offer(now, c, group)
-		burst := o.best != nil && p.inBurst(now, c, o.best)
+		burst := o.best != nil && o.best.lane(c.method).running > 0 && p.inBurst(now, c, o.best.lane(c.method).began)
 		another := c.Waiting.IsZero() && (p.calls > 0 || p.waiting > 1) // a program that makes one call needs one connection
 		if o.idle != nil && now.Sub(connecting) >= HeadStart && (another || burst || o.best == nil && now.Sub(o.connecting) >= HeadStart) {
 			p.connect(now, o.idle)
@@ -65,10 +67,11 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 		if connecting = latest(connecting, o.connecting); o.best == nil {
 			continue
 		}
-		if burst {
-			if until := p.holdUntil(c, connecting); now.Before(until) {
-				return Decision{Wait: true, Until: until}
-			}
+		if burst && c.hold(now, connecting).Wait {
+			return c.hold(now, connecting)
+		}
+		if p.measuring && p.running > 0 && p.inBurst(now, c, p.lastCall) && c.hold(now, p.started).Wait {
+			return c.hold(now, p.started) // a pool that opens at startup would stay wherever it went
 		}
 		if p.Ordered || o.best.breaker.ejected() {
 			return Decision{Provider: o.best}
@@ -81,30 +84,27 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 	case now.Sub(connecting) < HeadStart:
 		return Decision{Wait: true, Until: connecting.Add(HeadStart)}
 	}
-	return Decision{Wait: true, Until: now.Add(maxHold)} // a pause or a penalty may end first
+	return Decision{Wait: true, Until: now.Add(MaxHold)} // a pause or a penalty may end first
 }
 
-// inBurst reports whether a call may last long, and even the least loaded provider has just got another like it.
-func (p *Policy) inBurst(now time.Time, c *Call, best *Provider) bool {
-	if !c.Waiting.IsZero() {
-		now = c.Waiting
-	}
-	l := best.lane(c.method)
-	return !p.Ordered && !l.timed() && l.running > 0 && len(p.providers) > 1 && now.Sub(l.began) < burstGap
+// inBurst reports whether a call may last long, and arrived just after another began at the given time.
+func (p *Policy) inBurst(now time.Time, c *Call, other time.Time) bool {
+	return !p.Ordered && !c.Urgent && !c.method.timed() && c.arrived(now).Sub(other) < burstGap
 }
 
-// holdUntil returns how long a call of a burst waits for providers that are being connected or measured.
-func (p *Policy) holdUntil(c *Call, connecting time.Time) time.Time {
-	from := connecting
-	for _, v := range p.providers {
-		if v.RTT == 0 && v.Usable() {
-			from = latest(from, v.listed)
-		}
+func (c *Call) arrived(now time.Time) time.Time {
+	if c.Waiting.IsZero() {
+		return now
 	}
-	if !c.Waiting.IsZero() && c.Waiting.Before(from) {
-		from = c.Waiting
+	return c.Waiting
+}
+
+// hold makes a call wait for something that began at the given time, unless either is older than MaxHold.
+func (c *Call) hold(now, since time.Time) Decision {
+	if c.arrived(now).Before(since) {
+		since = c.arrived(now)
 	}
-	return from.Add(maxHold)
+	return Decision{Wait: now.Sub(since) < MaxHold, Until: since.Add(MaxHold)}
 }
 
 // lastResort takes the ejected and failing providers in turn.

@@ -1,5 +1,5 @@
 // Package balance chooses the provider for each call to a service: the nearest one that can take it
-// (B10). It also decides which providers need a connection. docs/internals/algorithms.md gives the
+// (B10). It also decides which providers need a connection. docs/internals/balancing.md gives the
 // reasons for its rules.
 //
 // The package is pure, so it must not perform I/O or read a clock. Package client drives it.
@@ -20,9 +20,6 @@ const (
 	// Calls are spread over MinWidth providers of a group, and over up to MaxWidth under load.
 	MinWidth = 4
 	MaxWidth = 64
-
-	// MaxMethods limits the methods whose response times are tracked. Others are balanced like streams.
-	MaxMethods = 128
 
 	widthLife  = 30 * time.Second       // how long a width outlasts the load that needed it
 	reviewTime = 100 * time.Millisecond // between updates of what fades with time
@@ -50,7 +47,6 @@ type Target struct {
 // A Provider is the policy's state for one peer. A change of its Target must be followed by [Policy.Set].
 type Provider struct {
 	Target
-	listed time.Time
 	state  State
 	since  time.Time // when state last changed
 	wanted bool      // the driver has yet to connect
@@ -85,6 +81,8 @@ type Policy struct {
 	providers []*Provider
 	groups    [][]*Provider // the healthy providers, by tier
 	standby   [][]*Provider // the unhealthy ones, as one group
+	started   time.Time     // when the first provider was listed
+	measuring bool          // there is a choice of providers, and some have no RTT yet
 	methods   map[string]*method
 	untimed   method // stands for all methods beyond MaxMethods
 
@@ -109,11 +107,12 @@ type Policy struct {
 // Set replaces the providers. They must be sorted by tier, with the unhealthy ones last.
 func (p *Policy) Set(now time.Time, providers []*Provider) {
 	p.providers, p.groups, p.standby = providers, nil, nil
+	if p.started.IsZero() && len(providers) > 0 {
+		p.started = now
+	}
+	p.measuring = len(providers) > 1 && slices.ContainsFunc(providers, func(v *Provider) bool { return v.RTT == 0 && !v.Unhealthy })
 	first := 0
 	for i, v := range providers {
-		if v.listed.IsZero() {
-			v.listed = now
-		}
 		switch {
 		case v.Unhealthy:
 			p.standby = [][]*Provider{providers[first:]}
@@ -219,7 +218,7 @@ func (p *Policy) review(now time.Time) {
 	if now.Sub(p.widenedAt) > widthLife {
 		p.width = MinWidth
 	}
-	if now.Sub(p.waitedAt) > maxHold {
+	if now.Sub(p.waitedAt) > MaxHold {
 		p.waiting = 0
 	}
 	current := moment{now, p.calls}

@@ -2,7 +2,6 @@ package balance
 
 import (
 	"math"
-	"strings"
 	"time"
 )
 
@@ -20,46 +19,16 @@ const (
 	// persistence is how long responses must be late before that counts as a queue rather than a pause.
 	persistence = 250 * time.Millisecond
 
-	// A provider has stalled if it leaves stallCalls unanswered for stallTime plus ten response times.
+	// A provider has stalled if it leaves stallCalls unanswered for stallTime plus probeSpacing response times.
 	stallCalls = 8
 	stallTime  = 500 * time.Millisecond
 
-	probeAge      = 3  // in seconds of age, before an estimate is renewed with a call
-	probeSpacing  = 10 // the same in response times, if that is longer, up to maxPause
-	queueMemory   = 5  // half-lives after which a queue is forgotten
-	maxMethodName = 512
+	probeAge     = 3  // in seconds of age, before an estimate is renewed with a call
+	probeSpacing = 15 // the same in response times, if that is longer, up to maxPause
+	queueMemory  = 5  // half-lives after which a queue is forgotten
 )
 
 func logOf(d time.Duration) float64 { return math.Log((max(d, 0) + resolution).Seconds()) }
-
-// A method is what the policy knows about one gRPC method. Each is timed separately, so that a change
-// in the mix of methods does not look like load.
-type method struct {
-	index    int
-	calls    uint64
-	samples  float64
-	noise    float64 // mean difference between consecutive samples of a provider, which a queue does not raise
-	streams  bool
-	compared uint64 // calls at the last comparison with a farther group
-}
-
-// timed reports whether the method is known to be unary. A forward cannot know before a call has ended.
-func (m *method) timed() bool { return m.samples > 0 && !m.streams }
-
-func (p *Policy) method(name string) *method {
-	if m := p.methods[name]; m != nil {
-		return m
-	}
-	if len(p.methods) == MaxMethods || len(name) > maxMethodName {
-		return &p.untimed
-	}
-	if p.methods == nil {
-		p.methods = map[string]*method{}
-	}
-	m := &method{index: len(p.methods) + 1}
-	p.methods[strings.Clone(name)] = m
-	return m
-}
 
 // An estimate is a moving average over calls.
 type estimate struct {
@@ -161,15 +130,15 @@ func (l *lane) queueAge(now time.Time) float64 {
 
 // known reports whether the estimate is current, or is about to be renewed by a call in flight.
 func (l *lane) known(now time.Time) bool {
-	if l.recent.weight == 0 || l.streams {
+	if l.recent.weight == 0 || l.streams() {
 		return false
 	}
-	if l.running > 0 && l.unanswered == 0 {
+	if l.running > 0 && now.Sub(l.began) < maxPause {
 		return true
 	}
 	elapsed := now.Sub(l.sampled.at)
 	return elapsed < probeAge*time.Second || moment{now, l.calls}.since(l.sampled) < probeAge ||
-		elapsed < maxPause && (l.running > 0 || elapsed < probeSpacing*l.recent.duration())
+		elapsed < min(maxPause, probeSpacing*l.recent.duration())
 }
 
 // growth returns the logarithm of the factor by which another call would exceed the recent load.

@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,23 @@ const Unsent = "g2g-unsent"
 
 // Last is the request header of a call whose caller has no other healthy provider to try.
 const Last = "g2g-last"
+
+type dialDeadlineKey struct{}
+
+// TunnelContext returns the context of a tunnel that outlives its dial. [DueWithin] sees the dial's deadline in it.
+func TunnelContext(dial context.Context) (context.Context, context.CancelFunc) {
+	deadline, _ := dial.Deadline()
+	return context.WithCancel(context.WithValue(context.Background(), dialDeadlineKey{}, deadline))
+}
+
+// DueWithin reports whether a call or a dial has less than the given time left.
+func DueWithin(ctx context.Context, d time.Duration) bool {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline, _ = ctx.Value(dialDeadlineKey{}).(time.Time)
+	}
+	return !deadline.IsZero() && time.Until(deadline) < d
+}
 
 // AttemptKey is the context key of an *Attempt.
 type AttemptKey struct{}

@@ -9,10 +9,11 @@ type tracked struct {
 }
 
 // Track includes a balancer in [Services.EachBalancer] until untrack is called. A call of report that
-// is under way can outlast untrack. A connection to one named peer balances nothing, and is left out.
+// is in progress can outlast untrack. A connection to one named peer, or one that tests a path, balances
+// nothing and is left out.
 func (c providers) Track(service, pick string, report func() balance.Report) (untrack func()) {
 	b := &tracked{service, pick, report}
-	if c.peer.IsZero() {
+	if c.peer.IsZero() && (c.forward == nil || len(c.forward.Find) > 0) {
 		c.services.balancers.Store(b, nil)
 	}
 	return func() { c.services.balancers.Delete(b) }

@@ -74,7 +74,7 @@ func (s *Services) lostMembership(ctx context.Context) (err error) {
 
 // connect opens a tunnel. It waits for a provider that has just started and cannot check roles yet.
 func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel, error) {
-	life, cancel := context.WithCancel(context.Background())
+	life, cancel := inflight.TunnelContext(ctx)
 	keep := context.AfterFunc(ctx, cancel)
 	t, check, err := s.Tunnel(life, to)
 	for pause := firstPause; pause < maxPause && status.Code(err) == codes.Unavailable && inflight.RequiredRole(err) != ""; pause += pause / 2 {
