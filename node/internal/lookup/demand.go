@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"context"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -14,6 +15,11 @@ const (
 	busyPins  = gossip.MaxPinned * 3 / 4 // shared by all such services, so that others keep their pins
 	busyLife  = 3 * time.Minute          // how long Widen has an effect
 	busyPause = time.Minute              // replaces refreshPause while Widen is being called
+
+	// A node whose providers are all farther than farRTT searches for others after firstFarPause. The
+	// pause doubles up to refreshPause.
+	farRTT        = 10 * time.Millisecond
+	firstFarPause = 2 * time.Second
 )
 
 // Widen makes Maintain keep another MaxProviders matches of l, up to MaxBusyProviders, until busyLife
@@ -26,7 +32,7 @@ func (f *Finder) Widen(l wire.Lookup) {
 		return // the view holds the whole network, or only one member can match
 	}
 	if !t.busy() {
-		t.wanted = MaxProviders
+		t.wanted, t.next = MaxProviders, time.Now()
 	}
 	t.widened = time.Now()
 	if time.Until(t.next) > busyPause {
@@ -56,4 +62,39 @@ func (f *Finder) quota(l wire.Lookup) (int, <-chan struct{}) {
 		}
 	}
 	return max(MaxProviders, min(t.wanted, busyPins/sharing)), f.raised
+}
+
+// An exploration is a series of searches for nearer providers.
+type exploration struct {
+	lookup wire.Lookup // excludes the providers seen so far, or those that left the view would be found again
+	pause  time.Duration
+	last   time.Time
+}
+
+// explore looks for about MaxProviders providers that e has not seen, if that is due. That can take
+// as many searches, because each ends at its first answer. It returns the time until it is due again.
+func (f *Finder) explore(ctx context.Context, e *exploration, have int) time.Duration {
+	f.excludeListed(ctx, &e.lookup)
+	if time.Since(e.last) >= e.pause {
+		for found := 0; found < MaxProviders; found += max(1, f.excludeListed(ctx, &e.lookup)) {
+			if _, err := f.extend(ctx, e.lookup, have); err != nil {
+				break
+			}
+		}
+		e.pause, e.last = min(2*e.pause, refreshPause), time.Now()
+	}
+	return e.pause - time.Since(e.last)
+}
+
+// excludeListed excludes the matches in the view from l, and returns their number.
+func (f *Finder) excludeListed(ctx context.Context, l *wire.Lookup) int {
+	s, err := f.directory.peers.Get(ctx)
+	if err != nil {
+		return 0 // the node has stopped or ctx is done
+	}
+	listed := f.directory.candidates(s, *l)
+	for _, e := range listed {
+		exclude(l, e.Contact)
+	}
+	return len(listed)
 }

@@ -36,11 +36,6 @@ const (
 
 	// pinRefresh is how often the providers of a service in use are pinned again.
 	pinRefresh = gossip.PinLife / 4
-
-	// A node whose providers are all farther than farRTT searches for others after firstFarPause. The
-	// pause doubles up to refreshPause.
-	farRTT        = 10 * time.Millisecond
-	firstFarPause = 2 * time.Second
 )
 
 // Errors of a search that did not find a member that responds.
@@ -104,7 +99,7 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 // Widen. It calls ready as soon as there is one, or when it is clear that there is none. Changed must
 // return a channel that is closed when the node's peers next change.
 func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-chan struct{}, ready func()) {
-	farPause, farSearch := firstFarPause, time.Now()
+	nearer := exploration{lookup: l, pause: firstFarPause, last: time.Now()}
 	for ctx.Err() == nil {
 		var raised <-chan struct{}
 		change, wait := changed(), pinRefresh
@@ -119,11 +114,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 				next, _ := f.extend(ctx, l, len(found)) // the pause covers any error
 				wait = min(wait, time.Until(next))
 			} else if peersOf(s)[found[0].ID].Distance > farRTT {
-				if time.Since(farSearch) >= farPause {
-					_, _ = f.extend(ctx, l, len(found)) // the pause covers any error
-					farPause, farSearch = min(2*farPause, refreshPause), time.Now()
-				}
-				wait = min(wait, farPause-time.Since(farSearch))
+				wait = min(wait, f.explore(ctx, &nearer, len(found)))
 			}
 		}
 		ready()

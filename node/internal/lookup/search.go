@@ -67,7 +67,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 	if err != nil {
 		return err
 	}
-	l.Signed, l.Known = true, nil
+	l.Signed = true
 	known := []*view.Contact{s.Self.Contact}
 	for _, e := range s.Entries {
 		known = append(known, e.Contact)
@@ -113,9 +113,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 
 // ask searches one ring for matches other than the known ones.
 func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.Contact, ring int) ([]*view.Contact, fanout.Coverage, error) {
-	for _, c := range known[max(0, len(known)-wire.MaxKnown):] {
-		l.Known = append(l.Known, wire.Version{Node: c.ID.Prefix(), Sequence: c.Sequence})
-	}
+	exclude(&l, known...)
 	question, err := wire.EncodeLookup(l)
 	if err != nil {
 		return nil, 0, ErrNotFound // no member can have an invalid name, service or tag
@@ -132,6 +130,15 @@ func (f *Finder) ask(ctx context.Context, l wire.Lookup, known []*view.Contact, 
 	}
 	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
 	return found[:min(len(found), MaxProviders)], result.Coverage, err
+}
+
+// exclude keeps member records from matching l. Beyond the limit, it drops the oldest exclusions.
+func exclude(l *wire.Lookup, records ...*view.Contact) {
+	known := slices.Clip(l.Known) // copies of l share the array
+	for _, c := range records {
+		known = append(known, wire.Version{Node: c.ID.Prefix(), Sequence: c.Sequence})
+	}
+	l.Known = known[max(0, len(known)-wire.MaxKnown):]
 }
 
 // confirm pins the members, waits for their probes, and returns those that respond. Views can list
