@@ -62,12 +62,18 @@ func runWorkers(t *testing.T, f func(*workers)) {
 	t.Helper()
 	inRegions(t, 1, 0, func(int) int { return 0 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
 		ws := &workers{testNetwork: nw}
+		var stops []func()
+		defer func() {
+			for _, stop := range stops {
+				stop()
+			}
+		}()
 		for i := range ws.all {
 			w, l := &ws.all[i], testutil.Must(nw.net.Host("127.0.0.1").Listen("127.0.0.1:0"))
 			w.busy = make(chan struct{}, 1)
 			server := grpc.NewServer(grpc.UnknownServiceHandler(w.handle))
 			go func() { _ = server.Serve(l) }()
-			defer server.Stop()
+			stops = append(stops, server.Stop)
 			nodes = append(nodes, nw.joinServer(1+i, nodes[0], func(tn *testNode) {
 				m.move(tn, i/2*2)
 				tn.cfg.Routes = []config.Passage{{Service: backendName, Address: l.Addr().String(), NoHealthCheck: true, Balance: config.BalanceConnection}}

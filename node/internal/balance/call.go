@@ -17,7 +17,8 @@ type Call struct {
 	method   *method
 	provider *Provider
 	began    time.Time
-	ahead    int       // calls of the method that the provider already had
+	others   int       // calls that the provider already had
+	ahead    int       // those of the same method
 	bypassed *Provider // the nearer provider that the call would normally have gone to
 }
 
@@ -40,6 +41,7 @@ const (
 
 // begin assigns a call to a provider.
 func (p *Policy) begin(now time.Time, c *Call, v *Provider) {
+	c.others = v.running
 	p.calls++
 	p.running++
 	v.running++
@@ -51,7 +53,7 @@ func (p *Policy) begin(now time.Time, c *Call, v *Provider) {
 }
 
 func (v *Provider) count() {
-	v.failures.begin(v.running)
+	v.failures.begin(v.running, v.usage.recent.calls/usageMemory.Seconds())
 	v.usage.begin()
 }
 
@@ -66,7 +68,7 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	m.classify(o)
 	switch {
 	case o >= TimedOut, o == Unanswered && m.streams():
-		p.fail(now, v)
+		p.fail(now, v, c.others)
 	case o != Unsent && o != Canceled:
 		v.failures.streak = 0
 	}
@@ -95,7 +97,7 @@ func (p *Policy) Observe(now time.Time, v *Provider, begins, failed bool) {
 		v.count()
 	}
 	if failed {
-		p.fail(now, v)
+		p.fail(now, v, 0)
 	} else if !begins {
 		v.failures.streak = 0
 	}

@@ -3,13 +3,16 @@ package balance
 import (
 	"math"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
 const (
-	failureWindow = 32          // calls that a failure rate covers, unless more are in flight
+	failureWindow = 32          // calls that a failure rate covers, unless the last second had more
 	failureMemory = time.Minute // time constant with which all counts fade
 	penaltyTime   = 3           // the same, in seconds of age, while a provider is failing
 	minFailures   = 2           // fewer never make a provider failing
+	forgiveness   = 0.05        // see Policy.forgive
 	longStreak    = 8           // failures in a row that make the earlier successes irrelevant
 
 	// minEvidence is the log-likelihood ratio at which two failure rates differ. Equal rates reach it
@@ -59,22 +62,44 @@ func tallyOf(group []*Provider) (sum tally) {
 type failures struct {
 	tally
 	streak  int
-	failing bool // it fails more calls than others, and gets none until that evidence has faded
+	failing bool // it fails more calls than others, and that evidence has not faded yet
+
+	// limit is the fewest calls in flight at which a call has recently failed. A provider that only sheds
+	// load keeps that many while it is failing. For a broken one, it soon falls to zero.
+	limit int
 }
 
-func (f *failures) begin(running int) {
-	if f.calls++; f.calls > float64(failureWindow+running) {
-		f.tally = f.times(float64(failureWindow+running) / f.calls)
+// avoided reports whether another call would probably fail.
+func (v *Provider) avoided() bool { return v.failures.failing && v.running >= v.failures.limit }
+
+func (f *failures) begin(running int, perSecond float64) {
+	if f.failing && running <= f.limit { // a success says nothing about a higher load
+		return
+	}
+	window := max(failureWindow, perSecond) + float64(running)
+	if f.calls++; f.calls > window {
+		f.tally = f.times(window / f.calls)
 	}
 }
 
-// fail records a failed call.
-func (p *Policy) fail(now time.Time, v *Provider) {
+// fail records the failure of a call that began with others in flight.
+func (p *Policy) fail(now time.Time, v *Provider, others int) {
 	f := &v.failures
+	switch {
+	case f.failed < 1:
+		f.limit = others
+	case !f.failing:
+		f.limit = min(others, 2*f.limit+1)
+	case others < f.limit:
+		f.limit = others - others/4
+	}
+	if !f.failing {
+		p.forgive(v.Tier)
+	}
 	v.usage.fail()
 	f.failed++
 	f.calls = max(f.calls, f.failed)
-	if f.streak++; f.streak == longStreak {
+	if f.streak++; f.streak == longStreak && f.failed < 1.5*longStreak { // at a higher rate, streaks are common
 		f.tally = tally{longStreak, longStreak}
 	}
 	p.compareFailures()
@@ -86,6 +111,17 @@ func (p *Policy) fail(now time.Time, v *Provider) {
 	p.doubt = min(2, p.doubt+f.rate()/2)
 	if f.streak == longStreak {
 		p.widen(now, p.width+1)
+	}
+}
+
+// forgive weakens the evidence against unused failing or farther providers, because a call has failed
+// in a tier. The more calls fail anyway, the likelier that evidence is chance, and the less a probe matters.
+func (p *Policy) forgive(tier int) {
+	unused := lists.Filter(p.providers, func(v *Provider) bool {
+		return v.running == 0 && (v.failures.failing || v.Tier > tier && v.failures.failed >= 1)
+	})
+	for _, v := range unused {
+		v.failures.tally = v.failures.times(1 - forgiveness/float64(len(unused)))
 	}
 }
 

@@ -22,7 +22,7 @@ type offer struct {
 func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 	members, places := p.members[:0], 0
 	for _, v := range group {
-		if v.state == Down || v.failures.failing || v.breaker.paused(now) || slices.Contains(c.Refused, v.ID) {
+		if v.state == Down || v.avoided() || v.breaker.paused(now) || slices.Contains(c.Refused, v.ID) {
 			continue
 		}
 		if o.narrow = places >= p.width; len(members) == p.width {

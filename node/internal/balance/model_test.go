@@ -25,6 +25,7 @@ type replica struct {
 	slowdown float64
 	failRate float64
 	failure  Outcome
+	sheds    bool // it fails a call instead of queuing it
 	silent   bool // connection attempts get no answer
 }
 
@@ -37,11 +38,12 @@ type model struct {
 	callers  []*caller
 
 	// These describe the requests.
-	method  func() string
-	work    func(method string) time.Duration
-	success Outcome
-	poison  float64 // the fraction that fails everywhere
-	failure Outcome // of those
+	method   func() string
+	work     func(method string) time.Duration
+	deadline time.Duration
+	success  Outcome
+	poison   float64 // the fraction that fails everywhere
+	failure  Outcome // of those
 
 	generation int // load ends when this changes
 	result     *result
@@ -86,6 +88,13 @@ func (m *model) add(count, workers int, rtt time.Duration) *model {
 
 // lone adds one near replica and five far ones.
 func (m *model) lone(workers int) *model { return m.add(1, workers, ms).add(5, workers, 21*ms) }
+
+func (m *model) shedding() *model {
+	for _, r := range m.replicas {
+		r.sheds = true
+	}
+	return m
+}
 
 func (m *model) draw(typical time.Duration, factor func() float64) *model {
 	m.work = func(string) time.Duration { return scale(typical, factor()) }
@@ -203,8 +212,17 @@ func (m *model) serve(r *replica, method string, poisoned bool) (time.Duration, 
 		return travel, r.failure
 	}
 	worker := slices.Index(r.free, slices.Min(r.free))
+	if r.sheds && r.free[worker] > m.now {
+		return travel, Failed
+	}
+	if m.deadline > 0 && r.free[worker] > m.now+m.deadline {
+		return m.deadline, TimedOut
+	}
 	r.free[worker] = max(r.free[worker], m.now) + scale(m.work(method), r.slowdown)
-	return r.free[worker] - m.now + travel, m.success
+	if took := r.free[worker] - m.now + travel; m.deadline == 0 || took < m.deadline {
+		return took, m.success
+	}
+	return m.deadline, TimedOut
 }
 
 // clients starts clients that each make one call after another.

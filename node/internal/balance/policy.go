@@ -12,12 +12,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Limits on connections.
 const (
 	// HeadStart is how long a provider may take to connect before the next one is tried in parallel.
 	// gRPC uses the same delay between the addresses of one target.
 	HeadStart = 250 * time.Millisecond
 
-	// Calls are spread over MinWidth providers of a group, and over up to MaxWidth under load.
+	// MinWidth providers of a group share the calls, and up to MaxWidth under load.
 	MinWidth = 4
 	MaxWidth = 64
 

@@ -45,7 +45,7 @@ type ProviderReport struct {
 // usageMemory is the time constant with which the recent figures of a report fade.
 const usageMemory = 3 * time.Second
 
-// usage holds the figures of one provider that only reports need.
+// usage holds the figures of one provider for reports.
 type usage struct {
 	calls, failures uint64
 	recent          tally

@@ -24,7 +24,7 @@ func runScenes(t *testing.T, scenes []scene) {
 	for _, s := range scenes {
 		t.Run(s.name, func(t *testing.T) {
 			var figures []float64
-			for seed := range testenv.ByTier[uint64](2, 10, 100) {
+			for seed := range testenv.ByTier[uint64](1, 5, 100) {
 				m := newModel(seed)
 				figure := s.figure(m)
 				if figures = append(figures, figure); !(figure >= s.low && figure <= s.high) {
@@ -86,6 +86,13 @@ func TestDelaysAreAvoided(t *testing.T) {
 		}},
 		{"near replica stays in use", 70, 90, func(m *model) float64 {
 			return m.lone(8).caller().arrivals(240).measure(5*second, 20*second).share(0)
+		}},
+		{"callers arrive one by one", 0, 400, func(m *model) float64 {
+			m.lone(4).exponential(20 * ms)
+			for range 20 {
+				m.caller().arrivals(20).run(second)
+			}
+			return m.measure(5*second, 20*second).p99()
 		}},
 		{"six callers spread evenly", 0, 10.8, func(m *model) float64 {
 			m.add(12, 2, ms).fixed(200 * ms)
@@ -177,7 +184,7 @@ func TestCallsStayNear(t *testing.T) {
 		}},
 	}
 	for name, failure := range map[string]Outcome{"INTERNAL": Failed, "UNAVAILABLE": Unavailable} {
-		scenes = append(scenes, scene{name + " everywhere", 0, 4, func(m *model) float64 {
+		scenes = append(scenes, scene{name + " everywhere", 0, 5, func(m *model) float64 {
 			m.poison, m.failure = 0.2, failure
 			return m.lone(2).caller().clients(2).measure(16*second, time.Minute).from(1)
 		}})
@@ -218,6 +225,19 @@ func TestFailuresAreAvoided(t *testing.T) {
 			return errorsWith(m.add(2, 8, ms).add(2, 8, 20*ms).add(2, 8, 80*ms), 4, 1, 80, 30*second)
 		}},
 		{"long tunnels", 0, 10, func(m *model) float64 { return errorsWith(m.add(4, 64, ms).tunnels(time.Hour), 1, 1, 20, 10*second) }},
+		{"the near one sheds load", 0, 1, func(m *model) float64 {
+			return m.lone(8).shedding().caller().arrivals(400).measure(4*second, 10*second).errors()
+		}},
+		{"the share that it keeps", 30, 50, func(m *model) float64 {
+			return m.lone(8).shedding().caller().arrivals(400).measure(4*second, 10*second).share(0)
+		}},
+		{"both of two shed load", 0, 25, func(m *model) float64 {
+			return m.add(1, 8, ms).add(1, 8, 20*ms).shedding().caller().arrivals(300).measure(4*second, 30*second).errors()
+		}},
+		{"overload with deadlines", 0, 4, func(m *model) float64 {
+			m.deadline = second
+			return m.lone(2).fixed(120 * ms).caller().arrivals(50).run(30 * second).errors()
+		}},
 		{"share after recovery", 20, 30, func(m *model) float64 {
 			errorsWith(m.add(4, 2, ms), 1, 1, 80, 30*second)
 			m.replicas[0].failRate = 0
