@@ -56,7 +56,13 @@ func (t *Tracker) Round(now time.Time) (change string) {
 		change = t.regroup(now)
 		t.nextGroups = now.Add(t.cfg.Rebuild * time.Duration(1+len(t.paths)/peersPerRound))
 	}
-	t.PeersChanged()
+	if due := t.shuffled.Add(t.cfg.Rebuild); t.forProviders && now.Before(due) {
+		t.stale, t.changed, t.nextRound = true, true, due // each shuffle makes callers connect to other providers
+	} else {
+		t.shuffled = now
+		t.PeersChanged()
+	}
+	t.forProviders = false
 	return change
 }
 
@@ -97,6 +103,12 @@ func (t *Tracker) regroupSoon(now time.Time) {
 		in = max(in, t.cfg.Rebuild)
 	}
 	t.regroupBy(now.Add(in))
+}
+
+// regroupProviders schedules a prompt regrouping that keeps the order within groups.
+func (t *Tracker) regroupProviders(now time.Time) {
+	t.forProviders = true
+	t.regroupBy(now.Add(providerDelay))
 }
 
 // regroupBy schedules a regrouping for the given time, unless one is due earlier.

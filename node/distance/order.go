@@ -56,7 +56,7 @@ func (t *Tracker) Order(now time.Time) []Place {
 
 // PeersChanged records that the set of eligible peers may have changed. It is cheap, because the
 // order is rebuilt only when it is next read.
-func (t *Tracker) PeersChanged() { t.stale, t.moved, t.changed = true, true, true }
+func (t *Tracker) PeersChanged() { t.stale, t.shuffle, t.moved, t.changed = true, true, true, true }
 
 // ContactsChanged records that the member record of a peer in the order may have changed.
 func (t *Tracker) ContactsChanged() { t.changed = true }
@@ -127,12 +127,28 @@ func (t *Tracker) arrange() {
 			stacks[last] = append(stacks[last], e.ID)
 		}
 	}
-	if t.cfg.Stacks {
+	switch {
+	case t.cfg.Stacks:
 		t.stack(stacks)
-	} else {
+	case t.shuffle:
 		order.Shuffle(stacks, t.cfg.Random)
+	default:
+		t.keepOrder(stacks)
+		slices.Reverse(stacks[last]) // the ungrouped peers are not a stack
 	}
+	t.shuffle = false
 	t.places = order.Append(order.Of(stacks[:last]), stacks[last])
+}
+
+// keepOrder sorts each stack so that its members are taken in their present order.
+func (t *Tracker) keepOrder(stacks [][]pki.ID) {
+	position := make(map[pki.ID]int, len(t.places))
+	for i, p := range t.places {
+		position[p.Peer] = i
+	}
+	for _, s := range stacks {
+		slices.SortStableFunc(s, func(a, b pki.ID) int { return position[b] - position[a] })
+	}
 }
 
 // stack sorts the members of each group by when they were first seen.

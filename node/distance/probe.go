@@ -92,7 +92,7 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 		p, oldest := t.path(id), now.Add(-t.sampleLife(e))
 		measured := p.samples.Count(oldest) >= latency.Enough
 		if measured && !p.grouped {
-			t.regroupBy(now.Add(providerDelay))
+			t.regroupProviders(now)
 		}
 		switch {
 		case p.probing, now.Sub(p.dialed) < providerSpacing:

@@ -75,3 +75,20 @@ func TestNoisyProviderIsProbedMoreOften(t *testing.T) {
 		t.Errorf("%d probes, want %d", probes, want)
 	}
 }
+
+// Each shuffle makes callers connect to other providers, so only the regular rounds shuffle.
+func TestMeasuringProvidersKeepsTheOrder(t *testing.T) {
+	d := tracker(12, Config{})
+	d.Round(start)
+	before := ids(d.Order(start))
+	for _, p := range d.PingProviders(start, before[:8], false) {
+		d.Answered(start, p.To, slices.Repeat([]time.Duration{time.Millisecond}, p.Count))
+	}
+	for _, shuffled := range []bool{false, true} {
+		now := d.NextRound()
+		d.Round(now)
+		if places := d.Order(now); places[0].Group != "A" || slices.Equal(ids(places), before) == shuffled || now.Sub(start) > rebuildEvery {
+			t.Errorf("after %s, want a shuffle: %t; got %v", now.Sub(start), shuffled, ids(places))
+		}
+	}
+}

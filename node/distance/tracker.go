@@ -51,13 +51,16 @@ type Tracker struct {
 
 	urgent map[pki.ID]bool // peers with a probe from PingProviders in flight
 
-	grouping   *latency.Grouping
-	groups     []latency.Group // of the last round, farthest first
-	nextRound  time.Time
-	nextGroups time.Time // no round regroups before this time
+	grouping     *latency.Grouping
+	groups       []latency.Group // of the last round, farthest first
+	nextRound    time.Time
+	nextGroups   time.Time // no round regroups before this time
+	shuffled     time.Time // by a round
+	forProviders bool      // the next round was scheduled by regroupProviders
 
 	places  []order.Place[pki.ID]
 	stale   bool     // places may be out of date
+	shuffle bool     // the groups must be shuffled for the next order
 	changed bool     // the order may have changed since the last call of Changed
 	moved   bool     // the peers in the order may differ from listed
 	listed  []pki.ID // the peers in the order at the last call of Moves, sorted
@@ -82,7 +85,7 @@ func New(cfg Config, now time.Time) *Tracker {
 	}
 	return &Tracker{
 		cfg: cfg, paths: map[pki.ID]*path{}, urgent: map[pki.ID]bool{}, nextProbe: now,
-		grouping: latency.NewGrouping(&cfg.Scratch.grouping), nextRound: now, stale: true, moved: true,
+		grouping: latency.NewGrouping(&cfg.Scratch.grouping), nextRound: now, stale: true, shuffle: true, moved: true,
 	}
 }
 
@@ -100,7 +103,7 @@ func (t *Tracker) Answered(now time.Time, id pki.ID, rtts []time.Duration) {
 	t.path(id).probing = false
 	if t.urgent[id] {
 		delete(t.urgent, id)
-		t.regroupBy(now.Add(providerDelay))
+		t.regroupProviders(now)
 	}
 	if t.cfg.View.Get(id) != nil {
 		t.add(now, id, rtts)
