@@ -55,7 +55,7 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		return
 	}
 	m.takeRevocations(now, c.ID, c)
-	if verdict := m.view.Judge(now, c); verdict == view.Newer || verdict == view.Full && m.makeSpace(now, c) {
+	if verdict := m.view.Judge(now, c); verdict == view.Newer || verdict == view.Full && m.makeSpaceForPin(now, c) {
 		m.storeRecord(now, c).Instead = true // it is no news to the rest of the network
 	}
 	e := m.view.Get(c.ID)
@@ -77,6 +77,21 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		m.sendProbe(now, e)
 	}
 	m.pins = append(m.pins, p)
+}
+
+// makeSpaceForPin is like makeSpace, but gives up an active peer if the view holds only active and pinned
+// ones. Any member can replace an active peer, whereas a pinned one is needed for itself.
+func (m *Machine) makeSpaceForPin(now time.Time, c *view.Contact) bool {
+	if m.makeSpace(now, c) {
+		return true
+	}
+	for i, id := range m.active.ids {
+		if e := m.linked(i); e != nil && !e.Pinned && len(m.active.ids) > soonActive {
+			m.dropLink(now, id)
+			return m.makeSpace(now, c)
+		}
+	}
+	return false
 }
 
 func (m *Machine) unpin(id pki.ID) {

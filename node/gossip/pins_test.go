@@ -62,3 +62,22 @@ func TestPinProbesNewPaths(t *testing.T) {
 		}
 	}
 }
+
+// If the view holds only pinned and active peers, a pin takes the place of an active one, down to a few.
+func TestPinDisplacesAnActivePeer(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	for i := 0; !a.view.Full(); i++ {
+		c := b.fakeMember(i)
+		if a.putMember(c, view.Alive); len(a.active.ids) <= soonActive {
+			a.activate(c.ID)
+		} else {
+			a.view.Get(c.ID).Pinned = true
+		}
+	}
+	for i, fits := range []bool{true, false} {
+		c := b.fakeMember(1000 + i)
+		if a.Pin(nw.now, c); (a.Held(c.ID) != nil) != fits || len(a.active.ids) != soonActive {
+			t.Errorf("pin %d: %d active peers, and the entry %v", i, len(a.active.ids), a.Held(c.ID))
+		}
+	}
+}
