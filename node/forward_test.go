@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
 // outcome is what became of one call through a forward.
@@ -319,4 +320,30 @@ func TestStopOfANodeThatCarriesCalls(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A call that arrives as soon as the forward's port is open waits for the rest of the node to start.
+func TestForwardWhileTheNodeStarts(t *testing.T) {
+	runProxy(t, func(p *proxyFixture) {
+		const address = "127.0.0.1:9100"
+		conn, result, bind := p.dialForward(address), make(chan error, 1), p.own.bind
+		defer conn.Close()
+		call := sync.OnceFunc(func() {
+			go func() {
+				_, err := ask(p.t.Context(), conn, say, "hello")
+				result <- err
+			}()
+			chans.Sleep(p.t.Context(), time.Second) // virtual
+		})
+		p.own.stop()
+		p.own.cfg.Forwards[0].Address = address
+		p.own.bind = func(at string) (net.Listener, error) {
+			if at != address {
+				call()
+			}
+			return bind(at)
+		}
+		p.own.start()
+		p.expectCode("the call", <-result, codes.OK)
+	})
 }

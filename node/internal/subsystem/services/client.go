@@ -64,8 +64,13 @@ func (c providers) WhyNone(service string) error {
 	return nil
 }
 
-// Connect returns the connection of a forward.
+// Connect returns the connection of a forward. It waits while the node is starting, because the
+// forward's port opens before the node has loaded its membership.
 func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
+	select {
+	case <-c.services.Life.Ready:
+	case <-c.services.Life.Stopping:
+	}
 	options, err := c.services.dialOptions(providers{services: c.services, forward: &s})
 	if err != nil {
 		return nil, err
