@@ -135,7 +135,7 @@ func TestCallsOverflowAndReturn(t *testing.T) {
 			}
 			expect("light load", say, 1, 30, 0, 0)
 			expect("streams", count, 16, 4, 0, 0)
-			expect("overload", say, 16, 10, 30, 60)
+			expect("overload", say, 16, 20, 20, 60)
 			expect("afterward", say, 1, 30, 0, 0)
 			ws.all[0].failing.Store(true)
 			ws.all[1].failing.Store(true)

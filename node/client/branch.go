@@ -43,10 +43,10 @@ func (b *branch) set(s balancer.State) {
 }
 
 // Observe implements [inflight.Observer].
-func (b *branch) Observe(begins bool, code codes.Code) {
+func (b *branch) Observe(tunnelMethod string, begins bool, code codes.Code) {
 	b.policy.mu.Lock()
 	defer b.policy.mu.Unlock()
-	b.policy.rules.Observe(time.Now(), &b.provider, begins, providerFault(code))
+	b.policy.rules.Observe(time.Now(), &b.provider, tunnelMethod, begins, providerFault(code))
 }
 
 // Responded implements [inflight.Observer].

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 type call struct {
 	balance.Call
 	attempt   *inflight.Attempt // nil on a connection without the node's dial options
+	ctx       context.Context   //nolint:containedctx // of the call
 	link      *link
 	presented []byte // the credentials that it carries
 	done      func(balancer.DoneInfo)
@@ -29,7 +31,7 @@ func newCall(info balancer.PickInfo) *call {
 		c = new(call)
 		c.done = c.end // bound once, because a method value allocates
 	}
-	c.Method = info.FullMethodName
+	c.Method, c.ctx = info.FullMethodName, info.Ctx
 	c.attempt, _ = info.Ctx.Value(inflight.AttemptKey{}).(*inflight.Attempt)
 	return c
 }
@@ -43,7 +45,7 @@ func (c *call) release() {
 // never sent, and before it picks a peer for a retry.
 func (c *call) end(info balancer.DoneInfo) {
 	defer c.release()
-	now, p, outcome := time.Now(), c.link.branch.policy, outcomeOf(info, c.attempt)
+	now, p, outcome := time.Now(), c.link.branch.policy, c.outcome(info)
 	c.link.end(now, info, c.presented)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,9 +57,13 @@ func (c *call) end(info balancer.DoneInfo) {
 	}
 }
 
-// outcomeOf classifies the end of a call. The attempt may be nil, and the call is then not timed.
-func outcomeOf(info balancer.DoneInfo, a *inflight.Attempt) balance.Outcome {
-	code := status.Code(info.Err)
+// outcome classifies the end of the call. Without an attempt, the call is not timed.
+func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
+	code, a := status.Code(info.Err), c.attempt
+	if code == codes.Canceled && a != nil && !a.Tunnel && inflight.DueWithin(c.ctx, time.Since(c.Began())/4) {
+		code = codes.DeadlineExceeded // a forward's client cancels just before the forward's own timer fires
+	}
+	silent := !info.BytesReceived || a != nil && !a.Tunnel && !a.Stream && a.Responses.Load() == 0 // headers can precede the work
 	switch {
 	case !info.BytesSent:
 		return balance.Unsent
@@ -65,13 +71,13 @@ func outcomeOf(info balancer.DoneInfo, a *inflight.Attempt) balance.Outcome {
 		return balance.Refused
 	case code == codes.Unavailable:
 		return balance.Unavailable
-	case !info.BytesReceived && code == codes.DeadlineExceeded:
+	case silent && code == codes.DeadlineExceeded:
 		return balance.TimedOut
-	case !info.BytesReceived:
+	case silent && code == codes.Canceled, !info.BytesReceived:
 		return balance.Canceled
 	case a != nil && a.Tunnel:
 		return tunnelOutcome(code, a)
-	case providerFault(code), code == codes.DeadlineExceeded && a != nil && a.Responses.Load() == 0:
+	case providerFault(code):
 		return balance.Failed
 	case a == nil || a.Stream || a.Requests.Load() > 1 || a.Responses.Load() > 1 || code == codes.OK && a.Responses.Load() == 0:
 		return balance.Streamed

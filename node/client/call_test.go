@@ -79,3 +79,31 @@ func TestUrgentCallIsNotHeld(t *testing.T) {
 		}
 	})
 }
+
+// A timeout counts as one even if headers came first, or if a forward's client reports it as a cancellation.
+func TestTimeoutsEjectAPeer(t *testing.T) {
+	for _, end := range []struct {
+		code            codes.Code
+		after           time.Duration
+		headers, ejects bool
+	}{
+		{codes.DeadlineExceeded, time.Second, true, true},
+		{codes.Canceled, 990 * time.Millisecond, false, true},
+		{codes.Canceled, 990 * time.Millisecond, true, true},
+		{codes.Canceled, 500 * time.Millisecond, false, false},
+	} {
+		testutil.Bubble(t, func(t *testing.T) {
+			c := ready(2)
+			for range 3 {
+				ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), inflight.AttemptKey{}, &inflight.Attempt{}), time.Second)
+				r := testutil.Must(c.picker().Pick(balancer.PickInfo{Ctx: ctx}))
+				time.Sleep(end.after)
+				cancel()
+				r.Done(balancer.DoneInfo{BytesSent: true, BytesReceived: end.headers, Err: status.Error(end.code, "no response")})
+			}
+			if next, _ := c.attempt(&inflight.Attempt{}); (next[0] == 2) != end.ejects {
+				t.Errorf("%+v: the next call went to peer %d", end, next[0])
+			}
+		})
+	}
+}

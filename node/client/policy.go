@@ -81,6 +81,13 @@ func (p *policy) attach(n *resolution) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rules.Ordered = n.pick == PickOrder
+	if s, ok := n.node.(settler); ok {
+		select {
+		case <-s.Settled():
+		default:
+			p.rules.Starting = true
+		}
+	}
 	if w, ok := n.node.(widener); ok {
 		p.widen = func() { w.Widen(n.service) }
 	}

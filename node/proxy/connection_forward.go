@@ -67,9 +67,10 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		timeout.Stop()
 		taken <- true
 		context.AfterFunc(ctx, func() { _ = c.Close() })
+		method := tunnelMethod(f.service)
 		observe := func(begins bool, code codes.Code) {
 			if call.Observe(begins, code); seen.Observer != nil {
-				seen.Observer.Observe(begins, code)
+				seen.Observer.Observe(method, begins, code)
 			}
 		}
 		responses := newResponseFilter(client.write, observe, field(PeerID, seen.peer.Load().String()))

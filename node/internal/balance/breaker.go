@@ -14,10 +14,10 @@ const (
 // A breaker is the circuit breaker of one provider. A provider that does not take calls is ejected:
 // it gets only one probe call after each pause, and is restored by its first response.
 type breaker struct {
-	pause       time.Duration // zero unless the provider is ejected
-	next        time.Time     // when the next probe is allowed
-	silent      int           // consecutive calls that timed out
-	unavailable time.Time     // when the backend last returned UNAVAILABLE
+	pause   time.Duration // zero unless the provider is ejected
+	next    time.Time     // when the next probe is allowed
+	silent  int           // consecutive calls that got no answer
+	tripped time.Time     // when timeouts or UNAVAILABLE last called for an ejection
 }
 
 func (b *breaker) ejected() bool { return b.pause > 0 }
@@ -39,18 +39,19 @@ func (b *breaker) begin(now time.Time) {
 	}
 }
 
-// finish records the outcome of a call, and reports whether it ejected or restored the provider.
-func (b *breaker) finish(now time.Time, o Outcome) (changed bool) {
+// finish records the outcome of a call, and reports whether it ejected or restored the provider. If
+// timeouts or UNAVAILABLE recur between responses, the requests may be at fault. Failure rates then
+// decide instead, unless strict is set.
+func (b *breaker) finish(now time.Time, o Outcome, strict bool) (changed bool) {
 	was, eject := b.ejected(), false
 	switch o {
 	case Unsent, Canceled:
 	case Refused:
 		eject = true
-	case TimedOut:
-		b.silent++
-		eject = b.silent >= maxSilent
-	case Unavailable: // if it recurs between responses, the requests may be at fault, so failure rates decide
-		eject, b.unavailable = now.Sub(b.unavailable) > maxPause, now
+	case TimedOut, Unavailable:
+		if b.silent++; o == Unavailable || b.silent >= maxSilent {
+			eject, b.tripped = strict || now.Sub(b.tripped) > maxPause, now
+		}
 	case Succeeded, Streamed, Answered, Unanswered, Failed:
 		b.silent, b.pause = 0, 0
 	}

@@ -22,10 +22,13 @@ type Call struct {
 	bypassed *Provider // the nearer provider that the call would normally have gone to
 }
 
+// Began returns when the call got its provider.
+func (c *Call) Began() time.Time { return c.began }
+
 // An Outcome is how a call ended.
 type Outcome int
 
-// The outcomes.
+// The outcomes. Those from TimedOut on are failures.
 const (
 	Unsent      Outcome = iota // it never left this node
 	Succeeded                  // one request got one response
@@ -33,7 +36,7 @@ const (
 	Answered                   // the request was at fault, as with NOT_FOUND
 	Canceled                   // the caller gave up
 	Unanswered                 // a tunnel's client sent data and closed first, and got no reply
-	TimedOut                   // the deadline passed without a byte from the provider
+	TimedOut                   // the deadline passed without a response
 	Failed                     // the provider may be at fault, as with INTERNAL
 	Unavailable                // the backend returned UNAVAILABLE
 	Refused                    // the provider did not pass the call on, or its connection broke
@@ -47,13 +50,13 @@ func (p *Policy) begin(now time.Time, c *Call, v *Provider) {
 	v.running++
 	v.turn, p.lastCall = p.calls, now
 	v.breaker.begin(now)
-	v.count()
+	v.count(c.method)
 	c.provider, c.began, c.ahead = v, now, v.lane(c.method).begin(now)
 	p.noteOverflow(now, c)
 }
 
-func (v *Provider) count() {
-	v.failures.begin(v.running, v.usage.recent.calls/usageMemory.Seconds())
+func (v *Provider) count(m *method) {
+	v.lane(m).failures.begin(v.running, v.usage.recent.calls/usageMemory.Seconds())
 	v.usage.begin()
 }
 
@@ -66,39 +69,34 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	l.running--
 	l.unanswered = 0
 	m.classify(o)
-	switch {
-	case o >= TimedOut, o == Unanswered && m.streams():
-		p.fail(now, v, c.others)
-	case o != Unsent && o != Canceled:
-		v.failures.streak = 0
-	}
-	unary := o == Succeeded && !m.streams()
-	if unary {
-		v.usage.observe(took)
-	}
+	p.noteOutcome(now, c, o)
 	// A call that was cut short shows only that the response would have taken longer.
-	overdue := timed && (o == TimedOut || o == Canceled) && l.recent.weight > 0 && logOf(took) > l.recent.mean
-	if unary && m != &p.untimed || overdue {
+	longer := l.recent.weight > 0 && logOf(took) > l.recent.mean
+	overdue := timed && (o == Canceled && longer || o == TimedOut && (longer || l.recent.weight == 0))
+	if o == Succeeded && !m.streams() && m != &p.untimed || overdue {
+		v.usage.observe(took)
 		l.observe(now, took, c.ahead)
 		c.correctBaseline(took)
 	}
-	if o == Unavailable && p.Ordered { // there are no failure rates to fall back on
-		o = Refused
+	if o == TimedOut && !p.Ordered && m.alsoTimesOutElsewhere(now, v) {
+		o = Failed // it may be a long poll, so failure rates decide
 	}
-	return v.breaker.finish(now, o) || timed != m.timed()
+	return v.breaker.finish(now, o, p.Ordered) || timed != m.timed()
 }
 
-// Observe records the start or the failure of a call within a whole gRPC connection to v.
-func (p *Policy) Observe(now time.Time, v *Provider, begins, failed bool) {
-	p.review(now)
+// Observe records the start or the end of a call within a whole gRPC connection to v. The method is
+// that of the connection's tunnel.
+func (p *Policy) Observe(now time.Time, v *Provider, method string, begins, failed bool) {
+	c := &Call{provider: v, method: p.method(method)}
+	p.review(now, c.method)
 	if begins {
-		p.calls++
+		c.method.calls++
 		p.lastCall = now
-		v.count()
+		v.count(c.method)
 	}
 	if failed {
-		p.fail(now, v, 0)
+		p.noteOutcome(now, c, Failed)
 	} else if !begins {
-		v.failures.streak = 0
+		p.noteOutcome(now, c, Succeeded)
 	}
 }

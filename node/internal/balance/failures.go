@@ -8,12 +8,14 @@ import (
 )
 
 const (
-	failureWindow = 32          // calls that a failure rate covers, unless the last second had more
-	failureMemory = time.Minute // time constant with which all counts fade
-	penaltyTime   = 3           // the same, in seconds of age, while a provider is failing
-	minFailures   = 2           // fewer never make a provider failing
-	forgiveness   = 0.05        // see Policy.forgive
-	longStreak    = 8           // failures in a row that make the earlier successes irrelevant
+	failureWindow = 64              // calls that a failure rate covers, unless the last second had more
+	failureMemory = 2 * time.Minute // time constant with which all counts fade
+	penaltyTime   = 3               // the same, in seconds of age, while a provider is failing
+	minFailures   = 2               // fewer never make a provider failing
+	forgiveness   = 0.05            // see Policy.forgive
+	longStreak    = 8               // failures in a row that make the earlier successes irrelevant
+	brokenStreak  = 4               // errors in a row, of any method, after which all methods avoid a failing provider
+	minDoubt      = 1.0 / 8         // calls to a farther group per failure
 
 	// minEvidence is the log-likelihood ratio at which two failure rates differ. Equal rates reach it
 	// about once in a thousand comparisons.
@@ -28,10 +30,10 @@ func (t tally) times(factor float64) tally { return tally{t.calls * factor, t.fa
 func (t tally) plus(u tally) tally { return tally{t.calls + u.calls, t.failed + u.failed} }
 
 func (t tally) rate() float64 {
-	if t.calls <= 0 {
+	if t.failed <= 0 {
 		return 0
 	}
-	return min(1, t.failed/t.calls)
+	return t.failed / max(t.calls, t.failed)
 }
 
 // logLikelihood returns how well the tally's own rate explains it.
@@ -43,22 +45,25 @@ func (t tally) logLikelihood() float64 {
 	return t.calls * (r*math.Log(r) + (1-r)*math.Log(1-r))
 }
 
-// worseThan reports whether t has a significantly higher failure rate than u, by the G-test.
-func (t tally) worseThan(u tally) bool {
-	return t.rate() > u.rate() && t.logLikelihood()+u.logLikelihood()-t.plus(u).logLikelihood() > minEvidence
+// evidence returns the log-likelihood ratio for t having a higher failure rate than u, as in the G-test.
+func (t tally) evidence(u tally) float64 {
+	if t.rate() <= u.rate() {
+		return 0
+	}
+	return t.logLikelihood() + u.logLikelihood() - t.plus(u).logLikelihood()
 }
 
-// tallyOf adds up the tallies of the providers in a group that can get calls.
-func tallyOf(group []*Provider) (sum tally) {
+// tallyOf adds up a method's tallies at the providers in a group that can get its calls.
+func (m *method) tallyOf(group []*Provider) (sum tally) {
 	for _, v := range group {
-		if v.state != Down && !v.failures.failing {
-			sum = sum.plus(v.failures.tally)
+		if f := v.failuresOf(m); f != nil && v.state != Down && !f.failing {
+			sum = sum.plus(f.tally)
 		}
 	}
 	return sum
 }
 
-// failures tracks the failed calls of one provider.
+// failures tracks the failed calls of one method at one provider.
 type failures struct {
 	tally
 	streak  int
@@ -69,8 +74,19 @@ type failures struct {
 	limit int
 }
 
-// avoided reports whether another call would probably fail.
-func (v *Provider) avoided() bool { return v.failures.failing && v.running >= v.failures.limit }
+// failuresOf returns nil if the provider was never considered for the method.
+func (v *Provider) failuresOf(m *method) *failures {
+	if m.index >= len(v.lanes) || v.lanes[m.index] == nil {
+		return nil
+	}
+	return &v.lanes[m.index].failures
+}
+
+// likelyToFail reports whether a call of the method should avoid the provider.
+func (v *Provider) likelyToFail(now time.Time, m *method) bool {
+	f := v.failuresOf(m)
+	return f != nil && f.failing && v.running >= f.limit || v.errors >= brokenStreak && now.Before(v.brokenUntil)
+}
 
 func (f *failures) begin(running int, perSecond float64) {
 	if f.failing && running <= f.limit { // a success says nothing about a higher load
@@ -82,9 +98,8 @@ func (f *failures) begin(running int, perSecond float64) {
 	}
 }
 
-// fail records the failure of a call that began with others in flight.
-func (p *Policy) fail(now time.Time, v *Provider, others int) {
-	f := &v.failures
+// add records the failure of a call that began with others in flight.
+func (f *failures) add(others int) {
 	switch {
 	case f.failed < 1:
 		f.limit = others
@@ -93,69 +108,95 @@ func (p *Policy) fail(now time.Time, v *Provider, others int) {
 	case others < f.limit:
 		f.limit = others - others/4
 	}
-	if !f.failing {
-		p.forgive(v.Tier)
-	}
-	v.usage.fail()
 	f.failed++
 	f.calls = max(f.calls, f.failed)
 	if f.streak++; f.streak == longStreak && f.failed < 1.5*longStreak { // at a higher rate, streaks are common
 		f.tally = tally{longStreak, longStreak}
 	}
-	p.compareFailures()
-	if f.failing || v.breaker.ejected() {
+}
+
+// noteOutcome updates the failure rates after a call.
+func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
+	v, m := c.provider, c.method
+	f := &v.lane(m).failures
+	switch {
+	case o == Unsent, o == Canceled:
 		return
+	case o < TimedOut && (o != Unanswered || !m.streams()):
+		f.streak, v.errors = 0, 0
+		return
+	case o != TimedOut: // a long poll can time out while all other methods work
+		v.errors++
 	}
-	// Only calls to other providers can show whether the requests are at fault. Their share is half the
-	// square of the failure rate, so rare failures cost almost none.
-	p.doubt = min(2, p.doubt+f.rate()/2)
-	if f.streak == longStreak {
-		p.widen(now, p.width+1)
+	if !f.failing {
+		p.forgive(m, v.Tier)
+	}
+	v.usage.fail()
+	f.add(c.others)
+	if p.compareFailures(m); f.failing {
+		v.brokenUntil = now.Add(firstPause)
+	} else if !v.breaker.ejected() {
+		// Only calls to other providers can show whether the requests are at fault.
+		if m.doubt = min(2, m.doubt+max(minDoubt, f.rate()/2)); f.streak == longStreak {
+			p.widen(now, p.width+1)
+		}
 	}
 }
 
-// forgive weakens the evidence against unused failing or farther providers, because a call has failed
-// in a tier. The more calls fail anyway, the likelier that evidence is chance, and the less a probe matters.
-func (p *Policy) forgive(tier int) {
+// forgive weakens the evidence against unused failing or farther providers, because a call has failed in
+// a tier. The more calls fail anyway, the likelier that evidence is chance, and the less a probe matters.
+func (p *Policy) forgive(m *method, tier int) {
 	unused := lists.Filter(p.providers, func(v *Provider) bool {
-		return v.running == 0 && (v.failures.failing || v.Tier > tier && v.failures.failed >= 1)
+		f := v.failuresOf(m)
+		return f != nil && v.lane(m).running == 0 && (f.failing || v.Tier > tier && f.failed >= 1)
 	})
 	for _, v := range unused {
-		v.failures.tally = v.failures.times(1 - forgiveness/float64(len(unused)))
+		f := v.failuresOf(m)
+		f.tally = f.times(1 - forgiveness/float64(len(unused)))
 	}
 }
 
 // compareFailures marks the providers that fail more calls than the rest of their group, or than another group.
-func (p *Policy) compareFailures() {
-	sums := p.sums[:0]
-	for _, group := range p.groups {
-		sums = append(sums, tallyOf(group))
+func (p *Policy) compareFailures(m *method) {
+	if p.Ordered {
+		return
 	}
-	p.sums = sums
+	p.sums = p.sums[:0]
+	for _, group := range p.groups {
+		p.sums = append(p.sums, m.tallyOf(group))
+	}
 	for _, v := range p.providers {
-		f := &v.failures
-		counted := !f.failing
-		if f.failing = false; f.failed < minFailures || !v.Usable() || p.Ordered {
+		f := v.failuresOf(m)
+		if f == nil {
 			continue
 		}
-		for i, others := range sums {
+		counted := !f.failing
+		if f.failing = false; f.failed < minFailures || !v.Usable() {
+			continue
+		}
+		for i, others := range p.sums {
 			if counted && v.Tier == p.groups[i][0].Tier {
 				others = others.plus(f.times(-1))
 			}
-			f.failing = f.failing || f.worseThan(others)
+			f.failing = f.failing || f.evidence(others) > minEvidence
 		}
 	}
 }
 
-func (p *Policy) fadeFailures(elapsed time.Duration, age float64) {
-	slowly, quickly := math.Exp(-elapsed.Seconds()/failureMemory.Seconds()), math.Exp(-age/penaltyTime)
-	p.doubt *= quickly
+// fadeFailures lets a method's failures fade. It does nothing if it has just run.
+func (p *Policy) fadeFailures(now time.Time, m *method) {
+	current, elapsed := moment{now, m.calls}, now.Sub(m.reviewed.at)
+	if elapsed < reviewTime {
+		return
+	}
+	slowly, quickly := math.Exp(-elapsed.Seconds()/failureMemory.Seconds()), math.Exp(-current.since(m.reviewed)/penaltyTime)
+	m.doubt, m.reviewed = m.doubt*slowly, current
 	for _, v := range p.providers {
-		if f := &v.failures; f.failing {
+		if f := v.failuresOf(m); f != nil && f.failing {
 			f.tally = f.times(quickly)
-		} else {
+		} else if f != nil {
 			f.tally = f.times(slowly)
 		}
 	}
-	p.compareFailures()
+	p.compareFailures(m)
 }

@@ -8,9 +8,9 @@ import (
 
 // An offer is what one group can do for a call.
 type offer struct {
-	best     *Provider // the connected provider that should get the call; nil if there is none
-	quickest *Provider // the connected provider with the shortest queue
-	delay    float64   // of quickest, in seconds
+	best    *Provider // the connected provider that should get the call; nil if there is none
+	queuing *Provider // see shortestQueue
+	delay   float64   // in seconds; zero unless all providers are late
 
 	idle       *Provider // the next provider to connect to
 	connecting time.Time // when the latest connection attempt in progress began
@@ -22,7 +22,7 @@ type offer struct {
 func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 	members, places := p.members[:0], 0
 	for _, v := range group {
-		if v.state == Down || v.avoided() || v.breaker.paused(now) || slices.Contains(c.Refused, v.ID) {
+		if v.state == Down || v.likelyToFail(now, c.method) || v.breaker.paused(now) || slices.Contains(c.Refused, v.ID) {
 			continue
 		}
 		if o.narrow = places >= p.width; len(members) == p.width {
@@ -30,7 +30,7 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		}
 		switch {
 		case v.state == Ready && v.breaker.ejected():
-			return offer{best: v, quickest: v} // a probe
+			return offer{best: v} // a probe
 		case v.state == Ready:
 			members = append(members, v)
 		case v.state == Connecting:
@@ -43,18 +43,30 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		places++
 	}
 	p.members = members
-	for _, v := range members {
-		if delay := v.lane(c.method).delay(now); o.quickest == nil || delay < o.delay {
-			o.quickest, o.delay = v, delay
-		}
-		if o.delay == 0 {
-			break
-		}
-	}
-	if o.best = o.quickest; len(members) > 1 {
+	if len(members) > 0 {
 		o.best = leastLoaded(now, c.method, members)
+		o.queuing, o.delay = shortestQueue(now, c.method, members)
 	}
 	return o
+}
+
+// shortestQueue returns the provider with the shortest queue among those that have one, and the seconds
+// by which even the quickest member would exceed its baseline. A member that is just as slow has no spare
+// capacity, even if its own baseline is too high to show that.
+func shortestQueue(now time.Time, m *method, members []*Provider) (queuing *Provider, delay float64) {
+	for _, v := range members {
+		if d := v.lane(m).delay(now); d > 0 && (queuing == nil || d < delay) {
+			queuing, delay = v, d
+		}
+	}
+	if queuing == nil {
+		return nil, 0
+	}
+	unloaded := math.Exp(queuing.lane(m).baseline.mean)
+	for _, v := range members {
+		delay = min(delay, v.lane(m).expected(now)-unloaded)
+	}
+	return queuing, max(0, delay)
 }
 
 // handshakeRTTs is about how many round trips a new connection takes.

@@ -1,6 +1,9 @@
 package balance
 
-import "strings"
+import (
+	"strings"
+	"time"
+)
 
 const (
 	// MaxMethods limits the methods whose response times are tracked. Others are balanced like streams.
@@ -11,8 +14,8 @@ const (
 	unaryProof = 100
 )
 
-// A method is what the policy knows about one gRPC method. Each is timed separately, so that a change
-// in the mix of methods does not look like load.
+// A method is what the policy knows about one gRPC method. Each is tracked separately, so that a change
+// in the mix of methods does not look like load or a fault.
 type method struct {
 	index    int
 	calls    uint64
@@ -20,6 +23,11 @@ type method struct {
 	noise    float64 // mean difference between consecutive samples of a provider, which a queue does not raise
 	unproven int     // unary calls that must still follow the last stream
 	compared uint64  // calls at the last comparison with a farther group
+	doubt    float64 // a call goes to a farther group when failures have raised this to 1
+	reviewed moment  // when its failures last faded
+
+	timedOutAt *Provider // where its latest timeout was
+	timedOut   time.Time
 }
 
 // timed reports whether the method is known to be unary. A forward cannot know before a call has ended.
@@ -49,4 +57,12 @@ func (m *method) classify(o Outcome) {
 	} else if o == Succeeded && m.streams() {
 		m.unproven--
 	}
+}
+
+// alsoTimesOutElsewhere records a timeout at v, and reports whether the previous one was recent and at
+// another provider.
+func (m *method) alsoTimesOutElsewhere(now time.Time, v *Provider) bool {
+	elsewhere := m.timedOutAt != v && now.Sub(m.timedOut) < maxPause
+	m.timedOutAt, m.timedOut = v, now
+	return elsewhere
 }

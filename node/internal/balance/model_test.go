@@ -25,8 +25,9 @@ type replica struct {
 	slowdown float64
 	failRate float64
 	failure  Outcome
-	sheds    bool // it fails a call instead of queuing it
-	silent   bool // connection attempts get no answer
+	lacks    string // a method that always fails
+	sheds    bool   // it fails a call instead of queuing it
+	silent   bool   // connection attempts get no answer
 }
 
 // A model runs callers and replicas in virtual time.
@@ -45,7 +46,8 @@ type model struct {
 	poison   float64 // the fraction that fails everywhere
 	failure  Outcome // of those
 
-	generation int // load ends when this changes
+	only       string // if set, results cover only this method
+	generation int    // load ends when this changes
 	result     *result
 }
 
@@ -190,7 +192,7 @@ func (c *caller) call(done func()) {
 		}
 		index, poisoned := int(d.Provider.ID[0]), c.random.Float64() < c.poison
 		took, outcome := c.serve(c.replicas[index], call.Method, poisoned)
-		if !poisoned {
+		if !poisoned && (c.only == "" || c.only == call.Method) {
 			result.add(index, c.now-began, took, outcome != c.success)
 		}
 		c.after(took, func() {
@@ -208,7 +210,7 @@ func (m *model) serve(r *replica, method string, poisoned bool) (time.Duration, 
 	if poisoned {
 		return travel, m.failure
 	}
-	if m.random.Float64() < r.failRate {
+	if m.random.Float64() < r.failRate || method == r.lacks {
 		return travel, r.failure
 	}
 	worker := slices.Index(r.free, slices.Min(r.free))

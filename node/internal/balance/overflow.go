@@ -25,11 +25,11 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 	if near.delay == 0 {
 		return near.best
 	}
-	l := near.quickest.lane(c.method)
+	l := near.queuing.lane(c.method)
 	chosen, unloaded := near, math.Exp(l.baseline.mean)
 	least := unloaded + near.delay
 	for _, group := range groups[1:] {
-		atBest := unloaded + extraRTT(near.quickest, group[0]).Seconds()
+		atBest := unloaded + extraRTT(near.queuing, group[0]).Seconds()
 		if atBest >= least {
 			continue
 		}
@@ -50,7 +50,7 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 		}
 	}
 	if chosen.best != near.best {
-		c.bypassed, l.avoided = near.quickest, now
+		c.bypassed, l.avoided = near.queuing, now
 		p.widen(now, p.width)
 	}
 	return chosen.best
@@ -71,19 +71,23 @@ func (p *Policy) reach(now time.Time, c *Call, group []*Provider) offer {
 func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*Provider) *Provider {
 	l := near.lane(c.method)
 	timeIt := l.calls >= max(firstComparison, 2*l.compared) && l.baseline.weight > 0 && l.known(now)
-	if p.doubt < 1 && !timeIt {
+	if l.doubt < 1 && !timeIt {
 		return nil
 	}
-	here := tallyOf(groups[0])
+	here := l.tallyOf(groups[0])
 	for _, group := range groups[1:] {
-		there := tallyOf(group)
-		mayFailLess := p.doubt >= 1 && near.failures.failed >= minFailures && (there.failed < minFailures || there.rate() < here.rate()/2)
+		there := l.tallyOf(group)
+		mayFailLess := l.doubt >= 1 && l.failures.failed >= minFailures && (there.failed < minFailures || there.rate() < here.rate()/2)
 		mayBeFaster := timeIt && group[0].RTT > 0 && l.baseline.mean > logOf(near.RTT+comparisonRatio*max(resolution, extraRTT(near, group[0])))
 		if !mayFailLess && !mayBeFaster {
 			continue
 		}
 		if o := p.reach(now, c, group); o.best != nil {
-			if p.doubt = max(0, p.doubt-1); mayBeFaster {
+			cost := 1.0
+			if here.evidence(there) > minEvidence/2.0 { // a few more calls will settle it
+				cost /= 4
+			}
+			if l.doubt = max(0, l.doubt-cost); mayBeFaster {
 				l.compared = l.calls
 			}
 			return o.best
@@ -91,7 +95,7 @@ func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*
 			return nil // a later call takes its place
 		}
 	}
-	if p.doubt = 0; timeIt {
+	if l.doubt = 0; timeIt {
 		l.compared = l.calls
 	}
 	return nil

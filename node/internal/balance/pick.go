@@ -27,8 +27,8 @@ func (d Decision) none() bool { return d.Provider == nil && !d.Wait }
 // Pick chooses the provider for a call. If it returns one, [Policy.Finish] must follow. The driver must
 // check [Policy.Wants] in any case.
 func (p *Policy) Pick(now time.Time, c *Call) Decision {
-	p.review(now)
 	c.method = p.method(c.Method)
+	p.review(now, c.method)
 	if !c.Waiting.IsZero() {
 		p.waiting = max(0, p.waiting-1)
 	}
@@ -70,7 +70,7 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 		if burst && c.hold(now, connecting).Wait {
 			return c.hold(now, connecting)
 		}
-		if p.measuring && p.running > 0 && p.inBurst(now, c, p.lastCall) && c.hold(now, p.started).Wait {
+		if (p.Starting || p.measuring) && p.running > 0 && p.inBurst(now, c, p.lastCall) && c.hold(now, p.started).Wait {
 			return c.hold(now, p.started) // a pool that opens at startup would stay wherever it went
 		}
 		if p.Ordered || o.best.breaker.ejected() {

@@ -56,9 +56,10 @@ type Provider struct {
 	turn    uint64  // the number of its latest call
 	lanes   []*lane // by method.index; nil if the method was never called there
 
-	breaker  breaker
-	failures failures
-	usage    usage
+	breaker     breaker
+	errors      int       // in a row, of any method
+	brokenUntil time.Time // see brokenStreak
+	usage       usage
 }
 
 // State returns the state of the connection.
@@ -79,6 +80,9 @@ type Policy struct {
 	// Ordered makes each call go to the first provider that accepts it, whatever its load.
 	Ordered bool
 
+	// Starting means that the node had just started when the policy did, so it may not have known all providers.
+	Starting bool
+
 	providers []*Provider
 	groups    [][]*Provider // the healthy providers, by tier
 	standby   [][]*Provider // the unhealthy ones, as one group
@@ -95,8 +99,7 @@ type Policy struct {
 
 	width     int
 	widenedAt time.Time
-	reviewed  moment
-	doubt     float64 // a call goes to a farther group when this reaches 1; see Policy.fail
+	reviewed  time.Time
 	overflow  overflow
 	lastCall  time.Time
 
@@ -121,7 +124,6 @@ func (p *Policy) Set(now time.Time, providers []*Provider) {
 			p.groups, first = append(p.groups, providers[first:i+1]), i+1
 		}
 	}
-	p.compareFailures()
 }
 
 // State returns the best state among the healthy providers.
@@ -211,8 +213,9 @@ func (p *Policy) widen(now time.Time, width int) {
 }
 
 // review lets old observations fade. It does nothing if it has just run.
-func (p *Policy) review(now time.Time) {
-	elapsed := now.Sub(p.reviewed.at)
+func (p *Policy) review(now time.Time, m *method) {
+	p.fadeFailures(now, m)
+	elapsed := now.Sub(p.reviewed)
 	if elapsed < reviewTime {
 		return
 	}
@@ -222,13 +225,11 @@ func (p *Policy) review(now time.Time) {
 	if now.Sub(p.waitedAt) > MaxHold {
 		p.waiting = 0
 	}
-	current := moment{now, p.calls}
-	p.fadeFailures(elapsed, current.since(p.reviewed))
 	p.fadeUsage(elapsed)
-	p.reviewed = current
+	p.reviewed = now
 }
 
-// A moment is a time, with the number of calls that had begun by then.
+// A moment is a time, with the number of a method's calls that had begun by then.
 type moment struct {
 	at    time.Time
 	calls uint64

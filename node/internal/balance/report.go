@@ -2,6 +2,7 @@ package balance
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/pki"
@@ -76,7 +77,9 @@ func (v *Provider) condition(now time.Time) (c Condition) {
 		return Unhealthy
 	case v.state == Down:
 		return Unreachable
-	case v.breaker.ejected() || v.failures.failing:
+	case v.breaker.ejected() || slices.ContainsFunc(v.lanes, func(l *lane) bool {
+		return l != nil && l.failures.failing && now.Sub(l.reviewed.at) < overflowLife
+	}):
 		return Failing
 	}
 	for _, l := range v.lanes {

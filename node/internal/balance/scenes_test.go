@@ -65,6 +65,12 @@ func TestCapacityIsUsed(t *testing.T) {
 		{"three groups", 220, unbounded, func(m *model) float64 {
 			return m.add(1, 2, ms).add(1, 2, 20*ms).add(3, 2, 80*ms).caller().clients(48).measure(5*second, 10*second).rate()
 		}},
+		{"two near replicas are full", 72, unbounded, func(m *model) float64 {
+			return m.add(2, 1, ms).add(2, 1, 80*ms).fixed(50*ms).caller().clients(16).measure(5*second, 20*second).rate()
+		}},
+		{"twelve near replicas are full", 1000, unbounded, func(m *model) float64 {
+			return m.add(12, 2, ms).add(12, 2, 20*ms).exponential(40*ms).caller().clients(144).measure(5*second, 5*second).rate()
+		}},
 		{"many light callers", 100, unbounded, func(m *model) float64 {
 			m.lone(2)
 			for range 8 {
@@ -175,6 +181,14 @@ func TestCallsStayNear(t *testing.T) {
 			m.lone(64).caller().clients(12).run(5 * second)
 			return m.fixed(200*ms).measure(5*second, 30*second).from(1)
 		}},
+		{"beside long polls that time out", 0, 5, func(m *model) float64 {
+			m.deadline, m.method = 3*second, func() string { return []string{"Get", "Poll"}[m.random.IntN(2)] }
+			m.work = func(method string) time.Duration {
+				return map[string]time.Duration{"Get": 20 * ms, "Poll": 4 * second}[method]
+			}
+			m.only = "Get"
+			return m.lone(64).caller().arrivals(6).measure(30*second, 2*time.Minute).from(1)
+		}},
 		{"methods alternate", 0, 0, func(m *model) float64 {
 			m.method = func() string { return []string{"Get", "Scan"}[m.now/(3*second)%2] }
 			m.work = func(method string) time.Duration {
@@ -224,6 +238,15 @@ func TestFailuresAreAvoided(t *testing.T) {
 		{"two whole groups", 0, 10, func(m *model) float64 {
 			return errorsWith(m.add(2, 8, ms).add(2, 8, 20*ms).add(2, 8, 80*ms), 4, 1, 80, 30*second)
 		}},
+		{"a seventh of the near one's calls", 0, 10, func(m *model) float64 { return errorsWith(m.lone(8), 1, 0.15, 20, 5*time.Minute) }},
+		{"twenty methods", 0, 5, func(m *model) float64 {
+			m.method = func() string { return fmt.Sprint(m.random.IntN(20)) }
+			return errorsWith(m.add(4, 2, ms), 1, 1, 80, 30*second)
+		}},
+		{"the near one lacks one method in ten", 0, 2, func(m *model) float64 {
+			m.method, m.lone(8).replicas[0].lacks = func() string { return fmt.Sprint(m.random.IntN(10)) }, "0"
+			return m.caller().arrivals(30).run(time.Minute).errors()
+		}},
 		{"long tunnels", 0, 10, func(m *model) float64 { return errorsWith(m.add(4, 64, ms).tunnels(time.Hour), 1, 1, 20, 10*second) }},
 		{"the near one sheds load", 0, 1, func(m *model) float64 {
 			return m.lone(8).shedding().caller().arrivals(400).measure(4*second, 10*second).errors()
@@ -237,6 +260,10 @@ func TestFailuresAreAvoided(t *testing.T) {
 		{"overload with deadlines", 0, 4, func(m *model) float64 {
 			m.deadline = second
 			return m.lone(2).fixed(120 * ms).caller().arrivals(50).run(30 * second).errors()
+		}},
+		{"with short deadlines", 0, 6, func(m *model) float64 {
+			m.deadline = 250 * ms
+			return m.add(1, 2, ms).add(2, 64, 60*ms).fixed(100*ms).caller().arrivals(40).measure(10*second, 30*second).errors()
 		}},
 		{"share after recovery", 20, 30, func(m *model) float64 {
 			errorsWith(m.add(4, 2, ms), 1, 1, 80, 30*second)

@@ -44,6 +44,7 @@ func (e estimate) duration() time.Duration {
 // A lane tracks the calls of one method to one provider.
 type lane struct {
 	*method
+	failures failures
 	running  int
 	recent   estimate
 	baseline estimate // the lowest that recent has reliably been
@@ -111,6 +112,8 @@ func (l *lane) observe(now time.Time, took time.Duration, ahead int) {
 		l.baseline = *e
 	}
 	switch late := l.baseline.weight > 0 && min(x, l.atLeast(*e)) > l.atMost(l.baseline)+tolerance; {
+	case l.queueAge(now) < queueMemory && ahead > 0 && min(x, e.mean) > l.baseline.mean+tolerance:
+		l.queued = current // a known queue needs less evidence
 	case !late:
 		l.lateFrom = time.Time{}
 	case l.queueAge(now) < queueMemory, !l.lateFrom.IsZero() && now.Sub(l.lateFrom) >= persistence:

@@ -62,7 +62,7 @@ type Attempt struct {
 // An Observer is the balancer's record of a peer. It learns of what happens before an attempt ends.
 type Observer interface {
 	// Observe counts a call within a whole gRPC connection, like [Call.Observe].
-	Observe(begins bool, code codes.Code)
+	Observe(tunnelMethod string, begins bool, code codes.Code)
 
 	// Responded records that a probe has succeeded.
 	Responded()
