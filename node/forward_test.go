@@ -297,7 +297,10 @@ func TestStopOfANodeThatCarriesCalls(t *testing.T) {
 				nw.waitFor(10*time.Second, "both are in its order", func() bool { return len(own.Serving(backendName)) == 2 })
 				conn = nw.dialForward(own.Info().Forwards[0])
 				defer conn.Close()
+			} else {
+				second.stop() // so that both calls go to the first
 			}
+			nw.expectCall(conn, codes.OK) // so that neither is held as part of a first burst
 			cfg := own.cfg
 			cfg.Stop.Timeout = 5 * time.Second
 			own.reload(cfg)

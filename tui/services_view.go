@@ -184,8 +184,8 @@ func compareLoad(a, b provider) int {
 	return cmp.Or(compareBool(a.load.GetCondition() == "", b.load.GetCondition() == ""), cmp.Compare(a.peer.GetLatencyMs(), b.peer.GetLatencyMs()))
 }
 
-// loadCells returns a provider's share, response time and failure rate. Without figures, use stands in
-// for the share, because another balancer may be calling the provider.
+// loadCells returns a provider's share, response time and failure rate. Without figures, use replaces
+// the share, because another balancer may be calling the provider.
 func (p provider) loadCells(use word) []word {
 	if p.load == nil {
 		return []word{use, {dim, "-"}, {dim, "-"}}
