@@ -87,7 +87,7 @@ func (r *reach) allowed() error {
 
 // usesGzip reports whether a response whose header has arrived uses gzip. It blocks until that is recorded.
 func (r *reach) usesGzip(ctx context.Context) bool {
-	if r.handed.Load() { // otherwise the connection lacks the stats handler
+	if r.handed.Load() && !r.heard.Load() { // a connection without the stats handler sets neither
 		select {
 		case <-r.header:
 		case <-ctx.Done():

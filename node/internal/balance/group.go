@@ -43,8 +43,7 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		places++
 	}
 	p.members = members
-	if len(members) > 0 {
-		o.best = leastLoaded(now, c.method, members)
+	if o.best = leastLoaded(now, c.method, members); len(p.groups) > 1 { // otherwise, calls cannot overflow
 		o.queuing, o.delay = shortestQueue(now, c.method, members)
 	}
 	return o
