@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -17,18 +16,33 @@ func BenchmarkForwardCPU(b *testing.B) {
 	if baseline == "" {
 		b.Skip("BASELINE_BINARY is not set")
 	}
-	current := filepath.Join(b.TempDir(), "g2g") // the test binary has more code and data than a release
-	if out, err := exec.Command("go", "build", "-o", current, "../..").CombinedOutput(); err != nil {
-		b.Fatalf("%v: %s", err, out)
-	}
-	backend := startLoadServer(b).address
+	binaries, backend := [2]string{copyOfBinary(b, built(b)), copyOfBinary(b, baseline)}, startLoadServer(b).address
 	for _, providers := range []int{1, 4} {
 		for _, w := range []workload{{1, 1, 100}, {8, 8, 100}} {
 			b.Run(fmt.Sprintf("providers=%d,calls=%d", providers, w.conns*w.callsPerConn), func(b *testing.B) {
-				compareCPU(b, w, forwardOf(b, current, backend, providers), forwardOf(b, baseline, backend, providers))
+				var pairs [2][2]*proxyPair
+				for first := range pairs { // each build starts first once
+					for _, i := range []int{first, 1 - first} {
+						pairs[first][i] = forwardOf(b, binaries[i], backend, providers)
+					}
+				}
+				compareCPU(b, w, pairs)
 			})
 		}
 	}
+}
+
+// copyOfBinary returns a new copy, because the way that a file was written can affect how its pages are mapped.
+func copyOfBinary(b *testing.B, path string) string {
+	copied := filepath.Join(b.TempDir(), "g2g")
+	data, err := os.ReadFile(path)
+	if err == nil {
+		err = os.WriteFile(copied, data, 0o700)
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	return copied
 }
 
 // forwardOf starts a caller and its providers, which all run the given binary.
@@ -50,25 +64,24 @@ func forwardOf(b *testing.B, binary, backend string, providers int) *proxyPair {
 }
 
 // compareCPU runs many short rounds, so that both sides of a round meet the same noise.
-func compareCPU(b *testing.B, w workload, current, baseline *proxyPair) {
+func compareCPU(b *testing.B, w workload, pairs [2][2]*proxyPair) {
 	const rounds, margin = 101, 10 // the ranks within margin of the median's are its 95% confidence interval
 	var ratios []float64
-	order, micros := []*proxyPair{current, baseline}, map[*proxyPair][]float64{}
-	for _, p := range order {
+	var micros [2][]float64
+	for _, p := range append(pairs[0][:], pairs[1][:]...) {
 		p.measure(b, w, benchTime) // warm up
 	}
 	for round := range rounds {
-		for _, p := range order {
-			_, cpu := p.measure(b, w, 200*time.Millisecond)
-			micros[p] = append(micros[p], cpu)
+		for _, i := range []int{round / 2 % 2, 1 - round/2%2} {
+			_, cpu := pairs[round%2][i].measure(b, w, 200*time.Millisecond)
+			micros[i] = append(micros[i], cpu)
 		}
 		if b.Failed() {
 			return
 		}
-		ratios = append(ratios, micros[current][round]/micros[baseline][round])
-		slices.Reverse(order)
+		ratios = append(ratios, micros[0][round]/micros[1][round])
 	}
 	slices.Sort(ratios)
 	b.Logf("%.1f µs CPU per call, baseline %.1f µs, ratio %.3f (%.3f to %.3f)",
-		median(micros[current]), median(micros[baseline]), median(ratios), ratios[rounds/2-margin], ratios[rounds/2+margin])
+		median(micros[0]), median(micros[1]), median(ratios), ratios[rounds/2-margin], ratios[rounds/2+margin])
 }
