@@ -71,7 +71,7 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	m.classify(o)
 	p.noteOutcome(now, c, o)
 	// A call that was cut short shows only that the response would have taken longer.
-	longer := l.recent.weight > 0 && logOf(took) > l.recent.mean
+	longer := o != Succeeded && l.recent.weight > 0 && logOf(took) > l.recent.mean
 	overdue := timed && (o == Canceled && longer || o == TimedOut && (longer || l.recent.weight == 0))
 	if o == Succeeded && !m.streams() && m != &p.untimed || overdue {
 		v.usage.observe(took)
