@@ -55,8 +55,8 @@ func (s hostShell) run(commands string) string {
 		if err != nil {
 			s.t.Fatalf("%s\nfailed on %s: %v\n%s", commands, s.node.name, err, output.String())
 		}
-		if line == end {
-			return output.String()
+		if rest, ok := strings.CutSuffix(line, end); ok { // a background process may have begun the line
+			return output.String() + rest
 		}
 		output.WriteString(line)
 	}
