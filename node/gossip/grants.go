@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -93,6 +92,7 @@ func (m *Machine) takeGrants(now time.Time, from pki.ID, list []roles.Signed, wh
 		m.effects.signed.add(Grants, lists.Map(taken, roles.Signed.Hash))
 	}
 	m.rolesChanged(old)
+	m.auditGrants(old, taken)
 	if len(taken) == 0 {
 		return m.grants.Hash() != hash
 	}
@@ -112,29 +112,10 @@ func (m *Machine) TakeCallerGrants(now time.Time, from pki.ID, list []roles.Sign
 	}
 }
 
-// rolesChanged publishes a new set, and reports each member in the view whose roles differ from those
-// in the old one.
+// rolesChanged publishes a new set, and reports how it differs from the old one.
 func (m *Machine) rolesChanged(old *roles.Set) {
 	m.effects.Roles, m.grants.cache = true, nil
-	if m.cfg.Terse || !m.RolesSynchronized() || old.IsEmpty() && m.grants.Set().IsEmpty() {
-		return
-	}
-	report := func(peer pki.ID, subject string, c pki.Chain) {
-		was, _ := old.Explain(c)
-		if is := m.rolesOf(c); is != was {
-			detail := subject + "now holds " + cmp.Or(is.Roles.String(), "no roles")
-			if is.MayGrant != was.MayGrant {
-				detail += " and may grant " + cmp.Or(is.MayGrant.String(), "none")
-			}
-			m.emit(KindRoles, Info, peer, "%s", detail)
-		}
-	}
-	report(pki.ID{}, "this node ", m.cfg.Chain)
-	for _, e := range m.view.Entries() {
-		if e.Listed() && e.State != view.Evicted {
-			report(e.ID, "", e.Chain)
-		}
-	}
+	m.reportRoles(old)
 }
 
 // rolesOf returns the roles that a chain has unless it is evicted itself.

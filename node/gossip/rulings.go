@@ -90,6 +90,7 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	}
 	batch := lists.Filter(records.Batch(taken), func(r rulings.Sealed) bool { return m.rulings.Spreads(now, r.Sealer) })
 	m.spreadRecords(now, Rulings, from, Records{Rulings: batch})
+	m.auditRulings(taken)
 	m.reportDiscarded(own)
 	m.enforceRulings(now)
 	return len(taken)
