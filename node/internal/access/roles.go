@@ -125,6 +125,10 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	want := req.apply(current)
 	if g.Roles, g.MayGrant = want.Roles, want.MayGrant; self {
 		g.Roles, g.MayGrant = want.Roles.Without(n.decision(n.Granted, target).Effect.Roles), pki.Roles{}
+	} else if req.KeepRoles && target != nil { // what it gave itself must last only while it may grant that
+		g.Roles = n.decision(n.Granted, target).Effect.Roles
+		after, _ := n.explain(n.Granted.With(n.with(), g), target)
+		want.Roles = g.Roles.Union(after.Roles)
 	}
 	if !own.IsZero() {
 		if err := n.CheckAuthority(own, g.Roles.Union(g.MayGrant)); err != nil {

@@ -32,9 +32,14 @@ func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want roles.Resu
 func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
 	after := p.rolesAfter()
 	for _, l := range p.bySubject[subject{token: token}] {
-		if got := after.Of(l.Chain).Roles; l.denied == nil && p.isCurrent(l) && got != want.Roles {
+		switch got := after.Of(l.Chain); {
+		case l.denied != nil || !p.isCurrent(l):
+		case !got.MayGrant.Without(want.MayGrant).IsZero():
+			p.warn("%s has a grant of its own, holds %s and may grant %s; change that with g2g roles set %s",
+				p.label(l.id), cmp.Or(got.Roles.String(), "no roles"), got.MayGrant, l.id.Short())
+		case got.Roles != want.Roles:
 			p.warn("%s has a grant of its own and holds %s; change that with g2g roles set %s",
-				p.label(l.id), cmp.Or(got.String(), "no roles"), l.id.Short())
+				p.label(l.id), cmp.Or(got.Roles.String(), "no roles"), l.id.Short())
 		}
 	}
 }

@@ -1,0 +1,60 @@
+package access
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+// delegation returns a world in which ops may grant web and db, and has given web to host.
+func delegation(t *testing.T) (w *world, root, ops, host *member) {
+	w, root = newWorld(t)
+	ops = w.admit(root, "ops", 1)
+	host = w.admit(ops, "host", 2)
+	w.setRoles(root, ops, "", "web db")
+	w.setRoles(ops, host, "web", "")
+	return w, root, ops, host
+}
+
+func (w *world) narrow(signer, subject *member, mayGrant string) {
+	w.t.Helper()
+	testutil.Must(w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), KeepRoles: true, MayGrant: named(mayGrant)}))
+}
+
+func (w *world) wantWarning(plan Plan, want string) {
+	w.t.Helper()
+	if !strings.Contains(fmt.Sprint(plan.Warnings), want) {
+		w.t.Errorf("the warnings are %q, want %q", plan.Warnings, want)
+	}
+}
+
+func TestNarrowingTakesSelfGrantedRoles(t *testing.T) {
+	for name, before := range map[string]func(w *world, root, ops, host *member){
+		"at once":            func(*world, *member, *member, *member) {},
+		"after widening":     func(w *world, root, _, host *member) { w.narrow(root, host, "db cache") },
+		"after it was kept":  func(w *world, root, ops, _ *member) { w.do(root, Request{Peer: ops.ID(), KeepOthers: true}) },
+		"after its ancestor": func(w *world, root, ops, _ *member) { w.narrow(root, ops, "web db cache") },
+	} {
+		w, root, ops, host := delegation(t)
+		w.narrow(ops, host, "db")
+		w.setRoles(host, host, "web db", "")
+		before(w, root, ops, host)
+		w.wantRoles("before it is narrowed "+name, host, "web db")
+		w.narrow(root, host, "")
+		w.wantRoles("narrowed "+name, host, "web")
+		w.narrow(root, host, "db")
+		w.wantRoles("widened again "+name, host, "web db")
+	}
+	w, root := newWorld(t)
+	w.setRoles(root, root, "web db", "")
+	w.narrow(nil, root, "web")
+	w.wantRoles("narrowed by the founder key", root, "web")
+}
+
+func TestNarrowingATokenNamesWhomItMisses(t *testing.T) {
+	w, root, ops, _ := delegation(t)
+	token, _ := ops.chain.Token(1)
+	w.wantWarning(testutil.Must(w.trySetRoles(root, RoleRequest{Token: token.String(), KeepRoles: true})), "may grant db,web")
+}
