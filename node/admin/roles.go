@@ -26,7 +26,7 @@ func (s *service) SetRoles(ctx context.Context, pb *adminpb.SetRolesRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.EvictResponse{Unchanged: len(r.Grants) == 0 && len(req.Signed) == 0}
+	out := &adminpb.EvictResponse{Unchanged: r.Repeats}
 	return withPlan(out, r, req.Founder && !req.DryRun), nil
 }
 

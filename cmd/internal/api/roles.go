@@ -100,7 +100,7 @@ func (c *Client) SetRoles(
 	defer cancel()
 	req.DryRun, req.Founder = false, founder != nil
 	reply, err := c.RPC.SetRoles(ctx, req)
-	if err != nil || founder == nil || reply.GetUnchanged() {
+	if err != nil || founder == nil || len(reply.GetGrantPayloads()) == 0 && reply.GetUnchanged() {
 		return membershipChangeOf(reply), err
 	}
 	signed, err := signGrants(founder, reply, previewed, func(g pki.Grant) bool {

@@ -21,14 +21,11 @@ func (c Actions) SetRoles(ctx context.Context, change tui.RoleChange) (tui.Plan,
 		r.changeOptions = o
 		result, err := setRoles(ctx, a, node, r, nil)
 		if err == nil {
-			a.Quiet = o.dryRun && !result.Unchanged
+			a.Quiet = o.dryRun
 			reportRolesSet(a, result, r)
 		}
 		return err
 	})
-	if err == nil && preview.Unchanged {
-		return tui.Plan{Preview: plan.Preview}, nil
-	}
 	roles, subject := cmp.Or(cli.List(r.roles), "no roles"), r.peer
 	plan.Question = "Change the roles of " + cli.Count(preview.MemberCount, "member") + "?"
 	if r.token != "" {

@@ -22,7 +22,7 @@ running. With --token, the command sets the roles of all members that joined wit
 is the only way to change those of a standing token's members.
 
 The roles that PEER may grant change only with --may-grant or --none. With --may-grant and no ROLE,
-PEER keeps the roles that it holds. A node cannot change what it may grant itself.
+PEER keeps the roles that an ancestor gave it. A node cannot change what it may grant itself.
 
 A node can grant only the roles that it may grant, and only to itself and its descendants, which are
 the nodes that joined through it. For any other change, pass --founder-key.
@@ -179,10 +179,10 @@ func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
 		now = append(now, mayGrant+cmp.Or(cli.List(r.mayGrant), "no roles"))
 	}
 	switch {
-	case result.Unchanged:
-		a.Note("%s already %s; nothing was changed", subject, strings.Join(now, " and "))
 	case result.DryRun:
 		reportDryRun(a, result)
+	case result.Unchanged:
+		a.Note("%s already %s; signed the grant again, in case other members hold a different one", subject, strings.Join(now, " and "))
 	default:
 		a.Note("%s now %s", subject, strings.Join(now, " and "))
 	}

@@ -33,6 +33,7 @@ type Facts struct {
 	Nominations []tokens.Sealed
 	Admissions  []admissions.Record
 	Granted     *roles.Set
+	Silent      []pki.ID // the members that seem to be running, but did not answer
 }
 
 // A subject is the node or token that a revocation record names.

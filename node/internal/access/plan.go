@@ -64,6 +64,7 @@ type Plan struct {
 	// Grants are to be signed too, and before those records.
 	Grants  []Grant
 	Subject pki.Chain // of the target of a change of roles, if it is known
+	Repeats bool      // a change of roles only signs again what this node already holds
 
 	Name     string      // of the target
 	Token    pki.TokenID // the target, or the valid standing token that it joined with

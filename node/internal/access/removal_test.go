@@ -1,11 +1,13 @@
 package access
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // delegation returns a world in which ops may grant web and db, and has given web to host.
@@ -57,4 +59,37 @@ func TestNarrowingATokenNamesWhomItMisses(t *testing.T) {
 	w, root, ops, _ := delegation(t)
 	token, _ := ops.chain.Token(1)
 	w.wantWarning(testutil.Must(w.trySetRoles(root, RoleRequest{Token: token.String(), KeepRoles: true})), "may grant db,web")
+}
+
+func TestRemovalOverridesForgottenGrants(t *testing.T) {
+	w, root := newWorld(t)
+	earlier := *w.admit(root, "host", 1)
+	host := w.admit(root, "host", 2)
+	w.setRoles(root, host, "", "")
+	backup := w.Granted
+	w.setRoles(root, host, "web", "")
+	w.grant(root, pki.Grant{Chain: earlier.chain.Hash(), Roles: named("web")})
+	atPeers := w.Granted
+
+	w.Granted = backup
+	plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: host.ID()}))
+	if !plan.Repeats {
+		t.Error("the plan reports a change")
+	}
+	w.Granted = atPeers
+	w.grant(root, plan.Unsigned()...)
+	w.wantRoles("once the nodes meet", host, "")
+	w.wantRoles("with its earlier admission", &earlier, "")
+}
+
+func TestRemovalOfNothingWithoutAnAncestor(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	w.Silent = []pki.ID{root.ID(), host.ID()}
+	w.setRoles(ops, host, "", "") // it has something to remove
+	if _, err := w.trySetRoles(ops, RoleRequest{Peer: host.ID()}); !errors.Is(err, ErrNotAbove) {
+		t.Errorf("a node that is cut off gets %v", err)
+	}
+	w.Silent = nil
+	w.stop(root, 0)
+	w.wantWarning(testutil.Must(w.trySetRoles(ops, RoleRequest{Peer: host.ID()})), "cannot reach root")
 }

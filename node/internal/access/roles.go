@@ -135,13 +135,20 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 			return Plan{}, err
 		}
 	}
-	if held := n.Granted.Held(g); held.Version == 0 || held.Roles != g.Roles || held.MayGrant != g.MayGrant || current != want {
-		p.addGrant(g)
-	}
+	p.addGrant(g) // even if it repeats the stored one, because peers may hold a newer version
 	if err := cmp.Or(p.checkGrants(), p.checkEffect(target, want)); err != nil {
 		return Plan{}, err
 	}
+	if current == want && req.Roles.Union(req.MayGrant).IsZero() && !own.IsZero() {
+		if err := p.checkAncestorsHeard(); err != nil {
+			return Plan{}, err
+		}
+	}
 	p.clearOtherAdmissions(req.Peer, target, want)
+	p.Repeats = current == want && !slices.ContainsFunc(p.Grants, func(g Grant) bool {
+		held := n.Granted.Held(g.Grant)
+		return held.Version == 0 || held.Roles != g.Roles || held.MayGrant != g.MayGrant
+	})
 	p.warnOfOwnGrants(g.Token, want)
 	p.warnOfTokens(target)
 	p.listMembers()

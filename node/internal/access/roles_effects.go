@@ -2,6 +2,7 @@ package access
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/roles"
@@ -11,14 +12,16 @@ import (
 // This file deals with what a change of roles means beyond its subject's present chain.
 
 // clearOtherAdmissions removes the roles of a member's other valid chains, if they exceed the wanted ones.
-// The member could otherwise return to such a chain, for example from a backup.
+// The member could otherwise return to such a chain, for example from a backup. A removal of all roles
+// covers every chain, because this node may have missed a grant.
 func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want roles.Result) {
 	exceeds := func(l *link) bool {
 		got := p.rolesAfter().Of(l.Chain)
 		return l != current && l.denied == nil && got.Intersect(want) != got
 	}
 	for _, l := range p.bySubject[subject{node: id}] {
-		if _, pod := l.Chain.StandingToken(); exceeds(l) && !pod && p.hasAuthority(p.signer, l) {
+		clears := exceeds(l) || want == roles.Result{} && l != current && l.denied == nil
+		if _, pod := l.Chain.StandingToken(); clears && !pod && p.hasAuthority(p.signer, l) {
 			p.addGrant(pki.Grant{Chain: l.Chain.Hash(), Name: p.name(id)})
 		}
 		if exceeds(l) {
@@ -26,6 +29,26 @@ func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want roles.Resu
 				p.label(id), l.token)
 		}
 	}
+}
+
+// checkAncestorsHeard handles a removal that finds nothing to remove. The operator may know of a grant that
+// this node has missed, and an ancestor's would take precedence. It warns of each ancestor that did not answer,
+// and fails if no other server did either.
+func (p *planner) checkAncestorsHeard() error {
+	answered := func(l *link) bool { return l.Running && !slices.Contains(p.Silent, l.id) }
+	connected := slices.ContainsFunc(p.links, func(l *link) bool {
+		return answered(l) && l.id != p.signer.ID() && l.Chain.Mode() == pki.Server
+	})
+	for l := p.current(p.signer.ID()); l != nil && l.parent != nil; l = l.parent {
+		if above := l.parent; hasAccess(above) && !answered(above) {
+			why := fmt.Sprintf("this node sees nothing to remove, but cannot reach %s, whose grants take precedence; %s",
+				p.label(above.id), p.runOn(above.Chain.Subject()))
+			if p.warn("%s", why); !connected {
+				return Refusal(why)
+			}
+		}
+	}
+	return nil
 }
 
 // warnOfOwnGrants names the members of a token whose roles a grant about that token does not decide.

@@ -40,7 +40,11 @@ func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out adm
 	}
 	change := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureGrants)
-		network := access.New(machine.Facts(now, found.Records))
+		facts := machine.Facts(now, found.Records)
+		for _, missed := range found.Missed {
+			facts.Silent = append(facts.Silent, missed.ID)
+		}
+		network := access.New(facts)
 		out.Plan, err = machine.PlanRoles(now, req.RoleRequest, network)
 		out.Warnings = append(out.Warnings, warnOfUnawareOfRemoval(network, out.Plan, found.Missed)...)
 		if err != nil || req.DryRun || req.Founder {
