@@ -4297,7 +4297,7 @@ type EvictResponse struct {
 	Members     []*Admission `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
 	MemberCount uint32       `protobuf:"varint,9,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"` // Length of the whole list.
 	Warnings    []string     `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                          // For example, why the list of members may be incomplete.
-	Unchanged   bool         `protobuf:"varint,11,opt,name=unchanged,proto3" json:"unchanged,omitempty"`                       // True if no revocation record or grant was needed.
+	Unchanged   bool         `protobuf:"varint,11,opt,name=unchanged,proto3" json:"unchanged,omitempty"`                       // True if the node's records already matched. SetRoles signs its grant again anyway.
 	// The grants that are signed. For an eviction, they replace those of the evicted signers.
 	Grants        []*Grant `protobuf:"bytes,12,rep,name=grants,proto3" json:"grants,omitempty"`
 	GrantPayloads [][]byte `protobuf:"bytes,13,rep,name=grant_payloads,json=grantPayloads,proto3" json:"grant_payloads,omitempty"` // The same, for the founder key to sign in the domain g2g/grant/v1.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -22,7 +23,9 @@ func (p *planner) carryGrants() {
 		}
 		was, is := p.decision(p.Granted, l), p.decision(after, l)
 		if !p.keepsAccess(before, l) && is.Signer.ID() == p.req.Peer { // Reinstate brings it back
-			was = p.decision(unevicted, l)
+			if was = p.decision(unevicted, l); p.signedWhileEvicted(was) {
+				was.Effect = roles.Result{}
+			}
 		}
 		if !was.Decides || was.Why == roles.SignerEvicted || was.Signer == is.Signer && is.Why != roles.SignerEvicted {
 			continue
@@ -33,6 +36,39 @@ func (p *planner) carryGrants() {
 		}
 		p.addGrant(g)
 		after = p.rolesAfter()
+	}
+}
+
+// signedWhileEvicted reports whether a verdict gives roles by a grant that is dated after its signer's eviction.
+func (n *Network) signedWhileEvicted(v roles.Verdict) bool {
+	at := n.EvictedAt(v.Signer.ID())
+	return v.Effect != roles.Result{} && !at.IsZero() && v.Version >= pki.Ruling{}.Next(at)
+}
+
+// maxWarnings is the number of warnings after which a plan names no more members.
+const maxWarnings = 64
+
+// warnOfReinstatedRoles names the members that return with other roles than they had. A vouch does not sign
+// the grants of an evicted signer again, because whoever has its key can backdate them.
+func (p *planner) warnOfReinstatedRoles() {
+	after, unevicted := p.rolesAfter(), p.Granted.With(nil)
+	for _, m := range lists.Filter(p.Members, func(m Member) bool { return m.Action == Reinstate }) {
+		l, command := p.current(m.ID), "g2g roles set "+m.ID.String()
+		if token, pod := l.Chain.StandingToken(); pod {
+			command = "g2g roles set --token " + token.String()
+		}
+		_, verdicts := p.explain(unevicted, l)
+		switch was := p.decision(unevicted, l); {
+		case len(p.Warnings) >= maxWarnings:
+			p.warn("more members may return with other roles than they had; check them with g2g roles")
+			return
+		case slices.ContainsFunc(verdicts, p.signedWhileEvicted):
+			p.warn("%s has a grant that its signer made while evicted, and returns with %s; to change that, run %s ROLE",
+				m.Label(), cmp.Or(m.RolesAfter.Roles.String(), "no roles"), command)
+		case was.Effect != p.decision(after, l).Effect:
+			p.warn("%s returns without the roles that %s gave it, because an eviction voids that grant; if they are right, run %s %s --may-grant '%s'",
+				m.Label(), p.label(was.Signer.ID()), command, cmp.Or(was.Effect.Roles.String(), "--none"), was.Effect.MayGrant)
+		}
 	}
 }
 

@@ -126,6 +126,7 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	p.listMembers()
 	p.warnOfLists()
 	p.warnOfUnseen()
+	p.warnOfReinstatedRoles()
 	return p.Plan, nil
 }
 

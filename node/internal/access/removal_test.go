@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
@@ -92,4 +93,41 @@ func TestRemovalOfNothingWithoutAnAncestor(t *testing.T) {
 	w.Silent = nil
 	w.stop(root, 0)
 	w.wantWarning(testutil.Must(w.trySetRoles(ops, RoleRequest{Peer: host.ID()})), "cannot reach root")
+}
+
+func TestVouchSaysHowToRestoreRoles(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	token := w.standing(ops)
+	pod := w.pod(token, "pod")
+	w.grant(ops, pki.Grant{Token: token.ID(), Roles: named("db")})
+	w.do(root, Request{Peer: ops.ID()})
+	w.wantWarning(w.do(root, Request{Peer: host.ID(), Vouch: true}), fmt.Sprintf("g2g roles set %s web", host.ID()))
+	w.wantWarning(w.do(root, Request{Peer: pod.ID(), Vouch: true}), fmt.Sprintf("g2g roles set --token %s db", token.ID()))
+	w.wantRoles("while its signer is evicted", host, "")
+	testutil.Must(w.trySetRoles(root, RoleRequest{Token: token.ID().String(), Roles: named("db")}))
+	w.wantRoles("after that command", pod, "db")
+	if plan := w.do(root, Request{Peer: ops.ID(), Vouch: true}); len(plan.Warnings) > 0 {
+		t.Errorf("no role is lost, but the warnings are %q", plan.Warnings)
+	}
+}
+
+func TestReinstatementGivesNoRoleSignedWhileEvicted(t *testing.T) {
+	for name, request := range map[string]func(ops, host *member) Request{
+		"vouch for the member": func(_, host *member) Request { return Request{Peer: host.ID(), Vouch: true} },
+		"vouch for the signer": func(ops, _ *member) Request { return Request{Peer: ops.ID(), Vouch: true} },
+		"keep and reinstate":   func(ops, _ *member) Request { return Request{Peer: ops.ID(), KeepOthers: true, Reinstate: true} },
+	} {
+		w, root, ops, host := delegation(t)
+		w.do(root, Request{Peer: ops.ID()})
+		w.Now = w.Now.Add(time.Hour)
+		w.grant(ops, pki.Grant{Chain: host.chain.Hash(), Roles: named("db")})
+		w.wantWarning(w.do(root, request(ops, host)), "host has a grant that its signer made while evicted, and returns with no roles")
+		w.wantRoles(name, host, "")
+	}
+	w, root, ops, host := delegation(t)
+	w.narrow(ops, host, "db")
+	w.do(root, Request{Peer: host.ID()})
+	w.grant(host, pki.Grant{Chain: host.chain.Hash(), Roles: named("db")})
+	w.do(root, Request{Peer: host.ID(), Vouch: true})
+	w.wantRoles("a signer without descendants", host, "web")
 }

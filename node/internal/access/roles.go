@@ -235,7 +235,17 @@ func (p *planner) checkGrants() (err error) {
 }
 
 // rolesAfter returns the grants in effect once the plan is carried out.
-func (p *planner) rolesAfter() *roles.Set { return p.Granted.With(p.after(), p.Unsigned()...) }
+func (p *planner) rolesAfter() *roles.Set {
+	grants := p.Unsigned()
+	for _, r := range lists.Filter(p.Rulings, func(r pki.Ruling) bool { return !r.Out && r.Joins != 0 }) { // see discardUnseen
+		for _, g := range p.Granted.All() {
+			if g.Signer.ID() == r.Node && signedAt(pki.Ruling{Version: g.Version}) >= r.Joins && g.Version < r.Version {
+				grants = append(grants, pki.Grant{Signer: g.Signer, Chain: g.Chain, Token: g.Token})
+			}
+		}
+	}
+	return p.Granted.With(p.after(), grants...)
+}
 
 // checkEffect returns an error unless the plan leaves a link, if there is one, with the wanted roles.
 func (p *planner) checkEffect(l *link, want roles.Result) error {

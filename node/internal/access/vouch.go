@@ -49,7 +49,7 @@ func (p *planner) vouch() error {
 // evicted and that this node has not seen, because the plan cannot list their effects.
 func (p *planner) discardUnseen(l *link) {
 	eviction, evicted := errors.AsType[*pki.Eviction](l.denied)
-	if !evicted || len(l.children) == 0 {
+	if !evicted || len(l.children) == 0 && p.rolesAfter().Of(l.Chain).MayGrant.IsZero() {
 		return
 	}
 	own := p.held(p.signer, subject{node: l.id})
