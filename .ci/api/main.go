@@ -18,6 +18,7 @@ var differs = map[string]string{
 	"pki.MaxToken":                "a bound that may rise",
 	"fanout.MaxQuestion":          "a bound that may rise",
 	"fanout.MaxAnswer":            "a bound that may rise",
+	"view.Features":               "has the flag of every feature that this version supports",
 	"adminpb.AdminClient":         "has every call of the service; programs get theirs from NewAdminClient",
 	"gossippb.GossipClient":       "has every call of the service; programs get theirs from NewGossipClient",
 	"gossippb.RegistrationClient": "has every call of the service; programs get theirs from NewRegistrationClient",

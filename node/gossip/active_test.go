@@ -152,7 +152,7 @@ func TestWhoOnlyAsksIsAsked(t *testing.T) {
 	waited, longest := 0, 0
 	for range 400 {
 		nw.now = nw.now.Add(time.Second)
-		a.compareState(nw.now, c, 0, Hashes{})
+		a.compareState(nw.now, nw.now, c, 0, Hashes{})
 		to, ok := a.partner(nw.now)
 		if !ok {
 			t.Fatal("nobody is to be asked")
@@ -162,7 +162,7 @@ func TestWhoOnlyAsksIsAsked(t *testing.T) {
 		if waited++; to == c {
 			waited = 0
 		} else {
-			a.compareState(nw.now, b, 0, Hashes{})
+			a.compareState(nw.now, nw.now, b, 0, Hashes{})
 		}
 		longest = max(longest, waited)
 	}

@@ -13,6 +13,21 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// broadcastState holds the table of broadcasts, and what remains to be delivered and saved.
+type broadcastState struct {
+	*broadcasts.Table
+	held     []heldBroadcast
+	unsaved  bool
+	nextSave time.Time
+}
+
+// A heldBroadcast waits for access records that this node may lack.
+type heldBroadcast struct {
+	broadcasts.Sealed
+	from pki.ID // the peer that passed it on
+	at   time.Time
+}
+
 func (m *Machine) broadcastTable() recordTable {
 	return recordTable{
 		hash:    m.broadcasts.Hash,
@@ -34,7 +49,7 @@ func (m *Machine) broadcastTable() recordTable {
 // openBroadcasts loads the saved broadcasts, to pass them on. It delivers none of them, even if their
 // IDs were lost, because only delivered broadcasts are saved.
 func (m *Machine) openBroadcasts(now time.Time, saved Tables) {
-	m.broadcasts = broadcasts.New(saved.Heard)
+	m.broadcasts.Table = broadcasts.New(saved.Heard)
 	if unlisted, _ := m.broadcasts.Take(now, saved.Broadcasts); len(unlisted) > 0 || len(m.broadcasts.Held()) < len(saved.Broadcasts) {
 		m.broadcastsChanged()
 	}
@@ -48,7 +63,15 @@ func (m *Machine) withholdBroadcasts(now time.Time) {
 
 // broadcastsChanged saves the delivered IDs now, and the broadcasts themselves when a save is due.
 func (m *Machine) broadcastsChanged() {
-	m.effects.Save.HeardChanged, m.saves[Broadcasts].dirty = true, true
+	m.effects.Save.HeardChanged, m.broadcasts.unsaved = true, true
+}
+
+// saveBroadcasts spaces out the saves that are not urgent, because each rewrites a whole file.
+func (m *Machine) saveBroadcasts(now time.Time, urgent bool) {
+	if b := &m.broadcasts; b.unsaved && (urgent || !now.Before(b.nextSave)) {
+		b.unsaved, b.nextSave = false, now.Add(saveSpacing)
+		m.effects.Save.Changed[Broadcasts] = true
+	}
 }
 
 // shouldPullBroadcasts has a client-mode member offer its own broadcasts, even to a peer that has
@@ -99,21 +122,38 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 	good := lists.Filter(list, func(b broadcasts.Sealed) bool { return m.checkChain(now, b.Chain) == nil })
 	news, changed := m.broadcasts.Take(now, good)
 	if len(news) == 0 {
-		m.saves[Broadcasts].dirty = m.saves[Broadcasts].dirty || changed
+		m.broadcasts.unsaved = m.broadcasts.unsaved || changed
 		return changed
 	}
 	m.broadcastsChanged()
 	if from == m.id {
-		m.saveTable(now, Broadcasts, true)
+		m.saveBroadcasts(now, true)
 		m.effects.signed.add(Broadcasts, lists.Map(news, broadcasts.Sealed.Hash))
-	}
-	if from == m.ID() || m.CaughtUp(now) {
 		m.deliver(now, news)
 	} else {
-		m.catchUp.held = append(m.catchUp.held, news...)
+		for _, b := range news {
+			m.broadcasts.held = append(m.broadcasts.held, heldBroadcast{b, from, now})
+		}
+		m.checkCatchUp(now)
 	}
 	m.spreadRecords(now, Broadcasts, from, Records{Broadcasts: records.Batch(news)})
 	return true
+}
+
+// releaseBroadcasts delivers the held broadcasts once the node has caught up, each as soon as the node
+// has the access records of the peer that passed it on. That peer cannot delay it beyond catchUpLimit.
+func (m *Machine) releaseBroadcasts(now time.Time) {
+	if len(m.broadcasts.held) == 0 || m.catchUp.awaitsRunningPeer() {
+		return
+	}
+	m.broadcasts.held = slices.DeleteFunc(m.broadcasts.held, func(b heldBroadcast) bool {
+		if now.Sub(b.at) < catchUpLimit && m.behind(now, b.from) {
+			return false
+		}
+		m.broadcastsChanged()
+		m.deliver(now, []broadcasts.Sealed{b.Sealed})
+		return true
+	})
 }
 
 // deliver emits an event for each broadcast whose sender is still a member.
@@ -141,5 +181,5 @@ func (m *Machine) delivered() []broadcasts.ID {
 
 // undelivered reports whether a broadcast has been received but is still held back.
 func (m *Machine) undelivered(id broadcasts.ID) bool {
-	return slices.ContainsFunc(m.catchUp.held, func(b broadcasts.Sealed) bool { return b.ID() == id })
+	return slices.ContainsFunc(m.broadcasts.held, func(b heldBroadcast) bool { return b.ID() == id })
 }

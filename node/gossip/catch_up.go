@@ -1,86 +1,195 @@
 package gossip
 
 import (
+	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
 const (
-	// catchUpQuorum is how many peers a returning node compares its revocation records with.
+	// catchUpQuorum is how many peers a returning node compares its access records with.
 	catchUpQuorum = 3
 
-	// catchUpLimit is how long it waits for them after its first contact with any peer.
-	catchUpLimit = 10 * time.Second
+	// catchUpLimit is how long it waits for them.
+	catchUpLimit = records.CatchUpLimit
 
-	// awayAfter is how long a node must have had no contact to catch up again.
+	// awayAfter is how long a running node must have had no contact to catch up again.
 	awayAfter = time.Minute
 )
 
-// catchUp is the state of fetching the evictions that a node missed while it was away. The first
-// peer that it hears from may be an evicted one, so it holds broadcasts until others have answered.
-// Only peers that it knew before count, because an attacker can create new ones.
+// catchUp is the state of fetching the access records that a node missed while it was stopped,
+// suspended or cut off. The first peer that it hears from may be the one that was removed, so it waits
+// for others. Only servers that it knew before count, because an attacker can create new members.
 type catchUp struct {
-	pending     map[pki.ID]bool // the peers not heard from yet; nil once the node has caught up
-	confirmed   int
-	deadline    time.Time // zero before the first contact
-	lastContact time.Time // on the wall clock, which also advances while the machine sleeps
-	held        []broadcasts.Sealed
+	pending    map[pki.ID]witness // nil once the node has caught up
+	anyPeer    bool               // the node knows no peer, so the first one counts
+	confirmed  int                // peers that have nothing more to pull
+	withGrants int                // those of them whose version carries grants
+	since      time.Time          // what a peer sent before this time is outdated; zero after a start
+	deadline   time.Time          // zero before the first contact
+
+	// resumed is when the node started or its suspension ended. It is zero once calls no longer wait.
+	// A node that is only cut off keeps serving, because that can last any length of time.
+	resumed      time.Time
+	synchronized bool // resumed has been zero since the start
+
+	// On the wall clock, which also advances while the host sleeps.
+	lastContact, lastTurn time.Time
 }
 
-func (m *Machine) beginCatchUp() {
-	c := &m.catchUp
-	c.pending, c.confirmed, c.deadline = nil, 0, time.Time{}
-	for _, a := range m.cache.entries {
-		if c.pending == nil {
-			c.pending = map[pki.ID]bool{}
-		}
-		c.pending[a.ID] = true
+// A witness is a peer that a returning node waits for.
+type witness struct {
+	synced  [NumRecordKinds]bool
+	stopped bool // its host has refused a connection
+}
+
+// startCatchUp begins the catch-up of a new machine.
+func (m *Machine) startCatchUp(now time.Time) {
+	c, chain := &m.catchUp, m.cfg.Chain
+	m.beginCatchUp(now)
+	c.since, c.resumed, c.lastTurn = time.Time{}, now, now.Round(0)
+	if len(m.cache.entries) == 0 && chain.Depth() > 1 && m.checkChain(now, chain.Until(chain.Depth()-2)) == nil {
+		c.anyPeer, c.deadline = true, now.Add(catchUpLimit) // there is at least its sponsor
 	}
+	m.checkCatchUp(now)
+}
+
+func (m *Machine) beginCatchUp(now time.Time) {
+	c := &m.catchUp
+	c.pending, c.confirmed, c.withGrants, c.since, c.deadline = map[pki.ID]witness{}, 0, 0, now, time.Time{}
+	for _, a := range m.cache.entries {
+		c.pending[a.ID] = witness{}
+	}
+	m.excuseFormerMembers(now)
+	m.nextCheck = earliest(m.nextCheck, now)
+}
+
+// excuseFormerMembers stops waiting for the peers that are evicted or whose membership has expired.
+// After a start, they are not in the view, so their chains come from the record of admissions.
+func (m *Machine) excuseFormerMembers(now time.Time) {
+	if len(m.catchUp.pending) == 0 {
+		return
+	}
+	for _, r := range m.admissions.All().Records {
+		id := r.Chain.Subject().ID()
+		if i, ok := m.cache.find(id); ok && m.cache.entries[i].Chain == r.Chain.Hash() && m.checkChain(now, r.Chain) != nil {
+			delete(m.catchUp.pending, id)
+		}
+	}
+}
+
+// noteTurn begins a catch-up if the node has been suspended since its previous turn.
+func (m *Machine) noteTurn(now time.Time) {
+	c, wall := &m.catchUp, now.Round(0)
+	if wall.Sub(c.lastTurn) > records.SuspendedAfter && !m.left {
+		m.beginCatchUp(now)
+		c.resumed, c.lastContact = now, wall
+	}
+	c.lastTurn = wall
 }
 
 // NoteContact records a request or response from a peer.
 func (m *Machine) NoteContact(now time.Time) {
+	m.noteTurn(now)
 	c, wall := &m.catchUp, now.Round(0)
 	if !c.lastContact.IsZero() && wall.Sub(c.lastContact) > awayAfter {
-		m.beginCatchUp()
+		m.beginCatchUp(now)
 	}
 	if c.lastContact = wall; c.deadline.IsZero() {
 		c.deadline = now.Add(catchUpLimit)
 	}
 }
 
-// caughtUpWith stops waiting for a peer. Confirmed is true if this node has all of the peer's
-// revocation records, and false if the peer is not running or cannot have any.
-func (m *Machine) caughtUpWith(now time.Time, id pki.ID, confirmed bool) {
-	c := &m.catchUp
-	if !c.pending[id] {
+// askWitnesses exchanges with a few pending peers, the active ones first, so that calls need not wait
+// for the regular exchanges. A node that has just started joins its peers anyway.
+func (m *Machine) askWitnesses(now time.Time) {
+	c, asked := &m.catchUp, 0
+	if c.pending == nil || c.since.IsZero() || c.resumed.IsZero() && c.deadline.IsZero() || m.Overloaded() {
 		return
 	}
-	delete(c.pending, id)
-	if confirmed {
-		c.confirmed++
+	for _, id := range slices.Concat(m.active.ids, m.view.IDs()) {
+		if _, pending := c.pending[id]; pending && asked < catchUpQuorum && !m.peerState(id).exchanging && m.due(now, m.peerState(id)) {
+			m.exchange(now, id)
+			asked++
+		}
+	}
+}
+
+// syncedWith records that a peer had nothing more to pull of one table at the time asOf.
+func (m *Machine) syncedWith(now, asOf time.Time, id pki.ID, kind RecordKind) {
+	c := &m.catchUp
+	if w, known := c.pending[id]; (known || c.anyPeer) && !asOf.Before(c.since) {
+		w.synced[kind], w.stopped = true, false
+		c.pending[id] = w
+		if !slices.ContainsFunc(accessKinds, func(k RecordKind) bool { return !w.synced[k] }) {
+			delete(c.pending, id)
+			if c.anyPeer = false; m.carries(id, Rulings) {
+				c.confirmed++
+			}
+			if m.carries(id, Grants) {
+				c.withGrants++
+			}
+		}
 	}
 	m.checkCatchUp(now)
 }
 
-// checkCatchUp delivers the held broadcasts once the node has caught up.
+// noteStopped records that a peer is not running.
+func (m *Machine) noteStopped(now time.Time, id pki.ID) {
+	if _, pending := m.catchUp.pending[id]; pending {
+		m.catchUp.pending[id] = witness{stopped: true}
+		m.checkCatchUp(now)
+	}
+}
+
+// checkCatchUp releases what no longer has to wait. Roles wait for stopped peers too, because the only
+// one that runs may be the member whose role was removed.
 func (m *Machine) checkCatchUp(now time.Time) {
-	c := &m.catchUp
-	waiting := len(c.pending) > 0 && c.confirmed < catchUpQuorum && (c.deadline.IsZero() || now.Before(c.deadline))
-	if waiting || m.left {
+	if m.left {
 		return
 	}
-	if len(c.held) > 0 {
-		m.broadcastsChanged()
-		m.deliver(now, c.held)
+	c := &m.catchUp
+	done := len(c.pending) == 0 && !c.anyPeer || c.withGrants >= catchUpQuorum
+	if !c.resumed.IsZero() && (done || now.Sub(c.resumed) >= catchUpLimit) {
+		if !done && !m.grants.Set().IsEmpty() {
+			m.emit(KindRoles, Warning, pki.ID{}, "synchronized grants with only %s in %s; the stored grants count, "+
+				"and may include roles that have been removed", counted(c.withGrants, "peer"), catchUpLimit)
+		}
+		c.resumed, c.synchronized, m.effects.Roles = time.Time{}, true, true
 	}
-	c.pending, c.held = nil, nil
+	if done || !c.deadline.IsZero() && !now.Before(c.deadline) {
+		c.pending, c.anyPeer = nil, false
+	}
+	m.releaseBroadcasts(now)
 }
 
-// CaughtUp reports whether the node has fetched the evictions that it may have missed.
+// awaitsRunningPeer reports whether a peer that may be running still has to confirm.
+func (c *catchUp) awaitsRunningPeer() bool {
+	for _, w := range c.pending { // the order does not matter
+		if !w.stopped {
+			return c.confirmed < catchUpQuorum
+		}
+	}
+	return c.anyPeer
+}
+
+// CaughtUp reports whether the node has fetched the access records that it may have missed, from
+// enough of the peers that are running.
 func (m *Machine) CaughtUp(now time.Time) bool {
+	m.noteTurn(now)
 	m.checkCatchUp(now)
-	return m.catchUp.pending == nil
+	return !m.catchUp.awaitsRunningPeer()
+}
+
+// RolesSynchronized reports whether the node has fetched the grants and evictions that it missed
+// before it started, or has stopped waiting for them. Effects.Roles reports a change.
+func (m *Machine) RolesSynchronized() bool { return m.catchUp.synchronized }
+
+// Resumed returns when the node started or its suspension ended, as long as calls that depend on a role
+// must wait, and otherwise the zero time. All says whether other calls must wait too. It has no effects.
+func (m *Machine) Resumed(now time.Time) (at time.Time, all bool) {
+	m.noteTurn(now)
+	return m.catchUp.resumed, m.catchUp.awaitsRunningPeer()
 }

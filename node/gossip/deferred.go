@@ -72,6 +72,11 @@ func (w *Withheld) Filter(msg Message) Message {
 	case PullResponse:
 		m.Records = m.without(w)
 		return m
+	case PushRequest:
+		if len(m.Broadcasts) > 0 {
+			m.Hashes = w.alter(m.Hashes)
+		}
+		return m
 	case ExchangeRequest:
 		m.Hashes = w.alter(m.Hashes)
 		return m
@@ -120,6 +125,6 @@ func (m *Machine) RestartCall(now time.Time, call uint64) {
 // accepts that broadcast again after a restart. Call it only after [Machine.Leave].
 func (m *Machine) PostponeBroadcast(id broadcasts.ID) {
 	b := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: id.Sender, Number: id.Number}}
-	m.catchUp.held = append(m.catchUp.held, b)
+	m.broadcasts.held = append(m.broadcasts.held, heldBroadcast{Sealed: b})
 	m.effects.Save.Changed[Broadcasts], m.effects.Save.HeardChanged = true, true
 }

@@ -145,7 +145,7 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 }
 
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
-	m.compareState(now, from, req.AliveHash, req.Hashes)
+	m.compareState(now, now.Add(-CallTimeout), from, req.AliveHash, req.Hashes) // the request may have waited in a socket
 	a := m.peerState(from)
 	a.gives, a.dataHash = req.Gives, req.DataHash
 	if len(req.Hints) > 0 && m.mode() == pki.Server {
@@ -166,6 +166,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	}
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
+	m.inviteOffers(from, &resp.Hashes, req.Hashes)
 	if resp.Hashes[Grants] == req.Hashes[Grants] {
 		resp.Hashes[Grants] = 0 // which also means that there is nothing to pull, and is not sent
 	}
@@ -201,7 +202,7 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	a := m.peerState(c.to)
 	a.lastPulled = now
 	m.linkConfirmed(now, c.to, resp)
-	m.compareState(now, c.to, resp.AliveHash, resp.Hashes)
+	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
 	a.gives, a.dataHash = resp.Gives, resp.DataHash
 	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
 	pending := len(m.outbox.pending)
@@ -234,10 +235,10 @@ func full(contacts []*view.Contact) bool {
 }
 
 // compareState handles the hashes with which an exchange partner summarizes its state.
-func (m *Machine) compareState(now time.Time, from pki.ID, alive uint64, hashes Hashes) {
+func (m *Machine) compareState(now, asOf time.Time, from pki.ID, alive uint64, hashes Hashes) {
 	if e := m.view.Get(from); e != nil {
 		e.LastExchange, e.AliveHash, e.HashAt = now, alive, now
-		m.compareRecords(now, e, hashes)
+		m.compareRecords(now, asOf, e, hashes)
 	}
 }
 

@@ -25,7 +25,6 @@ type grants struct {
 	*roles.Table
 	pushes records.PushLimit
 	cache  map[[sha256.Size]byte]roles.Result // by chain, for the current set
-	sync   grantSync
 }
 
 // collected holds the grants from a series of pulls that has not ended.
@@ -52,7 +51,6 @@ func (m *Machine) grantTable() recordTable {
 		},
 		export: func(t *Tables) { t.Grants = m.grants.All() },
 
-		synced:  func(now time.Time, peer pki.ID, confirmed bool) { m.syncedWith(now, peer, Grants, confirmed) },
 		feature: view.FeatureGrants, membersOnly: true,
 	}
 }
@@ -87,7 +85,7 @@ func (m *Machine) takeGrants(now time.Time, from pki.ID, list []roles.Signed, wh
 	if m.grants.Set() == old {
 		return false
 	}
-	m.tableChanged(now, Grants, from)
+	m.effects.Save.Changed[Grants] = true
 	if from == m.id {
 		m.effects.signed.add(Grants, lists.Map(taken, roles.Signed.Hash))
 	}
@@ -107,7 +105,7 @@ func (m *Machine) takeGrants(now time.Time, from pki.ID, list []roles.Signed, wh
 // TakeCallerGrants applies the grants that a caller has presented. It ignores them until the node
 // has synchronized, because the caller may withhold the one that removed its role.
 func (m *Machine) TakeCallerGrants(now time.Time, from pki.ID, list []roles.Signed) {
-	if m.RolesSynchronized() && from != m.id {
+	if m.catchUp.resumed.IsZero() && from != m.id {
 		m.takeGrants(now, from, list, false)
 	}
 }

@@ -105,14 +105,14 @@ func TestChangeOfRolesIsReported(t *testing.T) {
 	}
 }
 
-func TestSynchronizationNeedsBothTables(t *testing.T) {
-	for _, first := range []RecordKind{Rulings, Grants} {
+func TestSynchronizationNeedsEveryTable(t *testing.T) {
+	for first := range accessKinds {
 		nw := convergedNetwork(t, 1, 2, 10*time.Second)
 		a, peer := nw.nodes[0], nw.nodes[1].ID()
 		a.kill()
 		a.start()
-		for i, kind := range []RecordKind{first, Rulings + Grants - first} {
-			if a.records[kind].synced(nw.now, peer, true); a.RolesSynchronized() != (i == 1) {
+		for i, kind := range slices.Concat(accessKinds[first:], accessKinds[:first]) {
+			if a.syncedWith(nw.now, nw.now, peer, kind); a.RolesSynchronized() != (i == len(accessKinds)-1) {
 				t.Errorf("after %d tables, synchronized is %t", i+1, a.RolesSynchronized())
 			}
 		}

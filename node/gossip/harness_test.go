@@ -57,7 +57,8 @@ type testNode struct {
 	chain           pki.Chain
 	disk            Saved
 	backup          Saved
-	timerGeneration int // incremented to cancel the pending timer
+	lacks           uint32 // the feature flags that its member record omits
+	timerGeneration int    // incremented to cancel the pending timer
 	events          []Notice
 	sent            map[string]int // number of requests, by message name
 	signaturesSent  int            // data signatures
@@ -189,6 +190,7 @@ func (s randomReader) Read(b []byte) (int, error) {
 // sign simulates signing a member record. Different versions of a record get different payloads.
 func (tn *testNode) sign(c view.Contact) (*view.Contact, error) {
 	c.ID, c.Key = tn.identity.ID(), tn.identity.Key()
+	c.Features &^= tn.lacks
 	c.Sealed = pki.Envelope{Key: c.Key, Payload: fmt.Appendf(nil, "%s %d %d %x %t", c.ID, c.Sequence, c.Incarnation, c.Anchor, c.Left)}
 	return &c, nil
 }
@@ -324,9 +326,6 @@ func (tn *testNode) save(s Save) {
 	}
 	tn.disk.Admissions.Records = append(tn.disk.Admissions.Records, s.Admissions.Records...)
 	tn.disk.Update(s)
-	if s.Changed[Rulings] {
-		tn.sent["saved rulings"]++
-	}
 }
 
 // withRTTs returns the response to a ping with the round-trip times that a driver would measure. It

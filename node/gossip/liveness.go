@@ -93,6 +93,7 @@ func (r *PushRequest) addHeartbeat(now time.Time, e *view.Entry) {
 // tick detects that the process was paused. Failures during the pause may be this node's own, and
 // peers may have declared it dead, so it pushes its latest heartbeat.
 func (m *Machine) tick(now time.Time) {
+	m.noteTurn(now)
 	if !m.Overslept(now) {
 		return
 	}

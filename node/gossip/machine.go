@@ -17,7 +17,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/distance"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/internal/summary"
@@ -49,7 +48,7 @@ const (
 	cacheDialCalm     = 30 * time.Second       // the same, in a calm view without dead peers
 	recentlyLost      = time.Hour
 	isolatedDials     = 3                     // per check, while there is no active peer
-	saveSpacing       = 5 * time.Second       // between saves of the address cache, or of a table that peers changed
+	saveSpacing       = 5 * time.Second       // between saves of the address cache, or of the broadcasts from peers
 	fewAddresses      = 8                     // below this many saved addresses, each doubling is saved at once
 	syncSpacing       = 2 * time.Second       // between pulls of one table from one peer
 	emptySyncSpacing  = time.Minute           // the same, while neither side has changed since an empty pull
@@ -148,7 +147,7 @@ type Machine struct {
 	changedAt  time.Time // the last call of markChanged
 
 	records     [NumRecordKinds]recordTable
-	saves       [NumRecordKinds]saveState
+	offers      map[pki.ID]partialOffer
 	tokens      *tokens.Table
 	rulings     evictions
 	grants      grants
@@ -157,7 +156,7 @@ type Machine struct {
 	catchUp     catchUp
 	pins        []pin     // least recently used first
 	crowded     time.Time // when this view or a partner's was last full
-	broadcasts  *broadcasts.Table
+	broadcasts  broadcastState
 	services    *services
 	distances   *distance.Tracker
 	unreachable bool // some peer in the view may be unreachable
@@ -168,7 +167,7 @@ type Machine struct {
 	effects     Effects
 	aliveSet    aliveSet
 
-	nextExchange, nextCheck, nextPrune, nextRound time.Time
+	nextExchange, nextCheck, nextPrune, nextRound, nextCrossCheck time.Time
 }
 
 // call is a request in flight.
@@ -181,6 +180,7 @@ type call struct {
 	trial *trial        // of a ReachRequest that tests whether this node needs relays
 
 	collected *collected // for a pull of grants that continues an earlier one
+	unoffered *Records   // for one batch of an offer, the records that remain
 }
 
 // New returns the machine of a member that starts now. Its first Effects save the new incarnation.
@@ -189,7 +189,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m := &Machine{
 		spare: spare, scratch: &spare.work,
 		cfg: cfg, id: cfg.Identity.ID(), addresses: ownAddresses{base: cfg.Addresses}, own: saved.Own, view: view.New(cfg.Identity.ID()),
-		peerStates: map[pki.ID]*peerState{}, calls: map[uint64]*call{},
+		peerStates: map[pki.ID]*peerState{}, calls: map[uint64]*call{}, offers: map[pki.ID]partialOffer{},
 		cache:    newAddressCache(saved.Reserve, now),
 		services: newServices(cfg.Services, saved.Services, now),
 		aliveSet: aliveSet{at: now},
@@ -202,8 +202,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.grants.Table, m.effects.Roles = roles.New(cfg.Identity.Key(), m.rulings.Table, saved.Grants), true
 	m.revoked = newRevoked(now, saved.Revocations)
 	m.openAdmissions(now, saved)
-	m.beginCatchUp()
-	m.beginGrantSync(now)
+	m.startCatchUp(now)
 	m.openBroadcasts(now, saved.Tables)
 	m.records = m.newRecordTables()
 	m.view.Keep(cfg.DeadKeep)
@@ -288,7 +287,8 @@ func (m *Machine) Advance(now time.Time) {
 // check evaluates the peers. If a round is due, it also sends the ring probe.
 func (m *Machine) check(now time.Time) {
 	round := !now.Before(m.nextRound)
-	m.checkGrantSync(now)
+	m.checkCatchUp(now)
+	m.askWitnesses(now)
 	m.evaluate(now)
 	if round {
 		m.probeSuccessor(now)

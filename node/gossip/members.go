@@ -42,6 +42,7 @@ func (m *Machine) maintain(now time.Time) {
 	m.sweep()
 	if m.mayDial(now) {
 		m.seekActive(now)
+		m.keepCarrier(now)
 		m.askUnreachable(now)
 		m.dialCache(now)
 		m.dialServices(now)
@@ -50,7 +51,7 @@ func (m *Machine) maintain(now time.Time) {
 		m.keepDirectPeers(now)
 		m.measure(now)
 	}
-	m.crossCheckRulings(now)
+	m.crossCheck(now)
 	m.tendRelays(now)
 	m.reportOrder()
 	if !now.Before(m.nextPrune) {
@@ -62,10 +63,10 @@ func (m *Machine) maintain(now time.Time) {
 		}
 		m.refreshAdmissions(now)
 	}
-	m.checkCatchUp(now)
+	m.expireOffers(now)
 	m.reportMissing(now)
 	m.saveAdmissions(now, false)
-	m.saveTables(now, false)
+	m.saveBroadcasts(now, false)
 	if m.cache.dirty && !now.Before(m.cache.nextSave) {
 		m.saveCache(now)
 	}

@@ -116,6 +116,7 @@ type PushRequest struct {
 	Reached  bool // the caller has just reached these members, which the receiver suspected
 	Parted   bool // the caller has dropped the receiver as an active peer
 	Absences []admissions.Report
+	Hashes   Hashes // with broadcasts, those of the caller's revocation records and grants
 	Records
 }
 
@@ -127,13 +128,21 @@ type PullRequest struct {
 	Kind     RecordKind
 	Held     []uint64         // the hashes of the caller's records
 	Versions []tokens.Version // replaces Held for Nominations
-	Offered  Records          // a client-mode member's own records, which no peer can pull
+	Offered  Records          // records that the responder cannot pull
+
+	// In an offer of access records, which asks for none in return.
+	Offset int // records in its earlier requests
+	Total  int // records in all of its requests
 }
 
 // PullResponse carries one batch of the requested records.
 type PullResponse struct {
 	Kind RecordKind
 	Records
+
+	// Wanted has a bit for each hash in Held, which is set if the caller should offer that record. In the
+	// response to an offer, it is empty unless the responder has accepted the batch.
+	Wanted []byte
 }
 
 // SignatureRequest asks for a peer's full data signature.

@@ -21,7 +21,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	case ExchangeRequest:
 		return m.receiveExchange(now, from, req)
 	case PushRequest:
-		m.takeRecords(now, from, req.Records)
+		m.receivePushed(now, from, req)
 		m.learnAll(now, from, req.Contacts)
 		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
 		if req.Reached { // after the heartbeats, which may bring a peer within its limit
@@ -130,7 +130,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		return // this node may have been paused meanwhile
 	}
 	if how == Absent {
-		m.caughtUpWith(now, c.to, false)
+		m.noteStopped(now, c.to)
 	}
 	a.failures++
 	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/view"
@@ -16,6 +17,8 @@ type pullState struct {
 	at    time.Time
 	hash  uint64    // the peer's hash at that time
 	empty [2]uint64 // the peer's hash and this node's after a pull that brought nothing
+
+	lacking uint64 // the latest hash of the peer's access records, until this node has pulled them
 }
 
 // begin reports whether the next pull is due, and if so records it.
@@ -38,28 +41,56 @@ func (m *Machine) recordHashes() (h Hashes) {
 	return h
 }
 
-// compareRecords pulls from a server-mode peer the tables whose hashes differ from this node's.
-func (m *Machine) compareRecords(now time.Time, peer *view.Entry, hashes Hashes) {
-	if peer.Mode != pki.Server {
+// compareRecords pulls from a server-mode peer the tables whose hashes differ from this node's. The
+// hashes are no older than asOf.
+func (m *Machine) compareRecords(now, asOf time.Time, peer *view.Entry, hashes Hashes) {
+	for kind := range NumRecordKinds {
+		m.compareTable(now, asOf, peer, kind, hashes[kind])
+	}
+}
+
+func (m *Machine) compareTable(now, asOf time.Time, peer *view.Entry, kind RecordKind, theirs uint64) {
+	if peer == nil || peer.Mode != pki.Server {
 		return
 	}
-	for kind := range NumRecordKinds {
-		t := &m.records[kind]
-		theirs, ours := hashes[kind], t.hash()
-		if t.synced != nil && (theirs == ours || theirs == 0) {
-			t.synced(now, peer.ID, peer.Features&t.feature != 0)
+	t, p := &m.records[kind], &m.peerState(peer.ID).pulls[kind]
+	ours := t.hash()
+	if slices.Contains(accessKinds, kind) {
+		if theirs == ours || theirs == 0 {
+			p.empty = [2]uint64{} // a restore can bring the same hashes back
 		}
-		if theirs == ours {
-			continue
-		}
-		offered, ok := Records{}, theirs != 0
-		if t.shouldPull != nil {
-			offered, ok = t.shouldPull(now, peer, theirs)
-		}
-		if ok && m.peerState(peer.ID).pulls[kind].begin(now, theirs, ours) {
-			m.pull(now, kind, peer.ID, offered)
+		if p.lacking = theirs; theirs == ours || theirs == 0 || p.empty == [2]uint64{theirs, ours} {
+			p.lacking = 0
+			m.syncedWith(now, asOf, peer.ID, kind)
 		}
 	}
+	if theirs == ours {
+		return
+	}
+	offered, ok := Records{}, theirs != 0
+	if t.shouldPull != nil {
+		offered, ok = t.shouldPull(now, peer, theirs)
+	}
+	if ok && p.begin(now, theirs, ours) {
+		m.pull(now, kind, peer.ID, offered)
+	}
+}
+
+// behind reports whether a peer has announced access records that this node may lack, and pulls them
+// if that is due.
+func (m *Machine) behind(now time.Time, id pki.ID) (behind bool) {
+	a := m.peerStates[id]
+	if a == nil {
+		return false
+	}
+	for _, kind := range accessKinds {
+		if p, ours := &a.pulls[kind], m.records[kind].hash(); p.lacking != 0 && p.lacking != ours {
+			if behind = true; p.begin(now, p.lacking, ours) {
+				m.pull(now, kind, id, Records{})
+			}
+		}
+	}
+	return behind
 }
 
 func (m *Machine) pull(now time.Time, kind RecordKind, from pki.ID, offered Records) {
@@ -69,29 +100,58 @@ func (m *Machine) pull(now time.Time, kind RecordKind, from pki.ID, offered Reco
 }
 
 func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullResponse {
-	m.takeRecords(now, from, req.Offered)
-	return PullResponse{Kind: req.Kind, Records: m.records[req.Kind].missing(req)}
+	resp := PullResponse{Kind: req.Kind}
+	switch {
+	case !slices.Contains(accessKinds, req.Kind):
+		m.takeRecords(now, from, req.Offered)
+	case req.Total > 0:
+		if m.receiveOffer(now, from, req) {
+			resp.Wanted = []byte{1}
+		}
+		return resp
+	case m.needsOffers(from):
+		resp.Wanted = m.wanted(req)
+	}
+	resp.Records = m.records[req.Kind].missing(req)
+	return resp
 }
 
 // pulled handles the response to a pull.
 func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
 	var changed, done bool
-	from := c.to
+	from, req := c.to, c.req.(PullRequest)
+	if c.unoffered != nil {
+		m.offered(now, c, req, len(resp.Wanted) > 0)
+		return
+	}
 	t, p := &m.records[resp.Kind], &m.peerState(from).pulls[resp.Kind]
 	if t.collect == nil {
 		changed = t.take(now, from, resp.Records)
 	} else if changed, done = t.collect(now, c, resp.Records); !done {
 		return
 	}
-	if !changed {
+	if !changed && !m.beginOffer(now, from, req, resp.Wanted) {
 		p.empty = [2]uint64{p.hash, t.hash()}
-	} else if t.pullAll && p.hash != t.hash() {
+	} else if changed && (t.pullAll || len(resp.Wanted) > 0) && p.hash != t.hash() {
 		m.pull(now, resp.Kind, from, Records{})
 		return
 	}
-	if t.synced != nil {
-		t.synced(now, from, true)
+	if p.lacking == p.hash && !c.begun.Before(p.at) {
+		p.lacking = 0
 	}
+	if slices.Contains(accessKinds, resp.Kind) {
+		m.syncedWith(now, c.begun, from, resp.Kind)
+	}
+}
+
+// receivePushed handles the records in a push.
+func (m *Machine) receivePushed(now time.Time, from pki.ID, req PushRequest) {
+	for _, kind := range accessKinds {
+		if hash := req.Hashes[kind]; hash != 0 {
+			m.compareTable(now, now.Add(-CallTimeout), m.view.Get(from), kind, hash)
+		}
+	}
+	m.takeRecords(now, from, req.Records)
 }
 
 // takeRecords handles the records that a peer pushed or offered.
@@ -111,11 +171,15 @@ func (m *Machine) spreadRecords(now time.Time, kind RecordKind, from pki.ID, bat
 	if batch.IsZero() || client && (!t.clientsOffer || from != m.id) {
 		return
 	}
+	push := PushRequest{Records: batch}
+	if kind == Broadcasts { // which must not overtake the records that decide who may send them
+		push.Hashes[Rulings], push.Hashes[Grants] = m.rulings.Hash(), m.grants.Hash()
+	}
 	for _, id := range m.pushTargets(now, t, from) {
 		if client {
 			m.pull(now, kind, id, batch)
 		} else {
-			m.send(now, id, PushRequest{Records: batch})
+			m.send(now, id, push)
 		}
 	}
 }
@@ -138,30 +202,4 @@ func (m *Machine) pushTargets(now time.Time, t *recordTable, except pki.ID) (tar
 		}
 	}
 	return targets
-}
-
-// saveState spaces out the saves of one table. Each save rewrites a whole file, so a member that
-// signs thousands of records could otherwise keep the disk busy.
-type saveState struct {
-	dirty bool
-	next  time.Time
-}
-
-// tableChanged saves a table now if this node made the change, and otherwise when a save is due.
-func (m *Machine) tableChanged(now time.Time, kind RecordKind, from pki.ID) {
-	m.saves[kind].dirty = true
-	m.saveTable(now, kind, from == m.id)
-}
-
-func (m *Machine) saveTable(now time.Time, kind RecordKind, urgent bool) {
-	if s := &m.saves[kind]; s.dirty && (urgent || !now.Before(s.next)) {
-		s.dirty, s.next = false, now.Add(saveSpacing)
-		m.effects.Save.Changed[kind] = true
-	}
-}
-
-func (m *Machine) saveTables(now time.Time, urgent bool) {
-	for kind := range NumRecordKinds {
-		m.saveTable(now, kind, urgent)
-	}
 }

@@ -26,6 +26,10 @@ const (
 	NumRecordKinds
 )
 
+// accessKinds lists the access records, which can take access away. A node saves them at once, accepts
+// them from any member, and catches up on them before it acts.
+var accessKinds = []RecordKind{Rulings, Revocations, Grants}
+
 func (m *Machine) newRecordTables() [NumRecordKinds]recordTable {
 	return [...]recordTable{
 		Nominations: m.nominationTable(),
@@ -62,9 +66,6 @@ type recordTable struct {
 	// collect handles the response to a pull in place of take, for a kind that applies several
 	// responses together. It makes the next pull itself, unless done is true.
 	collect func(now time.Time, c *call, in Records) (changed, done bool)
-	// synced is called when a peer has nothing more to pull. Confirmed is false if that is because
-	// the peer lacks the feature.
-	synced func(now time.Time, peer pki.ID, confirmed bool)
 
 	feature      uint32 // that a peer needs to receive pushes
 	fanOut       int    // how many random active peers receive a push; 0 for all

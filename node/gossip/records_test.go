@@ -170,7 +170,7 @@ func (r recordTest) olderPeerIsLeftOut() {
 	sends := r.signed().Sends
 	hashes := r.a.recordHashes()
 	hashes[r.kind] = 0
-	r.a.compareRecords(r.nw.now, peer, hashes)
+	r.a.compareRecords(r.nw.now, r.nw.now, peer, hashes)
 	if sends = append(sends, r.a.Effects().Sends...); len(sends) > 0 {
 		r.Errorf("sends %+v", sends)
 	}

@@ -64,8 +64,7 @@ func (m *Machine) takeRevocations(now time.Time, from pki.ID, records ...*view.C
 		}
 	}
 	if changed {
-		m.effects.Trust = true
-		m.tableChanged(now, Revocations, from)
+		m.effects.Trust, m.effects.Save.Changed[Revocations] = true, true
 		m.spreadRecords(now, Revocations, from, Records{Revocations: revocations.Batch(news)})
 	}
 	return changed
@@ -73,6 +72,6 @@ func (m *Machine) takeRevocations(now time.Time, from pki.ID, records ...*view.C
 
 func (m *Machine) pruneRevocations(now time.Time) {
 	if m.revoked.Prune(now, func(c pki.Chain) bool { return m.checkChain(now, c) != nil }) {
-		m.effects.Trust, m.saves[Revocations].dirty = true, true
+		m.effects.Trust, m.effects.Save.Changed[Revocations] = true, true
 	}
 }

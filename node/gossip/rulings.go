@@ -18,9 +18,6 @@ import (
 // rejectionLife is how long a peer's rejection counts. It exceeds the longest backoff.
 const rejectionLife = 3 * lastRetry
 
-// crossCheckEvery is how often a client-mode node asks a server other than its own for revocation records.
-const crossCheckEvery = 30 * time.Second
-
 // evictions holds the revocation records and what is known about this node's own membership.
 type evictions struct {
 	*rulings.Table
@@ -28,8 +25,6 @@ type evictions struct {
 	rejection string // the reason that a peer gave for rejecting a call
 	by        pki.ID // that peer
 	at        time.Time
-
-	nextCrossCheck time.Time
 }
 
 func (m *Machine) rulingTable() recordTable {
@@ -41,26 +36,7 @@ func (m *Machine) rulingTable() recordTable {
 		prune:   m.pruneRulings,
 		export:  func(t *Tables) { t.Rulings = m.rulings.All() },
 
-		synced: func(now time.Time, peer pki.ID, confirmed bool) {
-			m.caughtUpWith(now, peer, confirmed)
-			m.syncedWith(now, peer, Rulings, confirmed)
-		},
 		pullAll: true, feature: view.FeatureRulings, membersOnly: true,
-	}
-}
-
-// crossCheckRulings has a client-mode node pull the records from a random server that is not one of its
-// few active peers. If all of those are evicted, none of them can tell it, and nobody calls a client.
-func (m *Machine) crossCheckRulings(now time.Time) {
-	if m.mode() != pki.Client || len(m.active.ids) == 0 || now.Before(m.rulings.nextCrossCheck) {
-		return
-	}
-	m.rulings.nextCrossCheck = now.Add(m.jittered(crossCheckEvery))
-	others := lists.Filter(m.view.Entries(), func(e *view.Entry) bool {
-		return e.Server() && e.State == view.Alive && !e.Unreachable && e.Features&view.FeatureRulings != 0 && !m.Active(e.ID)
-	})
-	if len(others) > 0 {
-		m.pull(now, Rulings, others[m.cfg.Random.IntN(len(others))].ID, Records{})
 	}
 }
 
@@ -84,7 +60,8 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 		return 0
 	}
 	m.rulingsChanged()
-	m.tableChanged(now, Rulings, from)
+	m.effects.Save.Changed[Rulings] = true
+	m.saveAdmissions(now, m.admissions.Unsaved()) // they prove to allow lists which IDs are evicted
 	if from == m.id {
 		m.effects.signed.add(Rulings, lists.Map(taken, rulings.Sealed.Hash))
 	}
@@ -143,6 +120,7 @@ func (m *Machine) enforceRulings(now time.Time) {
 		m.emit(KindVouched, Info, e.ID, "membership restored")
 		m.drop(now, e.ID)
 	}
+	m.excuseFormerMembers(now)
 	m.withholdBroadcasts(now)
 	m.enforceOwn(now)
 }

@@ -238,9 +238,6 @@ func TestFloodOfRulings(t *testing.T) {
 			if n := victim.sent["PushRequest"]; n > batches {
 				t.Errorf("of %d messages it passes on %d", batches, n)
 			}
-			if n := victim.sent["saved rulings"]; n > 3 {
-				t.Errorf("of %d messages it writes all rulings to its disk %d times", batches, n)
-			}
 			bytes := 0
 			for _, s := range victim.rulings.All() {
 				bytes += s.Size()

@@ -88,7 +88,7 @@ func (m *Machine) Leave(now time.Time) {
 	}
 	m.detector.Stop()
 	m.saveCache(now)
-	m.saveTables(now, true)
+	m.saveBroadcasts(now, true)
 	m.refreshAdmissions(now)
 	m.unwatchMembers()
 	m.saveAdmissions(now, true)

@@ -39,6 +39,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.PushRequest:
 		pb := pushRequestWith(m.Records)
 		pb.Contacts, pb.Beats, pb.Reached, pb.Parted = envelopes(m.Contacts), heartbeatBytes(m.Beats), m.Reached, m.Parted
+		pb.RulingsHash, pb.GrantsHash = m.Hashes[gossip.Rulings], m.Hashes[gossip.Grants]
 		pb.Absences = lists.Map(m.Absences, absenceMessage)
 		return pb
 	case gossip.PushResponse:

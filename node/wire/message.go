@@ -38,7 +38,7 @@ func (g *Gate) Request(now time.Time, m proto.Message) (gossip.Message, error) {
 			return gossip.ReachRequest{Address: m.GetAddress()}, pki.CheckAddress(m.GetAddress())
 		})
 	}
-	if pull, name, err := g.pullRequest(m); name != "" {
+	if pull, name, err := g.pullRequest(now, m); name != "" {
 		return accept(name, func() (gossip.Message, error) { return pull, err })
 	}
 	return nil, fmt.Errorf("read request: unsupported request type %T", m)
@@ -236,6 +236,7 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 
 func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.PushRequest, err error) {
 	m.Reached, m.Parted = pb.GetReached(), pb.GetParted()
+	m.Hashes[gossip.Rulings], m.Hashes[gossip.Grants] = pb.GetRulingsHash(), pb.GetGrantsHash()
 	if m.Absences, err = parseAll(pb.GetAbsences(), admissions.MaxReports, "absences", parseAbsence); err != nil {
 		return m, err
 	}

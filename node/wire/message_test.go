@@ -44,6 +44,7 @@ func (nw *testNetwork) requests() []gossip.Message {
 		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}},
 		gossip.PullRequest{Kind: gossip.Broadcasts, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Broadcasts: nw.broadcasts()}},
 		gossip.PullRequest{Kind: gossip.Revocations, Held: []uint64{1, 1<<64 - 1}},
+		gossip.PushRequest{Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2}, Records: gossip.Records{Broadcasts: nw.broadcasts()}},
 		gossip.PullRequest{Kind: gossip.Grants, Held: []uint64{1, 1<<64 - 1}},
 	}
 }

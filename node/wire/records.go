@@ -71,16 +71,16 @@ func (g *Gate) pushedRecords(now time.Time, pb *gossippb.PushRequest) (r gossip.
 }
 
 func encodePullRequest(m gossip.PullRequest) proto.Message {
-	held := hashBytes(m.Held)
+	held, offset, total := hashBytes(m.Held), uint32(m.Offset), uint32(m.Total) //nolint:gosec // counts of records in a table
 	switch m.Kind {
 	case gossip.Nominations:
 		return &gossippb.NominationsRequest{Versions: lists.Map(m.Versions, versionMessage)}
 	case gossip.Rulings:
-		return &gossippb.RulingsRequest{Held: held}
+		return &gossippb.RulingsRequest{Held: held, Offered: lists.Map(m.Offered.Rulings, rulingMessage), Offset: offset, Total: total}
 	case gossip.Revocations:
-		return &gossippb.RevocationsRequest{Held: held}
+		return &gossippb.RevocationsRequest{Held: held, Offered: envelopes(m.Offered.Revocations), Offset: offset, Total: total}
 	case gossip.Grants:
-		return &gossippb.GrantsRequest{Held: held}
+		return &gossippb.GrantsRequest{Held: held, Offered: lists.Map(m.Offered.Grants, grantMessage), Offset: offset, Total: total}
 	case gossip.Broadcasts:
 		return &gossippb.BroadcastsRequest{Held: held, Told: lists.Map(m.Offered.Broadcasts, broadcastMessage)}
 	}
@@ -92,32 +92,47 @@ func encodePullResponse(m gossip.PullResponse) proto.Message {
 	case gossip.Nominations:
 		return &gossippb.NominationsResponse{Nominations: lists.Map(m.Nominations, nominationMessage)}
 	case gossip.Rulings:
-		return &gossippb.RulingsResponse{Rulings: lists.Map(m.Rulings, rulingMessage)}
+		return &gossippb.RulingsResponse{Rulings: lists.Map(m.Rulings, rulingMessage), Wanted: m.Wanted}
 	case gossip.Revocations:
-		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations)}
+		return &gossippb.RevocationsResponse{Revocations: envelopes(m.Revocations), Wanted: m.Wanted}
 	case gossip.Grants:
-		return &gossippb.GrantsResponse{Grants: lists.Map(m.Grants, grantMessage), More: m.More}
+		return &gossippb.GrantsResponse{Grants: lists.Map(m.Grants, grantMessage), More: m.More, Wanted: m.Wanted}
 	case gossip.Broadcasts:
 		return &gossippb.BroadcastsResponse{Broadcasts: lists.Map(m.Broadcasts, broadcastMessage)}
 	}
 	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
 }
 
+// An offer is a pull that can carry one batch of access records.
+type offer interface {
+	GetOffset() uint32
+	GetTotal() uint32
+}
+
 // pullRequest validates a pull and returns its name for errors, or "" if pb is another message.
-func (g *Gate) pullRequest(pb proto.Message) (m gossip.PullRequest, name string, err error) {
+func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullRequest, name string, err error) {
+	if o, ok := pb.(offer); ok {
+		m.Offset, m.Total = int(o.GetOffset()), int(o.GetTotal())
+	}
 	switch pb := pb.(type) {
 	case *gossippb.NominationsRequest:
 		m.Kind, name = gossip.Nominations, "nominations"
 		m.Versions, err = nominationVersions(pb.GetVersions())
 	case *gossippb.RulingsRequest:
 		m.Kind, name = gossip.Rulings, "rulings"
-		m.Held, err = hashes(pb.GetHeld(), rulings.Max)
+		if m.Held, err = hashes(pb.GetHeld(), rulings.Max); err == nil {
+			m.Offered.Rulings, err = g.rulings(pb.GetOffered())
+		}
 	case *gossippb.RevocationsRequest:
 		m.Kind, name = gossip.Revocations, "certificate revocations"
-		m.Held, err = hashes(pb.GetHeld(), revocations.Max)
+		if m.Held, err = hashes(pb.GetHeld(), revocations.Max); err == nil {
+			m.Offered.Revocations, err = g.revocations(now, pb.GetOffered())
+		}
 	case *gossippb.GrantsRequest:
 		m.Kind, name = gossip.Grants, "grants"
-		m.Held, err = hashes(pb.GetHeld(), roles.MaxHashes)
+		if m.Held, err = hashes(pb.GetHeld(), roles.MaxHashes); err == nil {
+			m.Offered.Grants, err = g.grants(pb.GetOffered())
+		}
 	case *gossippb.BroadcastsRequest:
 		m.Kind, name = gossip.Broadcasts, "broadcasts"
 		if m.Held, err = hashes(pb.GetHeld(), broadcasts.Max); err == nil {
@@ -134,13 +149,13 @@ func (g *Gate) pullResponse(now time.Time, pb proto.Message) (m gossip.PullRespo
 		m.Kind, name = gossip.Nominations, "nominations response"
 		m.Nominations, err = g.nominations(pb.GetNominations())
 	case *gossippb.RulingsResponse:
-		m.Kind, name = gossip.Rulings, "revocation records response"
+		m.Kind, m.Wanted, name = gossip.Rulings, pb.GetWanted(), "revocation records response"
 		m.Rulings, err = g.rulings(pb.GetRulings())
 	case *gossippb.RevocationsResponse:
-		m.Kind, name = gossip.Revocations, "certificate revocations response"
+		m.Kind, m.Wanted, name = gossip.Revocations, pb.GetWanted(), "certificate revocations response"
 		m.Revocations, err = g.revocations(now, pb.GetRevocations())
 	case *gossippb.GrantsResponse:
-		m.Kind, m.More, name = gossip.Grants, pb.GetMore(), "grants response"
+		m.Kind, m.More, m.Wanted, name = gossip.Grants, pb.GetMore(), pb.GetWanted(), "grants response"
 		m.Grants, err = g.grants(pb.GetGrants())
 	case *gossippb.BroadcastsResponse:
 		m.Kind, name = gossip.Broadcasts, "broadcasts response"

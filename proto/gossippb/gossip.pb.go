@@ -1669,7 +1669,11 @@ type PushRequest struct {
 	// peers that advertise support in Contact.features.
 	Absences []*Absence `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
 	// New grants. Sent only to peers that advertise support in Contact.features.
-	Grants        []*Grant `protobuf:"bytes,9,rep,name=grants,proto3" json:"grants,omitempty"`
+	Grants []*Grant `protobuf:"bytes,9,rep,name=grants,proto3" json:"grants,omitempty"`
+	// With broadcasts, the caller's hashes as in ExchangeRequest. The responder fetches the records that
+	// it lacks before it delivers the broadcasts.
+	RulingsHash   uint64 `protobuf:"fixed64,10,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`
+	GrantsHash    uint64 `protobuf:"fixed64,11,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1765,6 +1769,20 @@ func (x *PushRequest) GetGrants() []*Grant {
 		return x.Grants
 	}
 	return nil
+}
+
+func (x *PushRequest) GetRulingsHash() uint64 {
+	if x != nil {
+		return x.RulingsHash
+	}
+	return 0
+}
+
+func (x *PushRequest) GetGrantsHash() uint64 {
+	if x != nil {
+		return x.GrantsHash
+	}
+	return 0
 }
 
 // Absence says why a server-mode member is not running.
@@ -2627,7 +2645,14 @@ func (x *Ruling) GetChain() []byte {
 type RulingsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The hashes of the revocation records that the caller already has, truncated to 8 bytes each.
-	Held          []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	Held []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	// One batch of an offer, in place of held. Sent only to peers that advertise support in
+	// Contact.features.
+	Offered []*Ruling `protobuf:"bytes,2,rep,name=offered,proto3" json:"offered,omitempty"`
+	// The number of records in the earlier batches of the offer.
+	Offset uint32 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The number of records in the whole offer.
+	Total         uint32 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2669,10 +2694,34 @@ func (x *RulingsRequest) GetHeld() []byte {
 	return nil
 }
 
+func (x *RulingsRequest) GetOffered() []*Ruling {
+	if x != nil {
+		return x.Offered
+	}
+	return nil
+}
+
+func (x *RulingsRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RulingsRequest) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 type RulingsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revocation records that the request does not list, up to the response size limit.
-	Rulings       []*Ruling `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"`
+	Rulings []*Ruling `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"`
+	// A bit for each hash in held, lowest bit first, which is set if the caller should offer that record.
+	// In the response to an offer, it is empty unless the responder has accepted the batch.
+	Wanted        []byte `protobuf:"bytes,2,opt,name=wanted,proto3" json:"wanted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2710,6 +2759,13 @@ func (*RulingsResponse) Descriptor() ([]byte, []int) {
 func (x *RulingsResponse) GetRulings() []*Ruling {
 	if x != nil {
 		return x.Rulings
+	}
+	return nil
+}
+
+func (x *RulingsResponse) GetWanted() []byte {
+	if x != nil {
+		return x.Wanted
 	}
 	return nil
 }
@@ -2772,7 +2828,11 @@ func (x *Grant) GetChain() []byte {
 type GrantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The hashes of the grants that the caller already has, truncated to 8 bytes each.
-	Held          []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	Held []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	// One batch of an offer, as in RulingsRequest.
+	Offered       []*Grant `protobuf:"bytes,2,rep,name=offered,proto3" json:"offered,omitempty"`
+	Offset        uint32   `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	Total         uint32   `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2814,12 +2874,35 @@ func (x *GrantsRequest) GetHeld() []byte {
 	return nil
 }
 
+func (x *GrantsRequest) GetOffered() []*Grant {
+	if x != nil {
+		return x.Offered
+	}
+	return nil
+}
+
+func (x *GrantsRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *GrantsRequest) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 type GrantsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The grants that the request does not list, up to the response size limit.
 	Grants []*Grant `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
 	// Whether there are more. The caller applies none until it has them all.
-	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// As in RulingsResponse.
+	Wanted        []byte `protobuf:"bytes,3,opt,name=wanted,proto3" json:"wanted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2868,10 +2951,21 @@ func (x *GrantsResponse) GetMore() bool {
 	return false
 }
 
+func (x *GrantsResponse) GetWanted() []byte {
+	if x != nil {
+		return x.Wanted
+	}
+	return nil
+}
+
 type RevocationsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The hashes of the certificate revocations that the caller already has, 8 bytes each.
-	Held          []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	Held []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	// One batch of an offer, as in RulingsRequest.
+	Offered       []*Envelope `protobuf:"bytes,2,rep,name=offered,proto3" json:"offered,omitempty"`
+	Offset        uint32      `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	Total         uint32      `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2913,11 +3007,34 @@ func (x *RevocationsRequest) GetHeld() []byte {
 	return nil
 }
 
+func (x *RevocationsRequest) GetOffered() []*Envelope {
+	if x != nil {
+		return x.Offered
+	}
+	return nil
+}
+
+func (x *RevocationsRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RevocationsRequest) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 type RevocationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revocations that the request does not list, up to the response size limit. Each is a member
 	// record with min_epoch set. It is valid for this purpose even if the record has expired.
-	Revocations   []*Envelope `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	Revocations []*Envelope `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	// As in RulingsResponse.
+	Wanted        []byte `protobuf:"bytes,2,opt,name=wanted,proto3" json:"wanted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2955,6 +3072,13 @@ func (*RevocationsResponse) Descriptor() ([]byte, []int) {
 func (x *RevocationsResponse) GetRevocations() []*Envelope {
 	if x != nil {
 		return x.Revocations
+	}
+	return nil
+}
+
+func (x *RevocationsResponse) GetWanted() []byte {
+	if x != nil {
+		return x.Wanted
 	}
 	return nil
 }
@@ -4454,7 +4578,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"grantsHash\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
-	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\x92\x03\n" +
+	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xd6\x03\n" +
 	"\vPushRequest\x123\n" +
 	"\bcontacts\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
 	"\x05beats\x18\x02 \x01(\fR\x05beats\x12\x18\n" +
@@ -4466,7 +4590,11 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\arulings\x18\x06 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\x129\n" +
 	"\vrevocations\x18\a \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\x122\n" +
 	"\babsences\x18\b \x03(\v2\x16.g2g.gossip.v1.AbsenceR\babsences\x12,\n" +
-	"\x06grants\x18\t \x03(\v2\x14.g2g.gossip.v1.GrantR\x06grants\"P\n" +
+	"\x06grants\x18\t \x03(\v2\x14.g2g.gossip.v1.GrantR\x06grants\x12!\n" +
+	"\frulings_hash\x18\n" +
+	" \x01(\x06R\vrulingsHash\x12\x1f\n" +
+	"\vgrants_hash\x18\v \x01(\x06R\n" +
+	"grantsHash\"P\n" +
 	"\aAbsence\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x16\n" +
 	"\x06silent\x18\x02 \x01(\bR\x06silent\x12\x19\n" +
@@ -4513,23 +4641,35 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vnominations\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vnominations\"U\n" +
 	"\x06Ruling\x125\n" +
 	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
-	"\x05chain\x18\x02 \x01(\fR\x05chain\"$\n" +
+	"\x05chain\x18\x02 \x01(\fR\x05chain\"\x83\x01\n" +
 	"\x0eRulingsRequest\x12\x12\n" +
-	"\x04held\x18\x01 \x01(\fR\x04held\"B\n" +
+	"\x04held\x18\x01 \x01(\fR\x04held\x12/\n" +
+	"\aoffered\x18\x02 \x03(\v2\x15.g2g.gossip.v1.RulingR\aoffered\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\rR\x06offset\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\rR\x05total\"Z\n" +
 	"\x0fRulingsResponse\x12/\n" +
-	"\arulings\x18\x01 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\"T\n" +
+	"\arulings\x18\x01 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\x12\x16\n" +
+	"\x06wanted\x18\x02 \x01(\fR\x06wanted\"T\n" +
 	"\x05Grant\x125\n" +
 	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
-	"\x05chain\x18\x02 \x01(\fR\x05chain\"#\n" +
+	"\x05chain\x18\x02 \x01(\fR\x05chain\"\x81\x01\n" +
 	"\rGrantsRequest\x12\x12\n" +
-	"\x04held\x18\x01 \x01(\fR\x04held\"R\n" +
+	"\x04held\x18\x01 \x01(\fR\x04held\x12.\n" +
+	"\aoffered\x18\x02 \x03(\v2\x14.g2g.gossip.v1.GrantR\aoffered\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\rR\x06offset\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\rR\x05total\"j\n" +
 	"\x0eGrantsResponse\x12,\n" +
 	"\x06grants\x18\x01 \x03(\v2\x14.g2g.gossip.v1.GrantR\x06grants\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"(\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x16\n" +
+	"\x06wanted\x18\x03 \x01(\fR\x06wanted\"\x89\x01\n" +
 	"\x12RevocationsRequest\x12\x12\n" +
-	"\x04held\x18\x01 \x01(\fR\x04held\"P\n" +
+	"\x04held\x18\x01 \x01(\fR\x04held\x121\n" +
+	"\aoffered\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\aoffered\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\rR\x06offset\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\rR\x05total\"h\n" +
 	"\x13RevocationsResponse\x129\n" +
-	"\vrevocations\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\"X\n" +
+	"\vrevocations\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vrevocations\x12\x16\n" +
+	"\x06wanted\x18\x02 \x01(\fR\x06wanted\"X\n" +
 	"\tBroadcast\x125\n" +
 	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\"U\n" +
@@ -4773,65 +4913,68 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	32, // 28: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
 	2,  // 29: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
 	2,  // 30: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
-	34, // 31: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
-	2,  // 32: g2g.gossip.v1.Grant.statement:type_name -> g2g.gossip.v1.Envelope
-	37, // 33: g2g.gossip.v1.GrantsResponse.grants:type_name -> g2g.gossip.v1.Grant
-	2,  // 34: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
-	2,  // 35: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
-	42, // 36: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
-	42, // 37: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	0,  // 38: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
-	2,  // 39: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	51, // 40: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
-	52, // 41: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	58, // 42: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
-	53, // 43: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
-	1,  // 44: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
-	56, // 45: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
-	2,  // 46: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	2,  // 47: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
-	3,  // 48: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	4,  // 49: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	12, // 50: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	14, // 51: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	18, // 52: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	31, // 53: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	25, // 54: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	21, // 55: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	23, // 56: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	27, // 57: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 58: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	49, // 59: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	35, // 60: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	38, // 61: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
-	43, // 62: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	40, // 63: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	45, // 64: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	47, // 65: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	29, // 66: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	5,  // 67: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 68: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 69: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	20, // 70: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	33, // 71: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	26, // 72: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	22, // 73: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	24, // 74: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	28, // 75: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 76: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	50, // 77: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	36, // 78: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	39, // 79: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
-	44, // 80: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	41, // 81: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	46, // 82: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	48, // 83: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	30, // 84: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	67, // [67:85] is the sub-list for method output_type
-	49, // [49:67] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	34, // 31: g2g.gossip.v1.RulingsRequest.offered:type_name -> g2g.gossip.v1.Ruling
+	34, // 32: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
+	2,  // 33: g2g.gossip.v1.Grant.statement:type_name -> g2g.gossip.v1.Envelope
+	37, // 34: g2g.gossip.v1.GrantsRequest.offered:type_name -> g2g.gossip.v1.Grant
+	37, // 35: g2g.gossip.v1.GrantsResponse.grants:type_name -> g2g.gossip.v1.Grant
+	2,  // 36: g2g.gossip.v1.RevocationsRequest.offered:type_name -> g2g.gossip.v1.Envelope
+	2,  // 37: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
+	2,  // 38: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
+	42, // 39: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
+	42, // 40: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	0,  // 41: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
+	2,  // 42: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
+	51, // 43: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
+	52, // 44: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
+	58, // 45: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	53, // 46: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
+	1,  // 47: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
+	56, // 48: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	2,  // 49: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	2,  // 50: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
+	3,  // 51: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
+	4,  // 52: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 53: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 54: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 55: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	31, // 56: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	25, // 57: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	21, // 58: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	23, // 59: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	27, // 60: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 61: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	49, // 62: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	35, // 63: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	38, // 64: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
+	43, // 65: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	40, // 66: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	45, // 67: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	47, // 68: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	29, // 69: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	5,  // 70: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 71: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 72: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 73: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	33, // 74: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 75: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 76: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 77: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 78: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 79: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	50, // 80: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	36, // 81: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	39, // 82: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
+	44, // 83: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	41, // 84: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	46, // 85: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	48, // 86: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 87: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	70, // [70:88] is the sub-list for method output_type
+	52, // [52:70] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }

@@ -3,6 +3,7 @@ package driver
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
@@ -22,6 +23,8 @@ type batch struct {
 
 	// What waits for the write. Owned by the event loop.
 	operations int
+	records    bool      // it changes access records
+	hastenedAt time.Time // when a caller first needed it; see writer.postpones
 	withheld   gossip.Withheld
 	sends      []gossip.Send
 	events     []gossip.Notice
@@ -34,6 +37,14 @@ type batch struct {
 func newBatch() *batch { return &batch{written: make(chan struct{}), done: make(chan struct{})} }
 
 func (b *batch) completed() bool { return chans.Closed(b.done) }
+
+// hasten marks the batch as one that a caller waits for, and returns it. It may be nil.
+func (b *batch) hasten() *batch {
+	if b != nil && b.hastenedAt.IsZero() {
+		b.hastenedAt = time.Now()
+	}
+	return b
+}
 
 // wait blocks until the batch is complete, and returns the result of its write. A nil batch is
 // complete. The event loop must not call wait.
@@ -51,6 +62,9 @@ func (b *batch) wait(ctx context.Context) error {
 
 // merge adds later changes, so that writing the batch has the same result as writing each in turn.
 func (b *batch) merge(s gossip.Save) {
+	if b.records = b.records || changesAccess(&s); s.Own != nil || s.HeardChanged {
+		b.hasten()
+	}
 	if b.whole || !b.save.Merge(s) {
 		b.whole, b.save = true, gossip.Save{}
 	}

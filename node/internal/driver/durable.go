@@ -71,7 +71,7 @@ func (l *Loop) runOperation(now time.Time, m *gossip.Machine, op Operation) (*ba
 	}
 	err := op(now, m) // it may have made changes even if it fails
 	e := m.Effects()
-	b := w.lastOperation() // an op that changes nothing may be a retry of one that is not saved yet
+	b := w.lastOperation() // an op that changes nothing may rely on a change that is not saved yet
 	if !e.Save.IsZero() {
 		b = w.next()
 		b.operations++
@@ -79,6 +79,7 @@ func (l *Loop) runOperation(now time.Time, m *gossip.Machine, op Operation) (*ba
 		moveIf(&b.sends, &e.Sends, gossip.Send.CarriesRecords)
 		moveIf(&b.events, &e.Notices, isTokenEvent)
 	}
+	b.hasten()
 	l.apply(e, nil)
 	return b, err
 }
@@ -90,10 +91,11 @@ func (w *writer) operations() (count int) {
 	return count
 }
 
-// lastOperation returns the newest pending batch that holds the changes of an operation, or nil.
+// lastOperation returns the newest pending batch that holds the changes of an operation or access
+// records, or nil.
 func (w *writer) lastOperation() *batch {
 	for _, b := range slices.Backward(w.pending()) {
-		if b.operations > 0 {
+		if b.operations > 0 || b.records {
 			return b
 		}
 	}

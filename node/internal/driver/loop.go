@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
@@ -82,7 +84,9 @@ type Loop struct {
 
 // New returns a loop that is not running. Call [Loop.Wire] before anything else.
 func New(cfg Config) *Loop {
-	return &Loop{Config: cfg, inbox: make(chan *job, InboxSize), workers: newWorkers()}
+	l := &Loop{Config: cfg, inbox: make(chan *job, InboxSize), workers: newWorkers()}
+	l.disk.recordWrites = rate.NewLimiter(rate.Every(recordWriteSpacing), recordWriteBurst)
+	return l
 }
 
 // Wire connects the loop to the subsystems. Hooks of the same kind run in the order given.
@@ -295,6 +299,7 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 		close(j.done)
 	}
 	l.turns.Add(1)
+	l.holdRemovals(&effects.Notices) // the hooks have enforced them
 	for _, event := range effects.Notices {
 		l.Events.Emit(event)
 	}

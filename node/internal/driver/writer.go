@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -50,6 +52,9 @@ type writer struct {
 	waited      time.Duration // for counters, since waitedSince
 	waitedSince time.Time
 	stopping    bool // whether the final flush has begun
+
+	recordWrites *rate.Limiter
+	recordsLost  bool // access records are only in memory, because their write failed
 }
 
 func (w *writer) err() error {
@@ -72,8 +77,8 @@ func (w *writer) pending() []*batch {
 	return lists.Filter([]*batch{w.writing, w.queued}, func(b *batch) bool { return b != nil })
 }
 
-// last returns the newest batch that is not saved yet, or nil.
-func (w *writer) last() *batch { return cmp.Or(w.queued, w.writing) }
+// last returns the newest batch that is not saved yet, or nil, for a caller to wait for.
+func (w *writer) last() *batch { return cmp.Or(w.queued, w.writing).hasten() }
 
 // DiskErr returns why the disk is not writable, or nil if it is.
 func (l *Loop) DiskErr() error { return l.disk.err() }
@@ -130,9 +135,9 @@ func (l *Loop) advanceWriter() {
 		return
 	}
 	if failure != nil {
-		w.next().whole = true
+		w.next().hasten().whole = true
 	}
-	if b := w.queued; b != nil {
+	if b := w.queued; b != nil && !w.postpones(now, b) {
 		w.writing, w.queued = b, nil
 		l.startWrite(now, b)
 	}
@@ -199,6 +204,7 @@ func (l *Loop) complete(b *batch, err error) {
 		}
 		l.emit(b.events)
 	}
+	l.disk.recordsLost = err != nil && (b.records || l.disk.recordsLost)
 	b.result = err
 	close(b.done)
 }

@@ -17,6 +17,12 @@ import (
 // MaxBatchBytes limits the total size of the records in one message.
 const MaxBatchBytes = 48 << 10
 
+// Limits of catching up, which the state machine and the code that admits calls both apply.
+const (
+	SuspendedAfter = 5 * time.Second  // without a turn of the event loop, which has one about every 2 s at least
+	CatchUpLimit   = 10 * time.Second // how long a node waits for the records that it has missed
+)
+
 // A Record reports an upper bound for its size in a message, in bytes.
 type Record interface{ Size() int }
 

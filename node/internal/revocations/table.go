@@ -42,7 +42,13 @@ type Table struct {
 
 type record struct {
 	*view.Contact
-	hash uint64 // of the ID and MinEpoch, so it is the same for all records with this revocation
+	hash uint64
+}
+
+// Hash identifies the revocation in c. It is the same for all member records with that revocation.
+func Hash(c *view.Contact) uint64 {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64(c.ID[:len(c.ID):len(c.ID)], c.MinEpoch))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // New returns an empty table.
@@ -74,8 +80,7 @@ func (t *Table) Add(now time.Time, c *view.Contact) bool {
 	} else if len(t.records) >= Max || t.byIssuer[c.Chain.Nominator()] >= MaxPerIssuer {
 		return false
 	}
-	sum := sha256.Sum256(binary.BigEndian.AppendUint64(c.ID[:len(c.ID):len(c.ID)], c.MinEpoch))
-	t.records[c.ID] = record{c, binary.BigEndian.Uint64(sum[:])}
+	t.records[c.ID] = record{c, Hash(c)}
 	t.byIssuer[c.Chain.Nominator()]++
 	t.stale = true
 	return true

@@ -1,0 +1,130 @@
+package gossip
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A node cannot pull from a client, or from a server that it cannot reach, and yet such a member may
+// hold the only copy of a removal. The node therefore marks the records that it lacks in its response
+// to that member's pull, and the member offers them in further requests.
+
+// Limits on the offers that need more than one request.
+const (
+	maxOffers  = 4         // incomplete at once, each from another member
+	maxOffered = roles.Max // records in each; no table holds more
+)
+
+// A partialOffer holds the records of an offer that has not ended.
+type partialOffer struct {
+	kind  RecordKind
+	since time.Time
+	Records
+}
+
+// needsOffers reports whether this node cannot pull from a caller.
+func (m *Machine) needsOffers(from pki.ID) bool {
+	e := m.view.Get(from)
+	return e == nil || !e.Server() || e.Unreachable
+}
+
+// inviteOffers replaces the hash of each empty table of access records if the caller's is not empty,
+// because a caller does not pull from a peer whose hash is 0.
+func (m *Machine) inviteOffers(from pki.ID, ours *Hashes, theirs Hashes) {
+	for _, kind := range accessKinds {
+		if ours[kind] == 0 && theirs[kind] != 0 && m.needsOffers(from) {
+			ours[kind] = 1
+		}
+	}
+}
+
+// wanted returns the bitmap of the records in a pull that this node lacks, or nil if it has them all.
+func (m *Machine) wanted(req PullRequest) (bits []byte) {
+	held := records.Set(m.records[req.Kind].request().Held)
+	for i, hash := range req.Held {
+		if !held[hash] {
+			bits = append(bits, make([]byte, i/8+1-len(bits))...)
+			bits[i/8] |= 1 << (i % 8)
+		}
+	}
+	return bits
+}
+
+// beginOffer offers a peer every record that it is not known to hold, and reports whether there are any.
+func (m *Machine) beginOffer(now time.Time, to pki.ID, pull PullRequest, wanted []byte) bool {
+	if e := m.view.Get(to); len(wanted) == 0 || e == nil || e.Features&view.FeatureRecordOffers == 0 {
+		return false
+	}
+	theirs := map[uint64]bool{}
+	for i, hash := range pull.Held {
+		theirs[hash] = i/8 >= len(wanted) || wanted[i/8]&(1<<(i%8)) == 0
+	}
+	var t Tables
+	m.records[pull.Kind].export(&t)
+	offer := Records{
+		Rulings:     slices.DeleteFunc(t.Rulings, func(r rulings.Sealed) bool { return theirs[r.Hash()] }),
+		Revocations: slices.DeleteFunc(t.Revocations, func(c *view.Contact) bool { return theirs[revocations.Hash(c)] }),
+		Grants:      slices.DeleteFunc(t.Grants, func(g roles.Signed) bool { return theirs[g.Hash()] || g.Dropped }),
+	}
+	if !offer.IsZero() {
+		m.sendOffer(now, to, pull.Kind, offer.counts()[pull.Kind], offer)
+	}
+	return !offer.IsZero()
+}
+
+// sendOffer sends the first batch of what remains of an offer.
+func (m *Machine) sendOffer(now time.Time, to pki.ID, kind RecordKind, total int, r Records) {
+	b := Records{Rulings: records.Batch(r.Rulings), Revocations: revocations.Batch(r.Revocations), Grants: records.Batch(r.Grants)}
+	c := m.send(now, to, PullRequest{Kind: kind, Offered: b, Offset: total - r.counts()[kind], Total: total})
+	c.unoffered = &Records{Rulings: r.Rulings[len(b.Rulings):], Revocations: r.Revocations[len(b.Revocations):], Grants: r.Grants[len(b.Grants):]}
+}
+
+// offered handles the response to one batch of an offer. If the offer is interrupted, the next pull
+// begins it again.
+func (m *Machine) offered(now time.Time, c *call, req PullRequest, accepted bool) {
+	switch p := &m.peerState(c.to).pulls[req.Kind]; {
+	case accepted && !c.unoffered.IsZero():
+		m.sendOffer(now, c.to, req.Kind, req.Total, *c.unoffered)
+	case !accepted && c.unoffered.IsZero(): // the peer has no use for these records
+		p.empty = [2]uint64{p.hash, m.records[req.Kind].hash()}
+	}
+}
+
+// receiveOffer collects one batch, and applies the offer once it is complete; see collectGrants for the
+// reason. It reports whether it has kept the batch or changed the table. An offer proves nothing about
+// what else exists, so it never counts toward catching up.
+func (m *Machine) receiveOffer(now time.Time, from pki.ID, req PullRequest) bool {
+	if req.Offered.counts()[req.Kind] == req.Total {
+		return m.records[req.Kind].take(now, from, req.Offered)
+	}
+	o, begun := m.offers[from]
+	if !begun && len(m.offers) >= maxOffers || begun && o.kind != req.Kind || req.Total > maxOffered {
+		return false
+	}
+	if delete(m.offers, from); !begun {
+		o.kind, o.since = req.Kind, now
+	}
+	if o.counts()[req.Kind] != req.Offset {
+		return false
+	}
+	o.Rulings = append(o.Rulings, req.Offered.Rulings...)
+	o.Revocations = append(o.Revocations, req.Offered.Revocations...)
+	o.Grants = append(o.Grants, req.Offered.Grants...)
+	if o.counts()[req.Kind] >= req.Total {
+		return m.records[req.Kind].take(now, from, o.Records)
+	}
+	m.offers[from] = o
+	return true
+}
+
+func (m *Machine) expireOffers(now time.Time) {
+	maps.DeleteFunc(m.offers, func(_ pki.ID, o partialOffer) bool { return now.Sub(o.since) > collectLimit })
+}

@@ -1,0 +1,90 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+)
+
+// A node enforces a removal at once, but reports it only when a crash can no longer undo it.
+
+const (
+	// Each write of access records replaces a whole file. Those that no caller waits for are spaced
+	// out after a burst, so that a member that signs thousands cannot keep the disk busy.
+	recordWriteBurst   = 8
+	recordWriteSpacing = 5 * time.Second
+
+	// maxHeldEvents limits the events that wait for one write.
+	maxHeldEvents = 4096
+)
+
+var errUnsaved = errors.New("this node's disk is slow or not writable, so a crash would undo its latest evictions and changes of roles")
+
+// changesAccess reports whether s saves evictions, certificate revocations or grants.
+func changesAccess(s *gossip.Save) bool {
+	return s.Changed[gossip.Rulings] || s.Changed[gossip.Revocations] || s.Changed[gossip.Grants]
+}
+
+// lastRecords returns the newest pending batch with access records, or nil.
+func (w *writer) lastRecords() *batch {
+	for _, b := range [...]*batch{w.queued, w.writing} {
+		if b != nil && b.records {
+			return b
+		}
+	}
+	return nil
+}
+
+// holdRemovals moves the events that may report an unsaved removal to its batch. Later events about the
+// same peer follow them, so that handlers see both in order.
+func (l *Loop) holdRemovals(events *[]gossip.Notice) {
+	b := l.disk.lastRecords()
+	if b == nil {
+		return
+	}
+	moveIf(&b.events, events, func(e gossip.Notice) bool {
+		return reportsAccess(e) || !e.Peer.IsZero() && slices.ContainsFunc(l.disk.pending(), func(b *batch) bool {
+			return slices.ContainsFunc(b.events, func(held gossip.Notice) bool { return reportsAccess(held) && held.Peer == e.Peer })
+		})
+	})
+	if len(b.events) > maxHeldEvents {
+		var early []gossip.Notice
+		moveIf(&early, &b.events, func(e gossip.Notice) bool { return !isDelivery(e) && !isTokenEvent(e) })
+		l.emit(early)
+	}
+}
+
+func reportsAccess(e gossip.Notice) bool {
+	return e.Kind == gossip.KindEvicted || e.Kind == gossip.KindRoles || e.Kind == gossip.KindRevoked || e.Kind == gossip.KindVouched
+}
+
+// postpones reports whether the write of b has to wait for recordWriteSpacing.
+func (w *writer) postpones(now time.Time, b *batch) bool {
+	return b.records && b.hastenedAt.IsZero() && !w.stopping && !w.recordWrites.AllowN(now, 1)
+}
+
+// Saved returns a Submit that also waits until the access records that its function has seen are on
+// disk. If the write fails, or callers have waited longer than patience for it, the Submit still succeeds
+// and stores the reason in unsaved.
+func (l *Loop) Saved(submit Submit, patience time.Duration, unsaved *error) Submit {
+	return func(ctx context.Context, f Func) error {
+		var b *batch
+		var lost bool
+		err := submit(ctx, func(now time.Time, m *gossip.Machine) {
+			f(now, m)
+			b, lost = l.disk.lastRecords().hasten(), l.disk.recordsLost
+		})
+		if err == nil && b != nil {
+			limited, cancel := context.WithDeadline(ctx, b.hastenedAt.Add(patience))
+			defer cancel()
+			lost, err = b.wait(limited) != nil, ctx.Err()
+		}
+		if lost {
+			*unsaved = errUnsaved
+		}
+		return err
+	}
+}
