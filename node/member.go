@@ -197,6 +197,7 @@ func (h gossipHandler) Timed(from pki.ID, rtts []time.Duration) {
 // accepted records a connection from a member.
 func (h gossipHandler) accepted(chain pki.Chain) {
 	h.loop.Offer(func(now time.Time, m *gossip.Machine) { m.Accepted(now, chain) })
+	h.self.NoteCaller(chain)
 }
 
 // evicted records a call from a node that has lost its membership.

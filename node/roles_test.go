@@ -251,8 +251,10 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 			t.Errorf("unready: %t, trailer: %v, %+v", db.awaitsRoles(), trailer, stats)
 		}
 		expectContains(t, "the test", web.advice(), "unreachable (n1): test.Backend: the node has just started")
+		if _, err := ask(nw.t.Context(), forward, say, "patient"); err != nil || db.awaitsRoles() {
+			t.Errorf("a call that has no other provider must wait: %v", err)
+		}
 		testutil.NoError(t, db.AwaitRoles(nw.t.Context()))
-		nw.expectCall(forward, codes.OK)
 		_ = forward.Close()
 
 		restart(web)

@@ -27,7 +27,7 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	if why := p.Self.Status.Evicted; why != "" {
 		a.Warn("the list may be out of date, because this node is no longer a member: %s", why)
 	} else if list.Gap != "" {
-		a.Warn("cannot rule out that a listed node has joined again: %s", list.Gap)
+		a.Warn("cannot rule out that a listed node regains access: %s", list.Gap)
 	}
 	if slices.ContainsFunc(all, api.RevocationView.Evicts) {
 		api.WarnOldPeers(a, list.Old)

@@ -24,8 +24,8 @@ var (
 	ErrNotListed = errors.New("the sender is not in the allow list")
 	ErrEvictedID = errors.New("the sender has joined again, but its ID is evicted")
 
-	// ErrUnsynchronized is temporary, and comes only from a list that names a role.
-	ErrUnsynchronized = errors.New("the node has just started, and is still fetching the grants of roles")
+	// ErrUnsynchronized is temporary, and means that the node may lack a record that decides.
+	ErrUnsynchronized = errors.New("the node has just started or resumed, and is still fetching the grants of roles")
 )
 
 // A Member is what a node knows about a member when it checks a list.

@@ -25,18 +25,45 @@ const roleDomain = "g2g.roles"
 // judgeCaller returns a caller's roles, and why the rule refuses it, or nil. The grants that it presents
 // count too, because they may not have spread yet. The caller holds the lock, which judgeCaller may
 // release for a while.
-func (r *Rule) judgeCaller(ctx context.Context, from pki.Member) (pki.Roles, *status.Status) {
+func (r *Rule) judgeCaller(ctx context.Context, from pki.Member, mayWait bool) (pki.Roles, *status.Status) {
 	t := r.tracker
+	catchingUp, why := r.hold(ctx, from, mayWait)
+	if why != nil {
+		return pki.Roles{}, why
+	}
 	if presented := metadata.ValueFromIncomingContext(ctx, Grants); len(presented) > 0 && t.config.Learn != nil {
 		t.mu.Unlock()
 		t.config.Learn(ctx, from.Chain, []byte(presented[len(presented)-1])) // the node adds its own last
 		t.mu.Lock()
 	}
 	m := t.config.Identify(from.ID, from.Chain)
-	if m.Unsynchronized {
+	if m.Unsynchronized = m.Unsynchronized || catchingUp; m.Unsynchronized {
 		m.Roles = pki.Roles{}
 	}
 	return m.Roles, r.denial(m)
+}
+
+// hold delays a new call while the node catches up on the records that govern it, and reports whether
+// the grants are still in doubt afterward. The call waits for those only if mayWait is set and it has no
+// other provider to try. The caller holds the lock, which hold may release for a while.
+func (r *Rule) hold(ctx context.Context, from pki.Member, mayWait bool) (catchingUp bool, why *status.Status) {
+	t := r.tracker
+	if t.config.CatchingUp == nil || !t.config.CatchingUp() {
+		return false, nil
+	}
+	waits := mayWait && (r.side == Client || len(metadata.ValueFromIncomingContext(ctx, Last)) > 0)
+	needsRoles := r.denial(allow.Member{ID: from.ID, Unsynchronized: true}).Code() == codes.Unavailable
+	t.mu.Unlock()
+	defer t.mu.Lock()
+	defer t.held.Add(-1)
+	err := allow.ErrUnsynchronized
+	if t.held.Add(1) <= MaxPerMember {
+		err = t.config.AwaitRecords(ctx, from, needsRoles && waits)
+	}
+	if err != nil {
+		return true, status.Newf(codes.Unavailable, "%s: %v", r.service, err)
+	}
+	return t.config.CatchingUp(), nil
 }
 
 // denial says why the rule refuses m, or returns nil. The caller holds the lock.

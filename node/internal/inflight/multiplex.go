@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/pki"
@@ -18,11 +19,15 @@ func (c *Call) Multiplex() {
 	c.timed, c.multiplexed = true, true
 }
 
-// Judge returns the present roles of a route's caller, and why the rule refuses it, or nil.
+// cannotFailOver is the context of a call within a whole connection, which has only one provider.
+var cannotFailOver = metadata.NewIncomingContext(context.Background(), metadata.Pairs(Last, "true"))
+
+// Judge returns the present roles of a route's caller, and why the rule refuses it, or nil. It
+// blocks while the node catches up.
 func (c *Call) Judge() (pki.Roles, *status.Status) {
 	c.rule.tracker.mu.Lock()
 	defer c.rule.tracker.mu.Unlock()
-	return c.rule.judgeCaller(context.Background(), pki.Member{ID: c.peer, Chain: c.chain})
+	return c.rule.judgeCaller(cannotFailOver, pki.Member{ID: c.peer, Chain: c.chain}, true)
 }
 
 // Observe counts a header block within a whole connection: whether it begins a call, and its status.

@@ -60,13 +60,16 @@ func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, abort fun
 	c := &Call{rule: r, conn: conn, peer: peer, chain: from.Chain, began: time.Now(), abort: abort}
 	t.mu.Lock()
 	r.stats.Calls++
+	var why *status.Status
 	if r.side == Server {
-		var why *status.Status
-		if c.Roles, why = r.judgeCaller(ctx, from); why != nil {
-			r.stats.fail(why.Code())
-			t.mu.Unlock()
-			return nil, r.deny(peer, why)
-		}
+		c.Roles, why = r.judgeCaller(ctx, from, true)
+	} else {
+		_, why = r.hold(ctx, from, true)
+	}
+	if why != nil {
+		r.stats.fail(why.Code())
+		t.mu.Unlock()
+		return nil, r.deny(peer, why)
 	}
 	if err := r.checkCapacity(peer); err != nil {
 		r.stats.fail(status.Code(err))

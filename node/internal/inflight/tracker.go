@@ -38,6 +38,11 @@ type Config struct {
 	Identify func(pki.ID, pki.Chain) allow.Member
 	ChainOf  func(pki.ID) pki.Chain
 
+	// While CatchingUp reports true, new calls wait in AwaitRecords, which fails if their caller has lost
+	// its membership meanwhile. Both may be nil.
+	CatchingUp   func() bool
+	AwaitRecords func(ctx context.Context, caller pki.Member, needsRoles bool) error
+
 	// Learn applies the grants that a caller presents. It may be nil, and may block.
 	Learn func(ctx context.Context, caller pki.Chain, grants []byte)
 
@@ -53,8 +58,9 @@ type Config struct {
 type Tracker struct {
 	config      Config
 	memory      atomic.Int64
-	watching    atomic.Bool // a memory check is scheduled or running
-	unexplained int         // checks in a row; see maxUnexplained
+	held        atomic.Int64 // calls in Config.AwaitRecords
+	watching    atomic.Bool  // a memory check is scheduled or running
+	unexplained int          // checks in a row; see maxUnexplained
 
 	mu       sync.Mutex
 	conns    map[*Conn]struct{}

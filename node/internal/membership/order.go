@@ -19,6 +19,9 @@ import (
 // one while many peers join.
 const OrderSpacing = 200 * time.Millisecond
 
+// snapshotPatience is how long a snapshot waits for the disk. Health checks must work while it hangs.
+const snapshotPatience = 500 * time.Millisecond
+
 // maxCachedServices limits the services whose providers are cached for one order.
 const maxCachedServices = 64
 
@@ -143,9 +146,10 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 }
 
 // Snapshot returns the machine's state. It also publishes a pending order, so that a peer in the
-// snapshot is in the order too.
+// snapshot is in the order too, and gives the removals in it a moment to reach the disk.
 func (s *Self) Snapshot(ctx context.Context) (snapshot gossip.Snapshot, err error) {
-	err = s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { snapshot, s.order.at = m.Snapshot(now), time.Time{} })
+	do := s.Loop.Saved(s.Loop.Do, snapshotPatience, new(error)) // the status has its own findings for a slow or full disk
+	err = do(ctx, func(now time.Time, m *gossip.Machine) { snapshot, s.order.at = m.Snapshot(now), time.Time{} })
 	return snapshot, err
 }
 

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"crypto/sha256"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,6 +43,9 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 		chains = append(chains, e.Chain)
 	}
 	for _, c := range chains {
+		if known := s.roles.Load().standing[c.Subject().ID()]; known.IssuedAt() > c.IssuedAt() {
+			c = known // an old stream can outlive the connection that had the newer chain
+		}
 		if _, ok := c.StandingToken(); ok && c.IssuedAt() >= next.standing[c.Subject().ID()].IssuedAt() {
 			next.standing[c.Subject().ID()] = c
 		}
@@ -58,6 +62,20 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 		if s.Member() != nil {
 			s.RecheckAccess()
 		}
+	}
+}
+
+// NoteCaller ends the streams that a member no longer has the roles for, if its new connection shows
+// that it has switched to another standing token. It blocks on the event loop only in that case.
+func (s *Self) NoteCaller(chain pki.Chain) {
+	id := chain.Subject().ID()
+	if _, standing := chain.StandingToken(); !standing || s.roles.Load().standing[id].Hash() == chain.Hash() {
+		return
+	}
+	if slices.ContainsFunc(s.Member().Registry.Chains(), func(c pki.Chain) bool {
+		return c.Subject() == chain.Subject() && c.IssuedAt() < chain.IssuedAt()
+	}) {
+		s.Loop.Post(func(_ time.Time, m *gossip.Machine) { s.publishRoles(m) })
 	}
 }
 
@@ -96,26 +114,27 @@ func (s *Self) remainingRoles(id pki.ID, chain pki.Chain) pki.Roles {
 	return held
 }
 
-// CurrentRoles is like RolesOf, but returns no roles until RolesSynchronized is true.
+// CurrentRoles is like remainingRoles, but returns no roles while the node is catching up.
 func (s *Self) CurrentRoles(chain pki.Chain) pki.Roles {
-	if !s.RolesSynchronized() {
+	if !s.HasGrants() || !s.RolesSynchronized() || s.CatchingUp() {
 		return pki.Roles{}
 	}
-	return s.RolesOf(chain)
+	return s.remainingRoles(chain.Subject().ID(), chain)
 }
 
 // RolesSynchronized reports whether the node has fetched the grants that it missed before it started,
 // or has stopped waiting for them.
 func (s *Self) RolesSynchronized() bool { return chans.Closed(s.rolesSynchronized) }
 
-// AwaitRoles blocks until RolesSynchronized is true, which takes a member at most 10 s from its start.
+// AwaitRoles blocks until the node is a member and has caught up, which takes about 10 s at most from
+// its start or from the end of a suspension.
 func (s *Self) AwaitRoles(ctx context.Context) error {
 	if s.RolesSynchronized() {
-		return nil
+		return s.AwaitRecords(ctx, true)
 	}
 	select {
 	case <-s.rolesSynchronized:
-		return nil
+		return s.AwaitRecords(ctx, true)
 	case <-s.Life.Stopping:
 		return nodeerr.ErrStopped
 	case <-ctx.Done():

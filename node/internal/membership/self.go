@@ -60,11 +60,12 @@ type Self struct {
 
 	roles             atomic.Pointer[publishedRoles] // never nil
 	rolesSynchronized chan struct{}
+	hold              hold
 }
 
 // New returns the state of a node that is not a member yet.
 func New(cfg Config) *Self {
-	s := &Self{Config: cfg, rolesSynchronized: make(chan struct{})}
+	s := &Self{Config: cfg, rolesSynchronized: make(chan struct{}), hold: hold{changed: make(chan struct{})}}
 	s.roles.Store(&publishedRoles{})
 	s.order.now.Store(newQueryOrder(nil))
 	return s
@@ -131,7 +132,8 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		s.enforce(machine.Trust())
 	}
 	s.order.changed = s.order.changed || effects.Order || effects.Trust
-	if now := time.Now(); s.order.changed && !now.Before(s.order.next()) {
+	now := time.Now()
+	if s.order.changed && !now.Before(s.order.next()) {
 		s.publishOrder(now, machine)
 	}
 	for _, event := range effects.Notices {
@@ -140,6 +142,7 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		}
 	}
 	s.contact.Store(machine.Contact())
+	s.publishHold(now, machine)
 }
 
 // enforce closes the connections and calls that new trust data no longer allows.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
@@ -138,12 +139,19 @@ func (e *Enroller) renewBy(ctx context.Context, token pki.Token) error {
 	case !token.Standing():
 		return errors.New("a member can switch only to a standing token; to use this one, join with an empty data directory")
 	}
-	chain, err := token.Admit(m.Genesis, e.Self.Identity.Key(), time.Now())
+	issued := max(time.Now().Unix(), own.IssuedAt()+1) // by which peers recognize the newer chain
+	chain, err := token.Admit(m.Genesis, e.Self.Identity.Key(), time.Unix(issued, 0))
 	if err != nil {
 		return err
 	}
 	return e.switchChain(ctx, m, chain, token.ID())
 }
+
+// The duration and the spacing of the attempts in presentChain.
+const (
+	presentLimit   = 10 * time.Second
+	presentSpacing = 250 * time.Millisecond
+)
 
 // switchChain saves the chain that a standing token grants, then starts to use it.
 func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain pki.Chain, token pki.TokenID) error {
@@ -174,8 +182,29 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 	}
 	for _, c := range m.Pool.Clients() { // a call has the roles of the chain in its connection's handshake
 		m.Pool.Redial(c.ID)
+		if e.Self.HasGrants() {
+			e.Loop.Go(func() { e.presentChain(m, c.ID) })
+		}
 	}
 	return err
+}
+
+// presentChain calls a peer with the new chain, so that it ends the streams that needed a role of the
+// old one. A client's member record reaches only its own servers. If the peer does not answer, this
+// node ends its streams to that peer itself.
+func (e *Enroller) presentChain(m *membership.Member, peer pki.ID) {
+	ctx, unbind := e.Life.Bind(context.Background())
+	defer unbind()
+	ctx, cancel := context.WithTimeout(ctx, presentLimit)
+	defer cancel()
+	for chans.Sleep(ctx, presentSpacing) {
+		if _, err := e.Self.Ping(ctx, peer); err == nil {
+			return
+		}
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		m.Registry.CloseCalls(peer)
+	}
 }
 
 // logUnusedToken logs why the node did not switch to a token, unless it logged the same last time.

@@ -17,13 +17,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// listingPatience is how long a listing waits for the removals in it to reach the disk.
+const listingPatience = 2 * time.Second
+
 // network indexes what this node knows about membership, together with reported admissions.
 func (e *Evictor) network(ctx context.Context, reported []admissions.Record) (*access.Network, error) {
+	return e.savedNetwork(ctx, reported, new(error))
+}
+
+// savedNetwork is like network, and sets unsaved if the result has records that are not on disk.
+func (e *Evictor) savedNetwork(ctx context.Context, reported []admissions.Record, unsaved *error) (*access.Network, error) {
 	if _, err := e.Self.Require(); err != nil {
 		return nil, err
 	}
 	var facts access.Facts
-	if err := e.Self.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) { facts = m.Facts(now, reported) }); err != nil {
+	do := e.Loop.Saved(e.Self.DoWithOrder, listingPatience, unsaved)
+	if err := do(ctx, func(now time.Time, m *gossip.Machine) { facts = m.Facts(now, reported) }); err != nil {
 		return nil, err
 	}
 	return access.New(facts), nil
@@ -32,9 +41,13 @@ func (e *Evictor) network(ctx context.Context, reported []admissions.Record) (*a
 // Admissions lists the members that were ever admitted, or those that match a name or ID prefix.
 func (e *Evictor) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
 	found := e.AskAdmissions(ctx, peer, nil)
-	network, err := e.network(ctx, found.Records)
+	var unsaved error
+	network, err := e.savedNetwork(ctx, found.Records, &unsaved)
 	if err != nil {
 		return admin.Admissions{}, fmt.Errorf("list admissions: %w", err)
+	}
+	if unsaved != nil {
+		found.Incomplete = append(found.Incomplete, unsaved.Error())
 	}
 	members := slices.DeleteFunc(network.List(), func(m access.Member) bool {
 		return peer != "" && m.Name != peer && !slices.Contains(m.Former(), peer) && !m.ID.HasPrefix(peer)
@@ -66,7 +79,8 @@ func (e *Evictor) EvictedAt(ctx context.Context, id pki.ID) (time.Time, error) {
 // Audit checks the revocation records. If verify is true, it asks the network about their subjects.
 func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) {
 	var found lookup.Admissions
-	network, err := e.network(ctx, nil)
+	var unsaved error
+	network, err := e.savedNetwork(ctx, nil, &unsaved)
 	if err == nil && verify && len(network.Revoked()) > 0 {
 		// A descendant of an evicted member may have joined again with a chain that has none of the subjects.
 		if found = e.AskAdmissions(ctx, "", nil); found.Gap != "" {
@@ -76,13 +90,15 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 			}
 			found.Records = append(found.Records, all...)
 		}
-		network, err = e.network(ctx, found.Records)
+		network, err = e.savedNetwork(ctx, found.Records, &unsaved)
 	}
 	if err != nil {
 		return access.Audit{}, fmt.Errorf("check revocation records: %w", err)
 	}
 	audit := network.Audit()
-	audit.Gap = found.Gap
+	if audit.Gap = found.Gap; unsaved != nil {
+		audit.Gap = unsaved.Error()
+	}
 	return audit, nil
 }
 

@@ -103,8 +103,8 @@ func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) er
 }
 
 // AuthorizeSender returns an error unless the sender of a query or broadcast is still a member, and
-// list allows it. The chain is nil if the sender is not known. trigger describes what it sent. If the
-// answer depends on a role, it waits for the grants, for at most half of the context's time.
+// list allows it. The chain is nil if the sender is not known. trigger describes what it sent. While
+// the node catches up, it waits, for at most half of the context's time.
 func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list config.AllowList, trigger string) error {
 	if chain == nil {
 		if _, everyone := list.IDs(); everyone {
@@ -112,15 +112,17 @@ func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list co
 		}
 		return errors.New("the sender is not known")
 	}
-	err := q.Self.Authorize(list, *chain)
-	if errors.Is(err, allow.ErrUnsynchronized) {
+	if q.Self.CatchingUp() {
 		ctx, cancel := lifecycle.WithinHalf(ctx)
 		defer cancel()
-		if waited := q.Self.AwaitRoles(ctx); errors.Is(waited, nodeerr.ErrStopped) {
-			return waited
+		verdict := allow.Of(list).Check(allow.Member{ID: chain.Subject().ID(), Unsynchronized: true})
+		if err := q.Self.AwaitRecords(ctx, errors.Is(verdict, allow.ErrUnsynchronized)); errors.Is(err, nodeerr.ErrStopped) {
+			return err
+		} else if err != nil {
+			return allow.ErrUnsynchronized
 		}
-		err = q.Self.Authorize(list, *chain)
 	}
+	err := q.Self.Authorize(list, *chain)
 	if errors.Is(err, allow.ErrNotListed) {
 		err = fmt.Errorf("%w%s", err, allow.Of(list).Accepts())
 	}

@@ -1,17 +1,21 @@
 package services
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -118,7 +122,33 @@ func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.Al
 	if err != nil {
 		return nil, err
 	}
+	options = append(options, s.holdCalls(len(list.Roles()) > 0)...)
 	return append(options, proxy.Again(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
+}
+
+// holdCalls returns the options that make a program's calls wait while the node catches up, as those of
+// a forward do.
+func (s *Services) holdCalls(needsRoles bool) []grpc.DialOption {
+	hold := func(ctx context.Context) error {
+		err := s.Self.AwaitRecords(ctx, needsRoles)
+		if errors.Is(err, nodeerr.ErrStopped) {
+			return status.Error(codes.Unavailable, err.Error())
+		}
+		return status.FromContextError(err).Err()
+	}
+	unary := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if err := hold(ctx); err != nil {
+			return err
+		}
+		return invoke(ctx, method, req, reply, cc, opts...)
+	}
+	stream := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		if err := hold(ctx); err != nil {
+			return nil, err
+		}
+		return open(ctx, desc, cc, method, opts...)
+	}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}
 }
 
 // dialOptions returns the options for a connection to the given providers.

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// B9: a crash right after any report of a peer's record does not undo it.
+func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
+	reports := map[string]func(tn *testNode, id pki.ID) bool{
+		"event":  func(tn *testNode, _ pki.ID) bool { return len(tn.eventDetails(gossip.KindEvicted)) > 0 },
+		"status": (*testNode).hasRevocation,
+		"listing": func(tn *testNode, _ pki.ID) bool {
+			return len(testutil.Must(tn.evictor.Audit(tn.nw.t.Context(), false)).Verdicts) > 0
+		},
+	}
+	for name, reported := range reports {
+		t.Run(name, func(t *testing.T) {
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				nodes := nw.startServers(3)
+				root, witness, id := nodes[0], nodes[1], nodes[2].ID()
+				witness.slowDisk(40 * time.Millisecond)
+				testutil.NoError(t, root.Evict(nw.t.Context(), id, "stolen"))
+				for i := 0; i < 1000 && !reported(witness, id); i++ {
+					nw.advance(time.Millisecond)
+				}
+				witness.crash()
+				root.stop()
+				if witness.start(); !witness.hasRevocation(id) {
+					t.Error("the eviction is lost")
+				}
+			})
+		})
+	}
+}
+
+func TestListingSaysThatARemovalIsNotSaved(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(3)
+		witness := nodes[1]
+		witness.slowDisk(hung)
+		nodes[0].evictAndWait(nodes[2], witness)
+		expectContains(t, "the evictions", testutil.Must(witness.evictor.Audit(nw.t.Context(), false)).Gap, "a crash would undo")
+		expectContains(t, "the members", fmt.Sprint(testutil.Must(witness.evictor.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
+		early := witness.eventDetails(gossip.KindEvicted)
+		witness.slowDisk(0)
+		gap := func() string { return testutil.Must(witness.evictor.Audit(nw.t.Context(), false)).Gap }
+		if nw.advance(time.Second); len(early) > 0 || len(witness.eventDetails(gossip.KindEvicted)) == 0 || gap() != "" {
+			t.Errorf("events before the write: %q, after it: %q, gap %q", early, witness.eventDetails(gossip.KindEvicted), gap())
+		}
+	})
+}
+
+func TestFloodOfRecordsCausesFewWrites(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		nw.advance(10 * time.Second)
+		const count = 50
+		before := nodes[1].loop.Counts().Saves
+		for range count {
+			nodes[0].newStandingToken(time.Hour)
+			nw.advance(20 * time.Millisecond)
+		}
+		nw.advance(10 * time.Second)
+		saved := testutil.Must(nodes[1].Node.dir.Rulings(nodes[1].genesis()))
+		if writes := nodes[1].loop.Counts().Saves - before; writes > 12 || len(saved) != count {
+			t.Errorf("%d writes saved %d of %d records", writes, len(saved), count)
+		}
+	})
+}
+
+// B9: the calls that reach a node first after a suspension wait for the removal, at either end.
+func TestCallsWaitAfterASuspension(t *testing.T) {
+	testenv.Long(t)
+	for _, list := range []string{"role:web", "*"} {
+		for _, sleeper := range []string{"provider", "caller"} {
+			t.Run(list+" "+sleeper, func(t *testing.T) {
+				runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) { nw.removeDuringSuspension(list, sleeper == "caller") })
+			})
+		}
+	}
+}
+
+func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
+	b := nw.backend()
+	defer b.close()
+	root := nw.startFounder()
+	sleeper, removed := nw.joinServer(1, root, allowing(routing(b), list)), nw.joinServer(2, root, allowing(forwarding, list))
+	defer stopAll([]*testNode{removed, sleeper, root})
+	root.grants(sleeper.ID(), "web")
+	root.grants(removed.ID(), "web")
+	forward, program := nw.dialForward(removed.Info().Forwards[0]), testutil.Must(removed.NewClientAllowing("g2g:///"+backendName, Allow(list)))
+	defer forward.Close()
+	defer program.Close()
+	conns := []*grpc.ClientConn{forward, program}
+	for _, conn := range conns {
+		nw.expectCall(conn, codes.OK)
+	}
+	if callerSleeps {
+		sleeper, removed = removed, sleeper
+	}
+	sleeper.loop.Post(func(time.Time, *gossip.Machine) { nw.advance(5400 * time.Millisecond) })
+	testutil.NoError(nw.t, root.loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) { // commands would wait for the sleeper
+		if version := (pki.Ruling{}).Next(now); list != "*" {
+			_ = m.SignGrants(now, pki.Grant{Chain: removed.self.Member().Chain().Hash(), Version: version})
+		} else {
+			r := pki.Ruling{Sealer: root.self.Identity.Key(), Node: removed.ID(), Out: true, Version: version}
+			_ = m.Rule(now, testutil.Must(r.Seal(root.self.Identity, root.genesis().Network())))
+		}
+	}))
+	nw.advance(5200 * time.Millisecond)
+	results := make(chan error)
+	for _, conn := range conns {
+		go func() {
+			_, err := ask(nw.t.Context(), conn, say, "secret")
+			results <- err
+		}()
+	}
+	if errs := []error{<-results, <-results}; slices.Contains(b.all(), "secret") {
+		nw.t.Errorf("the backend was called: %v", errs)
+	}
+}
+
+// B9: most providers do not receive the member record of a client.
+func TestTokenSwitchOfAClientEndsStreams(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		b := nw.backend()
+		defer b.close()
+		provides := allowing(routing(b), "role:web")
+		servers := []*testNode{nw.startFounder(provides)}
+		for i := range gossip.ClientServers + 1 {
+			servers = append(servers, nw.joinServer(i+1, servers[0], provides))
+		}
+		defer stopAll(servers)
+		token := func(roles ...string) pki.Token {
+			return servers[0].newToken(gossip.NominateRequest{Mode: pki.Client, Standing: true, Life: time.Hour, Roles: roleSet(roles...)})
+		}
+		pod := testutil.Must(nw.joinWithToken(9, token("web").Reveal(), servers[0]))
+		nw.settle()
+		for _, later := range []bool{false, true} {
+			var streams []chat
+			for _, s := range servers {
+				streams = append(streams, nw.chat(pod.dialPeer(s.name)))
+			}
+			expect := func(when string, code codes.Code) {
+				for _, s := range streams {
+					nw.expectCode(when, s.ping(), code)
+				}
+			}
+			expect("before the switch", codes.OK)
+			next := token("web")
+			testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), next.Reveal(), ""))
+			if later {
+				nw.advance(3 * time.Minute) // until the idle connections with the new chain are closed
+				expect("with the same role", codes.OK)
+				testutil.NoError(t, servers[0].SetRoles(nw.t.Context(), Grant{Token: next.ID().String()}))
+			} else {
+				testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), token("other").Reveal(), ""))
+			}
+			nw.advance(time.Second)
+			expect("without the role", codes.PermissionDenied)
+			testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), token("web").Reveal(), ""))
+			nw.settle()
+		}
+	})
+}
