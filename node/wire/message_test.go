@@ -35,17 +35,16 @@ func (nw *testNetwork) requests() []gossip.Message {
 			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11, 17}, Hints: hints(1),
 			Summary: nw.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
 		},
-		gossip.PushRequest{Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: nw.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: nw.broadcasts(), Grants: nw.grants()}},
+		gossip.PushRequest{Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2}, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: nw.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: nw.broadcasts(), Grants: nw.grants()}},
 		gossip.PullRequest{Kind: gossip.Nominations, Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
 		gossip.ReachRequest{Address: "10.0.0.1:7401"},
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
 		gossip.HintRequest{Hints: hints(2)},
 		gossip.SignatureRequest{},
-		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}},
+		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Rulings: nw.rulings()}, Offset: 1, Total: 9},
 		gossip.PullRequest{Kind: gossip.Broadcasts, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Broadcasts: nw.broadcasts()}},
-		gossip.PullRequest{Kind: gossip.Revocations, Held: []uint64{1, 1<<64 - 1}},
-		gossip.PushRequest{Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2}, Records: gossip.Records{Broadcasts: nw.broadcasts()}},
-		gossip.PullRequest{Kind: gossip.Grants, Held: []uint64{1, 1<<64 - 1}},
+		gossip.PullRequest{Kind: gossip.Revocations, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Revocations: []*view.Contact{oak}}, Offset: 1, Total: 9},
+		gossip.PullRequest{Kind: gossip.Grants, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Grants: nw.grants()}, Offset: 1, Total: 9},
 	}
 }
 
@@ -72,10 +71,10 @@ func (nw *testNetwork) responses() []gossip.Message {
 		gossip.ProbeResponse{Beat: beat(0, 2), Contact: oak},
 		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, Hints: hints(2)},
 		gossip.SignatureResponse{Full: nw.full(1024)},
-		gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: nw.rulings()}},
+		gossip.PullResponse{Kind: gossip.Rulings, Wanted: []byte{2}, Records: gossip.Records{Rulings: nw.rulings()}},
 		gossip.PullResponse{Kind: gossip.Broadcasts, Records: gossip.Records{Broadcasts: nw.broadcasts()}},
-		gossip.PullResponse{Kind: gossip.Revocations, Records: gossip.Records{Revocations: []*view.Contact{oak}}},
-		gossip.PullResponse{Kind: gossip.Grants, Records: gossip.Records{Grants: nw.grants(), More: true}},
+		gossip.PullResponse{Kind: gossip.Revocations, Wanted: []byte{2}, Records: gossip.Records{Revocations: []*view.Contact{oak}}},
+		gossip.PullResponse{Kind: gossip.Grants, Wanted: []byte{2}, Records: gossip.Records{Grants: nw.grants(), More: true}},
 	}
 }
 
