@@ -114,13 +114,13 @@ func (n *Node) CheckSender(e Event) error { return n.self.CheckSender(e.sender) 
 
 // AuthorizeBroadcast returns an error unless the sender of a broadcast is still a member, and passes
 // the list as the caller of a service would. If the list refuses it, the node emits a rate-limited
-// "denied" event. On a node that has just started, a list that names a role makes it wait for up to 10 s.
+// "denied" event. After a start or a suspension, it waits for up to 10 s while the node catches up.
 func (n *Node) AuthorizeBroadcast(e Event, allow config.AllowList) error {
 	return n.queries.AuthorizeSender(context.Background(), e.sender, allow, "broadcast "+e.Broadcast)
 }
 
 // SenderRoles returns the roles that the sender of a broadcast holds now, even if it is not in the view.
-// Like [Caller].Roles, it is empty until a node that has just started has synchronized its grants.
+// Like [Caller].Roles, it is empty while the node catches up after a start or a suspension.
 func (n *Node) SenderRoles(e Event) pki.Roles {
 	if e.sender == nil {
 		return pki.Roles{}

@@ -39,8 +39,8 @@ type Caller struct {
 	ID   pki.ID
 	Mode pki.Mode
 
-	// Roles holds the member's roles when the Caller was obtained. It is empty until a node that has
-	// just started has synchronized its grants.
+	// Roles holds the member's roles when the Caller was obtained. It is empty while the node catches
+	// up on grants after a start or a suspension.
 	Roles pki.Roles
 }
 

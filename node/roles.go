@@ -29,7 +29,7 @@ func (n *Node) SetRoles(ctx context.Context, g Grant) error {
 
 // AwaitRoles blocks while an allow list in the configuration or in Options.Allow names a role, and the
 // node has not fetched the grants that it missed while it was stopped. That takes a member at most 10 s.
-// Until then the node is not ready, and such a list answers calls with code Unavailable.
+// Until then the node is not ready, and calls to such a list wait or go to another provider.
 func (n *Node) AwaitRoles(ctx context.Context) error {
 	if !n.services.AwaitsRoles() {
 		return nil
