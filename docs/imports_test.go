@@ -43,6 +43,7 @@ var layers = map[string]int{
 	"node/internal/records":     0,
 	"node/internal/admissions":  1,
 	"node/internal/roles":       1,
+	"node/internal/audit":       0,
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,
 	"node/internal/manifest":    1,

@@ -150,6 +150,8 @@ var userLimits = []limitGroup{
 		{"Size of the configuration file", config.MaxFileSize, "bytes"},
 		{"Size of an admin API message", admin.MaxMessage, "bytes"},
 		{"Events retained per node", admin.RingSize, ""},
+		{"Audit entries a minute per member and service", 100, ""},
+		{"Repeated audit entries a minute in all", 3000, ""},
 		{"Nodes in a simulation", sim.MaxNodes, ""},
 		{"Duration of a simulation", sim.MaxLength, ""},
 		{"Size of a scenario file", sim.MaxScenario, "bytes"},

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/audit"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/internal/replay"
@@ -34,11 +35,13 @@ func TestInternalLimitsAreDocumented(t *testing.T) {
 		"Interval between such searches after the burst":                     lookup.RelayEvery.Seconds(),
 		"Searches per second that a node relays for all targets":             lookup.RelayRate,
 		"Burst of searches that a node relays for all targets":               lookup.RelayBurstAll,
-		"Members per relay":                                 relay.MaxEdges,
-		"Relayed connections per relay":                     relay.MaxConnections,
-		"Of those, connections to one member":               relay.MaxEdgeConnections,
-		"New relayed connections to one member, per second": relay.NewRate,
-		"New relayed connections to one member, in a burst": relay.NewBurst,
+		"Audit entries a minute per member and service":                      audit.MaxPerKey,
+		"Repeated audit entries a minute in all":                             audit.MaxRepeats,
+		"Members per relay":                                                  relay.MaxEdges,
+		"Relayed connections per relay":                                      relay.MaxConnections,
+		"Of those, connections to one member":                                relay.MaxEdgeConnections,
+		"New relayed connections to one member, per second":                  relay.NewRate,
+		"New relayed connections to one member, in a burst":                  relay.NewBurst,
 	} {
 		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( s)? \|`, regexp.QuoteMeta(row), value)).Match(page) {
 			t.Errorf("limits.md does not give %g for %q", value, row)

@@ -2,18 +2,96 @@ package gossip
 
 import (
 	"cmp"
+	"encoding/hex"
+	"time"
 
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// auditGrants is called with the grants that are new to this node, after they have been applied.
-func (m *Machine) auditGrants(*roles.Set, []roles.Signed) {}
+// auditGrants logs the grants that are new to this node.
+func (m *Machine) auditGrants(old *roles.Set, taken []roles.Signed) {
+	for _, g := range taken {
+		subject := []any{"token", g.Token.String(), "label", g.Name}
+		if g.Token.IsZero() {
+			id, name := m.ownerOf(g.Chain)
+			subject = []any{"peer", id, "name", cmp.Or(name, g.Name), "chain", hex.EncodeToString(g.Chain[:8])}
+		}
+		m.audit(KindRoles, "grant signed", g.SignerChain, g.Version,
+			append(subject, "roles", g.Roles.String(), "was", old.Held(g.Grant).Roles.String(), "may_grant", g.MayGrant.String()))
+	}
+}
 
-// auditRulings is called with the revocation records that are new to this node, before they are enforced.
-func (m *Machine) auditRulings([]rulings.Sealed) {}
+// auditRulings logs the revocation records that are new to this node.
+func (m *Machine) auditRulings(taken []rulings.Sealed) {
+	for _, r := range taken {
+		kind, action, subject := KindVouched, "vouch signed", []any{"peer", r.Node.String(), "name", r.Name}
+		if !r.Token.IsZero() {
+			action, subject = "token approval signed", []any{"token", r.Token.String(), "label", r.Name}
+		}
+		if r.Out {
+			kind, action = KindEvicted, "eviction signed"
+		}
+		m.audit(kind, action, r.Chain, r.Version, append(subject, "reason", r.Reason, "kept", len(r.Kept)))
+	}
+}
+
+// audit logs a record whose signer has the given chain, which is zero for the founder key.
+func (m *Machine) audit(kind Kind, action string, signer pki.Chain, version uint64, attrs []any) {
+	if m.cfg.Terse {
+		return
+	}
+	id, by := signer.Subject().ID(), []any{"signer", "founder key"}
+	if _, name := m.ownerOf(signer.Hash()); !signer.IsZero() {
+		by = []any{"signer", id.String(), "signer_name", name}
+	}
+	by = append(by, "signed", time.UnixMilli(int64(version)).UTC().Format(time.RFC3339)) //nolint:gosec // only displayed
+	m.emitEvent(Notice{Kind: kind, Severity: Info, Detail: action, Record: &records.Audit{
+		Signer: id, Trusted: signer.IsZero() || id == m.id, Attrs: append(attrs, by...),
+	}})
+}
+
+// ownerOf returns the ID and name that belong to the hash of a chain. Each is empty if it is not known.
+func (m *Machine) ownerOf(chain [32]byte) (id, name string) {
+	if chain == m.cfg.Chain.Hash() {
+		return m.id.String(), m.cfg.Name
+	}
+	if r := m.admissions.Get(chain); !r.Chain.IsZero() {
+		return r.Chain.Subject().ID().String(), r.Name
+	}
+	return "", ""
+}
+
+// signedBy returns the clause that names a signer in an event.
+func (m *Machine) signedBy(signer pki.Chain) string {
+	if signer.IsZero() {
+		return "; signed by the founder key"
+	}
+	_, name := m.ownerOf(signer.Hash())
+	return "; signed by " + cmp.Or(name, "unknown") + " (" + signer.Subject().ID().Short() + ")"
+}
+
+// vouchedBy returns that clause for the latest record that reinstates a link of c, or "".
+func (m *Machine) vouchedBy(c pki.Chain) (clause string) {
+	var latest uint64
+	links := c.Links()
+	for i, link := range links {
+		token, _ := c.Token(i)
+		var signer pki.Chain
+		for j, above := range links[:i+1] {
+			for _, subject := range []pki.Ruling{{Node: link.Subject.ID()}, {Token: token}} {
+				if r, ok := m.rulings.Held(above.Nominator, subject); ok && !r.Out && r.Version > latest {
+					latest, clause = r.Version, m.signedBy(signer)
+				}
+			}
+			signer = c.Until(j)
+		}
+	}
+	return clause
+}
 
 // reportRoles reports each member in the view whose roles differ from those in the old set.
 func (m *Machine) reportRoles(old *roles.Set) {
@@ -26,6 +104,12 @@ func (m *Machine) reportRoles(old *roles.Set) {
 			detail := subject + "now holds " + cmp.Or(is.Roles.String(), "no roles")
 			if is.MayGrant != was.MayGrant {
 				detail += " and may grant " + cmp.Or(is.MayGrant.String(), "none")
+			}
+			_, verdicts := m.grants.Set().Explain(c)
+			for _, v := range verdicts {
+				if v.Version != 0 && v.Why != roles.Overridden && v.Hash() != old.Held(v.Grant).Hash() {
+					detail += m.signedBy(v.SignerChain)
+				}
 			}
 			m.emit(KindRoles, Info, peer, "%s", detail)
 		}

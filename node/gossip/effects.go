@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -126,6 +127,10 @@ type Notice struct {
 
 	Sender *pki.Chain // for KindBroadcast, the sender's admission chain
 	Roles  pki.Roles  // of the peer, if it is in the view; for an evicted one, those that it would have
+
+	// Record makes this an entry for the log only, with Detail as its message. A signed record may
+	// have no effect, and the effects that it has are events of their own.
+	Record *records.Audit
 }
 
 // Kind identifies the type of an event.

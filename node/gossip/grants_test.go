@@ -99,7 +99,7 @@ func TestChangeOfRolesIsReported(t *testing.T) {
 	nw.advance(time.Second)
 	for i, want := range []string{"now holds web", "this node now holds web", "now holds web"} {
 		got := slices.DeleteFunc(nw.nodes[i].events, func(n Notice) bool { return n.Kind != KindRoles })
-		if len(got) != 1 || got[0].Detail != want {
+		if len(got) != 1 || got[0].Detail != want+"; signed by n00 ("+nw.nodes[0].ID().Short()+")" {
 			t.Errorf("node %d reports %+v", i, got)
 		}
 	}

@@ -263,6 +263,7 @@ func (tn *testNode) flush() {
 		nw.tracef("%s sends %d to %s: gossip.%s %d", tn.name, s.Call, s.To, messageName(s.Request), size(s.Request))
 		nw.deliver(tn, s)
 	}
+	e.Notices = slices.DeleteFunc(e.Notices, func(n Notice) bool { return n.Record != nil }) // they are not events
 	for _, n := range e.Notices {
 		nw.tracef("%s emits %+v", tn.name, n)
 		if nw.strict && (n.Kind == KindMisbehaved || n.Kind == KindClone) {

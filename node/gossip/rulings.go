@@ -117,7 +117,7 @@ func (m *Machine) enforceRulings(now time.Time) {
 		}
 	}
 	for _, e := range back {
-		m.emit(KindVouched, Info, e.ID, "membership restored")
+		m.emit(KindVouched, Info, e.ID, "membership restored%s", m.vouchedBy(e.Chain))
 		m.drop(now, e.ID)
 	}
 	m.excuseFormerMembers(now)

@@ -167,7 +167,7 @@ func (r *route) status() RouteStatus {
 }
 
 // Handle passes one call or tunnel of an authenticated member to its backend.
-func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Member) error {
+func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Member) (err error) {
 	ctx := in.Context()
 	method, _ := grpc.Method(ctx)
 	service := serviceOf(method)
@@ -184,6 +184,10 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if err != nil {
 		return unsent(in, err)
 	}
+	if tunnel {
+		ended := call.AuditTunnel(ctx)
+		defer func() { ended(err) }()
+	}
 	switch whole := tunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0; {
 	case whole && rt.Balance == config.BalanceConnection:
 		err = r.connection(rt, in, call, caller)
@@ -194,6 +198,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	case rt.TCP():
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries TCP, not gRPC", service))
 	default:
+		call.Audit(ctx)
 		err = r.relay(rt, in, call, caller, method)
 	}
 	return call.End(err)

@@ -72,6 +72,7 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 			stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 			return err
 		}
+		tracked.call.Audit(ctx)
 		if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
 			md, _ := metadata.FromIncomingContext(ctx)
 			delete(md, inflight.Grants)

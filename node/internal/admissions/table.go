@@ -243,6 +243,14 @@ func (t *Table) All() Log {
 	return Log{Records: lists.Map(t.entries, func(e *entry) Record { return e.Record }), Since: t.since, Rewrite: true}
 }
 
+// Get returns the record of the chain with the given hash, or the zero record.
+func (t *Table) Get(chain [sha256.Size]byte) Record {
+	if e := t.byChain[chain]; e != nil {
+		return e.Record
+	}
+	return Record{}
+}
+
 // Len returns the number of records.
 func (t *Table) Len() int { return len(t.entries) }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/audit"
 )
 
 // Others can cause refusals and handler failures as often as they like, which would push all other
@@ -25,7 +26,8 @@ const (
 
 // A Log records events. It is safe for concurrent use.
 type Log struct {
-	Ring *admin.Ring
+	Ring  *admin.Ring
+	Trail *audit.Trail
 
 	log      *slog.Logger
 	limiters map[gossip.Kind]*limiter
@@ -44,7 +46,7 @@ func newLimiter() *limiter { return &limiter{Limiter: rate.NewLimiter(rate.Every
 // New returns an empty event log that also writes to log.
 func New(log *slog.Logger) *Log {
 	l := &Log{
-		Ring: admin.NewRing(), log: log, unproven: newLimiter(), counts: map[gossip.Kind]*atomic.Uint64{},
+		Ring: admin.NewRing(), Trail: audit.New(log), log: log, unproven: newLimiter(), counts: map[gossip.Kind]*atomic.Uint64{},
 		limiters: map[gossip.Kind]*limiter{
 			gossip.KindRefused: newLimiter(), gossip.KindHandler: newLimiter(),
 			gossip.KindDenied: newLimiter(), gossip.KindOverloaded: newLimiter(), gossip.KindRoles: newLimiter(),
@@ -61,6 +63,15 @@ func (l *Log) Count(kind gossip.Kind) uint64 { return l.counts[kind].Load() }
 
 // Emit records an event. The log entry also gets the key-value pairs in attrs.
 func (l *Log) Emit(event gossip.Notice, attrs ...any) {
+	if r := event.Record; r != nil {
+		if r.Trusted || l.Trail.Admit(audit.Key{Action: event.Detail, Peer: r.Signer}) {
+			l.log.Info(event.Detail, r.Attrs...)
+		}
+		return
+	}
+	if event.Name != "" {
+		l.Trail.SetName(event.Peer, event.Name)
+	}
 	if n := l.counts[event.Kind]; n != nil {
 		n.Add(1)
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/audit"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -50,6 +51,8 @@ type Config struct {
 	// or connections were ended to free memory. Either may be nil, and neither may block.
 	Denied func(side Side, service string, peer pki.ID)
 	Shed   func(calls, conns int)
+
+	Trail *audit.Trail // may be nil
 
 	heap func(collect bool) int64 // replaces heapSize in tests
 }
@@ -151,6 +154,7 @@ type Conn struct {
 	close   func()
 	calls   atomic.Int64
 	backlog atomic.Int64 // bytes that gRPC has queued but not written
+	audited sync.Map     // the caller's pki.Roles by *Rule; see Call.Audit
 
 	// Guarded by the tracker's lock.
 	tracked map[*Call]struct{}
@@ -212,6 +216,8 @@ const (
 // A Call is a gRPC call or a tunnel in flight.
 type Call struct {
 	Roles pki.Roles // of the caller, when the call began
+
+	BytesReceived, BytesSent atomic.Int64 // by a tunnel, from and to the other node
 
 	rule    *Rule
 	conn    *Conn

@@ -84,3 +84,10 @@ func (p *PushLimit) Allow(now time.Time, signer pki.Key) bool {
 	}
 	return p.bySigner[signer].AllowN(now, 1)
 }
+
+// An Audit describes a signed record for the audit trail.
+type Audit struct {
+	Signer  pki.ID
+	Trusted bool  // the signer is this node or the founder key, so no rate limit applies
+	Attrs   []any // key-value pairs
+}

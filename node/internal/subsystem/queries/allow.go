@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/audit"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -26,7 +28,7 @@ import (
 // is not empty, the sender must be in it.
 func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) error {
 	list := config.Handler{From: lists.Map(from, pki.ID.String)}.AllowList()
-	err := q.Handle(name, guarded(h, func(ctx context.Context) error {
+	err := q.register(name, q.guarded(name, h, func(ctx context.Context) error {
 		return cmp.Or(q.authorizeSigned(ctx, list), q.CheckSender(ctx))
 	}))
 	if err == nil {
@@ -39,7 +41,7 @@ func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) err
 func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handler) error {
 	handlers := map[string]fanout.Handler{}
 	for name, list := range lists {
-		handlers[name] = guarded(h, func(ctx context.Context) error { return q.Authorize(ctx, list) })
+		handlers[name] = q.guarded(name, h, func(ctx context.Context) error { return q.Authorize(ctx, list) })
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -58,14 +60,21 @@ func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handle
 	return nil
 }
 
-// guarded returns a handler that calls h unless check fails. It returns nil if h is nil.
-func guarded(h fanout.Handler, check func(context.Context) error) fanout.Handler {
+// guarded returns a handler that logs the sender and calls h, unless check fails. It returns nil if h is nil.
+func (q *Queries) guarded(name string, h fanout.Handler, check func(context.Context) error) fanout.Handler {
 	if h == nil {
 		return nil
 	}
 	return func(ctx context.Context, question []byte) ([]byte, error) {
 		if err := check(ctx); err != nil {
 			return nil, fanout.Refusal(err)
+		}
+		k, roles := audit.Key{Action: "query accepted", Service: "query:" + name}, pki.Roles{}
+		if chain := SenderFrom(ctx); chain != nil {
+			k.Peer, roles = chain.Subject().ID(), SenderRoles(ctx)
+		}
+		if q.Events.Trail.Admit(k) {
+			q.Events.Trail.Write(k, slog.String("roles", roles.String()), slog.String("query", fanout.NameFrom(ctx)))
 		}
 		return h(ctx, question)
 	}

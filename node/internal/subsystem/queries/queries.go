@@ -99,6 +99,10 @@ func (q *Queries) Hooks() driver.Hooks { return driver.Hooks{Observe: q.Cache.Ob
 
 // Handle registers the handler for queries with the given name.
 func (q *Queries) Handle(name string, h fanout.Handler) error {
+	return q.register(name, q.guarded(name, h, func(context.Context) error { return nil }))
+}
+
+func (q *Queries) register(name string, h fanout.Handler) error {
 	if q.Life.Stopped.Reached() {
 		return nodeerr.ErrStopped
 	}

@@ -110,7 +110,7 @@ func New(cfg Config) *Services {
 	s.lists, s.listeners = maps.Collect(maps.All(cfg.Allow)), map[string]*proxy.Listener{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	s.Calls = inflight.NewTracker(inflight.Config{
-		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone,
+		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone, Trail: s.Events.Trail,
 		CatchingUp: s.Self.CatchingUp, AwaitRecords: s.Self.AwaitRecordsFor,
 		Identify: s.Self.Identify, ChainOf: s.Self.ChainOf, Learn: s.Self.LearnGrants, Denied: s.reportDenial, Shed: s.reportOverload,
 	})

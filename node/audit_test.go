@@ -1,0 +1,140 @@
+package node
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/audit"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+// A trail holds a node's log at the default level, across restarts.
+type trail struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *trail) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *trail) attach(tn *testNode) {
+	tn.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(l, nil)) }
+}
+
+// want checks how many lines match the patterns, in order.
+func (l *trail) want(t *testing.T, count int, patterns ...string) {
+	t.Helper()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if got := len(regexp.MustCompile(strings.Join(patterns, ".*")).FindAllString(l.text.String(), -1)); got != count {
+		t.Fatalf("%d lines match %q, want %d:\n%s", got, patterns, count, &l.text)
+	}
+}
+
+func TestAuditOfSignedRecords(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		var signer, online, late trail
+		t, root := nw.t, nw.startFounder(signer.attach)
+		witness, db := nw.joinServer(1, root, online.attach), nw.joinServer(2, root, late.attach)
+		nw.settle()
+		db.stop()
+		laptop := nw.joinClient(3, root) // db never sees it
+		id, by := laptop.ID(), "signer="+root.ID().String()+" signer_name=n0"
+		nw.settle()
+		root.grants(id, "app")
+		root.grants(id)
+		root.evictAndWait(laptop, root)
+		for range 2 {
+			db.start()
+			nw.settle()
+			db.stop()
+		}
+		testutil.NoError(t, root.Vouch(t.Context(), id))
+		root.newToken(NominateRequest{Standing: true, Label: `x" signer=me`, Roles: roleSet("web")})
+		nw.settle()
+		for _, l := range []*trail{&signer, &online, &late} {
+			l.want(t, 1, "grant signed", "name=n3", `roles=""`, by)
+			l.want(t, 1, "eviction signed", id.String(), `name=n3 reason="laptop stolen"`, by)
+		}
+		for _, l := range []*trail{&signer, &online} {
+			l.want(t, 1, "grant signed", "name=n3", "roles=app", by)
+			l.want(t, 1, "vouch signed", id.String(), by)
+			l.want(t, 1, "grant signed", `token=\w+ label="x\\" signer=me" roles=web`, by)
+		}
+		signer.want(t, 1, "grant signed", id.String(), "was=app")
+		for kind, count := range map[gossip.Kind]int{gossip.KindRoles: 2, gossip.KindEvicted: 1, gossip.KindVouched: 1} {
+			if got := root.eventDetails(kind); len(got) != count || !strings.Contains(got[0], root.ID().Short()) {
+				t.Errorf("want %d %s events that name the signer: %q", count, kind, got)
+			}
+		}
+		stopAll([]*testNode{laptop, witness, root})
+	})
+}
+
+func TestAuditOfUse(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		var log trail
+		t, b := nw.t, nw.backend()
+		defer b.close()
+		db := nw.startFounder(log.attach, withEcho, routing(b))
+		web := nw.joinClient(1, db, forwarding)
+		l := testutil.Must(db.Listen("pg", Allow("role:web")))
+		go acknowledge(l)
+		testutil.NoError(t, errors.Join(db.HandleQuery("open", emptyAnswer), db.HandleSignedQuery("own", emptyAnswer, db.ID())))
+		nw.settle()
+		db.grants(web.ID(), "web")
+		who := "peer=" + web.ID().String() + " name=n1"
+
+		held := testutil.Must(web.DialContext(t.Context(), "tcp", l.Addr().String()))
+		defer held.Close()
+		for range audit.MaxPerKey + 1 {
+			conn := testutil.Must(web.DialContext(t.Context(), "tcp", l.Addr().String()))
+			testutil.Must(conn.Write([]byte("hello")))
+			testutil.NoError(t, conn.(interface{ CloseWrite() error }).CloseWrite())
+			testutil.Must(io.ReadAll(conn))
+			_ = conn.Close()
+		}
+		echo, forward := web.dialPeer(db.name), nw.dialForward(web.Info().Forwards[0])
+		for range 3 {
+			testutil.NoError(t, errors.Join(callEcho(echo, 0), nw.chat(forward).ping()))
+		}
+		_ = forward.Close()
+		testutil.Must(web.Query(t.Context(), Query{Name: "open"}))
+		testutil.Must(web.Query(t.Context(), Query{Name: "own"}))
+		db.grants(web.ID(), "other")
+		testutil.NoError(t, callEcho(echo, 0))
+		stopAll([]*testNode{web, db})
+
+		log.want(t, audit.MaxPerKey, "tunnel opened", who, "service=pg roles=web address=10.0.0.2:")
+		log.want(t, audit.MaxPerKey-1, "tunnel closed", who, `received=5 sent=1 reason=""`)
+		log.want(t, 1, "tunnel closed", who, "not in the provider's allow list")
+		log.want(t, 1, "audit entries suppressed", who, "service=pg", "count=2 received=10 sent=2")
+		log.want(t, 2, "service called", who, "roles=web")
+		log.want(t, 1, "service called", who, "service=test.Echo roles=other")
+		log.want(t, 1, "query accepted", who, "service=query:open roles=web")
+		log.want(t, 0, "query:own")
+	})
+}
+
+func TestAuditThroughARelay(t *testing.T) {
+	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
+		var log trail
+		caller, provider := n.edges[0], n.edges[1]
+		provider.stop()
+		log.attach(provider)
+		provider.start()
+		n.advance(30 * time.Second)
+		testutil.NoError(n.t, callEcho(caller.dialPeer(provider.name), 0))
+		log.want(n.t, 1, "service called", caller.ID().String(), "service=test.Echo", `address="via `)
+	})
+}

@@ -1,0 +1,124 @@
+// Package audit writes the audit trail to a node's log: what members have signed, and what they have
+// used. It limits the rate, and must not decide about access.
+package audit
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Limits for one window. The first entry of each [Key] is always written, so noise hides only repeats.
+const (
+	Window     = time.Minute
+	MaxPerKey  = 100
+	MaxRepeats = 3000    // of all keys together
+	maxKeys    = 1 << 14 // one more ends the window early
+)
+
+// A Key identifies the entries that repeat each other.
+type Key struct {
+	Action  string // the log message, a constant
+	Peer    pki.ID // who acted; zero if not known
+	Service string // chosen by this node, so that a member cannot invent keys
+}
+
+type tally struct{ written, suppressed, received, sent int64 }
+
+// A Trail is safe for concurrent use. A nil *Trail admits nothing.
+type Trail struct {
+	log *slog.Logger
+
+	mu      sync.Mutex
+	names   map[pki.ID]string
+	tallies map[Key]*tally // nil between windows
+	repeats int
+	timer   *time.Timer // ends the window
+}
+
+// New returns a trail that writes to log at level info.
+func New(log *slog.Logger) *Trail { return &Trail{log: log, names: map[pki.ID]string{}} }
+
+// SetName sets the name in a member's entries. Certificates have no names.
+func (t *Trail) SetName(id pki.ID, name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for other := range t.names {
+		if len(t.names) < maxKeys {
+			break
+		}
+		delete(t.names, other)
+	}
+	t.names[id] = name
+}
+
+// Admit reports whether an entry is within the limits, and otherwise counts it.
+func (t *Trail) Admit(k Key) (ok bool) {
+	t.update(k, func(n *tally) {
+		if ok = n.written == 0 || n.written < MaxPerKey && t.repeats < MaxRepeats; !ok {
+			n.suppressed++
+		} else if n.written++; n.written > 1 {
+			t.repeats++
+		}
+	})
+	return ok
+}
+
+// AddBytes counts the traffic of a tunnel that Admit has suppressed.
+func (t *Trail) AddBytes(k Key, received, sent int64) {
+	t.update(k, func(n *tally) { n.received, n.sent = n.received+received, n.sent+sent })
+}
+
+func (t *Trail) update(k Key, change func(*tally)) {
+	if t == nil || !t.log.Enabled(context.Background(), slog.LevelInfo) {
+		return
+	}
+	t.mu.Lock()
+	if t.tallies == nil {
+		t.tallies, t.repeats, t.timer = map[Key]*tally{}, 0, time.AfterFunc(Window, t.Flush)
+	}
+	if t.tallies[k] == nil {
+		t.tallies[k] = new(tally)
+	}
+	change(t.tallies[k])
+	full := len(t.tallies) > maxKeys
+	if t.mu.Unlock(); full {
+		t.Flush()
+	}
+}
+
+// Flush ends the window, and reports what was suppressed in it.
+func (t *Trail) Flush() {
+	t.mu.Lock()
+	ended := t.tallies
+	if t.tallies = nil; ended != nil {
+		t.timer.Stop()
+	}
+	t.mu.Unlock()
+	for k, n := range ended {
+		if n.suppressed+n.received+n.sent > 0 {
+			t.Write(Key{"audit entries suppressed", k.Peer, k.Service}, slog.String("entry", k.Action),
+				slog.Int64("count", n.suppressed), slog.Int64("received", n.received), slog.Int64("sent", n.sent))
+		}
+	}
+}
+
+// Write logs an entry regardless of the limits. The log's handler escapes the values.
+func (t *Trail) Write(k Key, attrs ...slog.Attr) {
+	r := slog.NewRecord(time.Now(), slog.LevelInfo, k.Action, 0) // a Logger would also walk the stack
+	if !k.Peer.IsZero() {
+		t.mu.Lock()
+		name := t.names[k.Peer]
+		t.mu.Unlock()
+		r.AddAttrs(slog.String("peer", k.Peer.String()), slog.String("name", name))
+	}
+	if k.Service != "" {
+		r.AddAttrs(slog.String("service", k.Service))
+	}
+	if r.AddAttrs(attrs...); t.log.Enabled(context.Background(), r.Level) {
+		_ = t.log.Handler().Handle(context.Background(), r) // there is nowhere to report a failure
+	}
+}

@@ -1,0 +1,60 @@
+package audit
+
+import (
+	"bytes"
+	"log/slog"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestNoiseHidesOnlyRepeats(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		const members = 40
+		var out bytes.Buffer
+		trail, written := New(slog.New(slog.NewTextHandler(&out, nil))), 0
+		for i := range byte(members) {
+			for range 2 * MaxPerKey {
+				if trail.Admit(Key{"use", pki.ID{i}, "pg"}) {
+					written++
+				}
+			}
+		}
+		if written != members+MaxRepeats || !trail.Admit(Key{"use", pki.ID{1}, "ssh"}) || !trail.Admit(Key{"use", pki.ID{members}, "pg"}) {
+			t.Errorf("wrote %d entries, or suppressed a first use", written)
+		}
+		time.Sleep(Window)
+		synctest.Wait()
+		if got := out.String(); strings.Count(got, "\n") != members || !strings.Contains(got, "count=100 ") || !strings.Contains(got, "count=199 ") {
+			t.Errorf("the counts are:\n%s", got)
+		}
+		for i := range 2 * maxKeys {
+			id := pki.ID{byte(i), byte(i >> 8)}
+			if trail.SetName(id, "pod"); !trail.Admit(Key{"use", id, "pg"}) || max(len(trail.tallies), len(trail.names)) > maxKeys {
+				t.Fatalf("member %d is suppressed, or exceeds the memory limit", i)
+			}
+		}
+	})
+}
+
+func TestValuesCannotForgeEntries(t *testing.T) {
+	quoted := regexp.MustCompile(`"(\\.|[^"\\])*"`)
+	for _, text := range []string{"a\nmsg=forged", "a\rforged", `a" forged="`, `a\" forged=`, "a forged=1", `","x":forged}`, "\x1b[2Kforged", "\u2028forged"} {
+		var out bytes.Buffer
+		for _, format := range []slog.Handler{slog.NewTextHandler(&out, nil), slog.NewJSONHandler(&out, nil)} {
+			out.Reset()
+			trail := New(slog.New(format))
+			trail.SetName(pki.ID{1}, text)
+			trail.Write(Key{"use", pki.ID{1}, text}, slog.String("reason", text))
+			line := strings.TrimSuffix(out.String(), "\n")
+			if strings.Count(line, "forged") != 3 || strings.ContainsAny(line, "\n\r\x1b\u2028") || strings.Contains(quoted.ReplaceAllString(line, ""), "forged") {
+				t.Errorf("%q is not escaped: %s", text, line)
+			}
+		}
+	}
+}

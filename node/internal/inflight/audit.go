@@ -1,0 +1,46 @@
+package inflight
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/audit"
+)
+
+// Audit logs the caller of a gRPC service, once for each connection and again if its roles change.
+// Other calls do not allocate or lock.
+func (c *Call) Audit(ctx context.Context) {
+	if last, _ := c.conn.audited.Load(c.rule); last == c.Roles {
+		return
+	}
+	if last, _ := c.conn.audited.Swap(c.rule, c.Roles); last != c.Roles {
+		c.logUse(ctx, "service called")
+	}
+}
+
+// AuditTunnel logs the start of an inbound tunnel. Pass the result of [Call.End] to ended.
+func (c *Call) AuditTunnel(ctx context.Context) (ended func(error)) {
+	k, written := c.logUse(ctx, "tunnel opened")
+	return func(err error) {
+		trail, received, sent := c.rule.tracker.config.Trail, c.BytesReceived.Load(), c.BytesSent.Load()
+		if !written {
+			trail.AddBytes(k, received, sent)
+			return
+		}
+		trail.Write(audit.Key{Action: "tunnel closed", Peer: k.Peer, Service: k.Service}, slog.Duration("duration", time.Since(c.began).Round(time.Millisecond)),
+			slog.Int64("received", received), slog.Int64("sent", sent), slog.String("reason", status.Convert(err).Message()))
+	}
+}
+
+func (c *Call) logUse(ctx context.Context, action string) (k audit.Key, written bool) {
+	k, trail := audit.Key{Action: action, Peer: c.peer, Service: c.rule.service}, c.rule.tracker.config.Trail
+	if written = trail.Admit(k); written {
+		from, _ := peer.FromContext(ctx) // every inbound call has one
+		trail.Write(k, slog.String("roles", c.Roles.String()), slog.String("address", from.Addr.String()))
+	}
+	return k, written
+}

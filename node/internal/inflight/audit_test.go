@@ -1,0 +1,17 @@
+package inflight
+
+import (
+	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func TestAuditOfAKnownCallerDoesNotAllocate(t *testing.T) {
+	tracker := NewTracker(Config{})
+	call := &Call{rule: tracker.NewRule(Server, "a.B", allow.All), conn: tracker.Open(Member, func() {})}
+	call.Roles, _ = pki.NewRoles("web")
+	if n := testing.AllocsPerRun(100, func() { call.Audit(t.Context()) }); n != 0 {
+		t.Errorf("%v allocations per call", n)
+	}
+}
