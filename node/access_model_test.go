@@ -56,12 +56,20 @@ type accessModel struct {
 //     evicted or has been allowed again, or if it names a role that the caller holds;
 //   - every node sees the roles that follow from the reported grants, and no eviction has given one;
 //   - a name finds every member that ever had it.
+//
+// The subtests named "removals" do not wait for the network to settle; see removalModel.
 func TestAccessModel(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
 	seeds := *modelSeeds
 	if testenv.Race {
 		seeds = 1
+	}
+	for seed := range 3 * seeds {
+		t.Run(fmt.Sprint("removals ", seed), func(t *testing.T) {
+			t.Parallel()
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) { runRemovalModel(nw, seed) })
+		})
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -123,8 +123,8 @@ func (m *accessModel) checkRoles() {
 	}
 }
 
-func (x *modelMember) grantsHash() (hash uint64) {
-	testutil.NoError(x.nw.t, x.loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
+func (tn *testNode) grantsHash() (hash uint64) {
+	testutil.NoError(tn.nw.t, tn.loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
 		for _, g := range machine.Roles().All() {
 			hash ^= g.Hash()
 		}

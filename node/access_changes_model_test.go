@@ -1,0 +1,194 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A modelRemoval is a way to take the role from members that hold it.
+type modelRemoval struct {
+	victims []*removalMember // the first is the one that the command names
+	apply   func()           // runs the command on the first member, and records the operator's intent
+	evicts  bool
+	alone   bool // it is not one command, so it combines with no fault
+}
+
+// modelRemovals give their victims the role, and return the removal. That is zero if the network is too small.
+var modelRemovals = map[string]func(*removalModel) modelRemoval{
+	"remove the role": func(m *removalModel) modelRemoval {
+		x := m.give(m.pick(m.isOrdinary))
+		return modelRemoval{victims: []*removalMember{x}, apply: func() { m.setRole(m.first, x, false) }}
+	},
+	"evict": func(m *removalModel) modelRemoval { return m.eviction(m.pick(m.isOrdinary, m.pod)) },
+	"evict a server": func(m *removalModel) modelRemoval {
+		return m.eviction(m.pick((*removalMember).isServer, m.first, m.delegate))
+	},
+	"switch tokens": func(m *removalModel) modelRemoval {
+		return modelRemoval{victims: []*removalMember{m.give(m.pod)}, apply: m.switchToken, alone: true}
+	},
+	"remove a forgotten grant": func(m *removalModel) modelRemoval {
+		x := m.give(m.pick(m.isOrdinary))
+		return modelRemoval{victims: []*removalMember{x}, apply: func() { m.removeForgotten(x) }, alone: true}
+	},
+	"narrow": withDelegate(func(m *removalModel) modelRemoval {
+		return modelRemoval{victims: []*removalMember{m.delegate, m.child}, apply: func() {
+			testutil.NoError(m.t, m.changeRoles(m.first, access.RoleRequest{Peer: m.delegate.id, KeepRoles: true, MayGrant: roleSet("other")}))
+			m.delegate.granted, m.child.granted = false, false
+		}}
+	}),
+	"evict with descendants": withDelegate(func(m *removalModel) modelRemoval {
+		return modelRemoval{victims: []*removalMember{m.delegate, m.child}, apply: func() { m.evict(m.delegate, m.child) }, evicts: true}
+	}),
+	"evict and keep others": withDelegate(func(m *removalModel) modelRemoval {
+		return modelRemoval{victims: []*removalMember{m.delegate}, evicts: true, apply: func() {
+			m.rule(gossip.RuleRequest{Peer: m.delegate.id, KeepOthers: true, Force: true})
+			m.delegate.evicted = true
+		}}
+	}),
+	"evict and vouch": withDelegate(func(m *removalModel) modelRemoval {
+		return modelRemoval{victims: []*removalMember{m.delegate}, apply: m.evictAndVouch, alone: true}
+	}),
+	"remove an unseen grant": withDelegate(func(m *removalModel) modelRemoval {
+		return modelRemoval{victims: []*removalMember{m.child}, apply: m.removeUnseen, alone: true}
+	}),
+}
+
+func randomKey[V any](random *rand.Rand, from map[string]V) string {
+	return slices.Sorted(maps.Keys(from))[random.IntN(len(from))]
+}
+
+// isOrdinary reports whether x gets its role from the first member.
+func (m *removalModel) isOrdinary(x *removalMember) bool {
+	return x != m.first && x != m.delegate && x != m.child
+}
+
+// withDelegate first has the delegate give the role to itself and to a new child.
+func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) modelRemoval {
+	return func(m *removalModel) modelRemoval {
+		if m.delegate == nil {
+			return modelRemoval{}
+		}
+		if m.child != nil { // the first member may have taken over its grant
+			m.child.stop()
+			m.members = slices.DeleteFunc(m.members, func(x *removalMember) bool { return x == m.child })
+		}
+		m.reinstate(m.delegate)
+		testutil.NoError(m.t, m.changeRoles(m.first, access.RoleRequest{Peer: m.delegate.id, KeepRoles: true, MayGrant: modelRole}))
+		m.delegate.granted = m.child != nil // widening restores what it gave itself before
+		m.converge()
+		m.setRole(m.delegate, m.delegate, true)
+		m.child = m.admit("child", m.delegate, gossip.NominateRequest{Mode: pki.Client, Roles: modelRole})
+		return removal(m)
+	}
+}
+
+func (m *removalModel) changeRoles(operator *removalMember, req access.RoleRequest) error {
+	done, err := adminBackend{operator.Node}.ChangeRoles(m.t.Context(), admin.RolesRequest{RoleRequest: req})
+	m.note("%s sets the roles of %s%s to %q unless %t, may grant %q: %v", operator, done.Name, req.Token, req.Roles, req.KeepRoles, req.MayGrant, err)
+	return err
+}
+
+func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
+	req := access.RoleRequest{Peer: x.id, KeepMayGrant: granted}
+	if token, pod := x.chain.StandingToken(); pod {
+		req.Peer, req.Token = pki.ID{}, token.String()
+	}
+	if x.granted = granted; granted {
+		req.Roles = modelRole
+	}
+	testutil.NoError(m.t, m.changeRoles(operator, req))
+}
+
+func (m *removalModel) rule(req gossip.RuleRequest) admin.Ruled {
+	done, err := adminBackend{m.first.Node}.Rule(m.t.Context(), admin.RuleRequest{RuleRequest: req})
+	m.note("%s is evicted: %t", done.Name, !req.Vouch)
+	testutil.NoError(m.t, err)
+	return done
+}
+
+func (m *removalModel) reinstate(x *removalMember) (warnings []string) {
+	if !x.evicted {
+		return nil
+	}
+	x.evicted = false
+	return m.rule(gossip.RuleRequest{Peer: x.id, Vouch: true}).Warnings
+}
+
+// give makes x a member with the role. A vouch alone must suffice if it had the role when it was evicted.
+func (m *removalModel) give(x *removalMember) *removalMember {
+	if m.reinstate(x); !x.granted || x == m.first {
+		m.setRole(m.first, x, true)
+	}
+	return x
+}
+
+// evict evicts the first of the members. The others are its descendants.
+func (m *removalModel) evict(members ...*removalMember) {
+	m.rule(gossip.RuleRequest{Peer: members[0].id})
+	for _, x := range members {
+		x.evicted = true
+	}
+}
+
+func (m *removalModel) eviction(x *removalMember) modelRemoval {
+	if x == nil {
+		return modelRemoval{}
+	}
+	return modelRemoval{victims: []*removalMember{m.give(x)}, apply: func() { m.evict(x) }, evicts: true}
+}
+
+// switchToken has the pod load a standing token without the role.
+func (m *removalModel) switchToken() {
+	token := m.first.newToken(podToken(pki.Roles{}))
+	m.advance(5 * time.Second) // so that no new record makes the providers check their sessions after the switch
+	testutil.NoError(m.t, m.pod.enroller.UseToken(m.t.Context(), token.Reveal(), ""))
+	m.pod.chain, m.pod.granted = m.pod.self.Member().Chain(), false
+}
+
+// evictAndVouch reinstates the child of an evicted delegate. The operator expects it to have its role, and
+// grants that again only if the command says so.
+func (m *removalModel) evictAndVouch() {
+	m.evict(m.delegate, m.child)
+	m.converge()
+	if strings.Contains(fmt.Sprint(m.reinstate(m.child)), fmt.Sprintf("g2g roles set %s %s", m.child.id, modelRole)) {
+		m.setRole(m.first, m.child, true)
+	}
+}
+
+// removeForgotten removes the role on the first member, after a restore has made it forget its own grant.
+func (m *removalModel) removeForgotten(x *removalMember) {
+	m.setRole(m.first, x, false)
+	archive := m.first.onlineBackup()
+	m.give(x)
+	m.converge()
+	m.first.crash()
+	m.isolate(m.first)
+	m.first.restore(archive)
+	m.first.start()
+	m.setRole(m.first, x, false)
+}
+
+// removeUnseen removes the role on the delegate, which has missed a grant that takes precedence over its own.
+// The removal must hold or fail.
+func (m *removalModel) removeUnseen() {
+	m.setRole(m.delegate, m.child, false)
+	m.converge()
+	m.isolate(m.delegate)
+	m.give(m.child)
+	m.advance(time.Duration(m.random.IntN(3)) * 10 * time.Second)
+	err := m.changeRoles(m.delegate, access.RoleRequest{Peer: m.child.id})
+	if m.child.granted = errors.Is(err, gossip.ErrNotAbove); !m.child.granted {
+		testutil.NoError(m.t, err)
+	}
+}

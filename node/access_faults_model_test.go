@@ -1,0 +1,215 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// modelFaults apply a removal while something goes wrong. They leave every node running.
+var modelFaults = map[string]func(*removalModel, modelRemoval){
+	"none":                 (*removalModel).withoutFault,
+	"crash after a report": (*removalModel).crashAfterReport,
+	"crash at any time":    (*removalModel).crashAnyTime,
+	"restore":              (*removalModel).restoreOlder,
+	"suspension":           (*removalModel).suspend,
+	"restart":              (*removalModel).restart,
+}
+
+func (m *removalModel) withoutFault(r modelRemoval) {
+	if r.alone {
+		r.apply()
+		return
+	}
+	x := m.pick((*removalMember).isMember, r.victims...)
+	m.checkRefused("after "+m.applyUntilReported(r, x), x)
+}
+
+// applyUntilReported applies a removal, and returns as soon as x has reported it. It returns how x did so.
+func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how string) {
+	victim, before, lists := r.victims[0], x.events.Ring.Latest(), m.random.IntN(2) == 0
+	if r.apply(); x == m.first {
+		return "its command"
+	}
+	kind := gossip.KindRoles
+	if r.evicts {
+		kind = gossip.KindEvicted
+	}
+	lists = lists || x.peer(victim.id) == nil // events are about the members in the view
+	for began := time.Now(); time.Since(began) < time.Minute; m.advance(20*time.Millisecond + time.Since(began)/10) {
+		if slices.ContainsFunc(x.events.Ring.Since(0, time.Now()), func(e admin.Event) bool {
+			return e.Seq > before && e.Kind == kind && e.Peer == victim.id
+		}) {
+			return "its event"
+		}
+		if (lists || time.Since(began) > 10*time.Second) && m.listsRemoval(x, victim) {
+			return "its listing"
+		}
+	}
+	m.t.Fatalf("%s does not report the removal of %s", x, victim)
+	return ""
+}
+
+func (m *removalModel) listsRemoval(x, victim *removalMember) bool {
+	if victim.evicted {
+		audit := testutil.Must(adminBackend{x.Node}.Audit(m.t.Context(), false))
+		return slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool { return v.Node == victim.id && v.Out })
+	}
+	found := testutil.Must(adminBackend{x.Node}.Admissions(m.t.Context(), victim.id.String())).Members
+	return len(found) == 1 && found[0].Roles.Roles.IsZero()
+}
+
+// crashAfterReport crashes a node with a slow disk as soon as it has reported the removal. It then reaches
+// only the victims, which have not heard of it.
+func (m *removalModel) crashAfterReport(r modelRemoval) {
+	x := m.pick((*removalMember).isMember, r.victims...)
+	m.advance(6 * time.Second)
+	m.first.newToken(podToken(modelRole)) // a node may put off writing a table that it has just written
+	m.advance(time.Second)
+	m.isolate(r.victims...)
+	x.slowDisk(100 * time.Millisecond)
+	how := m.applyUntilReported(r, x)
+	x.crash()
+	m.note("%s crashes after %s", x, how)
+	m.isolate(append(r.victims, x)...)
+	x.start()
+	m.advance(12 * time.Second) // it stops waiting for its peers
+	m.checkRefused("after "+how+" and a crash", x)
+}
+
+// crashAnyTime crashes some nodes while the removal spreads and is being written.
+func (m *removalModel) crashAnyTime(r modelRemoval) {
+	var crashing []*removalMember
+	for range 1 + m.random.IntN(3) {
+		x := m.pick(func(*removalMember) bool { return true }, crashing...)
+		x.slowDisk(20 * time.Millisecond)
+		crashing = append(crashing, x)
+	}
+	r.apply()
+	for _, x := range crashing {
+		m.advance(time.Duration(m.random.IntN(1<<m.random.IntN(9))) * time.Millisecond)
+		m.note("%s crashes", x)
+		x.crash()
+	}
+	for _, x := range crashing {
+		x.start()
+	}
+}
+
+// restoreOlder restores a node from a backup that lacks the removal. It then meets one member that has it.
+func (m *removalModel) restoreOlder(r modelRemoval) {
+	x := m.pick(isLiveServer, r.victims...)
+	witness := m.pick((*removalMember).isMember, append(r.victims, x)...)
+	if witness == nil {
+		m.withoutFault(r)
+		return
+	}
+	if m.delegate != nil && m.random.IntN(3) == 0 {
+		x, witness = witness, x // perhaps a client
+	}
+	m.advance(6 * time.Second) // the backup has the addresses of its peers
+	archive := x.onlineBackup()
+	m.isolate(r.victims...)
+	r.apply()
+	m.converge(r.victims...)
+	m.note("%s is restored, and reaches only %s", x, witness)
+	x.crash()
+	m.isolate(x, witness)
+	x.restore(archive)
+	x.start()
+	m.eventually(2*time.Minute, func() string {
+		if problem := m.disagreement(x); problem != "" {
+			return fmt.Sprintf("although it reaches %s, the restored %s", witness, problem)
+		}
+		return ""
+	})
+	m.isolate(append(r.victims, x, witness)...)
+	m.advance(5 * time.Second)
+	m.checkRefused("after a restore", x)
+}
+
+// suspend freezes or cuts off a node while the role moves to another member, and both broadcast.
+func (m *removalModel) suspend(r modelRemoval) {
+	heir := m.pick(func(x *removalMember) bool { return x.isMember() && m.isOrdinary(x) }, r.victims...)
+	x := m.pick((*removalMember).isMember, append(r.victims, m.first, heir)...)
+	if heir == nil || x == nil {
+		m.withoutFault(r)
+		return
+	}
+	m.setRole(m.first, heir, false)
+	m.converge()
+	resume, frozen := func() { m.reconnect(x) }, m.random.IntN(2) == 0
+	if frozen {
+		resume = m.freeze(x.testNode)
+		defer resume()
+	} else {
+		m.isolate(x)
+	}
+	m.note("%s is suspended; frozen: %t", x, frozen)
+	m.advance([]time.Duration{time.Second, 15 * time.Second, 90 * time.Second}[m.random.IntN(3)])
+	m.padGrants()
+	r.apply()
+	m.give(heir)
+	m.converge(x)
+	if r.evicts { // the victims lack the record, so x could hear from them first and know no better
+		m.isolate(r.victims...)
+	}
+	removed, granted := m.broadcast(r.victims[0]), m.broadcast(heir)
+	m.advance(2 * time.Second)
+	m.note("%s resumes", x)
+	resume()
+	m.converge()
+	m.eventually(time.Minute, func() string {
+		if obeyed, heard := m.hasRun(x, removed), m.hasRun(x, granted); obeyed || !heard {
+			return fmt.Sprintf("the resumed %s ran the broadcast of the former holder: %t, of the new one: %t", x, obeyed, heard)
+		}
+		return ""
+	})
+}
+
+// padGrants signs more grants than one pull returns, so that fetching them takes longer than a broadcast.
+func (m *removalModel) padGrants() {
+	var names []string
+	for i := range 16 {
+		names = append(names, fmt.Sprintf("role-%027d", i))
+	}
+	testutil.NoError(m.t, m.first.loop.Durably(m.t.Context(), m.first.loop.Do, func(now time.Time, machine *gossip.Machine) error {
+		grants := make([]pki.Grant, 100)
+		for i := range grants {
+			grants[i] = pki.Grant{Token: pki.TokenID{1, byte(i)}, Version: pki.Ruling{}.Next(now), Roles: roleSet(names...), MayGrant: roleSet(names...)}
+		}
+		return machine.SignGrants(now, grants...)
+	}))
+}
+
+// restart restarts a server after or during a removal. Members that are evicted have left before.
+func (m *removalModel) restart(r modelRemoval) {
+	x := m.pick(isLiveServer, r.victims...)
+	m.closeSessions() // or a graceful stop waits for them
+	if r.evicts {
+		for _, victim := range r.victims {
+			victim.stop()
+			defer victim.start()
+		}
+	}
+	if m.advance(2 * time.Second); m.random.IntN(2) == 0 && x != m.first {
+		x.stop()
+	}
+	r.apply()
+	m.advance(2 * time.Second)
+	x.stop()
+	x.start()
+	m.note("%s has restarted", x)
+	m.eventually(7*time.Second, func() string { // it stops waiting after 10 s
+		if !x.self.RolesSynchronized() {
+			return fmt.Sprintf("the restarted %s denies role holders, although every member is running", x)
+		}
+		return ""
+	})
+}

@@ -1,0 +1,147 @@
+package node
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+)
+
+// modelLinks partitions a test network and suspends its nodes. It is safe for concurrent use.
+type modelLinks struct {
+	mu     sync.Mutex
+	side   map[string]int           // by IP address; hosts reach only those on the same side
+	frozen map[string]chan struct{} // closed when the host resumes
+	conns  map[*modelConn]bool
+	sides  int
+}
+
+func newModelLinks() *modelLinks {
+	return &modelLinks{side: map[string]int{}, frozen: map[string]chan struct{}{}, conns: map[*modelConn]bool{}}
+}
+
+func hostPart(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+// attach puts a node's connections under the control of l.
+func (l *modelLinks) attach(tn *testNode) {
+	dial, bind, host := tn.dial, tn.bind, hostPart(tn.cfg.Gossip.Listen)
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		if !l.reaches(host, hostPart(address)) {
+			return nil, net.ErrClosed
+		}
+		c, err := dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return l.track(c, host), nil
+	}
+	tn.bind = func(address string) (net.Listener, error) {
+		inner, err := bind(address)
+		return modelListener{inner, l, host}, err
+	}
+}
+
+func (l *modelLinks) reaches(from, to string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return to == "127.0.0.1" || l.side[from] == l.side[to]
+}
+
+func (l *modelLinks) track(inner net.Conn, host string) net.Conn {
+	c := &modelConn{Conn: inner, links: l, host: host, peer: hostPart(inner.RemoteAddr().String()), closed: make(chan struct{})}
+	if c.peer == "127.0.0.1" { // a backend, or the client of a forward
+		return inner
+	}
+	l.change(func() { l.conns[c] = true })
+	return c
+}
+
+// change calls f under the lock, and then breaks the connections between different sides.
+func (l *modelLinks) change(f func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f()
+	for c := range l.conns {
+		if l.side[c.host] != l.side[c.peer] {
+			_ = c.Conn.Close()
+		}
+	}
+}
+
+// isolate lets the members reach each other and no one else.
+func (l *modelLinks) isolate(members ...*removalMember) {
+	l.change(func() {
+		l.sides++
+		for _, x := range members {
+			l.side[hostPart(x.cfg.Gossip.Listen)] = l.sides
+		}
+	})
+}
+
+// reconnect returns members to the main network.
+func (l *modelLinks) reconnect(members ...*removalMember) {
+	l.change(func() {
+		for _, x := range members {
+			delete(l.side, hostPart(x.cfg.Gossip.Listen))
+		}
+	})
+}
+
+// freeze stops a node's event loop and its reads. As after SIGSTOP, what peers send waits in its sockets.
+func (l *modelLinks) freeze(tn *testNode) (resume func()) {
+	resumed, loop := make(chan struct{}), tn.loop
+	l.change(func() { l.frozen[hostPart(tn.cfg.Gossip.Listen)] = resumed })
+	go func() { _ = loop.Do(context.Background(), func(time.Time, *gossip.Machine) { <-resumed }) }()
+	return sync.OnceFunc(func() { close(resumed) })
+}
+
+type modelListener struct {
+	net.Listener
+	links *modelLinks
+	host  string
+}
+
+func (l modelListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return l.links.track(c, l.host), nil
+}
+
+type modelConn struct {
+	net.Conn
+	links      *modelLinks
+	host, peer string
+	closed     chan struct{}
+}
+
+func (c *modelConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.links.mu.Lock()
+	resumed := c.links.frozen[c.host]
+	c.links.mu.Unlock()
+	if resumed != nil {
+		select {
+		case <-resumed:
+		case <-c.closed:
+			return 0, net.ErrClosed
+		}
+	}
+	return n, err
+}
+
+func (c *modelConn) Close() error {
+	c.links.mu.Lock()
+	defer c.links.mu.Unlock()
+	if c.links.conns[c] {
+		delete(c.links.conns, c)
+		close(c.closed)
+	}
+	return c.Conn.Close()
+}
