@@ -1,8 +1,11 @@
 package node
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -10,9 +13,11 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // B9: a crash right after any report of a peer's record does not undo it.
@@ -102,9 +107,12 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	forward, program := nw.dialForward(removed.Info().Forwards[0]), testutil.Must(removed.NewClientAllowing("g2g:///"+backendName, Allow(list)))
 	defer forward.Close()
 	defer program.Close()
-	conns := []*grpc.ClientConn{forward, program}
+	conns := []grpc.ClientConnInterface{forward, program}
+	if !callerSleeps { // a balancer would avoid the sleeper
+		conns = []grpc.ClientConnInterface{removed.dialPeer(sleeper.name), removed.dialPeer(sleeper.name)}
+	}
 	for _, conn := range conns {
-		nw.expectCall(conn, codes.OK)
+		testutil.Must(ask(nw.t.Context(), conn, say, "hello"))
 	}
 	if callerSleeps {
 		sleeper, removed = removed, sleeper
@@ -129,6 +137,47 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	if errs := []error{<-results, <-results}; slices.Contains(b.all(), "secret") {
 		nw.t.Errorf("the backend was called: %v", errs)
 	}
+}
+
+// B9: the evicted member is the first to reach a node that has missed the eviction.
+func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		web, evicted := nw.joinServer(1, root, withEcho), nw.joinServer(2, root)
+		nw.advance(10 * time.Second)
+		web.stop()
+		root.evictAndWait(evicted, root)
+		dial, slow := web.dial, root.Info().Gossip
+		web.dial = func(ctx context.Context, to string) (net.Conn, error) {
+			if to == slow {
+				chans.Sleep(ctx, 400*time.Millisecond)
+			}
+			return dial(ctx, to)
+		}
+		web.start()
+		testutil.NoError(t, web.HandleQuery("restart", func(context.Context, []byte) ([]byte, error) {
+			t.Error("the handler ran")
+			return nil, nil
+		}))
+		web.loadSamples(1, 10, 0)
+		nw.waitFor(time.Second, "the evicted member reaches it", func() bool { return seesAlive(evicted, web) })
+		conn := evicted.dialPeer(web.name)
+		var attempts sync.WaitGroup
+		attempts.Go(func() {
+			_, _ = evicted.queries.Ask(nw.t.Context(), web.ID(), evicted.signed("restart", time.Now()), func(bool) {})
+		})
+		attempts.Go(func() {
+			s := testutil.Must(gossippb.NewGossipClient(conn).Transfer(nw.t.Context()))
+			_ = s.Send(&gossippb.TransferRequest{Room: 4096})
+			if _, err := s.Recv(); !web.hasRevocation(evicted.ID()) {
+				t.Errorf("a transfer did not wait: %v", err)
+			}
+		})
+		if callEcho(conn, 0) == nil {
+			t.Error("a call succeeded")
+		}
+		attempts.Wait()
+	})
 }
 
 // B9: most providers do not receive the member record of a client.

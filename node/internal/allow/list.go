@@ -25,7 +25,7 @@ var (
 	ErrEvictedID = errors.New("the sender has joined again, but its ID is evicted")
 
 	// ErrUnsynchronized is temporary, and means that the node may lack a record that decides.
-	ErrUnsynchronized = errors.New("the node has just started or resumed, and is still fetching the grants of roles")
+	ErrUnsynchronized = errors.New("the node has just started or resumed, and is still fetching evictions and grants")
 )
 
 // A Member is what a node knows about a member when it checks a list.

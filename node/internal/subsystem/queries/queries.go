@@ -99,7 +99,12 @@ func (q *Queries) Hooks() driver.Hooks { return driver.Hooks{Observe: q.Cache.Ob
 
 // Handle registers the handler for queries with the given name.
 func (q *Queries) Handle(name string, h fanout.Handler) error {
-	return q.register(name, q.guarded(name, h, func(context.Context) error { return nil }))
+	return q.register(name, q.guarded(name, h, func(ctx context.Context) error {
+		if !q.Self.CatchingUp() {
+			return nil // Admit has checked the sender against current records
+		}
+		return q.Authorize(ctx, config.AllowList{})
+	}))
 }
 
 func (q *Queries) register(name string, h fanout.Handler) error {

@@ -31,6 +31,9 @@ func (r *Replicator) end(to pki.ID) {
 
 // Give offers this node's data to a member.
 func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, func(bool), error) {
+	if caller, ok := transport.MemberFrom(ctx); ok && r.Self.AwaitRecordsFor(ctx, caller, false) != nil {
+		return nil, nil, transport.ErrBusy
+	}
 	source, ok := r.begin(to)
 	if !ok {
 		return nil, nil, transport.ErrBusy
