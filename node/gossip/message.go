@@ -129,6 +129,7 @@ type PullRequest struct {
 	Held     []uint64         // the hashes of the caller's records
 	Versions []tokens.Version // replaces Held for Nominations
 	Offered  Records          // records that the responder cannot pull
+	Hashes   Hashes           // as in a push
 
 	// In an offer of access records, which asks for none in return.
 	Offset int // records in its earlier requests

@@ -21,7 +21,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	case ExchangeRequest:
 		return m.receiveExchange(now, from, req)
 	case PushRequest:
-		m.receivePushed(now, from, req)
+		m.takeRecords(now, from, req.Records, req.Hashes)
 		m.learnAll(now, from, req.Contacts)
 		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
 		if req.Reached { // after the heartbeats, which may bring a peer within its limit

@@ -34,6 +34,11 @@ func (p *pullState) begin(now time.Time, theirs, ours uint64) bool {
 	return true
 }
 
+// has reports whether a table with the hash ours is known to have all that one with theirs could add.
+func (p *pullState) has(theirs, ours uint64) bool {
+	return theirs == ours || theirs == 0 || p.empty == [2]uint64{theirs, ours}
+}
+
 func (m *Machine) recordHashes() (h Hashes) {
 	for kind := range NumRecordKinds {
 		h[kind] = m.records[kind].hash()
@@ -50,16 +55,19 @@ func (m *Machine) compareRecords(now, asOf time.Time, peer *view.Entry, hashes H
 }
 
 func (m *Machine) compareTable(now, asOf time.Time, peer *view.Entry, kind RecordKind, theirs uint64) {
-	if peer == nil || peer.Mode != pki.Server {
+	t, p := &m.records[kind], &m.peerState(peer.ID).pulls[kind]
+	if peer.Mode != pki.Server {
+		if p.lacking != 0 { // it has sent a broadcast, and may have pulled since
+			p.lacking = theirs
+		}
 		return
 	}
-	t, p := &m.records[kind], &m.peerState(peer.ID).pulls[kind]
 	ours := t.hash()
 	if slices.Contains(accessKinds, kind) {
 		if theirs == ours || theirs == 0 {
 			p.empty = [2]uint64{} // a restore can bring the same hashes back
 		}
-		if p.lacking = theirs; theirs == ours || theirs == 0 || p.empty == [2]uint64{theirs, ours} {
+		if p.lacking = theirs; p.has(theirs, ours) {
 			p.lacking = 0
 			m.syncedWith(now, asOf, peer.ID, kind)
 		}
@@ -85,7 +93,7 @@ func (m *Machine) behind(now time.Time, id pki.ID) (behind bool) {
 	}
 	for _, kind := range accessKinds {
 		if p, ours := &a.pulls[kind], m.records[kind].hash(); p.lacking != 0 && p.lacking != ours {
-			if behind = true; p.begin(now, p.lacking, ours) {
+			if behind = true; !m.needsOffers(id) && p.begin(now, p.lacking, ours) {
 				m.pull(now, kind, id, Records{})
 			}
 		}
@@ -96,6 +104,7 @@ func (m *Machine) behind(now time.Time, id pki.ID) (behind bool) {
 func (m *Machine) pull(now time.Time, kind RecordKind, from pki.ID, offered Records) {
 	req := m.records[kind].request()
 	req.Kind, req.Offered = kind, offered
+	req.Hashes = m.hashesFor(offered)
 	m.send(now, from, req)
 }
 
@@ -103,14 +112,17 @@ func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullR
 	resp := PullResponse{Kind: req.Kind}
 	switch {
 	case !slices.Contains(accessKinds, req.Kind):
-		m.takeRecords(now, from, req.Offered)
+		m.takeRecords(now, from, req.Offered, req.Hashes)
 	case req.Total > 0:
 		if m.receiveOffer(now, from, req) {
 			resp.Wanted = []byte{1}
 		}
+		m.checkCatchUp(now)
 		return resp
 	case m.needsOffers(from):
-		resp.Wanted = m.wanted(req)
+		if resp.Wanted = m.wanted(req); resp.Wanted == nil {
+			m.peerState(from).pulls[req.Kind].lacking = 0
+		}
 	}
 	resp.Records = m.records[req.Kind].missing(req)
 	return resp
@@ -144,18 +156,24 @@ func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
 	}
 }
 
-// receivePushed handles the records in a push.
-func (m *Machine) receivePushed(now time.Time, from pki.ID, req PushRequest) {
-	for _, kind := range accessKinds {
-		if hash := req.Hashes[kind]; hash != 0 {
-			m.compareTable(now, now.Add(-CallTimeout), m.view.Get(from), kind, hash)
-		}
+// hashesFor returns the hashes to announce with a batch. Broadcasts must not overtake the records that
+// decide who may send them.
+func (m *Machine) hashesFor(batch Records) (h Hashes) {
+	if len(batch.Broadcasts) > 0 {
+		h[Rulings], h[Grants] = m.rulings.Hash(), m.grants.Hash()
 	}
-	m.takeRecords(now, from, req.Records)
+	return h
 }
 
 // takeRecords handles the records that a peer pushed or offered.
-func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records) {
+func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced Hashes) {
+	for _, kind := range accessKinds {
+		if hash, p := announced[kind], &m.peerState(from).pulls[kind]; hash != 0 {
+			if p.lacking = hash; p.has(hash, m.records[kind].hash()) {
+				p.lacking = 0
+			}
+		}
+	}
 	for kind, count := range in.counts() {
 		if count > 0 {
 			m.records[kind].take(now, from, in)
@@ -171,15 +189,11 @@ func (m *Machine) spreadRecords(now time.Time, kind RecordKind, from pki.ID, bat
 	if batch.IsZero() || client && (!t.clientsOffer || from != m.id) {
 		return
 	}
-	push := PushRequest{Records: batch}
-	if kind == Broadcasts { // which must not overtake the records that decide who may send them
-		push.Hashes[Rulings], push.Hashes[Grants] = m.rulings.Hash(), m.grants.Hash()
-	}
 	for _, id := range m.pushTargets(now, t, from) {
 		if client {
 			m.pull(now, kind, id, batch)
 		} else {
-			m.send(now, id, push)
+			m.send(now, id, PushRequest{Records: batch, Hashes: m.hashesFor(batch)})
 		}
 	}
 }

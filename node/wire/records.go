@@ -82,7 +82,9 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 	case gossip.Grants:
 		return &gossippb.GrantsRequest{Held: held, Offered: lists.Map(m.Offered.Grants, grantMessage), Offset: offset, Total: total}
 	case gossip.Broadcasts:
-		return &gossippb.BroadcastsRequest{Held: held, Told: lists.Map(m.Offered.Broadcasts, broadcastMessage)}
+		return &gossippb.BroadcastsRequest{
+			Held: held, Told: lists.Map(m.Offered.Broadcasts, broadcastMessage), RulingsHash: m.Hashes[gossip.Rulings], GrantsHash: m.Hashes[gossip.Grants],
+		}
 	}
 	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
 }
@@ -135,6 +137,7 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		}
 	case *gossippb.BroadcastsRequest:
 		m.Kind, name = gossip.Broadcasts, "broadcasts"
+		m.Hashes[gossip.Rulings], m.Hashes[gossip.Grants] = pb.GetRulingsHash(), pb.GetGrantsHash()
 		if m.Held, err = hashes(pb.GetHeld(), broadcasts.Max); err == nil {
 			m.Offered.Broadcasts, err = g.broadcasts(pb.GetTold())
 		}

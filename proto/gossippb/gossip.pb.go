@@ -3143,7 +3143,10 @@ type BroadcastsRequest struct {
 	// The hashed IDs of the broadcasts that the caller already has, truncated to 8 bytes each.
 	Held []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
 	// The caller's own broadcasts. Client-mode members submit them here instead of calling Push.
-	Told          []*Broadcast `protobuf:"bytes,2,rep,name=told,proto3" json:"told,omitempty"`
+	Told []*Broadcast `protobuf:"bytes,2,rep,name=told,proto3" json:"told,omitempty"`
+	// With told, as in PushRequest.
+	RulingsHash   uint64 `protobuf:"fixed64,3,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`
+	GrantsHash    uint64 `protobuf:"fixed64,4,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3190,6 +3193,20 @@ func (x *BroadcastsRequest) GetTold() []*Broadcast {
 		return x.Told
 	}
 	return nil
+}
+
+func (x *BroadcastsRequest) GetRulingsHash() uint64 {
+	if x != nil {
+		return x.RulingsHash
+	}
+	return 0
+}
+
+func (x *BroadcastsRequest) GetGrantsHash() uint64 {
+	if x != nil {
+		return x.GrantsHash
+	}
+	return 0
 }
 
 type BroadcastsResponse struct {
@@ -4672,10 +4689,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06wanted\x18\x02 \x01(\fR\x06wanted\"X\n" +
 	"\tBroadcast\x125\n" +
 	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
-	"\x05chain\x18\x02 \x01(\fR\x05chain\"U\n" +
+	"\x05chain\x18\x02 \x01(\fR\x05chain\"\x99\x01\n" +
 	"\x11BroadcastsRequest\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\fR\x04held\x12,\n" +
-	"\x04told\x18\x02 \x03(\v2\x18.g2g.gossip.v1.BroadcastR\x04told\"N\n" +
+	"\x04told\x18\x02 \x03(\v2\x18.g2g.gossip.v1.BroadcastR\x04told\x12!\n" +
+	"\frulings_hash\x18\x03 \x01(\x06R\vrulingsHash\x12\x1f\n" +
+	"\vgrants_hash\x18\x04 \x01(\x06R\n" +
+	"grantsHash\"N\n" +
 	"\x12BroadcastsResponse\x128\n" +
 	"\n" +
 	"broadcasts\x18\x01 \x03(\v2\x18.g2g.gossip.v1.BroadcastR\n" +

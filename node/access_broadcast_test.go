@@ -1,0 +1,30 @@
+package node
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// A server that was cut off briefly first meets two clients, which hold the records that it has missed.
+func TestBroadcastsOfClientsWaitForTheirOffers(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		m := &removalModel{testNetwork: nw, modelLinks: newModelLinks(), backend: nw.backend(), random: rand.New(rand.NewPCG(0, 0))}
+		defer m.close()
+		m.build(2)
+		x, former, heir := m.delegate, m.members[2], m.members[3]
+		m.setRole(m.first, heir, false)
+		m.converge()
+		m.isolate(x)
+		m.setRole(m.first, former, false)
+		m.give(heir)
+		m.converge(x)
+		removed, granted := m.broadcast(former), m.broadcast(heir)
+		m.advance(time.Second)
+		m.isolate(x, former, heir)
+		m.advance(40 * time.Second)
+		if obeyed, heard := m.hasRun(x, removed), m.hasRun(x, granted); obeyed || !heard {
+			m.t.Errorf("it ran the broadcast of the former holder: %t, of the new one: %t", obeyed, heard)
+		}
+	})
+}
