@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/audit"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -136,5 +137,37 @@ func TestAuditThroughARelay(t *testing.T) {
 		n.advance(30 * time.Second)
 		testutil.NoError(n.t, callEcho(caller.dialPeer(provider.name), 0))
 		log.want(n.t, 1, "service called", caller.ID().String(), "service=test.Echo", `address="via `)
+	})
+}
+
+func TestOpeningARuleWarns(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		var log trail
+		t, n, ops := nw.t, nw.startFounder(log.attach, withEcho, forwarding), Allow("role:ops")
+		l := testutil.Must(n.Listen("pg", ops))
+		on := func(event string, list AllowList) config.Handler {
+			return config.Handler{Event: []string{event}, Run: []string{n.dir}, Timeout: time.Second, Allow: list}
+		}
+		for _, step := range []struct {
+			list   AllowList
+			warned int
+		}{{Allow("*"), 0}, {ops, 0}, {Allow(), 0}, {AllowList{}, 1}, {Allow("*"), 1}, {ops, 1}, {Allow("role:ops", "*"), 2}} {
+			cfg := n.cfg
+			cfg.Routes = []config.Passage{{Service: "a.B", Address: "127.0.0.1:1", NoHealthCheck: true, Allow: step.list}}
+			cfg.Forwards = []config.Passage{{Service: "a.C", Address: "127.0.0.1:0", Allow: step.list}}
+			cfg.On = []config.Handler{on("broadcast:x", step.list), on("broadcast:x", AllowList{}), on("query:y", step.list), on("query", AllowList{})}
+			cfg.On[1].Timeout = time.Minute // or it would be a duplicate
+			if step.list == ops {
+				cfg.On = append(cfg.On, on("query:z", ops)) // without it, the handler for all queries answers
+			}
+			n.reload(cfg)
+			testutil.NoError(t, n.SetAllow("test.Echo", step.list))
+			for _, rule := range []string{"route a.B", "forward a.C", "handler broadcast:x", "handler query:y", "service test.Echo"} {
+				log.want(t, step.warned, "WARN", "allows every member", rule)
+			}
+		}
+		log.want(t, 2, "WARN", "handler query:z")
+		testutil.NoError(t, errors.Join(n.SetAllow("pg", Allow("*")), n.SetAllow("pg", ops), l.Close()))
+		log.want(t, 1, "WARN", "service pg")
 	})
 }

@@ -56,6 +56,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		change.Cancel()
 		return err
 	}
+	n.services.WarnOpened(n.cfg.Load(), &next)
 	n.replicator.SetRate(next.Data.Rate)
 	if old := n.cfg.Swap(&next); old.Outbound != next.Outbound {
 		n.dialer.RedialAll() // so that a wrong proxy shows now, and not at the next restart

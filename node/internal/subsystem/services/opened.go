@@ -1,0 +1,54 @@
+package services
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// WarnOpened logs each service or event that was restricted before a reload, and has gained a rule for
+// every member. An absent list allows everyone, so deleting one line has that effect.
+func (s *Services) WarnOpened(before, after *config.Config) {
+	wasOpen, wasRestricted := countRules(before)
+	open, restricted := countRules(after)
+	for _, r := range slices.Sorted(maps.Keys(wasRestricted)) {
+		fallsBack := strings.HasPrefix(r, queryRule) && restricted[r] == 0 && open[queryRule+"*"] > 0
+		if open[r] > wasOpen[r] || fallsBack {
+			s.warnOpen(r)
+		}
+	}
+}
+
+func (s *Services) warnOpen(rule string) {
+	s.Log.Warn("a restricted rule now allows every member", "rule", rule)
+}
+
+const queryRule = "handler query:"
+
+// countRules counts the routes, forwards and handlers of each service or event.
+func countRules(c *config.Config) (open, restricted map[string]int) {
+	count := map[bool]map[string]int{true: {}, false: {}}
+	for _, kind := range []config.RuleKind{config.Route, config.Forward} {
+		for _, p := range c.Rules(kind) {
+			count[isOpen(p.Allow)][string(kind)+" "+p.Name()]++
+		}
+	}
+	for _, h := range c.On {
+		for _, event := range h.Event {
+			if !strings.HasPrefix(event, "query") {
+				count[isOpen(h.AllowList())]["handler "+event]++
+			}
+		}
+		for _, name := range h.Queries() {
+			count[isOpen(h.AllowList())][queryRule+name]++
+		}
+	}
+	return count[true], count[false]
+}
+
+func isOpen(list config.AllowList) bool {
+	_, everyone := list.IDs()
+	return everyone
+}
