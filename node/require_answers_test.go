@@ -74,19 +74,22 @@ func TestRequireAnswersFromLostMembers(t *testing.T) {
 		restart(a, nodes[1], nodes[2], nodes[3], client)
 		serve(nodes[2])
 		serve(nodes[3])
-		want("", "cannot tell which members match: n4 went silent")
+		want("n4 (dead)", "")
 		nw.advance(a.cfg.Dead.Keep)
-		want("", "") // it died alone
+		want("n4 (dead)", "")
+		a.forget(ids[2])
+		want("", "")
 
 		nodes[2].kill()
 		nodes[3].kill()
 		nw.advance(30 * time.Second)
 		want("n2 (dead), n3 (dead)", "")
 		nw.advance(a.cfg.Dead.Keep)
-		want("", "cannot tell which members match: n2, n3 went silent")
+		want("n2 (dead), n3 (dead)", "")
 		restart(a, nodes[1], client)
-		want("", "cannot tell which members match: n2, n3 went silent")
-		for _, id := range ids {
+		want("n2 (dead), n3 (dead)", "")
+		a.wantUnanswered(Query{Tags: map[string]string{"role": "db"}}, "", "cannot tell which members match: n2, n3 went silent")
+		for _, id := range ids[:2] {
 			a.forget(id)
 		}
 		want("", "")
@@ -125,12 +128,61 @@ func TestRequireAnswers(t *testing.T) {
 		a.wantUnanswered(disk, "n2 (dead)", "")
 		nodes[2].start()
 		nw.waitForAlivePeers(30*time.Second, nodes[:4], 3)
+		testutil.NoError(t, nodes[2].SetTags(ctx, web))
+		nw.settle()
 		nodes[2].stop()
 		nw.advance(5 * time.Second)
-		a.wantUnanswered(disk, "", "") // it has left
+		a.wantUnanswered(disk, "n2 (dead)", "") // it has left
 		stopAll([]*testNode{a, nodes[1], nodes[3]})
 		a.start()
-		a.wantUnanswered(Query{}, "", "cannot tell which members match")
+		if r, err := a.Query(ctx, Query{RequireAnswers: true}); !errors.Is(err, ErrIncomplete) || r.Exhaustive || len(r.Unanswered) != 4 {
+			t.Errorf("on an isolated node: %+v, %v", r, err)
+		}
 		a.stop()
+	})
+}
+
+// A stopped host counts until it returns, or is forgotten or evicted. A stopped pod does not.
+func TestRequireAnswersFromStoppedMembers(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		q := Query{Tags: map[string]string{"tier": "web"}}
+		web := func(tn *testNode) { forgetsSoon(tn); tn.cfg.Tags = pki.TagList(q.Tags) }
+		a := nw.startFounder(web)
+		b, pods := nw.joinServer(1, a, web), nw.joinManyWithToken(7, 2, a.newStandingToken(24*time.Hour), a, web)
+		var hosts []*testNode
+		for i := 2; i < 7; i++ {
+			hosts = append(hosts, nw.joinServer(i, a, web))
+		}
+		nw.settle()
+		testutil.NoError(t, hosts[4].SetTags(context.Background(), map[string]string{"tier": "db"}))
+		nw.settle()
+		forgotten, evicted := hosts[0].ID(), hosts[1].ID()
+		restart := func() {
+			for _, n := range []*testNode{a, b} {
+				n.stop()
+				n.start()
+				nw.settle()
+			}
+		}
+		stopAll(append(hosts, pods[0]))
+		for _, step := range []func(){nw.settle, func() { nw.advance(2 * a.cfg.Dead.Keep) }, restart} {
+			step()
+			a.wantUnanswered(q, "n2 (dead), n3 (dead), n4 (dead), n5 (dead)", "")
+		}
+		testutil.NoError(t, a.Evict(context.Background(), evicted, "retired"))
+		hosts[2].start()
+		hosts[3].start()
+		nw.settle()
+		a.forget(forgotten)
+		for _, step := range []func(){nw.settle, restart} {
+			step()
+			a.wantUnanswered(q, "", "")
+		}
+		hosts[2].stop()
+		pods[1].kill()
+		nw.advance(20 * time.Second)
+		a.wantUnanswered(q, "n4 (dead), n8 (dead)", "")
+		nw.advance(2 * a.cfg.Dead.Keep)
+		a.wantUnanswered(q, "n4 (dead)", "")
 	})
 }

@@ -55,7 +55,7 @@ const (
 	Busy                            // it was processing too many other queries
 	NoHandler                       // it has no handler for the query; only in Result.Unanswered
 	HandlerFailed                   // its answer is an error; only in Result.Unanswered
-	Dead                            // it is dead, so it was not queried; only in Result.Unanswered
+	Dead                            // it is dead or stopped, so it was not queried; only in Result.Unanswered
 	Refused                         // its handler does not accept the sender; only in Result.Unanswered
 )
 

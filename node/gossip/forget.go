@@ -18,15 +18,16 @@ import (
 func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool, error) {
 	e, absence := m.view.Get(id), m.admissions.Absence(id)
 	inView := e != nil && e.State != view.Unheard
+	missing := absence.Silent || len(m.admissions.Expected(func(other pki.ID) bool { return other == id })) > 0
 	switch {
 	case id == m.id:
 		return false, fmt.Errorf("%s is running", m.cfg.Name)
-	case !inView && !absence.Silent, inView && e.State == view.Evicted:
+	case !inView && !missing, inView && e.State == view.Evicted:
 		return false, nil
 	case inView && !e.State.Fallen():
 		return false, fmt.Errorf("%s is %s there", e.Name, e.State)
 	case sender != m.id && mode != pki.Server:
-		if !absence.Silent && !e.Listed() {
+		if !missing && !e.Listed() {
 			return false, nil
 		}
 		return false, errors.New("only server-mode members can make other nodes forget a peer")
@@ -34,11 +35,12 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 	m.cache.drop(id)
 	m.saveCache(now)
 	m.admissions.SetAbsence(id, admissions.Absence{Since: max(now.UnixMilli(), absence.Since+1)})
+	m.admissions.Expect(id, admissions.Record{})
 	m.saveAdmissions(now, true)
 	was := "missing"
 	if inView && m.view.Unlist(e) {
 		was = e.State.String()
-	} else if !absence.Silent {
+	} else if !missing {
 		return false, nil
 	}
 	m.emit(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", was, sender.Short())

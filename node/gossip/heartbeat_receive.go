@@ -72,6 +72,7 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 		return
 	}
 	m.aliveChanged(now)
+	m.expect(now, e.Contact)
 	m.admissions.Return(e.ID, e.Server() && m.mode() == pki.Server)
 	if a := m.peerStates[e.ID]; a != nil {
 		a.failures, a.delay, a.next = 0, 0, time.Time{}

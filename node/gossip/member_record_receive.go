@@ -102,6 +102,9 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 		relays = before.Relays
 	}
 	m.recordMember(now, c, c.Mode == pki.Client)
+	if running(before) && (!slices.Equal(before.Tags, c.Tags) || before.Chain.Hash() != c.Chain.Hash()) {
+		m.expect(now, c)
+	}
 	e, dropped := m.view.Put(now, c)
 	if !dropped.IsZero() {
 		m.forget(now, dropped)

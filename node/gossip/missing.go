@@ -64,6 +64,23 @@ func (m *Machine) Lost(now time.Time) []Missing {
 	})
 }
 
+// Expected returns the members that ought to answer queries, but that the view does not list. A view
+// that does not hold the whole network cannot tell who is absent.
+func (m *Machine) Expected(now time.Time) []admissions.Record {
+	if !m.Whole(now) {
+		return nil
+	}
+	unlisted := m.admissions.Expected(func(id pki.ID) bool { e := m.view.Get(id); return e == nil || !e.Listed() })
+	return lists.Filter(unlisted, func(r admissions.Record) bool { return m.checkChain(now, r.Chain) == nil })
+}
+
+// expect records a running member for Expected. Clients rely on servers, because g2g forget skips them.
+func (m *Machine) expect(now time.Time, c *view.Contact) {
+	if m.mode() == pki.Server {
+		m.admissions.Expect(c.ID, admissionOf(c, now))
+	}
+}
+
 func running(e *view.Entry) bool { return e != nil && (e.State == view.Alive || e.State == view.Late) }
 
 // watchMembers saves which members are running. A node that crashes cannot judge those that fail

@@ -22,7 +22,7 @@ type Admission struct {
 // EncodeAdmission returns the body of an answer to a lookup, or a record for a file.
 func EncodeAdmission(a Admission) []byte {
 	pb := &gossippb.AdmissionRecord{
-		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since,
+		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since, Expected: a.Expected,
 		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched, FormerNames: a.Former,
 	}
 	if a.Name != "" {
@@ -86,7 +86,7 @@ func parseAdmission(
 		}
 	}
 	a.Seen, a.Running, a.Witnessed, a.Since = pb.GetSeenMs(), pb.GetRunning(), pb.GetWitnessed(), pb.GetCompleteSinceMs()
-	a.Former = pb.GetFormerNames()
+	a.Former, a.Expected = pb.GetFormerNames(), pb.GetExpected()
 	a.Absence, a.Watched = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}, pb.GetWatched()
 	return a, err
 }

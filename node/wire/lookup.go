@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -132,7 +133,16 @@ func LostRecord(id pki.ID, name string) Record {
 	return Record{Contact: &view.Contact{ID: id, Name: name, Mode: pki.Server}, State: view.Dead}
 }
 
-// Lost reports whether r comes from LostRecord. The sequence of a member record starts at 1.
+// ExpectedRecord is like LostRecord for a member whose last tags are known. Its state is view.Left.
+func ExpectedRecord(a admissions.Record) Record {
+	var pb gossippb.Contact
+	_ = proto.Unmarshal(a.Signed.Payload, &pb) // it was validated before it was stored
+	r := LostRecord(a.Chain.Subject().ID(), a.Name)
+	r.State, r.Tags = view.Left, pb.GetTags()
+	return r
+}
+
+// Lost reports whether r comes from one of those two. The sequence of a member record starts at 1.
 func (r Record) Lost() bool { return r.Sequence == 0 }
 
 // EncodeRecord returns the body of an answer to a lookup.

@@ -4100,7 +4100,10 @@ type AdmissionRecord struct {
 	// A node reads this only from its own file.
 	Watched bool `protobuf:"varint,9,opt,name=watched,proto3" json:"watched,omitempty"`
 	// Other names that the answering node saw the member use with this chain. They are not proven.
-	FormerNames   []string `protobuf:"bytes,10,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`
+	FormerNames []string `protobuf:"bytes,10,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`
+	// The node has seen the member run with this record's tags, and was not asked to forget it since.
+	// A node reads this only from its own file.
+	Expected      bool `protobuf:"varint,11,opt,name=expected,proto3" json:"expected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4203,6 +4206,13 @@ func (x *AdmissionRecord) GetFormerNames() []string {
 		return x.FormerNames
 	}
 	return nil
+}
+
+func (x *AdmissionRecord) GetExpected() bool {
+	if x != nil {
+		return x.Expected
+	}
+	return false
 }
 
 // RecordVersion identifies a member record.
@@ -4762,7 +4772,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\x12\x12\n" +
 	"\x04role\x18\n" +
 	" \x01(\tR\x04role\x12\x12\n" +
-	"\x04lost\x18\v \x01(\bR\x04lost\"\xd4\x02\n" +
+	"\x04lost\x18\v \x01(\bR\x04lost\"\xf0\x02\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
@@ -4774,7 +4784,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0fabsent_since_ms\x18\b \x01(\x03R\rabsentSinceMs\x12\x18\n" +
 	"\awatched\x18\t \x01(\bR\awatched\x12!\n" +
 	"\fformer_names\x18\n" +
-	" \x03(\tR\vformerNames\"?\n" +
+	" \x03(\tR\vformerNames\x12\x1a\n" +
+	"\bexpected\x18\v \x01(\bR\bexpected\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xe2\x01\n" +

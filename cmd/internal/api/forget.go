@@ -75,7 +75,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 		return []string{text}, nil // a member that did not answer may still list it
 	}
 	failure, _ := errors.AsType[*cli.Failure](err)
-	if failure != nil && failure.Code == cli.ExitNobody {
+	if failure != nil && failure.Code == cli.ExitNobody || err == nil && peer.Name == text { // a live peer may have taken the name
 		if ids := c.absent(ctx, text); len(ids) > 0 {
 			return ids, nil
 		}

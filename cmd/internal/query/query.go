@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,8 +33,9 @@ and the table is followed by a full list of them.
 By default, the exit status is 0 if any node answered, even with an error. It is 5 if none did, and
 1 if nodes were too busy to finish the query. Two flags are stricter. Both still print the answers.
 
-  --require-answers  Every matching member must answer successfully. The status is 3 if one is dead
-                     or did not respond, and otherwise 1 if one has no handler, failed or refused.
+  --require-answers  Every matching member must answer successfully. The status is 3 if one is dead,
+                     stopped or too slow, and otherwise 1 if one has no handler, failed or refused.
+                     Run "g2g forget" for a member that will not return.
   --require-all      The query must reach every live member, matching or not (status 3), and no
                      handler may fail (status 1). Dead members and missing handlers pass.
 
@@ -191,7 +193,8 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	}
 	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
 		failure := &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
-		if v.MatchingCount == nil && v.Coverage == api.Complete {
+		dead := slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == fanout.Dead.String() })
+		if dead || v.MatchingCount == nil && v.Coverage == api.Complete {
 			failure.Hint = "g2g peers --admitted lists the absent members; run g2g forget for those that will not return"
 		}
 		return failure

@@ -100,7 +100,7 @@ var reasonFormats = map[string][2]string{
 	fanout.HandlerFailed.String(): {"the handler failed on %s", "the handler failed on %s"},
 	fanout.Refused.String():       {"%s refused the query", "%s refused the query"},
 	fanout.Timeout.String():       {"%s timed out", "%s timed out"},
-	fanout.Dead.String():          {"%s is dead", "%s are dead"},
+	fanout.Dead.String():          {"%s is dead or stopped", "%s are dead or stopped"},
 	fanout.Unreachable.String():   {"%s is unreachable", "%s are unreachable"},
 }
 

@@ -1,6 +1,7 @@
 package admissions
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"time"
@@ -61,6 +62,38 @@ func (t *Table) Return(id pki.ID, watched bool) {
 			e.Absence, e.Watched, e.unsaved, t.unsaved = Absence{}, watched, true, true
 		}
 	}
+}
+
+// Expect marks the latest record of a running member as expected, and unmarks its others. Members of
+// standing tokens are never expected, because they come and go. With the zero record, it unmarks all.
+func (t *Table) Expect(id pki.ID, latest Record) {
+	for _, e := range t.entries {
+		expected := e.id == id && e.Chain.Hash() == latest.Chain.Hash() && e.Chain.Mode() == pki.Server && !e.standing()
+		if expected && t.setSigned(e, latest) || e.id == id && e.Expected != expected {
+			e.Expected, e.unsaved, t.unsaved = expected, true, true
+		}
+	}
+}
+
+// setSigned replaces an entry's member record with one of the same name, and reports whether it differs.
+func (t *Table) setSigned(e *entry, r Record) bool {
+	if r.Name != e.Name || bytes.Equal(r.Signed.Payload, e.Signed.Payload) {
+		return false
+	}
+	t.bytes -= e.size()
+	e.Signed = r.Signed
+	t.bytes += e.size()
+	return true
+}
+
+// Expected returns the expected records of the selected members.
+func (t *Table) Expected(selected func(pki.ID) bool) (list []Record) {
+	for _, e := range t.entries {
+		if e.Expected && selected(e.id) {
+			list = append(list, e.Record)
+		}
+	}
+	return list
 }
 
 // Watch records which members are running, so that the node still expects them after a crash.

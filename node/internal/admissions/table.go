@@ -55,6 +55,10 @@ type Record struct {
 	// Watched is true if the member was running when the node last looked. Merging does not change it.
 	Watched bool
 
+	// Expected is true if queries require the member's answer even while it is absent. Signed then has
+	// its latest tags. Merging does not change it.
+	Expected bool
+
 	// Running is true if the member is alive. A table does not store it.
 	Running bool
 }
@@ -139,7 +143,8 @@ func New(saved Log) *Table {
 	for _, r := range saved.Records {
 		t.Add(r)
 		if e := t.byChain[r.Chain.Hash()]; e != nil {
-			e.Absence, e.Watched = r.Absence, r.Watched // the last record in the log counts
+			e.Absence, e.Watched, e.Expected = r.Absence, r.Watched, r.Expected // the last record in the log counts
+			t.setSigned(e, r)
 		}
 	}
 	for _, e := range t.entries {

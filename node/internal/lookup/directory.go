@@ -121,15 +121,29 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 	}
 	for _, e := range s.Entries {
 		if !answersItself(e, view.FeatureCompleteQueries) && e.Listed && matches(l, e.Contact) {
-			records.Answers = append(records.Answers, answer(recordOf(e, false), l.Signed))
+			records.Answers = append(records.Answers, answer(listed(l, e), l.Signed))
 		}
 	}
 	if l.Lost && !l.Signed {
+		for _, a := range s.Expected {
+			if r := wire.ExpectedRecord(a); matches(l, r.Contact) {
+				records.Answers = append(records.Answers, answer(r, false))
+			}
+		}
 		for _, m := range s.Lost {
 			records.Answers = append(records.Answers, answer(wire.LostRecord(m.ID, cmp.Or(m.Name, "unknown")), false))
 		}
 	}
 	return records, nil
+}
+
+// listed returns a peer's record for a listing. For a query's listing, a member of a standing token that
+// has left counts as evicted: no answer is due from it, and the record does not carry its chain.
+func listed(l wire.Lookup, e overlay.Entry) wire.Record {
+	if _, standing := e.Chain.StandingToken(); l.Lost && standing && e.State == view.Left {
+		e.State = view.Evicted
+	}
+	return recordOf(e, false)
 }
 
 // answersItself reports whether a peer can be expected to answer a lookup that needs a feature.

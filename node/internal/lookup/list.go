@@ -62,7 +62,7 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 	}
 	records := map[pki.ID]wire.Record{}
 	for _, a := range result.Answers {
-		if r, ok := f.directory.read(l, a); ok && r.ID != s.Self.ID {
+		if r, ok := f.directory.read(l, a); ok && r.ID != s.Self.ID && (records[r.ID].Contact == nil || rank(r) > rank(records[r.ID])) {
 			records[r.ID] = r
 		}
 	}
@@ -70,7 +70,7 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 		if !e.Listed || !matches(l, e.Contact) {
 			continue
 		}
-		local := recordOf(e, false)
+		local := listed(l, e)
 		if reported, ok := records[e.ID]; !ok || rank(local) > rank(reported) {
 			records[e.ID] = local
 		}

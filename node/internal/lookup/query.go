@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -64,24 +63,27 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
 }
 
-// takeLost removes the records of lost members from a listing. It returns the names of those that may
-// match, because the view does not have their tags either and the query did not reach them.
+// takeLost removes the records of lost members from a listing, except for those that are known to match
+// and that neither the view nor the query has found. It returns the names of others that may match.
 func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []string) {
-	for _, m := range lists.Filter(listing.Records, wire.Record.Lost) {
-		if e, _ := s.Get(m.ID); !e.Listed && !slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
+	listing.Records = slices.DeleteFunc(listing.Records, func(m wire.Record) bool {
+		if e, _ := s.Get(m.ID); !m.Lost() || e.Listed || slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
+			return m.Lost()
+		}
+		if m.State != view.Left { // see wire.ExpectedRecord
 			names = append(names, m.Name)
 		}
-	}
-	listing.Records = slices.DeleteFunc(listing.Records, wire.Record.Lost)
+		return m.State != view.Left
+	})
 	return names
 }
 
 // unanswered returns the members that match l and have no successful answer in r, sorted by name.
 func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
 	due, gone := map[pki.ID]fanout.Member{}, map[pki.ID]bool{}
-	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead}
+	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead, view.Left: fanout.Dead}
 	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
-		gone[m.ID] = m.State == view.Left || m.State == view.Evicted
+		gone[m.ID] = m.State == view.Evicted
 		if m.Mode == pki.Server && !gone[m.ID] && matches(l, m.Contact) {
 			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
 		}

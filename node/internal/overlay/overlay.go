@@ -27,11 +27,12 @@ const recoveredFor = 3 * time.Second
 // A Snapshot is a node's view at one moment. It must not be modified.
 type Snapshot struct {
 	fanout.Neighborhood
-	Self    Entry
-	Entries []Entry          // sorted by ID
-	Lost    []gossip.Missing // see gossip.Machine.Lost
-	Evicted string           // why the node is no longer a member; empty if it is one
-	Overdue bool             // whether the node itself is not publishing heartbeats
+	Self     Entry
+	Entries  []Entry             // sorted by ID
+	Lost     []gossip.Missing    // see gossip.Machine.Lost
+	Expected []admissions.Record // see gossip.Machine.Expected
+	Evicted  string              // why the node is no longer a member; empty if it is one
+	Overdue  bool                // whether the node itself is not publishing heartbeats
 
 	taken time.Time
 }
@@ -61,7 +62,7 @@ func take(now time.Time, m *gossip.Machine) *Snapshot {
 		Self:    Entry{Contact: m.Contact(), State: view.Alive, Age: m.Beat(now).Age},
 		Entries: make([]Entry, 0, len(m.Entries())), Evicted: m.Evicted(now), Overdue: m.Overdue(now), taken: time.Now(),
 	}
-	s.Whole, s.Isolated, s.Lost = m.Whole(now), m.Stranded(), m.Lost(now)
+	s.Whole, s.Isolated, s.Lost, s.Expected = m.Whole(now), m.Stranded(), m.Lost(now), m.Expected(now)
 	for _, p := range m.Order(now) {
 		s.Peers = append(s.Peers, peerOf(m.Held(p.ID), p))
 	}
