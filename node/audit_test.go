@@ -136,6 +136,7 @@ func TestAuditThroughARelay(t *testing.T) {
 		provider.start()
 		n.advance(30 * time.Second)
 		testutil.NoError(n.t, callEcho(caller.dialPeer(provider.name), 0))
+		n.advance(time.Second)
 		log.want(n.t, 1, "service called", caller.ID().String(), "service=test.Echo", `address="via `)
 	})
 }

@@ -120,7 +120,7 @@ func (n *Node) shutdown(adminServer *grpc.Server) {
 		m.Close()
 	}
 	n.dialer.Close()
-	n.events.Trail.Flush()
+	n.events.Trail.Close()
 	n.events.Ring.Close() // ends the event streams
 	n.life.AwaitHolds()   // before the admin socket closes, which is what g2g leave waits for
 	if adminServer != nil {

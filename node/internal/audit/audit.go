@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/g2g-net/g2g/pki"
@@ -26,15 +27,28 @@ type Key struct {
 	Service string // chosen by this node, so that a member cannot invent keys
 }
 
+// Entries are written in batches, because waking the log's writer costs more than a line does.
+const batchDelay, maxBatch = 100 * time.Millisecond, 128
+
+type entry struct {
+	Key
+	at    time.Time
+	name  string
+	attrs []slog.Attr
+}
+
 type tally struct{ written, suppressed, received, sent int64 }
 
 // A Trail is safe for concurrent use. A nil *Trail admits nothing.
 type Trail struct {
-	log *slog.Logger
+	log     *slog.Logger
+	closed  atomic.Bool
+	writing sync.Mutex // keeps the batches in order
 
 	mu      sync.Mutex
 	names   map[pki.ID]string
 	tallies map[Key]*tally // nil between windows
+	batch   []entry
 	repeats int
 	timer   *time.Timer // ends the window
 }
@@ -78,7 +92,7 @@ func (t *Trail) update(k Key, change func(*tally)) {
 	}
 	t.mu.Lock()
 	if t.tallies == nil {
-		t.tallies, t.repeats, t.timer = map[Key]*tally{}, 0, time.AfterFunc(Window, t.Flush)
+		t.tallies, t.repeats, t.timer = map[Key]*tally{}, 0, time.AfterFunc(Window, t.endWindow)
 	}
 	if t.tallies[k] == nil {
 		t.tallies[k] = new(tally)
@@ -86,12 +100,12 @@ func (t *Trail) update(k Key, change func(*tally)) {
 	change(t.tallies[k])
 	full := len(t.tallies) > maxKeys
 	if t.mu.Unlock(); full {
-		t.Flush()
+		t.endWindow()
 	}
 }
 
-// Flush ends the window, and reports what was suppressed in it.
-func (t *Trail) Flush() {
+// endWindow ends the window, and reports what was suppressed in it.
+func (t *Trail) endWindow() {
 	t.mu.Lock()
 	ended := t.tallies
 	if t.tallies = nil; ended != nil {
@@ -106,19 +120,42 @@ func (t *Trail) Flush() {
 	}
 }
 
-// Write logs an entry regardless of the limits. The log's handler escapes the values.
+// Write queues an entry regardless of the limits. It blocks on the log only if the batch is full.
 func (t *Trail) Write(k Key, attrs ...slog.Attr) {
-	r := slog.NewRecord(time.Now(), slog.LevelInfo, k.Action, 0) // a Logger would also walk the stack
-	if !k.Peer.IsZero() {
-		t.mu.Lock()
-		name := t.names[k.Peer]
-		t.mu.Unlock()
-		r.AddAttrs(slog.String("peer", k.Peer.String()), slog.String("name", name))
+	t.mu.Lock()
+	t.batch = append(t.batch, entry{k, time.Now(), t.names[k.Peer], attrs})
+	queued := len(t.batch)
+	if t.mu.Unlock(); queued >= maxBatch || t.closed.Load() {
+		t.writeBatch()
+	} else if queued == 1 {
+		time.AfterFunc(batchDelay, t.writeBatch)
 	}
-	if k.Service != "" {
-		r.AddAttrs(slog.String("service", k.Service))
-	}
-	if r.AddAttrs(attrs...); t.log.Enabled(context.Background(), r.Level) {
+}
+
+// Close writes what is pending. Later entries are written at once.
+func (t *Trail) Close() {
+	t.closed.Store(true)
+	t.endWindow()
+	t.writeBatch()
+}
+
+// writeBatch passes the queued entries to the log's handler, which escapes their values.
+func (t *Trail) writeBatch() {
+	t.writing.Lock()
+	defer t.writing.Unlock()
+	t.mu.Lock()
+	batch := t.batch
+	t.batch = nil
+	t.mu.Unlock()
+	for _, e := range batch {
+		r := slog.NewRecord(e.at, slog.LevelInfo, e.Action, 0)
+		if !e.Peer.IsZero() {
+			r.AddAttrs(slog.String("peer", e.Peer.String()), slog.String("name", e.name))
+		}
+		if e.Service != "" {
+			r.AddAttrs(slog.String("service", e.Service))
+		}
+		r.AddAttrs(e.attrs...)
 		_ = t.log.Handler().Handle(context.Background(), r) // there is nowhere to report a failure
 	}
 }

@@ -28,7 +28,7 @@ func TestNoiseHidesOnlyRepeats(t *testing.T) {
 		if written != members+MaxRepeats || !trail.Admit(Key{"use", pki.ID{1}, "ssh"}) || !trail.Admit(Key{"use", pki.ID{members}, "pg"}) {
 			t.Errorf("wrote %d entries, or suppressed a first use", written)
 		}
-		time.Sleep(Window)
+		time.Sleep(Window + batchDelay)
 		synctest.Wait()
 		if got := out.String(); strings.Count(got, "\n") != members || !strings.Contains(got, "count=100 ") || !strings.Contains(got, "count=199 ") {
 			t.Errorf("the counts are:\n%s", got)
@@ -51,6 +51,7 @@ func TestValuesCannotForgeEntries(t *testing.T) {
 			trail := New(slog.New(format))
 			trail.SetName(pki.ID{1}, text)
 			trail.Write(Key{"use", pki.ID{1}, text}, slog.String("reason", text))
+			trail.Close()
 			line := strings.TrimSuffix(out.String(), "\n")
 			if strings.Count(line, "forged") != 3 || strings.ContainsAny(line, "\n\r\x1b\u2028") || strings.Contains(quoted.ReplaceAllString(line, ""), "forged") {
 				t.Errorf("%q is not escaped: %s", text, line)
