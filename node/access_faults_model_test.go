@@ -195,7 +195,6 @@ func (m *removalModel) restart(r modelRemoval) {
 	if r.evicts {
 		for _, victim := range r.victims {
 			victim.stop()
-			defer victim.start()
 		}
 	}
 	if m.advance(2 * time.Second); m.random.IntN(2) == 0 && x != m.first {
@@ -212,4 +211,9 @@ func (m *removalModel) restart(r modelRemoval) {
 		}
 		return ""
 	})
+	for _, victim := range r.victims {
+		if victim.Node == nil {
+			victim.start()
+		}
+	}
 }
