@@ -374,7 +374,7 @@ func TestPeersEvicted(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	f.Shows[0].Self.Evicted, f.Gap = "", "hung did not answer"
-	clitest.WantContains(t, run(t, "", nil, "peers", "--evicted", "--dir", f.Dir).err, "has joined again: hung did not answer")
+	clitest.WantContains(t, run(t, "", nil, "peers", "--evicted", "--dir", f.Dir).err, "regains access: hung did not answer")
 	if got := run(t, "", nil, "peers", "--evicted", "--watch", "--dir", f.Dir); got.code != cli.ExitUsage {
 		t.Errorf("%+v", got)
 	}

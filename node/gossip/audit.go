@@ -16,11 +16,11 @@ import (
 func (m *Machine) auditGrants(old *roles.Set, taken []roles.Signed) {
 	for _, g := range taken {
 		subject := []any{"token", g.Token.String(), "label", g.Name}
+		id, name := m.ownerOf(g.Chain)
 		if g.Token.IsZero() {
-			id, name := m.ownerOf(g.Chain)
 			subject = []any{"peer", id, "name", cmp.Or(name, g.Name), "chain", hex.EncodeToString(g.Chain[:8])}
 		}
-		m.audit(KindRoles, "grant signed", g.SignerChain, g.Version,
+		m.audit(KindRoles, "grant signed", id, g.SignerChain, g.Version,
 			append(subject, "roles", g.Roles.String(), "was", old.Held(g.Grant).Roles.String(), "may_grant", g.MayGrant.String()))
 	}
 }
@@ -33,14 +33,14 @@ func (m *Machine) auditRulings(taken []rulings.Sealed) {
 			action, subject = "token approval signed", []any{"token", r.Token.String(), "label", r.Name}
 		}
 		if r.Out {
-			kind, action = KindEvicted, "eviction signed"
+			kind, action, subject = KindEvicted, "eviction signed", append(subject, "reason", r.Reason)
 		}
-		m.audit(kind, action, r.Chain, r.Version, append(subject, "reason", r.Reason, "kept", len(r.Kept)))
+		m.audit(kind, action, "", r.Chain, r.Version, append(subject, "kept", len(r.Kept)))
 	}
 }
 
 // audit logs a record whose signer has the given chain, which is zero for the founder key.
-func (m *Machine) audit(kind Kind, action string, signer pki.Chain, version uint64, attrs []any) {
+func (m *Machine) audit(kind Kind, action, member string, signer pki.Chain, version uint64, attrs []any) {
 	if m.cfg.Terse {
 		return
 	}
@@ -50,7 +50,7 @@ func (m *Machine) audit(kind Kind, action string, signer pki.Chain, version uint
 	}
 	by = append(by, "signed", time.UnixMilli(int64(version)).UTC().Format(time.RFC3339)) //nolint:gosec // only displayed
 	m.emitEvent(Notice{Kind: kind, Severity: Info, Detail: action, Record: &records.Audit{
-		Signer: id, Trusted: signer.IsZero() || id == m.id, Attrs: append(attrs, by...),
+		Signer: id, Subject: member, Trusted: signer.IsZero() || id == m.id, Attrs: append(attrs, by...),
 	}})
 }
 

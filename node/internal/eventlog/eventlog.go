@@ -64,7 +64,7 @@ func (l *Log) Count(kind gossip.Kind) uint64 { return l.counts[kind].Load() }
 // Emit records an event. The log entry also gets the key-value pairs in attrs.
 func (l *Log) Emit(event gossip.Notice, attrs ...any) {
 	if r := event.Record; r != nil {
-		if r.Trusted || l.Trail.Admit(audit.Key{Action: event.Detail, Peer: r.Signer}) {
+		if r.Trusted || l.Trail.Admit(audit.Key{Action: event.Detail, Peer: r.Signer, Service: r.Subject}) {
 			l.log.Info(event.Detail, r.Attrs...)
 		}
 		return
@@ -76,6 +76,9 @@ func (l *Log) Emit(event gossip.Notice, attrs ...any) {
 		n.Add(1)
 	}
 	if !l.admit(&event) {
+		if event.Kind == gossip.KindDenied {
+			l.AuditDenial(event, attrs...)
+		}
 		return
 	}
 	l.Ring.Add(time.Now(), event)
@@ -92,6 +95,18 @@ func (l *Log) Emit(event gossip.Notice, attrs ...any) {
 		args = append(args, "peer", event.Peer.Short(), "name", event.Name)
 	}
 	l.log.Log(context.Background(), level, string(event.Kind), append(args, attrs...)...)
+}
+
+// AuditDenial passes a denial that gets no event to the audit trail, whose limits apply to each member,
+// so that one member's denials cannot hide another's. The attributes are those of Emit.
+func (l *Log) AuditDenial(event gossip.Notice, attrs ...any) {
+	k := audit.Key{Action: string(event.Kind), Peer: event.Peer}
+	if len(attrs) == 2 && attrs[0] == "service" {
+		k.Service = fmt.Sprint(attrs[1])
+	}
+	if l.Trail.Admit(k) {
+		l.Trail.Write(k, slog.String("detail", event.Detail))
+	}
 }
 
 // admit reports whether an event is within its rate limit. If so, it appends the number of events

@@ -2,9 +2,13 @@ package eventlog
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/audit"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // The attack: a member sends what makes a program of another fail, as often as it can. All other events stay listed.
@@ -16,5 +20,24 @@ func TestFailuresOfProgramsDoNotFloodTheEvents(t *testing.T) {
 	log.Emit(gossip.Notice{Kind: gossip.KindRefused, Severity: gossip.Warning})
 	if told := log.Ring.Latest(); told != Burst+1 {
 		t.Errorf("%d events are listed", told)
+	}
+}
+
+func TestNoiseHidesNoOtherMember(t *testing.T) {
+	var out strings.Builder
+	log := New(slog.New(slog.NewTextHandler(&out, nil)))
+	emit := func(peer pki.ID, service, subject string) {
+		log.Emit(gossip.Notice{Kind: gossip.KindDenied, Peer: peer}, "service", service)
+		log.Emit(gossip.Notice{Detail: "grant signed", Record: &records.Audit{Signer: pki.ID{9}, Subject: subject, Attrs: []any{"peer", subject}}})
+	}
+	for range Burst + audit.MaxPerKey + 7 {
+		emit(pki.ID{1}, "web", "")
+	}
+	emit(pki.ID{2}, "vault", "intern")
+	log.Trail.Close()
+	for _, want := range []string{pki.ID{2}.String() + ` name="" service=vault`, "peer=intern", "entry=denied count=7"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the log lacks %q", want)
+		}
 	}
 }

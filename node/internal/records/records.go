@@ -88,6 +88,7 @@ func (p *PushLimit) Allow(now time.Time, signer pki.Key) bool {
 // An Audit describes a signed record for the audit trail.
 type Audit struct {
 	Signer  pki.ID
-	Trusted bool  // the signer is this node or the founder key, so no rate limit applies
-	Attrs   []any // key-value pairs
+	Subject string // its ID if it is a known member, which then has a rate limit of its own
+	Trusted bool   // the signer is this node or the founder key, so no rate limit applies
+	Attrs   []any  // key-value pairs
 }

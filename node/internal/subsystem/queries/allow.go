@@ -149,11 +149,12 @@ func (q *Queries) reportDenial(peer pki.ID, detail string) {
 	if time.Since(q.deniedAt) >= eventlog.Spacing {
 		q.denials, q.deniedAt = nil, time.Now()
 	}
+	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer, Detail: detail}
 	if len(q.denials) >= eventlog.Burst || slices.Contains(q.denials, detail) {
+		q.Events.AuditDenial(event)
 		return
 	}
 	q.denials = append(q.denials, detail)
-	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer, Detail: detail}
 	for _, p := range q.Self.Order() {
 		if p.ID == peer {
 			event.Name = p.Name
