@@ -163,6 +163,12 @@ func (m *removalModel) suspend(r modelRemoval) {
 	removed, granted := m.broadcast(r.victims[0]), m.broadcast(heir)
 	m.advance(2 * time.Second)
 	m.note("%s resumes", x)
+	if !frozen && m.random.IntN(2) == 0 { // a client's broadcast must not overtake the records that it offers
+		m.note("at first, it reaches only %s", heir)
+		m.isolate(x, heir)
+		m.advance(8 * time.Second)
+		m.reconnect(heir)
+	}
 	resume()
 	m.converge()
 	m.eventually(time.Minute, func() string {

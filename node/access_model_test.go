@@ -233,6 +233,7 @@ func (m *accessModel) settleDown() {
 			s := x.gossipSnapshot()
 			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.gossipSnapshot().Rulings) ||
 				!s.RolesSynchronized || x.grantsHash() != root.grantsHash() ||
+				len(x.cfg.Gossip.Advertise) > 0 && len(x.self.Contact().Relays) == 0 ||
 				x.chain.Mode() == pki.Server && (!seesAlive(root.testNode, x.testNode) || !seesAlive(x.testNode, root.testNode))
 		})
 		if len(unsettled) == 0 {
