@@ -48,6 +48,7 @@ func (m *Machine) grantTable() recordTable {
 				m.effects.Save.Changed[Grants] = true
 				m.rolesChanged(old)
 			}
+			m.emptyDiscardedGrants(now)
 		},
 		export: func(t *Tables) { t.Grants = m.grants.All() },
 
@@ -100,6 +101,24 @@ func (m *Machine) takeGrants(now time.Time, from pki.ID, list []roles.Signed, wh
 	}
 	m.spreadRecords(now, Grants, from, batch)
 	return true
+}
+
+// emptyDiscardedGrants replaces the grants that were signed with this node's key while it was evicted.
+// They give no roles, but would once another eviction and vouch have replaced the record that says so.
+func (m *Machine) emptyDiscardedGrants(now time.Time) {
+	if m.rulings.Hash() == 0 || !m.catchUp.resumed.IsZero() {
+		return
+	}
+	var empty []pki.Grant
+	for _, s := range m.grants.All() {
+		if g := s.Grant; g.Signer == m.cfg.Identity.Key() && !g.Roles.Union(g.MayGrant).IsZero() && m.rulings.Discards(s.SignerChain, g.Version) {
+			g.Roles, g.MayGrant, g.Version = pki.Roles{}, pki.Roles{}, pki.Ruling{Version: g.Version}.Next(now)
+			empty = append(empty, g)
+		}
+	}
+	if len(empty) > 0 {
+		_ = m.SignGrants(now, empty...) // after a failure, the next call tries again
+	}
 }
 
 // TakeCallerGrants applies the grants that a caller has presented. It ignores them until the node

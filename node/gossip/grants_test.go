@@ -118,3 +118,26 @@ func TestSynchronizationNeedsEveryTable(t *testing.T) {
 		}
 	}
 }
+
+// A vouch discards only what was signed during the latest eviction, so the next one must find nothing.
+func TestSecondVouchRevivesNoDiscardedGrant(t *testing.T) {
+	nw, root, signer := convergedPair(t)
+	child := signer.admits("child", pki.Server)
+	root.step(func() {
+		testutil.NoError(t, root.SignGrants(nw.now, pki.Grant{Chain: signer.chain.Hash(), Version: 1, MayGrant: web}))
+	})
+	for round := range 2 {
+		nw.partitioned = func(x, y *testNode) bool { return x == root || y == root }
+		root.rules(RuleRequest{Peer: signer.ID()})
+		if nw.advance(5 * time.Second); round == 0 {
+			signer.grantsTo(child, web)
+			signer.grantsTo(signer, web)
+		}
+		nw.advance(5 * time.Second)
+		root.rules(RuleRequest{Peer: signer.ID(), Vouch: true})
+		nw.partitioned = func(*testNode, *testNode) bool { return false }
+		if nw.advance(2 * time.Minute); len(root.grants.All()) != 3 || root.sees(child) == web || root.sees(signer) == web {
+			t.Errorf("after vouch %d, %d grants give %q and %q", round+1, len(root.grants.All()), root.sees(child), root.sees(signer))
+		}
+	}
+}
