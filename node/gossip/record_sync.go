@@ -142,13 +142,14 @@ func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
 	} else if changed, done = t.collect(now, c, resp.Records); !done {
 		return
 	}
-	if !changed && !m.beginOffer(now, from, req, resp.Wanted) {
+	latest := !c.begun.Before(p.at) // otherwise, the response says nothing about p.hash
+	if !changed && !m.beginOffer(now, from, req, resp.Wanted) && latest {
 		p.empty = [2]uint64{p.hash, t.hash()}
 	} else if changed && (t.pullAll || len(resp.Wanted) > 0) && p.hash != t.hash() {
 		m.pull(now, resp.Kind, from, Records{})
 		return
 	}
-	if p.lacking == p.hash && !c.begun.Before(p.at) {
+	if p.lacking == p.hash && latest {
 		p.lacking = 0
 	}
 	if slices.Contains(accessKinds, resp.Kind) {
@@ -168,7 +169,8 @@ func (m *Machine) hashesFor(batch Records) (h Hashes) {
 // takeRecords handles the records that a peer pushed or offered.
 func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced Hashes) {
 	for _, kind := range accessKinds {
-		if hash, p := announced[kind], &m.peerState(from).pulls[kind]; hash != 0 {
+		if hash := announced[kind]; hash != 0 {
+			p := &m.peerState(from).pulls[kind]
 			if p.lacking = hash; p.has(hash, m.records[kind].hash()) {
 				p.lacking = 0
 			}
