@@ -209,6 +209,7 @@ func TestTokenSwitchOfAClientEndsStreams(t *testing.T) {
 			}
 			expect("before the switch", codes.OK)
 			next := token("web")
+			nw.settle() // a provider that lacks the grant of the new token ends the streams
 			testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), next.Reveal(), ""))
 			if later {
 				nw.advance(3 * time.Minute) // until the idle connections with the new chain are closed
