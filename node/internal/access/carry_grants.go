@@ -49,7 +49,7 @@ func (n *Network) signedWhileEvicted(v roles.Verdict) bool {
 const maxWarnings = 64
 
 // warnOfReinstatedRoles names the members that return with other roles than they had. A vouch does not sign
-// the grants of an evicted signer again, because whoever has its key can backdate them.
+// the grants of an evicted signer again, because anyone with its key can backdate them.
 func (p *planner) warnOfReinstatedRoles() {
 	after, unevicted := p.rolesAfter(), p.Granted.With(nil)
 	for _, m := range lists.Filter(p.Members, func(m Member) bool { return m.Action == Reinstate }) {
