@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/wire"
@@ -54,7 +55,11 @@ func (n adminBackend) ChangeRoles(ctx context.Context, req admin.RolesRequest) (
 }
 
 func (n adminBackend) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
-	return n.evictor.Admissions(ctx, peer)
+	return n.evictor.Admissions(ctx, peer, n.queries.Admissions(ctx, peer, nil))
+}
+
+func (n adminBackend) LocalAdmissions(ctx context.Context, peer string) (admin.Admissions, error) {
+	return n.evictor.Admissions(ctx, peer, lookup.Admissions{})
 }
 
 func (n adminBackend) Audit(ctx context.Context, verify bool) (access.Audit, error) {

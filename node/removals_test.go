@@ -56,7 +56,7 @@ func TestListingSaysThatARemovalIsNotSaved(t *testing.T) {
 		witness.slowDisk(hung)
 		nodes[0].evictAndWait(nodes[2], witness)
 		expectContains(t, "the evictions", testutil.Must(witness.evictor.Audit(nw.t.Context(), false)).Gap, "a crash would undo")
-		expectContains(t, "the members", fmt.Sprint(testutil.Must(witness.evictor.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
+		expectContains(t, "the members", fmt.Sprint(testutil.Must(adminBackend{witness.Node}.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
 		early := witness.eventDetails(gossip.KindEvicted)
 		witness.slowDisk(0)
 		gap := func() string { return testutil.Must(witness.evictor.Audit(nw.t.Context(), false)).Gap }

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"context"
+
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -10,7 +12,13 @@ import (
 
 // Admissions lists the members that some node has a record of.
 func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
-	list, err := s.node.Admissions(stream.Context(), pb.GetPeer())
+	lister := s.node.Admissions
+	if node, ok := s.node.(interface {
+		LocalAdmissions(ctx context.Context, peer string) (Admissions, error)
+	}); ok && pb.GetLocal() {
+		lister = node.LocalAdmissions
+	}
+	list, err := lister(stream.Context(), pb.GetPeer())
 	if err != nil {
 		return err
 	}

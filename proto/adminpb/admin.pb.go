@@ -3897,7 +3897,8 @@ func (*PreviewRequest_Vouch) isPreviewRequest_Request() {}
 
 type AdmissionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // If set, only members with this name, ID or ID prefix are listed.
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`    // If set, only members with this name, ID or ID prefix are listed.
+	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"` // List only the records of this node, without asking other members.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3937,6 +3938,13 @@ func (x *AdmissionsRequest) GetPeer() string {
 		return x.Peer
 	}
 	return ""
+}
+
+func (x *AdmissionsRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
 }
 
 // AdmissionsResponse is part of a list. Only the last message has the fields after members.
@@ -9146,9 +9154,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x0ePreviewRequest\x122\n" +
 	"\x05evict\x18\x01 \x01(\v2\x1a.g2g.admin.v1.EvictRequestH\x00R\x05evict\x122\n" +
 	"\x05vouch\x18\x02 \x01(\v2\x1a.g2g.admin.v1.VouchRequestH\x00R\x05vouchB\t\n" +
-	"\arequest\"'\n" +
+	"\arequest\"=\n" +
 	"\x11AdmissionsRequest\x12\x12\n" +
-	"\x04peer\x18\x01 \x01(\tR\x04peer\"y\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
+	"\x05local\x18\x02 \x01(\bR\x05local\"y\n" +
 	"\x12AdmissionsResponse\x121\n" +
 	"\amembers\x18\x01 \x03(\v2\x17.g2g.admin.v1.AdmissionR\amembers\x12\x10\n" +
 	"\x03gap\x18\x02 \x01(\tR\x03gap\x12\x1e\n" +

@@ -25,6 +25,7 @@ type AdmissionView struct {
 	Action        string     `json:"action,omitempty"` // evict, keep, reinstate or roles; only in the result of a change
 
 	FormerNames []string `json:"former_names,omitempty"`
+	NameReused  bool     `json:"-"` // Member chose it over an evicted or expired namesake
 
 	// Evicted is set if the ID was evicted and has joined again, so that allow lists refuse it.
 	Evicted *time.Time `json:"evicted,omitempty"`
@@ -49,6 +50,14 @@ func (v AdmissionView) RolesChange() string {
 
 // Label returns the member's name, or its short ID if the name is not known.
 func (v AdmissionView) Label() string { return cmp.Or(v.Name, cli.ShortID(v.ID)) }
+
+// Sponsor returns who admitted the member.
+func (v AdmissionView) Sponsor() string {
+	if v.TokenID == "" && v.Nominator != "" {
+		return "the founder key"
+	}
+	return cmp.Or(v.NominatorName, cli.ShortID(v.Nominator), "an unknown member")
+}
 
 func admissionOf(a *adminpb.Admission) AdmissionView {
 	view := AdmissionView{
@@ -82,10 +91,14 @@ func (l AdmissionList) ReportGaps(a *cli.App) error {
 }
 
 // Admissions lists the members with the given name, ID or ID prefix, or all if peer is empty.
-func (c *Client) Admissions(ctx context.Context, peer string) (list AdmissionList, err error) {
+func (c *Client) Admissions(ctx context.Context, peer string) (AdmissionList, error) {
+	return c.admissions(ctx, &adminpb.AdmissionsRequest{Peer: peer})
+}
+
+func (c *Client) admissions(ctx context.Context, req *adminpb.AdmissionsRequest) (list AdmissionList, err error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	err = each(ctx, c.RPC.Admissions, &adminpb.AdmissionsRequest{Peer: peer}, func(part *adminpb.AdmissionsResponse) error {
+	err = each(ctx, c.RPC.Admissions, req, func(part *adminpb.AdmissionsResponse) error {
 		list.Members = append(list.Members, viewsOf(part.GetMembers(), admissionOf)...)
 		list.Gap, list.Incomplete = part.GetGap(), part.GetIncomplete()
 		return nil
@@ -126,12 +139,7 @@ func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView]
 			return m.State
 		}},
 		{Title: "LAST SEEN", Spare: 2, Cell: func(m AdmissionView) string { return lastSeen(m, now) }},
-		{Title: "ADMITTED BY", Spare: 1, Cell: func(m AdmissionView) string {
-			if m.TokenID == "" {
-				return "the founder key"
-			}
-			return cmp.Or(m.NominatorName, cli.ShortID(m.Nominator))
-		}},
+		{Title: "ADMITTED BY", Spare: 1, Cell: AdmissionView.Sponsor},
 		{Title: "TOKEN", Spare: 5, Cell: func(m AdmissionView) string { return m.TokenID }},
 		{
 			Title: "MEMBER UNTIL", Spare: 4, Cell: func(m AdmissionView) string { return cli.Moment(m.Ends) },

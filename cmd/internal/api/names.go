@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // A Purpose says what a member is looked up for, which decides how complete the search must be.
@@ -18,12 +19,15 @@ const (
 	ToGrant     Purpose = iota // every member must have answered
 	ToRemove                   // an isolated node may go by its view, because the target may be its only peer
 	ToReinstate                // any search will do, because a node that is evicted itself can ask no one
+	ToShow                     // any search will do
+	ToConnect                  // the node's own records will do, unless they lack the name
 )
 
 // Member returns the member that text refers to: a full ID, a name or an ID prefix. Every command that
 // grants or removes access resolves names here. It searches the records of admissions in the whole
-// network, and refuses a name that two identities have or had, even if one is absent or evicted, because
-// members choose their own names. It accepts any full ID, known or not. The result always has a name.
+// network, and refuses a name that two identities have or had, even if one is absent, because members
+// choose their own names. An evicted or expired identity yields its names to a member, except for
+// ToReinstate. Member accepts any full ID, known or not. The result always has a name.
 func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (AdmissionView, error) {
 	if text == "" {
 		return AdmissionView{}, cli.WrongUsage("the peer name must not be empty", "")
@@ -40,6 +44,12 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 	}
 	current := func(m AdmissionView) bool { return m.Name == text || beginsWith(m.ID, text) }
 	found := Matching(known, func(m AdmissionView) bool { return current(m) || slices.Contains(m.FormerNames, text) })
+	members := Matching(found, func(m AdmissionView) bool {
+		return m.State != StateEvicted && m.State != "expired" || beginsWith(m.ID, text)
+	})
+	if purpose != ToReinstate && len(members) > 0 {
+		members[0].NameReused, found = len(members) < len(found), members
+	}
 	switch {
 	case len(found) > 1:
 		return AdmissionView{}, ambiguousMember(found, text)
@@ -50,7 +60,7 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 			Why:  fmt.Errorf("no peer is named %q now; %s had that name and is now named %s", text, found[0].ID, found[0].Name),
 			Hint: "if you mean that one, pass its node ID", Code: cli.ExitNobody,
 		}
-	case list.Gap != "" && purpose != ToReinstate:
+	case list.Gap != "" && (purpose == ToGrant || purpose == ToRemove):
 		return AdmissionView{}, &cli.Failure{
 			Why:  fmt.Errorf("cannot confirm that only one member matches %q: %s", text, list.Gap),
 			Hint: fmt.Sprintf("try again, or use the full ID; the match so far is %s (%s)", found[0].ID, found[0].Name),
@@ -72,7 +82,7 @@ func ambiguousMember(found []AdmissionView, text string) error {
 	slices.Sort(described)
 	return &cli.Failure{
 		Why:  fmt.Errorf("%q matches %d peers: %s", text, len(found), cli.ListFirst(described)),
-		Hint: "specify the peer by its node ID; g2g peers --admitted shows who admitted each and when it was last seen",
+		Hint: "specify the peer by its node ID, or evict a machine that was replaced; g2g peers --admitted shows who admitted each and when it was last seen",
 		Code: cli.ExitUsage,
 	}
 }
@@ -104,7 +114,13 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 		return nil, list, err
 	}
 	peers := append([]PeerView{{ID: p.Self.ID, Name: p.Self.Name, State: StateAlive}}, p.Peers...)
-	if purpose == ToGrant || !slices.ContainsFunc(peers, func(p PeerView) bool { return p.ID == text }) {
+	if purpose == ToConnect { // if either call fails, the search below reports why
+		if _, unknown := Resolve(peers, text); unknown != nil || p.Self.PartialView {
+			_, _ = c.find(ctx, &adminpb.FindRequest{Peer: text}) // concurrent commands share this search
+		}
+		list, _ = c.admissions(ctx, &adminpb.AdmissionsRequest{Peer: text, Local: true})
+	}
+	if purpose == ToGrant || len(list.Members) == 0 && !slices.ContainsFunc(peers, func(p PeerView) bool { return p.ID == text }) {
 		list, err = c.Admissions(ctx, text)
 	}
 	switch {
@@ -128,7 +144,11 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 		add(AdmissionView{ID: peer.ID, Name: peer.Name, State: peer.State})
 	}
 	for _, r := range records {
-		add(AdmissionView{ID: r.ID, Name: r.Name})
+		m := AdmissionView{ID: r.ID, Name: r.Name}
+		if r.Evicts() {
+			m.State = StateEvicted
+		}
+		add(m)
 	}
 	return known, list, nil
 }

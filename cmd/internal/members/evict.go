@@ -17,7 +17,8 @@ import (
 
 const evictHelp = `Revokes the membership of PEER so that all other members reject it. PEER is a node name, an ID or
 a unique ID prefix, and need not be running (see "g2g peers --admitted"). For a name or prefix, the
-command searches the whole network, and refuses if two members have or had that name.
+command searches the whole network, and refuses if two members have or had that name. If a running
+member has taken over the name of an evicted one, --yes requires its ID.
 
 Eviction also applies to the peer's descendants, which are the nodes that joined through it,
 directly or indirectly. With --token, the command revokes a token and evicts the members that joined
@@ -138,6 +139,12 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	}
 	if err == nil && e.yes.confirmed {
 		err = e.checkYes(names)
+	}
+	// A script that is repeated after a rebuild must not evict the replacement.
+	repeated := e.yes.confirmed && e.yes.name != peer.ID && !e.dryRun && peer.State != "absent"
+	if err == nil && peer.NameReused && (repeated || e.reinstate) {
+		err = cli.WrongUsage(fmt.Sprintf("%q was the name of a former member, and now selects its replacement; nothing was evicted", e.peer),
+			"to evict the replacement, pass "+peer.ID)
 	}
 	if err != nil {
 		return result, err

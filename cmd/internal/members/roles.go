@@ -56,7 +56,7 @@ func showRoles(ctx context.Context, a *cli.App, node *api.Client, args []string,
 	p, err := node.PictureForRoles(ctx)
 	var peer api.AdmissionView
 	if err == nil && len(args) > 0 {
-		peer, err = node.Member(ctx, args[0], api.ToReinstate)
+		peer, err = node.Member(ctx, args[0], api.ToShow)
 	}
 	if err != nil {
 		return err

@@ -140,7 +140,9 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r roleChange, f
 	case len(r.roles)+len(r.mayGrant) == 0:
 		peer, err = node.Member(ctx, r.peer, api.ToRemove)
 	default:
-		peer, err = node.Member(ctx, r.peer, api.ToGrant)
+		if peer, err = node.Member(ctx, r.peer, api.ToGrant); err == nil && peer.ID != r.peer {
+			a.Note("%s is %s, admitted by %s", r.peer, peer.ID, peer.Sponsor())
+		}
 	}
 	if req.Peer = peer.ID; err != nil {
 		return result, err

@@ -66,7 +66,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	}
 	request := &adminpb.ConnectRequest{Service: service, Allow: slices.Clone(peer)}
 	if err == nil && len(peer) > 0 {
-		request.Allow[0], err = identify(ctx, a, peer[0], api.ToGrant)
+		request.Allow[0], err = identify(ctx, a, peer[0], api.ToConnect)
 	}
 	if err != nil {
 		return err

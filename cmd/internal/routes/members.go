@@ -23,9 +23,6 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 		if err != nil {
 			return config.AllowList{}, err
 		}
-		if api.EntryID(entry) != api.EntryID(value) {
-			a.Note("allowing %s as %s", value, entry)
-		}
 		entries = withEntries(entries, entry)
 	}
 	if len(entries) == 0 {
@@ -62,6 +59,7 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 }
 
 // identify returns value if it is a valid entry, and otherwise the ID of the member that it names.
+// For a grant, it prints which member that is, because any member can take a name that is free.
 func identify(ctx context.Context, a *cli.App, value string, purpose api.Purpose) (string, error) {
 	switch err := config.Allow(value).Validate(); {
 	case err == nil:
@@ -79,6 +77,9 @@ func identify(ctx context.Context, a *cli.App, value string, purpose api.Purpose
 			Why:  fmt.Errorf("cannot look up %.80q because the node is not running", value),
 			Hint: "start the node, or pass a full node ID", Code: cli.CodeOf(err),
 		}
+	}
+	if err == nil && purpose == api.ToGrant {
+		a.Note("allowing %s as %s, admitted by %s", value, member.ID, member.Sponsor())
 	}
 	return member.ID, err
 }

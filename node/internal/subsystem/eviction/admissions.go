@@ -38,9 +38,8 @@ func (e *Evictor) savedNetwork(ctx context.Context, reported []admissions.Record
 	return access.New(facts), nil
 }
 
-// Admissions lists the members that were ever admitted, or those that match a name or ID prefix.
-func (e *Evictor) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
-	found := e.AskAdmissions(ctx, peer, nil)
+// Admissions lists the members in this node's records and in found, or those that match a name or ID prefix.
+func (e *Evictor) Admissions(ctx context.Context, peer string, found lookup.Admissions) (admin.Admissions, error) {
 	var unsaved error
 	network, err := e.savedNetwork(ctx, found.Records, &unsaved)
 	if err != nil {
