@@ -101,6 +101,7 @@ func TestFakeAcceptor(t *testing.T) {
 		other := nw.other(f)
 		stranger, client, server := nw.unauthenticatedAttacker("10.0.9.2", f), nw.admittedAttacker("10.0.9.3", f, pki.Client), nw.admittedAttacker("10.0.9.4", f, pki.Server)
 		joiner := nw.startUnjoined(2)
+		root := joiner.rootChain(f.founderKey(), f.genesis())
 		for _, c := range []struct {
 			what    string
 			who     *attacker
@@ -141,6 +142,16 @@ func TestFakeAcceptor(t *testing.T) {
 			}
 			check()
 			fake.sawHellosOnly(t, c.hellos)
+
+			// Neither does the fake get the founder key to sign, or see a chain that it has signed.
+			if _, found, _ := joiner.enroller.JoinRoot(context.Background(), at, nil); found.Founder == f.genesis().Founder {
+				t.Errorf("%s: the fake passed as a server of the founder key's network", c.what)
+			}
+			if _, _, err := joiner.enroller.JoinRoot(context.Background(), at, root.Bytes()); !errors.Is(err, ErrRefused) {
+				t.Errorf("%s: join as a root: %v", c.what, err)
+			}
+			check()
+			fake.sawHellosOnly(t, c.hellos+2)
 			c.who.mint(1, time.Hour)
 		}
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {

@@ -42,6 +42,11 @@ func (n adminBackend) Turn() uint64 { return n.loop.Counts().Turns }
 
 func (n adminBackend) JoinRetry() error { return n.enroller.JoinRetry() }
 
+func (n adminBackend) JoinRoot(ctx context.Context, at string, chain []byte) (Joined, pki.Genesis, pki.Key, error) {
+	joined, genesis, err := n.enroller.JoinRoot(ctx, at, chain)
+	return joined, genesis, n.self.Identity.Key(), err
+}
+
 func (n adminBackend) Found(ctx context.Context, network string) (admin.Founded, error) {
 	return n.enroller.Found(ctx, network)
 }

@@ -143,6 +143,22 @@ func (nw *testNetwork) joinClient(i int, nominator *testNode, configure ...func(
 	return nw.joinAs(pki.Client, i, nominator, configure...)
 }
 
+// joinRoot starts node i and joins it as a root with the founder key, through the server at.
+func (nw *testNetwork) joinRoot(i int, founder *pki.Identity, at *testNode, configure ...func(*testNode)) *testNode {
+	nw.t.Helper()
+	tn := nw.startUnjoined(i, configure...)
+	chain := tn.rootChain(founder, at.genesis())
+	if _, _, err := tn.enroller.JoinRoot(context.Background(), at.Info().Register, chain.Bytes()); err != nil {
+		nw.t.Fatalf("join %s: %v", tn.name, err)
+	}
+	return tn
+}
+
+// rootChain signs the node's admission as g2g join --founder-key does.
+func (tn *testNode) rootChain(founder *pki.Identity, genesis pki.Genesis) pki.Chain {
+	return testutil.Must(pki.AdmitRoot(founder, genesis, tn.self.Identity.Key(), time.Unix(max(time.Now().Unix(), genesis.CreatedAt+1), 0)))
+}
+
 func (nw *testNetwork) joinAs(mode pki.Mode, i int, nominator *testNode, configure ...func(*testNode)) *testNode {
 	nw.t.Helper()
 	tn := nw.startUnjoined(i, configure...)

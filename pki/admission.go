@@ -297,7 +297,7 @@ func (c Chain) NominateError() error {
 		return fmt.Errorf("a %s-mode member may not nominate", c.Mode())
 	case c.Depth() >= MaxDepth:
 		return fmt.Errorf("this node's admission chain has the maximum length of %d links; "+
-			"use a member with a shorter chain", c.Depth())
+			"use a member with a shorter chain, or add one with g2g join --founder-key", c.Depth())
 	}
 	return fmt.Errorf("this node joined with a token that does not allow it to nominate")
 }

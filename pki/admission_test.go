@@ -81,7 +81,7 @@ func TestChainDepth(t *testing.T) {
 	if got.Depth() != 16 || got.MayNominate() {
 		t.Errorf("depth %d, may nominate %t", got.Depth(), got.MayNominate())
 	}
-	const bound = "this node's admission chain has the maximum length of 16 links; use a member with a shorter chain"
+	const bound = "this node's admission chain has the maximum length of 16 links; use a member with a shorter chain, or add one with g2g join --founder-key"
 	expectRejected(t, nil, got.NominateError(), bound)
 	more, err := got.Admit(last, namedIdentity(t, "deep").Key(), Nomination{Mode: Client}, testTime)
 	expectRejected(t, more, err, "admit: "+bound)

@@ -96,8 +96,8 @@ func NewStanding(
 			return fail(errors.New("the admission chain does not belong to the issuer"))
 		}
 		if above.Depth()+1 >= MaxDepth {
-			return fail(fmt.Errorf("this node's admission chain is too long (%d links); use a member with a shorter chain",
-				above.Depth()))
+			return fail(fmt.Errorf("this node's admission chain is too long (%d links); "+
+				"use a member with a shorter chain, or add one with g2g join --founder-key", above.Depth()))
 		}
 	}
 	t, err := NewToken(random, mode, now.Add(life), network, maker.ID(), addresses)

@@ -240,7 +240,7 @@ func TestNewStandingRefuses(t *testing.T) {
 		{nw.root, nw.rootChain, Server, 366*day + 1, "", "create standing token: invalid TTL 8784h0m0.000000001s: must be between 1 minute and 366 days"},
 		{namedIdentity(t, "client"), client, Server, day, "", "create standing token: a client-mode member may not nominate"},
 		{nw.founder, nw.rootChain, Server, day, "", "create standing token: the admission chain does not belong to the issuer"},
-		{deepKey, deep, Server, day, "", "create standing token: this node's admission chain is too long (15 links); use a member with a shorter chain"},
+		{deepKey, deep, Server, day, "", "create standing token: this node's admission chain is too long (15 links); use a member with a shorter chain, or add one with g2g join --founder-key"},
 		{nw.root, nw.rootChain, 3, day, "", "create token: unknown mode(3)"},
 		{withFailingSigner(nw.root), nw.rootChain, Server, day, "", "create standing token: sign g2g/admission/v1: no answer"},
 		{nw.root, nw.rootChain, Server, day, strings.Repeat("n", 64), "create standing token: name (64 bytes) or reason (0 bytes) is too long (maximum 63 bytes each)"},

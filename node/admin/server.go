@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -127,11 +128,26 @@ func (s *service) names(ctx context.Context) names {
 
 // Join registers a node that has no network yet.
 func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.JoinResponse, error) {
+	if node, ok := s.node.(rootJoiner); ok && pb.GetFounder() {
+		j, genesis, key, err := node.JoinRoot(ctx, pb.GetAt(), pb.GetChain())
+		if err == nil && len(pb.GetChain()) == 0 {
+			return &adminpb.JoinResponse{Genesis: genesis.Bytes(), Key: key[:]}, nil
+		}
+		return joinResponse(j, err)
+	}
 	token, err := joinRequest(pb)
 	if err != nil {
 		return nil, err
 	}
-	j, err := s.node.Join(ctx, token, pb.GetAt())
+	return joinResponse(s.node.Join(ctx, token, pb.GetAt()))
+}
+
+// A rootJoiner is a Node that can join with a chain that the founder key signs.
+type rootJoiner interface {
+	JoinRoot(ctx context.Context, at string, chain []byte) (Joined, pki.Genesis, pki.Key, error)
+}
+
+func joinResponse(j Joined, err error) (*adminpb.JoinResponse, error) {
 	if err != nil {
 		return nil, withPortAdvice(err)
 	}

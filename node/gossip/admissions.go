@@ -48,11 +48,22 @@ func (m *Machine) openAdmissions(now time.Time, saved Saved) {
 	}
 }
 
+// laterRoot reports whether c admits a root other than the first node, whose admission has the time of
+// the genesis record.
+func (m *Machine) laterRoot(c pki.Chain) bool {
+	return c.Depth() == 1 && c.IssuedAt() > m.cfg.Genesis.CreatedAt
+}
+
+// recordAdmission stores r. It reports the first sight of a root that joined after this node.
 func (m *Machine) recordAdmission(r admissions.Record) {
-	if m.cfg.NoAdmissions || !m.admissions.Add(r) || m.admissions.history == nil {
+	if m.cfg.NoAdmissions || !m.admissions.Add(r) {
 		return
 	}
-	if _, err := m.rulings.Set().Judge(r.Chain); err != nil {
+	if own := m.cfg.Chain; m.laterRoot(r.Chain) && r.Chain.IssuedAt() >= own.IssuedAt() && r.Chain.Subject() != own.Member(0) {
+		m.emitEvent(Notice{Kind: KindRoles, Severity: Warning, Peer: r.Chain.Subject().ID(), Name: r.Name,
+			Detail: "joined as a root with the founder key; it may admit members and grant every role"})
+	}
+	if _, err := m.rulings.Set().Judge(r.Chain); err != nil && m.admissions.history != nil {
 		m.admissions.history = nil
 		m.distances.ContactsChanged() // the driver reads the history with the order
 	}

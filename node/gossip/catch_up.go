@@ -50,8 +50,9 @@ func (m *Machine) startCatchUp(now time.Time) {
 	c, chain := &m.catchUp, m.cfg.Chain
 	m.beginCatchUp(now)
 	c.since, c.resumed, c.lastTurn = time.Time{}, now, now.Round(0)
-	if len(m.cache.entries) == 0 && chain.Depth() > 1 && m.checkChain(now, chain.Until(chain.Depth()-2)) == nil {
-		c.anyPeer, c.deadline = true, now.Add(catchUpLimit) // there is at least its sponsor
+	sponsored := chain.Depth() > 1 && m.checkChain(now, chain.Until(chain.Depth()-2)) == nil
+	if len(m.cache.entries) == 0 && (sponsored || m.laterRoot(chain)) {
+		c.anyPeer, c.deadline = true, now.Add(catchUpLimit) // there is at least its sponsor or acceptor
 	}
 	m.checkCatchUp(now)
 }

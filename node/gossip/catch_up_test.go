@@ -120,3 +120,16 @@ func TestRestartDoesNotWaitForEvictedPeers(t *testing.T) {
 		}
 	}
 }
+
+// Only the first node can be alone in its network.
+func TestLaterRootCatchesUpWithoutAddresses(t *testing.T) {
+	nw, a, _ := convergedPair(t)
+	for _, later := range []time.Duration{0, time.Second} {
+		cfg := a.Machine.cfg
+		cfg.Chain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, a.identity.Key(), startTime.Add(later)))
+		m := testutil.Must(New(cfg, nw.now, Saved{}))
+		if first := later == 0; m.CaughtUp(nw.now) != first || m.RolesSynchronized() != first {
+			t.Errorf("a root admitted %s after the genesis: caught up = %t", later, !first)
+		}
+	}
+}

@@ -75,7 +75,7 @@ func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.N
 		return m.nominate(now, req)
 	}
 	if err := access.New(m.Facts(now, nil)).CheckAuthority(m.cfg.Chain, req.Roles.Union(req.MayGrant)); err != nil {
-		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
+		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w%s", err, m.nominator())
 	}
 	req.NoNominate = req.MayGrant.IsZero()
 	token, n, err := m.nominate(now, req)
@@ -112,7 +112,10 @@ func (m *Machine) nominator() string {
 			return "; run this on a member that can issue tokens, such as " + e.Name
 		}
 	}
-	return ""
+	if m.cfg.Chain.MayNominate() || m.cfg.Chain.Depth() == pki.MaxDepth { // that error has the advice already
+		return ""
+	}
+	return "; if no member can issue tokens, add one with g2g join --founder-key"
 }
 
 // counted formats a count with its noun, as in "2 uses".
@@ -178,7 +181,7 @@ func (m *Machine) nominateStanding(now time.Time, req NominateRequest) (pki.Toke
 		}
 	}
 	if err != nil {
-		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
+		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w%s", err, m.nominator())
 	}
 	m.emit(KindNominated, Info, pki.ID{}, "standing token %s: %s mode, valid for %s",
 		r.Token, r.Mode, pki.Span(int64(req.Life.Seconds())))

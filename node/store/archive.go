@@ -38,7 +38,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	if has, err := d.hasNetwork(); err != nil || !has {
 		return nil, errors.Join(err, ErrNoNetwork)
 	}
-	for d.hasArchive(unix) { // from a network that was left in the same second
+	for d.contains(fmt.Sprintf("archive-%d.db", unix)) { // from a network that was left in the same second
 		unix++
 	}
 	state, founder := fmt.Sprintf("archive-%d.db", unix), fmt.Sprintf("founder-%d.key", unix)
@@ -74,8 +74,8 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	return made, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), d.finishArchive())
 }
 
-func (d *Dir) hasArchive(unix int64) bool {
-	_, err := d.root.Lstat(fmt.Sprintf("archive-%d.db", unix))
+func (d *Dir) contains(name string) bool {
+	_, err := d.root.Lstat(name)
 	return err == nil
 }
 

@@ -100,6 +100,8 @@ type Dir struct {
 	notes     []string    // see Notes
 
 	restoredAt time.Time // set by Open
+
+	stateLost bool // Open found an identity key without state.db
 }
 
 // Create creates a directory that only this user can access, along with any missing parents. An
@@ -147,6 +149,7 @@ func newDir(path string, root *os.Root) *Dir {
 func (d *Dir) open() error {
 	info, err := d.root.Stat(StateFile)
 	if errors.Is(err, fs.ErrNotExist) {
+		d.stateLost = d.contains(IdentityFile)
 		if err := d.createState(StateFile, schema, slices.Sorted(maps.Keys(keys))); err != nil {
 			return fmt.Errorf("create %s: %w", StateFile, err)
 		}

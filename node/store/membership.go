@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/bbolt"
 
@@ -115,6 +116,16 @@ func putMembership(tx *bbolt.Tx, genesis pki.Genesis, chain pki.Chain) error {
 		return err
 	}
 	return put(tx, bucketNetwork, keyChain, chain.Bytes())
+}
+
+// CheckNewIdentity returns an error if the directory shows that its identity is, or may have been, a
+// member of any network.
+func (d *Dir) CheckNewIdentity() error {
+	used, err := d.used()
+	if used || d.stateLost || slices.ContainsFunc(networkFiles, d.contains) {
+		return fmt.Errorf("the identity in %s is or may have been a member; a root needs a new data directory", d.path)
+	}
+	return err
 }
 
 // used reports whether the state belongs to an existing node: it has counters or a network.

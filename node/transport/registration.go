@@ -38,7 +38,7 @@ var (
 // DialRegistration connects anonymously to a registration port, and returns the remote node's
 // certificate. It verifies that certificate and its network, but the caller must check membership.
 // The connection never reconnects, so the result stays accurate. ctx and helloTimeout bound only the
-// dial and handshake.
+// dial and handshake. The zero network matches any.
 func DialRegistration(ctx context.Context, dial Dialer, address string, network pki.Pin) (*grpc.ClientConn, pki.LeafClaims, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
@@ -98,7 +98,7 @@ func registrationHandshake(
 	var refused error
 	config.VerifyConnection = func(s tls.ConnectionState) error {
 		claims, refused = verifyCert(s)
-		if refused == nil && claims.Network.Pin() != network {
+		if refused == nil && network != (pki.Pin{}) && claims.Network.Pin() != network {
 			refused = fmt.Errorf("node %s %w", claims.ID, ErrOtherNetwork)
 		}
 		return refused

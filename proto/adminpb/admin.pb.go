@@ -4689,10 +4689,14 @@ func (x *Ruling) GetMemberCount() uint32 {
 	return 0
 }
 
+// Joining with the founder key takes two calls without a token, so that the key is never sent to the
+// node. The first sets founder and at, and returns only genesis and key. The second adds the chain.
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	At            string                 `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"` // Registration address to dial instead of the addresses in the token.
+	Founder       bool                   `protobuf:"varint,3,opt,name=founder,proto3" json:"founder,omitempty"`
+	Chain         []byte                 `protobuf:"bytes,4,opt,name=chain,proto3" json:"chain,omitempty"` // The admission chain in which the founder key admits the node's key.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4741,6 +4745,20 @@ func (x *JoinRequest) GetAt() string {
 	return ""
 }
 
+func (x *JoinRequest) GetFounder() bool {
+	if x != nil {
+		return x.Founder
+	}
+	return false
+}
+
+func (x *JoinRequest) GetChain() []byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
 type JoinResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Network         string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"`
@@ -4750,7 +4768,9 @@ type JoinResponse struct {
 	Depth           uint32                 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
 	Warning         string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // Why the acceptor could not connect back to this node; empty on success.
 	ObservedAddress string                 `protobuf:"bytes,7,opt,name=observed_address,json=observedAddress,proto3" json:"observed_address,omitempty"`
-	Advice          string                 `protobuf:"bytes,8,opt,name=advice,proto3" json:"advice,omitempty"` // What else may keep this node from connecting; usually empty.
+	Advice          string                 `protobuf:"bytes,8,opt,name=advice,proto3" json:"advice,omitempty"`   // What else may keep this node from connecting; usually empty.
+	Genesis         []byte                 `protobuf:"bytes,9,opt,name=genesis,proto3" json:"genesis,omitempty"` // The server's genesis record. Check its founder key before you sign.
+	Key             []byte                 `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`        // This node's public key.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4839,6 +4859,20 @@ func (x *JoinResponse) GetAdvice() string {
 		return x.Advice
 	}
 	return ""
+}
+
+func (x *JoinResponse) GetGenesis() []byte {
+	if x != nil {
+		return x.Genesis
+	}
+	return nil
+}
+
+func (x *JoinResponse) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 type FoundRequest struct {
@@ -9231,10 +9265,12 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	" \x01(\tR\x06status\x12\x19\n" +
 	"\bwhy_void\x18\v \x01(\tR\awhyVoid\x12\x18\n" +
 	"\amembers\x18\f \x03(\tR\amembers\x12!\n" +
-	"\fmember_count\x18\r \x01(\rR\vmemberCount\"3\n" +
+	"\fmember_count\x18\r \x01(\rR\vmemberCount\"c\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x0e\n" +
-	"\x02at\x18\x02 \x01(\tR\x02at\"\xe9\x01\n" +
+	"\x02at\x18\x02 \x01(\tR\x02at\x12\x18\n" +
+	"\afounder\x18\x03 \x01(\bR\afounder\x12\x14\n" +
+	"\x05chain\x18\x04 \x01(\fR\x05chain\"\x95\x02\n" +
 	"\fJoinResponse\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\tR\anetwork\x12\x1a\n" +
 	"\bacceptor\x18\x02 \x01(\tR\bacceptor\x12\x1c\n" +
@@ -9243,7 +9279,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x05 \x01(\rR\x05depth\x12\x18\n" +
 	"\awarning\x18\x06 \x01(\tR\awarning\x12)\n" +
 	"\x10observed_address\x18\a \x01(\tR\x0fobservedAddress\x12\x16\n" +
-	"\x06advice\x18\b \x01(\tR\x06advice\"(\n" +
+	"\x06advice\x18\b \x01(\tR\x06advice\x12\x18\n" +
+	"\agenesis\x18\t \x01(\fR\agenesis\x12\x10\n" +
+	"\x03key\x18\n" +
+	" \x01(\fR\x03key\"(\n" +
 	"\fFoundRequest\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\tR\anetwork\"\xc9\x01\n" +
 	"\rFoundResponse\x12\x0e\n" +

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -59,7 +60,30 @@ type JoinedView struct {
 
 // Join has the node join a network with a token.
 func (c *Client) Join(ctx context.Context, token, at string) (JoinedView, error) {
-	reply, err := within(ctx, joinTime, c.RPC.Join, &adminpb.JoinRequest{Token: token, At: at})
+	return c.join(ctx, &adminpb.JoinRequest{Token: token, At: at})
+}
+
+// JoinRoot has the node join as a root through the server at. It signs the admission in this process.
+func (c *Client) JoinRoot(ctx context.Context, founder *pki.Identity, at string) (JoinedView, error) {
+	reply, err := within(ctx, joinTime, c.RPC.Join, &adminpb.JoinRequest{Founder: true, At: at})
+	if err != nil {
+		return JoinedView{}, err
+	}
+	genesis, err := pki.ParseGenesis(reply.GetGenesis())
+	if err != nil || len(reply.GetKey()) != len(pki.Key{}) {
+		return JoinedView{}, errors.New("join: the node returned an invalid genesis record or key")
+	}
+	// Only the first node's admission has the time of the genesis record.
+	chain, err := pki.AdmitRoot(founder, genesis, pki.Key(reply.GetKey()), time.Unix(max(time.Now().Unix(), genesis.CreatedAt+1), 0))
+	if err != nil {
+		return JoinedView{}, &cli.Failure{Code: cli.ExitRefused, Why: fmt.Errorf(
+			"join: the server at %s belongs to network %s, which has a different founder key", at, cli.Named(genesis.Network().String(), genesis.Name))}
+	}
+	return c.join(ctx, &adminpb.JoinRequest{Founder: true, At: at, Chain: chain.Bytes()})
+}
+
+func (c *Client) join(ctx context.Context, req *adminpb.JoinRequest) (JoinedView, error) {
+	reply, err := within(ctx, joinTime, c.RPC.Join, req)
 	if err != nil {
 		return JoinedView{}, err
 	}

@@ -73,10 +73,10 @@ func CheckNew(c config.Config, mode string, depth int, written bool) error {
 }
 
 // LoadForJoin loads the configuration of a node that is about to join, and checks it before the token
-// is used up.
+// is used up. Without a token, the node joins as a root.
 func LoadForJoin(a *cli.App, dir string, flags config.Values, token string) (config.Loaded, error) {
 	loaded, err := a.Load(dir, flags)
-	if t, invalid := ParseToken(token); err == nil && invalid == nil {
+	if t, _ := ParseToken(token); err == nil {
 		_, missing := os.Lstat(filepath.Join(dir, config.FileName))
 		err = CheckNew(loaded.Config, t.Mode, 2, missing != nil)
 	}

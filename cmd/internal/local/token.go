@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -132,3 +133,26 @@ func JoinFailure(err error) error {
 	}
 	return &f
 }
+
+// FounderKey reads the key in a file, or from standard input if file is "-".
+func FounderKey(ctx context.Context, a *cli.App, file string) (*pki.Identity, error) {
+	if file == "-" {
+		text, err := cli.ReadAll(ctx, a.In, "founder key", maxKeyText)
+		if err != nil {
+			return nil, err
+		}
+		key, err := pki.ParseIdentity([]byte(text))
+		if err != nil {
+			return nil, fmt.Errorf("read the founder key from standard input: %w", err)
+		}
+		return key, nil
+	}
+	path, err := cli.ExpandHome(file)
+	if err != nil {
+		return nil, err
+	}
+	return cli.Await(ctx, func() (*pki.Identity, error) { return store.ReadKey(path) })
+}
+
+// maxKeyText is the size limit of a key on standard input, in bytes.
+const maxKeyText = 4 << 10

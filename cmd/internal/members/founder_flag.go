@@ -8,7 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -24,7 +24,7 @@ func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api
 	if keyFile == "" {
 		return api.Call(ctx, a, func(node *api.Client) error { return call(node, nil) })
 	}
-	key, err := founderKey(ctx, a, keyFile)
+	key, err := local.FounderKey(ctx, a, keyFile)
 	if err != nil {
 		return err
 	}
@@ -54,25 +54,3 @@ func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api
 		return nil
 	})
 }
-
-func founderKey(ctx context.Context, a *cli.App, file string) (*pki.Identity, error) {
-	if file == "-" {
-		text, err := cli.ReadAll(ctx, a.In, "founder key", maxKeyText)
-		if err != nil {
-			return nil, err
-		}
-		key, err := pki.ParseIdentity([]byte(text))
-		if err != nil {
-			return nil, fmt.Errorf("read the founder key from standard input: %w", err)
-		}
-		return key, nil
-	}
-	path, err := cli.ExpandHome(file)
-	if err != nil {
-		return nil, err
-	}
-	return cli.Await(ctx, func() (*pki.Identity, error) { return store.ReadKey(path) })
-}
-
-// maxKeyText is the size limit of a key on standard input, in bytes.
-const maxKeyText = 4 << 10

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -90,7 +91,7 @@ func removeFounderKey(ctx context.Context, a *cli.App, copyFile string) error {
 		return cli.WrongUsage(fmt.Sprintf("the copy is %s itself; nothing was removed", path),
 			"copy the key to secure storage first")
 	}
-	copied, err := founderKey(ctx, a, copyFile)
+	copied, err := local.FounderKey(ctx, a, copyFile)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was removed", err)
 	}

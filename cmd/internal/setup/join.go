@@ -18,14 +18,10 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
 )
 
-// NewJoinCommand returns the join command.
-func NewJoinCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "join [TOKEN|-|@FILE]",
-		Short: "Join a network with a token",
-		Long: `Joins a network using a token from "g2g nominate". Pass - to read the token from standard input, or
+const joinHelp = `Joins a network using a token from "g2g nominate". Pass - to read the token from standard input, or
 @FILE to read it from a file. Alternatively, set G2G_TOKEN. You can also pass the token itself as an
 argument, but other users on the machine can then see it in the process list.
 
@@ -46,17 +42,29 @@ If the node belongs to a different network, the command fails unless you pass --
 that flag, the node abandons the old network and archives that network's founder key, if it has the
 key. Tokens that the node issued stop working, except for standing (reusable) tokens.
 
-Exits with status 3 if no member can be reached, or 4 if the token is rejected or the node was
-evicted.`,
+With --founder-key and --at, the node needs no token and joins as a root. Like the first node, a root
+can admit members and grant every role in its own branch. Its identity must never have been a member.
+
+Exits with status 3 if no member can be reached, or 4 if the token or key is rejected or the node
+was evicted.`
+
+// NewJoinCommand returns the join command.
+func NewJoinCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "join [TOKEN|-|@FILE]",
+		Short: "Join a network with a token or the founder key",
+		Long:  joinHelp,
 		Example: `  g2g join @token.txt
   ssh member g2g nominate | g2g join - --name node-b
   g2g nominate --dir a | g2g join - --dir b --name b --listen :0 --register :0
-  g2g join - --at 192.0.2.7:7402 < token.txt`,
+  g2g join - --at 192.0.2.7:7402 < token.txt
+  g2g join --founder-key founder.key --at 192.0.2.7:7402`,
 		Args: cli.ExactArgs(0, "TOKEN"),
 	}
 	var o joinOptions
 	c.Flags().StringVar(&o.at, "at", "", "registration address (HOST:PORT) to use instead of the addresses in the token")
 	c.Flags().BoolVar(&o.leaveNetwork, "leave-network", false, "abandon the node's current network before joining")
+	keyFile := c.Flags().String("founder-key", "", "join as a root with the founder key in this file (- for stdin); the key is neither stored nor sent")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c, "log-format")
 	cli.MustComplete(c, "at", cobra.NoFileCompletions)
@@ -65,7 +73,15 @@ evicted.`,
 		if o.dir, err = a.Dir(); err != nil {
 			return err
 		}
-		if o.token, err = local.JoinToken(c.Context(), a, cli.FirstArg(args)); err != nil {
+		if c.Flags().Changed("founder-key") {
+			if *keyFile == "" || o.at == "" || len(args) > 0 || o.leaveNetwork {
+				return cli.WrongUsage("--founder-key requires a file and --at, and cannot be combined with a token or --leave-network",
+					"in a new data directory, run g2g join --founder-key FILE --at HOST:PORT with a running server's registration address")
+			}
+			if o.founder, err = local.FounderKey(c.Context(), a, *keyFile); err != nil {
+				return err
+			}
+		} else if o.token, err = local.JoinToken(c.Context(), a, cli.FirstArg(args)); err != nil {
 			if done, ok := tokenGone(c.Context(), a, o, args, err); ok {
 				return reportJoined(a, done, o, f.Value)
 			}
@@ -90,6 +106,31 @@ type joinOptions struct {
 	dir, token, at string
 	leaveNetwork   bool
 	flags          config.Values
+	founder        *pki.Identity // replaces the token
+}
+
+// joinWith has the running node join with the founder key if there is one, and otherwise calls withToken.
+func joinWith(
+	ctx context.Context, a *cli.App, o joinOptions, withToken func(ctx context.Context, token, at string) (api.JoinedView, error),
+) (joined api.JoinedView, err error) {
+	if o.founder == nil {
+		return withToken(ctx, o.token, o.at)
+	}
+	err = api.Call(ctx, a, func(node *api.Client) error {
+		joined, err = node.JoinRoot(ctx, o.founder, o.at)
+		return err
+	})
+	if err == nil {
+		return joined, nil
+	}
+	f := cli.Explain(err)
+	switch f.Code {
+	case cli.ExitRefused:
+		f.Hint = "check that --at names a server of your network, and that the key is the founder.key that g2g init created for it"
+	case cli.ExitUsage: // it asks for a token
+		f.Hint = "the running node may be too old for --founder-key; restart it with this version of g2g"
+	}
+	return joined, &f
 }
 
 // join has the running node join the network. If none is running, it starts one for the duration.
@@ -123,6 +164,13 @@ func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error
 // joinedBefore returns the result of an earlier join that makes this one unnecessary, as when the
 // command is repeated or was killed just before it finished.
 func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error) {
+	if o.founder != nil { // a member is refused; starting it would change its data directory
+		held, _, err := local.CurrentMembership(ctx, o.dir)
+		if held.ID != "" {
+			err = fmt.Errorf("this node has already joined %s; a root needs a new data directory", held.Network())
+		}
+		return api.JoinedView{}, local.BusyHint(err)
+	}
 	token, err := local.ParseToken(o.token)
 	if err != nil {
 		return api.JoinedView{}, err
@@ -164,7 +212,7 @@ func joinRunning(
 	if len(o.flags) > 0 {
 		return api.JoinedView{}, flagsWhileRunning(o.dir)
 	}
-	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) { return running.Join(ctx, o.token, o.at) })
+	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) { return joinWith(ctx, a, o, running.Join) })
 	joined.Running = true
 	return joined, err
 }
@@ -209,9 +257,14 @@ func flagsWhileRunning(dir string) error {
 		"omit the configuration flags, or stop the node first")
 }
 
-// joinWithTempNode starts a node, joins and stops the node.
+// joinWithTempNode starts a node, joins and stops the node. If a join with the founder key fails, it
+// removes what the node has created.
 func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded config.Loaded, progress *cli.Progress) (api.JoinedView, error) {
 	progress.Step("starting a node in %s", o.dir)
+	created := slices.DeleteFunc([]string{store.IdentityFile, store.StateFile, "."}, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(o.dir, name))
+		return !errors.Is(err, fs.ErrNotExist)
+	})
 	r, err := local.StartForJoin(ctx, o.dir, loaded.Config)
 	if err != nil {
 		return api.JoinedView{}, err
@@ -222,6 +275,13 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 		return saveAndJoin(ctx, a, r, o, loaded)
 	})
 	err = local.PortHint(err, o.dir, loaded.Config)
+	if o.founder != nil && !r.Entered() { // a token may have admitted the identity, which a retry then needs
+		for _, name := range created {
+			if path := filepath.Join(o.dir, name); os.Remove(path) != nil { // while the node holds the lock
+				defer os.Remove(path) // the directory is empty only once the socket is closed
+			}
+		}
+	}
 	if stopErr := r.Stop(); err == nil {
 		err = stopErr
 	}
@@ -236,7 +296,7 @@ func saveAndJoin(ctx context.Context, a *cli.App, r *local.Running, o joinOption
 	if err != nil {
 		return api.JoinedView{}, err
 	}
-	joined, err := r.Join(ctx, o.token, o.at)
+	joined, err := joinWith(ctx, a, o, r.Join)
 	switch {
 	case made && err != nil && !r.Info().Member:
 		err = errors.Join(err, os.Remove(filepath.Join(o.dir, config.FileName)))

@@ -41,6 +41,44 @@ var errNotSaved = errors.New("save membership")
 
 // Join joins the token's network through the address at, or else through the token's addresses.
 func (e *Enroller) Join(ctx context.Context, token pki.Token, at string) (admin.Joined, error) {
+	return e.join(ctx, credential{Token: token}, at)
+}
+
+// A credential is what a node joins with: a token, or only a mode and the founder key's signature.
+type credential struct {
+	pki.Token
+	signRoot signer
+}
+
+// A signer returns the chain that admits a key to a network.
+type signer = func(pki.Genesis, pki.Key, time.Time) (pki.Chain, error)
+
+// JoinRoot joins through the server at, with an encoded chain in which the founder key admits this node.
+// Without a chain, it changes nothing and only returns the genesis record of that server, once it has
+// proved its membership. A former member is refused, because its old chain would stay valid too.
+func (e *Enroller) JoinRoot(ctx context.Context, at string, signed []byte) (joined admin.Joined, found pki.Genesis, err error) {
+	if err := e.Dir.CheckNewIdentity(); err != nil {
+		return joined, found, fmt.Errorf("join: %w", err)
+	}
+	mode := pki.Server
+	if len(signed) == 0 {
+		mode = pki.Client // binds and saves no ports
+	}
+	joined, err = e.join(ctx, credential{pki.Token{Mode: mode}, func(genesis pki.Genesis, key pki.Key, _ time.Time) (pki.Chain, error) {
+		found = genesis
+		chain, err := pki.VerifyChain(signed, genesis)
+		if err == nil && (chain.Depth() != 1 || chain.Subject() != key) {
+			err = errors.New("the chain does not admit this node as a root")
+		}
+		return chain, err
+	}}, at)
+	if len(signed) == 0 && !found.IsZero() {
+		err = nil
+	}
+	return joined, found, err
+}
+
+func (e *Enroller) join(ctx context.Context, token credential, at string) (admin.Joined, error) {
 	if err := e.beginJoin(ctx); err != nil {
 		return admin.Joined{}, fmt.Errorf("join: %w", err)
 	}
@@ -153,7 +191,7 @@ func (e *Enroller) remember(ctx context.Context, addresses []string) error {
 }
 
 // joinAt tries the addresses until ctx ends, as long as the only obstacle is a crowded acceptor.
-func (e *Enroller) joinAt(ctx context.Context, token pki.Token, addresses []string, p membership.Listeners) (admin.Joined, error) {
+func (e *Enroller) joinAt(ctx context.Context, token credential, addresses []string, p membership.Listeners) (admin.Joined, error) {
 	defer e.joinRetry.Store(nil)
 	for first := true; ; first = false {
 		joined, err := e.joinOnce(ctx, token, addresses, p)
@@ -189,7 +227,7 @@ func (e *Enroller) JoinRetry() error {
 }
 
 // joinOnce tries each address in turn, until one answers.
-func (e *Enroller) joinOnce(ctx context.Context, token pki.Token, addresses []string, p membership.Listeners) (admin.Joined, error) {
+func (e *Enroller) joinOnce(ctx context.Context, token credential, addresses []string, p membership.Listeners) (admin.Joined, error) {
 	var errs []error
 	for _, address := range addresses {
 		out, err := e.register(ctx, token, address, p)
@@ -240,9 +278,12 @@ func acceptorAdvice(acceptor *view.Contact, address, observed string) string {
 		"set gossip.advertise on %[1]s to its public address", acceptor.Name, address, strings.Join(acceptor.Addresses, ", "))
 }
 
-func (e *Enroller) register(ctx context.Context, token pki.Token, address string, p membership.Listeners) (transport.Outcome, error) {
-	if token.Standing() {
-		return e.joinStanding(ctx, token, address, p)
+func (e *Enroller) register(ctx context.Context, token credential, address string, p membership.Listeners) (transport.Outcome, error) {
+	switch {
+	case token.signRoot != nil:
+		return e.joinSigned(ctx, pki.Pin{}, token.signRoot, address, p)
+	case token.Standing():
+		return e.joinSigned(ctx, token.Network, token.Admit, address, p)
 	}
 	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, token.Network)
 	if err != nil {
@@ -250,7 +291,7 @@ func (e *Enroller) register(ctx context.Context, token pki.Token, address string
 	}
 	defer func() { _ = conn.Close() }()
 	return transport.Register(ctx, conn, leaf, transport.Joining{
-		Identity: e.Self.Identity, Token: token,
+		Identity: e.Self.Identity, Token: token.Token,
 		Contact: func(genesis pki.Genesis) (*view.Contact, error) { return e.joinerContact(genesis, token.Mode, p) },
 		Admitted: func(ctx context.Context, in transport.Admission) (*view.Contact, error) {
 			return e.admitted(ctx, in, p)

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,22 +36,22 @@ type standingToken struct {
 // ParseToken parses a token's text, ignoring surrounding white space.
 func ParseToken(text string) (pki.Token, error) { return pki.ParseToken(strings.TrimSpace(text)) }
 
-// joinStanding joins with a standing token, which needs no nominator. Before the node saves its
-// admission, a member must accept a call with it, because only a member knows if the token is revoked.
-func (e *Enroller) joinStanding(ctx context.Context, token pki.Token, address string, p membership.Listeners) (out transport.Outcome, err error) {
-	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, token.Network)
+// joinSigned joins with a standing token or the founder key, which need no nominator. Before the node
+// saves its admission, a member must accept a call with it, because only a member knows if it is revoked.
+func (e *Enroller) joinSigned(ctx context.Context, network pki.Pin, sign signer, address string, p membership.Listeners) (out transport.Outcome, err error) {
+	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, network)
 	if err != nil {
 		return out, err
 	}
 	defer func() { _ = conn.Close() }()
 	greeting, cancel := context.WithTimeout(ctx, peekTimeout)
 	defer cancel()
-	welcome, err := transport.Peek(greeting, conn, leaf, token.Network)
+	welcome, err := transport.Peek(greeting, conn, leaf, cmp.Or(network, leaf.Network.Pin()))
 	if err != nil {
 		return out, err
 	}
 	now := time.Now()
-	chain, err := token.Admit(welcome.Genesis, e.Self.Identity.Key(), now)
+	chain, err := sign(welcome.Genesis, e.Self.Identity.Key(), now)
 	if err == nil {
 		err = e.tryChain(ctx, welcome, chain, now)
 	}

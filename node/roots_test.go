@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Every member reports a new root once. Neither a restart nor a later join repeats the report.
+func TestNewRootIsReported(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		expectReports := func(want int, nodes ...*testNode) {
+			nw.settle()
+			for _, tn := range nodes {
+				got := slices.DeleteFunc(tn.eventDetails(gossip.KindRoles), func(s string) bool { return !strings.Contains(s, "as a root") })
+				if len(got) != want {
+					nw.t.Errorf("%s reported %q, want %d reports", tn.name, got, want)
+				}
+			}
+		}
+		old := nw.startServers(3)
+		old = append(old, nw.joinClient(3, old[0]))
+		root := nw.joinRoot(4, old[0].founderKey(), old[1])
+		child := nw.joinServer(5, root)
+		expectReports(1, old...)
+		for _, tn := range []*testNode{root, old[2]} {
+			tn.stop()
+			tn.start()
+		}
+		expectReports(0, root, child, old[2], nw.joinServer(6, old[0]))
+		expectReports(1, old[0], old[1])
+	})
+}
+
+func TestRootCoversOnlyItsBranch(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		old := nw.startServers(2)
+		root := nw.joinRoot(2, old[0].founderKey(), old[1])
+		child := nw.joinServer(3, root)
+		nw.settle()
+		for _, pair := range [][2]*testNode{{root, old[0]}, {root, old[1]}, {old[0], root}, {old[0], child}} {
+			if pair[0].Evict(context.Background(), pair[1].ID(), "") == nil {
+				nw.t.Errorf("%s evicted %s", pair[0].name, pair[1].name)
+			}
+		}
+		root.evictAndWait(child, old...)
+	})
+}
+
+// A new root plans its first eviction only after it has fetched the existing records.
+func TestNewRootCatchesUpBeforeItSigns(t *testing.T) {
+	runNetwork(t, 50*time.Millisecond, func(nw *testNetwork) {
+		old := nw.startServers(3)
+		old[0].evictAndWait(old[2], old[1])
+		root := nw.joinRoot(3, old[0].founderKey(), old[1])
+		if root.self.RolesSynchronized() {
+			nw.t.Error("the root relies on its empty tables")
+		}
+		_ = root.Evict(context.Background(), old[1].ID(), "")
+		if !root.hasRevocation(old[2].ID()) {
+			nw.t.Error("the root planned an eviction without the existing records")
+		}
+	})
+}
+
+func TestJoinRootRefusesOtherChains(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f, joiner := nw.startFounder(), nw.startUnjoined(1)
+		token := f.newToken(gossip.NominateRequest{Standing: true})
+		defer expectUnchanged(f, joiner)()
+		for _, chain := range []pki.Chain{f.self.Member().Chain(), testutil.Must(token.Admit(f.genesis(), joiner.self.Identity.Key(), time.Now()))} {
+			_, _, err := joiner.enroller.JoinRoot(context.Background(), f.Info().Register, chain.Bytes())
+			expectErrorContains(nw.t, err, "does not admit this node as a root")
+		}
+	})
+}
+
+// An evicted member would otherwise return under its old ID, beyond the reach of the node that evicted it.
+func TestFormerMemberCannotBecomeARoot(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := nw.startFounder()
+		former := nw.joinServer(1, f)
+		former.stop()
+		testutil.Must(LeaveNetwork(former.dir))
+		former.start()
+		_, _, err := former.enroller.JoinRoot(context.Background(), f.Info().Register, former.rootChain(f.founderKey(), f.genesis()).Bytes())
+		expectErrorContains(nw.t, err, "a root needs a new data directory")
+	})
+}
