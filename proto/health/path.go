@@ -63,7 +63,7 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 }
 
 // granter says where a member's roles can be changed.
-const granter = "the network's first node, or another ancestor that may grant the role"
+const granter = "the member's root, or another ancestor that may grant the role"
 
 func (c Check) advice(self, service, protocol string) string {
 	name, other, embedded := cmp.Or(c.Name, "the provider"), "grpc", ""

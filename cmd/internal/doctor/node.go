@@ -233,7 +233,7 @@ func (d *doctor) revocations(ctx context.Context, node *api.Client) {
 func (d *doctor) rejoined(ctx context.Context, node *api.Client) {
 	for _, m := range node.EvictedMembers(ctx) {
 		if m.Evicted != nil {
-			d.warn("rulings", "if it is not trusted, run g2g evict "+m.ID+" on the first node or with --founder-key; "+
+			d.warn("rulings", "if it is not trusted, run g2g evict "+m.ID+" with --founder-key; "+
 				"otherwise run g2g vouch where it was evicted",
 				"%s was evicted and has joined again; lists that name its plain ID refuse it, but it can use open rules", m.Label())
 		}

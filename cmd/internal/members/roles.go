@@ -134,7 +134,7 @@ func grantedBy(m api.AdmissionView) string {
 		}
 	}
 	if len(signers) == 0 && !m.HasGranted(m.TokenID == "") {
-		return "default for the first member"
+		return "default for a root"
 	}
 	return cmp.Or(strings.Join(signers, ", "), "limited; see g2g roles "+m.Label())
 }

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,7 +124,7 @@ func joinWith(
 	if err == nil {
 		return joined, nil
 	}
-	f := cli.Explain(err)
+	f := cli.Explain(cmp.Or(context.Cause(ctx), err))
 	switch f.Code {
 	case cli.ExitRefused:
 		f.Hint = "check that --at names a server of your network, and that the key is the founder.key that g2g init created for it"
