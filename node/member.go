@@ -124,7 +124,7 @@ func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Save
 	return gossip.New(gossip.Config{
 		Settings: s, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
 		Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
-		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random,
+		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random, TableLimit: n.opt.tableLimit,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {
 			return wire.SealSummary(n.self.Identity, m.Genesis.Network(), s)
 		},

@@ -117,6 +117,8 @@ type Options struct {
 	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
 	Random io.Reader
 
+	tableLimit int // lets tests fill the tables of revocation records and grants
+
 	// This and the remaining fields serve the g2g command.
 	//
 	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command

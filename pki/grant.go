@@ -22,8 +22,8 @@ type Grant struct {
 	// Version orders one signer's grants for one subject. The highest replaces the others.
 	Version uint64
 
-	// Until is when the memberships of a standing token expire, in Unix seconds, and otherwise 0.
-	// Members discard the grant 30 days later.
+	// Until is when an unused token or the memberships of a standing token expire, in Unix seconds, and
+	// otherwise 0. Members discard the grant 30 days later.
 	Until int64
 
 	Name     string // node name or token label, for display

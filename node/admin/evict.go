@@ -156,7 +156,10 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.RulingsResponse{Old: oldPeers(p.Gossip.Peers), Gap: utf8Of(audit.Gap)}
+	out := &adminpb.RulingsResponse{Old: oldPeers(p.Gossip.Peers), Gap: utf8Of(audit.Gap), LimitsChecked: true}
+	for _, w := range audit.Limits {
+		out.LimitWarnings = append(out.LimitWarnings, &adminpb.LimitWarning{Check: w.Check, Message: w.Message, Advice: w.Advice})
+	}
 	for _, r := range audit.Verdicts {
 		pb := &adminpb.Ruling{
 			Name: r.Name, Reason: r.Reason, Out: r.Out, Kept: count(len(r.Kept)), Status: string(r.Status), WhyVoid: r.WhyVoid,

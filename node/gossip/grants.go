@@ -49,6 +49,7 @@ func (m *Machine) grantTable() recordTable {
 				m.rolesChanged(old)
 			}
 			m.emptyDiscardedGrants(now)
+			m.keepUsedGrants(now)
 		},
 		export: func(t *Tables) { t.Grants = m.grants.All() },
 
@@ -121,6 +122,29 @@ func (m *Machine) emptyDiscardedGrants(now time.Time) {
 	}
 }
 
+// keepGrant removes the expiry from the grant of the token with which this node has admitted a member. The
+// version rises only by one, so that the grant cannot undo a removal that this node has lost in a restore.
+func (m *Machine) keepGrant(now time.Time, member pki.Chain) error {
+	token, standing := member.Token(member.Depth() - 1)
+	g := m.grants.Set().Held(pki.Grant{Signer: m.cfg.Identity.Key(), Token: token}).Grant
+	if _, pod := member.StandingToken(); g.Until == 0 || pod || standing || member.Nominator() != m.id {
+		return nil
+	}
+	g.Until, g.Version = 0, g.Version+1
+	return m.SignGrants(now, g)
+}
+
+// keepUsedGrants calls keepGrant for every known member, because this node may have admitted one while it
+// lacked the grant or ran an older version.
+func (m *Machine) keepUsedGrants(now time.Time) {
+	if m.grants.Set().IsEmpty() || !m.cfg.Chain.MayNominate() {
+		return
+	}
+	for _, r := range m.admissions.All().Records {
+		_ = m.keepGrant(now, r.Chain) // after a failure, the next call tries again
+	}
+}
+
 // TakeCallerGrants applies the grants that a caller has presented. It ignores them until the node
 // has synchronized, because the caller may withhold the one that removed its role.
 func (m *Machine) TakeCallerGrants(now time.Time, from pki.ID, list []roles.Signed) {
@@ -173,7 +197,7 @@ func (m *Machine) PlanRoles(now time.Time, req access.RoleRequest, network *acce
 
 var (
 	errClientGrants = access.Refusal("a client-mode node cannot distribute grants; use the founder key on a server-mode node")
-	errGrantsFull   = fmt.Errorf("the table of grants is full (%d grants); evict or narrow the signers that are not needed", roles.Max)
+	errGrantsFull   = fmt.Errorf("%w: the limit is %d grants; g2g doctor says how to free space", records.ErrFull, roles.Max)
 )
 
 // Grant applies and distributes grants that the founder key or this node has signed. It applies all

@@ -96,6 +96,9 @@ type Config struct {
 	// NoAdmissions disables the record of admissions, which large simulations have no memory for.
 	NoAdmissions bool
 
+	// TableLimit, if not 0, lowers the limits on revocation records and on grants, so that tests can reach them.
+	TableLimit int
+
 	// Spare recycles the memory of messages in simulations. If it is nil, they are allocated.
 	Spare *Spare
 
@@ -200,6 +203,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.tokens = m.newTokens(now, saved)
 	m.rulings.Table = rulings.New(cfg.Identity.Key(), saved.Rulings)
 	m.grants.Table, m.effects.Roles = roles.New(cfg.Identity.Key(), m.rulings.Table, saved.Grants), true
+	m.rulings.Limit, m.grants.Limit = cfg.TableLimit, cfg.TableLimit
 	m.revoked = newRevoked(now, saved.Revocations)
 	m.openAdmissions(now, saved)
 	m.startCatchUp(now)

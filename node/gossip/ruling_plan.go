@@ -33,7 +33,7 @@ var (
 func (m *Machine) Facts(now time.Time, reported []admissions.Record) access.Facts {
 	return access.Facts{
 		Now: now, Founder: m.cfg.Genesis.Founder, Existing: m.rulings.All(), Nominations: m.tokens.Nominations(),
-		Granted:    m.grants.Set(),
+		Granted: m.grants.Set(), TableLimit: m.cfg.TableLimit,
 		Admissions: slices.Concat(m.Admissions(now).Records, reported),
 	}
 }
@@ -93,7 +93,8 @@ const warnStranded = "this node is isolated, so no other member enforces the cha
 var errClientRules = access.Refusal(
 	"a client-mode node cannot distribute revocation records; use the founder key on a server-mode node")
 
-// Rule applies and distributes revocation records that the founder key or this node has signed.
+// Rule applies and distributes revocation records that the founder key or this node has signed. It
+// applies all of them or none, and displaces no record that is in force.
 func (m *Machine) Rule(now time.Time, signed ...pki.Envelope) error {
 	if m.mode() == pki.Client {
 		return errClientRules
@@ -117,8 +118,9 @@ func (m *Machine) Rule(now time.Time, signed ...pki.Envelope) error {
 		}
 		list = append(list, s)
 	}
-	if taken := m.takeRulings(now, m.ID(), list); taken < len(list) {
-		return fmt.Errorf("the table of revocation records is full: stored %d of %d", taken, len(list))
+	if _, err := m.rulings.Displaces(now, list); err != nil {
+		return err
 	}
+	m.takeRulings(now, m.ID(), list)
 	return nil
 }

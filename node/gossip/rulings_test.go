@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -245,7 +246,7 @@ func TestFloodOfRulings(t *testing.T) {
 			if n := len(victim.rulings.All()); n > rulings.Max || bytes > rulings.MaxBytes || n < rulings.Max && bytes < rulings.MaxBytes*9/10 {
 				t.Errorf("of %d it holds %d with %d bytes", count, n, bytes)
 			}
-			a.rules(RuleRequest{Peer: other.ID()})
+			a.hears(victim, a.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true})) // as if signed before the flood arrived
 			nw.waitFor(2*time.Second, everywhere(other, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
 			nw.advance(time.Minute)
 			for _, x := range honest {
@@ -256,6 +257,9 @@ func TestFloodOfRulings(t *testing.T) {
 				if n := x.sent["RulingsRequest"]; n > 6*len(honest) {
 					t.Errorf("%s asks %d times for rulings in 5 minutes", x.name, n)
 				}
+			}
+			if _, err := a.Plan(nw.now, RuleRequest{Peer: victim.ID()}, nil); !strings.Contains(fmt.Sprint(err), "g2g evict "+rogue.ID().Short()) {
+				t.Errorf("another eviction at the full table: %v", err)
 			}
 			a.rules(RuleRequest{Peer: rogue.ID()})
 			nw.waitFor(2*time.Second, everywhere(rogue, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))

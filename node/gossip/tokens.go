@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -71,11 +72,16 @@ func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.N
 	if why := m.lostMembership(now); why != "" {
 		return pki.Token{}, pki.Nomination{}, access.Refusal("nominate: this node is no longer a member: " + why)
 	}
-	if req.Roles.IsZero() && req.MayGrant.IsZero() {
-		return m.nominate(now, req)
+	granted := req.Roles.Union(req.MayGrant)
+	if req.Standing || !granted.IsZero() {
+		network := access.New(m.Facts(now, nil))
+		err := cmp.Or(network.CheckAuthority(m.cfg.Chain, granted), network.CheckNewToken(m.cfg.Identity.Key(), !granted.IsZero(), req.Standing))
+		if err != nil {
+			return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w%s", err, m.nominator())
+		}
 	}
-	if err := access.New(m.Facts(now, nil)).CheckAuthority(m.cfg.Chain, req.Roles.Union(req.MayGrant)); err != nil {
-		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w%s", err, m.nominator())
+	if granted.IsZero() {
+		return m.nominate(now, req)
 	}
 	req.NoNominate = req.MayGrant.IsZero()
 	token, n, err := m.nominate(now, req)
@@ -83,7 +89,8 @@ func (m *Machine) Nominate(now time.Time, req NominateRequest) (pki.Token, pki.N
 		return token, n, err
 	}
 	g := pki.Grant{
-		Token: token.ID(), Version: pki.Ruling{}.Next(now), Until: token.Ends(), Name: req.Label, Roles: req.Roles, MayGrant: req.MayGrant,
+		Token: token.ID(), Version: pki.Ruling{}.Next(now), Name: req.Label, Roles: req.Roles, MayGrant: req.MayGrant,
+		Until: cmp.Or(token.Ends(), n.NotAfter), // see keepGrant
 	}
 	if err := m.SignGrants(now, g); err != nil { // no one learns the token's secret
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
@@ -143,6 +150,7 @@ func (m *Machine) Admit(now time.Time, c pki.Claim) (pki.Chain, error) {
 		m.effects.Notices[len(m.effects.Notices)-1].Unproven = ok && !refusal.Proven
 		return chain, err
 	}
+	_ = m.keepGrant(now, chain) // keepUsedGrants tries again
 	if first {
 		m.recordAdmission(admissions.Record{Chain: chain, Seen: now.UnixMilli(), Witnessed: true})
 		m.saveAdmissions(now, true)

@@ -1,6 +1,7 @@
 package rulings
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -159,4 +160,44 @@ func TestUpdateWithAShorterChainKeepsTheByteLimit(t *testing.T) {
 	update := pki.Ruling{Node: nodeID(0), Version: 2, Out: true, Kept: make([]pki.ChainPin, pki.MaxKept)}
 	table.Take(now, []Sealed{root.admit("grandchild").issue(update)})
 	checkInvariants(t, table)
+}
+
+// The eviction of a member that has filled the table must displace one of that member's records, not a deeper one.
+func TestEvictionDisplacesTheRecordsOfItsSubject(t *testing.T) {
+	honest := grandchild.evict(nodeID(0), 1)
+	table := tableWith(append(sibling.flood(7, 0), honest)...)
+	table.Limit = 8
+	if _, err := table.Displaces(now, []Sealed{root.evict(nodeID(1), 1)}); !errors.Is(err, records.ErrFull) {
+		t.Errorf("a record that displaces one in force: %v", err)
+	}
+	batch := []Sealed{root.evict(nodeID(1), 1), root.evict(sibling.ID(), 1)}
+	if dropped, err := table.Displaces(now, batch); err != nil || len(dropped) != 2 {
+		t.Errorf("displaces %d records: %v", len(dropped), err)
+	}
+	if taken := table.Take(now, batch); len(taken) != 2 || !holds(table, honest) {
+		t.Errorf("took %d records; kept the deeper one: %t", len(taken), holds(table, honest))
+	}
+}
+
+func TestReplayedEvictionDisplacesNothing(t *testing.T) {
+	table := tableWith(append(sibling.flood(7, 0), root.issue(pki.Ruling{Node: sibling.ID(), Version: 2}))...)
+	table.Limit = 8
+	if taken := table.Take(now, []Sealed{root.evict(sibling.ID(), 1), grandchild.evict(nodeID(0), 1)}); len(taken) > 0 {
+		t.Errorf("took %d records", len(taken))
+	}
+}
+
+// An old network's table stays full. If nodes kept different records, they would pull from each other forever.
+func TestTablesFullOfEvictedSignersConverge(t *testing.T) {
+	old, eviction := sibling.flood(13, 0), root.evict(sibling.ID(), 1)
+	token := sibling.issue(pki.Ruling{Token: pki.TokenID{1}, Mode: pki.Server, Version: 1})
+	a, b := tableWith(append(old[:6:6], token, eviction)...), tableWith(append(old[6:], eviction)...)
+	a.Limit, b.Limit = 8, 8
+	for range 3 {
+		a.Take(now, b.All())
+		b.Take(now, a.All())
+	}
+	if a.Hash() != b.Hash() || !holds(b, token) {
+		t.Errorf("equal: %t; lists the standing token: %t", a.Hash() == b.Hash(), holds(b, token))
+	}
 }

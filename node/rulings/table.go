@@ -8,11 +8,13 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -62,6 +64,8 @@ type entry struct {
 //     reinstatement discards a record, they are equal once they have exchanged the record that it
 //     had replaced.
 type Table struct {
+	Limit int // lowers Max, in tests
+
 	self    pki.Key // this node's records are always kept
 	entries map[key]entry
 	bytes   int
@@ -83,11 +87,14 @@ func New(self pki.Key, saved []Sealed) *Table {
 
 // Take stores and returns the records that are newer than those in the table.
 func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
-	var full victims
-	var dropped []key
-	for _, s := range list {
+	wanted := func(s Sealed) bool {
 		held, known := t.entries[keyOf(s.Ruling)]
-		if outdated(s.Ruling, now) || known && !newer(s, held.Sealed) || t.discarded(s) || !t.makeSpace(s, &full) {
+		return !outdated(s.Ruling, now) && (!known || newer(s, held.Sealed)) && !t.discarded(s)
+	}
+	full := victims{batch: lists.Filter(list, wanted)}
+	var dropped []key
+	for _, s := range full.batch {
+		if !wanted(s) || !t.makeSpace(s, &full) {
 			continue
 		}
 		t.put(s)
@@ -108,6 +115,23 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 		t.changed()
 	}
 	return taken
+}
+
+// Displaces returns the records of evicted signers that members would drop to take list. It returns an
+// error if they would drop a record that is in force, or not take all of list.
+func (t *Table) Displaces(now time.Time, list []Sealed) (dropped []Sealed, err error) {
+	trial := &Table{Limit: t.Limit, entries: maps.Clone(t.entries), bytes: t.bytes, set: t.set}
+	fits := len(trial.Take(now, list)) == len(list)
+	for _, e := range t.sorted() {
+		if _, held := trial.entries[keyOf(e.Ruling)]; !held && !trial.discarded(e.Sealed) {
+			_, evicted := trial.set.Judge(e.Chain)
+			dropped, fits = append(dropped, e.Sealed), fits && evicted != nil
+		}
+	}
+	if !fits {
+		return nil, fmt.Errorf("%w: the network stores %d revocation records", records.ErrFull, len(t.entries))
+	}
+	return dropped, nil
 }
 
 // discarded reports whether the signer of s was evicted when it signed s, according to the record with
@@ -153,8 +177,12 @@ func (t *Table) drop(k key) {
 	}
 }
 
-// victims lists the records of a full table in reverse order of removal.
-type victims []victim
+// victims ranks the records of a full table while it takes one batch.
+type victims struct {
+	batch []Sealed
+	set   *pki.Rulings // with the batch, so that the eviction of a signer displaces that signer's records
+	list  []victim     // in reverse order of removal
+}
 
 type victim struct {
 	key
@@ -170,15 +198,17 @@ func (t *Table) makeSpace(s Sealed, all *victims) bool {
 	if old, ok := t.entries[keyOf(s.Ruling)]; ok {
 		count, bytes = count-1, bytes-old.Size()
 	}
-	if *all == nil && (count > Max || bytes > MaxBytes) {
-		*all = t.victims()
+	limit := cmp.Or(t.Limit, Max)
+	if all.set == nil && (count > limit || bytes > MaxBytes) {
+		t.rankAll(all)
 	}
 	// Choose all victims before dropping any, so that a rejected record changes nothing.
-	rest := *all
+	rest := all.list
 	var chosen []key
-	for count > Max || bytes > MaxBytes {
-		last := len(rest) - 1
-		if last < 0 || rest[last].rank <= t.rank(s) {
+	for count > limit || bytes > MaxBytes {
+		// The hash breaks ties among evicted signers, so that tables that stay full of their records become equal.
+		last, rank := len(rest)-1, t.rank(all.set, s)
+		if last < 0 || rest[last].rank < rank || rest[last].rank == rank && (rank < pki.MaxDepth || rest[last].hash > s.Hash()) {
 			return false
 		}
 		v := rest[last]
@@ -189,29 +219,37 @@ func (t *Table) makeSpace(s Sealed, all *victims) bool {
 		count, bytes = count-1, bytes-v.Size()
 		chosen = append(chosen, v.key)
 	}
-	*all = rest
+	all.list = rest
 	for _, k := range chosen {
 		t.drop(k)
 	}
 	return true
 }
 
-func (t *Table) victims() victims {
-	all := victims{}
-	for k, e := range t.entries { // sorted below
-		all = append(all, victim{k, e, t.rank(e.Sealed)})
+func (t *Table) rankAll(all *victims) {
+	after := &Table{entries: maps.Clone(t.entries)}
+	for _, s := range all.batch {
+		if newer(s, after.entries[keyOf(s.Ruling)].Sealed) {
+			after.put(s)
+		}
 	}
-	slices.SortFunc(all, func(a, b victim) int {
+	after.changed()
+	all.set = after.set
+	for k, e := range t.entries { // sorted below
+		all.list = append(all.list, victim{k, e, t.rank(all.set, e.Sealed)})
+	}
+	slices.SortFunc(all.list, func(a, b victim) int {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(b.hash, a.hash))
 	})
-	return all
 }
 
 // rank returns a record's priority for removal. A higher rank is dropped first.
-func (t *Table) rank(s Sealed) int {
-	switch _, err := t.set.Judge(s.Chain); {
+func (t *Table) rank(set *pki.Rulings, s Sealed) int {
+	switch _, err := set.Judge(s.Chain); {
 	case s.Sealer == t.self:
 		return -1
+	case err != nil && s.Mode != 0 && !s.Out: // it lists a standing token, which may have been kept
+		return pki.MaxDepth
 	case err != nil:
 		return pki.MaxDepth + s.Chain.Depth()
 	}

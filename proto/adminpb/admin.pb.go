@@ -4491,6 +4491,8 @@ type RulingsResponse struct {
 	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"` // Newest first.
 	Old           []string               `protobuf:"bytes,2,rep,name=old,proto3" json:"old,omitempty"`         // Names of peers whose g2g version does not support eviction.
 	Gap           string                 `protobuf:"bytes,3,opt,name=gap,proto3" json:"gap,omitempty"`         // With verify, why not every record could be checked with all members.
+	LimitWarnings []*LimitWarning        `protobuf:"bytes,4,rep,name=limit_warnings,json=limitWarnings,proto3" json:"limit_warnings,omitempty"`
+	LimitsChecked bool                   `protobuf:"varint,5,opt,name=limits_checked,json=limitsChecked,proto3" json:"limits_checked,omitempty"` // False if the node's version does not send limit_warnings.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4546,6 +4548,81 @@ func (x *RulingsResponse) GetGap() string {
 	return ""
 }
 
+func (x *RulingsResponse) GetLimitWarnings() []*LimitWarning {
+	if x != nil {
+		return x.LimitWarnings
+	}
+	return nil
+}
+
+func (x *RulingsResponse) GetLimitsChecked() bool {
+	if x != nil {
+		return x.LimitsChecked
+	}
+	return false
+}
+
+// LimitWarning reports that the network nears a limit on its records or on admitting members.
+type LimitWarning struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Check         string                 `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"` // The name under which g2g doctor lists it.
+	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Advice        string                 `protobuf:"bytes,3,opt,name=advice,proto3" json:"advice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitWarning) Reset() {
+	*x = LimitWarning{}
+	mi := &file_adminpb_admin_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitWarning) ProtoMessage() {}
+
+func (x *LimitWarning) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitWarning.ProtoReflect.Descriptor instead.
+func (*LimitWarning) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *LimitWarning) GetCheck() string {
+	if x != nil {
+		return x.Check
+	}
+	return ""
+}
+
+func (x *LimitWarning) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *LimitWarning) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
 // Ruling is a revocation record for a member or a token.
 type Ruling struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -4570,7 +4647,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4659,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4672,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Ruling) GetPeer() string {
@@ -4703,7 +4780,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4715,7 +4792,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4728,7 +4805,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -4777,7 +4854,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4789,7 +4866,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4802,7 +4879,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *JoinResponse) GetNetwork() string {
@@ -4884,7 +4961,7 @@ type FoundRequest struct {
 
 func (x *FoundRequest) Reset() {
 	*x = FoundRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +4973,7 @@ func (x *FoundRequest) String() string {
 func (*FoundRequest) ProtoMessage() {}
 
 func (x *FoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +4986,7 @@ func (x *FoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRequest.ProtoReflect.Descriptor instead.
 func (*FoundRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FoundRequest) GetNetwork() string {
@@ -4934,7 +5011,7 @@ type FoundResponse struct {
 
 func (x *FoundResponse) Reset() {
 	*x = FoundResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +5023,7 @@ func (x *FoundResponse) String() string {
 func (*FoundResponse) ProtoMessage() {}
 
 func (x *FoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +5036,7 @@ func (x *FoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundResponse.ProtoReflect.Descriptor instead.
 func (*FoundResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FoundResponse) GetId() string {
@@ -5020,7 +5097,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5032,7 +5109,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5045,7 +5122,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RotateRequest) GetRevoke() bool {
@@ -5067,7 +5144,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5079,7 +5156,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5092,7 +5169,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RotateResponse) GetLeaf() *Leaf {
@@ -5126,7 +5203,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5138,7 +5215,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5151,7 +5228,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PingRequest) GetPeer() string {
@@ -5181,7 +5258,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5193,7 +5270,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5206,7 +5283,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PingResponse) GetSeq() uint32 {
@@ -5245,7 +5322,7 @@ type ServicesRequest struct {
 
 func (x *ServicesRequest) Reset() {
 	*x = ServicesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5257,7 +5334,7 @@ func (x *ServicesRequest) String() string {
 func (*ServicesRequest) ProtoMessage() {}
 
 func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5270,7 +5347,7 @@ func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesRequest.ProtoReflect.Descriptor instead.
 func (*ServicesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
 }
 
 type ServicesResponse struct {
@@ -5282,7 +5359,7 @@ type ServicesResponse struct {
 
 func (x *ServicesResponse) Reset() {
 	*x = ServicesResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5371,7 @@ func (x *ServicesResponse) String() string {
 func (*ServicesResponse) ProtoMessage() {}
 
 func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5384,7 @@ func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesResponse.ProtoReflect.Descriptor instead.
 func (*ServicesResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ServicesResponse) GetServices() []*Service {
@@ -5335,7 +5412,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5424,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5437,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Service) GetAddress() string {
@@ -5435,7 +5512,7 @@ type AddServiceRequest struct {
 
 func (x *AddServiceRequest) Reset() {
 	*x = AddServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5524,7 @@ func (x *AddServiceRequest) String() string {
 func (*AddServiceRequest) ProtoMessage() {}
 
 func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5537,7 @@ func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServiceRequest.ProtoReflect.Descriptor instead.
 func (*AddServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AddServiceRequest) GetAddress() string {
@@ -5479,7 +5556,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5568,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5581,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RemoveServiceRequest) GetAddress() string {
@@ -5523,7 +5600,7 @@ type ShowSignatureRequest struct {
 
 func (x *ShowSignatureRequest) Reset() {
 	*x = ShowSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5612,7 @@ func (x *ShowSignatureRequest) String() string {
 func (*ShowSignatureRequest) ProtoMessage() {}
 
 func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5625,7 @@ func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureRequest.ProtoReflect.Descriptor instead.
 func (*ShowSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ShowSignatureRequest) GetPeer() string {
@@ -5580,7 +5657,7 @@ type ShowSignatureResponse struct {
 
 func (x *ShowSignatureResponse) Reset() {
 	*x = ShowSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5592,7 +5669,7 @@ func (x *ShowSignatureResponse) String() string {
 func (*ShowSignatureResponse) ProtoMessage() {}
 
 func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5605,7 +5682,7 @@ func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureResponse.ProtoReflect.Descriptor instead.
 func (*ShowSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ShowSignatureResponse) GetId() string {
@@ -5699,7 +5776,7 @@ type PublishSignatureRequest struct {
 
 func (x *PublishSignatureRequest) Reset() {
 	*x = PublishSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5711,7 +5788,7 @@ func (x *PublishSignatureRequest) String() string {
 func (*PublishSignatureRequest) ProtoMessage() {}
 
 func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5724,7 +5801,7 @@ func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureRequest.ProtoReflect.Descriptor instead.
 func (*PublishSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PublishSignatureRequest) GetMean() []float64 {
@@ -5766,7 +5843,7 @@ type PublishSignatureResponse struct {
 
 func (x *PublishSignatureResponse) Reset() {
 	*x = PublishSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5778,7 +5855,7 @@ func (x *PublishSignatureResponse) String() string {
 func (*PublishSignatureResponse) ProtoMessage() {}
 
 func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5791,7 +5868,7 @@ func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureResponse.ProtoReflect.Descriptor instead.
 func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PublishSignatureResponse) GetSequence() uint64 {
@@ -5817,7 +5894,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5829,7 +5906,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5842,7 +5919,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Sample) GetValues() []float32 {
@@ -5866,7 +5943,7 @@ type LoadDataRequest struct {
 
 func (x *LoadDataRequest) Reset() {
 	*x = LoadDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5878,7 +5955,7 @@ func (x *LoadDataRequest) String() string {
 func (*LoadDataRequest) ProtoMessage() {}
 
 func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5891,7 +5968,7 @@ func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataRequest.ProtoReflect.Descriptor instead.
 func (*LoadDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LoadDataRequest) GetSamples() []*Sample {
@@ -5927,7 +6004,7 @@ type LoadDataResponse struct {
 
 func (x *LoadDataResponse) Reset() {
 	*x = LoadDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5939,7 +6016,7 @@ func (x *LoadDataResponse) String() string {
 func (*LoadDataResponse) ProtoMessage() {}
 
 func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5952,7 +6029,7 @@ func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataResponse.ProtoReflect.Descriptor instead.
 func (*LoadDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LoadDataResponse) GetAdded() uint32 {
@@ -5994,7 +6071,7 @@ type ClearDataRequest struct {
 
 func (x *ClearDataRequest) Reset() {
 	*x = ClearDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6083,7 @@ func (x *ClearDataRequest) String() string {
 func (*ClearDataRequest) ProtoMessage() {}
 
 func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6096,7 @@ func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataRequest.ProtoReflect.Descriptor instead.
 func (*ClearDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClearDataRequest) GetReceived() bool {
@@ -6038,7 +6115,7 @@ type ClearDataResponse struct {
 
 func (x *ClearDataResponse) Reset() {
 	*x = ClearDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6050,7 +6127,7 @@ func (x *ClearDataResponse) String() string {
 func (*ClearDataResponse) ProtoMessage() {}
 
 func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6063,7 +6140,7 @@ func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataResponse.ProtoReflect.Descriptor instead.
 func (*ClearDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClearDataResponse) GetRemoved() uint32 {
@@ -6083,7 +6160,7 @@ type PurgeDataRequest struct {
 
 func (x *PurgeDataRequest) Reset() {
 	*x = PurgeDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6172,7 @@ func (x *PurgeDataRequest) String() string {
 func (*PurgeDataRequest) ProtoMessage() {}
 
 func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6185,7 @@ func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PurgeDataRequest) GetOrigin() string {
@@ -6135,7 +6212,7 @@ type PurgeDataResponse struct {
 
 func (x *PurgeDataResponse) Reset() {
 	*x = PurgeDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6147,7 +6224,7 @@ func (x *PurgeDataResponse) String() string {
 func (*PurgeDataResponse) ProtoMessage() {}
 
 func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6160,7 +6237,7 @@ func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PurgeDataResponse) GetRemoved() uint32 {
@@ -6185,7 +6262,7 @@ type DataOriginsRequest struct {
 
 func (x *DataOriginsRequest) Reset() {
 	*x = DataOriginsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6197,7 +6274,7 @@ func (x *DataOriginsRequest) String() string {
 func (*DataOriginsRequest) ProtoMessage() {}
 
 func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6210,7 +6287,7 @@ func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOriginsRequest.ProtoReflect.Descriptor instead.
 func (*DataOriginsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 type DataOrigin struct {
@@ -6223,7 +6300,7 @@ type DataOrigin struct {
 
 func (x *DataOrigin) Reset() {
 	*x = DataOrigin{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6312,7 @@ func (x *DataOrigin) String() string {
 func (*DataOrigin) ProtoMessage() {}
 
 func (x *DataOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6325,7 @@ func (x *DataOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
 func (*DataOrigin) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DataOrigin) GetId() string {
@@ -6273,7 +6350,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6285,7 +6362,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6298,7 +6375,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 type DataStatResponse struct {
@@ -6317,7 +6394,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6329,7 +6406,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6342,7 +6419,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -6396,7 +6473,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6408,7 +6485,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6421,7 +6498,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -6450,7 +6527,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6539,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6552,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -6537,7 +6614,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6549,7 +6626,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6562,7 +6639,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -6617,7 +6694,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6629,7 +6706,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6642,7 +6719,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -6667,7 +6744,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6679,7 +6756,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6692,7 +6769,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 type SetTagsRequest struct {
@@ -6705,7 +6782,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6717,7 +6794,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6730,7 +6807,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -6756,7 +6833,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6768,7 +6845,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6781,7 +6858,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -6802,7 +6879,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +6891,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +6904,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Tag) GetKey() string {
@@ -6860,7 +6937,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6872,7 +6949,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6885,7 +6962,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -6907,7 +6984,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6919,7 +6996,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6932,7 +7009,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -6979,7 +7056,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6991,7 +7068,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7004,7 +7081,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Verdict) GetTimeMs() int64 {
@@ -7066,7 +7143,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7078,7 +7155,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7091,7 +7168,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -7119,7 +7196,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7131,7 +7208,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7144,7 +7221,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *BackupRequest) GetSkipSamples() bool {
@@ -7171,7 +7248,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7183,7 +7260,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7196,7 +7273,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -7214,7 +7291,7 @@ type JoinStatusRequest struct {
 
 func (x *JoinStatusRequest) Reset() {
 	*x = JoinStatusRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7226,7 +7303,7 @@ func (x *JoinStatusRequest) String() string {
 func (*JoinStatusRequest) ProtoMessage() {}
 
 func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7239,7 +7316,7 @@ func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
 func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 type JoinStatusResponse struct {
@@ -7251,7 +7328,7 @@ type JoinStatusResponse struct {
 
 func (x *JoinStatusResponse) Reset() {
 	*x = JoinStatusResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7263,7 +7340,7 @@ func (x *JoinStatusResponse) String() string {
 func (*JoinStatusResponse) ProtoMessage() {}
 
 func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7276,7 +7353,7 @@ func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
 func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *JoinStatusResponse) GetRetrying() string {
@@ -7294,7 +7371,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7306,7 +7383,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7319,7 +7396,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 type ConfigResponse struct {
@@ -7333,7 +7410,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7422,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7435,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -7399,7 +7476,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7411,7 +7488,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7424,7 +7501,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Setting) GetKey() string {
@@ -7484,7 +7561,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7496,7 +7573,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7509,7 +7586,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -7524,7 +7601,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7536,7 +7613,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7549,7 +7626,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -7582,7 +7659,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7594,7 +7671,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7607,7 +7684,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -7633,7 +7710,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7645,7 +7722,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7658,7 +7735,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -7711,7 +7788,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7723,7 +7800,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7736,7 +7813,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
 }
 
 type LeaveResponse struct {
@@ -7747,7 +7824,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7759,7 +7836,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7772,7 +7849,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
 }
 
 type CountersRequest struct {
@@ -7783,7 +7860,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7795,7 +7872,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7808,7 +7885,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
 type CountersResponse struct {
@@ -7821,7 +7898,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7833,7 +7910,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7846,7 +7923,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -7875,7 +7952,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7887,7 +7964,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7900,7 +7977,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Counter) GetName() string {
@@ -7945,7 +8022,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7957,7 +8034,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7970,7 +8047,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -8058,7 +8135,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8070,7 +8147,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8083,7 +8160,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -8197,7 +8274,7 @@ type QueryMatching struct {
 
 func (x *QueryMatching) Reset() {
 	*x = QueryMatching{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8286,7 @@ func (x *QueryMatching) String() string {
 func (*QueryMatching) ProtoMessage() {}
 
 func (x *QueryMatching) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8299,7 @@ func (x *QueryMatching) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMatching.ProtoReflect.Descriptor instead.
 func (*QueryMatching) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *QueryMatching) GetUnanswered() []*QueryMember {
@@ -8258,7 +8335,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8270,7 +8347,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8283,7 +8360,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *QueryMember) GetId() string {
@@ -8317,7 +8394,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8329,7 +8406,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8342,7 +8419,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -8369,7 +8446,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8381,7 +8458,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8394,7 +8471,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -8414,7 +8491,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8426,7 +8503,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8439,7 +8516,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -8474,7 +8551,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8486,7 +8563,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8499,7 +8576,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -8553,7 +8630,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8565,7 +8642,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8578,7 +8655,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -8648,7 +8725,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8660,7 +8737,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8673,7 +8750,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -8708,7 +8785,7 @@ type Balancer_Provider struct {
 
 func (x *Balancer_Provider) Reset() {
 	*x = Balancer_Provider{}
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8720,7 +8797,7 @@ func (x *Balancer_Provider) String() string {
 func (*Balancer_Provider) ProtoMessage() {}
 
 func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9246,11 +9323,17 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x0egrant_payloads\x18\r \x03(\fR\rgrantPayloads\x12#\n" +
 	"\rsubject_chain\x18\x0e \x01(\fR\fsubjectChain\"(\n" +
 	"\x0eRulingsRequest\x12\x16\n" +
-	"\x06verify\x18\x01 \x01(\bR\x06verify\"e\n" +
+	"\x06verify\x18\x01 \x01(\bR\x06verify\"\xcf\x01\n" +
 	"\x0fRulingsResponse\x12.\n" +
 	"\arulings\x18\x01 \x03(\v2\x14.g2g.admin.v1.RulingR\arulings\x12\x10\n" +
 	"\x03old\x18\x02 \x03(\tR\x03old\x12\x10\n" +
-	"\x03gap\x18\x03 \x01(\tR\x03gap\"\xbb\x02\n" +
+	"\x03gap\x18\x03 \x01(\tR\x03gap\x12A\n" +
+	"\x0elimit_warnings\x18\x04 \x03(\v2\x1a.g2g.admin.v1.LimitWarningR\rlimitWarnings\x12%\n" +
+	"\x0elimits_checked\x18\x05 \x01(\bR\rlimitsChecked\"V\n" +
+	"\fLimitWarning\x12\x14\n" +
+	"\x05check\x18\x01 \x01(\tR\x05check\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
+	"\x06advice\x18\x03 \x01(\tR\x06advice\"\xbb\x02\n" +
 	"\x06Ruling\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x19\n" +
 	"\btoken_id\x18\x02 \x01(\tR\atokenId\x12\x12\n" +
@@ -9629,7 +9712,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -9677,78 +9760,79 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*EvictResponse)(nil),            // 43: g2g.admin.v1.EvictResponse
 	(*RulingsRequest)(nil),           // 44: g2g.admin.v1.RulingsRequest
 	(*RulingsResponse)(nil),          // 45: g2g.admin.v1.RulingsResponse
-	(*Ruling)(nil),                   // 46: g2g.admin.v1.Ruling
-	(*JoinRequest)(nil),              // 47: g2g.admin.v1.JoinRequest
-	(*JoinResponse)(nil),             // 48: g2g.admin.v1.JoinResponse
-	(*FoundRequest)(nil),             // 49: g2g.admin.v1.FoundRequest
-	(*FoundResponse)(nil),            // 50: g2g.admin.v1.FoundResponse
-	(*RotateRequest)(nil),            // 51: g2g.admin.v1.RotateRequest
-	(*RotateResponse)(nil),           // 52: g2g.admin.v1.RotateResponse
-	(*PingRequest)(nil),              // 53: g2g.admin.v1.PingRequest
-	(*PingResponse)(nil),             // 54: g2g.admin.v1.PingResponse
-	(*ServicesRequest)(nil),          // 55: g2g.admin.v1.ServicesRequest
-	(*ServicesResponse)(nil),         // 56: g2g.admin.v1.ServicesResponse
-	(*Service)(nil),                  // 57: g2g.admin.v1.Service
-	(*AddServiceRequest)(nil),        // 58: g2g.admin.v1.AddServiceRequest
-	(*RemoveServiceRequest)(nil),     // 59: g2g.admin.v1.RemoveServiceRequest
-	(*ShowSignatureRequest)(nil),     // 60: g2g.admin.v1.ShowSignatureRequest
-	(*ShowSignatureResponse)(nil),    // 61: g2g.admin.v1.ShowSignatureResponse
-	(*PublishSignatureRequest)(nil),  // 62: g2g.admin.v1.PublishSignatureRequest
-	(*PublishSignatureResponse)(nil), // 63: g2g.admin.v1.PublishSignatureResponse
-	(*Sample)(nil),                   // 64: g2g.admin.v1.Sample
-	(*LoadDataRequest)(nil),          // 65: g2g.admin.v1.LoadDataRequest
-	(*LoadDataResponse)(nil),         // 66: g2g.admin.v1.LoadDataResponse
-	(*ClearDataRequest)(nil),         // 67: g2g.admin.v1.ClearDataRequest
-	(*ClearDataResponse)(nil),        // 68: g2g.admin.v1.ClearDataResponse
-	(*PurgeDataRequest)(nil),         // 69: g2g.admin.v1.PurgeDataRequest
-	(*PurgeDataResponse)(nil),        // 70: g2g.admin.v1.PurgeDataResponse
-	(*DataOriginsRequest)(nil),       // 71: g2g.admin.v1.DataOriginsRequest
-	(*DataOrigin)(nil),               // 72: g2g.admin.v1.DataOrigin
-	(*DataStatRequest)(nil),          // 73: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 74: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 75: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 76: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 77: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 78: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 79: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 80: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 81: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 82: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 83: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 84: g2g.admin.v1.WhyResponse
-	(*Verdict)(nil),                  // 85: g2g.admin.v1.Verdict
-	(*RoundTrip)(nil),                // 86: g2g.admin.v1.RoundTrip
-	(*BackupRequest)(nil),            // 87: g2g.admin.v1.BackupRequest
-	(*BackupResponse)(nil),           // 88: g2g.admin.v1.BackupResponse
-	(*JoinStatusRequest)(nil),        // 89: g2g.admin.v1.JoinStatusRequest
-	(*JoinStatusResponse)(nil),       // 90: g2g.admin.v1.JoinStatusResponse
-	(*ConfigRequest)(nil),            // 91: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 92: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 93: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 94: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 95: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 96: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 97: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 98: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 99: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 100: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 101: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 102: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 103: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 104: g2g.admin.v1.QueryResponse
-	(*QueryMatching)(nil),            // 105: g2g.admin.v1.QueryMatching
-	(*QueryMember)(nil),              // 106: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 107: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 108: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 109: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 110: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 111: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 112: g2g.admin.v1.QueryLink
-	(*Balancer_Provider)(nil),        // 113: g2g.admin.v1.Balancer.Provider
-	nil,                              // 114: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 115: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 116: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 117: g2g.admin.v1.MembersRequest.TagsEntry
+	(*LimitWarning)(nil),             // 46: g2g.admin.v1.LimitWarning
+	(*Ruling)(nil),                   // 47: g2g.admin.v1.Ruling
+	(*JoinRequest)(nil),              // 48: g2g.admin.v1.JoinRequest
+	(*JoinResponse)(nil),             // 49: g2g.admin.v1.JoinResponse
+	(*FoundRequest)(nil),             // 50: g2g.admin.v1.FoundRequest
+	(*FoundResponse)(nil),            // 51: g2g.admin.v1.FoundResponse
+	(*RotateRequest)(nil),            // 52: g2g.admin.v1.RotateRequest
+	(*RotateResponse)(nil),           // 53: g2g.admin.v1.RotateResponse
+	(*PingRequest)(nil),              // 54: g2g.admin.v1.PingRequest
+	(*PingResponse)(nil),             // 55: g2g.admin.v1.PingResponse
+	(*ServicesRequest)(nil),          // 56: g2g.admin.v1.ServicesRequest
+	(*ServicesResponse)(nil),         // 57: g2g.admin.v1.ServicesResponse
+	(*Service)(nil),                  // 58: g2g.admin.v1.Service
+	(*AddServiceRequest)(nil),        // 59: g2g.admin.v1.AddServiceRequest
+	(*RemoveServiceRequest)(nil),     // 60: g2g.admin.v1.RemoveServiceRequest
+	(*ShowSignatureRequest)(nil),     // 61: g2g.admin.v1.ShowSignatureRequest
+	(*ShowSignatureResponse)(nil),    // 62: g2g.admin.v1.ShowSignatureResponse
+	(*PublishSignatureRequest)(nil),  // 63: g2g.admin.v1.PublishSignatureRequest
+	(*PublishSignatureResponse)(nil), // 64: g2g.admin.v1.PublishSignatureResponse
+	(*Sample)(nil),                   // 65: g2g.admin.v1.Sample
+	(*LoadDataRequest)(nil),          // 66: g2g.admin.v1.LoadDataRequest
+	(*LoadDataResponse)(nil),         // 67: g2g.admin.v1.LoadDataResponse
+	(*ClearDataRequest)(nil),         // 68: g2g.admin.v1.ClearDataRequest
+	(*ClearDataResponse)(nil),        // 69: g2g.admin.v1.ClearDataResponse
+	(*PurgeDataRequest)(nil),         // 70: g2g.admin.v1.PurgeDataRequest
+	(*PurgeDataResponse)(nil),        // 71: g2g.admin.v1.PurgeDataResponse
+	(*DataOriginsRequest)(nil),       // 72: g2g.admin.v1.DataOriginsRequest
+	(*DataOrigin)(nil),               // 73: g2g.admin.v1.DataOrigin
+	(*DataStatRequest)(nil),          // 74: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 75: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 76: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 77: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 78: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 79: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 80: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 81: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 82: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 83: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 84: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 85: g2g.admin.v1.WhyResponse
+	(*Verdict)(nil),                  // 86: g2g.admin.v1.Verdict
+	(*RoundTrip)(nil),                // 87: g2g.admin.v1.RoundTrip
+	(*BackupRequest)(nil),            // 88: g2g.admin.v1.BackupRequest
+	(*BackupResponse)(nil),           // 89: g2g.admin.v1.BackupResponse
+	(*JoinStatusRequest)(nil),        // 90: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 91: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 92: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 93: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 94: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 95: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 96: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 97: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 98: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 99: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 100: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 101: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 102: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 103: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 104: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 105: g2g.admin.v1.QueryResponse
+	(*QueryMatching)(nil),            // 106: g2g.admin.v1.QueryMatching
+	(*QueryMember)(nil),              // 107: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 108: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 109: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 110: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 111: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 112: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 113: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 114: g2g.admin.v1.Balancer.Provider
+	nil,                              // 115: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 116: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 117: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 118: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -9760,7 +9844,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	23,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
 	18,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
 	20,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	82,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	83,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
 	17,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
 	10,  // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
 	10,  // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
@@ -9772,12 +9856,12 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	7,   // 18: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
 	8,   // 19: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
 	12,  // 20: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	113, // 21: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	114, // 21: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
 	12,  // 22: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
 	19,  // 23: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	21,  // 24: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	23,  // 25: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	114, // 26: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	115, // 26: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	15,  // 27: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	7,   // 28: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	7,   // 29: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -9792,124 +9876,125 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	42,  // 38: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
 	41,  // 39: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
 	42,  // 40: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
-	46,  // 41: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	21,  // 42: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	57,  // 43: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	64,  // 44: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	74,  // 45: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	115, // 46: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	82,  // 47: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	86,  // 48: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	85,  // 49: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	93,  // 50: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	93,  // 51: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	93,  // 52: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	93,  // 53: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	106, // 54: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	102, // 55: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	116, // 56: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	111, // 57: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	106, // 58: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	106, // 59: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	105, // 60: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
-	106, // 61: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	117, // 62: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	24,  // 63: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	106, // 64: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	112, // 65: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,   // 66: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 67: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	25,  // 68: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	27,  // 69: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	29,  // 70: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	33,  // 71: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	35,  // 72: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	36,  // 73: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	38,  // 74: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	37,  // 75: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
-	39,  // 76: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	44,  // 77: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	47,  // 78: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	89,  // 79: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	49,  // 80: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	51,  // 81: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	53,  // 82: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	103, // 83: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	107, // 84: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	109, // 85: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	55,  // 86: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	58,  // 87: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	59,  // 88: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	100, // 89: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	60,  // 90: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	62,  // 91: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	65,  // 92: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	67,  // 93: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	65,  // 94: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	69,  // 95: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	71,  // 96: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	73,  // 97: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	75,  // 98: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	78,  // 99: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	80,  // 100: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	77,  // 101: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	83,  // 102: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	107, // 103: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	13,  // 104: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	87,  // 105: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	91,  // 106: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	94,  // 107: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	96,  // 108: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	98,  // 109: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 110: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 111: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	26,  // 112: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	28,  // 113: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	30,  // 114: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	34,  // 115: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	43,  // 116: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	43,  // 117: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	43,  // 118: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	43,  // 119: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	40,  // 120: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	45,  // 121: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	48,  // 122: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	90,  // 123: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	50,  // 124: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	52,  // 125: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	54,  // 126: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	104, // 127: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	108, // 128: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	110, // 129: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	56,  // 130: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	56,  // 131: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	56,  // 132: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	101, // 133: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	61,  // 134: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	63,  // 135: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	66,  // 136: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	68,  // 137: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	66,  // 138: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	70,  // 139: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	72,  // 140: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	74,  // 141: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	64,  // 142: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	79,  // 143: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	81,  // 144: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	76,  // 145: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	84,  // 146: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 147: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	14,  // 148: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	88,  // 149: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	92,  // 150: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	95,  // 151: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	97,  // 152: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	99,  // 153: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	110, // [110:154] is the sub-list for method output_type
-	66,  // [66:110] is the sub-list for method input_type
-	66,  // [66:66] is the sub-list for extension type_name
-	66,  // [66:66] is the sub-list for extension extendee
-	0,   // [0:66] is the sub-list for field type_name
+	47,  // 41: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	46,  // 42: g2g.admin.v1.RulingsResponse.limit_warnings:type_name -> g2g.admin.v1.LimitWarning
+	21,  // 43: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	58,  // 44: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	65,  // 45: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	75,  // 46: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	116, // 47: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	83,  // 48: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	87,  // 49: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	86,  // 50: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	94,  // 51: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	94,  // 52: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	94,  // 53: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	94,  // 54: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	107, // 55: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	103, // 56: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	117, // 57: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	112, // 58: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	107, // 59: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	107, // 60: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	106, // 61: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	107, // 62: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	118, // 63: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	24,  // 64: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	107, // 65: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	113, // 66: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	0,   // 67: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 68: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	25,  // 69: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	27,  // 70: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	29,  // 71: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	33,  // 72: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	35,  // 73: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	36,  // 74: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	38,  // 75: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	37,  // 76: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	39,  // 77: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	44,  // 78: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	48,  // 79: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	90,  // 80: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	50,  // 81: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	52,  // 82: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	54,  // 83: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	104, // 84: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	108, // 85: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	110, // 86: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	56,  // 87: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	59,  // 88: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	60,  // 89: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	101, // 90: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	61,  // 91: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	63,  // 92: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	66,  // 93: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	68,  // 94: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	66,  // 95: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	70,  // 96: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	72,  // 97: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	74,  // 98: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	76,  // 99: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	79,  // 100: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	81,  // 101: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	78,  // 102: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	84,  // 103: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	108, // 104: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	13,  // 105: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	88,  // 106: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	92,  // 107: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	95,  // 108: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	97,  // 109: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	99,  // 110: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 111: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 112: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	26,  // 113: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	28,  // 114: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	30,  // 115: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	34,  // 116: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	43,  // 117: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	43,  // 118: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	43,  // 119: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	43,  // 120: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	40,  // 121: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	45,  // 122: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	49,  // 123: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	91,  // 124: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	51,  // 125: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	53,  // 126: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	55,  // 127: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	105, // 128: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	109, // 129: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	111, // 130: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	57,  // 131: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	57,  // 132: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	57,  // 133: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	102, // 134: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	62,  // 135: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	64,  // 136: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	67,  // 137: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	69,  // 138: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	67,  // 139: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	71,  // 140: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	73,  // 141: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	75,  // 142: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	65,  // 143: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	80,  // 144: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	82,  // 145: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	77,  // 146: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	85,  // 147: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 148: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	14,  // 149: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	89,  // 150: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	93,  // 151: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	96,  // 152: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	98,  // 153: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	100, // 154: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	111, // [111:155] is the sub-list for method output_type
+	67,  // [67:111] is the sub-list for method input_type
+	67,  // [67:67] is the sub-list for extension type_name
+	67,  // [67:67] is the sub-list for extension extendee
+	0,   // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -9924,15 +10009,15 @@ func file_adminpb_admin_proto_init() {
 		(*PreviewRequest_Evict)(nil),
 		(*PreviewRequest_Vouch)(nil),
 	}
-	file_adminpb_admin_proto_msgTypes[61].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[93].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[62].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[94].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   118,
+			NumMessages:   119,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

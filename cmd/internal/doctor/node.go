@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -17,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // answerTime is longer than a healthy node takes to return a snapshot, even when it is busy.
@@ -54,7 +56,8 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	d.stateInPlace()
 	d.certificate(p)
 	d.membership(p)
-	d.revocations(ctx, node)
+	d.rejoined(ctx, node)
+	d.limits(ctx, node)
 	d.bound(ctx, p.Self.Status)
 	wrong := node.WrongAddresses(ctx, p.Self.Status)
 	if wrong == nil {
@@ -215,17 +218,25 @@ func (d *doctor) membership(p api.Picture) {
 // manyRevocations is three quarters of the limit on revocation records.
 const manyRevocations = 1536
 
-// revocations warns if the number of revocation records nears the limit.
-func (d *doctor) revocations(ctx context.Context, node *api.Client) {
-	all, err := node.Revocations(ctx)
-	d.rejoined(ctx, node)
-	switch {
+// limits warns if the network nears a limit on its records or on admitting members.
+func (d *doctor) limits(ctx context.Context, node *api.Client) {
+	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
+	defer cancel()
+	reply, err := node.RPC.Rulings(ctx, &adminpb.RulingsRequest{})
+	if len(reply.GetLimitWarnings()) > 0 { // members outside the node's view may change the result
+		verified, _ := node.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: true})
+		reply = cmp.Or(verified, reply)
+	}
+	switch stored := len(reply.GetRulings()); {
 	case status.Code(err) == codes.Unimplemented: // an older node, which d.running reports
 	case err != nil:
 		d.warn("rulings", "", "%s", cli.Reason(err))
-	case len(all) >= manyRevocations:
-		d.warn("rulings", "retire trusted machines with g2g leave instead of evicting them (their credentials stay valid)",
-			"the network stores %d revocation records; the limit is %d", len(all), manyRevocations/3*4)
+	case !reply.GetLimitsChecked() && stored >= manyRevocations:
+		d.warn("rulings", "upgrade the node, so that it refuses to overflow the table",
+			"the network stores %d revocation records; the limit is %d", stored, manyRevocations/3*4)
+	}
+	for _, w := range reply.GetLimitWarnings() {
+		d.warn(w.GetCheck(), w.GetAdvice(), "%s", w.GetMessage())
 	}
 }
 

@@ -48,6 +48,8 @@ type Audit struct {
 	// Gap says why a verdict may be wrong because admissions could not be collected. The caller that
 	// collects them sets it.
 	Gap string
+
+	Limits []LimitWarning // set by that caller too
 }
 
 func (n *Network) isRevoked(s subject) bool {

@@ -1,11 +1,11 @@
 package access
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -26,25 +26,32 @@ func (p *planner) takeOver(r pki.Ruling, wanted func(*link) bool) pki.Ruling {
 // Only the records that pass the filter and may apply below an opened link are signed.
 func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
 	after := p.after()
+	// A member that signed many records must remain possible to retire. Those about unknown subjects can be left
+	// out if no branch stays open that could contain the subjects.
+	skipUnknown := lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Sealer.ID() == evicted }) > maxCarried &&
+		!slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return len(p.unknownPins(r.Kept)) > 0 }) &&
+		!slices.ContainsFunc(p.links, func(l *link) bool {
+			_, below := l.Chain.Place(evicted)
+			return below && l.Chain.MayNominate() && opened(l)
+		})
 	var names []string
 	for _, s := range p.Existing {
+		if skipUnknown && len(p.bySubject[subjectOf(s.Ruling)]) == 0 {
+			continue
+		}
 		if !s.Out || s.Sealer.ID() != evicted || s.Node == evicted || !filter(s) || !p.appliesBelow(s, opened) ||
 			slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
 			continue
 		}
 		if len(p.Rulings) > maxCarried {
-			return fmt.Errorf("more than %d revocation records of %s would have to be signed again; to discard them, "+
-				"evict %[2]s with --keep-others --reinstate", maxCarried, p.label(evicted))
+			return fmt.Errorf("more than %d revocation records of %s would have to be signed again; first retire its "+
+				"descendants that can issue tokens and revoke its standing tokens, or undo those records with --keep-others --reinstate", maxCarried, p.label(evicted))
 		}
 		alone := pki.NewRulings([]pki.Ruling{s.Ruling})
 		p.add(p.takeOver(s.Ruling, func(l *link) bool {
 			return hasAccess(l) || p.req.Vouch && p.allows(after, l) && p.allows(alone, l)
 		}))
-		if s.Node.IsZero() {
-			names = append(names, "token "+s.Token.String())
-		} else {
-			names = append(names, cmp.Or(p.name(s.Node), s.Node.Short()))
-		}
+		names = append(names, p.subjectLabel(s.Ruling))
 	}
 	if len(names) > 0 {
 		p.warn("what %s evicted or revoked stays so: %s", p.label(evicted), strings.Join(names, ", "))

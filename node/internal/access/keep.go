@@ -102,8 +102,11 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 			"use g2g vouch to reinstate any that you still need", limit, total-len(pins)-len(kept))
 	}
 	if total := len(pins) + len(kept); total > limit {
-		return nil, fmt.Errorf("too many members to keep: %d (limit %d); leave out absent members with --seen-within, "+
-			"or move the members that you want to keep to a new token and evict the rest", total, limit)
+		advice := fmt.Sprintf("evict %d of them first, and have those join again through another member, with new data directories", total-limit)
+		if p.isStanding(r) {
+			advice = "move the members that you want to keep to a new token and evict the rest"
+		}
+		return nil, fmt.Errorf("too many members to keep: %d (limit %d); leave out absent members with --seen-within, or %s", total, limit, advice)
 	}
 	for _, l := range kept {
 		if l.standing {

@@ -34,6 +34,7 @@ type Facts struct {
 	Admissions  []admissions.Record
 	Granted     *roles.Set
 	Silent      []pki.ID // the members that seem to be running, but did not answer
+	TableLimit  int      // see gossip.Config
 }
 
 // A subject is the node or token that a revocation record names.
@@ -226,6 +227,14 @@ func (n *Network) name(id pki.ID) string {
 
 // label returns a member's name or short ID.
 func (n *Network) label(id pki.ID) string { return cmp.Or(n.name(id), id.Short()) }
+
+// subjectLabel names the subject of a record.
+func (n *Network) subjectLabel(r pki.Ruling) string {
+	if r.Node.IsZero() {
+		return "token " + r.Token.String()
+	}
+	return n.label(r.Node)
+}
 
 // State summarizes a member's access.
 type State string

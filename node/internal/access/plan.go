@@ -37,7 +37,7 @@ type Request struct {
 	Reason   string
 	Founder  bool // the founder key signs
 	Standing bool // Token must be a standing token
-	Force    bool // proceed even if the chain of Peer, or the members to keep, cannot be looked up
+	Force    bool // proceed even if the chain of Peer, or the members to keep, cannot be looked up; use the headroom
 
 	// KeepOthers exempts the members that joined through the target and have access now.
 	KeepOthers bool
@@ -123,7 +123,13 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	if req.KeepOthers {
 		p.carryGrants()
 	}
+	if err := p.checkCapacity(); err != nil {
+		return Plan{}, err
+	}
 	p.listMembers()
+	p.warnOfEndedTokens()
+	p.warnOfLastSponsor()
+	p.warnOfOtherRoots()
 	p.warnOfLists()
 	p.warnOfUnseen()
 	p.warnOfReinstatedRoles()

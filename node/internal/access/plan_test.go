@@ -177,7 +177,8 @@ func TestTokensOfAnEvictedIssuerAreListedAsRevoked(t *testing.T) {
 	if tokens[used.ID()].RevokedAt != 0 || tokens[unused.ID()].RevokedAt == 0 {
 		t.Errorf("used: %+v, unused: %+v", tokens[used.ID()], tokens[unused.ID()])
 	}
-	if len(plan.Warnings) != 1 || !strings.Contains(plan.Warnings[0], used.ID().String()+" remains valid") {
+	if len(plan.Warnings) != 2 || !strings.Contains(plan.Warnings[0], used.ID().String()+" remains valid") ||
+		!strings.HasSuffix(plan.Warnings[1], ": standing token "+unused.ID().String()+" (no label)") {
 		t.Errorf("warnings: %q", plan.Warnings)
 	}
 }

@@ -12,7 +12,11 @@ import (
 
 // historyWith returns what allow lists go by once the given records have been added.
 func (n *Network) historyWith(added ...pki.Ruling) *allow.History {
-	h := allow.NewHistory(n.records(func(pki.Ruling) bool { return false }, added))
+	return n.historyOf(n.records(func(pki.Ruling) bool { return false }, added))
+}
+
+func (n *Network) historyOf(records []pki.Ruling) *allow.History {
+	h := allow.NewHistory(records)
 	for _, l := range n.links {
 		if l.Used() && len(n.bySubject[subject{node: l.id}]) > 1 {
 			h.Add(l.Chain)

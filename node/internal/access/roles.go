@@ -100,7 +100,8 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	if signer == n.Founder {
 		own = pki.Chain{}
 	} else if err := own.NominateError(); err != nil {
-		return Plan{}, Refusal(fmt.Sprintf("this node cannot change roles: %v; %s", err, n.runOn(own.Member(0))))
+		where := n.whereToRun(cmp.Or(n.current(req.Peer), n.byChain[own.Hash()], &link{}))
+		return Plan{}, Refusal(fmt.Sprintf("this node cannot change roles: %v%s", err, where))
 	}
 	subject := p.memberToGrant
 	if req.Peer.IsZero() {
@@ -145,6 +146,9 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		}
 	}
 	p.clearOtherAdmissions(req.Peer, target, want)
+	if err := p.checkRoleCapacity(target, want.Intersect(current) == want); err != nil {
+		return Plan{}, err
+	}
 	p.Repeats = current == want && !slices.ContainsFunc(p.Grants, func(g Grant) bool {
 		held := n.Granted.Held(g.Grant)
 		return held.Version == 0 || held.Roles != g.Roles || held.MayGrant != g.MayGrant

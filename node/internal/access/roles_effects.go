@@ -71,21 +71,11 @@ func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
 // token that loses a role, it also counts the former members whose older streams end.
 func (p *planner) warnOfTokens(target *link) {
 	after := p.rolesAfter()
-	check := func(token pki.TokenID, issuer pki.Key) {
-		if l := p.current(issuer.ID()); l != nil && token != p.Token {
-			if is := after.ForToken(issuer, l.Chain, token); is != p.Granted.ForToken(issuer, l.Chain, token) {
-				p.warn("nodes that join with token %s will hold %s", token, cmp.Or(is.Roles.String(), "no roles"))
+	for _, t := range p.openTokens() {
+		if l := p.current(t.issuer.ID()); l != nil && t.id != p.Token {
+			if is := after.ForToken(t.issuer, l.Chain, t.id); is != p.Granted.ForToken(t.issuer, l.Chain, t.id) {
+				p.warn("nodes that join with token %s will hold %s", t.id, cmp.Or(is.Roles.String(), "no roles"))
 			}
-		}
-	}
-	for _, n := range p.Nominations {
-		if n.RevokedAt == 0 && n.Used < n.Uses && p.Now.Unix() < n.NotAfter {
-			check(n.TokenID(), n.Nominator)
-		}
-	}
-	for _, s := range p.Existing {
-		if s.Mode != 0 && !s.Out && p.Now.Unix() < s.Joins {
-			check(s.Token, s.Sealer)
 		}
 	}
 	if target != nil && target.standing && slices.ContainsFunc(target.children, func(l *link) bool {

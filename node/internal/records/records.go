@@ -5,6 +5,7 @@ package records
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -22,6 +23,9 @@ const (
 	SuspendedAfter = 5 * time.Second  // without a turn of the event loop, which has one about every 2 s at least
 	CatchUpLimit   = 10 * time.Second // how long a node waits for the records that it has missed
 )
+
+// ErrFull means that a change was refused because a table has no space for it.
+var ErrFull = errors.New("the table is full")
 
 // A Record reports an upper bound for its size in a message, in bytes.
 type Record interface{ Size() int }

@@ -44,6 +44,9 @@ type Set struct {
 // IsEmpty reports whether the set has no grants, so that no member holds a role.
 func (s *Set) IsEmpty() bool { return s == nil || len(s.grants) == 0 }
 
+// IsDropped reports whether a full table has dropped the grants of a signer.
+func (s *Set) IsDropped(signer pki.Key) bool { return s != nil && s.void[signer] == Dropped }
+
 // With returns the set for other evictions, and with more grants.
 func (s *Set) With(rulings *pki.Rulings, added ...pki.Grant) *Set {
 	out := &Set{grants: map[key]Signed{}, rulings: rulings}

@@ -81,6 +81,8 @@ type Evictions interface {
 //  3. A full table drops all grants of a signer, and then gives no roles in its name or from the
 //     signers below it. Dropping a single grant could undo a removal.
 type Table struct {
+	Limit int // lowers Max, in tests
+
 	self      pki.Key // dropped last
 	evictions Evictions
 	entries   map[key]Signed
@@ -124,26 +126,42 @@ func (t *Table) Take(now time.Time, list []Signed, whole bool) (taken []Signed) 
 // Fits reports whether the table can take the grants without dropping their signer, or one that has
 // authority.
 func (t *Table) Fits(now time.Time, list []Signed) bool {
-	if len(t.entries)+len(list) <= Max && len(t.dropped) == 0 {
+	if len(t.entries)+len(list) <= cmp.Or(t.Limit, Max) && len(t.dropped) == 0 {
 		return true
 	}
-	trial := New(t.self, t.evictions, t.All())
+	trial := New(pki.Key{}, t.evictions, t.All()) // as a peer would, which does not prefer this node
+	trial.Limit = t.Limit
 	taken := trial.Take(now, list, false)
 	for signer, s := range trial.dropped {
-		if _, earlier := t.dropped[signer]; !earlier && trial.hasAuthority(s) {
+		if _, earlier := t.dropped[signer]; !earlier && trial.set.hasAuthority(s) {
 			return false
 		}
 	}
 	return len(taken) == len(list)
 }
 
-func (t *Table) hasAuthority(s Signed) bool {
-	return s.SignerChain.IsZero() || !t.set.Of(s.SignerChain).MayGrant.IsZero()
+func (s *Set) hasAuthority(g Signed) bool {
+	return g.SignerChain.IsZero() || !s.Of(g.SignerChain).MayGrant.IsZero()
+}
+
+// Needed returns the signers that have authority, and their ancestors, given one grant of each signer.
+// Dropping the grants of the others changes no one's roles.
+func (s *Set) Needed(signers map[pki.Key]Signed) map[pki.Key]bool {
+	needed := map[pki.Key]bool{}
+	for _, g := range signers { // the order does not matter
+		if s.hasAuthority(g) {
+			needed[g.Signer] = true
+			for _, link := range g.SignerChain.Links() {
+				needed[link.Nominator] = true
+			}
+		}
+	}
+	return needed
 }
 
 // shrink drops signers until the table is within its limits, and refreshes it.
 func (t *Table) shrink() {
-	if t.Refresh(); len(t.entries) <= Max && len(t.dropped) <= MaxDropped {
+	if t.Refresh(); len(t.entries) <= cmp.Or(t.Limit, Max) && len(t.dropped) <= MaxDropped {
 		return
 	}
 	newest, count := map[pki.Key]Signed{}, map[pki.Key]int{}
@@ -151,7 +169,7 @@ func (t *Table) shrink() {
 		newest[s.Signer] = s
 		count[s.Signer]++
 	}
-	excess := len(t.entries) - Max
+	excess := len(t.entries) - cmp.Or(t.Limit, Max)
 	for _, s := range t.byPriority(newest, count) {
 		if excess > 0 {
 			s.Dropped = true
@@ -172,17 +190,17 @@ func (t *Table) removeDropped() {
 }
 
 // byPriority sorts one grant of each signer into the order in which signers are dropped: first those
-// that neither have authority nor are above a signer that has, then the deepest, then the largest.
+// that neither have authority nor are above a signer that has, starting with the evicted ones, then the
+// deepest, then the largest.
 func (t *Table) byPriority(signers map[pki.Key]Signed, count map[pki.Key]int) []Signed {
 	rank := map[pki.Key]int{}
-	for _, s := range signers { // the order does not matter
-		if !t.hasAuthority(s) {
-			continue
+	for signer, s := range signers { // the order does not matter
+		if _, err := t.set.rulings.Judge(s.SignerChain); err != nil {
+			rank[signer] = -1
 		}
-		rank[s.Signer] = 1
-		for _, link := range s.SignerChain.Links() {
-			rank[link.Nominator] = 1
-		}
+	}
+	for signer := range t.set.Needed(signers) { // the order does not matter
+		rank[signer] = 1
 	}
 	rank[t.self] = 2
 	return slices.SortedFunc(maps.Values(signers), func(a, b Signed) int {

@@ -80,7 +80,7 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 	var found lookup.Admissions
 	var unsaved error
 	network, err := e.savedNetwork(ctx, nil, &unsaved)
-	if err == nil && verify && len(network.Revoked()) > 0 {
+	if err == nil && verify && len(network.Revoked())+len(network.LimitWarnings(e.Self.ID())) > 0 {
 		// A descendant of an evicted member may have joined again with a chain that has none of the subjects.
 		if found = e.AskAdmissions(ctx, "", nil); found.Gap != "" {
 			subjects, all := network.Revoked(), found.Records
@@ -95,6 +95,7 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 		return access.Audit{}, fmt.Errorf("check revocation records: %w", err)
 	}
 	audit := network.Audit()
+	audit.Limits = network.LimitWarnings(e.Self.ID())
 	if audit.Gap = found.Gap; unsaved != nil {
 		audit.Gap = unsaved.Error()
 	}

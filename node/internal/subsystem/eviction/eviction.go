@@ -25,6 +25,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -89,10 +90,13 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	out.Network = m.Genesis.Network()
 	var found lookup.Admissions
 	var led []access.Grant
+	var late []pki.Envelope // the grants that fit only after the eviction
 	if len(req.Sealed) == 0 {
 		found, err = e.gather(ctx, req.RuleRequest)
 	} else if len(req.SignedGrants) > 0 {
-		err = e.applyGrants(ctx, req.SignedGrants)
+		if err = e.applyGrants(ctx, req.SignedGrants); errors.Is(err, records.ErrFull) {
+			late, _, err = parseGrants(req.SignedGrants)
+		}
 	}
 	if err == nil {
 		led, err = e.leadWithGrants(ctx, req, found)
@@ -103,7 +107,7 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	rule := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureRulings)
 		if len(req.Sealed) > 0 {
-			return applySigned(now, machine, req)
+			return applySigned(now, machine, req, late)
 		}
 		if out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records); err != nil {
 			return err
@@ -143,7 +147,10 @@ func (e *Evictor) carryOut(
 	if req.Founder {
 		return nil
 	}
-	if err := machine.SignGrants(now, plan.Unsigned()...); err != nil {
+	var late []pki.Grant // they fit only after the eviction
+	if err := machine.SignGrants(now, plan.Unsigned()...); errors.Is(err, records.ErrFull) {
+		late = plan.Unsigned()
+	} else if err != nil {
 		return err
 	}
 	var signed []pki.Envelope
@@ -154,12 +161,15 @@ func (e *Evictor) carryOut(
 		}
 		signed = append(signed, record)
 	}
-	return machine.Rule(now, signed...)
+	if err := machine.Rule(now, signed...); err != nil {
+		return err
+	}
+	return machine.SignGrants(now, late...)
 }
 
 // applySigned applies the records that the founder key has signed. It refuses an eviction that
 // would give access, as it can if the client signed only some of the records that it needs.
-func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest) (err error) {
+func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, late []pki.Envelope) (err error) {
 	signed, records := make([]pki.Envelope, len(req.Sealed)), make([]pki.Ruling, len(req.Sealed))
 	for i, b := range req.Sealed {
 		if signed[i], err = pki.ParseEnvelope(b); err == nil {
@@ -171,18 +181,24 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest) 
 		records[i].Sealer = signed[i].Key
 	}
 	network := access.New(machine.Facts(now, nil))
+	if last := records[len(records)-1]; last.Mode != 0 && !last.Out {
+		if err := network.CheckNewToken(last.Sealer, false, true); err != nil {
+			return err
+		}
+	}
 	if !req.Vouch && !req.Reinstate && records[len(records)-1].Out {
 		if err := network.CheckNoGain(records); err != nil {
 			return err
 		}
 	}
-	if err := network.CheckCarried(signed[0].Key, records); err != nil && !req.Vouch && len(records[len(records)-1].Kept) > 0 {
+	_, grants, _ := parseGrants(req.SignedGrants) // applyGrants has checked them
+	if err := network.CheckCarried(signed[0].Key, records, grants...); err != nil && !req.Vouch && len(records[len(records)-1].Kept) > 0 {
 		return err
 	}
 	if err := machine.Rule(now, signed...); err != nil {
 		return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)
 	}
-	return nil
+	return machine.Grant(now, late...)
 }
 
 // Revoke revokes a token that this node issued, given its ID or a unique prefix.

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -78,16 +79,34 @@ func (e *Evictor) SetRolesAndLog(ctx context.Context, req access.RoleRequest) er
 	return err
 }
 
+// parseGrants decodes signed grants without verifying them.
+func parseGrants(encoded [][]byte) (signed []pki.Envelope, grants []pki.Grant, err error) {
+	signed, grants = make([]pki.Envelope, len(encoded)), make([]pki.Grant, len(encoded))
+	for i, b := range encoded {
+		if signed[i], err = pki.ParseEnvelope(b); err == nil {
+			grants[i], err = pki.ParseGrant(signed[i].Payload)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("apply grant: %w: %w", admin.ErrInvalid, err)
+		}
+		grants[i].Signer = signed[i].Key
+	}
+	return signed, grants, nil
+}
+
 // applyGrants applies the grants that the founder key has signed.
 func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) error {
-	signed := make([]pki.Envelope, len(encoded))
-	for i, b := range encoded {
-		var err error
-		if signed[i], err = pki.ParseEnvelope(b); err != nil {
-			return fmt.Errorf("apply grant: %w: %w", admin.ErrInvalid, err)
-		}
+	signed, grants, err := parseGrants(encoded)
+	if err != nil {
+		return err
 	}
 	return e.Loop.Durably(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
+		// The grant of a new standing token is the only one that has not been through a plan.
+		if g := grants[0]; !g.Token.IsZero() && g.Until != 0 && !g.Roles.IsZero() && machine.Roles().Held(g).Version == 0 {
+			if err := access.New(machine.Facts(now, nil)).CheckNewToken(g.Signer, true, false); err != nil {
+				return err
+			}
+		}
 		if err := machine.Grant(now, signed...); err != nil {
 			return fmt.Errorf("apply grant: %w: %w", admin.ErrInvalid, err)
 		}
@@ -107,6 +126,9 @@ func (e *Evictor) leadWithGrants(ctx context.Context, req admin.RuleRequest, fou
 			}
 			return machine.SignGrants(now, plan.Unsigned()...)
 		})
+	}
+	if errors.Is(err, records.ErrFull) { // the eviction may free the space
+		return nil, nil
 	}
 	if err != nil || len(led)+len(req.SignedGrants) == 0 {
 		return nil, err

@@ -1,0 +1,262 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A table that overflows drops records that are in force, so signers stop early. These are the fractions
+// of a table that may be in use after a change. The rest is headroom for removals and concurrent signers.
+const (
+	warnFraction     = 3.0 / 4
+	additionFraction = 7.0 / 8
+	evictionFraction = 31.0 / 32
+)
+
+// A usage counts the records of one table. Large records count as several if they would fill it first.
+type usage struct {
+	noun     string
+	used     float64 // those that cannot be dropped
+	total    float64
+	limit    float64
+	bySigner map[pki.Key]int // of those that are used
+}
+
+func (n *Network) newUsage(noun string, limit int) usage {
+	return usage{noun: noun, limit: float64(cmp.Or(n.TableLimit, limit)), bySigner: map[pki.Key]int{}}
+}
+
+func (u usage) isHigh() bool { return u.used >= warnFraction*u.limit }
+
+// mayDrop reports whether the table is full enough that it may have dropped records, or soon will.
+func (u usage) mayDrop() bool { return u.total >= warnFraction*u.limit }
+
+func (u usage) String() string {
+	return fmt.Sprintf("the network stores %.0f %s; the limit is %.0f", u.used, u.noun, u.limit)
+}
+
+// howToFree advises to retire the member that has signed the most.
+func (n *Network) howToFree(u usage) string {
+	members := lists.Filter(slices.Collect(maps.Keys(u.bySigner)), func(k pki.Key) bool { return k != n.Founder })
+	if len(members) == 0 {
+		return "the founder key signed all of them, and its records never expire; plan the move to a new network"
+	}
+	top := slices.MaxFunc(members, func(a, b pki.Key) int { return cmp.Or(u.bySigner[a]-u.bySigner[b], a.ID().Compare(b.ID())) })
+	var commands []string
+	for l := range n.current(top.ID()).subtree() { // its grants matter while they can override those of a descendant
+		if key := l.Chain.Subject(); hasAccess(l) && (key == top || u.noun == grantsNoun && u.bySigner[key] > 0) {
+			commands = append(commands, "g2g evict "+l.id.Short()+" --keep-others")
+		}
+	}
+	slices.Reverse(commands)
+	return fmt.Sprintf("to free the %d that %s signed, retire it on an ancestor or with --founder-key (%s), "+
+		"and put short-lived machines on standing tokens", u.bySigner[top], n.label(top.ID()), listFirst(commands))
+}
+
+// listFirst joins the first few names, and counts the others.
+func listFirst(names []string) string {
+	const shown = 16
+	if len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return strings.Join(names, ", ")
+}
+
+// chainOf returns the chain of a signer, which is zero for the founder key.
+func (n *Network) chainOf(signer pki.Key) (c pki.Chain) {
+	if l := n.current(signer.ID()); l != nil {
+		c = l.Chain
+	}
+	return c
+}
+
+// asSigned returns planned records in the form that a table holds, without their signatures.
+func (n *Network) asSigned(planned []pki.Ruling) []rulings.Sealed {
+	return lists.Map(planned, func(r pki.Ruling) rulings.Sealed {
+		return rulings.Sealed{Ruling: r, Statement: pki.Envelope{Payload: r.Payload()}, Chain: n.chainOf(r.Sealer)}
+	})
+}
+
+// rulingUsage counts the revocation records once the given ones have been added. A full table drops those of
+// evicted signers, so they are not used. It also returns the members that only such records refuse.
+func (n *Network) rulingUsage(added ...pki.Ruling) (u usage, exposed []string) {
+	u = n.newUsage("revocation records", rulings.Max)
+	all := lists.Filter(n.Existing, func(s rulings.Sealed) bool { return !slices.ContainsFunc(added, sameAs(s.Ruling)) })
+	all = append(all, n.asSigned(added)...)
+	set := n.with(added...)
+	kept := lists.Filter(all, func(s rulings.Sealed) bool { _, err := set.Judge(s.Chain); return err == nil })
+	var rest []pki.Ruling
+	for _, s := range kept {
+		u.bySigner[s.Sealer]++
+		rest = append(rest, s.Ruling)
+	}
+	u.used, u.total = slots(kept), slots(all)
+	if u.total > u.used && u.mayDrop() {
+		history, laterSet, laterHistory := n.historyWith(added...), pki.NewRulings(rest), n.historyOf(rest)
+		for _, l := range n.links {
+			if n.allows(laterSet, l) && (!n.allows(set, l) || refused(history, l) && !refused(laterHistory, l)) {
+				exposed = append(exposed, fmt.Sprintf("%s (%s)", n.label(l.id), l.id.Short()))
+			}
+		}
+	}
+	return u, exposed
+}
+
+func slots(list []rulings.Sealed) float64 {
+	size := 0
+	for _, s := range list {
+		size += s.Size()
+	}
+	return max(float64(len(list)), float64(size)/(rulings.MaxBytes/rulings.Max))
+}
+
+const grantsNoun = "grants"
+
+// grantUsage counts the grants in a set that can affect a member's roles. With dormant, it includes those
+// of members that have been narrowed, which keep their own grants and can be widened again.
+func (n *Network) grantUsage(set *roles.Set, dormant bool) usage {
+	u, signers := n.newUsage(grantsNoun, roles.Max), map[pki.Key]roles.Signed{}
+	for _, g := range set.All() {
+		if u.bySigner[g.Signer]++; u.bySigner[g.Signer] == 1 {
+			if g.SignerChain.IsZero() { // it may be only planned
+				g.SignerChain = n.chainOf(g.Signer)
+			}
+			signers[g.Signer] = g
+		}
+	}
+	needed := set.Needed(signers)
+	maps.DeleteFunc(u.bySigner, func(signer pki.Key, _ int) bool {
+		l := n.byChain[signers[signer].SignerChain.Hash()]
+		return !needed[signer] && (!dormant || !hasAccess(l) || !n.decision(set, l).Decides)
+	})
+	for _, count := range u.bySigner {
+		u.used += float64(count)
+	}
+	return u
+}
+
+// checkGrowth returns an error if a plan takes a table beyond a fraction of its limit, and warns before that.
+func (p *planner) checkGrowth(before, after usage, fraction float64) error {
+	if after.used > before.used && after.used > fraction*after.limit {
+		reserve := map[float64]string{
+			additionFraction: ", and the rest is reserved for removals",
+			evictionFraction: ", and g2g evict uses the rest only with --force, on one node at a time",
+		}[fraction]
+		if after.used > after.limit {
+			reserve = ""
+		}
+		return fmt.Errorf("%w: %s%s; %s", records.ErrFull, before, reserve, p.howToFree(before))
+	}
+	if after.used > before.used && after.isHigh() {
+		p.warn("%s; %s", after, p.howToFree(after))
+	}
+	return nil
+}
+
+// checkGrantCapacity is checkGrowth for the plan's grants.
+func (p *planner) checkGrantCapacity(fraction float64) error {
+	return p.checkGrowth(p.grantUsage(p.Granted, fraction < 1), p.grantUsage(p.rolesAfter(), fraction < 1), fraction)
+}
+
+// checkRulingCapacity is checkGrowth for the plan's revocation records. It lists those that they displace.
+func (p *planner) checkRulingCapacity(fraction float64) error {
+	before, exposedBefore := p.rulingUsage()
+	after, exposed := p.rulingUsage(p.Rulings...)
+	if err := p.checkGrowth(before, after, fraction); err != nil {
+		return err
+	}
+	if len(exposed) > 0 {
+		why := "these regain access once the records of evicted signers are dropped to free space, " +
+			"so evict them with --founder-key: " + listFirst(exposed)
+		// A plan that frees space or resolves one of them must pass, or a member could make itself impossible to evict.
+		if after.used > before.used && len(exposed) >= len(exposedBefore) && after.total > fraction*after.limit {
+			return fmt.Errorf("%w: %s", records.ErrFull, why)
+		}
+		p.warn("%s", why)
+	}
+	if after.total <= after.limit {
+		return nil
+	}
+	table := rulings.New(pki.Key{}, p.Existing)
+	table.Limit = p.TableLimit
+	dropped, err := table.Displaces(p.Now, p.asSigned(p.Rulings))
+	if err != nil {
+		return fmt.Errorf("%w; %s", err, p.howToFree(before))
+	}
+	if len(dropped) > 0 {
+		p.warn("to free space, members drop these records of evicted signers, which a vouch for the signer will not restore: %s",
+			listFirst(lists.Map(dropped, func(s rulings.Sealed) string { return p.subjectLabel(s.Ruling) + " by " + p.label(s.Sealer.ID()) })))
+	}
+	return nil
+}
+
+// checkCapacity checks both tables for a change of membership.
+func (p *planner) checkCapacity() error {
+	fraction := evictionFraction
+	if p.req.Force {
+		fraction = 1
+	}
+	return cmp.Or(p.checkRulingCapacity(fraction), p.checkGrantCapacity(1), p.checkReturningSigners())
+}
+
+// checkReturningSigners handles the reinstated members whose records may have been dropped while they were
+// evicted. They still hold those records, which could overflow the tables.
+func (p *planner) checkReturningSigners() error {
+	after, _ := p.rulingUsage(p.Rulings...)
+	for _, l := range lists.Filter(p.sponsors(p.after()), func(l *link) bool { return !hasAccess(l) }) {
+		since, displaced := pki.Ruling{}.Next(p.EvictedAt(l.id)), 0 // each later record has displaced about one
+		if after.mayDrop() {
+			displaced = lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Version >= since })
+		}
+		if p.Granted.IsDropped(l.Chain.Subject()) || after.used+float64(displaced) > after.limit {
+			return fmt.Errorf("%w: the records that %s signed may no longer fit; have it join again with a new data directory", records.ErrFull, p.label(l.id))
+		}
+		if displaced > 0 && len(l.children) > 0 && len(p.Warnings) < maxWarnings {
+			p.warn("evictions by %s may have been dropped to free space; check who returns with it", p.label(l.id))
+		}
+	}
+	return nil
+}
+
+// checkRoleCapacity checks the table for a change of roles. If even a removal does not fit, it replaces the
+// grant of the member's token instead, provided that no one else depends on that grant.
+func (p *planner) checkRoleCapacity(target *link, removal bool) error {
+	if !removal {
+		return p.checkGrantCapacity(additionFraction)
+	}
+	err := p.checkGrantCapacity(1)
+	if err == nil || target == nil {
+		return err
+	}
+	decides, planned := p.decision(p.Granted, target), p.Grants
+	if decides.Signer != p.signer || decides.Token.IsZero() || len(p.bySubject[subject{token: decides.Token}]) > 1 ||
+		slices.ContainsFunc(p.openTokens(), func(t openToken) bool { return t.id == decides.Token }) {
+		return fmt.Errorf("%w; until then, evict %s, or run g2g roles set where its grant was signed, with --token if it names a token", err, p.Name)
+	}
+	p.Grants = planned[1:]
+	p.addGrant(pki.Grant{Token: decides.Token, Name: decides.Name, Roles: planned[0].Roles, MayGrant: planned[0].MayGrant})
+	return p.checkGrantCapacity(1)
+}
+
+// CheckNewToken returns an error unless the tables have space for the grant and the record of a token.
+func (n *Network) CheckNewToken(issuer pki.Key, hasRoles, standing bool) (err error) {
+	p, placeholder := &planner{Network: n, signer: issuer}, pki.TokenID{1}
+	if hasRoles {
+		p.addGrant(pki.Grant{Token: placeholder})
+		err = p.checkGrantCapacity(additionFraction)
+	}
+	if standing && err == nil {
+		p.add(pki.Ruling{Token: placeholder})
+		err = p.checkRulingCapacity(additionFraction)
+	}
+	return err
+}

@@ -1,0 +1,256 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+)
+
+func (w *world) addRoot(name string) *member {
+	return w.join(name, func(key pki.Key) (pki.Chain, error) { return pki.AdmitRoot(w.founder, w.genesis, key, w.Now) })
+}
+
+// host adds a member that may not nominate, with a token of its own.
+func (w *world) host(issuer *member, name string) *member {
+	n := pki.Nomination{Mode: pki.Server, TokenKey: testutil.Identity("token of " + name).Key()}
+	return w.join(name, func(key pki.Key) (pki.Chain, error) { return issuer.chain.Admit(issuer.Identity, key, n, w.Now) })
+}
+
+// fill has a member evict unknown IDs until the network has the given number of records.
+func (w *world) fill(signer *member, total int) {
+	for i := len(w.Existing); i < total; i++ {
+		w.store(signer, pki.Ruling{Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: pki.Ruling{}.Next(w.Now)})
+	}
+}
+
+func (w *world) fillGrants(signer *member, total int) {
+	for i := len(w.Granted.All()); i < total; i++ {
+		w.grant(signer, pki.Grant{Token: pki.TokenID{2, byte(i)}})
+	}
+}
+
+func wantText(t *testing.T, got any, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(fmt.Sprint(got), part) {
+			t.Errorf("%q lacks %q", got, part)
+		}
+	}
+}
+
+// A smallWorld keeps its records in real tables that are small enough to fill.
+type smallWorld struct {
+	*world
+	choose            *rand.Rand
+	evictions         *rulings.Table
+	grants            *roles.Table
+	refusals, dropped int
+}
+
+// Sponsors under several roots admit, grant and evict in pairs, without having heard from each other. An
+// operator who is refused follows the advice. What the tables drop must never change a member's access.
+func TestFullTablesChangeNoAccess(t *testing.T) {
+	testenv.Long(t)
+	for seed := range uint64(3) {
+		w, _ := newWorld(t)
+		w.addRoot("second root")
+		s := &smallWorld{world: w, choose: rand.New(rand.NewPCG(seed, 75)), evictions: rulings.New(pki.Key{}, nil)}
+		s.grants = roles.New(pki.Key{}, s.evictions, nil)
+		s.TableLimit, s.evictions.Limit, s.grants.Limit = 32, 32, 32
+		for step := 0; step < 100 && !t.Failed(); step++ {
+			s.step()
+		}
+		if s.refusals == 0 || s.dropped == 0 {
+			t.Errorf("seed %d: %d refusals and %d dropped records", seed, s.refusals, s.dropped)
+		}
+	}
+}
+
+func (s *smallWorld) active(ok func(*member) bool) []*member {
+	n := New(s.Facts)
+	return lists.Filter(s.members, func(m *member) bool { return hasAccess(n.current(m.ID())) && ok(m) })
+}
+
+func (s *smallWorld) step() {
+	sponsors := s.active(func(m *member) bool { return m.chain.MayNominate() })
+	s.choose.Shuffle(len(sponsors), func(i, k int) { sponsors[i], sponsors[k] = sponsors[k], sponsors[i] })
+	var plans []Plan
+	var refusal error
+	for _, signer := range sponsors[:2] {
+		plan, err := s.randomPlan(signer)
+		if plans = append(plans, plan); errors.Is(err, records.ErrFull) {
+			refusal = err
+			s.refusals++
+		}
+	}
+	s.apply(plans...)
+	for _, m := range slices.Backward(s.active(func(m *member) bool { return strings.Contains(fmt.Sprint(refusal), m.ID().Short()) })) {
+		plan, _ := New(s.Facts).Plan(s.Founder, Request{Peer: m.ID(), KeepOthers: true, Force: true})
+		if s.apply(plan); m.chain.Depth() == 1 {
+			s.addRoot(fmt.Sprint("root ", len(s.members)))
+		}
+	}
+}
+
+// randomPlan admits a member with a role, or evicts one that signer has admitted.
+func (s *smallWorld) randomPlan(signer *member) (Plan, error) {
+	children := s.active(func(m *member) bool { return m.chain.Nominator() == signer.ID() })
+	if i := s.choose.IntN(len(children) + 1); i < len(children) {
+		return New(s.Facts).Plan(signer.Key(), Request{Peer: children[i].ID()})
+	}
+	name, req := fmt.Sprint("member ", len(s.members)), RoleRequest{Roles: named("web")}
+	if s.choose.IntN(3) == 0 {
+		req.Peer, req.MayGrant = s.admit(signer, name, len(s.members)).ID(), req.Roles
+	} else {
+		req.Peer = s.host(signer, name).ID()
+	}
+	return New(s.Facts).PlanRoles(signer.Key(), signer.chain, req)
+}
+
+// apply passes plans through the tables, and compares the result with that of unlimited tables.
+func (s *smallWorld) apply(plans ...Plan) {
+	s.Now = s.Now.Add(time.Second)
+	for _, plan := range plans {
+		n := New(s.Facts)
+		want, wantRoles := n.with(plan.Rulings...), n.Granted.With(n.with(plan.Rulings...), plan.Unsigned()...)
+		s.evictions.Take(s.Now, n.asSigned(plan.Rulings))
+		s.grants.Refresh()
+		s.grants.Take(s.Now, lists.Map(plan.Unsigned(), func(g pki.Grant) roles.Signed {
+			return roles.Signed{Grant: g, SignerChain: n.chainOf(g.Signer)}
+		}), false)
+		s.dropped += len(s.Existing) + len(plan.Rulings) - len(s.evictions.All())
+		s.Existing, s.Granted = s.evictions.All(), s.grants.Set()
+		for _, l := range n.links {
+			if got := n.allows(s.evictions.Set(), l); got != n.allows(want, l) || s.Granted.Of(l.Chain) != wantRoles.Of(l.Chain) {
+				s.t.Errorf("%s: member %t with roles %v, because of what the tables dropped", l.Name, got, s.Granted.Of(l.Chain))
+			}
+		}
+	}
+}
+
+func TestSignersLeaveHeadroomForEvictions(t *testing.T) {
+	w, root := newWorld(t)
+	w.TableLimit = 32
+	ops := w.admit(root, "ops", 1)
+	a, b, c := w.host(root, "a"), w.host(root, "b"), w.host(root, "c")
+	w.fill(ops, 28)
+	wantText(t, New(w.Facts).CheckNewToken(root.Key(), false, true), "reserved for removals", "g2g evict "+ops.ID().Short())
+	wantText(t, w.do(root, Request{Peer: a.ID()}).Warnings, "stores 29 revocation records")
+	w.fill(ops, 31)
+	_, err := w.try(root, Request{Peer: b.ID()})
+	wantText(t, err, "only with --force")
+	w.do(root, Request{Peer: b.ID(), Force: true})
+	if _, err := w.try(nil, Request{Peer: c.ID(), Force: true}); !errors.Is(err, records.ErrFull) {
+		t.Errorf("eviction at a full table: %v", err)
+	}
+	w.do(root, Request{Peer: a.ID(), Vouch: true}) // it replaces a record
+	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "members drop these records", " by ops")
+}
+
+func TestLargeRecordsCountByTheirSize(t *testing.T) {
+	w, root := newWorld(t)
+	for i := range 900 {
+		w.Existing = append(w.Existing, rulings.Sealed{
+			Ruling:    pki.Ruling{Sealer: root.Key(), Node: pki.ID{1, byte(i), byte(i >> 8)}},
+			Statement: pki.Envelope{Payload: make([]byte, 4096)}, Chain: root.chain,
+		})
+	}
+	if err := New(w.Facts).CheckNewToken(root.Key(), false, true); !errors.Is(err, records.ErrFull) {
+		t.Errorf("new token: %v", err)
+	}
+}
+
+// Allow lists refuse an ID that has joined again because of a record whose signer has since been evicted.
+func TestRecordThatListsNeedIsNotDisplaced(t *testing.T) {
+	w, root := newWorld(t)
+	w.TableLimit = 32
+	ops, old := w.admit(root, "ops", 1), w.host(root, "old")
+	laptop := w.host(ops, "laptop")
+	w.do(ops, Request{Peer: laptop.ID()})
+	w.host(root, "laptop")
+	w.fill(ops, 30)
+	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "regain access", "laptop")
+	_, err := w.try(root, Request{Peer: old.ID()})
+	wantText(t, err, "the table is full", "laptop")
+	w.do(nil, Request{Peer: laptop.ID()})
+	w.do(root, Request{Peer: old.ID()})
+}
+
+func TestSignerIsNotReinstatedIfItsRecordsNoLongerFit(t *testing.T) {
+	w, root := newWorld(t)
+	w.TableLimit = 32
+	ops := w.admit(root, "ops", 1)
+	w.host(ops, "host")
+	w.fill(ops, 24)
+	w.do(root, Request{Peer: ops.ID()})
+	wantText(t, w.do(root, Request{Peer: ops.ID(), Vouch: true}).Warnings, "check who returns")
+	w.do(root, Request{Peer: ops.ID()})
+	w.Existing = w.Existing[:1]
+	w.fill(root, 24)
+	_, err := w.try(root, Request{Peer: ops.ID(), Vouch: true})
+	wantText(t, err, "may no longer fit")
+}
+
+func TestRoleCanBeRemovedAtAFullTable(t *testing.T) {
+	w, root := newWorld(t)
+	w.TableLimit = 16
+	a, b, shared, other := w.host(root, "a"), w.host(root, "b"), w.admit(root, "shared", 1), w.admit(root, "other", 1)
+	for _, m := range []*member{a, b, shared} {
+		token, _ := m.chain.Token(1)
+		w.grant(root, pki.Grant{Token: token, Roles: named("web")})
+	}
+	w.fillGrants(root, 14)
+	_, err := w.trySetRoles(root, RoleRequest{Peer: a.ID(), Roles: named("db")})
+	wantText(t, err, "reserved for removals")
+	w.setRoles(root, a, "", "")
+	w.fillGrants(root, 16)
+	w.setRoles(root, b, "", "")
+	w.wantRoles("after the removal", b, "")
+	_, err = w.trySetRoles(root, RoleRequest{Peer: shared.ID()})
+	wantText(t, err, "the table is full", "--token")
+	if w.wantRoles("after the refusal", other, "web"); len(w.Granted.All()) != 16 {
+		t.Errorf("%d grants", len(w.Granted.All()))
+	}
+}
+
+// A signer's records about unknown IDs matter only below a kept member that can have descendants.
+func TestSignerOfManyRecordsCanBeRetired(t *testing.T) {
+	w, root := newWorld(t)
+	ops := w.admit(root, "ops", 1)
+	w.host(ops, "host")
+	w.do(root, Request{Peer: w.host(ops, "laptop").ID()})
+	w.fill(root, 2*maxCarried)
+	_, err := w.try(nil, Request{Peer: root.ID(), KeepOthers: true})
+	wantText(t, err, "first retire its descendants")
+	w.do(root, Request{Peer: ops.ID(), KeepOthers: true})
+	w.do(nil, Request{Peer: root.ID(), KeepOthers: true})
+	w.wantAccess("host")
+}
+
+// A narrowed member still holds its grants. One that never had authority must not be able to block commands.
+func TestGrantsOfANarrowedSignerKeepTheirSpace(t *testing.T) {
+	for _, narrowed := range []bool{false, true} {
+		w, root := newWorld(t)
+		w.TableLimit = 16
+		ops := w.admit(root, "ops", 1)
+		if narrowed {
+			w.setRoles(root, ops, "", "")
+		}
+		w.fillGrants(ops, 16)
+		if err := New(w.Facts).CheckNewToken(root.Key(), true, false); errors.Is(err, records.ErrFull) != narrowed {
+			t.Errorf("narrowed %t: %v", narrowed, err)
+		}
+	}
+}
