@@ -30,7 +30,7 @@ type modelLists struct {
 	entries   map[*modelMember]string
 	again     map[*modelMember]bool // the entry was written after that member's last eviction
 	reported  bool                  // a command listed the member as evicted, and none has reinstated it
-	doubtful  bool                  // a command warned that lists refuse it, or may have undone one of its evictions
+	doubtful  bool                  // a command warned that lists refuse it, or may have undone or dropped one of its evictions
 	rejoined  bool
 	namesRole bool     // its list has an entry for modelRole
 	names     []string // all that it has had
@@ -51,7 +51,9 @@ func (m *accessModel) withRules(tn *testNode) {
 	forwarding(tn)
 	routing(m.backend)(tn)
 	tn.cfg.Routes[0].Allow, tn.cfg.Routes[0].NoHealthCheck, tn.cfg.Forwards[0].Allow = Allow(), true, Allow()
-	tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": tn.cfg.Routes[0].Allow} }
+	tn.editOptions = func(o *Options) {
+		o.Allow, o.tableLimit = map[string]AllowList{"test.Echo": tn.cfg.Routes[0].Allow}, m.tableLimit
+	}
 	tn.onStart = func(n *Node) { _ = handleFor(n, n.cfg.Load().Routes[0].Allow) } // checkLists notices a failure
 }
 
@@ -113,7 +115,7 @@ func (m *accessModel) rejoin() {
 	x := m.pick(func(x *modelMember) bool {
 		_, err := m.members[0].self.Trust().Rulings.Judge(x.chain)
 		e, evicted := errors.AsType[*pki.Eviction](err)
-		return evicted && (e.Ruling.Node != x.id || e.Ruling.Sealer.ID() != m.members[0].id) // or no issuer could admit it
+		return evicted && (e.Ruling.Node != x.id || e.Ruling.Sealer.ID() != m.members[0].id || m.founder != nil) // or no issuer could admit it
 	})
 	if x == nil {
 		m.change(m.pick(func(x *modelMember) bool { return x != m.members[0] }))
@@ -165,6 +167,10 @@ func (m *accessModel) noteReport(req gossip.RuleRequest, done admin.Ruled) {
 		if evicts && member && !x.running && x.chain.Mode() == pki.Server && !named {
 			m.t.Errorf("%s is stopped, but the warnings do not name it: %q", x.name, done.Warnings)
 		}
+		x.doubtful = x.doubtful || slices.ContainsFunc(done.Warnings, func(w string) bool {
+			return strings.Contains(w, "can regain access") && strings.Contains(w, x.id.Short()) &&
+				strings.Contains(fmt.Sprint(done.Warnings), " "+x.name+" by ") // the command had to drop that record
+		})
 		x.doubtful = x.doubtful || x.rejoined && (!member && req.Vouch || slices.ContainsFunc(done.Warnings, func(w string) bool {
 			return strings.Contains(w, "until you allow them again") && strings.Contains(w+",", " "+x.name+",")
 		}))

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
@@ -43,6 +44,10 @@ type accessModel struct {
 	newcomers []pki.Chain    // for each of those, a node that nobody knows
 	trace     []string
 	grants    map[grantKey]modelGrant
+
+	// These are set for an old network, which has several roots and tables that are nearly full.
+	founder    *pki.Identity
+	tableLimit int
 }
 
 // Real nodes, some behind NAT, are admitted, stopped, forgotten, renamed, allowed, evicted, kept, vouched
@@ -56,6 +61,8 @@ type accessModel struct {
 //     evicted or has been allowed again, or if it names a role that the caller holds;
 //   - every node sees the roles that follow from the reported grants, and no eviction has given one;
 //   - a name finds every member that ever had it.
+//
+// With an odd seed, the founder key adds roots and signs some changes, and the tables fill up.
 //
 // The subtests named "removals" do not wait for the network to settle; see removalModel.
 func TestAccessModel(t *testing.T) {
@@ -76,7 +83,10 @@ func TestAccessModel(t *testing.T) {
 			t.Parallel()
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				m := &accessModel{testNetwork: nw, backend: nw.backend(), random: rand.New(rand.NewPCG(seed, 33)), grants: map[grantKey]modelGrant{}}
-				m.enroll(nw.startFounder(m.withRules))
+				m.tableLimit = int(seed%2) * smallTable
+				if m.enroll(nw.startFounder(m.withRules)); m.tableLimit != 0 {
+					m.age()
+				}
 				for step := 0; step < 48 && !t.Failed(); step++ {
 					m.step(step)
 				}
@@ -90,6 +100,41 @@ func TestAccessModel(t *testing.T) {
 			})
 		})
 	}
+}
+
+// age leaves half of each table in use, and the rest filled by a root that has been retired.
+func (m *accessModel) age() {
+	first := m.members[0]
+	m.founder = first.founderKey()
+	first.fillTables(smallTable / 2)
+	retired := m.joinRoot(100, m.founder, first.testNode, m.withRules)
+	m.advance(5 * time.Second)
+	retired.fillTables(smallTable)
+	req := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: retired.ID()}}
+	retired.stop()
+	testutil.Must(operatorAt{first.testNode, m.founder}.rule(context.Background(), req))
+}
+
+// at returns an operator on x, who may have the founder key.
+func (m *accessModel) at(x *modelMember) operatorAt {
+	if m.founder == nil || m.random.IntN(3) > 0 {
+		return operatorAt{testNode: x.testNode}
+	}
+	m.note("with the founder key:")
+	return operatorAt{m.members[0].testNode, m.founder}
+}
+
+// issue returns a new token, unless a table is full or the founder key has narrowed the issuer.
+func (m *accessModel) issue(issuer *modelMember, req gossip.NominateRequest) (token pki.Token, ok bool) {
+	token, _, err := issuer.Nominate(context.Background(), req)
+	if !m.isFull(err) && (m.founder == nil || !errors.Is(err, gossip.ErrNotAbove)) {
+		testutil.NoError(m.t, err)
+	}
+	return token, err == nil
+}
+
+func (m *accessModel) isFull(err error) bool {
+	return m.tableLimit != 0 && errors.Is(err, records.ErrFull)
 }
 
 func forgetsSoon(tn *testNode) { tn.cfg.Dead.Keep = time.Minute }
@@ -177,11 +222,19 @@ func (m *accessModel) admit() {
 	issuer := m.pick(func(x *modelMember) bool {
 		return m.isActive(x) && x.chain.MayNominate() && len(x.cfg.Gossip.Advertise) == 0
 	})
+	if m.founder != nil && len(m.members)%4 == 1 {
+		m.enroll(m.joinRoot(len(m.members), m.founder, issuer.testNode, m.withRules))
+		m.note("%s joins as a root", m.members[len(m.members)-1].name)
+		return
+	}
 	req := gossip.NominateRequest{Mode: pki.Server, Life: 24 * time.Hour, Standing: m.random.IntN(3) == 0}
 	if m.random.IntN(5) == 0 {
 		req.Mode = pki.Client
 	}
-	token := issuer.newToken(req)
+	token, issued := m.issue(issuer, req)
+	if !issued {
+		return
+	}
 	if text := token.Reveal(); req.Standing {
 		chain := testutil.Must(token.Admit(issuer.self.Member().Genesis, testutil.Identity("newcomer").Key(), time.Now()))
 		m.tokens, m.newcomers = append(m.tokens, text), append(m.newcomers, chain)
@@ -253,7 +306,7 @@ func (m *accessModel) randomRequest(target *modelMember) gossip.RuleRequest {
 	if _, ok := m.judge(target.chain); !ok && m.random.IntN(4) > 0 {
 		return gossip.RuleRequest{Peer: target.id, Vouch: true}
 	}
-	if m.random.IntN(3) == 0 {
+	if m.random.IntN(3) == 0 && !token.IsZero() {
 		req.Peer, req.Token = pki.ID{}, token.String()
 	}
 	return req
@@ -271,14 +324,14 @@ func (m *accessModel) change(target *modelMember) {
 		chains = append(chains, x.chain)
 	}
 	before, without := m.members[0].self.Trust().Rulings, m.choices(func(x *modelMember) bool { return !m.holds(x) })
-	rule := adminBackend{operator.Node}.Rule
+	rule := m.at(operator).rule
 	preview, err := rule(context.Background(), admin.RuleRequest{RuleRequest: req, DryRun: true})
 	var done admin.Ruled
 	if err == nil {
 		done, err = rule(context.Background(), admin.RuleRequest{RuleRequest: req})
 	}
 	m.note("%s, about %s: vouch %t, token %q, keep %t: %v", operator.name, target.name, req.Vouch, req.Token, req.KeepOthers, err)
-	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !errors.Is(err, ErrUnreachable) {
+	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !errors.Is(err, ErrUnreachable) && !m.isFull(err) {
 		m.t.Errorf("unexpected error: %v", err)
 	}
 	m.settleDown()

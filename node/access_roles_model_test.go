@@ -41,14 +41,14 @@ func (m *accessModel) granted(c pki.Chain) (result modelGrant) {
 		return modelGrant{holds: m.granted(c.Until(last - 1)).holds}
 	}
 	result.mayGrant = last == 0
-	for i := range last {
-		signer := c.Until(i)
-		g, ok := m.grants[grantKey{signer: signer.Subject(), chain: c.Hash()}]
-		if !ok && signer.Subject() == link.Nominator {
+	for i, above := range c.Links() {
+		signer := c.Until(i - 1) // zero for the founder key
+		g, ok := m.grants[grantKey{signer: above.Nominator, chain: c.Hash()}]
+		if !ok && above.Nominator == link.Nominator {
 			g, ok = m.grants[grantKey{signer: link.Nominator, token: token}]
 		}
 		if _, member := m.judge(signer); ok {
-			may := member && m.granted(signer).mayGrant
+			may := i == 0 || member && m.granted(signer).mayGrant
 			result = modelGrant{g.holds && may, g.mayGrant && may && !standing && c.MayNominate()}
 			break
 		}
@@ -84,9 +84,9 @@ func (m *accessModel) changeRoles() {
 		req.Peer, req.Token, req.KeepMayGrant = pki.ID{}, token.String(), true
 	}
 	held := m.holds(target)
-	done, err := adminBackend{operator.Node}.ChangeRoles(context.Background(), admin.RolesRequest{RoleRequest: req})
+	done, err := m.at(operator).changeRoles(req)
 	m.note("%s sets the roles of %s to %q, may grant %q unless %t: %v", operator.name, target.name, req.Roles, req.MayGrant, req.KeepMayGrant, err)
-	if err != nil && !errors.Is(err, gossip.ErrNotAbove) {
+	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !m.isFull(err) {
 		m.t.Errorf("unexpected error: %v", err)
 	}
 	if m.record(done); err == nil && m.isActive(target) && m.holds(target) == req.Roles.IsZero() {
@@ -105,7 +105,10 @@ func (m *accessModel) changeRoles() {
 // replaceToken has a pod switch to a new standing token of the first member.
 func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
 	root := m.members[0]
-	token := root.newToken(gossip.NominateRequest{Mode: x.chain.Mode(), Life: 24 * time.Hour, Standing: true, Roles: roles})
+	token, issued := m.issue(root, gossip.NominateRequest{Mode: x.chain.Mode(), Life: 24 * time.Hour, Standing: true, Roles: roles})
+	if !issued {
+		return
+	}
 	m.grants[grantKey{signer: root.chain.Subject(), token: token.ID()}] = modelGrant{holds: !roles.IsZero()}
 	testutil.NoError(m.t, x.enroller.UseToken(context.Background(), token.Reveal(), ""))
 	m.note("%s switches to token %s with roles %q", x.name, token.ID(), roles)

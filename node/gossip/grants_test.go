@@ -141,3 +141,16 @@ func TestSecondVouchRevivesNoDiscardedGrant(t *testing.T) {
 		}
 	}
 }
+
+// An issuer finds that a token with an expiring grant has a member, as after a rollback or a restore.
+func TestIssuerKeepsTheGrantOfAUsedToken(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	token, _ := b.chain.Token(1)
+	g := pki.Grant{Signer: a.identity.Key(), Token: token, Version: pki.Ruling{}.Next(nw.now), Until: nw.now.Unix()}
+	a.step(func() { testutil.NoError(t, a.SignGrants(nw.now, g)) })
+	nw.advance(2 * time.Minute)
+	// A later version would override a removal that the issuer has lost.
+	if held := b.Roles().Held(g); held.Until != 0 || held.Version != g.Version+1 {
+		t.Errorf("the grant %+v became %+v", g, held.Grant)
+	}
+}

@@ -101,14 +101,27 @@ func (n *Network) rulingUsage(added ...pki.Ruling) (u usage, exposed []string) {
 	}
 	u.used, u.total = slots(kept), slots(all)
 	if u.total > u.used && u.mayDrop() {
-		history, laterSet, laterHistory := n.historyWith(added...), pki.NewRulings(rest), n.historyOf(rest)
-		for _, l := range n.links {
-			if n.allows(laterSet, l) && (!n.allows(set, l) || refused(history, l) && !refused(laterHistory, l)) {
-				exposed = append(exposed, fmt.Sprintf("%s (%s)", n.label(l.id), l.id.Short()))
-			}
-		}
+		exposed = n.exposedBy(added, rest)
 	}
 	return u, exposed
+}
+
+// exposedBy names the members that would gain access if only the remaining records were kept.
+func (n *Network) exposedBy(added, remaining []pki.Ruling) (names []string) {
+	set, history, laterSet, laterHistory := n.with(added...), n.historyWith(added...), pki.NewRulings(remaining), n.historyOf(remaining)
+	for _, l := range n.links {
+		gains := n.allows(laterSet, l) && (!n.allows(set, l) || refused(history, l) && !refused(laterHistory, l))
+		if _, pod := l.Chain.StandingToken(); pod && set.Names(l.id) && !n.allows(set, l) {
+			// If it loads another token, lists refuse it only while a record names it.
+			history.Add(l.Chain)
+			laterHistory.Add(l.Chain)
+			gains = gains || history.EvictedAt(l.id, pki.Chain{}) != 0 && laterHistory.EvictedAt(l.id, pki.Chain{}) == 0
+		}
+		if gains {
+			names = append(names, fmt.Sprintf("%s (%s)", n.label(l.id), l.id.Short()))
+		}
+	}
+	return names
 }
 
 func slots(list []rulings.Sealed) float64 {
@@ -175,8 +188,8 @@ func (p *planner) checkRulingCapacity(fraction float64) error {
 		return err
 	}
 	if len(exposed) > 0 {
-		why := "these regain access once the records of evicted signers are dropped to free space, " +
-			"so evict them with --founder-key: " + listFirst(exposed)
+		why := "these can regain access once the records of evicted signers are dropped to free space, " +
+			"so evict them again, on an ancestor or with --founder-key: " + listFirst(exposed)
 		// A plan that frees space or resolves one of them must pass, or a member could make itself impossible to evict.
 		if after.used > before.used && len(exposed) >= len(exposedBefore) && after.total > fraction*after.limit {
 			return fmt.Errorf("%w: %s", records.ErrFull, why)

@@ -180,11 +180,14 @@ func TestRecordThatListsNeedIsNotDisplaced(t *testing.T) {
 	laptop := w.host(ops, "laptop")
 	w.do(ops, Request{Peer: laptop.ID()})
 	w.host(root, "laptop")
+	pod := w.pod(w.standing(ops), "pod") // it could still do the same
+	w.do(ops, Request{Peer: pod.ID()})
 	w.fill(ops, 30)
-	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "regain access", "laptop")
+	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "regain access", "laptop", "pod")
 	_, err := w.try(root, Request{Peer: old.ID()})
 	wantText(t, err, "the table is full", "laptop")
 	w.do(nil, Request{Peer: laptop.ID()})
+	w.do(root, Request{Peer: pod.ID()})
 	w.do(root, Request{Peer: old.ID()})
 }
 

@@ -80,9 +80,10 @@ func (p *planner) keepsAccess(rulings *pki.Rulings, l *link) bool {
 // CheckCarried returns an error if revocation records would void grants that signer has not replaced,
 // and does not replace with the given ones.
 func (n *Network) CheckCarried(signer pki.Key, records []pki.Ruling, grants ...pki.Grant) error {
-	p := &planner{Network: n, signer: signer, Plan: Plan{Rulings: records}}
-	p.Grants = lists.Map(grants, func(g pki.Grant) Grant { return Grant{Grant: g} })
-	if p.carryGrants(); len(p.Grants) > len(grants) {
+	replaced := *n
+	replaced.Granted = n.Granted.With(n.with(), grants...)
+	p := &planner{Network: &replaced, signer: signer, Plan: Plan{Rulings: records}}
+	if p.carryGrants(); len(p.Grants) > 0 {
 		return Refusal("the change would void grants that have not been signed again; run the command again, with a current version of g2g")
 	}
 	return nil

@@ -1,0 +1,164 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// An operatorAt runs commands on a node. If founder is set, it signs with that key as g2g does.
+type operatorAt struct {
+	*testNode
+	founder *pki.Identity
+}
+
+func (o operatorAt) signGrants(grants ...pki.Grant) [][]byte {
+	return lists.Map(grants, func(g pki.Grant) []byte {
+		return testutil.Must(g.Sign(o.founder, o.genesis().Network())).AppendBinary(nil)
+	})
+}
+
+func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
+	return lists.Map(list, func(r pki.Ruling) []byte {
+		return testutil.Must(r.Seal(o.founder, o.genesis().Network())).AppendBinary(nil)
+	})
+}
+
+func (o operatorAt) rule(ctx context.Context, req admin.RuleRequest) (admin.Ruled, error) {
+	req.Founder = o.founder != nil
+	plan, err := adminBackend{o.Node}.Rule(ctx, req)
+	if err == nil && req.Founder && !req.DryRun && len(plan.Rulings) > 0 {
+		req.Sealed, req.SignedGrants = o.signRulings(plan.Rulings...), o.signGrants(plan.Unsigned()...)
+		_, err = adminBackend{o.Node}.Rule(ctx, req)
+	}
+	return plan, err
+}
+
+func (o operatorAt) changeRoles(req access.RoleRequest) (admin.Ruled, error) {
+	req.Founder = o.founder != nil
+	plan, err := adminBackend{o.Node}.ChangeRoles(context.Background(), admin.RolesRequest{RoleRequest: req})
+	if err == nil && req.Founder {
+		_, err = adminBackend{o.Node}.ChangeRoles(context.Background(), admin.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
+	}
+	return plan, err
+}
+
+const smallTable = 16
+
+func withSmallTables(tn *testNode) { tn.editOptions = func(o *Options) { o.tableLimit = smallTable } }
+
+// fillTables signs records about unknown subjects until each table holds the given number.
+func (tn *testNode) fillTables(total int) {
+	testutil.NoError(tn.nw.t, tn.loop.Durably(context.Background(), tn.loop.Do, func(now time.Time, machine *gossip.Machine) (err error) {
+		for i := len(machine.Roles().All()); i < total; i++ {
+			err = errors.Join(err, machine.SignGrants(now, pki.Grant{Token: pki.TokenID{2, byte(i)}, Version: 1}))
+		}
+		for i := len(machine.Facts(now, nil).Existing); i < total; i++ {
+			r := pki.Ruling{Node: pki.ID{2, byte(i)}, Version: 1}
+			err = errors.Join(err, machine.Rule(now, testutil.Must(r.Seal(tn.self.Identity, tn.genesis().Network()))))
+		}
+		return err
+	}))
+	tn.nw.advance(10 * time.Second)
+}
+
+// A member has filled both tables. Retiring it needs records in both, and must displace only its own.
+func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
+	for _, withKey := range []bool{false, true} {
+		t.Run(fmt.Sprint("founder key ", withKey), func(t *testing.T) {
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				web, nodes := roleSet("web"), []*testNode{nw.startFounder(withSmallTables)}
+				admit := func(issuer *testNode) *testNode {
+					token := issuer.newToken(gossip.NominateRequest{Roles: web, MayGrant: web})
+					nodes = append(nodes, testutil.Must(nw.joinWithToken(len(nodes), token.Reveal(), issuer, withSmallTables)))
+					nw.advance(3 * time.Second)
+					return nodes[len(nodes)-1]
+				}
+				root := operatorAt{testNode: nodes[0]}
+				if withKey {
+					root.founder = root.founderKey()
+				}
+				ops, deep := admit(root.testNode), admit(admit(root.testNode))
+				app, laptop := admit(ops), admit(deep)
+				deep.evictAndWait(laptop, root.testNode)
+				ops.fillTables(smallTable)
+
+				evict := func(tn *testNode) error {
+					_, err := root.rule(nw.t.Context(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
+					return err
+				}
+				if err := evict(app); !errors.Is(err, records.ErrFull) {
+					t.Errorf("evict at a full table: %v", err)
+				}
+				testutil.NoError(t, evict(ops))
+				root.roleToken("web", time.Hour)
+				nw.advance(30 * time.Second)
+				laptop.refusedBy("evicted by", root.testNode, app, deep)
+				for _, tn := range []*testNode{root.testNode, app, deep} {
+					if tn.self.RolesOf(app.self.Member().Chain()) != web || tn.self.RolesOf(deep.self.Member().Chain()) != web {
+						t.Errorf("%s sees a member without its role", tn.name)
+					}
+				}
+				stopAll(nodes)
+			})
+		})
+	}
+}
+
+func TestTokensLeaveHeadroom(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		tn := nw.startFounder(withSmallTables)
+		defer tn.stop()
+		tn.fillTables(smallTable * 7 / 8)
+		before, o := len(tn.gossipSnapshot().Nominations), operatorAt{tn, tn.founderKey()}
+		token, record, err := pki.NewStanding(rand.Reader, o.founder, pki.Chain{}, tn.genesis().Network(), pki.Server, time.Now(), time.Hour, "", nil)
+		testutil.NoError(t, err)
+		grant := pki.Grant{Token: token.ID(), Version: 1, Until: token.Ends(), Roles: roleSet("web")}
+
+		var errs [4]error
+		_, _, errs[0] = tn.Nominate(nw.t.Context(), NominateRequest{Roles: grant.Roles})
+		_, _, errs[1] = tn.Nominate(nw.t.Context(), NominateRequest{Standing: true})
+		_, errs[2] = adminBackend{tn.Node}.Rule(nw.t.Context(), admin.RuleRequest{Sealed: o.signRulings(record)})
+		_, errs[3] = adminBackend{tn.Node}.ChangeRoles(nw.t.Context(), admin.RolesRequest{Signed: o.signGrants(grant)})
+		for i, err := range errs {
+			if !errors.Is(err, records.ErrFull) {
+				t.Errorf("request %d: %v", i, err)
+			}
+		}
+		if len(tn.gossipSnapshot().Nominations) != before {
+			t.Error("a refused token is listed")
+		}
+	})
+}
+
+func TestOnlyAUsedTokenKeepsItsGrant(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		root, web := nw.startFounder(), roleSet("web")
+		root.newToken(gossip.NominateRequest{Roles: web})
+		root.roleToken("web", time.Hour)
+		app := testutil.Must(nw.joinWithToken(1, root.newToken(gossip.NominateRequest{Roles: web}).Reveal(), root))
+		root.crash()
+		chain := app.self.Member().Chain()
+		app.stop()
+		nw.advance(31 * 24 * time.Hour)
+		root.start()
+		defer root.stop()
+		nw.advance(2 * time.Minute)
+		testutil.NoError(t, root.loop.Do(nw.t.Context(), func(_ time.Time, machine *gossip.Machine) {
+			if set := machine.Roles(); len(set.All()) != 1 || set.Of(chain).Roles != web {
+				t.Errorf("%d grants remain, and the member holds %q", len(set.All()), set.Of(chain).Roles)
+			}
+		}))
+	})
+}
