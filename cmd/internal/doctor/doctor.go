@@ -43,7 +43,9 @@ The checks cover the data directory, the configuration and the system clock. If 
 the command first reports the node's own diagnosis, such as a stall, a blocked port, a partition or
 a slow disk. It then checks the node's ports, certificate, advertised addresses, relays,
 connections to peers, the dimension of their data, and recent warnings, and tests each route and
-forward as "g2g why SERVICE" does. If the node is not running, the command checks whether it could start.
+forward as "g2g why SERVICE" does. It warns if the network nears a limit on evictions, grants or
+admissions, or if no running member can admit others. If the node is not running, the command checks
+whether it could start.
 
 Each result has one of three levels:
 

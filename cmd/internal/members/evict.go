@@ -83,7 +83,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "do not evict the known members that joined through the peer or with the token")
 	c.Flags().BoolVar(&e.reinstate, "reinstate", false,
 		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
-	parsed := e.addKeepFlags(c, "proceed even if no member knows the peer, or the members to keep cannot all be listed")
+	parsed := e.addKeepFlags(c, "proceed even if no member knows the peer, the members to keep cannot all be listed, or the table is nearly full")
 	key := founderFlag(c)
 	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))

@@ -49,7 +49,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 	var o changeOptions
 	key := founderFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
-	parsed := o.addKeepFlags(c, "proceed even if the members to keep cannot all be listed")
+	parsed := o.addKeepFlags(c, "proceed even if the members to keep cannot all be listed, or the table is nearly full")
 	o.addFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if cli.IsToken(args[0]) {

@@ -162,7 +162,7 @@ func (p *planner) checkGrowth(before, after usage, fraction float64) error {
 	if after.used > before.used && after.used > fraction*after.limit {
 		reserve := map[float64]string{
 			additionFraction: ", and the rest is reserved for removals",
-			evictionFraction: ", and g2g evict uses the rest only with --force, on one node at a time",
+			evictionFraction: ", and evictions use the rest only with --force, on one node at a time",
 		}[fraction]
 		if after.used > after.limit {
 			reserve = ""
