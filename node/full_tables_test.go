@@ -101,6 +101,10 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				if err := evict(app); !errors.Is(err, records.ErrFull) {
 					t.Errorf("evict at a full table: %v", err)
 				}
+				planned := operatorAt{root.testNode, root.founderKey()}.signRulings(pki.Ruling{Node: app.ID(), Out: true, Version: 1})
+				if _, err := (adminBackend{root.Node}).Rule(nw.t.Context(), admin.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
+					t.Errorf("a record that was planned before the table filled up: %v", err)
+				}
 				testutil.NoError(t, evict(ops))
 				root.roleToken("web", time.Hour)
 				nw.advance(30 * time.Second)

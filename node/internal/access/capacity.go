@@ -2,6 +2,7 @@ package access
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -226,9 +227,9 @@ func (p *planner) checkCapacity() error {
 func (p *planner) checkReturningSigners() error {
 	after, _ := p.rulingUsage(p.Rulings...)
 	for _, l := range lists.Filter(p.sponsors(p.after()), func(l *link) bool { return !hasAccess(l) }) {
-		since, displaced := pki.Ruling{}.Next(p.EvictedAt(l.id)), 0 // each later record has displaced about one
-		if after.mayDrop() {
-			displaced = lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Version >= since })
+		displaced := 0 // about one for each record since its eviction
+		if eviction, ok := errors.AsType[*pki.Eviction](l.denied); ok && after.mayDrop() {
+			displaced = lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Version >= eviction.Ruling.Version })
 		}
 		if p.Granted.IsDropped(l.Chain.Subject()) || after.used+float64(displaced) > after.limit {
 			return fmt.Errorf("%w: the records that %s signed may no longer fit; have it join again with a new data directory", records.ErrFull, p.label(l.id))

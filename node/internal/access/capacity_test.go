@@ -204,6 +204,11 @@ func TestSignerIsNotReinstatedIfItsRecordsNoLongerFit(t *testing.T) {
 	w.fill(root, 24)
 	_, err := w.try(root, Request{Peer: ops.ID(), Vouch: true})
 	wantText(t, err, "may no longer fit")
+
+	w.Existing = w.Existing[23:]
+	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), []roles.Signed{{Grant: pki.Grant{Signer: ops.Key()}, Dropped: true}}).Set()
+	_, err = w.try(root, Request{Peer: ops.ID(), Vouch: true})
+	wantText(t, err, "may no longer fit")
 }
 
 func TestRoleCanBeRemovedAtAFullTable(t *testing.T) {
