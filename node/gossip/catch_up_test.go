@@ -125,7 +125,7 @@ func TestRestartDoesNotWaitForEvictedPeers(t *testing.T) {
 func TestLaterRootCatchesUpWithoutAddresses(t *testing.T) {
 	nw, a, _ := convergedPair(t)
 	for _, later := range []time.Duration{0, time.Second} {
-		cfg := a.Machine.cfg
+		cfg := a.cfg
 		cfg.Chain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, a.identity.Key(), startTime.Add(later)))
 		m := testutil.Must(New(cfg, nw.now, Saved{}))
 		if first := later == 0; m.CaughtUp(nw.now) != first || m.RolesSynchronized() != first {

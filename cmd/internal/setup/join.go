@@ -278,9 +278,10 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 	err = local.PortHint(err, o.dir, loaded.Config)
 	if o.founder != nil && !r.Entered() { // a token may have admitted the identity, which a retry then needs
 		for _, name := range created {
-			if path := filepath.Join(o.dir, name); os.Remove(path) != nil { // while the node holds the lock
-				defer os.Remove(path) // the directory is empty only once the socket is closed
-			}
+			_ = os.Remove(filepath.Join(o.dir, name)) // while the node holds the lock
+		}
+		if slices.Contains(created, ".") {
+			defer func() { _ = os.Remove(o.dir) }() // it is empty only once the socket is closed
 		}
 	}
 	if stopErr := r.Stop(); err == nil {
