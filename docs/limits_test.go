@@ -257,12 +257,27 @@ func limitsPage(title, introduction string, groups []limitGroup) string {
 	return b.String()
 }
 
+// growingCounts ends the page of the limits that users meet. A tilde stands for a backquote.
+var growingCounts = strings.ReplaceAll(`
+## Counts that grow
+
+| Count | Warning | Result at the limit | Way out |
+| --- | --- | --- | --- |
+| Admission records | ~g2g evict~ and ~g2g peers --admitted~, once records were dropped | The node [drops old records](membership.md#absent-members). Once all nodes have dropped that of an evicted ID, allow lists accept it if it joins again. | Evict retired machines, and remove their IDs from allow lists. Expired members are dropped after 30 days. |
+| Former names | None | The node keeps the earliest. | Use the node ID. |
+| Token records and their uses | None | The issuer refuses new tokens or joins. | They are dropped a day after the token expires. |
+| Address cache | None | The least recently seen member is replaced. | Evicted, expired and [short-lived](peers.md#missing-members) members are dropped, and other members of standing tokens after a day. For the rest, run ~g2g forget~. |
+| Certificate revocations | None | The [command fails](membership.md#certificate-revocation). | They expire after 30 days. |
+| Data origins and purges | In the log, at the limit | The node forgets the oldest origins without samples, and then ignores new ones. | ~g2g data purge~ |
+| Seed addresses | None | ~g2g seeds add~ fails. Learned addresses replace the oldest. | ~g2g seeds remove~ |
+`, "~", "`")
+
 func TestLimitsPagesAreCurrent(t *testing.T) {
 	for page, want := range map[string]string{
 		"reference/limits.md": limitsPage("Limits",
 			"These limits apply with default settings. See [Configuration](config.md) for the valid range of each setting,\n"+
 				"[Services](services.md#limits) for calls and tunnels, and [Protocol limits](../internals/protocol-limits.md) for\n"+
-				"the sizes of messages.", userLimits),
+				"the sizes of messages.", userLimits) + growingCounts,
 		"internals/protocol-limits.md": limitsPage("Protocol limits",
 			"An implementation of the [protocol](protocol.md) must observe these limits, in addition to\n"+
 				"[those that users meet](../reference/limits.md). The protocol says how a node handles a message that exceeds one.",

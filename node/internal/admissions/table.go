@@ -135,6 +135,7 @@ type Table struct {
 	stored  int // records in the file, including superseded ones
 	unsaved bool
 	rewrite bool
+	rulings *pki.Rulings // as of the last Prune
 }
 
 // New returns a table with the contents of a saved log.
@@ -177,9 +178,28 @@ func (t *Table) Add(r Record) (firstUse bool) {
 	return r.Used() && !before.Used()
 }
 
-// trim drops a sixteenth of a full table, so that the cost is shared by many additions.
+// trim drops a sixteenth of a full table, so that the cost is shared by many additions. Permanent
+// members, members of standing tokens and evicted members share the table 4:1:1, so that churn cannot
+// displace the members that an eviction has to keep. A share that is not used goes to the others.
 func (t *Table) trim() {
-	ordered := byPriority(t.entries, 0)
+	var permanent, standing, evicted, ordered []*entry
+	for _, e := range t.entries {
+		switch _, err := t.rulings.Judge(e.Chain); {
+		case err != nil:
+			evicted = append(evicted, e)
+		case e.standing():
+			standing = append(standing, e)
+		default:
+			permanent = append(permanent, e)
+		}
+	}
+	classes := [][]*entry{byPriority(permanent, 0), byPriority(standing, 0), byPriority(evicted, 0)}
+	for len(ordered) < len(t.entries) {
+		for i, share := range []int{4, 1, 1} {
+			n := min(share, len(classes[i]))
+			ordered, classes[i] = append(ordered, classes[i][:n]...), classes[i][n:]
+		}
+	}
 	t.entries, t.bytes, t.rewrite = nil, 0, true
 	for _, e := range ordered {
 		if len(t.entries) < Max-Max/16 && t.bytes < MaxBytes-MaxBytes/16 {
@@ -225,6 +245,7 @@ func byPriority(entries []*entry, depth int) []*entry {
 
 // Prune drops the records of memberships that expired long ago.
 func (t *Table) Prune(now time.Time, rulings *pki.Rulings) {
+	t.rulings = rulings
 	longAgo := now.Add(-expiredFor)
 	t.entries = slices.DeleteFunc(t.entries, func(e *entry) bool {
 		if e.Seen > longAgo.UnixMilli() {
