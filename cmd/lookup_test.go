@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +20,7 @@ type largeNetwork struct {
 	clitest.FakeRuler
 	outside    []*adminpb.Peer // members that only a lookup finds
 	exhaustive bool
+	askedAll   bool
 }
 
 func serveLargeNetwork(t *testing.T, outside ...*adminpb.Peer) *largeNetwork {
@@ -51,9 +53,15 @@ func (f *largeNetwork) Members(_ *adminpb.MembersRequest, stream grpc.ServerStre
 	return stream.Send(last)
 }
 
-func (f *largeNetwork) Admissions(_ *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
+func (f *largeNetwork) Admissions(r *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
 	last := &adminpb.AdmissionsResponse{}
-	for _, p := range f.outside {
+	known := f.outside
+	if r.GetLocal() {
+		known = slices.DeleteFunc(slices.Clone(known), func(p *adminpb.Peer) bool { return !slices.Contains(f.Shows[0].Peers, p) })
+	} else {
+		f.askedAll = true
+	}
+	for _, p := range known {
 		last.Members = append(last.Members, &adminpb.Admission{Id: p.GetId(), Name: p.GetName(), State: "absent"})
 	}
 	if !f.exhaustive {
@@ -86,6 +94,21 @@ func TestEvictNeverGuessesAName(t *testing.T) {
 		if got.code != c.code || !strings.Contains(got.err, c.said) || (len(f.Evicts) == 1) != (c.code == cli.ExitDone) {
 			t.Errorf("%s, exhaustive %t: exit %d, %d evictions: %s", c.peer, c.exhaustive, got.code, len(f.Evicts), got.err)
 		}
+	}
+}
+
+func (*largeNetwork) Connect(stream adminpb.Admin_ConnectServer) error {
+	r, err := stream.Recv()
+	_ = stream.Send(&adminpb.ConnectResponse{Path: &adminpb.PathCheck{}})
+	_ = stream.Send(&adminpb.ConnectResponse{Data: []byte(strings.Join(r.GetAllow(), ","))})
+	return err
+}
+
+func TestConnectFindsANameWithoutAskingEveryone(t *testing.T) {
+	f := serveLargeNetwork(t, outsidePeer(20, "db"))
+	f.exhaustive = false
+	if got := run(t, "", nil, "connect", "ssh", "db", "--dir", f.Dir); got.code != cli.ExitDone || got.out != clitest.FakeID(20) || f.askedAll {
+		t.Errorf("got %+v; asked every member: %t", got, f.askedAll)
 	}
 }
 

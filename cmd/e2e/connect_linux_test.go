@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -91,6 +92,11 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	near.connectOnce("s", strings.NewReader("echo\n"+large), 0, large+"bye", "connected to far")
 	near.connectOnce("s far", strings.NewReader("reset\n"), 1, "", "reset")
 	near.connectOnce("s far", strings.NewReader("close\n"), 0, "closed", "")
+	var many sync.WaitGroup
+	for range 50 { // more than the queries that one member may run at once
+		many.Go(func() { near.connectOnce("s far", strings.NewReader("close\n"), 0, "closed", "") })
+	}
+	many.Wait()
 
 	// Input still arrives after the service's half-close has ended the output.
 	c := near.command("g2g", "connect", "--dir", near.dir, "s", "far")

@@ -14,6 +14,7 @@ import (
 const (
 	missingSpacing = 10 * time.Second // between two reports of the missing members to other nodes
 	returnPatience = 15 * time.Second // for finding the members that were running before a crash
+	departureDelay = 20 * time.Second // for the verdicts on all members that went silent together
 )
 
 // Missing describes a server-mode member that went silent together with others. The record of
@@ -30,6 +31,8 @@ func (m *Machine) missing(now time.Time) []Missing {
 	if len(silent) == 0 {
 		return nil
 	}
+	departed := m.departed(now)
+	silent = slices.DeleteFunc(silent, func(r admissions.Record) bool { return departed[r.Chain.Subject()] })
 	var live []admissions.Record
 	for _, e := range m.view.Entries() {
 		if e.Server() && running(e) {
@@ -114,7 +117,7 @@ func (m *Machine) reportMissing(now time.Time) {
 	a.nextReport = now.Add(missingSpacing)
 	m.watchMembers(now)
 	missing := m.missing(now)
-	if len(missing) == 0 {
+	if m.pruneCache(now, missing); len(missing) == 0 {
 		if now.Sub(a.lastMissing) > view.Forget {
 			a.Dismiss(now.Add(-view.Forget))
 		}
@@ -145,5 +148,53 @@ func (m *Machine) takeAbsences(now time.Time, from pki.ID, reports []admissions.
 	}
 	if len(newer) > 0 && m.view.Get(from) != nil {
 		m.send(now, from, PushRequest{Absences: newer})
+	}
+}
+
+// departed returns the short-lived members that are presumed to have finished, among those that are
+// silent and the given absent ones. See [admissions.Table.Departed].
+func (m *Machine) departed(now time.Time, absent ...admissions.Record) map[pki.Key]bool {
+	var live []admissions.Record
+	if m.mode() == pki.Server {
+		live = append(live, admissionOf(m.ownRecord, now))
+	}
+	for _, e := range m.view.Entries() {
+		switch r := admissionOf(e.Contact, e.Born()); {
+		case !e.Server():
+		case e.State == view.Dead && e.Reason == "silent" && e.Listed() || running(e) && e.Unreachable:
+			r.Absence = admissions.Absence{Silent: true, Since: r.Seen}
+			absent = append(absent, r)
+		case running(e):
+			live = append(live, r)
+		}
+	}
+	return m.admissions.Departed(now, append(absent, m.silent(now)...), live)
+}
+
+// pruneCache drops the addresses of departed and former members, which would otherwise take the dials
+// that heal a partition, and delay the catch-up after a restart. One that returns calls this node.
+func (m *Machine) pruneCache(now time.Time, missing []Missing) {
+	informed := m.Whole(now) && len(m.active.ids) > 0 && m.admissions.recoverAt.IsZero()
+	var absent []admissions.Record
+	for _, a := range m.cache.entries {
+		r, e := m.admissions.Get(a.Chain), m.view.Get(a.ID)
+		if e != nil {
+			r.Seen = e.Born().UnixMilli()
+		}
+		if !r.Chain.IsZero() && (e == nil && informed || e != nil && e.State.Fallen()) && now.Sub(time.UnixMilli(r.Seen)) > departureDelay {
+			r.Absence = admissions.Absence{Since: r.Seen}
+			absent = append(absent, r)
+		}
+	}
+	if len(absent) == 0 {
+		return
+	}
+	departed := m.departed(now, absent...)
+	for _, r := range absent {
+		id := r.Chain.Subject().ID()
+		replaced := informed && r.Replaced(now) && !slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
+		if departed[r.Chain.Subject()] || replaced || m.checkChain(now, r.Chain) != nil {
+			m.cache.drop(id)
+		}
 	}
 }

@@ -81,6 +81,7 @@ type Peer struct {
 	Suspect     bool          // its age exceeds both the threshold and the allowance for its interval
 	Failures    int           // unanswered calls from this node that are evidence of a failure
 	Witnesses   int           // other members that also suspect the peer
+	ShortLived  bool          // it does not respond, and is presumed to be a finished job
 }
 
 // Snapshot returns the state of the machine at the given time.
@@ -105,7 +106,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		evaluated[a.ID] = a
 	}
 	s.Groups, s.Floor, s.Order = m.distances.Groups(), m.distances.Floor(), m.Order(now)
-	paths, positions := m.distances.Paths(now), map[pki.ID]int{}
+	paths, positions, departed := m.distances.Paths(now), map[pki.ID]int{}, m.departed(now)
 	for i, p := range s.Order {
 		positions[p.ID] = i + 1
 	}
@@ -114,7 +115,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 			continue
 		}
 		p := m.peer(now, e, evaluated[e.ID])
-		p.Path, p.Position = paths[e.ID], positions[e.ID]
+		p.Path, p.Position, p.ShortLived = paths[e.ID], positions[e.ID], departed[e.Key]
 		s.Peers = append(s.Peers, p)
 	}
 	alive := m.alive()

@@ -2424,7 +2424,8 @@ type Peer struct {
 	// The direct threshold: the peer is late if it reports a heartbeat age above this one itself. It
 	// has no allowance for gossip delay. 0 for a client-mode peer, or if limit_ms is lower.
 	DirectLimitMs int64    `protobuf:"varint,39,opt,name=direct_limit_ms,json=directLimitMs,proto3" json:"direct_limit_ms,omitempty"`
-	Roles         []string `protobuf:"bytes,40,rep,name=roles,proto3" json:"roles,omitempty"` // The roles that the peer holds, according to this node's grants.
+	Roles         []string `protobuf:"bytes,40,rep,name=roles,proto3" json:"roles,omitempty"`                              // The roles that the peer holds, according to this node's grants.
+	ShortLived    bool     `protobuf:"varint,41,opt,name=short_lived,json=shortLived,proto3" json:"short_lived,omitempty"` // True if the peer does not respond and is presumed to be a finished job, which findings ignore.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2737,6 +2738,13 @@ func (x *Peer) GetRoles() []string {
 		return x.Roles
 	}
 	return nil
+}
+
+func (x *Peer) GetShortLived() bool {
+	if x != nil {
+		return x.ShortLived
+	}
+	return false
 }
 
 type EventsRequest struct {
@@ -9105,8 +9113,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xed\n" +
-	"\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\x8e\v\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9149,7 +9156,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\foffers_relay\x18% \x01(\bR\voffersRelay\x12>\n" +
 	"\rdial_failures\x18& \x03(\v2\x19.g2g.admin.v1.DialFailureR\fdialFailures\x12&\n" +
 	"\x0fdirect_limit_ms\x18' \x01(\x03R\rdirectLimitMs\x12\x14\n" +
-	"\x05roles\x18( \x03(\tR\x05roles\x1a7\n" +
+	"\x05roles\x18( \x03(\tR\x05roles\x12\x1f\n" +
+	"\vshort_lived\x18) \x01(\bR\n" +
+	"shortLived\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +

@@ -217,7 +217,7 @@ func (d *diagnosis) peers() {
 	var known, alive, left int
 	for _, p := range d.snapshot.GetPeers() {
 		switch {
-		case p.GetMode() == "client", p.GetState() == "evicted":
+		case p.GetMode() == "client", p.GetState() == "evicted", p.GetState() == "dead" && p.GetShortLived():
 		case p.GetState() == "left":
 			left++
 		case p.GetState() == "alive":

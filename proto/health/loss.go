@@ -33,7 +33,7 @@ func LossOf(s *adminpb.Snapshot) Loss {
 	var silent, heard []*adminpb.Peer
 	for _, p := range s.GetPeers() {
 		switch {
-		case p.GetMode() == "client":
+		case p.GetMode() == "client", p.GetShortLived() && isSilent(p):
 		case isSilent(p):
 			silent = append(silent, p)
 		case isHeard(p):

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -19,6 +20,9 @@ const (
 
 	// standingPatience is how long a minority that joined with standing tokens counts as missing.
 	standingPatience = 24 * time.Hour
+
+	// shortLife is how long after joining a member of a standing token may be just a job.
+	shortLife = time.Hour
 
 	// maxDowntime is how long after a crash a node still expects the members that it was watching.
 	maxDowntime = 24 * time.Hour
@@ -182,6 +186,43 @@ func Missing(now time.Time, silent, live []Record) []Record {
 		return nil
 	}
 	return silent
+}
+
+// Departed returns the absent members that are presumed to be finished jobs. They joined with a standing
+// token and ran for less than shortLife, or for less than a day and less than they have been absent.
+// live holds the running servers, including this node.
+//
+// Young pods behind a partition look the same. A member has therefore not departed if a lasting one went
+// silent with it, or if the servers that outlived it are young pods too, apart from at most one.
+func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool {
+	if !slices.ContainsFunc(absent, Record.standing) {
+		return nil
+	}
+	joined := map[pki.Key]int64{} // a renewal does not make a member young again
+	for _, e := range t.entries {
+		joined[e.Chain.Subject()] = min(e.Chain.IssuedAt(), cmp.Or(joined[e.Chain.Subject()], e.Chain.IssuedAt()))
+	}
+	young := func(r Record, at int64, limit time.Duration) bool {
+		return r.standing() && at-1000*cmp.Or(joined[r.Chain.Subject()], r.Chain.IssuedAt()) < limit.Milliseconds()
+	}
+	brief := func(r Record) bool {
+		return young(r, r.Absence.Since, min(max(shortLife, now.Sub(time.UnixMilli(r.Absence.Since))), standingPatience))
+	}
+	lost, departed := lists.Filter(absent, func(r Record) bool { return r.Absence.Silent && !brief(r) }), map[pki.Key]bool{}
+	for _, r := range lists.Filter(absent, brief) {
+		at := r.Absence.Since
+		lasting := lists.Count(live, func(o Record) bool { return !young(o, at, shortLife) })
+		outlived := lists.Count(live, func(o Record) bool { return !young(o, at, 0) })
+		departed[r.Chain.Subject()] = (lasting > 1 || lasting == 1 && outlived == 1) && !slices.ContainsFunc(lost, func(o Record) bool {
+			return max(at-o.Absence.Since, o.Absence.Since-at) <= silenceWindow.Milliseconds()
+		})
+	}
+	return departed
+}
+
+// Replaced reports whether the member joined with a standing token and has not been seen for a day.
+func (r Record) Replaced(now time.Time) bool {
+	return r.standing() && now.Sub(time.UnixMilli(r.Seen)) > standingPatience
 }
 
 func (r Record) standing() bool {

@@ -62,6 +62,43 @@ func TestMissing(t *testing.T) {
 	}
 }
 
+// admitPod returns a member that joined with a new standing token of the root.
+func admitPod(name string, joined time.Time) Record {
+	genesis, root := root()
+	token, _, _ := pki.NewStanding(rand.Reader, testutil.Identity("root"), root.Chain, genesis.Network(), pki.Server, start, 720*time.Hour, "", []string{"a:1"})
+	return Record{Name: name, Chain: testutil.Must(token.Admit(genesis, testutil.Identity(name).Key(), joined)), Seen: joined.UnixMilli()}
+}
+
+func TestDeparted(t *testing.T) {
+	_, root := root()
+	cut := start.Add(48 * time.Hour)
+	pod := func(name string, age time.Duration) Record { return admitPod(name, cut.Add(-age)) }
+	job, servers := pod("job", time.Minute), []Record{root, root.admit("db", start)}
+	for name, c := range map[string]struct {
+		silent, live []Record
+		after        time.Duration
+		want         bool // of the first silent member
+	}{
+		"job":                      {[]Record{job}, servers, 0, true},
+		"long job":                 {[]Record{pod("p", 2*time.Hour)}, servers, time.Hour, false},
+		"long job, later":          {[]Record{pod("p", 2*time.Hour)}, servers, 3 * time.Hour, true},
+		"old pod":                  {[]Record{pod("p", 25*time.Hour)}, servers, 500 * time.Hour, false},
+		"renewed pod":              {[]Record{job, pod("job", 25*time.Hour)}, servers, 0, false},
+		"with a permanent member":  {[]Record{job, root.admit("web", start)}, servers, 0, false},
+		"network of new pods":      {[]Record{job}, []Record{root, pod("p", time.Minute)}, 5 * time.Hour, false},
+		"network of old pods":      {[]Record{job}, []Record{root, pod("p", 2*time.Hour)}, 0, true},
+		"one server and a new job": {[]Record{job}, []Record{root, pod("p", -time.Minute)}, time.Hour, true},
+		"client without servers":   {[]Record{job}, nil, 0, false},
+	} {
+		for i := range c.silent {
+			c.silent[i].Absence = Absence{Silent: true, Since: cut.UnixMilli()}
+		}
+		if got := New(Log{Records: c.silent}).Departed(cut.Add(c.after), c.silent, c.live)[c.silent[0].Chain.Subject()]; got != c.want {
+			t.Errorf("%s: departed is %t", name, got)
+		}
+	}
+}
+
 func TestDismissedSilenceIsSaved(t *testing.T) {
 	_, root := root()
 	table, id := New(Log{}), root.Chain.Subject().ID()

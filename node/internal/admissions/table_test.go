@@ -55,6 +55,26 @@ func TestFloodOfAdmissions(t *testing.T) {
 	}
 }
 
+func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
+	testenv.Long(t)
+	_, root := root()
+	table, later := New(Log{}), start.Add(time.Hour)
+	table.Add(root.admit("laptop", start))
+	var evictions []pki.Ruling
+	for i := range Max {
+		id := testutil.Identity(fmt.Sprint("old", i)).ID()
+		evictions = append(evictions, pki.Ruling{Sealer: root.Chain.Subject(), Node: id, Out: true, Version: 1})
+	}
+	table.Prune(start, pki.NewRulings(evictions))
+	for i := range Max {
+		table.Add(root.admit(fmt.Sprint("old", i), later))
+		table.Add(admitPod(fmt.Sprint("pod", i), later))
+	}
+	if table.Len() > Max || !has(table, "laptop") {
+		t.Errorf("%d records, laptop: %t", table.Len(), has(table, "laptop"))
+	}
+}
+
 // The log reproduces the table, and stays proportional to it.
 func TestChanges(t *testing.T) {
 	_, root := root()

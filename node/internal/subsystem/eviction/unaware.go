@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// maxUnaware limits the names in a warning. A fleet can have thousands of departed pods.
-const maxUnaware = 32
+// These limit the names in a warning. A fleet can have thousands of departed pods.
+const maxUnaware, maxUnawarePods = 32, 3
 
 // warnOfUnaware returns a warning that names the members that may not learn of an eviction: those that
 // are absent, did not answer, or depend on the evicted members as relays. It returns nil if there are
@@ -68,9 +68,9 @@ func unaware(network *access.Network, missed []fanout.Member, judge func(access.
 			machines = append(machines, m.Label())
 		}
 	}
-	names := slices.Concat(machines, pods)
-	if more := len(names) - maxUnaware; more > 0 {
-		names = append(names[:maxUnaware], fmt.Sprintf("%d more (see g2g peers --admitted)", more))
+	names, limit := slices.Concat(machines, pods), min(maxUnaware, len(machines)+maxUnawarePods)
+	if more := len(names) - limit; more > 0 {
+		names = append(names[:limit], fmt.Sprintf("%d more (see g2g peers --admitted)", more))
 	}
 	return strings.Join(names, ", ")
 }

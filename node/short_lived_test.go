@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+func (tn *testNode) cachedAddresses() (n int) {
+	testutil.NoError(tn.nw.t, tn.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) { n = len(m.Reserve()) }))
+	return n
+}
+
+// expectRoleCalls checks that the callers can connect by name to a listener that requires a role.
+func (tn *testNode) expectRoleCalls(role string, callers ...*testNode) {
+	tn.nw.t.Helper()
+	l := testutil.Must(tn.Listen(role, Allow("role:"+role)))
+	defer l.Close()
+	for _, caller := range callers {
+		dialed, accepted := caller.connect(tn.cfg.Name+":"+role, l)
+		tn.nw.expectExchange("a call as "+role, dialed, accepted)
+		_, _ = dialed.Close(), accepted.Close()
+	}
+}
+
+// withoutRefusals makes dials to the stopped nodes from number 250 on time out, as if their hosts were gone.
+func withoutRefusals(tn *testNode) {
+	dial := tn.dial
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := dial(ctx, address)
+		if err != nil && !strings.HasPrefix(address, "10.0.0.") {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return conn, err
+	}
+}
+
+func TestKilledRunnersLeaveNoTrace(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
+	for _, mode := range []pki.Mode{pki.Server, pki.Client} {
+		t.Run(mode.String(), func(t *testing.T) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				root := nw.startFounder(withoutRefusals)
+				db := nw.joinServer(1, root, withoutRefusals)
+				token := root.newToken(gossip.NominateRequest{Mode: mode, Standing: true, Life: 24 * time.Hour, Roles: roleSet("ci")}).Reveal()
+				nodes := []*testNode{root, db, nw.joinClient(2, root, withoutRefusals)}
+				nodes = append(nodes, nw.joinManyWithToken(3, 1, token, root, withoutRefusals)...) // a longer job
+				for pipeline := range 4 {
+					runners := nw.joinManyWithToken(250+9*pipeline, 9, token, root, withoutRefusals)
+					nw.settle()
+					nw.keepFindings(10*time.Second, slices.Concat(nodes, runners))
+					db.expectRoleCalls("ci", runners...)
+					for _, runner := range runners {
+						runner.kill()
+					}
+					nw.keepFindings(15*time.Second, nodes)
+				}
+				nw.keepFindings(time.Minute, nodes)
+				for _, tn := range nodes {
+					if got := tn.cachedAddresses(); got > 3 {
+						t.Errorf("%s keeps %d addresses", tn.name, got)
+					}
+				}
+				db.stop()
+				db.start()
+				nw.waitFor(3*time.Second, "roles count again", func() bool { return db.gossipSnapshot().RolesSynchronized })
+				nw.keepFindings(time.Minute, nodes)
+			})
+		})
+	}
+}
+
+func TestOnlyServerOutlivesItsRunners(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		token := root.newStandingToken(24 * time.Hour)
+		runners := nw.joinManyWithToken(1, 3, token, root)
+		nw.advance(20 * time.Second)
+		for _, runner := range runners {
+			runner.kill()
+		}
+		nw.advance(time.Minute) // without any peer, it may take itself for isolated
+		next := nw.joinManyWithToken(4, 1, token, root)
+		nw.settle()
+		nw.keepFindings(time.Minute, append(next, root))
+	})
+}
+
+func TestPartitionOfNewPodsIsReported(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		f := &fence{sides: map[netip.Addr]int{}}
+		nodes := []*testNode{nw.newNode(0)}
+		for i := 1; i < 5; i++ {
+			nodes = append(nodes, nw.newNode(i))
+		}
+		for i, tn := range nodes {
+			f.around(tn, min(i/2, 1))
+		}
+		testutil.Must(Found(nodes[0].dir, nodes[0].cfg, "test"))
+		nodes[0].start()
+		token := nodes[0].newStandingToken(24 * time.Hour)
+		for _, pod := range nodes[1:] {
+			pod.start()
+			testutil.NoError(t, pod.joinVia(token, nodes[0]))
+		}
+		nw.advance(20 * time.Second)
+		f.raise(nodes)
+		for _, pause := range []time.Duration{time.Minute, shorter(11 * time.Minute)} {
+			nw.advance(pause)
+			nw.keepFindings(time.Second, nodes[:2], health.Partitioned)
+			nw.keepFindings(time.Second, nodes[2:], health.Outage)
+		}
+		f.up.Store(false)
+		nw.waitForAlivePeers(rejoinTimeout, nodes, 4)
+	})
+}
