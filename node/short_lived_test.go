@@ -74,6 +74,9 @@ func TestKilledRunnersLeaveNoTrace(t *testing.T) {
 					}
 				}
 				db.stop()
+				if mode == pki.Server { // otherwise, the root is alone
+					nw.keepFindings(3*time.Second, []*testNode{root})
+				}
 				db.start()
 				nw.waitFor(3*time.Second, "roles count again", func() bool { return db.gossipSnapshot().RolesSynchronized })
 				nw.keepFindings(time.Minute, nodes)

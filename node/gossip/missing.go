@@ -159,12 +159,13 @@ func (m *Machine) departed(now time.Time, absent ...admissions.Record) map[pki.K
 		live = append(live, admissionOf(m.ownRecord, now))
 	}
 	for _, e := range m.view.Entries() {
-		switch r := admissionOf(e.Contact, e.Born()); {
-		case !e.Server():
-		case e.State == view.Dead && e.Reason == "silent" && e.Listed() || running(e) && e.Unreachable:
+		r := admissionOf(e.Contact, e.Born())
+		if e.Server() && (e.State == view.Dead && e.Reason == "silent" && e.Listed() || running(e) && e.Unreachable) {
 			r.Absence = admissions.Absence{Silent: true, Since: r.Seen}
 			absent = append(absent, r)
-		case running(e):
+		}
+		// A permanent server counts while it restarts, or finished jobs would look like lost pods again.
+		if e.Server() && (running(e) && !e.Unreachable || !r.Standing() && e.State != view.Evicted && len(m.active.ids) > 0) {
 			live = append(live, r)
 		}
 	}
@@ -192,7 +193,8 @@ func (m *Machine) pruneCache(now time.Time, missing []Missing) {
 	departed := m.departed(now, absent...)
 	for _, r := range absent {
 		id := r.Chain.Subject().ID()
-		replaced := informed && r.Replaced(now) && !slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
+		replaced := informed && r.Standing() && now.Sub(time.UnixMilli(r.Seen)) > admissions.StandingPatience &&
+			!slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
 		if departed[r.Chain.Subject()] || replaced || m.checkChain(now, r.Chain) != nil {
 			m.cache.drop(id)
 		}

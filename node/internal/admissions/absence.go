@@ -18,8 +18,8 @@ const (
 	silenceWindow = 15 * time.Second // members that go silent within this time are assumed to share a cause
 	missingShare  = 10               // at least one in this many members must be affected
 
-	// standingPatience is how long a minority that joined with standing tokens counts as missing.
-	standingPatience = 24 * time.Hour
+	// StandingPatience is how long a minority that joined with standing tokens counts as missing.
+	StandingPatience = 24 * time.Hour
 
 	// shortLife is how long after joining a member of a standing token may be just a job.
 	shortLife = time.Hour
@@ -72,7 +72,7 @@ func (t *Table) Return(id pki.ID, watched bool) {
 // standing tokens are never expected, because they come and go. With the zero record, it unmarks all.
 func (t *Table) Expect(id pki.ID, latest Record) {
 	for _, e := range t.entries {
-		expected := e.id == id && e.Chain.Hash() == latest.Chain.Hash() && e.Chain.Mode() == pki.Server && !e.standing()
+		expected := e.id == id && e.Chain.Hash() == latest.Chain.Hash() && e.Chain.Mode() == pki.Server && !e.Standing()
 		if expected && t.setSigned(e, latest) || e.id == id && e.Expected != expected {
 			e.Expected, e.unsaved, t.unsaved = expected, true, true
 		}
@@ -167,7 +167,7 @@ func Missing(now time.Time, silent, live []Record) []Record {
 	joined, standingJoined := map[string]int64{}, int64(0) // the latest admissions, in Unix milliseconds
 	for _, r := range live {
 		at := r.Chain.IssuedAt() * 1000
-		if joined[r.Name] = max(joined[r.Name], at); r.standing() {
+		if joined[r.Name] = max(joined[r.Name], at); r.Standing() {
 			standingJoined = max(standingJoined, at)
 		}
 	}
@@ -179,8 +179,8 @@ func Missing(now time.Time, silent, live []Record) []Record {
 	})
 	slices.SortStableFunc(silent, func(a, b Record) int { return cmp.Compare(b.Absence.Since, a.Absence.Since) })
 	if silent = together(silent); len(silent) <= len(live) {
-		replaced := max(standingJoined, now.Add(-standingPatience).UnixMilli())
-		silent = together(slices.DeleteFunc(silent, func(r Record) bool { return r.standing() && r.Absence.Since < replaced }))
+		replaced := max(standingJoined, now.Add(-StandingPatience).UnixMilli())
+		silent = together(slices.DeleteFunc(silent, func(r Record) bool { return r.Standing() && r.Absence.Since < replaced }))
 	}
 	if len(silent)*missingShare < len(silent)+len(live) {
 		return nil
@@ -190,12 +190,12 @@ func Missing(now time.Time, silent, live []Record) []Record {
 
 // Departed returns the absent members that are presumed to be finished jobs. They joined with a standing
 // token and ran for less than shortLife, or for less than a day and less than they have been absent.
-// live holds the running servers, including this node.
+// live holds the remaining servers, including this node.
 //
 // Young pods behind a partition look the same. A member has therefore not departed if a lasting one went
 // silent with it, or if the servers that outlived it are young pods too, apart from at most one.
 func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool {
-	if !slices.ContainsFunc(absent, Record.standing) {
+	if !slices.ContainsFunc(absent, Record.Standing) {
 		return nil
 	}
 	joined := map[pki.Key]int64{} // a renewal does not make a member young again
@@ -203,10 +203,10 @@ func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool 
 		joined[e.Chain.Subject()] = min(e.Chain.IssuedAt(), cmp.Or(joined[e.Chain.Subject()], e.Chain.IssuedAt()))
 	}
 	young := func(r Record, at int64, limit time.Duration) bool {
-		return r.standing() && at-1000*cmp.Or(joined[r.Chain.Subject()], r.Chain.IssuedAt()) < limit.Milliseconds()
+		return r.Standing() && at-1000*cmp.Or(joined[r.Chain.Subject()], r.Chain.IssuedAt()) < limit.Milliseconds()
 	}
 	brief := func(r Record) bool {
-		return young(r, r.Absence.Since, min(max(shortLife, now.Sub(time.UnixMilli(r.Absence.Since))), standingPatience))
+		return young(r, r.Absence.Since, min(max(shortLife, now.Sub(time.UnixMilli(r.Absence.Since))), StandingPatience))
 	}
 	lost, departed := lists.Filter(absent, func(r Record) bool { return r.Absence.Silent && !brief(r) }), map[pki.Key]bool{}
 	for _, r := range lists.Filter(absent, brief) {
@@ -220,12 +220,8 @@ func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool 
 	return departed
 }
 
-// Replaced reports whether the member joined with a standing token and has not been seen for a day.
-func (r Record) Replaced(now time.Time) bool {
-	return r.standing() && now.Sub(time.UnixMilli(r.Seen)) > standingPatience
-}
-
-func (r Record) standing() bool {
+// Standing reports whether the member joined with a standing token.
+func (r Record) Standing() bool {
 	_, ok := r.Chain.StandingToken()
 	return ok
 }

@@ -187,7 +187,7 @@ func (t *Table) trim() {
 		switch _, err := t.rulings.Judge(e.Chain); {
 		case err != nil:
 			evicted = append(evicted, e)
-		case e.standing():
+		case e.Standing():
 			standing = append(standing, e)
 		default:
 			permanent = append(permanent, e)
