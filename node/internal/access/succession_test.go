@@ -35,9 +35,10 @@ func TestSponsorOfManyMembers(t *testing.T) {
 	ops := w.admit(root, "ops", 1)
 	var last *member
 	for i := range pki.MaxKept + 1 {
-		if i == manyBranches-1 {
+		switch i {
+		case manyBranches - 1:
 			w.wantLimitWarning(root, "")
-		} else if i == manyBranches {
+		case manyBranches:
 			w.wantLimitWarning(root, "ops has admitted or taken over 200 members")
 		}
 		last = w.host(ops, fmt.Sprint("host ", i))
