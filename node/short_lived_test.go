@@ -129,3 +129,37 @@ func TestPartitionOfNewPodsIsReported(t *testing.T) {
 		nw.waitForAlivePeers(rejoinTimeout, nodes, 4)
 	})
 }
+
+// Two sites without a permanent server start after a long pause, and the link between them comes up later.
+func TestSitesOfPodsFindEachOtherAfterAPause(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		root, f := nw.startFounder(), &fence{sides: map[netip.Addr]int{}}
+		token := root.newStandingToken(90 * 24 * time.Hour)
+		var pods []*testNode
+		for i := range 4 {
+			pods = append(pods, nw.newNode(i+1))
+			f.around(pods[i], i/2)
+		}
+		for _, pod := range pods {
+			pod.start()
+			testutil.NoError(t, pod.joinVia(token, root))
+		}
+		nw.advance(20 * time.Second)
+		root.stop()
+		stopAll(pods)
+		nw.advance(2 * time.Hour)
+		for _, pod := range pods { // now they are old enough to take each other for finished jobs
+			pod.start()
+		}
+		nw.waitForAlivePeers(time.Minute, pods, 3)
+		stopAll(pods)
+		nw.advance(48 * time.Hour)
+		f.up.Store(true)
+		for _, pod := range pods {
+			pod.start()
+		}
+		nw.advance(2 * time.Minute)
+		f.up.Store(false)
+		nw.waitForAlivePeers(rejoinTimeout, pods, 3)
+	})
+}

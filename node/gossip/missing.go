@@ -191,11 +191,16 @@ func (m *Machine) pruneCache(now time.Time, missing []Missing) {
 		return
 	}
 	departed := m.departed(now, absent...)
+	// The other side of a partition keeps dialing a permanent server. Without one, both sides could give up.
+	permanent := func(c *view.Contact) bool { return c.Mode == pki.Server && !admissionOf(c, now).Standing() }
+	anchored := permanent(m.ownRecord) || slices.ContainsFunc(m.view.Entries(), func(e *view.Entry) bool {
+		return running(e) && !e.Unreachable && permanent(e.Contact)
+	})
 	for _, r := range absent {
 		id := r.Chain.Subject().ID()
 		replaced := informed && r.Standing() && now.Sub(time.UnixMilli(r.Seen)) > admissions.StandingPatience &&
 			!slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
-		if departed[r.Chain.Subject()] || replaced || m.checkChain(now, r.Chain) != nil {
+		if anchored && (departed[r.Chain.Subject()] || replaced) || m.checkChain(now, r.Chain) != nil {
 			m.cache.drop(id)
 		}
 	}
