@@ -93,3 +93,20 @@ func TestFormerMemberCannotBecomeARoot(t *testing.T) {
 		expectErrorContains(nw.t, err, "a root needs a new data directory")
 	})
 }
+
+// Every machine that an evicted member knew has been replaced, so it reaches the network only through a seed.
+func TestSeedReportsAnEviction(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		first := nw.startFounder()
+		laptop := nw.joinServer(1, first)
+		id := laptop.ID()
+		laptop.stop()
+		testutil.NoError(t, first.Evict(nw.t.Context(), id, "stolen"))
+		next := nw.joinRoot(2, first.founderKey(), first)
+		nw.advance(5 * time.Second)
+		first.stop()
+		laptop.cfg.Services = []string{next.Info().Gossip}
+		laptop.start()
+		nw.waitFor(time.Minute, "the laptop reports its eviction", func() bool { return laptop.gossipSnapshot().Evicted != "" })
+	})
+}

@@ -68,6 +68,9 @@ func (d *Dialer) DialSeed(v gossip.Visit) driver.Func {
 			return
 		}
 		machine.VisitFailed(now, v.Address, err.Error())
+		if why, rejected := transport.Rejected(err); rejected && !who.IsZero() {
+			machine.Rejected(now, who, why)
+		}
 		if transport.LeafRefused(err) {
 			machine.LeafRefused(now)
 		}
@@ -117,7 +120,7 @@ func (d *Dialer) greetSeed(m *membership.Member, v gossip.Visit) (who pki.ID, re
 	defer func() { _ = conn.Close() }()
 	answer, err := transport.Ask(ctx, conn, m.Gate, v.Request)
 	if err != nil {
-		return pki.ID{}, resp, err
+		return who, resp, err
 	}
 	resp, ok := answer.(gossip.JoinResponse)
 	if !ok {
