@@ -115,6 +115,9 @@ func (m *Machine) RecordAdmissions(now time.Time, reported []admissions.Record) 
 	m.saveAdmissions(now, true)
 }
 
+// SetListed names the IDs in this node's allow lists. A full table keeps their evicted admissions.
+func (m *Machine) SetListed(ids []pki.ID) { m.admissions.Listed = ids }
+
 // refreshAdmissions copies the last-seen times from the view, and drops outdated records.
 func (m *Machine) refreshAdmissions(now time.Time) {
 	if m.cfg.NoAdmissions {

@@ -136,6 +136,9 @@ type Table struct {
 	unsaved bool
 	rewrite bool
 	rulings *pki.Rulings // as of the last Prune
+
+	// Listed holds the IDs in the node's allow lists, which need their evicted admissions to refuse them.
+	Listed []pki.ID
 }
 
 // New returns a table with the contents of a saved log.
@@ -179,12 +182,14 @@ func (t *Table) Add(r Record) (firstUse bool) {
 }
 
 // trim drops a sixteenth of a full table, so that the cost is shared by many additions. Permanent
-// members, members of standing tokens and evicted members share the table 4:1:1, so that churn cannot
-// displace the members that an eviction has to keep. A share that is not used goes to the others.
+// members, members of standing tokens, evicted members and those of them that are listed share the table
+// 4:1:1:1, so that churn cannot displace the records that decide on access. A share that is not used goes to the others.
 func (t *Table) trim() {
-	var permanent, standing, evicted, ordered []*entry
+	var permanent, standing, evicted, listed, ordered []*entry
 	for _, e := range t.entries {
 		switch _, err := t.rulings.Judge(e.Chain); {
+		case err != nil && slices.Contains(t.Listed, e.id):
+			listed = append(listed, e)
 		case err != nil:
 			evicted = append(evicted, e)
 		case e.Standing():
@@ -193,9 +198,9 @@ func (t *Table) trim() {
 			permanent = append(permanent, e)
 		}
 	}
-	classes := [][]*entry{byPriority(permanent, 0), byPriority(standing, 0), byPriority(evicted, 0)}
+	classes := [][]*entry{byPriority(permanent, 0), byPriority(standing, 0), byPriority(evicted, 0), byPriority(listed, 0)}
 	for len(ordered) < len(t.entries) {
-		for i, share := range []int{4, 1, 1} {
+		for i, share := range []int{4, 1, 1, 1} {
 			n := min(share, len(classes[i]))
 			ordered, classes[i] = append(ordered, classes[i][:n]...), classes[i][n:]
 		}

@@ -60,7 +60,9 @@ func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
 	_, root := root()
 	table, later := New(Log{}), start.Add(time.Hour)
 	table.Add(root.admit("laptop", start))
-	var evictions []pki.Ruling
+	table.Add(root.admit("stolen", start))
+	table.Listed = []pki.ID{testutil.Identity("stolen").ID()}
+	evictions := []pki.Ruling{{Sealer: root.Chain.Subject(), Node: table.Listed[0], Out: true, Version: 1}}
 	for i := range Max {
 		id := testutil.Identity(fmt.Sprint("old", i)).ID()
 		evictions = append(evictions, pki.Ruling{Sealer: root.Chain.Subject(), Node: id, Out: true, Version: 1})
@@ -70,8 +72,8 @@ func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
 		table.Add(root.admit(fmt.Sprint("old", i), later))
 		table.Add(admitPod(fmt.Sprint("pod", i), later))
 	}
-	if table.Len() > Max || !has(table, "laptop") {
-		t.Errorf("%d records, laptop: %t", table.Len(), has(table, "laptop"))
+	if table.Len() > Max || !has(table, "laptop") || !has(table, "stolen") {
+		t.Errorf("%d records, laptop: %t, listed ID: %t", table.Len(), has(table, "laptop"), has(table, "stolen"))
 	}
 }
 

@@ -66,7 +66,10 @@ func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (c
 		return true
 	}
 	var doubtful map[pki.ID]int64
-	if e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { doubtful = doubts(now, m, listed) }) != nil {
+	if e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
+		m.SetListed(listed)
+		doubtful = doubts(now, m, listed)
+	}) != nil {
 		return false
 	}
 	complete = true
