@@ -263,10 +263,13 @@ var growingCounts = strings.ReplaceAll(`
 
 | Count | Warning | Result at the limit | Way out |
 | --- | --- | --- | --- |
-| Admission records | ~g2g evict~ and ~g2g peers --admitted~, once records were dropped | The node [drops old records](membership.md#absent-members). Once all nodes have dropped that of an evicted ID, allow lists accept it if it joins again. | Evict retired machines, and remove their IDs from allow lists. Expired members are dropped after 30 days. |
+| Revocation records and grants | ~g2g doctor~ and previews, at three quarters | Commands [refuse new ones](membership.md#full-tables), and removals last. | Retire the member that signed the most. |
+| Members that one node has admitted, or taken over from retired descendants | ~g2g doctor~, at 200 | ~g2g evict --keep-others~ fails for that node. | Evict some of them, and admit their replacements on another member. |
+| Length of an admission chain | ~g2g doctor~ and ~g2g evict~, at 12 | The member cannot issue tokens. | [Add a root.](../replace.md#the-first-node-is-lost) |
+| Admission records | ~g2g evict~ and ~g2g peers --admitted~, once records were dropped | The node [drops old records](membership.md#absent-members), but keeps those of permanent members and of the evicted IDs in its allow lists. | Evict retired machines, and remove their IDs from allow lists. Expired members are dropped after 30 days. |
 | Former names | None | The node keeps the earliest. | Use the node ID. |
 | Token records and their uses | None | The issuer refuses new tokens or joins. | They are dropped a day after the token expires. |
-| Address cache | None | The least recently seen member is replaced. | Evicted, expired and [short-lived](peers.md#missing-members) members are dropped, and other members of standing tokens after a day. For the rest, run ~g2g forget~. |
+| Address cache | None | The least recently seen member is replaced. | Evicted and expired members are dropped. While a permanent server runs, so are [short-lived](peers.md#missing-members) ones, and other members of standing tokens after a day. For the rest, run ~g2g forget~. |
 | Certificate revocations | None | The [command fails](membership.md#certificate-revocation). | They expire after 30 days. |
 | Data origins and purges | In the log, at the limit | The node forgets the oldest origins without samples, and then ignores new ones. | ~g2g data purge~ |
 | Seed addresses | None | ~g2g seeds add~ fails. Learned addresses replace the oldest. | ~g2g seeds remove~ |
