@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -109,4 +110,33 @@ func TestSeedReportsAnEviction(t *testing.T) {
 		laptop.start()
 		nw.waitFor(time.Minute, "the laptop reports its eviction", func() bool { return laptop.gossipSnapshot().Evicted != "" })
 	})
+}
+
+// Members return after every machine that they knew was replaced. Only one replacement has a known address.
+func TestReturningMembersFindARebuiltMachine(t *testing.T) {
+	for _, modes := range [][]pki.Mode{{pki.Server}, {pki.Client}, {pki.Server, pki.Server}} {
+		t.Run(fmt.Sprint(modes), func(t *testing.T) {
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				first := nw.startFounder()
+				db := nw.joinServer(1, first)
+				address := db.Info().Gossip
+				var away []*testNode
+				for i, mode := range modes {
+					away = append(away, nw.joinAs(mode, 2+i, first))
+				}
+				nw.advance(20 * time.Second)
+				stopAll(away)
+				next, old := nw.joinRoot(9, first.founderKey(), first), db.ID()
+				first.evictAndWait(db, next)
+				stopAll([]*testNode{first, db, next})
+				nw.advance(60 * 24 * time.Hour)
+				next.start()
+				nw.joinServer(1, next, func(tn *testNode) { tn.cfg.Gossip.Listen = address })
+				for _, tn := range away { // two of them find each other first
+					tn.start()
+				}
+				nw.waitFor(5*time.Minute, "the member learns of the eviction", func() bool { return away[0].self.Trust().Rulings.Names(old) })
+			})
+		})
+	}
 }

@@ -28,6 +28,9 @@ type seeds struct {
 	list  []Seed
 	next  time.Time // of the next dial
 	alone time.Time // when this node last had no active peer
+
+	nextReplaced time.Time // of the next dial in dialReplaced
+	replaced     int       // counts those dials
 }
 
 // peerSeeds returns up to most seed addresses that only peers advertise. It takes the first of each
@@ -107,4 +110,26 @@ func (m *Machine) dialSeeds(now time.Time) {
 	v := m.seedDial(now, s.Address)
 	v.Register = s.Register
 	m.effects.Visits = append(m.effects.Visits, v)
+}
+
+// dialReplaced dials the addresses of lost members in turn as seeds, during the same period as dialSeeds.
+// A machine that was rebuilt while this node was away answers there with another identity.
+func (m *Machine) dialReplaced(now time.Time) {
+	s, alone := &m.seeds, len(m.active.ids) == 0
+	if now.Before(s.nextReplaced) || now.Sub(s.alone) > seedAfter {
+		return
+	}
+	if s.nextReplaced = now.Add(seedDialSoon); alone {
+		s.nextReplaced = now.Add(seedEvery)
+	}
+	var addresses []string
+	for _, a := range m.cache.entries {
+		if state := m.peerStates[a.ID]; state != nil && state.failures >= failuresAllowed && (alone || m.view.Get(a.ID) == nil) {
+			addresses = append(addresses, a.Addresses...)
+		}
+	}
+	if len(addresses) > 0 {
+		m.effects.Visits = append(m.effects.Visits, m.seedDial(now, addresses[s.replaced%len(addresses)]))
+		s.replaced++
+	}
 }

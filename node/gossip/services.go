@@ -93,6 +93,7 @@ func (m *Machine) dialServices(now time.Time) {
 		m.dialService(now, &m.services.entries[i])
 	}
 	m.dialSeeds(now)
+	m.dialReplaced(now)
 }
 
 func (m *Machine) dialService(now time.Time, s *Service) {
