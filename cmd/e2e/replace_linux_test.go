@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// replacePrelude stands in for the reader of docs/replace.md, who confirms evictions and adds the founder
+// replacePrelude simulates the reader of docs/replace.md, who confirms evictions and adds the founder
 // key where the guide says so. The test starts the nodes itself, except that of a CI job.
 const replacePrelude = `
 ssh() { (export G2G_DIR="$PWD/$1" G2G_NAME="$1"; shift; "$@"); }

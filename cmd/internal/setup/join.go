@@ -170,6 +170,9 @@ func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedVie
 		if held.ID != "" {
 			err = fmt.Errorf("this node has already joined %s; a root needs a new data directory", held.Network())
 		}
+		if held.Joined().Depth == 1 {
+			err = fmt.Errorf("this node has already joined %s as a root; only another root needs a new data directory", held.Network())
+		}
 		return api.JoinedView{}, local.BusyHint(err)
 	}
 	token, err := local.ParseToken(o.token)

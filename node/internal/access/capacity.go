@@ -58,9 +58,15 @@ func (n *Network) howToFree(u usage) string {
 			commands = append(commands, "g2g evict "+l.id.Short()+" --keep-others")
 		}
 	}
-	slices.Reverse(commands)
-	return fmt.Sprintf("to free the %d that %s signed, retire it on an ancestor or with --founder-key (%s), "+
-		"and put short-lived machines on standing tokens", u.bySigner[top], n.label(top.ID()), listFirst(commands))
+	if slices.Reverse(commands); len(commands) == 0 { // the plan reinstates it
+		commands = []string{"g2g evict " + top.ID().Short() + " --keep-others"}
+	}
+	how := "retire it on an ancestor or with --founder-key"
+	if n.chainOf(top).Depth() == 1 {
+		how = "add a root with g2g join --founder-key, then retire this one with --founder-key"
+	}
+	return fmt.Sprintf("to free the %d that %s signed, %s (%s), and put short-lived machines on standing tokens",
+		u.bySigner[top], n.label(top.ID()), how, listFirst(commands))
 }
 
 // listFirst joins the first few names, and counts the others.
@@ -219,19 +225,20 @@ func (p *planner) checkCapacity() error {
 	if p.req.Force {
 		fraction = 1
 	}
-	return cmp.Or(p.checkRulingCapacity(fraction), p.checkGrantCapacity(1), p.checkReturningSigners())
+	err := cmp.Or(p.checkRulingCapacity(fraction), p.checkGrantCapacity(1))
+	return cmp.Or(p.checkReturningSigners(err != nil), err)
 }
 
 // checkReturningSigners handles the reinstated members whose records may have been dropped while they were
 // evicted. They still hold those records, which could overflow the tables.
-func (p *planner) checkReturningSigners() error {
+func (p *planner) checkReturningSigners(full bool) error {
 	after, _ := p.rulingUsage(p.Rulings...)
 	for _, l := range lists.Filter(p.sponsors(p.after()), func(l *link) bool { return !hasAccess(l) }) {
 		displaced := 0 // about one for each record since its eviction
 		if eviction, ok := errors.AsType[*pki.Eviction](l.denied); ok && after.mayDrop() {
 			displaced = lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Version >= eviction.Ruling.Version })
 		}
-		if p.Granted.IsDropped(l.Chain.Subject()) || after.used+float64(displaced) > after.limit {
+		if full || p.Granted.IsDropped(l.Chain.Subject()) || after.used+float64(displaced) > after.limit {
 			return fmt.Errorf("%w: the records that %s signed may no longer fit; have it join again with a new data directory", records.ErrFull, p.label(l.id))
 		}
 		if displaced > 0 && len(l.children) > 0 && len(p.Warnings) < maxWarnings {

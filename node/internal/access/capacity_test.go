@@ -241,7 +241,11 @@ func TestSignerOfManyRecordsCanBeRetired(t *testing.T) {
 	w.do(root, Request{Peer: w.host(ops, "laptop").ID()})
 	w.fill(root, 2*maxCarried)
 	_, err := w.try(nil, Request{Peer: root.ID(), KeepOthers: true})
-	wantText(t, err, "first retire its descendants")
+	wantText(t, err, "may apply below ops")
+	forced, err := New(w.Facts).Plan(w.Founder, Request{Peer: root.ID(), KeepOthers: true, Force: true})
+	if wantText(t, forced.Warnings, "regain access: ops", "stays so: laptop"); err != nil {
+		t.Error(err)
+	}
 	w.do(root, Request{Peer: ops.ID(), KeepOthers: true})
 	w.do(nil, Request{Peer: root.ID(), KeepOthers: true})
 	w.wantAccess("host")

@@ -26,14 +26,15 @@ func (p *planner) takeOver(r pki.Ruling, wanted func(*link) bool) pki.Ruling {
 // Only the records that pass the filter and may apply below an opened link are signed.
 func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
 	after := p.after()
+	open := p.openBranches(evicted, opened)
 	// A member that signed many records must remain possible to retire. Those about unknown subjects can be left
 	// out if no branch stays open that could contain the subjects.
-	skipUnknown := lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Sealer.ID() == evicted }) > maxCarried &&
-		!slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return len(p.unknownPins(r.Kept)) > 0 }) &&
-		!slices.ContainsFunc(p.links, func(l *link) bool {
-			_, below := l.Chain.Place(evicted)
-			return below && l.Chain.MayNominate() && opened(l)
-		})
+	skipUnknown := (len(open) == 0 || p.req.Force) &&
+		lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Sealer.ID() == evicted }) > maxCarried
+	if skipUnknown && len(open) > 0 {
+		p.warn("this drops the records of %s about IDs and tokens that no member knows; any that joined through these regain access: %s",
+			p.label(evicted), listFirst(open))
+	}
 	var names []string
 	for _, s := range p.Existing {
 		if skipUnknown && len(p.bySubject[subjectOf(s.Ruling)]) == 0 {
@@ -44,8 +45,9 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 			continue
 		}
 		if len(p.Rulings) > maxCarried {
-			return fmt.Errorf("more than %d revocation records of %s would have to be signed again; first retire its "+
-				"descendants that can issue tokens and revoke its standing tokens, or undo those records with --keep-others --reinstate", maxCarried, p.label(evicted))
+			return fmt.Errorf("more than %d revocation records of %s would have to be signed again, because they may apply below %s; "+
+				"retire or revoke those first, or evict with --force to drop the records about IDs that no member knows",
+				maxCarried, p.label(evicted), listFirst(open))
 		}
 		alone := pki.NewRulings([]pki.Ruling{s.Ruling})
 		p.add(p.takeOver(s.Ruling, func(l *link) bool {
@@ -57,6 +59,19 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 		p.warn("what %s evicted or revoked stays so: %s", p.label(evicted), strings.Join(names, ", "))
 	}
 	return nil
+}
+
+// openBranches names the opened links below an evicted member that can have descendants.
+func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names []string) {
+	for _, l := range p.links {
+		if _, below := l.Chain.Place(evicted); below && l.Chain.MayNominate() && opened(l) {
+			names = append(names, map[bool]string{false: p.label(l.id), true: "token " + l.token.String()}[l.standing])
+		}
+	}
+	if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return len(p.unknownPins(r.Kept)) > 0 }) {
+		names = append(names, "kept members that no one knows")
+	}
+	return names
 }
 
 // appliesBelow reports whether s may decide on a chain that continues from an opened link.

@@ -77,12 +77,9 @@ func (p *planner) keepsAccess(rulings *pki.Rulings, l *link) bool {
 	return p.allows(rulings, l) || l.standing && slices.ContainsFunc(l.children, func(pod *link) bool { return p.allows(rulings, pod) })
 }
 
-// CheckCarried returns an error if revocation records would void grants that signer has not replaced,
-// and does not replace with the given ones.
-func (n *Network) CheckCarried(signer pki.Key, records []pki.Ruling, grants ...pki.Grant) error {
-	replaced := *n
-	replaced.Granted = n.Granted.With(n.with(), grants...)
-	p := &planner{Network: &replaced, signer: signer, Plan: Plan{Rulings: records}}
+// CheckCarried returns an error if revocation records would void grants that signer has not replaced.
+func (n *Network) CheckCarried(signer pki.Key, records []pki.Ruling) error {
+	p := &planner{Network: n, signer: signer, Plan: Plan{Rulings: records}}
 	if p.carryGrants(); len(p.Grants) > 0 {
 		return Refusal("the change would void grants that have not been signed again; run the command again, with a current version of g2g")
 	}

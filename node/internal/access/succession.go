@@ -47,7 +47,7 @@ func (n *Network) LimitWarnings(self pki.ID) (warnings []LimitWarning) {
 	}
 	running := lists.Filter(n.sponsors(n.with()), func(l *link) bool { return l.Running })
 	if lack := lackOfSponsors(running, n.Granted); lack != "" {
-		warnings = append(warnings, LimitWarning{"admission", "no running member " + lack, "start one that does, or " + addRoot})
+		warnings = append(warnings, LimitWarning{"admission", "no running member " + lack, "start or reconnect one that does, or " + addRoot})
 	} else if l := n.current(self); l != nil && l.Chain.Depth() >= longChain {
 		warnings = append(warnings, LimitWarning{
 			"admission", fmt.Sprintf("this node's admission chain has %d links; the limit is %d", l.Chain.Depth(), pki.MaxDepth),

@@ -192,7 +192,8 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, 
 		}
 	}
 	_, grants, _ := parseGrants(req.SignedGrants) // applyGrants has checked them
-	if err := network.CheckCarried(signed[0].Key, records, grants...); err != nil && !req.Vouch && len(records[len(records)-1].Kept) > 0 {
+	network.Granted = network.Granted.With(machine.Trust().Rulings, grants...)
+	if err := network.CheckCarried(signed[0].Key, records); err != nil && !req.Vouch && len(records[len(records)-1].Kept) > 0 {
 		return err
 	}
 	if err := machine.Rule(now, signed...); err != nil {
