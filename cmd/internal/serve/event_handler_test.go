@@ -467,13 +467,15 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	h := handle(t,
 		config.Handler{Event: []string{"broadcast:slow"}, Run: script(`cat >>$OUT/slow; until [ -e $OUT/go ]; do sleep 0.01; done`)},
 		config.Handler{Event: []string{"query:open"}, Run: script(`cat >>$OUT/open`)},
+		config.Handler{Event: []string{"broadcast:later"}, Run: script(`cat >>$OUT/later`)},
 	)
 	broadcast := func(name, payload string) {
 		h.events <- node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: name, Payload: []byte(payload)}
 	}
 	broadcast("slow", "first")
 	broadcast("slow", "queued")
-	h.until("the first run", func() bool { return h.read("slow") != "" })
+	broadcast("later", "proves that the previous one is queued")
+	h.until("the first run", func() bool { return h.read("slow") != "" && h.read("later") != "" })
 	h.setSenderError(errors.New("evicted"))
 	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
