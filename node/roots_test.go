@@ -115,7 +115,7 @@ func TestSeedReportsAnEviction(t *testing.T) {
 // Members return after every machine that they knew was replaced. Only one replacement has a known address.
 func TestReturningMembersFindARebuiltMachine(t *testing.T) {
 	for _, modes := range [][]pki.Mode{{pki.Server}, {pki.Client}, {pki.Server, pki.Server}} {
-		t.Run(fmt.Sprint(modes), func(t *testing.T) {
+		t.Run(fmt.Sprint(len(modes), " in mode ", modes[0]), func(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				first := nw.startFounder()
 				db := nw.joinServer(1, first)
