@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -17,6 +19,7 @@ func relayedPicture() *adminpb.Snapshot {
 	vm := &adminpb.Relay{Id: clitest.FakeID(7), Name: "vm", Addresses: []string{"192.0.2.7:7401"}, Throttled: true}
 	unknown := &adminpb.Relay{Addresses: []string{"192.0.2.8:7401"}}
 	s.Peers[0].Via, s.Peers[0].Relays = vm, []*adminpb.Relay{vm, unknown}
+	s.Peers[0].ViaReason = "the peer uses an outbound proxy"
 	s.Peers[0].DialFailures = []*adminpb.DialFailure{
 		{Address: "192.0.2.2:7401", Error: "timed out", TimeMs: s.GetTimeMs() - 12_000},
 		{Address: "192.0.2.8:7401", Error: "connection refused", Relayed: true},
@@ -38,16 +41,18 @@ func TestCommandsShowRelayedPeer(t *testing.T) {
 	const advice = "on vm, run g2g config set relay.rate RATE"
 	for command, want := range map[string][]string{
 		"peers":              {" VIA ADDRESSES ", " vm 192.0.2.2:7401", " (vm) 192.0.2.3:7401", advice},
-		"peers -o jsonl":     {`"via":"vm"`, `{"id":"","name":"192.0.2.8:7401",`, `"via":"","relays":[]`},
+		"peers -o jsonl":     {`"via":"vm"`, `{"id":"","name":"192.0.2.8:7401",`, `"via":"","via_reason":"","relays":[]`},
+		"peers --json":       {`"via_reason": "the peer uses an outbound proxy"`},
+		"peers -o wide":      {" vm the peer uses an outbound proxy "},
 		"catalog files":      {"unchecked - (throttled)", advice},
 		"catalog --json":     {`"throttled": true`},
 		"status":             {"raise relay.rate on vm", advice},
 		"ping node-b":        {"1 of 1 answered through relay vm: min", advice},
 		"ping node-b --json": {`"via": "vm"`},
-		"why node-b --json":  {`"connection": { "via": "vm", "throttled": true`, `"relayed": true`},
+		"why node-b --json":  {`"connection": { "via": "vm", "throttled": true`, `"relayed": true`, `"direct": false, "via_reason": "the peer uses`},
 		"why node-b": {
 			"via vm", advice, "relay vm at 192.0.2.7:7401 (throttled", "dial failed 192.0.2.2:7401, 12s ago: timed out",
-			"dial failed relay 192.0.2.8:7401: connection refused",
+			"dial failed relay 192.0.2.8:7401: connection refused", "not direct the peer uses an outbound proxy",
 		},
 	} {
 		t.Run(command, func(t *testing.T) {
@@ -61,6 +66,31 @@ func TestCommandsShowRelayedPeer(t *testing.T) {
 	if got := run(t, "", nil, "peers", "-f", "name:node-d", "--dir", dir); strings.Contains(got.out, "VIA") || got.err != "" {
 		t.Errorf("a peer without relays: %s%s", got.out, got.err)
 	}
+}
+
+func TestCommandsShowDirectPeerWithRelays(t *testing.T) {
+	s := relayedPicture()
+	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs = nil, "", proto.Float64(20)
+	dir := serveSnapshot(t, s)
+	for command, c := range map[string]struct{ want, wrong string }{
+		"peers":             {" direct 192.0.2.2:7401", "throttled"},
+		"catalog files":     {"unchecked", "throttled"},
+		"status":            {"peers", "relay.rate"},
+		"ping node-b":       {"1 of 1 answered", "relay"},
+		"why node-b":        {"path direct", "timed out"},
+		"why node-b --json": {`"direct": true`, "timed out"},
+	} {
+		got := run(t, "", nil, append(strings.Fields(command), "--dir", dir)...)
+		if text := strings.Join(strings.Fields(got.out+got.err), " "); !strings.Contains(text, c.want) || strings.Contains(text, c.wrong) {
+			t.Errorf("g2g %s: want %q and no %q in: %s", command, c.want, c.wrong, text)
+		}
+	}
+}
+
+func TestPeerThatWasNeverCalledIsNotDirect(t *testing.T) {
+	s := relayedPicture()
+	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs = nil, "", nil
+	clitest.WantContains(t, run(t, "", nil, "why", "node-b", "--json", "--dir", serveSnapshot(t, s)).out, `"direct": false`)
 }
 
 func TestStatusShowsRelayRoles(t *testing.T) {

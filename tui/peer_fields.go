@@ -18,6 +18,9 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 	text("ID", p.GetId())
 	text("address", commaList(p.GetAddresses()))
 	add("link", linkOf(p))
+	if reason := p.GetViaReason(); reason != "" {
+		text("", "not direct: "+reason)
+	}
 	if s.snap.hasRoles {
 		text("roles", commaList(p.GetRoles()))
 	}
@@ -53,7 +56,7 @@ func linkOf(p *adminpb.Peer) word {
 		link = word{warn, "via " + health.RelayName(p.GetVia()) + " (throttled)"}
 	case p.GetVia() != nil:
 		link = word{plain, "via " + health.RelayName(p.GetVia())}
-	case !p.GetActive():
+	case !p.GetActive() && (len(p.GetRelays()) == 0 || !health.Direct(p)):
 		link = word{dim, "not an active peer"}
 	}
 	var relays []string

@@ -176,11 +176,16 @@ type Relaying struct {
 	Waited      time.Duration // total time that connections have waited for the limit
 	Throttled   bool          // the limit has recently delayed connections
 	Full        bool          // it has as many edges as it accepts
+
+	// Paths counts this node's own open connections that began through a relay, in both directions,
+	// by state: direct, trying, failed, busy, private, disabled, proxy, dialer or unsupported.
+	Paths map[string]int
 }
 
 // Dials describes how this node last connected to a peer.
 type Dials struct {
-	Via      string        // address of the relay that the latest connection went through; empty if it was direct
+	Via      string        // address of the relay that the latest connection went through; empty if it is direct
+	Reason   string        // why that connection is not direct, as a short clause; set only with Via
 	Failures []DialFailure // addresses whose latest attempt failed, in the order in which they are tried
 }
 

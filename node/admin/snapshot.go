@@ -163,6 +163,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.Relays, out.OffersRelay = relays.of(peer.Contact), peer.OffersRelay
 	dials := p.Dials[peer.ID]
 	out.Via, out.DialFailures = relays.via(peer.ID, dials.Via, out.Relays), dialFailuresOf(dials.Failures)
+	out.ViaReason = dials.Reason
 	out.Group, out.Position, out.ShortLived = peer.Path.Group, count(peer.Position), peer.ShortLived
 	if d := peer.Path; d.N > 0 {
 		out.LatencyMs, out.MedianMs, out.P99Ms = proto.Float64(floatMillis(d.Distance)), proto.Float64(floatMillis(d.Median)), proto.Float64(floatMillis(d.P99))

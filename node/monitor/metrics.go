@@ -53,12 +53,14 @@ var (
 	relayBytes       = describe("g2g_relay_bytes_total", "Bytes that this node has relayed, in both directions.")
 	relayWait        = describe("g2g_relay_wait_seconds_total",
 		"Total time that relayed connections have waited because of this node's relay.rate.")
+	natConnections = describe("g2g_nat_connections", "Number of this node's open connections that began through a relay, "+
+		"by state (direct, trying, failed, busy, private, disabled, proxy, dialer, unsupported).", "state")
 
 	descriptions = []*prometheus.Desc{
 		buildInfo, member, ready, findings, peers, isolated, converged, certExpiry, membershipExpiry, tokenExpiry,
 		events, calls, readBytes, writtenBytes,
 		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, routeUp, forwardDenied, forwardFailing,
-		relays, relayEdges, relayConnections, relayBytes, relayWait,
+		relays, relayEdges, relayConnections, relayBytes, relayWait, natConnections,
 	}
 )
 
@@ -149,6 +151,9 @@ func (m metrics) relay(p report) {
 	m.gauge(relayConnections, float64(p.Relaying.Connections))
 	m.add(relayBytes, prometheus.CounterValue, float64(p.Relaying.Bytes))
 	m.add(relayWait, prometheus.CounterValue, p.Relaying.Waited.Seconds())
+	for state, n := range p.Relaying.Paths {
+		m.gauge(natConnections, float64(n), state)
+	}
 }
 
 // services reports only the services in the node's own configuration, so callers cannot add labels.

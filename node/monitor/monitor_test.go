@@ -66,6 +66,7 @@ func memberPicture() admin.Picture {
 	p.DiskDelay, p.Gossip.MemberUntil, p.Gossip.TokenExpiry = time.Minute, 1_900_000_000, 1_850_000_000
 	p.Gossip.Relay.Relays = make([]gossip.Relay, 2)
 	p.Relaying = admin.Relaying{Edges: make([]pki.ID, 3), Connections: 12, Bytes: 4096, Waited: 1500 * time.Millisecond}
+	p.Relaying.Paths = map[string]int{"direct": 2, "failed": 0}
 	p.Gossip.Peers = []gossip.Peer{peer(pki.Server, view.Alive), peer(pki.Server, view.Alive), peer(pki.Server, view.Dead), peer(pki.Client, view.Late)}
 	return p
 }
@@ -117,6 +118,10 @@ g2g_member 1
 # HELP g2g_membership_expiry_timestamp_seconds Unix time at which the node's membership expires. Absent unless the node joined with a standing token.
 # TYPE g2g_membership_expiry_timestamp_seconds gauge
 g2g_membership_expiry_timestamp_seconds 1.9e+09
+# HELP g2g_nat_connections Number of this node's open connections that began through a relay, by state (direct, trying, failed, busy, private, disabled, proxy, dialer, unsupported).
+# TYPE g2g_nat_connections gauge
+g2g_nat_connections{state="direct"} 2
+g2g_nat_connections{state="failed"} 0
 # HELP g2g_peers Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted).
 # TYPE g2g_peers gauge
 g2g_peers{mode="client",state="alive"} 0

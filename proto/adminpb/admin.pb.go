@@ -2415,7 +2415,7 @@ type Peer struct {
 	// The services in serves, and those whose backends are unhealthy. May be empty even if serves is not.
 	Offers []*Offer `protobuf:"bytes,35,rep,name=offers,proto3" json:"offers,omitempty"`
 	// The relay that this node's latest connection to the peer went through, with the address that it
-	// used. It can be this node. Unset if the connection was direct or there has been none.
+	// used. It can be this node. Unset if the connection is direct or there has been none.
 	Via         *Relay   `protobuf:"bytes,34,opt,name=via,proto3" json:"via,omitempty"`
 	Relays      []*Relay `protobuf:"bytes,36,rep,name=relays,proto3" json:"relays,omitempty"`                               // The relays through which the peer can be reached.
 	OffersRelay bool     `protobuf:"varint,37,opt,name=offers_relay,json=offersRelay,proto3" json:"offers_relay,omitempty"` // True if the peer offers to relay for other members.
@@ -2426,6 +2426,7 @@ type Peer struct {
 	DirectLimitMs int64    `protobuf:"varint,39,opt,name=direct_limit_ms,json=directLimitMs,proto3" json:"direct_limit_ms,omitempty"`
 	Roles         []string `protobuf:"bytes,40,rep,name=roles,proto3" json:"roles,omitempty"`                              // The roles that the peer holds, according to this node's grants.
 	ShortLived    bool     `protobuf:"varint,41,opt,name=short_lived,json=shortLived,proto3" json:"short_lived,omitempty"` // True if the peer does not respond and is presumed to be a finished job, which findings ignore.
+	ViaReason     string   `protobuf:"bytes,42,opt,name=via_reason,json=viaReason,proto3" json:"via_reason,omitempty"`     // Why the connection through via is not direct, as text for display. Empty without via.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2745,6 +2746,13 @@ func (x *Peer) GetShortLived() bool {
 		return x.ShortLived
 	}
 	return false
+}
+
+func (x *Peer) GetViaReason() string {
+	if x != nil {
+		return x.ViaReason
+	}
+	return ""
 }
 
 type EventsRequest struct {
@@ -9113,7 +9121,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\x8e\v\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xad\v\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9158,7 +9166,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x0fdirect_limit_ms\x18' \x01(\x03R\rdirectLimitMs\x12\x14\n" +
 	"\x05roles\x18( \x03(\tR\x05roles\x12\x1f\n" +
 	"\vshort_lived\x18) \x01(\bR\n" +
-	"shortLived\x1a7\n" +
+	"shortLived\x12\x1d\n" +
+	"\n" +
+	"via_reason\x18* \x01(\tR\tviaReason\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +

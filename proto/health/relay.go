@@ -25,6 +25,12 @@ func RelayName(r *adminpb.Relay) string {
 	return r.GetName()
 }
 
+// Direct reports whether the node reaches a live peer without a relay. Via is also unset for a peer
+// that the node has never called, but such a peer has no RTT.
+func Direct(p *adminpb.Peer) bool {
+	return p.GetState() == "alive" && !p.GetUnreachable() && p.GetVia() == nil && p.LatencyMs != nil
+}
+
 // RateAdvice explains how to raise the rate limit of other nodes, whose current limit is unknown.
 func RateAdvice(relays ...string) string {
 	return "on " + listRelays(relays) + ", run g2g config set relay.rate RATE " +

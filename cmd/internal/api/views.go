@@ -162,12 +162,14 @@ type PeerView struct {
 	LatencyMS    *float64          `json:"latency_ms"`
 	MedianMS     *float64          `json:"median_ms"`
 	P99MS        *float64          `json:"p99_ms"`
-	Via          string            `json:"via"` // the relay that the latest connection went through; empty if none
+	Via          string            `json:"via"`        // the relay that the latest connection went through; empty if none
+	ViaReason    string            `json:"via_reason"` // why that connection is not direct
 	Relays       []RelayView       `json:"relays"`
 	OffersRelay  bool              `json:"offers_relay"`
 	Roles        []string          `json:"roles"` // verified by this node
 
 	Throttled    bool              `json:"-"` // the rate limit of Via is delaying the peer's connections
+	Direct       bool              `json:"-"` // see health.Direct
 	DialFailures []DialFailureView `json:"-"`
 
 	Leaf   CertSummaryView `json:"-"`
@@ -323,6 +325,7 @@ func PeerOf(p *adminpb.Peer) PeerView {
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
 		Leaf: cert, chain: viewsOf(p.GetChain(), linkOf), offers: health.Offers(p),
 		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: viewsOf(p.GetRelays(), relayOf),
+		ViaReason: p.GetViaReason(), Direct: health.Direct(p),
 		OffersRelay: p.GetOffersRelay(), DialFailures: viewsOf(p.GetDialFailures(), dialFailureOf), Roles: cli.NonNil(p.GetRoles()),
 	}
 }

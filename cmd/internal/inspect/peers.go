@@ -33,8 +33,9 @@ in +N has N more items. With -o wide, the table has all columns in full. They in
   DIVERGENCE  how much the peer's data differs from this node's, from 0 to 1 (called "distance" in
               JSON)
   POS         the peer's position in the query order (see "g2g order")
-  VIA         the relay through which this node is connected to the peer, or in parentheses the
-              peer's relays if it is not using one; shown only if a listed peer has relays
+  VIA         for a peer that has relays: the relay that carries this node's connection to it,
+              "direct", or in parentheses the peer's relays if there is no connection
+  VIA-REASON  why that connection is not direct
   ROLES       the peer's verified roles (see "g2g roles"); shown only if a listed peer holds one
   SEEDS       the peer's seed addresses (see "g2g seeds"; called "services" in JSON)
   DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
@@ -267,6 +268,7 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: "LATENCY", Spare: 2, Cell: func(p api.PeerView) string { return latencyText(p.LatencyMS) }},
 		{Title: "P99", Wide: true, Cell: func(p api.PeerView) string { return latencyText(p.P99MS) }},
 		{Title: "VIA", Optional: true, Spare: 1, Cell: viaText},
+		{Title: "VIA-REASON", Optional: true, Wide: true, Cell: func(p api.PeerView) string { return p.ViaReason }},
 		{Title: "ADDRESSES", List: true, Cell: func(p api.PeerView) string { return cli.List(p.Addresses) }},
 		{Title: "SEEDS", Wide: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Services) }},
 		{Title: "TAGS", List: true, Cell: func(p api.PeerView) string { return cli.List(pki.TagList(p.Tags)) }},

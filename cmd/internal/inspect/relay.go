@@ -3,6 +3,7 @@ package inspect
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,9 @@ import (
 )
 
 func viaText(p api.PeerView) string {
+	if p.Direct && len(p.Relays) > 0 {
+		return "direct"
+	}
 	if p.Via == "" && len(p.Relays) > 0 {
 		return "(" + cli.List(api.RelayNames(p.Relays)) + ")"
 	}
@@ -60,6 +64,16 @@ type connectionView struct {
 	Throttled bool                  `json:"throttled"` // that relay's rate limit is delaying the peer's connections
 	Relays    []api.RelayView       `json:"relays"`
 	Failures  []api.DialFailureView `json:"failures"`
+	Direct    bool                  `json:"direct"`     // false also if this node has not called the peer
+	ViaReason string                `json:"via_reason"` // why the connection through Via is not direct
+}
+
+func connectionOf(p api.PeerView) connectionView {
+	c := connectionView{Via: p.Via, Throttled: p.Throttled, Relays: p.Relays, Failures: p.DialFailures, Direct: p.Direct, ViaReason: p.ViaReason}
+	if c.Direct && len(c.Relays) > 0 { // the peer has relays because its own addresses fail
+		c.Failures = slices.DeleteFunc(slices.Clone(c.Failures), func(f api.DialFailureView) bool { return !f.Relayed })
+	}
+	return c
 }
 
 // connectionFields returns the lines of g2g why about relays and failed addresses, if there are any.
@@ -67,9 +81,14 @@ func connectionFields(c connectionView, now time.Time) (fields []cli.Field) {
 	add := func(label, text string) { fields = append(fields, cli.Field{Label: label, Value: text}) }
 	if c.Via != "" {
 		add("via", c.Via)
+	} else if c.Direct && len(c.Relays) > 0 {
+		add("path", "direct")
 	}
 	if c.Throttled {
 		add("", "throttled; "+health.RateAdvice(c.Via))
+	}
+	if c.ViaReason != "" {
+		add("not direct", c.ViaReason)
 	}
 	for _, r := range c.Relays {
 		text := r.String()

@@ -37,6 +37,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"seeds":         func(a, b api.PeerView) int { return slices.Compare(a.Services, b.Services) },
 	"tags":          func(a, b api.PeerView) int { return slices.Compare(pki.TagList(a.Tags), pki.TagList(b.Tags)) },
 	"via":           func(a, b api.PeerView) int { return cmp.Compare(viaText(a), viaText(b)) },
+	"via_reason":    func(a, b api.PeerView) int { return cmp.Compare(a.ViaReason, b.ViaReason) },
 }
 
 // sortAliases maps the names that help does not list to their sort keys: an old name, and an

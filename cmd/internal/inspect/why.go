@@ -198,7 +198,7 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		},
 		Group:      whyGroup(p, peer, reply.GetFloor()),
 		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(peer)},
-		Connection: connectionView{Via: peer.Via, Throttled: peer.Throttled, Relays: peer.Relays, Failures: peer.DialFailures},
+		Connection: connectionOf(peer),
 	}
 	for _, s := range reply.GetRoundTrips() {
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{
