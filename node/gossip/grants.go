@@ -14,23 +14,11 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Limits on the grants that pulls collect before they are applied.
-const (
-	maxCollected = 2 * roles.Max // in all pulls together
-	collectLimit = time.Minute   // for one series of pulls
-)
-
 // grants holds the table of grants and what is derived from it.
 type grants struct {
 	*roles.Table
 	pushes records.PushLimit
 	cache  map[[sha256.Size]byte]roles.Result // by chain, for the current set
-}
-
-// collected holds the grants from a series of pulls that has not ended.
-type collected struct {
-	since  time.Time
-	grants []roles.Signed
 }
 
 func (m *Machine) grantTable() recordTable {
@@ -60,22 +48,13 @@ func (m *Machine) grantTable() recordTable {
 // collectGrants pulls until a peer has no more, and only then applies the grants. Some of them
 // without the others could give a member a role that it never had.
 func (m *Machine) collectGrants(now time.Time, c *call, in Records) (changed, done bool) {
-	all := collected{now, in.Grants}
-	if c.collected != nil {
-		all = collected{c.collected.since, append(c.collected.grants, in.Grants...)}
-	}
+	all, withinLimits := m.collect(now, c, Grants, in)
 	if !in.More {
-		return m.takeGrants(now, c.to, all.grants, true), true
+		return m.takeGrants(now, c.to, all.Grants, true), true
 	}
-	total := len(all.grants)
-	for _, other := range m.calls { // the order does not matter
-		if other.collected != nil {
-			total += len(other.collected.grants)
-		}
-	}
-	req := PullRequest{Kind: Grants, Held: m.grants.Hashes(all.grants)}
-	if len(in.Grants) > 0 && len(req.Held) <= roles.MaxHashes && total <= maxCollected && now.Sub(all.since) < collectLimit {
-		m.send(now, c.to, req).collected = &all
+	req := PullRequest{Kind: Grants, Held: m.grants.Hashes(all.Grants)}
+	if len(in.Grants) > 0 && len(req.Held) <= roles.MaxHashes && withinLimits {
+		m.send(now, c.to, req).collected = all
 	}
 	return false, false
 }

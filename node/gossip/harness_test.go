@@ -41,6 +41,8 @@ type testNetwork struct {
 	trace          hash.Hash
 	heartbeatTimes map[heartbeatKey]time.Time // when each heartbeat was produced
 	strict         bool                       // fail the test if a node reports misbehavior or a clone
+	tableLimit     int                        // see Config
+	afterStep      func(*testNode)            // checks a further invariant, if set
 }
 
 type heartbeatKey struct {
@@ -139,8 +141,8 @@ func (tn *testNode) start() {
 	nw := tn.nw
 	cfg := Config{
 		Identity: tn.identity, Genesis: nw.genesis, Chain: tn.chain, Settings: Settings{Name: tn.name, Interval: time.Second}, Period: time.Second,
-		LeafLife: 24 * time.Hour,
-		Random:   rand.New(rand.NewPCG(nw.random.Uint64(), 2)), Secrets: randomReader{nw.random}, Seal: tn.sign,
+		LeafLife: 24 * time.Hour, TableLimit: nw.tableLimit,
+		Random: rand.New(rand.NewPCG(nw.random.Uint64(), 2)), Secrets: randomReader{nw.random}, Seal: tn.sign,
 	}
 	if tn.chain.Mode() == pki.Server {
 		cfg.Addresses = []string{tn.name + ":7401"}
@@ -272,6 +274,9 @@ func (tn *testNode) flush() {
 	}
 	tn.events = append(tn.events, e.Notices...)
 	tn.checkInvariants()
+	if nw.afterStep != nil {
+		nw.afterStep(tn)
+	}
 	tn.timerGeneration++
 	generation, m := tn.timerGeneration, tn.Machine
 	nw.schedule(max(0, tn.Deadline().Sub(nw.now)), func() {

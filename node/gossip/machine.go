@@ -182,7 +182,7 @@ type call struct {
 	again bool          // it repeats a push that failed
 	trial *trial        // of a ReachRequest that tests whether this node needs relays
 
-	collected *collected // for a pull of grants that continues an earlier one
+	collected *collected // for a pull that continues an earlier one
 	unoffered *Records   // for one batch of an offer, the records that remain
 }
 

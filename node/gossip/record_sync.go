@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -11,6 +12,19 @@ import (
 // Every kind of signed record spreads in the same way. A node pushes new records to its active
 // peers. Each exchange carries the hash of each table, and a node pulls from a peer whose hash
 // differs, which repairs lost pushes.
+
+// Limits on the records of one kind that pulls collect before they are applied.
+const (
+	maxCollected = 2 * maxOffered // in all pulls together
+	collectLimit = time.Minute    // for one series of pulls
+)
+
+// collected holds the records from a series of pulls that has not ended.
+type collected struct {
+	since time.Time
+	count int // of the revocation records received, including those already held
+	Records
+}
 
 // pullState records the latest pull of one table from one peer.
 type pullState struct {
@@ -155,6 +169,19 @@ func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
 	if slices.Contains(accessKinds, resp.Kind) {
 		m.syncedWith(now, c.begun, from, resp.Kind)
 	}
+}
+
+// collect adds a response to the series of pulls that c begins or continues.
+func (m *Machine) collect(now time.Time, c *call, kind RecordKind, in Records) (all *collected, withinLimits bool) {
+	all = cmp.Or(c.collected, &collected{since: now})
+	all.Rulings, all.Grants = append(all.Rulings, in.Rulings...), append(all.Grants, in.Grants...)
+	total := all.counts()[kind]
+	for _, other := range m.calls { // the order does not matter
+		if other.collected != nil {
+			total += other.collected.counts()[kind]
+		}
+	}
+	return all, total <= maxCollected && now.Sub(all.since) < collectLimit
 }
 
 // hashesFor returns the hashes to announce with a batch. Broadcasts must not overtake the records that

@@ -33,6 +33,7 @@ func (m *Machine) rulingTable() recordTable {
 		request: func() PullRequest { return PullRequest{Held: m.rulings.Hashes()} },
 		missing: func(req PullRequest) Records { return Records{Rulings: m.rulings.Missing(req.Held, m.cfg.Random)} },
 		take:    func(now time.Time, from pki.ID, in Records) bool { return m.takeRulings(now, from, in.Rulings) > 0 },
+		collect: m.collectRulings,
 		prune:   m.pruneRulings,
 		export:  func(t *Tables) { t.Rulings = m.rulings.All() },
 
@@ -47,6 +48,22 @@ func (m *Machine) checkChain(now time.Time, c pki.Chain) error {
 		err = pki.Over(ends, now)
 	}
 	return err
+}
+
+// collectRulings pulls until a peer has no more, and only then applies the records, because part of a
+// retirement can readmit evicted members. At a limit it applies what it has, so that no peer can block evictions.
+func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, done bool) {
+	held := records.Set(m.rulings.Hashes())
+	all, withinLimits := m.collect(now, c, Rulings, Records{Rulings: lists.Filter(in.Rulings, func(s rulings.Sealed) bool { return !held[s.Hash()] })})
+	// No record fills half a message, so a response that would fit twice has left nothing out.
+	last := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
+	if all.count += len(in.Rulings); last || !withinLimits || all.count > 2*rulings.Max {
+		return m.takeRulings(now, c.to, all.Rulings) > 0, true
+	}
+	// Peers accept only rulings.Max hashes. Those that are cut off move to the front if the peer sends their records.
+	hashes := append(lists.Map(in.Rulings, rulings.Sealed.Hash), c.req.(PullRequest).Held...)
+	m.send(now, c.to, PullRequest{Kind: Rulings, Held: hashes[:min(len(hashes), rulings.Max)]}).collected = all
+	return false, false
 }
 
 // takeRulings stores, forwards and enforces new revocation records, and returns their number.
@@ -65,7 +82,11 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	if from == m.id {
 		m.effects.signed.add(Rulings, lists.Map(taken, rulings.Sealed.Hash))
 	}
-	batch := lists.Filter(records.Batch(taken), func(r rulings.Sealed) bool { return m.rulings.Spreads(now, r.Sealer) })
+	fitting, omitted := len(records.Batch(taken)), map[pki.Key]bool{}
+	for i, r := range taken { // all of a signer's records or none, for the reason in collectRulings
+		omitted[r.Sealer] = omitted[r.Sealer] || i >= fitting || !m.rulings.Spreads(now, r.Sealer)
+	}
+	batch := lists.Filter(taken, func(r rulings.Sealed) bool { return !omitted[r.Sealer] })
 	m.spreadRecords(now, Rulings, from, Records{Rulings: batch})
 	m.auditRulings(taken)
 	m.reportDiscarded(own)

@@ -1,0 +1,144 @@
+package gossip
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// evictionsOfUnknown returns n signed evictions of IDs that no member has.
+func (tn *testNode) evictionsOfUnknown(n int) (list []rulings.Sealed) {
+	for i := range n {
+		list = append(list, tn.seals(pki.Ruling{Node: nobody(i), Version: 1, Out: true}))
+	}
+	return list
+}
+
+// A member that is evicted before and after a retirement is never admitted in between, on any node.
+func TestRetirementReadmitsNobody(t *testing.T) {
+	for _, c := range []struct {
+		name                        string
+		carried, used, limit, seeds int
+	}{
+		{"one push", 8, 16, 16, 2},
+		{"more than a burst of pushes", records.PushBurst + 6, 80, 80, 3},
+		{"several pulls", 200, 210, 210, 3},
+		{"several pulls with free space", 200, 210, rulings.Max, 3},
+		{"more hashes than a pull can list", 250, rulings.Max, rulings.Max, 1},
+	} {
+		for seed := range uint64(c.seeds) {
+			t.Run(fmt.Sprint(c.name, "/", seed), func(t *testing.T) {
+				nw := newNetwork(t, seed)
+				nw.tableLimit = c.limit
+				nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(30)) * time.Millisecond }
+				nw.startServers(3)
+				root, retired, away := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+				kept, deep := retired.admits("kept", pki.Server), away.admits("deep", pki.Server)
+				members := []*testNode{root, away, kept, deep, root.admits("client", pki.Client)}
+
+				var evicted []pki.Chain
+				var table []rulings.Sealed
+				evict := func(signer, parent *testNode) {
+					key := testutil.Identity(fmt.Sprint("evicted", len(evicted))).Key()
+					n := pki.Nomination{Network: nw.genesis.Network(), Nominator: parent.identity.Key(), Mode: pki.Client}
+					evicted = append(evicted, testutil.Must(parent.chain.Admit(parent.identity, key, n, startTime)))
+					table = append(table, signer.seals(pki.Ruling{Node: key.ID(), Version: 1, Out: true}))
+				}
+				evict(deep, deep) // a full table drops this record first
+				for range c.carried {
+					evict(retired, kept) // the retirement voids these
+				}
+				table = append(table, root.evictionsOfUnknown(c.used-len(table)-1)...)
+				for _, tn := range nw.nodes {
+					tn.step(func() { tn.takeRulings(nw.now, retired.ID(), table) })
+				}
+				nw.advance(records.PushBurst * time.Second)
+				retirement := RuleRequest{Peer: retired.ID(), KeepOthers: true, Force: true}
+				retired.kill()
+				away.kill()
+
+				checked := map[*pki.Rulings]bool{}
+				nw.afterStep = func(tn *testNode) {
+					for _, call := range tn.calls {
+						if req, ok := call.req.(PullRequest); ok && len(req.Held) > rulings.Max {
+							t.Fatalf("%s lists %d hashes, which peers reject", tn.name, len(req.Held))
+						}
+					}
+					if checked[tn.rulings.Set()] {
+						return
+					}
+					checked[tn.rulings.Set()] = true
+					for i, chain := range evicted {
+						if tn.checkChain(nw.now, chain) == nil {
+							t.Fatalf("%s admits evicted member %d", tn.name, i)
+						}
+					}
+				}
+				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Rulings, func(r pki.Ruling) pki.Envelope { return root.seals(r).Statement })
+				root.step(func() { testutil.NoError(t, root.Rule(nw.now, signed...)) })
+				nw.advance(time.Second)
+				away.start()
+				nw.waitFor(15*time.Second, func() string {
+					for _, tn := range members {
+						if tn.rulings.Hash() != root.rulings.Hash() {
+							return tn.name + " holds other records"
+						}
+					}
+					return ""
+				})
+			})
+		}
+	}
+}
+
+// A peer that never ends a series of pulls delays no other eviction, and its records apply at the limit.
+func TestEndlessPullOfRevocationRecords(t *testing.T) {
+	for name, c := range map[string]struct {
+		delay    time.Duration
+		held     bool
+		maxPulls int
+	}{
+		"new records":  {maxPulls: 120},
+		"held records": {held: true, maxPulls: 200},
+		"slow":         {delay: 2 * time.Second, maxPulls: 31},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nw := convergedNetwork(t, 1, 4, 5*time.Second)
+			root, a, peer, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
+			batch := records.Batch(peer.evictionsOfUnknown(200))
+			if c.held {
+				a.hears(peer, batch...)
+			}
+			series := &call{to: peer.ID(), req: PullRequest{Kind: Rulings}}
+			for pulls := 0; series != nil; pulls++ {
+				if pulls == c.maxPulls {
+					t.Fatalf("the series continues after %d pulls", pulls)
+				}
+				nw.now = nw.now.Add(c.delay)
+				clear(a.calls)
+				a.pulled(nw.now, series, PullResponse{Kind: Rulings, Records: Records{Rulings: batch}})
+				series = nil
+				for _, next := range a.calls {
+					if next.collected != nil {
+						series = next
+					}
+				}
+				a.hears(root, root.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+				if a.stateOf(other.ID()) != view.Evicted {
+					t.Fatal("a pushed eviction waits for the series")
+				}
+			}
+			if got := len(a.rulings.All()); got != len(batch)+1 {
+				t.Errorf("%d records were applied, want %d", got, len(batch)+1)
+			}
+		})
+	}
+}
