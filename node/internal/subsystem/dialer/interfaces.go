@@ -14,6 +14,8 @@ import (
 // hosts have the same addresses there, so a peer that dialed one would reach itself.
 var internalInterface = regexp.MustCompile(`^(docker|podman|cni|cbr|lxcbr|lxdbr|incusbr|virbr|vboxnet|vmnet|veth|cali|kube-ipvs|vEthernet \()|^br-[0-9a-f]{12}$`)
 
+const working = net.FlagUp | net.FlagRunning
+
 // A link is a network interface with its addresses.
 type link struct {
 	name  string
@@ -49,7 +51,7 @@ func systemLinks() (links []link) {
 	interfaces, _ := net.Interfaces() // on failure, the node advertises loopback
 	for _, i := range interfaces {
 		addresses, _ := i.Addrs()
-		links = append(links, link{i.Name, i.Flags&(net.FlagUp|net.FlagRunning) == net.FlagUp|net.FlagRunning, ipsOf(addresses)})
+		links = append(links, link{i.Name, i.Flags&working == working, ipsOf(addresses)})
 	}
 	return links
 }
@@ -86,18 +88,27 @@ func (h *lastHosts) update(links []link) {
 }
 
 // SystemHosts returns a function that lists the addresses at which others can reach this host. It
-// inspects the interfaces only when the set of addresses changes, because a host can have hundreds.
+// inspects the interfaces one by one only when the addresses or the working external links change,
+// because a host can have hundreds.
 func SystemHosts() func() []netip.Addr {
+	return watchHosts(net.InterfaceAddrs, net.Interfaces, systemLinks)
+}
+
+func watchHosts(addrs func() ([]net.Addr, error), interfaces func() ([]net.Interface, error), links func() []link) func() []netip.Addr {
 	var mu sync.Mutex
 	var seen []netip.Addr
+	var seenUp []net.Interface
 	var hosts lastHosts
 	return func() []netip.Addr {
 		mu.Lock()
 		defer mu.Unlock()
-		addresses, _ := net.InterfaceAddrs()
-		if now := ipsOf(addresses); !slices.Equal(now, seen) {
-			seen = now
-			hosts.update(systemLinks())
+		addresses, _ := addrs()
+		up, _ := interfaces()
+		up = slices.DeleteFunc(up, func(i net.Interface) bool { return i.Flags&working != working || internalInterface.MatchString(i.Name) })
+		sameLinks := slices.EqualFunc(up, seenUp, func(a, b net.Interface) bool { return a.Name == b.Name })
+		if now := ipsOf(addresses); !sameLinks || !slices.Equal(now, seen) {
+			seen, seenUp = now, up
+			hosts.update(links())
 		}
 		return hosts.ips
 	}

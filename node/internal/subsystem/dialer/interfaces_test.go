@@ -1,6 +1,7 @@
 package dialer
 
 import (
+	"net"
 	"net/netip"
 	"slices"
 	"testing"
@@ -55,6 +56,32 @@ func TestLostNetworkLeavesTheAddress(t *testing.T) {
 	} {
 		if h.update(c.links); !slices.Equal(h.ips, ips(c.want)) {
 			t.Errorf("step %d: %v, want %s", i, h.ips, c.want)
+		}
+	}
+}
+
+func TestLinkStateChangesWithoutTheAddresses(t *testing.T) {
+	var eth, veth net.Flags
+	inspections := 0
+	hosts := watchHosts(func() ([]net.Addr, error) { return nil, nil }, func() ([]net.Interface, error) {
+		return []net.Interface{{Name: "wlan0", Flags: working}, {Name: "eth0", Flags: eth}, {Name: "veth1", Flags: veth}}, nil
+	}, func() []link {
+		inspections++
+		return []link{{"wlan0", true, ips("10.0.1.2")}, {"eth0", eth == working, ips("10.0.0.2")}}
+	})
+	for _, c := range []struct {
+		name               string
+		eth, veth          net.Flags
+		hosts, inspections int
+	}{
+		{"no carrier yet", net.FlagUp, 0, 1, 1},
+		{"the link comes up", working, 0, 2, 2},
+		{"a container starts", working, working, 2, 2},
+		{"the cable is pulled", net.FlagUp, working, 1, 3},
+	} {
+		eth, veth = c.eth, c.veth
+		if got := hosts(); len(got) != c.hosts || inspections != c.inspections {
+			t.Errorf("%s: %v after %d inspections", c.name, got, inspections)
 		}
 	}
 }
