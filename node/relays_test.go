@@ -519,7 +519,11 @@ func TestOnlyRelayRestarts(t *testing.T) {
 		n.others = append(n.others, laptop)
 		for _, outage := range []time.Duration{time.Second, 20 * time.Second} {
 			n.advance(10 * time.Second)
-			pub.stop()
+			laptop.talk(n.edges[1])
+			began := time.Now()
+			if pub.stop(); time.Since(began) > time.Second {
+				t.Errorf("an open stream delayed the restart by %s", time.Since(began))
+			}
 			n.advance(outage)
 			pub.start()
 			took := n.waitFor(20*time.Second, "calls work again", func() bool {

@@ -306,7 +306,8 @@ func (h *Hub) Idle() bool {
 type Stats struct {
 	Edges       []pki.ID // sorted
 	Connections int
-	Programs    int // how many of the connections are for programs
+	Programs    int      // how many of the connections are for programs
+	Called      []pki.ID // the edge of each of those
 	Bytes       uint64
 	Waited      time.Duration
 	Throttled   bool
@@ -325,7 +326,7 @@ func (h *Hub) Stats() Stats {
 	slices.SortFunc(s.Edges, pki.ID.Compare)
 	for _, c := range h.calls {
 		if s.Connections++; c.programs {
-			s.Programs++
+			s.Programs, s.Called = s.Programs+1, append(s.Called, c.edge.id)
 		}
 	}
 	return s

@@ -3,6 +3,7 @@ package relaying
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -58,12 +59,16 @@ func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
 }
 
 // Drain sends the node's edges elsewhere, and waits until their callers have closed the connections
-// of programs, which they do once their calls have ended.
+// of programs, which they do once their calls have ended. It does not wait for an edge that is known
+// to have no other relay, because nobody can call that edge until this node has restarted.
 func (r *Relays) Drain(ctx context.Context) {
 	r.Hub.Stop()
-	for r.Hub.Stats().Programs > 0 {
-		if !chans.Sleep(ctx, drainPoll) {
-			return
-		}
+	other := func(via view.Relay) bool { return !slices.Contains(r.Self.Contact().Addresses, via.Address) }
+	for wait := r.Hub.Stats().Programs > 0; wait && chans.Sleep(ctx, drainPoll); {
+		_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { // or at the next poll
+			wait = slices.ContainsFunc(r.Hub.Stats().Called, func(id pki.ID) bool {
+				return m.Held(id) == nil || slices.ContainsFunc(m.Relays(id), other)
+			})
+		})
 	}
 }
