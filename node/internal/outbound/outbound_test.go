@@ -99,6 +99,9 @@ func TestDial(t *testing.T) {
 			defer cancel()
 			via, _ := parse(c.scheme + "://u:secret%40@p:1")
 			conn, err := Dial(ctx, scripted(t, c.script...), via, "vm.example:443")
+			if LoginFailed(err) != strings.Contains(strings.ToLower(c.failure), "authentication") {
+				t.Errorf("LoginFailed(%v) = %t", err, LoginFailed(err))
+			}
 			if err != nil || c.failure != "" {
 				if text := fmt.Sprint(err); c.failure == "" || !strings.HasSuffix(text, c.failure) || strings.Contains(text, "secret") {
 					t.Errorf("%s: got %v, want %q", c.scheme, err, c.failure)

@@ -67,6 +67,7 @@ type Dialer struct {
 	reachTests     chan struct{} // one value per test in flight
 	registration   atomic.Pointer[[]string]
 	foreignSeed    rate.Sometimes // limits the warnings about seed addresses
+	logins         outbound.Backoff
 
 	// Owned by the event loop.
 	addresses ownAddresses
@@ -122,7 +123,7 @@ func (d *Dialer) connector(address string) (_ transport.Dialer, proxied bool, er
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
 		defer cancel()
-		return outbound.Dial(ctx, d.Dial, via, address)
+		return d.logins.Do(via, address, func() (net.Conn, error) { return outbound.Dial(ctx, d.Dial, via, address) })
 	}, true, nil
 }
 
@@ -228,7 +229,8 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	defer cancel()
 	m := d.Self.Member()
 	err := transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
-	if _, dns := errors.AsType[*net.DNSError](err); proxied && dns || errors.Is(err, outbound.ErrDown) || err != nil && d.Loop.Overloaded() {
+	_, dns := errors.AsType[*net.DNSError](err)
+	if proxied && (dns || outbound.LoginFailed(err)) || errors.Is(err, outbound.ErrDown) || err != nil && d.Loop.Overloaded() {
 		return transport.ErrBusy // the failure says nothing about the member
 	}
 	return err
