@@ -47,6 +47,7 @@ var layers = map[string]int{
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,
 	"node/internal/manifest":    1,
+	"node/internal/direct":      3,
 	"node/internal/relay":       1,
 	"node/internal/balance":     1,
 	"node/internal/replay":      1,

@@ -81,7 +81,7 @@ func (n *Node) startMember(
 	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, p membership.Listeners,
 ) (*gossip.Machine, error) {
 	m, now := membership.NewMember(genesis, chain, saved.Reserve, p), time.Now()
-	m.Registry.RolesOf = n.self.CurrentRoles
+	m.Registry.RolesOf, m.Registry.Direct = n.self.CurrentRoles, &n.relays.Direct
 	machine, err := n.newMachine(now, m, saved)
 	if err != nil {
 		return nil, err

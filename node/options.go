@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/transport"
 )
@@ -106,8 +107,10 @@ type Options struct {
 	Listen func(network, address string) (net.Listener, error)
 
 	// Dial opens the connections that carry the node's TLS traffic. The default dials TCP. If
-	// Config.Outbound.Proxy is set, Dial connects to the proxy instead of to peers.
-	Dial transport.Dialer
+	// Config.Outbound.Proxy is set, Dial connects to the proxy instead of to peers. With a custom Dial,
+	// connections through a relay never become direct.
+	Dial     transport.Dialer
+	dialFrom direct.Dialer
 
 	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
 	// are passed to Dial unresolved. If both are nil, the system resolver is used.
@@ -147,8 +150,7 @@ func (o Options) withDefaults() Options {
 		if o.Resolve == nil {
 			o.Resolve = dialer.SystemResolver
 		}
-		var d net.Dialer // package dialer limits the dials of peers
-		o.Dial = func(ctx context.Context, address string) (net.Conn, error) { return d.DialContext(ctx, "tcp", address) }
+		o.Dial, o.dialFrom = direct.Dial, direct.DialFrom // package dialer limits the dials of peers
 	}
 	if o.hosts == nil {
 		o.hosts = dialer.SystemHosts()

@@ -58,8 +58,8 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	}
 	n.services.WarnOpened(n.cfg.Load(), &next)
 	n.replicator.SetRate(next.Data.Rate)
-	if old := n.cfg.Swap(&next); old.Outbound != next.Outbound {
-		n.dialer.RedialAll() // so that a wrong proxy shows now, and not at the next restart
+	if old := n.cfg.Swap(&next); old.Outbound != next.Outbound || next.Relay.Direct && !old.Relay.Direct {
+		n.dialer.RedialAll() // so that the change, or a wrong proxy, shows now, and not at the next restart
 	}
 	n.relays.Reload(now)
 	n.evictor.ListsChanged()

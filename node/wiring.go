@@ -56,7 +56,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	}
 	n.relays = relaying.New(relaying.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Settings: settings,
-		Dial: n.dialer.Dial, Relocate: n.queries.Relocate,
+		Dial: n.dialer.Dial, DialFrom: opt.dialFrom, Relocate: n.queries.Relocate,
 	})
 	n.services = services.New(services.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Dir: n.dir.Path(),

@@ -87,6 +87,9 @@ func (b *branch) update(t target) {
 	}
 	b.policy.mu.Unlock()
 	if b.link != nil && moved {
+		if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
+			t.addresses = lease.KeepPaths(t.addresses) // a direct connection outlives its relay
+		}
 		b.link.dial(t.endpoints(b.generation))
 	}
 }

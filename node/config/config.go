@@ -66,6 +66,8 @@ type Relay struct {
 	Offer bool     // whether this node relays for other members
 	Rate  Bytes    // limit on relayed traffic per second; 0 for none
 	Use   []string // RelayAuto, or the names or IDs of this node's relays; empty for none
+
+	Direct bool // whether connections leave their relay where the NATs allow it
 }
 
 // Special values of [Relay.Use], which must be its only entry.
@@ -188,7 +190,7 @@ func Default() Config {
 		Stop:      Stop{Timeout: 20 * time.Second},
 		Log:       Log{Format: "text", Level: "info"},
 		Proxy:     Proxy{}.WithDefaults(),
-		Relay:     Relay{Offer: true, Rate: 256 << 10, Use: []string{RelayAuto}},
+		Relay:     Relay{Offer: true, Rate: 256 << 10, Use: []string{RelayAuto}, Direct: true},
 	}
 }
 

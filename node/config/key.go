@@ -265,6 +265,12 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Proxy.Memory }, check: bytesWithin(64<<20, 1<<40), cross: crossProxy,
 	},
 	{
+		Path: "relay.direct", Type: Switch, Live: true, Rule: "true or false",
+		Doc: "Whether this node's connections leave their relay for a direct path, where the NATs of both ends allow it. " +
+			"Turning it off closes the connections that have done so.",
+		field: func(c *Config) any { return &c.Relay.Direct }, check: oneOf("true", "false"),
+	},
+	{
 		Path: "relay.offer", Type: Switch, Live: true, Rule: "true or false",
 		Doc: "Whether this node passes connections on to members that others cannot reach, such as those behind " +
 			"NAT. It cannot read these connections. A node that cannot be reached itself does not offer to relay.",

@@ -24,7 +24,7 @@ type Effects struct {
 	Notices []Notice
 
 	Relays   bool     // Machine.WantedRelays has changed
-	Rerouted []pki.ID // peers whose relays have changed
+	Rerouted []pki.ID // peers whose relays have changed, or that have relays and new addresses
 
 	signed Withheld // the records that this node signed in this turn
 }

@@ -121,7 +121,9 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 		m.aliveChanged(now)
 	}
 	if moved {
-		m.peerState(c.ID).next = time.Time{}
+		if m.peerState(c.ID).next = (time.Time{}); len(relays) > 0 {
+			m.effects.Rerouted = append(m.effects.Rerouted, c.ID)
+		}
 	}
 	if e.Mode == pki.Server {
 		m.relaysChanged(now, e, relays)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/lists"
 )
 
@@ -118,8 +119,7 @@ func (g *Gate) accept(l net.Listener) (*gated, error) {
 	if err != nil {
 		return nil, err
 	}
-	relaxKeepalive(c)
-	limitUnsent(c)
+	tune(c)
 	return g.enterFrom(c, hostOf(c.RemoteAddr())), nil
 }
 
@@ -149,9 +149,10 @@ type gated struct {
 	shared *Port        // where it goes if it presents no certificate; nil unless the port is shared
 
 	// Set if it arrived through a relay.
-	via    string // the relay's address
-	ticket []byte
-	proved func() // called when it authenticates
+	via     string // the relay's address
+	ticket  []byte
+	session *direct.Session
+	proved  func() // called when it authenticates
 }
 
 // Read closes an unauthenticated connection that exceeds its budget.

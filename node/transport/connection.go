@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -20,7 +21,8 @@ type connection struct {
 	inbound bool
 	// programs is set if it was dialed for the calls of applications.
 	programs bool
-	via      string                                       // the address of the relay that it goes through, if any
+	via      string                                       // the address of the relay through which it began, if any
+	session  *direct.Session                              // set if it can leave that relay
 	verify   func([]byte, pki.Genesis) (pki.Chain, error) // verifies chains; nil means pki.VerifyChain
 	rolesOf  func(pki.Chain) pki.Roles                    // if inbound
 	allow    func(pki.Chain) error                        // see Pool.ServiceOptions
@@ -68,6 +70,9 @@ func (c *connection) verifyMember(trust *pki.Trust, now time.Time) (pki.Member, 
 	}
 	return v.member, nil
 }
+
+// relayed reports whether a relay carries the connection now.
+func (c *connection) relayed() bool { return c.via != "" && !c.session.Direct() }
 
 // end closes the raw connection, which ends all of its gRPC streams.
 func (c *connection) end() { _ = c.raw.Close() }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/view"
@@ -49,7 +50,7 @@ func checkState(s tls.ConnectionState) error {
 		return errors.New("TLS session resumption is not allowed")
 	case s.Version != tls.VersionTLS13:
 		return fmt.Errorf("connection uses %s, but TLS 1.3 is required", tls.VersionName(s.Version))
-	case s.NegotiatedProtocol != http2:
+	case s.NegotiatedProtocol != http2 && s.NegotiatedProtocol != direct.Protocol:
 		return fmt.Errorf("negotiated application protocol %q, expected %q", s.NegotiatedProtocol, http2)
 	}
 	return nil
@@ -141,7 +142,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain, rolesOf: c.registry.RolesOf}
 	var registration *Port
 	if g, ok := accepted.(*gated); ok {
-		if open.via, registration = g.via, g.shared; registration != nil {
+		if open.via, open.session, registration = g.via, g.session, g.shared; registration != nil {
 			c.port = portShared
 		}
 	}
@@ -165,7 +166,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		return nil, nil, credentials.ErrConnDispatched
 	}
 	if open.via != "" || c.calls != nil {
-		return pace(conn, false, open.via != ""), info, nil
+		return pace(conn, false, open.via != "", open.session), info, nil
 	}
 	return conn, info, nil
 }
@@ -181,11 +182,16 @@ func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (crede
 	}
 	open.key = key
 	c.registry.add(open)
-	return info, c.admitIfMember(open)
+	member, err := c.admitIfMember(open)
+	if err != nil {
+		return nil, err
+	}
+	return info, open.session.Start(context.Background(), conn, member, relay.ForPrograms(info.State.ServerName))
 }
 
 func (c serverCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
+	open.session.Negotiate(config, false)
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return currentCert(c.source) }
 	if c.port == portRegistration {
 		config.ClientAuth = tls.NoClientCert
@@ -205,16 +211,16 @@ func (c serverCredentials) config(open *connection) *tls.Config {
 	return config
 }
 
-// admitIfMember marks a member's connection as authenticated in the gate.
-func (c serverCredentials) admitIfMember(open *connection) error {
+// admitIfMember marks a member's connection as authenticated in the gate, and returns its ID.
+func (c serverCredentials) admitIfMember(open *connection) (pki.ID, error) {
 	if open.claims.ID.IsZero() { // a registration
-		return nil
+		return pki.ID{}, nil
 	}
 	if _, err := open.verifyMember(c.source.Trust(), time.Now()); err != nil {
-		return nil //nolint:nilerr // it is refused at its first call
+		return pki.ID{}, nil //nolint:nilerr // it is refused at its first call
 	}
 	c.registry.remember(open.claims)
-	return prove(open.raw, false)
+	return open.claims.ID, prove(open.raw, false)
 }
 
 // peerCredentials are the credentials for connections to one peer.
@@ -225,6 +231,7 @@ type peerCredentials struct {
 	expected pki.ID // zero accepts any member, as when dialing a seed address
 	programs bool   // the connection is for the calls of applications
 	via      string // the address of the relay that was dialed, if any
+	session  *direct.Session
 
 	allow  func(pki.Chain) error // must accept the peer; may be nil
 	result *handshakeResult      // receives the outcome of each handshake; may be nil
@@ -237,7 +244,7 @@ func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
 func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	route, _ := dialled.(routed)
 	if address, relayed := view.SplitPath(route.path); relayed {
-		c.via = address
+		c.via, c.session = address, route.session
 	}
 	began := time.Now()
 	conn, _, err := c.connectTLS(ctx, dialled)
@@ -253,15 +260,15 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 		}
 		return nil, nil, err
 	}
-	c.registry.dials.connected(c.expected, route.path, c.via)
+	c.registry.dials.connected(c.expected, route.path, c.via, c.session)
 	if c.via != "" || c.programs && route.proxied {
-		return pace(conn, true, true), tlsInfo(conn), nil
+		return pace(conn, true, true, c.session), tlsInfo(conn), nil
 	}
 	return conn, tlsInfo(conn), nil
 }
 
 func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, pki.LeafClaims, error) {
-	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, verify: c.registry.VerifyChain, allow: c.allow}
+	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, session: c.session, verify: c.registry.VerifyChain, allow: c.allow}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.dialled)
 	conn := tls.Client(counted, c.config(open))
 	if err := c.runHandshake(ctx, conn, open); err != nil {
@@ -277,6 +284,7 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
 	if c.via != "" {
 		config.ServerName = relay.ServerName(c.expected, c.programs)
+		c.session.Negotiate(config, c.programs)
 	}
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return currentCert(c.source) }
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {
@@ -298,7 +306,7 @@ func (c peerCredentials) runHandshake(ctx context.Context, conn *tls.Conn, open 
 		return err
 	}
 	c.registry.remember(open.claims)
-	return nil
+	return c.session.Start(ctx, conn, open.claims.ID, c.programs)
 }
 
 // verifyMember checks that the peer is a server-mode member, and is the expected node if one is

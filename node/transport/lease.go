@@ -58,6 +58,11 @@ func (l *Loan) Return() {
 	}
 }
 
+// KeepPaths adds the paths by which the peer's direct connections began to its current ones.
+func (l *Loan) KeepPaths(paths []string) []string {
+	return l.pool.config.Registry.Direct.KeepPaths(l.id, paths)
+}
+
 // Note records the state of the connection.
 func (l *Loan) Note(s connectivity.State) { l.state.Store(uint32(s)) } //nolint:gosec // 0 to 4
 
@@ -104,7 +109,7 @@ func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error)
 	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
 	conn, err := p.connect(ctx, id, address)
 	if _, relayed := view.SplitPath(address); err == nil && (relayed || proxied(conn)) {
-		return routed{hook(conn), address, proxied(conn)}, nil
+		return p.route(conn, address), nil
 	}
 	limitUnsent(conn)
 	return conn, err // unwrapped, so that gRPC can set its TCP options

@@ -18,15 +18,15 @@ func ObservedHost(ctx context.Context) string {
 }
 
 // hostOf returns the IP address in a, or the zero Addr if there is none.
-func hostOf(a net.Addr) netip.Addr {
-	if a == nil {
-		return netip.Addr{}
-	}
+func hostOf(a net.Addr) netip.Addr { return plain(addrPortOf(a).Addr()) }
+
+func addrPortOf(a net.Addr) (at netip.AddrPort) {
 	if t, ok := a.(*net.TCPAddr); ok {
-		return plain(t.AddrPort().Addr())
+		return t.AddrPort()
+	} else if a != nil {
+		at, _ = netip.ParseAddrPort(a.String()) // zero on error
 	}
-	at, _ := netip.ParseAddrPort(a.String()) // zero on error
-	return plain(at.Addr())
+	return at
 }
 
 func plain(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }

@@ -43,6 +43,12 @@ func programOptions(l Limits) []grpc.DialOption {
 	}
 }
 
+// tune sets the options of a socket between two nodes.
+func tune(conn net.Conn) {
+	relaxKeepalive(conn)
+	limitUnsent(conn)
+}
+
 // tcpKeepaliveTime is how long a connection between two nodes is idle before TCP probes it.
 const tcpKeepaliveTime = 5 * time.Minute
 

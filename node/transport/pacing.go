@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/direct"
 )
 
 const (
@@ -29,7 +30,8 @@ var receiptPrefix = []byte{0, 0, 8, pingFrame, ackFlag, 0, 0, 0, 0, 'g', '2'}
 // [sendWindow] is full. The data then waits in gRPC, which takes turns among the streams.
 type paced struct {
 	net.Conn
-	began time.Time
+	began   time.Time
+	session *direct.Session // pacing ends when it becomes direct
 
 	// Owned by the reader.
 	in      frameScanner
@@ -51,16 +53,19 @@ type paced struct {
 
 // pace wraps one end of an HTTP/2 connection. Unless this end knows that the path is indirect, it does
 // nothing until the other end sends a receipt.
-func pace(conn net.Conn, client, indirect bool) *paced {
+func pace(conn net.Conn, client, indirect bool, session *direct.Session) *paced {
 	c := &paced{
 		Conn: conn, began: time.Now(), in: newFrameScanner(!client), out: newFrameScanner(client),
-		active: indirect, arrived: make(chan struct{}, 1),
+		session: session, active: indirect, arrived: make(chan struct{}, 1),
 	}
 	c.due.Store(indirect)
 	return c
 }
 
 func (c *paced) Read(b []byte) (int, error) {
+	if c.session.Direct() {
+		return c.Conn.Read(b)
+	}
 	c.reading.Store(true)
 	n, err := c.Conn.Read(b)
 	c.reading.Store(false)
@@ -157,7 +162,7 @@ func (c *paced) write(b []byte) (int, error) {
 func (c *paced) full() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.window.full(time.Now())
+	return !c.session.Direct() && c.window.full(time.Now())
 }
 
 // await returns when the window has room, or when gRPC is not reading and so cannot get a receipt.

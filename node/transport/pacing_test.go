@@ -50,7 +50,7 @@ func TestReceiptsKeepFramesIntact(t *testing.T) {
 			gaps[len(stream)] = true
 		}
 		var out bytes.Buffer
-		conn := pace(tape{written: &out}, client, true)
+		conn := pace(tape{written: &out}, client, true, nil)
 		for at := 0; at < len(stream); {
 			n, _ := conn.Write(stream[at:min(len(stream), at+1+random.IntN(30))])
 			at += n
@@ -112,7 +112,7 @@ func newPacedPath(t *testing.T, rtt time.Duration, rates [2]float64) *pacedPath 
 	a, b := net.Pipe()
 	for i, conn := range []net.Conn{a, b} {
 		link := &bottleneck{Conn: conn, rate: rates[i], delay: rtt / 2, packets: make(chan packet, 1<<14)}
-		p.links[i], p.ends[i] = link, pace(link, i == 0, i == 0)
+		p.links[i], p.ends[i] = link, pace(link, i == 0, i == 0, nil)
 		go func() {
 			for {
 				select {

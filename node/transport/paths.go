@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -20,6 +21,18 @@ type routed struct {
 	raw
 	path    string
 	proxied bool
+	session *direct.Session
+}
+
+// route wraps a connection that was dialed by a path.
+func (p *Pool) route(conn net.Conn, path string) routed {
+	r := routed{raw: hook(conn), path: path, proxied: proxied(conn)}
+	_, ownEdge := conn.(*gated)
+	if address, relayed := view.SplitPath(path); relayed && !ownEdge {
+		r.session = p.config.Registry.Direct.Wrap(conn, direct.Origin{Via: address, Path: path, Tune: tune}, 0)
+		r.raw = hook(r.session)
+	}
+	return r
 }
 
 // proxied reports whether a dialer made a connection through an outbound proxy.
@@ -42,6 +55,9 @@ func (p *Pool) connect(ctx context.Context, id pki.ID, path string) (net.Conn, e
 		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
 		defer cancel()
 	}
+	if relayed {
+		ctx = direct.WithOwnPort(ctx)
+	}
 	began := time.Now()
 	conn, err := p.config.Dial(ctx, address)
 	if err != nil {
@@ -55,7 +71,7 @@ func (p *Pool) Move(id pki.ID, paths []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if peer := p.peers[id]; peer != nil && !p.closed {
-		peer.move(paths)
+		p.move(id, peer, paths)
 	}
 }
 
@@ -77,6 +93,10 @@ func (p *Pool) PreferDirect(ctx context.Context, id pki.ID, paths []string) {
 type Dials struct {
 	Via      string                 // the relay of the latest connection; empty if that was direct
 	Failures map[string]DialFailure // by path, for those whose latest attempt failed
+
+	// Outcome is set if the latest connection began through another node as its relay.
+	Outcome direct.Outcome
+	session *direct.Session
 }
 
 // A DialFailure is a failed attempt to connect.
@@ -105,11 +125,11 @@ func (l *dialLog) of(id pki.ID) *Dials {
 	return l.peers[id]
 }
 
-func (l *dialLog) connected(id pki.ID, path, via string) {
+func (l *dialLog) connected(id pki.ID, path, via string, session *direct.Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	d := l.of(id)
-	d.Via = via
+	d.Via, d.session = via, session
 	delete(d.Failures, path)
 }
 
@@ -139,7 +159,14 @@ func (r *Registry) Dials(id pki.ID) (_ Dials, ok bool) {
 	if d == nil {
 		return Dials{}, false
 	}
-	return Dials{Via: d.Via, Failures: maps.Clone(d.Failures)}, true
+	out := Dials{Via: d.Via, Failures: maps.Clone(d.Failures)}
+	if d.session != nil {
+		out.Outcome = d.session.Outcome()
+		if out.Via = out.Outcome.Via; out.Outcome.State == direct.Direct {
+			out.Via = ""
+		}
+	}
+	return out, true
 }
 
 // Relayed returns the peers to which this node has connected through a relay, each with the relays
@@ -150,7 +177,7 @@ func (r *Registry) Relayed() map[pki.ID][]string {
 	peers := map[pki.ID][]string{}
 	for id, conns := range r.peers {
 		for _, c := range conns {
-			if c.inbound || c.via == "" {
+			if c.inbound || !c.relayed() {
 				continue
 			}
 			if peers[id] = slices.Clip(peers[id]); c.programs {
@@ -164,10 +191,12 @@ func (r *Registry) Relayed() map[pki.ID][]string {
 // CloseVia closes the connections that go through a relay with the given addresses: all of them, or
 // only those that this node opened for programs.
 func (r *Registry) CloseVia(addresses []string, all bool) int {
-	return r.end(func(c *connection) bool { return (all || c.programs) && slices.Contains(addresses, c.via) })
+	return r.end(func(c *connection) bool {
+		return (all || c.programs) && c.relayed() && slices.Contains(addresses, c.via)
+	})
 }
 
-// CloseRelayedInbound closes the connections that have arrived through any relay.
+// CloseRelayedInbound closes the connections that have arrived through any relay, even if they are direct now.
 func (r *Registry) CloseRelayedInbound() int {
 	return r.end(func(c *connection) bool { return c.inbound && c.via != "" })
 }

@@ -30,7 +30,11 @@ func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*go
 	if rtts := c.pings.next(now, pb.GetEcho(), number); rtts != nil {
 		s.Handler.Timed(member.ID, rtts)
 	}
-	return &gossippb.PingResponse{Number: number}, nil
+	resp := &gossippb.PingResponse{Number: number}
+	if s.Registry != nil {
+		resp.Lost = s.Registry.Direct.Reconcile(member.ID, pb.GetLost())
+	}
+	return resp, nil
 }
 
 // Ping times one call on conn. The time includes connecting, if that is necessary.

@@ -88,6 +88,7 @@ type Pool struct {
 // pooled is one peer in a pool. It has at least one connection or lease.
 type pooled struct {
 	addresses []string
+	listed    []string // the part of addresses that is from the member record
 	conns     [uses]peerConn
 	latency   latency.Estimate // as last passed to Pool.Note
 	leases    map[*Loan]struct{}
@@ -131,7 +132,7 @@ func (p *Pool) slot(id pki.ID, addresses []string) (peer *pooled, evicted []*grp
 	case p.closed:
 		return nil, nil, ErrPoolClosed
 	case peer != nil:
-		peer.move(addresses)
+		p.move(id, peer, addresses)
 		return peer, nil, nil
 	case len(addresses) == 0:
 		return nil, nil, ErrNoAddress
@@ -140,7 +141,7 @@ func (p *Pool) slot(id pki.ID, addresses []string) (peer *pooled, evicted []*grp
 			return nil, nil, ErrPoolFull
 		}
 	}
-	return &pooled{addresses: slices.Clone(addresses)}, evicted, nil
+	return &pooled{addresses: slices.Clone(addresses), listed: slices.Clone(addresses)}, evicted, nil
 }
 
 // ready returns the application connection to a peer if it is established, or nil.
@@ -160,14 +161,22 @@ func (p *Pool) ready(id pki.ID) *grpc.ClientConn {
 }
 
 // move applies the addresses of a newer member record.
-func (p *pooled) move(addresses []string) {
-	if len(addresses) == 0 || slices.Equal(p.addresses, addresses) {
+func (p *Pool) move(id pki.ID, peer *pooled, addresses []string) {
+	if len(addresses) == 0 || slices.Equal(peer.addresses, addresses) && len(peer.listed) == len(addresses) {
 		return
 	}
-	p.addresses = slices.Clone(addresses)
-	for i := range p.conns {
-		p.conns[i].moved(p.addresses)
+	peer.listed = slices.Clone(addresses)
+	if kept := p.config.Registry.Direct.KeepPaths(id, peer.listed); !slices.Equal(kept, peer.addresses) {
+		peer.addresses = kept
+		for i := range peer.conns {
+			peer.conns[i].moved(kept)
+		}
 	}
+}
+
+// irreplaceable reports whether a peer has working direct connections, but no relay for new ones.
+func (p *Pool) irreplaceable(id pki.ID, peer *pooled) bool {
+	return len(ownAddresses(peer.listed)) == len(peer.listed) && p.config.Registry.Direct.KeepPaths(id, nil) != nil
 }
 
 // idle returns the time since any of the peer's connections was last used.
@@ -249,17 +258,16 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *peerConn, address 
 		l.handshake.set(nil)
 		return nil, err
 	}
-	relaxKeepalive(conn)
-	limitUnsent(conn)
-	c := hook(conn)
-	if proxied(conn) { // a proxy that stops closes its connections too
+	tune(conn)
+	c := p.route(conn, address)
+	if c.proxied { // a proxy that stops closes its connections too
 		l.slowDial.Store(int64(time.Since(began)))
 	} else if u == forGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some with its lock held,
 		// so the reader must not wait for that lock.
-		c = &watched{raw: c, broken: func() { go p.broken(id) }}
+		c.raw = &watched{raw: c.raw, broken: func() { go p.broken(id) }}
 	}
-	return routed{c, address, proxied(conn)}, nil
+	return c, nil
 }
 
 // broken reports that the remote host closed a connection, unless the pool no longer uses it.
@@ -368,7 +376,7 @@ func (p *Pool) freshen(id pki.ID) (failed []*grpc.ClientConn) {
 		failed = append(failed, l.take())
 		_ = p.open(id, forGossip, peer) // the next call reports any failure
 	case connectivity.Ready:
-		if now := time.Now(); now.Sub(l.freshened) >= connectTimeout {
+		if now := time.Now(); now.Sub(l.freshened) >= connectTimeout && !p.irreplaceable(id, peer) {
 			l.freshened = now
 			l.update(peer.addresses, true)
 		}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -45,6 +46,8 @@ type Registry struct {
 	VerifyChain func([]byte, pki.Genesis) (pki.Chain, error)
 	// RolesOf returns the roles of a caller. Set it before the first connection.
 	RolesOf func(pki.Chain) pki.Roles
+	// Direct moves connections off their relays. Set it before the first connection.
+	Direct *direct.Manager
 
 	mu     sync.Mutex
 	peers  map[pki.ID][]*connection // in order of arrival
@@ -69,6 +72,7 @@ func NewRegistry() *Registry {
 
 		VerifyChain: pki.VerifyChain,
 		RolesOf:     func(pki.Chain) pki.Roles { return pki.Roles{} },
+		Direct:      new(direct.Manager),
 
 		traffic: newTraffic(),
 		dials:   dialLog{peers: map[pki.ID]*Dials{}},
@@ -112,12 +116,15 @@ func (r *Registry) CloseSilent(count int32) int {
 }
 
 // CloseFrom closes the connections whose local address is one of the given ones, which this host has
-// lost. No packet can tell the other end, so each [RelayLink] reports its own to the relay.
+// lost. No packet can notify the other end, so each [RelayLink] reports its own to the relay, and
+// r.Direct reports the direct ones.
 func (r *Registry) CloseFrom(lost []netip.Addr) int {
 	return r.end(func(c *connection) bool {
 		gone := slices.Contains(lost, hostOf(c.raw.LocalAddr()))
-		if g, ok := c.raw.(*gated); ok && gone && g.via != "" {
+		if g, ok := c.raw.(*gated); ok && gone && c.relayed() {
 			r.lost = append(r.lost[max(0, len(r.lost)-maxLost):], g)
+		} else if gone {
+			r.Direct.Lose(c.session)
 		}
 		return gone
 	})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -241,7 +242,7 @@ func (l *RelayLink) queue(resp *gossippb.RelayResponse, from relayConn) {
 		return
 	}
 	caller, _ := netip.AddrFromSlice(resp.GetCaller())
-	offer := relay.Offer{Ticket: relay.Ticket(resp.GetTicket()), Caller: plain(caller)}
+	offer := relay.Offer{Ticket: relay.Ticket(resp.GetTicket()), Caller: plain(caller), Port: uint16(resp.GetCallerPort() & math.MaxUint16)}
 	chans.TrySend(l.pickups, pickup{offer, from.dialed, from.address, time.Now().Add(relay.PickupTime)})
 }
 
@@ -265,21 +266,35 @@ func (l *RelayLink) pickUpAll(ctx context.Context) {
 func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 	ctx, cancel := context.WithDeadline(ctx, p.expires)
 	defer cancel()
-	raw, err := l.Config.Dial(ctx, p.address)
+	raw, err := l.Config.Dial(direct.WithOwnPort(ctx), p.address)
 	if err != nil {
 		return
 	}
 	relaxKeepalive(raw)
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	first := make([]byte, 1) // shows that the relay has taken the connection out of its gate
-	if _, err = raw.Write(p.Ticket.Pickup()); err == nil {
+	request, first := p.Ticket.Pickup(), make([]byte, 1) // the caller's first byte shows that the connection has left the relay's gate
+	if p.Port != 0 {
+		request, first = p.Ticket.ObservedPickup(), make([]byte, direct.AddressSize+1)
+	}
+	if _, err = raw.Write(request); err == nil {
 		_, err = io.ReadFull(raw, first)
 	}
 	if !stop() || err != nil {
 		_ = raw.Close()
 		return
 	}
+	origin := direct.Origin{Via: p.dialed, Tune: tune}
+	if len(first) > 1 {
+		origin.Caller, origin.Edge = netip.AddrPortFrom(p.Caller, p.Port), direct.ParseAddress([direct.AddressSize]byte(first))
+	}
+	var session *direct.Session
+	first = first[len(first)-1:]
+	if p.Caller.IsValid() { // otherwise, the relay itself is calling
+		session = l.Config.Registry.Direct.Wrap(raw, origin, 1)
+		raw = session
+	}
 	conn := l.gate.enterFrom(relayedConn{raw, relayedAddr(p.dialed)}, p.Caller)
+	conn.session = session
 	conn.unread, conn.via, conn.ticket, conn.proved = first, p.dialed, p.Ticket[:], func() { l.proofs.add(p.Ticket) }
 	l.Port.deliver(arrival{conn: conn})
 }

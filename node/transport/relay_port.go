@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/relay"
 )
 
@@ -69,6 +70,9 @@ func (p *Port) route(conn *gated) {
 	case err != nil:
 		_ = conn.Close()
 	case opening.Ticket != nil:
+		if opening.Observe {
+			_, _ = conn.Write(direct.AppendAddress(nil, addrPortOf(conn.RemoteAddr()))) // the next write fails too
+		}
 		if conn.free.Store(true); !p.hub.Pickup(*opening.Ticket, conn) {
 			_ = conn.Close()
 			return
@@ -91,7 +95,10 @@ func (p *Port) pass(conn *gated, opening relay.Opening) {
 		_ = conn.Close()
 		return
 	}
-	p.hub.Pass(relay.Caller{Conn: conn, Opening: opening, Host: conn.host, Known: conn.known, Proven: func() { conn.release(true) }})
+	p.hub.Pass(relay.Caller{
+		Conn: conn, Opening: opening, Host: conn.host, Port: addrPortOf(conn.RemoteAddr()).Port(),
+		Known: conn.known, Proven: func() { conn.release(true) },
+	})
 }
 
 // deliver waits for the server to accept. It reports false if the port was closed first.

@@ -101,7 +101,7 @@ func (r Relaying) sendOffers(stream gossippb.Gossip_RelayServer, session *relay.
 		}
 		select {
 		case offer := <-session.Offers:
-			next = &gossippb.RelayResponse{Ticket: offer.Ticket[:], Caller: offer.Caller.AsSlice()}
+			next = &gossippb.RelayResponse{Ticket: offer.Ticket[:], Caller: offer.Caller.AsSlice(), CallerPort: uint32(offer.Port)}
 		case <-session.Changed:
 			next = &gossippb.RelayResponse{}
 		case <-session.Done:

@@ -2123,7 +2123,9 @@ func (x *HintResponse) GetExited() uint64 {
 type PingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number from the previous PingResponse on this connection, or 0 if there was none.
-	Echo          uint64 `protobuf:"fixed64,1,opt,name=echo,proto3" json:"echo,omitempty"`
+	Echo uint64 `protobuf:"fixed64,1,opt,name=echo,proto3" json:"echo,omitempty"`
+	// IDs of the direct connections with the responder that the caller lost together with its address.
+	Lost          []uint64 `protobuf:"fixed64,2,rep,packed,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2165,10 +2167,19 @@ func (x *PingRequest) GetEcho() uint64 {
 	return 0
 }
 
+func (x *PingRequest) GetLost() []uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
 type PingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A random value. By echoing it, the caller proves that it received this response.
-	Number        uint64 `protobuf:"fixed64,1,opt,name=number,proto3" json:"number,omitempty"`
+	Number uint64 `protobuf:"fixed64,1,opt,name=number,proto3" json:"number,omitempty"`
+	// IDs of the direct connections with the caller that the responder lost together with its address.
+	Lost          []uint64 `protobuf:"fixed64,2,rep,packed,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2208,6 +2219,13 @@ func (x *PingResponse) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *PingResponse) GetLost() []uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
 }
 
 type ReachRequest struct {
@@ -2381,7 +2399,9 @@ type RelayResponse struct {
 	// A single-use ticket, 16 bytes, with which the caller can pick up a waiting connection.
 	Ticket []byte `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// The IP address that the waiting connection came from, 4 or 16 bytes. Empty if it has none.
-	Caller        []byte `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller []byte `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The port that the waiting connection came from. If it is set, the relay accepts the pickup g2g-relay2.
+	CallerPort    uint32 `protobuf:"varint,5,opt,name=caller_port,json=callerPort,proto3" json:"caller_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2442,6 +2462,13 @@ func (x *RelayResponse) GetCaller() []byte {
 		return x.Caller
 	}
 	return nil
+}
+
+func (x *RelayResponse) GetCallerPort() uint32 {
+	if x != nil {
+		return x.CallerPort
+	}
+	return 0
 }
 
 type NominationsRequest struct {
@@ -4640,11 +4667,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
 	"\x05hints\x18\x03 \x01(\fR\x05hints\x12\x16\n" +
-	"\x06exited\x18\x04 \x01(\x06R\x06exited\"!\n" +
+	"\x06exited\x18\x04 \x01(\x06R\x06exited\"5\n" +
 	"\vPingRequest\x12\x12\n" +
-	"\x04echo\x18\x01 \x01(\x06R\x04echo\"&\n" +
+	"\x04echo\x18\x01 \x01(\x06R\x04echo\x12\x12\n" +
+	"\x04lost\x18\x02 \x03(\x06R\x04lost\":\n" +
 	"\fPingResponse\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x06R\x06number\"(\n" +
+	"\x06number\x18\x01 \x01(\x06R\x06number\x12\x12\n" +
+	"\x04lost\x18\x02 \x03(\x06R\x04lost\"(\n" +
 	"\fReachRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"9\n" +
 	"\rReachResponse\x12\x14\n" +
@@ -4653,12 +4682,14 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\fRelayRequest\x12\x16\n" +
 	"\x06proven\x18\x01 \x03(\fR\x06proven\x121\n" +
 	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x12\n" +
-	"\x04lost\x18\x03 \x03(\fR\x04lost\"\x82\x01\n" +
+	"\x04lost\x18\x03 \x03(\fR\x04lost\"\xa3\x01\n" +
 	"\rRelayResponse\x12#\n" +
 	"\rregister_port\x18\x01 \x01(\rR\fregisterPort\x12\x1c\n" +
 	"\tthrottled\x18\x02 \x01(\bR\tthrottled\x12\x16\n" +
 	"\x06ticket\x18\x03 \x01(\fR\x06ticket\x12\x16\n" +
-	"\x06caller\x18\x04 \x01(\fR\x06caller\"R\n" +
+	"\x06caller\x18\x04 \x01(\fR\x06caller\x12\x1f\n" +
+	"\vcaller_port\x18\x05 \x01(\rR\n" +
+	"callerPort\"R\n" +
 	"\x12NominationsRequest\x12<\n" +
 	"\bversions\x18\x01 \x03(\v2 .g2g.gossip.v1.NominationVersionR\bversions\"H\n" +
 	"\x11NominationVersion\x12\x19\n" +

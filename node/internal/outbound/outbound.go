@@ -85,6 +85,11 @@ func Select(setting, address string) (*url.URL, error) {
 	return parse(setting) // see CheckEnvironment
 }
 
+// InUse reports whether a setting selects a proxy for any address.
+func InUse(setting string) bool {
+	return setting != "" && (setting != fromEnvironment || Variable() != "")
+}
+
 // CheckEnvironment returns an error if a setting selects a proxy variable that is not valid.
 func CheckEnvironment(setting string) error {
 	if _, err := parse(Variable()); err != nil && setting == fromEnvironment && Variable() != "" {

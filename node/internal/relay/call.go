@@ -44,6 +44,7 @@ type Caller struct {
 	Conn    net.Conn
 	Opening Opening
 	Host    netip.Addr
+	Port    uint16
 	Known   bool   // members have connected from Host, or advertise it
 	Proven  func() // called if the edge reports that the caller is a member; must not block
 }
@@ -153,7 +154,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 	_, _ = rand.Read(c.ticket[:]) // never fails
 	h.calls[c.ticket] = c
 	e.calls++
-	e.offers <- Offer{Ticket: c.ticket, Caller: from.Host}
+	e.offers <- Offer{Ticket: c.ticket, Caller: from.Host, Port: from.Port}
 	return c, nil
 }
 

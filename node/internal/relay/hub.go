@@ -92,6 +92,7 @@ type edge struct {
 type Offer struct {
 	Ticket Ticket
 	Caller netip.Addr // not valid if the caller is the relay itself
+	Port   uint16     // the caller's
 }
 
 // Credentials describe the certificate with which an edge opened its session.

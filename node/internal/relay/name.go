@@ -23,6 +23,7 @@ const (
 	MaxRecord = 4 << 10
 
 	pickupMagic  = "g2g-relay1"
+	observeMagic = "g2g-relay2"
 	recordHeader = 5
 	recordType   = 22 // a TLS handshake
 )
@@ -34,6 +35,9 @@ type Ticket [16]byte
 
 // Pickup returns what an edge sends on a new connection to have it joined to the waiting one.
 func (t Ticket) Pickup() []byte { return append([]byte(pickupMagic), t[:]...) }
+
+// ObservedPickup is like Pickup, but the relay first replies with the address at which it sees the edge.
+func (t Ticket) ObservedPickup() []byte { return append([]byte(observeMagic), t[:]...) }
 
 // edgeKey is the part of an edge's ID that a server name contains.
 type edgeKey [16]byte
@@ -50,10 +54,14 @@ func ServerName(edge pki.ID, programs bool) string {
 	return prefix + nameEncoding.EncodeToString(key[:])
 }
 
+// ForPrograms reports whether a [ServerName] is for the calls of programs.
+func ForPrograms(name string) bool { return strings.HasPrefix(name, "p") }
+
 // An Opening is the start of a connection to the gossip port.
 type Opening struct {
-	Bytes  []byte  // everything that was read
-	Ticket *Ticket // set if an edge is picking up a connection
+	Bytes   []byte  // everything that was read
+	Ticket  *Ticket // set if an edge is picking up a connection
+	Observe bool    // the pickup is a [Ticket.ObservedPickup]
 
 	named    bool // the connection is for an edge
 	edge     edgeKey
@@ -77,8 +85,8 @@ func ReadOpening(r io.Reader) (o Opening, err error) {
 	if _, err := io.ReadFull(r, o.Bytes[recordHeader:]); err != nil {
 		return o, err
 	}
-	if ticket, ok := bytes.CutPrefix(o.Bytes, []byte(pickupMagic)); ok {
-		o.Ticket = (*Ticket)(ticket)
+	if o.Observe = bytes.HasPrefix(o.Bytes, []byte(observeMagic)); o.Observe || bytes.HasPrefix(o.Bytes, []byte(pickupMagic)) {
+		o.Ticket = (*Ticket)(o.Bytes[len(pickupMagic):])
 	} else if !pickup {
 		o.parseName(serverName(o.Bytes))
 	}
@@ -90,7 +98,7 @@ func (o *Opening) parseName(name string) {
 		return
 	}
 	if key, err := nameEncoding.DecodeString(name[1:]); err == nil && len(key) == len(o.edge) {
-		o.named, o.edge, o.programs = true, edgeKey(key), name[0] == 'p'
+		o.named, o.edge, o.programs = true, edgeKey(key), ForPrograms(name)
 	}
 }
 

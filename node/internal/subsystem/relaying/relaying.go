@@ -8,6 +8,7 @@ package relaying
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -15,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
@@ -49,6 +51,7 @@ type Config struct {
 	Events   *eventlog.Log
 	Settings func() *config.Config
 	Dial     transport.Dialer
+	DialFrom direct.Dialer // nil if the program has its own dialer
 
 	// Relocate searches the network for a peer in the background.
 	Relocate func(peer string)
@@ -58,8 +61,11 @@ type Config struct {
 type Relays struct {
 	Config
 	Hub    relay.Hub
+	Direct direct.Manager
 	moved  meter.Meter
 	warned [len(limitWarnings)]rate.Sometimes
+
+	reconciling sync.Map // has the ID of each peer with a call of reconcile in progress
 
 	// Where the node accepts relayed connections. Set them before it serves.
 	Port         *transport.Port
@@ -93,6 +99,7 @@ func New(cfg Config) *Relays {
 		r.warned[i].Interval = limitWarningEvery
 	}
 	r.Hub.Moved, r.Hub.Reached = r.moved.Add, r.reportLimit
+	r.Direct.Dial, r.Direct.Obstacle, r.Direct.Lost = cfg.DialFrom, r.obstacle, r.reconcile
 	return r
 }
 
@@ -102,6 +109,7 @@ func (r *Relays) Hooks() driver.Hooks { return driver.Hooks{Effects: r.apply, Pe
 // Reload applies changed settings. It runs in the event loop, or before the node runs.
 func (r *Relays) Reload(now time.Time) {
 	r.configureHub()
+	r.Direct.Enforce()
 	if m := r.Self.Member(); m != nil && m.Listening() {
 		r.enforceOptOut(now)
 	}
@@ -130,6 +138,9 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 	}
 	for _, id := range effects.Rerouted {
 		m.Pool.Move(id, machine.Addresses(id))
+		if r.Direct.KeepPaths(id, nil) != nil { // the peer may have moved, and cannot call a node in client mode
+			r.reconcile(id)
+		}
 	}
 	for _, event := range effects.Notices {
 		// Calls through a relay that hangs would otherwise wait for their keepalive.
@@ -215,6 +226,9 @@ func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
 		r.peers[id] = p
 		if !now.Before(p.directAt) || !slices.Equal(p.paths, paths) {
 			p.paths, p.directAt = paths, now.Add(DirectEvery)
+			if d, _ := m.Registry.Dials(id); len(carriers) > 0 && d.Outcome.Temporary() {
+				m.Pool.Redial(id) // each connection makes one attempt
+			}
 			r.Loop.Go(func() {
 				ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
 				defer cancel()
@@ -271,7 +285,7 @@ func (r *Relays) TokenAddresses(ctx context.Context, own []string) []string {
 func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
 	s := r.Hub.Stats()
 	p.Relaying = admin.Relaying{
-		Edges: s.Edges, Connections: s.Connections, Bytes: s.Bytes, Rate: r.moved.Rate(p.Now),
+		Paths: r.Direct.Counts(), Edges: s.Edges, Connections: s.Connections, Bytes: s.Bytes, Rate: r.moved.Rate(p.Now),
 		Limit: uint64(r.Settings().Relay.Rate), Waited: s.Waited, Throttled: s.Throttled, Full: len(s.Edges) == relay.MaxEdges, //nolint:gosec // validated
 	}
 	p.Dials = map[pki.ID]admin.Dials{}
@@ -284,7 +298,7 @@ func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
 		for _, path := range peer.Paths() {
 			address, relayed := view.SplitPath(path)
 			if relayed && address == log.Via && !peer.Unreachable && !peer.State.Fallen() {
-				d.Via = address
+				d.Via, d.Reason = address, log.Outcome.Reason()
 			}
 			if f, failed := log.Failures[path]; failed {
 				d.Failures = append(d.Failures, admin.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At})

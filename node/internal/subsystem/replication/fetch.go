@@ -10,9 +10,11 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -80,7 +82,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		return wait
 	}
 	var candidates []transfers.Candidate
-	if f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = m.Givers() }) != nil {
+	if f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = f.sources(m) }) != nil {
 		return pollEvery
 	}
 	defer f.expect(source, candidates)
@@ -105,6 +107,17 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		}
 	}
 	return busyPause
+}
+
+// sources returns the peers to fetch from. One whose connections have left its relays counts as direct.
+func (f *fetcher) sources(m *gossip.Machine) []transfers.Candidate {
+	candidates := m.Givers()
+	for i, c := range candidates {
+		if d, _ := f.Self.Member().Registry.Dials(c.ID); d.Outcome.State == direct.Direct {
+			candidates[i].Relayed, candidates[i].Bulk = false, m.Held(c.ID).Features&view.FeatureBulk != 0
+		}
+	}
+	return candidates
 }
 
 // expect records how many samples the current sync will end with, as far as the peers' counts tell.

@@ -1,0 +1,227 @@
+// Package direct moves a relayed connection to a socket between its two ends, where their NATs allow
+// that. The TLS session continues on the new socket, so the layers above are unaffected.
+//
+// It must not choose relays or authenticate peers. See "Direct connections" in docs/internals/protocol.md.
+package direct
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// MaxAttempts limits the attempts of the last minute that have not succeeded. Gossip can use half.
+	MaxAttempts = 64
+
+	// After a failure, an edge does not try again with the same caller for a time in this range.
+	MinBackoff = 15 * time.Second
+	MaxBackoff = time.Hour
+
+	maxRemembered = 1024             // failures, and lost sessions
+	silence       = 90 * time.Second // more than a working connection has between keepalive pings
+)
+
+// A Manager tracks the sessions of a node and limits their attempts. The zero value makes no attempts.
+// It is safe for concurrent use.
+type Manager struct {
+	Dial     Dialer       // nil if the node has a custom dialer
+	Obstacle func() State // returns Trying unless the settings forbid attempts; required with Dial
+	Lost     func(pki.ID) // is called by Lose for each session; required with Dial
+
+	attempts atomic.Int32 // increases only with mu held
+
+	mu       sync.Mutex
+	sessions map[pki.ID][]*Session // oldest first
+	failures []failure             // oldest first
+	lost     []lostSession
+}
+
+// A failure delays the attempts with a peer, for as long as both keep their IP addresses.
+type failure struct {
+	peer         pki.ID
+	caller, edge netip.Addr
+	delay        time.Duration
+	until        time.Time
+}
+
+type lostSession struct {
+	peer pki.ID
+	id   uint64
+	at   time.Time
+}
+
+func (m *Manager) obstacle() State {
+	if m.Dial == nil {
+		return CustomDialer
+	}
+	return m.Obstacle()
+}
+
+func (m *Manager) full(programs bool) bool {
+	n := m.attempts.Load()
+	return n >= MaxAttempts || !programs && n >= MaxAttempts/2
+}
+
+// start tracks a session until it closes. If its state is Trying and the limits allow, it also starts
+// an attempt in the background. It returns the resulting state.
+func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch state = cmp.Or(s.outcome.State, m.obstacle(), state); {
+	case state != Trying:
+	case !dialable(to):
+		state = Private
+	case time.Now().Before(m.failureOf(s).until):
+		state = Failed
+	case m.full(s.programs):
+		state = Busy
+	default:
+		m.attempts.Add(1)
+		go m.run(s, to)
+	}
+	if s.outcome.State = state; m.sessions == nil {
+		m.sessions = map[pki.ID][]*Session{}
+	}
+	m.sessions[s.peer] = append(m.sessions[s.peer], s)
+	context.AfterFunc(s.open, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.sessions[s.peer] = slices.DeleteFunc(m.sessions[s.peer], func(other *Session) bool { return other == s })
+		if len(m.sessions[s.peer]) == 0 {
+			delete(m.sessions, s.peer)
+		}
+	})
+	return state
+}
+
+// failureOf returns the failure that applies to a session, or one without a delay. m.mu must be held.
+func (m *Manager) failureOf(s *Session) failure {
+	none := failure{peer: s.peer, caller: s.origin.Caller.Addr(), edge: s.origin.Edge.Addr()}
+	return cmp.Or(lists.Find(m.failures, func(f failure) bool {
+		return f.peer == none.peer && f.caller == none.caller && f.edge == none.edge
+	}), none)
+}
+
+// run makes an attempt and records its result. Only the edge backs off, so that the ends always agree.
+func (m *Manager) run(s *Session, to netip.AddrPort) {
+	release := time.AfterFunc(time.Minute, func() { m.attempts.Add(-1) })
+	err := s.attempt(to)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f := m.failureOf(s)
+	others := func() []failure { return slices.DeleteFunc(m.failures, func(other failure) bool { return other == f }) }
+	switch s.outcome.State = Failed; {
+	case err == nil:
+		s.direct.Store(true)
+		if s.outcome.State, m.failures = Direct, others(); release.Stop() {
+			m.attempts.Add(-1)
+		}
+	case s.inbound() && !errors.Is(err, context.Canceled) && !time.Now().Before(f.until):
+		m.failures = others()
+		f.delay = min(max(2*f.delay, MinBackoff), MaxBackoff)
+		f.until = time.Now().Add(f.delay)
+		m.failures = remember(m.failures, f)
+	}
+}
+
+func remember[T failure | lostSession](list []T, latest T) []T {
+	return append(list[max(0, len(list)+1-maxRemembered):], latest)
+}
+
+// Outcome describes a connection that this node has made. If that is direct, but another open one to
+// the same peer is still relayed, it describes that one.
+func (s *Session) Outcome() Outcome {
+	s.manager.mu.Lock()
+	defer s.manager.mu.Unlock()
+	for _, other := range s.manager.sessions[s.peer] {
+		if s.Direct() && !other.Direct() && !other.inbound() {
+			return other.outcome
+		}
+	}
+	return s.outcome
+}
+
+// Counts returns the number of sessions in each state, by its label.
+func (m *Manager) Counts() map[string]int {
+	counts := map[string]int{}
+	for _, state := range states {
+		counts[state.label] = 0
+	}
+	m.each(func(s *Session) { counts[states[s.outcome.State].label]++ })
+	return counts
+}
+
+// KeepPaths adds the origins of the working direct connections to a peer to its paths. gRPC would
+// otherwise give up these connections when the peer stops listing their relay.
+func (m *Manager) KeepPaths(peer pki.ID, paths []string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range m.sessions[peer] {
+		if s.Direct() && !s.inbound() && !slices.Contains(paths, s.origin.Path) && time.Since(s.began)-time.Duration(s.heard.Load()) < silence {
+			paths = append(slices.Clip(paths), s.origin.Path)
+		}
+	}
+	return paths
+}
+
+// each calls f for every session, with m.mu held.
+func (m *Manager) each(f func(*Session)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, sessions := range m.sessions {
+		for _, s := range sessions {
+			f(s)
+		}
+	}
+}
+
+// Enforce closes the connections that are or may become direct, if the settings forbid that.
+func (m *Manager) Enforce() {
+	if m.obstacle() == Trying {
+		return
+	}
+	m.each(func(s *Session) {
+		if s.Direct() || s.outcome.State == Trying {
+			_ = s.Close()
+		}
+	})
+}
+
+// Lose records that a session has ended together with its local address, so that no packet can notify
+// the peer. s may be nil.
+func (m *Manager) Lose(s *Session) {
+	if s.Direct() {
+		m.mu.Lock()
+		m.lost = remember(m.lost, lostSession{s.peer, s.id, time.Now()})
+		m.mu.Unlock()
+		m.Lost(s.peer)
+	}
+}
+
+// Reconcile closes the sessions that a peer has lost, and returns those with that peer that this node
+// has lost recently.
+func (m *Manager) Reconcile(peer pki.ID, theirs []uint64) (ours []uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range m.sessions[peer] {
+		if slices.Contains(theirs, s.id) {
+			_ = s.Close()
+		}
+	}
+	m.lost = slices.DeleteFunc(m.lost, func(l lostSession) bool { return time.Since(l.at) > silence })
+	for _, l := range m.lost {
+		if l.peer == peer {
+			ours = append(ours, l.id)
+		}
+	}
+	return ours
+}

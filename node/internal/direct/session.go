@@ -1,0 +1,157 @@
+package direct
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// Protocol is the ALPN name of HTTP/2 on a connection that can become direct.
+	Protocol      = "g2g-direct1"
+	exporterLabel = "EXPORTER-g2g-direct1"
+
+	// An attempt dials at most MaxDials times, for at most AttemptTime.
+	MaxDials    = 32
+	AttemptTime = 5 * time.Second
+)
+
+// An Origin describes how a connection began.
+type Origin struct {
+	Via  string         // the relay's address
+	Path string         // the one of view.Paths that this node dialed; empty on the edge
+	Tune func(net.Conn) // sets the options of a socket
+
+	// On the edge, the addresses at which the relay sees both ends. They are zero if it has not sent them.
+	Caller, Edge netip.AddrPort
+}
+
+// A Session is the layer beneath TLS of a connection that began through a relay.
+type Session struct {
+	*movable
+	origin  Origin
+	manager *Manager
+	began   time.Time
+	direct  atomic.Bool
+	heard   atomic.Int64 // the time from began to the latest read
+
+	// Constant once the manager tracks the session.
+	peer     pki.ID
+	programs bool
+	key      []byte
+	id       uint64 // the same at both ends
+
+	outcome Outcome // guarded by the manager
+}
+
+// Wrap returns a session on a socket to a relay, from which read bytes of the peer have been taken already.
+func (m *Manager) Wrap(socket net.Conn, o Origin, read uint64) *Session {
+	o.Tune(socket)
+	return &Session{movable: newMovable(socket, read), origin: o, manager: m, began: time.Now(), outcome: Outcome{Via: o.Via}}
+}
+
+// Direct reports whether the connection has left its relay. s may be nil.
+func (s *Session) Direct() bool { return s != nil && s.direct.Load() }
+
+func (s *Session) Read(b []byte) (int, error) {
+	n, err := s.movable.Read(b)
+	s.heard.Store(int64(time.Since(s.began)))
+	return n, err
+}
+
+func (s *Session) inbound() bool { return s.origin.Path == "" }
+
+// Negotiate adds [Protocol] to the configuration of the handshake, unless this end is a caller that
+// could not dial. An edge accepts it in any case, in order to send its reason. s may be nil.
+func (s *Session) Negotiate(config *tls.Config, programs bool) {
+	if s == nil {
+		return
+	}
+	if s.outcome.State = s.manager.obstacle(); !s.inbound() && s.manager.full(programs) {
+		s.outcome.State = cmp.Or(s.outcome.State, Busy)
+	}
+	if s.inbound() || s.outcome.State == Trying {
+		config.NextProtos = append([]string{Protocol}, config.NextProtos...)
+	}
+}
+
+// Start follows the TLS handshake. It sends or receives the edge's offer, and then tries a direct
+// connection in the background. peer is zero unless it is a member. s may be nil.
+func (s *Session) Start(ctx context.Context, conn *tls.Conn, peer pki.ID, programs bool) error {
+	if s == nil {
+		return nil
+	}
+	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
+	state := conn.ConnectionState()
+	secret, err := state.ExportKeyingMaterial(exporterLabel, nil, sha256.Size+8)
+	if err != nil {
+		return err
+	}
+	s.peer, s.programs, s.key, s.id = peer, programs, secret[:sha256.Size], binary.BigEndian.Uint64(secret[sha256.Size:])
+	switch {
+	case state.NegotiatedProtocol != Protocol:
+		s.manager.start(s, Unsupported, netip.AddrPort{})
+		return nil
+	case s.inbound():
+		return s.sendOffer(conn)
+	}
+	return s.receiveOffer(conn)
+}
+
+func (s *Session) sendOffer(w io.Writer) error {
+	state, own := Trying, s.origin.Edge
+	if s.peer.IsZero() || !own.IsValid() {
+		state = Unsupported
+	} else if !dialable(own) || own.Addr().Is4() != s.origin.Caller.Addr().Is4() {
+		state = Private
+	}
+	if state = s.manager.start(s, state, s.origin.Caller); state != Trying {
+		own = netip.AddrPort{}
+	}
+	_, err := w.Write(AppendAddress([]byte{byte(state)}, own))
+	return err
+}
+
+func (s *Session) receiveOffer(r io.Reader) error {
+	var offer [1 + AddressSize]byte
+	if _, err := io.ReadFull(r, offer[:]); err != nil {
+		return err
+	}
+	state := min(State(offer[0]), Unsupported)
+	s.outcome.remote = state != Trying
+	s.manager.start(s, state, ParseAddress([AddressSize]byte(offer[1:])))
+	return nil
+}
+
+// attempt opens a socket to the peer by TCP simultaneous open, and moves the connection there.
+func (s *Session) attempt(to netip.AddrPort) error {
+	if s.inbound() { // the handshake took one round trip, and the caller dials when it has the offer
+		chans.Sleep(s.open, time.Since(s.began)/2)
+	}
+	ctx, cancel := context.WithTimeout(s.open, AttemptTime)
+	defer cancel()
+	for i := range time.Duration(MaxDials) {
+		// Behind routers that reset unexpected SYNs, the dials must overlap, so the first pauses are short.
+		next := time.Now().Add(rand.N(1 + i*i*time.Millisecond/2))
+		if socket, err := s.manager.Dial(ctx, s.Conn, to); err == nil {
+			s.origin.Tune(socket)
+			return s.move(socket, prover{s.key, s.inbound()}, time.Now().Add(AttemptTime))
+		}
+		if !chans.Sleep(ctx, time.Until(next)) || ctx.Err() != nil {
+			break
+		}
+	}
+	return cmp.Or(s.open.Err(), errors.New("no dial succeeded"))
+}

@@ -1,0 +1,80 @@
+package direct
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"syscall"
+
+	"github.com/g2g-net/g2g/node/view"
+)
+
+const (
+	// AddressSize is the size of an IP address and port on the wire.
+	AddressSize = 18
+	minPort     = 1024
+)
+
+// reserved holds the ranges that are neither private nor hosts on the internet. Some lead to a cloud's
+// own services, or embed an IPv4 address that may be private.
+var reserved = []string{
+	"0.0.0.0/8", "168.63.129.16/32", "192.0.0.0/24", "198.18.0.0/15", "240.0.0.0/4",
+	"::/3", "2001::/32", "2002::/16", "4000::/2", "8000::/1",
+}
+
+// dialable reports whether a peer or relay may have this node dial an address.
+func dialable(a netip.AddrPort) bool {
+	return a.IsValid() && a.Port() >= minPort && view.IsPublic(a.String()) &&
+		!slices.ContainsFunc(reserved, func(p string) bool { return netip.MustParsePrefix(p).Contains(a.Addr()) })
+}
+
+// AppendAddress appends the wire form of an address.
+func AppendAddress(b []byte, a netip.AddrPort) []byte {
+	ip := a.Addr().As16()
+	return binary.BigEndian.AppendUint16(append(b, ip[:]...), a.Port())
+}
+
+// ParseAddress is the inverse of [AppendAddress].
+func ParseAddress(b [AddressSize]byte) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom16([16]byte(b[:16])).Unmap(), binary.BigEndian.Uint16(b[16:]))
+}
+
+type ownPortKey struct{}
+
+// WithOwnPort makes [Dial] reserve the local port. Otherwise, the kernel may share it with connections
+// to other hosts, and [DialFrom] could not bind it.
+func WithOwnPort(ctx context.Context) context.Context {
+	return context.WithValue(ctx, ownPortKey{}, true)
+}
+
+// Dial opens a TCP connection.
+func Dial(ctx context.Context, address string) (net.Conn, error) {
+	var d net.Dialer
+	if ctx.Value(ownPortKey{}) != nil {
+		d.LocalAddr = &net.TCPAddr{}
+	}
+	return d.DialContext(ctx, "tcp", address)
+}
+
+// A Dialer opens a connection from the local address and port of another.
+type Dialer func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error)
+
+// DialFrom is the [Dialer] for the connections of [Dial].
+func DialFrom(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
+	tcp, ok := from.(*net.TCPConn)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	d := net.Dialer{LocalAddr: from.LocalAddr(), Control: func(_, _ string, c syscall.RawConn) (err error) {
+		closed := c.Control(func(fd uintptr) { err = sharePort(fd) })
+		return cmp.Or(closed, err)
+	}}
+	if raw, err := tcp.SyscallConn(); err == nil {
+		_ = d.Control("", "", raw) // after a failure, the dial fails too
+	}
+	return d.DialContext(ctx, "tcp", to.String())
+}

@@ -1,0 +1,57 @@
+package relaying
+
+import (
+	"context"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/outbound"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/gossippb"
+)
+
+// A node tries to reconcile its direct connections with a peer until keepalive pings would have done so.
+const reconcileTries, reconcileTimeout = 15, 2 * time.Second
+
+// obstacle returns the setting that forbids direct connections, if any.
+func (r *Relays) obstacle() direct.State {
+	switch cfg := r.Settings(); {
+	case !cfg.Relay.Direct:
+		return direct.Disabled
+	case outbound.InUse(cfg.Outbound.Proxy):
+		return direct.Proxy
+	}
+	return direct.Trying
+}
+
+// reconcile exchanges the lists of lost direct connections with a peer, in the background. It is for
+// when either end has moved, and runs in the event loop.
+func (r *Relays) reconcile(peer pki.ID) {
+	if _, running := r.reconciling.LoadOrStore(peer, true); running {
+		return
+	}
+	r.Loop.Go(func() {
+		defer r.reconciling.Delete(peer)
+		for i := 0; i < reconcileTries && r.exchangeLost(peer) != nil && chans.Sleep(r.Life.Context(), reconcileTimeout/4); i++ {
+			r.Self.Member().Pool.Freshen(peer)
+		}
+	})
+}
+
+func (r *Relays) exchangeLost(peer pki.ID) error {
+	ctx, cancel := context.WithTimeout(r.Life.Context(), reconcileTimeout)
+	defer cancel()
+	var paths []string
+	if err := r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { paths = m.Addresses(peer) }); err != nil {
+		return err
+	}
+	conn, err := r.Self.Member().Pool.Conn(peer, paths)
+	if err != nil {
+		return err
+	}
+	resp, err := gossippb.NewGossipClient(conn).Ping(ctx, &gossippb.PingRequest{Lost: r.Direct.Reconcile(peer, nil)})
+	r.Direct.Reconcile(peer, resp.GetLost())
+	return err
+}
