@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"container/heap"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ type delayer struct {
 	last   map[[2]netip.Addr]time.Time // when the last packet of a way comes
 	queue  packets
 	passed int
+	fixed  time.Duration // if set, the RTT between any two hosts, without jitter
 }
 
 // regionBands are the round trips of the lab: regions a and b lie at regionBands[a xor b], so a host of four regions has all of them.
@@ -66,8 +68,18 @@ func (l *lab) delay(region func(i int) int) *delayer {
 	return d
 }
 
+// delayAll sets the same RTT between any two of the lab's current hosts.
+func (l *lab) delayAll(rtt time.Duration) {
+	l.t.Helper()
+	d := l.delay(func(int) int { return 0 })
+	l.router.sh("ip link set delay txqueuelen 5000") // a late read must not lose packets
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.fixed = rtt
+}
+
 // newDevice makes a device on a host whose packets this process reads and writes.
-func newDevice(t *testing.T, h *host, name string) *os.File {
+func newDevice(t testing.TB, h *host, name string) *os.File {
 	t.Helper()
 	runtime.LockOSThread() // it is in another namespace meanwhile; it must not end there, since processes that it started would end as well
 	defer runtime.UnlockOSThread()
@@ -129,7 +141,7 @@ func (d *delayer) between(a, b netip.Addr) time.Duration { return regionBands[d.
 // maxPacket is what a device carries at once.
 const maxPacket = 1 << 16
 
-func (d *delayer) read(t *testing.T) {
+func (d *delayer) read(t testing.TB) {
 	buffer := make([]byte, maxPacket)
 	for {
 		n, err := d.device.Read(buffer)
@@ -153,7 +165,7 @@ func (d *delayer) take(now time.Time, packet []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	way := float64(d.between(from, to)) / 2 * max(.5, 1+wayJitter*d.random.NormFloat64())
-	due := now.Add(time.Duration(way))
+	due := now.Add(cmp.Or(d.fixed/2, time.Duration(way)))
 	if last := d.last[[2]netip.Addr{from, to}]; last.After(due) {
 		due = last
 	}
@@ -167,7 +179,7 @@ func (d *delayer) take(now time.Time, packet []byte) {
 }
 
 // write gives the packets back when their time has come.
-func (d *delayer) write(t *testing.T, closed <-chan struct{}) {
+func (d *delayer) write(t testing.TB, closed <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {

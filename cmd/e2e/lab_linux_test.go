@@ -15,21 +15,22 @@ import (
 //
 // Host i has 10.77.i.2/24; the router stands between all, and at 10.77.i.1 on the link to host i.
 type lab struct {
-	t      *testing.T
+	t      testing.TB
 	router *host
 	hosts  []*host
+	public bool // add takes addresses from 198.51.100.0/24, which nodes treat as public
 }
 
 // A host is one namespace.
 type host struct {
-	t  *testing.T
+	t  testing.TB
 	ip string
 	at string // the file that names the namespace
 	id int    // of the process that holds it
 }
 
 // newLab makes the router and n hosts.
-func newLab(t *testing.T, n int) *lab {
+func newLab(t testing.TB, n int) *lab {
 	t.Helper()
 	testenv.NeedRoot(t, "create network namespaces")
 	testenv.NeedPrograms(t, "cat", "ip", "nft", "nsenter", "sh")
@@ -62,14 +63,18 @@ func (l *lab) add() *host {
 	h := newHost(l.t)
 	i := len(l.hosts) + 1
 	h.ip = fmt.Sprintf("10.77.%d.2", i)
+	gateway, bits := fmt.Sprintf("10.77.%d.1", i), 24
+	if l.public {
+		h.ip, gateway, bits = fmt.Sprint("198.51.100.", 4*i+2), fmt.Sprint("198.51.100.", 4*i+1), 30
+	}
 	l.router.sh(fmt.Sprintf(`
 		ip link add v%[1]d type veth peer name wan0 netns %[2]d
-		ip addr add 10.77.%[1]d.1/24 dev v%[1]d
-		ip link set v%[1]d up`, i, h.id))
+		ip addr add %[3]s/%[4]d dev v%[1]d
+		ip link set v%[1]d up`, i, h.id, gateway, bits))
 	h.sh(fmt.Sprintf(`
-		ip addr add %[2]s/24 dev wan0
+		ip addr add %s/%d dev wan0
 		ip link set wan0 up
-		ip route add default via 10.77.%[1]d.1`, i, h.ip))
+		ip route add default via %s`, h.ip, bits, gateway))
 	l.hosts = append(l.hosts, h)
 	return h
 }
@@ -95,7 +100,7 @@ func (l *lab) swallow(prefix string) {
 	l.router.sh("nft add element inet lab far { " + prefix + " }")
 }
 
-func newHost(t *testing.T) *host {
+func newHost(t testing.TB) *host {
 	t.Helper()
 	holder := exec.Command("cat") // ends when its input does, which is at the latest when this process does
 	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}

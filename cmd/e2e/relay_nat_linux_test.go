@@ -48,8 +48,13 @@ func (l *lab) addNAT(subnet string) *natRouter {
 // addHost adds a host to the LAN. Forwarded ports lead to the first one.
 func (r *natRouter) addHost() *host {
 	r.t.Helper()
+	return r.attach(newHost(r.t))
+}
+
+// attach connects a host to the LAN, by a new device eth0.
+func (r *natRouter) attach(h *host) *host {
+	r.t.Helper()
 	r.hosts++
-	h := newHost(r.t)
 	h.ip = fmt.Sprintf("%s.%d", r.subnet, r.hosts+1)
 	r.sh(fmt.Sprintf(`
 		ip link add port%[1]d type veth peer name eth0 netns %[2]d

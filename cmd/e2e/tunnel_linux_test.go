@@ -143,12 +143,12 @@ func startPostgres(t *testing.T) string {
 
 // A console is a database client that reads commands from a pipe.
 type console struct {
-	t   *testing.T
+	t   testing.TB
 	in  io.Writer
 	out *bufio.Reader
 }
 
-func startConsole(t *testing.T, c *exec.Cmd) console {
+func startConsole(t testing.TB, c *exec.Cmd) console {
 	t.Helper()
 	bench.KillWithParent(c)
 	in, _ := c.StdinPipe()
