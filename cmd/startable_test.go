@@ -128,7 +128,7 @@ func (d draw) generators() map[string]func() string {
 		"outbound.proxy":   oneOf("", "env", "socks5://u:p@127.0.0.1:1"),
 		"log.format":       oneOf("text", "json"),
 		"log.level":        oneOf("debug", "info", "warn", "error"),
-		"stale.strict":     boolean, "order.strict": boolean, "handlers.serf": boolean, "relay.offer": boolean,
+		"stale.strict":     boolean, "order.strict": boolean, "handlers.serf": boolean, "relay.offer": boolean, "relay.direct": boolean,
 		"proxy.max_message": oneOf("0", "64KiB", "256MiB"),
 		"proxy.window":      oneOf("0", "64KiB", "64MiB"),
 		"proxy.memory":      oneOf("0", "64MiB", "1280MiB", "1280MiB", "1024GiB", "1024GiB"),

@@ -62,6 +62,7 @@ var reloads = map[string]struct {
 	"route":        {}, // TestRulesAreAddedAndRemovedByReload
 	"forward":      {},
 	"on":           {}, // TestBroadcastsUnderRandomReloads in cmd/internal/serve
+	"relay.direct": {}, // TestDirectConnectionEnds
 	"relay.offer":  {}, // TestRelayFailureKillsNoEdge
 	"relay.rate":   {}, // TestSaturatedRelay
 	"relay.use":    {}, // TestNamedRelays

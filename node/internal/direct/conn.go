@@ -28,6 +28,7 @@ type movable struct {
 	reading sync.Mutex
 	writing sync.Mutex
 	written uint64 // guarded by writing
+	broken  bool   // a write has failed; guarded by writing
 
 	mu              sync.Mutex
 	next            net.Conn
@@ -86,6 +87,9 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 func (c *movable) switchWrites(p prover) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
+	if c.broken { // gRPC has stopped writing, and waits for a read to fail
+		_ = c.next.Close()
+	}
 	_ = p.send(c.next, countMessage, c.written) // later reads and writes fail too
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,6 +147,7 @@ func (c *movable) Write(b []byte) (int, error) {
 	defer c.writing.Unlock()
 	n, err := c.out.Write(b)
 	c.written += uint64(n) //nolint:gosec // not negative
+	c.broken = c.broken || err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	return n, err
 }
 

@@ -30,9 +30,6 @@ var states = [...]struct{ label, reason string }{
 	Direct:       {"direct", ""},
 }
 
-// Temporary reports whether a later connection may become direct while both nodes keep running.
-func (s State) Temporary() bool { return s == Failed || s == Busy || s == Disabled }
-
 // An Outcome is the state of a connection to a peer.
 type Outcome struct {
 	State

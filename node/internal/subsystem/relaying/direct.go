@@ -26,6 +26,17 @@ func (r *Relays) obstacle() direct.State {
 	return direct.Trying
 }
 
+// retryDirect replaces the connections to a peer if new ones may become direct, because each makes only
+// one attempt. After a failure, gossip alone is not worth the handshakes, unless another attempt succeeded.
+func (r *Relays) retryDirect(peer pki.ID, programs bool) {
+	m := r.Self.Member()
+	d, _ := m.Registry.Dials(peer)
+	worthwhile := programs || r.Direct.KeepPaths(peer, nil) != nil
+	if s := d.Outcome.State; s == direct.Busy || worthwhile && (s == direct.Failed || s == direct.Disabled) {
+		m.Pool.Redial(peer)
+	}
+}
+
 // reconcile exchanges the lists of lost direct connections with a peer, in the background. It is for
 // when either end has moved, and runs in the event loop.
 func (r *Relays) reconcile(peer pki.ID) {

@@ -226,9 +226,7 @@ func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
 		r.peers[id] = p
 		if !now.Before(p.directAt) || !slices.Equal(p.paths, paths) {
 			p.paths, p.directAt = paths, now.Add(DirectEvery)
-			if d, _ := m.Registry.Dials(id); len(carriers) > 0 && d.Outcome.Temporary() {
-				m.Pool.Redial(id) // each connection makes one attempt
-			}
+			r.retryDirect(id, len(carriers) > 0)
 			r.Loop.Go(func() {
 				ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
 				defer cancel()

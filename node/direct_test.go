@@ -1,0 +1,218 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// A directNetwork has a relay and two edges, all at public addresses. Their routers let a TCP
+// simultaneous open through.
+type directNetwork struct {
+	*natNetwork
+	relay, laptop, db *testNode
+
+	blocked atomic.Bool // the routers drop the SYNs
+	dials   atomic.Int32
+	hosts   int
+	meet    sync.Map // for each pair of addresses, a channel that passes one end of the socket
+}
+
+func runDirectNetwork(t *testing.T, f func(*directNetwork), changes ...func(*testNode)) {
+	t.Helper()
+	d := &directNetwork{}
+	runNATNetwork(t, natNetwork{silent: true, changes: append(changes, d.plugIn)}, 1, 2, func(n *natNetwork) {
+		d.natNetwork, d.relay, d.laptop, d.db = n, n.public[0], n.edges[0], n.edges[1]
+		f(d)
+	})
+}
+
+func (d *directNetwork) plugIn(tn *testNode) {
+	d.hosts++
+	tn.rehouse(fmt.Sprintf("198.51.100.%d", d.hosts))
+	edit := tn.editOptions
+	tn.editOptions = func(o *Options) {
+		o.dialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
+			conn, err := d.open(ctx, tn, netip.MustParseAddrPort(from.LocalAddr().String()), to)
+			return faultyConn{conn, tn}, err
+		}
+		if edit != nil {
+			edit(o)
+		}
+	}
+}
+
+// open returns a socket if the other end dials the opposite way at the same time.
+func (d *directNetwork) open(ctx context.Context, tn *testNode, from, to netip.AddrPort) (net.Conn, error) {
+	pair := [2]netip.AddrPort{from, to}
+	slices.SortFunc(pair[:], netip.AddrPort.Compare)
+	stored, _ := d.meet.LoadOrStore(pair, make(chan net.Conn))
+	meet := stored.(chan net.Conn)
+	if d.dials.Add(1); d.blocked.Load() {
+		meet = nil
+	}
+	l := testutil.Must(tn.host.Listen(":0"))
+	defer l.Close()
+	ours := testutil.Must(tn.host.Dial(context.Background(), l.Addr().String()))
+	select {
+	case meet <- testutil.Must(l.Accept()):
+		return ours, nil
+	case conn := <-meet:
+		return conn, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// expectPath calls the database, and checks why the path is not direct once any attempt has ended.
+func (d *directNetwork) expectPath(from *testNode, reason string) {
+	d.t.Helper()
+	testutil.NoError(d.t, callEcho(from.dialPeer(d.db.name), direct.AttemptTime+time.Second))
+	if got := from.adminSnapshot().Dials[d.db.ID()]; got.Reason != reason || (got.Via == "") != (reason == "") {
+		d.t.Errorf("%s goes via %q because %q, want %q", from.name, got.Via, got.Reason, reason)
+	}
+}
+
+// B6: calls, gossip, latency and replication all follow the direct path.
+func TestConnectionsLeaveTheRelay(t *testing.T) {
+	runDirectNetwork(t, func(d *directNetwork) {
+		d.expectPath(d.laptop, "")
+		d.expectPath(d.relay, "this node is the peer's relay")
+		d.advance(time.Minute)
+		if s := d.relay.Node.relays.Hub.Stats(); s.Connections != 0 {
+			t.Errorf("the relay has %d connections", s.Connections)
+		}
+		if paths := d.db.adminSnapshot().Relaying.Paths; paths["direct"] < 2 || paths["failed"]+paths["unsupported"] > 0 {
+			t.Errorf("the paths are %v", paths)
+		}
+		if rtt := d.laptop.peer(d.db.ID()).Path.Distance; rtt != 10*time.Millisecond {
+			t.Errorf("the RTT is %s", rtt)
+		}
+		d.relay.setRate(32 << 10)
+		d.dials.Store(0)
+		d.laptop.loadLarge(1000)
+		if d.waitForSamples(time.Minute, d.edges, 1000); d.dials.Load() == 0 {
+			t.Error("the data arrived without a connection for large batches")
+		}
+	}, maxRate)
+}
+
+func TestDirectConnectionOutlivesItsRelay(t *testing.T) {
+	parallel(t)
+	for name, fail := range map[string]func(*directNetwork){
+		"killed":    func(d *directNetwork) { d.relay.kill() },
+		"stopped":   func(d *directNetwork) { d.relay.stop() },
+		"withdrawn": func(d *directNetwork) { d.relay.changeRelay(func(c *config.Relay) { c.Offer = false }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runDirectNetwork(t, func(d *directNetwork) {
+				testutil.NoError(d.t, d.db.SetTags(d.t.Context(), map[string]string{"role": "db"}))
+				client := d.joinClient(50, d.relay, d.configure)
+				d.others = append(d.others, client)
+				d.advance(5 * time.Second)
+				service := d.laptop.newClient("test.Echo?role=db")
+				defer service.Close()
+				streams := []chan error{d.laptop.talk(d.db), client.talk(d.db)}
+				testutil.NoError(d.t, callEcho(service, time.Second))
+				fail(d)
+				for range 15 {
+					testutil.NoError(d.t, callEcho(service, 5*time.Second))
+					testutil.NoError(d.t, callEcho(client.dialPeer(d.db.name), 5*time.Second))
+					d.laptop.self.Member().Pool.Freshen(d.db.ID()) // as after a lost exchange
+				}
+				if len(streams[0])+len(streams[1]) > 0 {
+					t.Error("a stream has ended")
+				}
+				d.expectNoAlarm(gossip.KindDead)
+			})
+		})
+	}
+}
+
+// Whatever ends another connection ends a direct one, although the relay is out of the path.
+func TestDirectConnectionEnds(t *testing.T) {
+	parallel(t)
+	restrict := func(tn *testNode) {
+		tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": Allow("role:web")} }
+	}
+	for name, end := range map[string]func(*directNetwork){
+		"caller evicted":      func(d *directNetwork) { d.relay.evictAndWait(d.laptop) },
+		"edge evicted":        func(d *directNetwork) { d.relay.evictAndWait(d.db) },
+		"certificate revoked": func(d *directNetwork) { testutil.Must(d.laptop.Rotate(d.t.Context(), true)) },
+		"role removed":        func(d *directNetwork) { d.relay.grants(d.laptop.ID()) },
+		"relay.use emptied":   func(d *directNetwork) { d.db.changeRelay(func(c *config.Relay) { c.Use = nil }) },
+		"relay.direct off":    func(d *directNetwork) { d.laptop.changeRelay(func(c *config.Relay) { c.Direct = false }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runDirectNetwork(t, func(d *directNetwork) {
+				d.relay.grants(d.laptop.ID(), "web")
+				ended := d.laptop.talk(d.db)
+				d.expectPath(d.laptop, "")
+				began := time.Now()
+				end(d)
+				if d.waitFor(time.Minute, "the stream ends", func() bool { return len(ended) > 0 }); time.Since(began) > 2*time.Second {
+					t.Errorf("the stream ended after %s", time.Since(began))
+				}
+			}, restrict)
+		})
+	}
+}
+
+func TestNodesThatNeverDialDirectly(t *testing.T) {
+	runDirectNetwork(t, func(d *directNetwork) {
+		defer d.connectProxy(0).stop()
+		for reason, change := range map[string]func(*testNode){
+			"has relay.direct turned off": func(tn *testNode) { tn.cfg.Relay.Direct = false },
+			"uses an outbound proxy":      func(tn *testNode) { tn.cfg.Outbound.Proxy = "http://" + proxyAddress },
+			"uses a custom Options.Dial":  func(tn *testNode) { tn.editOptions = nil },
+		} {
+			for who, tn := range map[string]*testNode{"this node ": d.laptop, "the peer ": d.db} {
+				stopAll(d.edges)
+				cfg, edit := tn.cfg, tn.editOptions
+				change(tn)
+				d.dials.Store(0)
+				d.advance(time.Minute)
+				d.laptop.start()
+				d.db.start()
+				d.settle(1)
+				if d.expectPath(d.laptop, who+reason); d.dials.Load() > 0 {
+					t.Errorf("%s%s, but there were %d dials", who, reason, d.dials.Load())
+				}
+				tn.cfg, tn.editOptions = cfg, edit
+			}
+		}
+	})
+}
+
+// Calls go on through the relay, and later ones become direct once the routers allow it.
+func TestFailedAttemptIsRepeated(t *testing.T) {
+	testenv.Long(t)
+	runDirectNetwork(t, func(d *directNetwork) {
+		const failed = "the routers did not allow a direct connection"
+		d.blocked.Store(true)
+		d.expectPath(d.laptop, failed)
+		d.dials.Store(0)
+		d.laptop.self.Member().Pool.Redial(d.db.ID())
+		if d.expectPath(d.laptop, failed); d.dials.Load() > 0 {
+			t.Errorf("%d dials just after a failure", d.dials.Load())
+		}
+		d.blocked.Store(false)
+		for range relaying.DirectEvery / (10 * time.Second) {
+			testutil.NoError(d.t, callEcho(d.laptop.dialPeer(d.db.name), 10*time.Second))
+		}
+		d.expectPath(d.laptop, "")
+	})
+}

@@ -1,0 +1,180 @@
+package direct
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var (
+	edgeAt   = netip.MustParseAddrPort("198.51.100.1:40000")
+	callerAt = netip.MustParseAddrPort("203.0.113.1:50000")
+)
+
+// A refusing manager counts its dials, which all fail at once and send nothing.
+type refusing struct {
+	Manager
+	dials atomic.Int32
+}
+
+func newRefusing() *refusing {
+	m := &refusing{}
+	m.Obstacle, m.Lost = func() State { return Trying }, func(pki.ID) {}
+	m.Dial = func(context.Context, net.Conn, netip.AddrPort) (net.Conn, error) {
+		m.dials.Add(1)
+		return nil, syscall.ECONNREFUSED
+	}
+	return m
+}
+
+func (m *refusing) session(t *testing.T, peer byte, o Origin) *Session {
+	o.Via, o.Tune = "relay", func(net.Conn) {}
+	s := m.Wrap(memoryPair(t, 0)[0], o, 0)
+	s.peer = pki.ID{peer}
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+// offer returns the state and address that an edge sends.
+func offer(s *Session) (State, netip.AddrPort) {
+	var b bytes.Buffer
+	_ = s.sendOffer(&b)
+	return State(b.Next(1)[0]), ParseAddress([AddressSize]byte(b.Bytes()))
+}
+
+func TestOnlyPublicAddressesAreDialed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		allowed := []string{"203.0.113.9:1024", "[2001:db8::1]:65535", "[::ffff:203.0.113.9]:5000"}
+		for _, text := range append(allowed, "203.0.113.9:1023", "203.0.113.9:0", "127.0.0.1:5000", "0.0.0.0:5000", "0.1.2.3:5000",
+			"10.0.0.1:5000", "172.16.0.1:5000", "192.168.0.1:5000", "100.64.0.1:5000", "169.254.0.1:5000", "224.0.0.1:5000",
+			"255.255.255.255:5000", "198.18.0.1:5000", "[::]:5000", "[::1]:5000", "[fe80::1]:5000", "[fd00::1]:5000", "[fec0::1]:5000",
+			"[ff02::1]:5000", "[::ffff:10.0.0.1]:5000", "[64:ff9b::a00:1]:5000", "[2002:a00:1::]:5000",
+		) {
+			wire := AppendAddress([]byte{byte(Trying)}, netip.MustParseAddrPort(text))
+			caller, edge, o := newRefusing(), newRefusing(), Origin{Caller: ParseAddress([AddressSize]byte(wire[1:])), Edge: edgeAt}
+			if o.Caller.Addr().Is6() {
+				o.Edge = netip.MustParseAddrPort("[2001:db8::2]:5000")
+			}
+			_ = caller.session(t, 1, Origin{Path: "path"}).receiveOffer(bytes.NewReader(wire))
+			offer(edge.session(t, 1, o))
+			<-time.After(time.Minute)
+			if want := slices.Contains(allowed, text); caller.dials.Load() > 0 != want || edge.dials.Load() > 0 != want {
+				t.Errorf("%s: the caller dialed %d times, and the edge %d times", text, caller.dials.Load(), edge.dials.Load())
+			}
+		}
+	})
+}
+
+func TestAttemptsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newRefusing()
+		flood := func(programs bool) (tried int) {
+			for peer := range byte(200) {
+				s := m.session(t, peer+1, Origin{Caller: callerAt, Edge: edgeAt})
+				s.programs = programs
+				if state, _ := offer(s); state == Trying {
+					tried++
+				}
+			}
+			<-time.After(2 * AttemptTime)
+			return tried
+		}
+		if got := []int{flood(false), flood(true), flood(true)}; !slices.Equal(got, []int{MaxAttempts / 2, MaxAttempts / 2, 0}) {
+			t.Errorf("attempts for gossip, programs and programs again: %v", got)
+		}
+		if n := m.dials.Load(); n > MaxAttempts*MaxDials {
+			t.Errorf("%d dials", n)
+		}
+		if <-time.After(time.Minute); flood(true) != MaxAttempts {
+			t.Error("the limit has not recovered after a minute")
+		}
+	})
+}
+
+func TestBackoffLastsUntilAnAddressChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, tried := newRefusing(), 0
+		for i := range uint16(360) { // an hour, with a new port each time
+			if state, _ := offer(m.session(t, 1, Origin{Caller: netip.AddrPortFrom(callerAt.Addr(), minPort+i), Edge: edgeAt})); state == Trying {
+				tried++
+			}
+			<-time.After(10 * time.Second)
+		}
+		if tried != 8 {
+			t.Errorf("%d attempts in an hour", tried)
+		}
+		moved := netip.MustParseAddrPort("203.0.113.2:50000")
+		for i, s := range []*Session{
+			m.session(t, 2, Origin{Caller: callerAt, Edge: edgeAt}),
+			m.session(t, 1, Origin{Caller: moved, Edge: edgeAt}),
+			m.session(t, 1, Origin{Caller: callerAt, Edge: moved}),
+		} {
+			if state, _ := offer(s); state != Trying {
+				t.Errorf("change %d: state %d", i, state)
+			}
+		}
+	})
+}
+
+func TestNonMemberLearnsNoAddress(t *testing.T) {
+	if state, at := offer(newRefusing().session(t, 0, Origin{Caller: callerAt, Edge: edgeAt})); state == Trying || at == edgeAt {
+		t.Errorf("state %d, address %s", state, at)
+	}
+}
+
+func TestPeerClosesOnlyItsOwnSessions(t *testing.T) {
+	m := newRefusing()
+	var sessions []*Session
+	for i, peer := range []byte{1, 1, 2} {
+		s := m.session(t, peer, Origin{})
+		s.id, sessions = uint64(i), append(sessions, s)
+		s.direct.Store(true)
+		_ = s.sendOffer(io.Discard)
+	}
+	m.Lose(sessions[2])
+	if lost := m.Reconcile(pki.ID{1}, []uint64{0, 2}); lost != nil {
+		t.Errorf("the peer learned of %v", lost)
+	}
+	for i, s := range sessions {
+		if closed := s.open.Err() != nil; closed != (i == 0) {
+			t.Errorf("session %d: closed %v", i, closed)
+		}
+	}
+}
+
+func TestDialFromSharesThePort(t *testing.T) {
+	var at [2]netip.AddrPort
+	for i := range at {
+		l := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
+		defer func() { _ = l.Close() }()
+		at[i] = netip.MustParseAddrPort(l.Addr().String())
+	}
+	first := testutil.Must(Dial(WithOwnPort(t.Context()), at[0].String()))
+	next := testutil.Must(DialFrom(t.Context(), first, at[1]))
+	defer ends{first, next}.close()
+	if first.LocalAddr().String() != next.LocalAddr().String() {
+		t.Errorf("dialed from %s and %s", first.LocalAddr(), next.LocalAddr())
+	}
+}
+
+func FuzzOffer(f *testing.F) {
+	f.Add(AppendAddress([]byte{byte(Trying)}, edgeAt))
+	f.Add(AppendAddress([]byte{byte(Direct)}, edgeAt))
+	f.Fuzz(func(t *testing.T, input []byte) {
+		s := newRefusing().session(t, 1, Origin{Path: "path"})
+		if err := s.receiveOffer(bytes.NewReader(input)); (err == nil) != (len(input) > AddressSize) || s.Outcome().Reason() == "" {
+			t.Errorf("outcome %+v, error %v", s.Outcome(), err)
+		}
+	})
+}
