@@ -17,6 +17,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // A directNetwork has a relay and two edges, all at public addresses. Their routers let a TCP
@@ -102,10 +104,10 @@ func TestConnectionsLeaveTheRelay(t *testing.T) {
 			t.Errorf("the RTT is %s", rtt)
 		}
 		d.relay.setRate(32 << 10)
-		d.dials.Store(0)
-		d.laptop.loadLarge(1000)
-		if d.waitForSamples(time.Minute, d.edges, 1000); d.dials.Load() == 0 {
-			t.Error("the data arrived without a connection for large batches")
+		d.db.loadLarge(1500)
+		d.waitFor(time.Minute, "the transfer begins", func() bool { return d.laptop.sampleCount() > 300 })
+		if took := d.waitForSamples(time.Minute, d.edges, 1500); took > time.Second {
+			t.Errorf("the rest took %s", took) // 2 s in batches of one message
 		}
 	}, maxRate)
 }
@@ -192,6 +194,25 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 					t.Errorf("%s%s, but there were %d dials", who, reason, d.dials.Load())
 				}
 				tn.cfg, tn.editOptions = cfg, edit
+			}
+		}
+	})
+}
+
+func TestOnlyAMemberGetsAnOffer(t *testing.T) {
+	runDirectNetwork(t, func(d *directNetwork) {
+		for member, a := range map[bool]*attacker{
+			true: d.admittedAttacker("203.0.113.1", d.relay, pki.Client), false: d.unauthenticatedAttacker("203.0.113.2", d.relay),
+		} {
+			var offered atomic.Bool
+			a.registry.Direct.Obstacle = func() direct.State { return direct.Trying }
+			a.registry.Direct.Dial = func(context.Context, net.Conn, netip.AddrPort) (net.Conn, error) {
+				offered.Store(true)
+				return nil, net.ErrClosed
+			}
+			_, _ = transport.Ping(d.t.Context(), a.through(d.relay.Info().Gossip, d.db.ID()))
+			if offered.Load() != member {
+				t.Errorf("member %v, offered %v", member, offered.Load())
 			}
 		}
 	})

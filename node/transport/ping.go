@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/latency"
+	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
@@ -42,6 +43,18 @@ func Ping(ctx context.Context, conn grpc.ClientConnInterface) (time.Duration, er
 	began := time.Now()
 	_, err := gossippb.NewGossipClient(conn).Ping(ctx, &gossippb.PingRequest{})
 	return time.Since(began), err
+}
+
+// ExchangeLost has this node and a peer close the direct connections that the other has lost.
+func (p *Pool) ExchangeLost(ctx context.Context, id pki.ID, paths []string) error {
+	conn, err := p.Conn(id, paths)
+	if err != nil {
+		return err
+	}
+	sessions := p.config.Registry.Direct
+	resp, err := gossippb.NewGossipClient(conn).Ping(ctx, &gossippb.PingRequest{Lost: sessions.Reconcile(id, nil)})
+	sessions.Reconcile(id, resp.GetLost())
+	return err
 }
 
 // pings measures the RTT to a caller from its consecutive pings on one connection. Each response

@@ -9,7 +9,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
 // A node tries to reconcile its direct connections with a peer until keepalive pings would have done so.
@@ -58,11 +57,5 @@ func (r *Relays) exchangeLost(peer pki.ID) error {
 	if err := r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { paths = m.Addresses(peer) }); err != nil {
 		return err
 	}
-	conn, err := r.Self.Member().Pool.Conn(peer, paths)
-	if err != nil {
-		return err
-	}
-	resp, err := gossippb.NewGossipClient(conn).Ping(ctx, &gossippb.PingRequest{Lost: r.Direct.Reconcile(peer, nil)})
-	r.Direct.Reconcile(peer, resp.GetLost())
-	return err
+	return r.Self.Member().Pool.ExchangeLost(ctx, peer, paths)
 }
