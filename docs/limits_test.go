@@ -108,6 +108,10 @@ var userLimits = []limitGroup{
 		{"Of those, connections to one member", 512, ""},
 		{"New relayed connections to one member, per second", 32, ""},
 		{"New relayed connections to one member, in a burst", 256, ""},
+		{"Unsuccessful attempts at direct connections per node and minute; gossip can use half", 64, ""},
+		{"Dials per attempt", 32, ""},
+		{"Pause after a failed attempt, which doubles with each further failure", 15 * time.Second, ""},
+		{"Longest such pause", time.Hour, ""},
 	}},
 	{"Queries", []limit{
 		{"Maximum fan-out", fanout.MaxFanout, ""},
