@@ -204,7 +204,7 @@ func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced 
 		}
 	}
 	for kind, count := range in.counts() {
-		if count > 0 {
+		if count > 0 && (RecordKind(kind) != Rulings || !m.awaitsPull(now, from, in.Rulings)) {
 			m.records[kind].take(now, from, in)
 		}
 	}

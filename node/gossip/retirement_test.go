@@ -56,6 +56,9 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				for range c.carried {
 					evict(retired, kept) // the retirement voids these
 				}
+				for range 2 {
+					table = append(table, retired.seals(pki.Ruling{Node: nobody(len(table)), Version: 1})) // the retirement frees these
+				}
 				table = append(table, root.evictionsOfUnknown(c.used-len(table)-1)...)
 				for _, tn := range nw.nodes {
 					tn.step(func() { tn.takeRulings(nw.now, retired.ID(), table) })
@@ -86,6 +89,10 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				root.step(func() { testutil.NoError(t, root.Rule(nw.now, signed...)) })
 				nw.advance(time.Second)
 				away.start()
+				// These records can use the freed space, and reach a node before the retirement does.
+				later := root.evictionsOfUnknown(c.used + 2)[c.used:]
+				root.step(func() { root.takeRulings(nw.now, root.ID(), later) })
+				away.hears(root, later...)
 				nw.waitFor(15*time.Second, func() string {
 					for _, tn := range members {
 						if tn.rulings.Hash() != root.rulings.Hash() {

@@ -66,6 +66,24 @@ func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, d
 	return false, false
 }
 
+// awaitsPull reports whether pushed records would displace one that is in force. They are then applied
+// together with a pull, which also brings any retirement that has freed space for them. It starts that
+// pull, unless one is in progress or the peer must offer its records instead.
+func (m *Machine) awaitsPull(now time.Time, from pki.ID, list []rulings.Sealed) bool {
+	if dropped, err := m.rulings.Displaces(now, list); err == nil || len(dropped) == 0 {
+		return false
+	}
+	for _, c := range m.calls { // the order does not matter
+		if c.to == from && c.collected != nil {
+			return true
+		}
+	}
+	if !m.needsOffers(from) {
+		m.send(now, from, PullRequest{Kind: Rulings, Held: m.rulings.Hashes()}).collected = &collected{since: now, Records: Records{Rulings: slices.Clone(list)}}
+	}
+	return true
+}
+
 // takeRulings stores, forwards and enforces new revocation records, and returns their number.
 func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed) int {
 	var own []rulings.Sealed // which a reinstatement of this node may discard

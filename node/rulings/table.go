@@ -117,8 +117,8 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 	return taken
 }
 
-// Displaces returns the records of evicted signers that members would drop to take list. It returns an
-// error if they would drop a record that is in force, or not take all of list.
+// Displaces returns the records that members would drop to take list. It also returns an error if one
+// of them is in force, or if members would not take all of list.
 func (t *Table) Displaces(now time.Time, list []Sealed) (dropped []Sealed, err error) {
 	trial := &Table{Limit: t.Limit, entries: maps.Clone(t.entries), bytes: t.bytes, set: t.set}
 	fits := len(trial.Take(now, list)) == len(list)
@@ -129,7 +129,7 @@ func (t *Table) Displaces(now time.Time, list []Sealed) (dropped []Sealed, err e
 		}
 	}
 	if !fits {
-		return nil, fmt.Errorf("%w: the network stores %d revocation records", records.ErrFull, len(t.entries))
+		return dropped, fmt.Errorf("%w: the network stores %d revocation records", records.ErrFull, len(t.entries))
 	}
 	return dropped, nil
 }
