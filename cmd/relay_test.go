@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -70,7 +68,7 @@ func TestCommandsShowRelayedPeer(t *testing.T) {
 
 func TestCommandsShowDirectPeerWithRelays(t *testing.T) {
 	s := relayedPicture()
-	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs = nil, "", proto.Float64(20)
+	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs, s.Peers[0].Active = nil, "", nil, true
 	dir := serveSnapshot(t, s)
 	for command, c := range map[string]struct{ want, wrong string }{
 		"peers":             {" direct 192.0.2.2:7401", "throttled"},
@@ -89,7 +87,7 @@ func TestCommandsShowDirectPeerWithRelays(t *testing.T) {
 
 func TestPeerThatWasNeverCalledIsNotDirect(t *testing.T) {
 	s := relayedPicture()
-	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs = nil, "", nil
+	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs, s.Peers[0].Active = nil, "", nil, false
 	clitest.WantContains(t, run(t, "", nil, "why", "node-b", "--json", "--dir", serveSnapshot(t, s)).out, `"direct": false`)
 }
 

@@ -11,6 +11,15 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
+func TestLinkOfPassivePeerWithRelays(t *testing.T) {
+	for want, latency := range map[string]*float64{"direct": proto.Float64(20), "not an active peer": nil} {
+		p := &adminpb.Peer{State: "alive", Relays: []*adminpb.Relay{{Name: "vm"}}, LatencyMs: latency}
+		if got := linkOf(p).text; got != want+"; its relays: vm" {
+			t.Errorf("the link is %q, want %q", got, want)
+		}
+	}
+}
+
 func TestRelayedPeer(t *testing.T) {
 	m := watched(t, "late-and-dead", Size{120, 36})
 	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)

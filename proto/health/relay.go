@@ -26,9 +26,9 @@ func RelayName(r *adminpb.Relay) string {
 }
 
 // Direct reports whether the node reaches a live peer without a relay. Via is also unset for a peer
-// that the node has never called, but such a peer has no RTT.
+// that the node has never called, but such a peer is not active and has no RTT.
 func Direct(p *adminpb.Peer) bool {
-	return p.GetState() == "alive" && !p.GetUnreachable() && p.GetVia() == nil && p.LatencyMs != nil
+	return p.GetState() == "alive" && !p.GetUnreachable() && p.GetVia() == nil && (p.GetActive() || p.LatencyMs != nil)
 }
 
 // RateAdvice explains how to raise the rate limit of other nodes, whose current limit is unknown.

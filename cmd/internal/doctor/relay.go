@@ -77,7 +77,7 @@ func sharedHost(a, b api.RelayView) string {
 func (d *doctor) relayedAddresses(s api.StatusView) {
 	found := Finding{Level: LevelOK, Check: "addresses", What: cmp.Or(cli.List(s.Advertised), "none") + " (and relays)"}
 	if s.Relay.Needed {
-		found.Hint = "for a direct path, forward the gossip port and add the public address to gossip.advertise"
+		found.Hint = "to do without relays, forward the gossip port and add the public address to gossip.advertise"
 	}
 	d.found = append(d.found, found)
 }

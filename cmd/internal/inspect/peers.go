@@ -34,7 +34,7 @@ in +N has N more items. With -o wide, the table has all columns in full. They in
               JSON)
   POS         the peer's position in the query order (see "g2g order")
   VIA         for a peer that has relays: the relay that carries this node's connection to it,
-              "direct", or in parentheses the peer's relays if there is no connection
+              "direct", or in parentheses the peer's relays if the path is not known
   VIA-REASON  why that connection is not direct
   ROLES       the peer's verified roles (see "g2g roles"); shown only if a listed peer holds one
   SEEDS       the peer's seed addresses (see "g2g seeds"; called "services" in JSON)

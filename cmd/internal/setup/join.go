@@ -338,7 +338,7 @@ func hintDialBack(ctx context.Context, a *cli.App, j api.JoinedView, o joinOptio
 		if j.Running {
 			who = "the node"
 		}
-		advice = who + " will look for a relay; for a direct path, forward the gossip port or set --advertise"
+		advice = who + " will look for a relay; to do without relays, forward the gossip port or set --advertise"
 	}
 	a.Hint("the accepting member could not connect back to this node (%s); %s", j.Warning, advice)
 }
