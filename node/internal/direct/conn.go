@@ -14,7 +14,11 @@ import (
 	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
-const uncounted = math.MaxUint64
+// Values of the peer's count before it has arrived, and when it never will.
+const uncounted, lostCount = math.MaxUint64, math.MaxUint64 - 1
+
+// closeWait is how much longer a peer's close may take through the relay than on the new socket.
+const closeWait = 2 * time.Second
 
 // A movable is a byte stream that can continue on another socket, once. Each end switches its writes
 // and sends the number of bytes that it wrote to the first socket. The other reads exactly that many
@@ -46,10 +50,15 @@ func newMovable(first net.Conn, read uint64) *movable {
 
 // move continues the stream on next, if the other end proves itself there by the deadline. It returns
 // when this end is done with the first socket. After a failure, the stream continues on the first
-// socket, unless this end has sent or received a count. It is then closed.
+// socket, unless this end has sent or received a count. It is then closed. If the cause was that either
+// end closed the stream, the error is [context.Canceled].
 func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 	pending, decided := net.Pipe()
-	defer func() { _ = decided.Close() }()
+	fail := func(err error) error {
+		_, _ = next.Close(), decided.Close()
+		chans.Sleep(c.open, closeWait)
+		return cmp.Or(c.open.Err(), err)
+	}
 	c.mu.Lock()
 	c.next, c.pending = next, pending
 	err := cmp.Or(c.open.Err(), pending.SetReadDeadline(c.readBy))
@@ -58,7 +67,7 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 		err = p.greet(next, deadline)
 	}
 	if err != nil {
-		return errors.Join(err, next.Close())
+		return fail(err)
 	}
 	if p.edge {
 		c.switchWrites(p)
@@ -66,9 +75,10 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 	// There is no deadline, because the peer may have switched already.
 	count, err := p.receive(next, countMessage)
 	if err != nil && p.edge {
-		return errors.Join(err, c.Close())
+		c.update(func() { c.count = lostCount })
+		return cmp.Or(fail(err), c.Close())
 	} else if err != nil {
-		return errors.Join(err, next.Close())
+		return fail(err)
 	}
 	c.update(func() { c.count = count })
 	if _ = decided.Close(); !p.edge {
@@ -80,7 +90,7 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 		_ = c.Conn.Close()
 		return nil
 	case <-c.open.Done():
-		return net.ErrClosed
+		return c.open.Err()
 	}
 }
 

@@ -2,6 +2,7 @@ package direct
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -155,6 +156,32 @@ func TestCutAtEveryStep(t *testing.T) {
 	})
 }
 
+// Whenever an end writes and closes, its data arrives, and the other end does not blame the routers.
+func TestCloseAtEveryStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for step := range 60 {
+			first, next := memoryPair(t, 7*time.Millisecond), memoryPair(t, 4*time.Millisecond)
+			c := [2]*movable{newMovable(first[0], 0), newMovable(first[1], 0)}
+			var moves sync.WaitGroup
+			for i := range c {
+				moves.Go(func() {
+					if err := c[i].move(next[i], provers[i], time.Time{}); err != nil && !errors.Is(err, context.Canceled) {
+						t.Errorf("step %d, end %d: %v", step, i, err)
+					}
+				})
+			}
+			<-time.After(time.Duration(step/2) * time.Millisecond)
+			_, _ = c[step%2].Write([]byte("last"))
+			_ = c[step%2].Close()
+			if got, _ := io.ReadAll(c[1-step%2]); string(got) != "last" {
+				t.Errorf("step %d: read %q", step, got)
+			}
+			_ = c[1-step%2].Close()
+			moves.Wait()
+		}
+	})
+}
+
 func moveBoth(c [2]*movable, next ends) error {
 	edge := make(chan error)
 	go func() { edge <- c[0].move(next[0], provers[0], time.Time{}) }()
@@ -219,7 +246,9 @@ func expectEcho(t *testing.T, c ends) {
 	}
 }
 
-func TestFalseProofsAreRefused(t *testing.T) {
+func TestFalseProofsAreRefused(t *testing.T) { synctest.Test(t, refuseFalseProofs) }
+
+func refuseFalseProofs(t *testing.T) {
 	for i, own := range provers {
 		peer, earlier := provers[1-i], prover{[]byte("the key of another session"), !own.edge}
 		hello := func(then []byte) []byte { return append(peer.encode(helloMessage, 0), then...) }

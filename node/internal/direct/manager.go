@@ -115,6 +115,9 @@ func (m *Manager) failureOf(s *Session) failure {
 func (m *Manager) run(s *Session, to netip.AddrPort) {
 	release := time.AfterFunc(time.Minute, func() { m.attempts.Add(-1) })
 	err := s.attempt(to)
+	if errors.Is(err, context.Canceled) {
+		return // a short-lived connection says nothing about the routers
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f := m.failureOf(s)
@@ -125,7 +128,7 @@ func (m *Manager) run(s *Session, to netip.AddrPort) {
 		if s.outcome.State, m.failures = Direct, others(); release.Stop() {
 			m.attempts.Add(-1)
 		}
-	case s.inbound() && !errors.Is(err, context.Canceled) && !time.Now().Before(f.until):
+	case s.inbound() && !time.Now().Before(f.until):
 		m.failures = others()
 		f.delay = min(max(2*f.delay, MinBackoff), MaxBackoff)
 		f.until = time.Now().Add(f.delay)
@@ -137,17 +140,18 @@ func remember[T failure | lostSession](list []T, latest T) []T {
 	return append(list[max(0, len(list)+1-maxRemembered):], latest)
 }
 
-// Outcome describes a connection that this node has made. If that is direct, but another open one to
-// the same peer is still relayed, it describes that one.
+// Outcome describes a connection that this node has made. If that is direct or closed, it describes
+// any other open one to the same peer instead, preferring one that is still relayed.
 func (s *Session) Outcome() Outcome {
 	s.manager.mu.Lock()
 	defer s.manager.mu.Unlock()
+	shown := s
 	for _, other := range s.manager.sessions[s.peer] {
-		if s.Direct() && !other.Direct() && !other.inbound() {
-			return other.outcome
+		if !other.inbound() && (shown.Direct() || shown.open.Err() != nil) {
+			shown = other
 		}
 	}
-	return s.outcome
+	return shown.outcome
 }
 
 // Counts returns the number of sessions in each state, by its label.

@@ -19,7 +19,7 @@ const (
 )
 
 var states = [...]struct{ label, reason string }{
-	Trying:       {"trying", "a direct connection is being tried"},
+	Trying:       {"trying", "the attempt at a direct connection has not finished"},
 	Failed:       {"failed", "the routers did not allow a direct connection"},
 	Busy:         {"busy", "NODE has tried too many direct connections in the last minute"},
 	Private:      {"private", "the relay does not see both nodes at public addresses of the same IP version"},
