@@ -188,6 +188,17 @@ func moveBoth(c [2]*movable, next ends) error {
 	return errors.Join(c[1].move(next[1], provers[1], time.Time{}), <-edge)
 }
 
+// A lateCloser closes only after the move, because a caller that closes during it causes an error instead of EOF.
+type lateCloser struct {
+	net.Conn
+	move *sync.WaitGroup
+}
+
+func (c lateCloser) Close() error {
+	c.move.Wait()
+	return c.Conn.Close()
+}
+
 func TestConn(t *testing.T) {
 	for _, when := range []string{"before", "during", "after"} {
 		t.Run(when, func(t *testing.T) {
@@ -199,13 +210,14 @@ func TestConn(t *testing.T) {
 					next = memoryPair(t, time.Millisecond)
 				}
 				c := [2]*movable{newMovable(first[0], 0), newMovable(first[1], 0)}
+				var move sync.WaitGroup
 				switch when {
 				case "during":
-					go func() { _ = moveBoth(c, next) }()
+					move.Go(func() { _ = moveBoth(c, next) })
 				case "after":
 					err = moveBoth(c, next)
 				}
-				return c[0], c[1], func() { ends{c[0], c[1]}.close(); next.close() }, err
+				return c[0], lateCloser{c[1], &move}, func() { ends{c[0], c[1]}.close(); next.close() }, err
 			})
 		})
 	}
