@@ -177,9 +177,9 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 	runDirectNetwork(t, func(d *directNetwork) {
 		defer d.connectProxy(0).stop()
 		for reason, change := range map[string]func(*testNode){
-			"has relay.direct turned off": func(tn *testNode) { tn.cfg.Relay.Direct = false },
-			"uses an outbound proxy":      func(tn *testNode) { tn.cfg.Outbound.Proxy = "http://" + proxyAddress },
-			"uses a custom Options.Dial":  func(tn *testNode) { tn.editOptions = nil },
+			"had relay.direct turned off when the connection began": func(tn *testNode) { tn.cfg.Relay.Direct = false },
+			"uses an outbound proxy":                                func(tn *testNode) { tn.cfg.Outbound.Proxy = "http://" + proxyAddress },
+			"uses a custom Options.Dial":                            func(tn *testNode) { tn.editOptions = nil },
 		} {
 			for who, tn := range map[string]*testNode{"this node ": d.laptop, "the peer ": d.db} {
 				stopAll(d.edges)

@@ -128,6 +128,8 @@ func (m *Manager) run(s *Session, to netip.AddrPort) {
 		if s.outcome.State, m.failures = Direct, others(); release.Stop() {
 			m.attempts.Add(-1)
 		}
+	case slices.ContainsFunc(m.sessions[s.peer], func(o *Session) bool { return o.Direct() && s.began.Sub(o.began) < AttemptTime }):
+		// A concurrent attempt has succeeded, so this one merely lost packets.
 	case s.inbound() && !time.Now().Before(f.until):
 		m.failures = others()
 		f.delay = min(max(2*f.delay, MinBackoff), MaxBackoff)

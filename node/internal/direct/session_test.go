@@ -127,6 +127,21 @@ func TestBackoffLastsUntilAnAddressChanges(t *testing.T) {
 	})
 }
 
+func TestNoBackoffBesideASuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, o := newRefusing(), Origin{Caller: callerAt, Edge: edgeAt}
+		succeeded := m.session(t, 1, Origin{})
+		succeeded.direct.Store(true)
+		offer(succeeded)
+		for i, want := range []State{Trying, Trying, Failed} {
+			if state, _ := offer(m.session(t, 1, o)); state != want {
+				t.Errorf("connection %d: state %d, want %d", i, state, want)
+			}
+			<-time.After(2 * AttemptTime)
+		}
+	})
+}
+
 func TestNonMemberLearnsNoAddress(t *testing.T) {
 	if state, at := offer(newRefusing().session(t, 0, Origin{Caller: callerAt, Edge: edgeAt})); state == Trying || at == edgeAt {
 		t.Errorf("state %d, address %s", state, at)

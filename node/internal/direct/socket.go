@@ -57,7 +57,11 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 	if ctx.Value(ownPortKey{}) != nil {
 		d.LocalAddr = &net.TCPAddr{}
 	}
-	return d.DialContext(ctx, "tcp", address)
+	conn, err := d.DialContext(ctx, "tcp", address)
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		op.Source = nil // it would be printed as ":0"
+	}
+	return conn, err
 }
 
 // A Dialer opens a connection from the local address and port of another.

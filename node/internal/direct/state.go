@@ -23,7 +23,7 @@ var states = [...]struct{ label, reason string }{
 	Failed:       {"failed", "the routers did not allow a direct connection"},
 	Busy:         {"busy", "NODE has tried too many direct connections in the last minute"},
 	Private:      {"private", "the relay does not see both nodes at public addresses of the same IP version"},
-	Disabled:     {"disabled", "NODE has relay.direct turned off"},
+	Disabled:     {"disabled", "NODE had relay.direct turned off when the connection began"},
 	Proxy:        {"proxy", "NODE uses an outbound proxy"},
 	CustomDialer: {"dialer", "NODE uses a custom Options.Dial"},
 	Unsupported:  {"unsupported", "the peer or its link to the relay does not support direct connections"},
