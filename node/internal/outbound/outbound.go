@@ -15,8 +15,11 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	"golang.org/x/net/http/httpproxy"
 	"golang.org/x/net/proxy"
@@ -27,12 +30,14 @@ const (
 	Setting         = "outbound.proxy"
 	fromEnvironment = "env"    // the setting's value that selects the proxy variables
 	maxReply        = 16 << 10 // bytes in the header of an HTTP proxy's response
+	maxRejected     = 3        // addresses whose logins must fail before all wait; some proxies refuse a destination that way
 )
 
 // ErrDown means that the proxy itself could not be reached.
 var ErrDown = errors.New("cannot connect")
 
 var defaultPorts = map[string]string{"http": "80", "socks5": "1080", "socks5h": "1080"}
+var loginFailure = regexp.MustCompile(`: (40[17] [A-Za-z ]+|username/password authentication failed|no acceptable authentication methods)$`)
 
 // Check returns why text is not a valid setting, or "" if it is one.
 func Check(text string) string {
@@ -135,6 +140,50 @@ func Dial(ctx context.Context, dial func(context.Context, string) (net.Conn, err
 		return nil, fmt.Errorf("%s: %s did not connect to %s: %s", Setting, via.Host, address, err.Error())
 	}
 	return conn{raw, target(address)}, nil
+}
+
+// LoginFailed reports whether an error of [Dial] means that the proxy wants other credentials.
+func LoginFailed(err error) bool { return err != nil && loginFailure.MatchString(err.Error()) }
+
+// A Backoff spaces out a node's failed logins, which can lock an account. It is safe for concurrent use.
+type Backoff struct {
+	mu       sync.Mutex
+	proxy    string          // the URL that the other fields describe
+	good     string          // the address of the last success; it waits only once it is rejected itself
+	rejected map[string]bool // the addresses whose login has failed since then
+	err      error           // of the last failed login
+	delay    time.Duration
+	next     time.Time
+	retrying bool
+}
+
+// Do calls dial, which connects to address through via, or repeats the error of a recent failed login.
+func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)) (net.Conn, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	retry := b.proxy == via.String() && (b.rejected[address] || len(b.rejected) >= maxRejected && address != b.good)
+	if retry {
+		if b.retrying || time.Now().Before(b.next) {
+			return nil, b.err
+		}
+		b.retrying = true
+		defer func() { b.retrying = false }()
+	}
+	b.mu.Unlock()
+	conn, err := dial()
+	b.mu.Lock()
+	if err == nil || b.proxy != via.String() {
+		b.proxy, b.good, b.rejected, b.delay = via.String(), address, map[string]bool{}, 2*time.Second
+	}
+	if via.User != nil && LoginFailed(err) {
+		if retry {
+			b.delay = min(2*b.delay, time.Minute)
+		} else if len(b.rejected) < maxRejected || address == b.good {
+			b.rejected[address] = true
+		}
+		b.err, b.next = err, time.Now().Add(b.delay)
+	}
+	return conn, err
 }
 
 // requestHTTP asks for a tunnel (RFC 9110, section 9.3.6). It reads one byte at a time, so that it

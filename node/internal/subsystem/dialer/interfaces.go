@@ -88,8 +88,7 @@ func (h *lastHosts) update(links []link) {
 }
 
 // SystemHosts returns a function that lists the addresses at which others can reach this host. It
-// inspects the interfaces one by one only when the addresses or the working external links change,
-// because a host can have hundreds.
+// inspects the interfaces, which can be hundreds, only when the addresses or the working external links change.
 func SystemHosts() func() []netip.Addr {
 	return watchHosts(net.InterfaceAddrs, net.Interfaces, systemLinks)
 }
@@ -105,8 +104,7 @@ func watchHosts(addrs func() ([]net.Addr, error), interfaces func() ([]net.Inter
 		addresses, _ := addrs()
 		up, _ := interfaces()
 		up = slices.DeleteFunc(up, func(i net.Interface) bool { return i.Flags&working != working || internalInterface.MatchString(i.Name) })
-		sameLinks := slices.EqualFunc(up, seenUp, func(a, b net.Interface) bool { return a.Name == b.Name })
-		if now := ipsOf(addresses); !sameLinks || !slices.Equal(now, seen) {
+		if now := ipsOf(addresses); !slices.Equal(now, seen) || !slices.EqualFunc(up, seenUp, func(a, b net.Interface) bool { return a.Name == b.Name }) {
 			seen, seenUp = now, up
 			hosts.update(links())
 		}
