@@ -152,7 +152,7 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
 	}
 	port, server := transport.NewPort(p.Gossip, gate, &n.relays.Hub), registration
-	n.relays.Port, n.relays.RegisterPort = port, n.dialer.TokenPort()
+	n.relays.Port, n.relays.RegisterPort, port.Source = port, n.dialer.TokenPort(), n.self
 	register := gate.Listen(p.Register)
 	if p.Shared {
 		register = port.Share()

@@ -1,8 +1,12 @@
 package node
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -10,11 +14,16 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/driver"
+	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -429,25 +438,68 @@ func TestRelayedMemberByStandingToken(t *testing.T) {
 	})
 }
 
-// tlsOnly is a connection through a firewall that drops whatever does not start like TLS.
-type tlsOnly struct{ net.Conn }
+// filtered is a connection through a firewall that drops some pickups.
+type filtered struct {
+	net.Conn
+	drops func(relay.Opening) bool
+}
 
-func (c tlsOnly) Write(b []byte) (int, error) {
-	if strings.HasPrefix(string(b), "g2g-relay") {
+func (c filtered) Write(b []byte) (int, error) {
+	if o, _ := relay.ReadOpening(bytes.NewReader(b)); o.Ticket != nil && c.drops(o) {
 		return len(b), nil
 	}
 	return c.Conn.Write(b)
 }
 
+func dropPickups(drops func(relay.Opening) bool) func(*testNode) {
+	return func(tn *testNode) {
+		dial := tn.dial
+		tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := dial(ctx, address)
+			return filtered{conn, drops}, err
+		}
+	}
+}
+
+func TestPickupOverTLS(t *testing.T) {
+	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
+		pub, proxy := n.public[0], n.connectProxy(0)
+		defer proxy.stop()
+		expect := func(overTLS bool) func(*testNode) {
+			return dropPickups(func(o relay.Opening) bool {
+				if o.TLS != overTLS {
+					t.Errorf("a pickup has TLS %t, want %t", o.TLS, overTLS)
+				}
+				return false
+			})
+		}
+		n.addEdge(expect(false))
+		n.addEdge(behindProxy, expect(true))
+		firewalled := n.addEdge(dropPickups(func(o relay.Opening) bool { return !o.TLS }))
+		n.settle(1)
+		for _, from := range n.all() {
+			for _, to := range n.edges {
+				if from != to {
+					testutil.NoError(n.t, callEcho(from.dialPeer(to.name), 0))
+				}
+			}
+		}
+		stranger := n.unauthenticatedAttacker("10.9.0.1", pub)
+		_, err := transport.Ping(n.t.Context(), stranger.through(pub.Info().Gossip, firewalled.ID()))
+		n.expectCode("a non-member's call", err, codes.PermissionDenied)
+		conn := testutil.Must(stranger.host.Dial(n.t.Context(), pub.Info().Gossip))
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(time.Second))
+		_, err = tls.Client(conn, &tls.Config{ServerName: relay.Ticket{1}.ServerName(), NextProtos: []string{"h2"}, InsecureSkipVerify: true}).Read(make([]byte, 1))
+		if !errors.Is(err, io.EOF) {
+			t.Errorf("a pickup with an unknown ticket: %v", err)
+		}
+	})
+}
+
 func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
-		edge := n.addEdge(func(tn *testNode) {
-			dial := tn.dial
-			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				conn, err := dial(ctx, address)
-				return tlsOnly{conn}, err
-			}
-		})
+		edge := n.addEdge(dropPickups(func(relay.Opening) bool { return true }))
 		edge.awaitRelayEvent(time.Minute, "this node has no relay: n0: a test connection through it failed")
 		n.advance(time.Minute)
 		if _, ready := edge.diagnosis(); ready || len(edge.self.Contact().Relays) > 0 {

@@ -38,7 +38,8 @@ const (
 	MaxJoiners = 256
 
 	// maxRecent limits the addresses that are remembered because a client there authenticated.
-	maxRecent = 1024
+	maxRecent     = 1024
+	maxRelayKnown = 8 * MaxUnproven // two for each edge of a full relay
 )
 
 var (
@@ -71,7 +72,8 @@ type GateConfig struct {
 //     Several members at one address may connect at once.
 type Gate struct {
 	isKnown func(netip.Addr) bool
-	limit   int // MaxUnproven, except for connections that arrive through a relay
+	limit   int         // MaxUnproven, except for connections that arrive through a relay
+	relays  atomic.Bool // the node has edges, so known holds up to maxRelayKnown
 
 	mu      sync.Mutex
 	rand    *rand.Rand
@@ -202,7 +204,7 @@ func (g *Gate) evictFor(conn *gated) *gated {
 			return g.dropOne(same)
 		}
 	}
-	if len(candidates) >= g.limit {
+	if len(candidates) >= maxRelayKnown || len(candidates) >= g.limit && (conn.state == stateUnknown || !g.relays.Load()) {
 		return g.dropOne(dropCandidates(candidates))
 	}
 	return nil

@@ -394,3 +394,15 @@ func TestGateStandsBeforeSeveralListeners(t *testing.T) {
 		}
 	})
 }
+
+func TestRelayAdmitsMoreHandshakesOfMembers(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		g := NewGate(GateConfig{Known: func(a netip.Addr) bool { return a.String() == "192.0.2.7" }})
+		g.relays.Store(true)
+		come(g, many(2*MaxUnproven)...)
+		come(g, slices.Repeat([]string{"192.0.2.7:1"}, maxRelayKnown+1)...)
+		if got := g.Counts(); got.Known != maxRelayKnown || got.Unknown != MaxUnproven {
+			t.Errorf("%+v", got)
+		}
+	})
+}

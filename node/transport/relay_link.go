@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -31,7 +32,7 @@ const (
 	relayPing        = 15 * time.Second
 	relayPingTimeout = 5 * time.Second
 
-	relayOpenTimeout = 2 * helloTimeout
+	relayOpenTimeout = 3 * helloTimeout // to connect, and to test both kinds of pickup
 
 	// relayCheck is how often a link checks whether the node has a new certificate. It is also how
 	// long a stream must have lasted for the link to reopen it without reporting a failure.
@@ -58,6 +59,8 @@ type RelayLink struct {
 	proofs  proofs
 	pickups chan pickup
 	tested  atomic.Bool
+	stuck   atomic.Bool // the latest pickup has had no answer
+	useTLS  atomic.Bool // that failed the test
 }
 
 // A RelayError is why a [RelayLink] ended.
@@ -194,15 +197,20 @@ func (l *RelayLink) test(ctx context.Context, address string) error {
 	if l.tested.Load() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	attempt, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	self := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: l.Contact().ID, via: address}
-	if err := self.find(ctx, l.Config.Dial, address); err != nil {
+	if err := self.find(attempt, l.Config.Dial, address); err != nil {
+		if l.stuck.Load() && l.offersTLS() && !l.useTLS.Swap(true) {
+			return l.test(ctx, address)
+		}
 		return fmt.Errorf("a test connection through it failed: %w", err)
 	}
 	l.tested.Store(true)
 	return nil
 }
+
+func (l *RelayLink) offersTLS() bool { return l.Relay.Load().Features&view.FeatureTLSPickup != 0 }
 
 // A relayConn is the connection of one stream.
 type relayConn struct {
@@ -271,11 +279,16 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 		return
 	}
 	relaxKeepalive(raw)
-	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	request, first := p.Ticket.Pickup(), make([]byte, 1) // the caller's first byte shows that the connection has left the relay's gate
-	if p.Port != 0 {
+	if l.offersTLS() && (proxied(raw) || l.useTLS.Load()) {
+		config := tlsConfig()
+		config.ServerName = p.Ticket.ServerName()
+		raw, request = outerTLS{tls.Client(raw, config)}, nil // an empty write runs the handshake
+	} else if p.Port != 0 {
 		request, first = p.Ticket.ObservedPickup(), make([]byte, direct.AddressSize+1)
 	}
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	l.stuck.Store(true)
 	if _, err = raw.Write(request); err == nil {
 		_, err = io.ReadFull(raw, first)
 	}
@@ -283,6 +296,7 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 		_ = raw.Close()
 		return
 	}
+	l.stuck.Store(false)
 	origin := direct.Origin{Via: p.dialed, Tune: tune}
 	if len(first) > 1 {
 		origin.Caller, origin.Edge = netip.AddrPortFrom(p.Caller, p.Port), direct.ParseAddress([direct.AddressSize]byte(first))

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync"
@@ -12,6 +13,7 @@ import (
 // A Port is the listener of the gossip server. It hands the connections that are for the node's edges
 // to the hub, and adds those that arrive through the node's own relays.
 type Port struct {
+	Source      Source // provides the certificate for pickups over TLS; set it before Accept
 	listener    net.Listener
 	gate        *Gate
 	hub         *relay.Hub
@@ -50,12 +52,12 @@ func (p *Port) Share() net.Listener {
 func (p *Port) accept() {
 	for {
 		conn, err := p.gate.accept(p.listener)
-		switch {
+		switch p.gate.relays.Store(!p.hub.Idle()); {
 		case err != nil: // the server knows which errors are temporary, and how long to pause
 			if !p.deliver(arrival{err: err}) || errors.Is(err, net.ErrClosed) {
 				return
 			}
-		case p.hub.Idle():
+		case !p.gate.relays.Load():
 			p.deliver(arrival{conn: conn})
 		default:
 			go p.route(conn)
@@ -70,10 +72,15 @@ func (p *Port) route(conn *gated) {
 	case err != nil:
 		_ = conn.Close()
 	case opening.Ticket != nil:
-		if opening.Observe {
+		var edge net.Conn = conn
+		if opening.TLS && p.Source != nil {
+			config := serverCredentials{source: p.Source, port: portRegistration}.config(&connection{})
+			conn.unread, edge = opening.Bytes, outerTLS{tls.Server(conn, config)}
+			_, _ = edge.Write(nil) // runs the handshake within the limits of the gate; after a failure, the next write fails too
+		} else if opening.Observe {
 			_, _ = conn.Write(direct.AppendAddress(nil, addrPortOf(conn.RemoteAddr()))) // the next write fails too
 		}
-		if conn.free.Store(true); !p.hub.Pickup(*opening.Ticket, conn) {
+		if conn.free.Store(true); !p.hub.Pickup(*opening.Ticket, edge) {
 			_ = conn.Close()
 			return
 		}
@@ -85,6 +92,12 @@ func (p *Port) route(conn *gated) {
 		p.deliver(arrival{conn: conn})
 	}
 }
+
+// outerTLS carries a pickup past a firewall. It authenticates nobody, since the TLS inside it does.
+type outerTLS struct{ *tls.Conn }
+
+// Close sends no alert, which could block.
+func (c outerTLS) Close() error { return c.NetConn().Close() }
 
 // pass relays a connection. The hub limits its time and bytes from here on. A connection from an
 // unknown address also keeps its slot in the gate until the edge has authenticated it.

@@ -44,11 +44,12 @@ const (
 	FeatureGrants          = 4096  // grants of roles
 	FeatureBulk            = 8192  // transfer responses of several messages
 	FeatureRecordOffers    = 16384 // offers of evictions, certificate revocations and grants
+	FeatureTLSPickup       = 32768 // as a relay, pickups over TLS
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
-		FeatureBulk | FeatureRecordOffers
+		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

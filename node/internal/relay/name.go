@@ -39,6 +39,9 @@ func (t Ticket) Pickup() []byte { return append([]byte(pickupMagic), t[:]...) }
 // ObservedPickup is like Pickup, but the relay first replies with the address at which it sees the edge.
 func (t Ticket) ObservedPickup() []byte { return append([]byte(observeMagic), t[:]...) }
 
+// ServerName returns the TLS server name that makes a connection a pickup over TLS.
+func (t Ticket) ServerName() string { return "t" + nameEncoding.EncodeToString(t[:]) }
+
 // edgeKey is the part of an edge's ID that a server name contains.
 type edgeKey [16]byte
 
@@ -62,6 +65,7 @@ type Opening struct {
 	Bytes   []byte  // everything that was read
 	Ticket  *Ticket // set if an edge is picking up a connection
 	Observe bool    // the pickup is a [Ticket.ObservedPickup]
+	TLS     bool    // the pickup is a ClientHello with [Ticket.ServerName]
 
 	named    bool // the connection is for an edge
 	edge     edgeKey
@@ -94,10 +98,11 @@ func ReadOpening(r io.Reader) (o Opening, err error) {
 }
 
 func (o *Opening) parseName(name string) {
-	if name == "" || name[0] != 'g' && name[0] != 'p' {
-		return
-	}
-	if key, err := nameEncoding.DecodeString(name[1:]); err == nil && len(key) == len(o.edge) {
+	switch key, err := nameEncoding.DecodeString(name[min(1, len(name)):]); {
+	case err != nil || len(key) != len(o.edge):
+	case name[0] == 't':
+		o.Ticket, o.TLS = (*Ticket)(key), true
+	case name[0] == 'g' || name[0] == 'p':
 		o.named, o.edge, o.programs = true, edgeKey(key), ForPrograms(name)
 	}
 }
