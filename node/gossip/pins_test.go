@@ -81,3 +81,21 @@ func TestPinDisplacesAnActivePeer(t *testing.T) {
 		}
 	}
 }
+
+func TestEdgesLeavePinsForServices(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	for i := 0; !a.view.Full(); i++ {
+		a.putMember(b.fakeMember(i), view.Alive)
+	}
+	provider := b.fakeMember(1000)
+	a.step(func() {
+		a.Pin(nw.now, provider)
+		for i := range 2 * MaxPinned {
+			a.EdgeAttached(nw.now, b.fakeMember(i))
+		}
+		a.pinRelays(nw.now)
+	})
+	if e := a.Held(provider.ID); e == nil || !e.Pinned {
+		t.Error("the edges displaced a provider")
+	}
+}

@@ -41,7 +41,7 @@ func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Rela
 func (m *Machine) EdgeAttached(now time.Time, edge *view.Contact) {
 	m.forgetEdge(edge.ID)
 	m.relays.edges = append(m.relays.edges, edge)
-	if m.learn(now, edge.ID, edge); !m.Whole(now) {
+	if m.learn(now, edge.ID, edge); !m.Whole(now) && len(m.relays.edges) <= MaxPinned/4 {
 		m.Pin(now, edge)
 	}
 }
@@ -58,13 +58,13 @@ func (m *Machine) forgetEdge(id pki.ID) {
 	m.relays.edges = slices.DeleteFunc(m.relays.edges, func(c *view.Contact) bool { return c.ID == id })
 }
 
-// pinRelays keeps this node's relays and edges in its view.
+// pinRelays keeps this node's relays and its first edges in its view. All edges would leave no pins for services.
 func (m *Machine) pinRelays(now time.Time) {
 	if now.Before(m.relays.nextPin) || m.Whole(now) {
 		return
 	}
 	m.relays.nextPin = now.Add(PinLife / 4)
-	for _, c := range append(m.WantedRelays(), m.relays.edges...) {
+	for _, c := range append(m.WantedRelays(), m.relays.edges[:min(len(m.relays.edges), MaxPinned/4)]...) {
 		m.Pin(now, c)
 	}
 }

@@ -53,6 +53,8 @@ type relays struct {
 	lacking   time.Time    // since when the node has had no relay although it wants one
 	warned    bool         // about that
 	tooLarge  string       // why the member record cannot list the relays
+	lost      pki.ID       // the relay that failed last
+	lostAt    time.Time
 
 	edges   []*view.Contact
 	nextPin time.Time
@@ -142,17 +144,18 @@ func (m *Machine) RelayDown(now time.Time, id pki.ID, reason string, full bool) 
 		b.delay = relayRetry
 	}
 	b.reason, b.next = reason, now.Add(m.jittered(b.delay))
-	m.dropRelay(l, reason)
+	m.dropRelay(now, l, reason)
 	m.tendRelays(now)
 }
 
 // dropRelay gives up a relay. An empty reason means that the node no longer wants it.
-func (m *Machine) dropRelay(l *relayLink, reason string) {
+func (m *Machine) dropRelay(now time.Time, l *relayLink, reason string) {
 	m.relays.links = slices.DeleteFunc(m.relays.links, func(other *relayLink) bool { return other == l })
 	m.effects.Relays = true
 	switch {
 	case !l.up() || m.left:
 	case reason != "":
+		m.relays.lost, m.relays.lostAt = l.record.ID, now
 		m.emit(KindRelay, Warning, l.record.ID, "lost relay %s: %s", l.record.Name, reason)
 	case m.cfg.Relay.auto():
 		m.emit(KindRelay, Info, l.record.ID, "peers can connect directly again; no longer using relay %s", l.record.Name)
@@ -185,7 +188,7 @@ func (m *Machine) tendRelays(now time.Time) {
 	}
 	for _, l := range slices.Clone(m.relays.links) {
 		if reason, drop := m.reviewRelay(now, l); drop {
-			m.dropRelay(l, reason)
+			m.dropRelay(now, l, reason)
 		}
 	}
 	for len(m.relays.links) < m.wantRelays() {
@@ -248,6 +251,11 @@ func (m *Machine) announceRelays(now time.Time) {
 	if len(list) >= len(r.announced) && slices.ContainsFunc(r.links, func(l *relayLink) bool {
 		return !l.up() && now.Sub(l.asked) < checkInterval/2
 	}) {
+		return
+	}
+	// The last relay may be restarting. In a large network, two new records from each edge would use up its rate.
+	if e := m.view.Get(r.lost); len(list) == 0 && len(m.view.IDs()) > 2*MaxActive && now.Sub(r.lostAt) < relayMemory &&
+		e != nil && e.OffersRelay && e.State != view.Evicted && m.cfg.Relay.allows(e.Contact) {
 		return
 	}
 	announced, offered := r.announced, r.offered

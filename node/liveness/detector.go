@@ -28,12 +28,14 @@ const (
 	refuteTime = 2 * time.Second
 	refuteFar  = 3 * time.Second
 
-	refuteSlack  = 500 * time.Millisecond // a heartbeat seems younger than it is by its path's latency
-	maxProbing   = 32                     // suspects probed concurrently
-	probeSpacing = time.Second
-	probeSoon    = 500 * time.Millisecond // probe interval after an answer without progress
-	checkSoon    = 200 * time.Millisecond // check interval while there are suspects
-	minLimit     = 500 * time.Millisecond
+	refuteSlack   = 500 * time.Millisecond // a heartbeat seems younger than it is by its path's latency
+	maxProbing    = 32                     // suspects probed concurrently
+	fewSuspects   = 4                      // more at once point to the failure of a relay
+	relayRecovery = 15 * time.Second       // how long the edges of a restarted relay take to return
+	probeSpacing  = time.Second
+	probeSoon     = 500 * time.Millisecond // probe interval after an answer without progress
+	checkSoon     = 200 * time.Millisecond // check interval while there are suspects
+	minLimit      = 500 * time.Millisecond
 )
 
 // A Node carries out the requests of a [Detector] immediately.

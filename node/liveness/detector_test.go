@@ -237,3 +237,29 @@ func TestIndirectPeerSurvivesALateHeartbeat(t *testing.T) {
 		})
 	}
 }
+
+func TestManyRelayedSuspectsWaitForGossip(t *testing.T) {
+	w := newWorld(t, 40)
+	relayed := w.peers[28:]
+	for _, p := range relayed {
+		e := w.view.Get(p.id)
+		e.Active, e.Relays = false, []view.Relay{{Address: "relay:1"}}
+		p.stops()
+	}
+	w.run(relayRecovery)
+	probed := 0
+	for _, p := range relayed {
+		if w.did("probe " + p.name) {
+			probed++
+		}
+	}
+	if probed > fewSuspects {
+		t.Errorf("%d were probed at once", probed)
+	}
+	w.run(relayRecovery)
+	for _, p := range relayed {
+		if state := w.view.Get(p.id).State; state != view.Dead {
+			t.Errorf("%s is %s", p.name, state)
+		}
+	}
+}

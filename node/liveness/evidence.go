@@ -55,6 +55,9 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, n
 		}
 		s = j.suspect(now, e)
 	}
+	if j.awaitsGossip(now, s) {
+		return
+	}
 	if !slices.Contains(s.members, from) && len(s.members) < maxInformed {
 		s.members = slices.Insert(s.members, s.reporters, from)
 		s.reporters++

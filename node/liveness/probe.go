@@ -44,12 +44,18 @@ func (j *Detector) Stop() { j.control, j.outbox.next, j.suspects = time.Time{}, 
 // skipped if another peer answers first.
 func (j *Detector) probe(now time.Time, s *suspicion) {
 	probing := lists.Count(j.suspects, func(o *suspicion) bool { return o.probing })
-	if s.probing || probing >= maxProbing || !j.allowProbe(now, s) {
+	if s.probing || probing >= maxProbing || j.awaitsGossip(now, s) || !j.allowProbe(now, s) {
 		return
 	}
 	s.probing, s.probed = true, now
 	j.cfg.Node.Probe(now, s.entry, s.failures > 0)
 	j.scheduleControl(now.Add(controlDelay))
+}
+
+// awaitsGossip reports whether to wait for a heartbeat instead of probing and reporting a relayed suspect.
+// After a relay's restart, handshakes between all its edges would use up its rate.
+func (j *Detector) awaitsGossip(now time.Time, s *suspicion) bool {
+	return len(j.suspects) > fewSuspects && len(s.entry.Relays) > 0 && !s.entry.Active && s.probed.IsZero() && now.Sub(s.since) < relayRecovery
 }
 
 func (j *Detector) scheduleControl(at time.Time) {
