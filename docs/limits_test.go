@@ -103,8 +103,8 @@ var userLimits = []limitGroup{
 	}},
 	{"Relays", []limit{
 		{"Relays that a node uses", gossip.MaxRelays, ""},
-		{"Members per relay", 32, ""},
-		{"Relayed connections per relay", 2048, ""},
+		{"Members per relay", 256, ""},
+		{"Relayed connections per relay", 65536, ""},
 		{"Of those, connections to one member", 512, ""},
 		{"New relayed connections to one member, per second", 32, ""},
 		{"New relayed connections to one member, in a burst", 256, ""},

@@ -26,6 +26,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
@@ -271,22 +272,19 @@ func TestFullRelay(t *testing.T) {
 		for _, a := range n.public[1:] {
 			a.changeRelay(func(c *config.Relay) { c.Offer = false })
 		}
-		var last *attacker
+		var last *relay.Session
 		for i := range relay.MaxEdges {
-			last = n.admittedAttacker(fmt.Sprint("10.9.0.", i+1), pub, pki.Server)
-			if _, err := last.attach(pub, last.contact()); err != nil {
-				n.t.Fatal(err)
-			}
+			last = testutil.Must(pub.Node.relays.Hub.Attach(relay.Credentials{ID: pki.ID{1, byte(i)}, Member: func() bool { return true }}))
 		}
 		edge := n.addEdge()
-		edge.awaitRelayEvent(10*time.Second, "cannot use relay n0: it already relays for the maximum of 32 members")
+		edge.awaitRelayEvent(10*time.Second, "cannot use relay n0: it already relays for the maximum of 256 members")
 		pub.awaitRelayEvent(0, "this node is full")
 		n.advance(30 * time.Second)
 		if kinds, ready := edge.diagnosis(); ready || !slices.Contains(kinds, health.Unreachable) {
 			t.Errorf("the edge has the findings %v", kinds)
 		}
 		n.expectNoAlarm(gossip.KindDead)
-		last.pool.Close()
+		last.Close()
 		edge.awaitRelayEvent(2*time.Minute, "now reachable through relay n0")
 	})
 }
@@ -319,10 +317,11 @@ func sink(s interface{ RecvMsg(any) error }, received *atomic.Int64) (err error)
 	return err
 }
 
-// While a transfer uses up the burst and then the default rate, calls on its connection stay quick.
+// While a transfer uses up the burst and then the rate, calls on its connection stay quick.
 func TestCallsBesideARelayedTransfer(t *testing.T) {
 	var received atomic.Int64
-	runNATNetwork(t, natNetwork{changes: []func(*testNode){serveBulk(&received)}}, 1, 2, func(n *natNetwork) {
+	slow := func(tn *testNode) { tn.cfg.Relay.Rate = 256 << 10 }
+	runNATNetwork(t, natNetwork{changes: []func(*testNode){slow, serveBulk(&received)}}, 1, 2, func(n *natNetwork) {
 		conn := n.edges[0].dialPeer(n.edges[1].name)
 		for _, method := range []string{"Down", "Up"} {
 			ctx, stop := context.WithCancel(n.t.Context())

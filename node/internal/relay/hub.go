@@ -17,8 +17,8 @@ import (
 
 // Limits of one relay.
 const (
-	MaxEdges           = 32
-	MaxConnections     = 2048
+	MaxEdges           = 256
+	MaxConnections     = MaxEdges * MaxEdges // after a failure, each edge may probe every other
 	MaxEdgeConnections = 512
 
 	// NewRate and NewBurst limit an edge's new connections: per second, and at once. They apply

@@ -39,9 +39,9 @@ func withHub(t *testing.T, f func(fixture)) {
 	})
 }
 
-func (f fixture) attach(n byte) *Session {
+func (f fixture) attach(n int) *Session {
 	f.Helper()
-	id := pki.ID{n}
+	id := pki.ID{byte(n), byte(n >> 8)}
 	s, err := f.Attach(Credentials{ID: id, Member: func() bool { return true }})
 	if err == nil {
 		f.openings[id], err = ReadOpening(bytes.NewReader(hello(ServerName(id, true))))
@@ -177,8 +177,13 @@ func TestLimitsOnConnections(t *testing.T) {
 			f.Errorf("%d strangers and then %d known callers were accepted at once", unknown, known)
 		}
 		<-time.After(time.Minute)
-		for i, want := range []int{MaxEdgeConnections, MaxEdgeConnections, MaxEdgeConnections, MaxEdgeConnections, 0} {
-			if got := fill(f.attach(byte(i + 1))); got != want {
+		f.mu.Lock()
+		for i := range MaxConnections - 2*MaxEdgeConnections { // those of other edges
+			f.calls[Ticket{byte(i), byte(i >> 8)}] = &call{cancel: func() {}}
+		}
+		f.mu.Unlock()
+		for i, want := range []int{MaxEdgeConnections, MaxEdgeConnections, 0} {
+			if got := fill(f.attach(i + 1)); got != want {
 				f.Errorf("edge %d got %d connections, want %d", i+1, got, want)
 			}
 		}
@@ -189,7 +194,7 @@ func TestNewSessionReplacesTheOld(t *testing.T) {
 	withHub(t, func(f fixture) {
 		old := f.attach(1)
 		for i := 2; i <= MaxEdges; i++ {
-			f.attach(byte(i))
+			f.attach(i)
 		}
 		caller, _, ticket := f.join(old)
 		next := f.attach(1)
@@ -197,13 +202,13 @@ func TestNewSessionReplacesTheOld(t *testing.T) {
 		if !errors.Is(old.Err, ErrReplaced) || old.Close() || closedWithin(caller, time.Minute) {
 			f.Errorf("the old session ended with %v, or took the edge or its connection along", old.Err)
 		}
-		if _, err := f.Attach(Credentials{ID: pki.ID{99}}); !errors.Is(err, ErrFull) {
+		if _, err := f.Attach(Credentials{ID: pki.ID{99, 99}}); !errors.Is(err, ErrFull) {
 			f.Errorf("one edge too many: %v", err)
 		}
 		if !next.Close() || closedWithin(caller, time.Minute) {
 			f.Error("the edge is still attached, or its connection was closed")
 		}
-		f.attach(99)
+		f.attach(999)
 	})
 }
 
@@ -211,6 +216,7 @@ func FuzzReadOpening(f *testing.F) {
 	f.Add(hello(ServerName(pki.ID{1}, false)))
 	f.Add(hello("example.com"))
 	f.Add(Ticket{1}.Pickup())
+	f.Add(hello(Ticket{1}.ServerName()))
 	f.Add([]byte("GET / HTTP/1.1\r\n"))
 	f.Add([]byte{recordType, 3, 1, 0xff, 0xff, 0})
 	f.Fuzz(func(t *testing.T, input []byte) {
@@ -223,7 +229,7 @@ func FuzzReadOpening(f *testing.F) {
 		if len(o.Bytes) > MaxRecord || !bytes.Equal(append(o.Bytes, rest...), input) {
 			t.Errorf("%d bytes were read, or some were lost", len(o.Bytes))
 		}
-		if o.Ticket != nil && (o.named || !bytes.Equal(o.Ticket.Pickup(), o.Bytes)) {
+		if o.Ticket != nil && (o.named || !o.TLS && !bytes.HasSuffix(o.Bytes, o.Ticket[:])) {
 			t.Errorf("the ticket %x does not match the input", *o.Ticket)
 		}
 	})

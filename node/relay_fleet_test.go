@@ -1,0 +1,98 @@
+package node
+
+import (
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// runFleet runs f on members that reach each other only through one relay. The rate is off while they
+// join, which takes less than a minute. A fleet below the maximum then gets its share of the default.
+func runFleet(t *testing.T, size int, f func(n *natNetwork, pub *testNode)) {
+	testenv.Long(t)
+	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
+		pub := n.public[0]
+		pub.changeRelay(func(c *config.Relay) { c.Rate = 0 })
+		for range size {
+			n.addEdge(func(tn *testNode) { tn.cfg.Relay.Use = []string{pub.name} })
+			n.advance(150 * time.Millisecond)
+		}
+		for range 2 {
+			n.relayedRate("joined", 10*time.Second)
+		}
+		pub.changeRelay(func(c *config.Relay) { c.Rate = config.Default().Relay.Rate * config.Bytes(size) / relay.MaxEdges })
+		f(n, pub)
+	})
+}
+
+// relayedRate logs and returns the bytes per second that the relay carries in the next period.
+func (n *natNetwork) relayedRate(phase string, period time.Duration) config.Bytes {
+	before := n.public[0].adminSnapshot().Relaying.Bytes
+	n.advance(period)
+	s := n.public[0].adminSnapshot().Relaying
+	rate := config.Bytes(float64(s.Bytes-before) / period.Seconds())
+	n.t.Logf("%s, %s: %d KB/s, then %d members and %d connections", phase, period, rate/1000, len(s.Edges), s.Connections)
+	return rate
+}
+
+// expectIdleFleet checks that gossip fits into its share of the rate, and that every edge is alive and can be called.
+func (n *natNetwork) expectIdleFleet() {
+	t, pub, size := n.t, n.public[0], len(n.edges)
+	if n.relayedRate("idle", 10*time.Second) > pub.cfg.Relay.Rate*3/4 || pub.adminSnapshot().Relaying.Throttled {
+		t.Errorf("gossip does not fit into %s a second", pub.cfg.Relay.Rate)
+	}
+	failures := make(chan error)
+	for i, from := range n.edges {
+		conn := from.dialPeer(n.edges[(i+1)%size].name)
+		go func() { failures <- callEcho(conn, 0) }()
+	}
+	for range size {
+		if err := <-failures; err != nil {
+			t.Error(err)
+		}
+	}
+	if slices.ContainsFunc(n.all(), func(tn *testNode) bool { return tn.alivePeers() != size }) {
+		t.Error("a node does not list all others as alive")
+	}
+}
+
+func TestRelayOfAFleetRestarts(t *testing.T) {
+	runFleet(t, testenv.ByTier(0, 34, 96), func(n *natNetwork, pub *testNode) {
+		record := n.edges[0].self.Contact()
+		pub.stop()
+		n.advance(time.Second)
+		pub.start()
+		n.relayedRate("restarted", 30*time.Second)
+		n.expectIdleFleet()
+		if n.edges[0].self.Contact() != record {
+			t.Error("the restart changed an edge's member record")
+		}
+	})
+}
+
+func TestOneRelayServesAFleet(t *testing.T) {
+	serial(t)
+	runFleet(t, testenv.ByTier(0, 34, relay.MaxEdges), func(n *natNetwork, pub *testNode) {
+		for range 5 { // until the connections of the joins have expired
+			n.relayedRate("settling", 10*time.Second)
+		}
+		n.expectIdleFleet()
+		n.frozen[pub].Store(true) // so that the members keep their ends of the connections
+		before := heapAndStacks()
+		pub.kill()
+		t.Logf("the relay held %d MB of heap and stacks", (before-heapAndStacks())/1e6)
+	})
+}
+
+func heapAndStacks() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc + m.StackInuse)
+}
