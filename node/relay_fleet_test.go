@@ -3,6 +3,7 @@ package node
 import (
 	"runtime"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,6 +28,11 @@ func runFleet(t *testing.T, size int, f func(n *natNetwork, pub *testNode)) {
 		}
 		pub.changeRelay(func(c *config.Relay) { c.Rate = config.Default().Relay.Rate * config.Bytes(size) / relay.MaxEdges })
 		f(n, pub)
+		var stops sync.WaitGroup // one by one, the rest would gossip about each
+		for _, tn := range n.all() {
+			stops.Go(tn.kill)
+		}
+		stops.Wait()
 	})
 }
 
