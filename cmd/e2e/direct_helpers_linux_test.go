@@ -73,7 +73,11 @@ func (h *host) listen() (l net.Listener, port string) {
 // tunnel forwards to a port on the edge's host, and returns the address on the caller's host.
 func (n *twoNATs) tunnel(port string) string {
 	n.t.Helper()
-	return connect(n.edge.site, n.caller.site, "tcp", "backend", "127.0.0.1:"+port)
+	// A name would not resolve until every member has a relay.
+	caller, edge := n.caller.look().Self.ID, n.edge.look().Self.ID
+	n.edge.run("route", "add", "backend", "--protocol", "tcp", "--backend", "127.0.0.1:"+port, "--allow", caller)
+	n.caller.knows("backend", 1)
+	return n.caller.run("forward", "add", "backend", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", edge, "-o", "name")
 }
 
 // openEcho connects from the caller's host to an echo server. It retries until a byte comes back.
