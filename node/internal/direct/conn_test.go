@@ -95,12 +95,12 @@ func sendDuringMove(t *testing.T, seed uint64, victim int, cut *cutter) (whole, 
 	pause := func() time.Duration { return time.Duration(1 + random.Int64N(int64(30*time.Millisecond))) }
 	sockets := [2]ends{relayed(memoryPair(t, pause()), memoryPair(t, pause())), memoryPair(t, pause())}
 	cut.victim = sockets[victim]
+	defer sockets[0].close()
 	const writes, size = 16, 300
 	var work sync.WaitGroup
 	var moves, reads [2]error
 	for i := range byte(2) {
 		c, start, spacing := newMovable(watched{sockets[0][i], cut}, 0), pause(), pause()
-		defer func() { _ = c.Close() }()
 		_ = c.SetDeadline(time.Now().Add(time.Hour))
 		work.Go(func() {
 			<-time.After(start)
@@ -229,7 +229,7 @@ func TestMoveUnderLoad(t *testing.T) {
 	var work sync.WaitGroup
 	for i := range first {
 		c := newMovable(first[i], 0)
-		defer func() { _ = c.Close() }()
+		t.Cleanup(func() { _ = c.Close() })
 		work.Go(func() { _, _ = io.Copy(c, struct{ io.Reader }{bytes.NewReader(data)}) })
 		work.Go(func() {
 			got := make([]byte, len(data))

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// MaxAttempts limits the attempts of the last minute that have not succeeded. Gossip can use half.
-	MaxAttempts = 64
+	// maxAttempts limits the attempts of the last minute that have not succeeded. Gossip can use half.
+	maxAttempts = 64
 
 	// After a failure, an edge does not try again with the same caller for a time in this range.
-	MinBackoff = 15 * time.Second
-	MaxBackoff = time.Hour
+	minBackoff = 15 * time.Second
+	maxBackoff = time.Hour
 
 	maxRemembered = 1024             // failures, and lost sessions
 	silence       = 90 * time.Second // more than a working connection has between keepalive pings
@@ -68,7 +68,7 @@ func (m *Manager) obstacle() State {
 
 func (m *Manager) full(programs bool) bool {
 	n := m.attempts.Load()
-	return n >= MaxAttempts || !programs && n >= MaxAttempts/2
+	return n >= maxAttempts || !programs && n >= maxAttempts/2
 }
 
 // start tracks a session until it closes. If its state is Trying and the limits allow, it also starts
@@ -132,7 +132,7 @@ func (m *Manager) run(s *Session, to netip.AddrPort) {
 		// A concurrent attempt has succeeded, so this one merely lost packets.
 	case s.inbound() && !time.Now().Before(f.until):
 		m.failures = others()
-		f.delay = min(max(2*f.delay, MinBackoff), MaxBackoff)
+		f.delay = min(max(2*f.delay, minBackoff), maxBackoff)
 		f.until = time.Now().Add(f.delay)
 		m.failures = remember(m.failures, f)
 	}

@@ -23,9 +23,9 @@ const (
 	Protocol      = "g2g-direct1"
 	exporterLabel = "EXPORTER-g2g-direct1"
 
-	// An attempt dials at most MaxDials times, for at most AttemptTime.
-	MaxDials    = 32
+	// AttemptTime and maxDials limit the dials of one attempt.
 	AttemptTime = 5 * time.Second
+	maxDials    = 32
 )
 
 // An Origin describes how a connection began.
@@ -142,9 +142,9 @@ func (s *Session) attempt(to netip.AddrPort) error {
 	}
 	ctx, cancel := context.WithTimeout(s.open, AttemptTime)
 	defer cancel()
-	for i := range time.Duration(MaxDials) {
+	for i := range maxDials {
 		// Behind routers that reset unexpected SYNs, the dials must overlap, so the first pauses are short.
-		next := time.Now().Add(rand.N(1 + i*i*time.Millisecond/2))
+		next := time.Now().Add(rand.N(1 + time.Duration(i*i)*time.Millisecond/2))
 		if socket, err := s.manager.Dial(ctx, s.Conn, to); err == nil {
 			s.origin.Tune(socket)
 			return s.move(socket, prover{s.key, s.inbound()}, time.Now().Add(AttemptTime))

@@ -90,13 +90,13 @@ func TestAttemptsAreLimited(t *testing.T) {
 			<-time.After(2 * AttemptTime)
 			return tried
 		}
-		if got := []int{flood(false), flood(true), flood(true)}; !slices.Equal(got, []int{MaxAttempts / 2, MaxAttempts / 2, 0}) {
+		if got := []int{flood(false), flood(true), flood(true)}; !slices.Equal(got, []int{maxAttempts / 2, maxAttempts / 2, 0}) {
 			t.Errorf("attempts for gossip, programs and programs again: %v", got)
 		}
-		if n := m.dials.Load(); n > MaxAttempts*MaxDials {
+		if n := m.dials.Load(); n > maxAttempts*maxDials {
 			t.Errorf("%d dials", n)
 		}
-		if <-time.After(time.Minute); flood(true) != MaxAttempts {
+		if <-time.After(time.Minute); flood(true) != maxAttempts {
 			t.Error("the limit has not recovered after a minute")
 		}
 	})
@@ -172,7 +172,7 @@ func TestDialFromSharesThePort(t *testing.T) {
 	var at [2]netip.AddrPort
 	for i := range at {
 		l := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
-		defer func() { _ = l.Close() }()
+		t.Cleanup(func() { _ = l.Close() })
 		at[i] = netip.MustParseAddrPort(l.Addr().String())
 	}
 	first := testutil.Must(Dial(WithOwnPort(t.Context()), at[0].String()))
