@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -30,12 +31,14 @@ type directNetwork struct {
 	blocked atomic.Bool // the routers drop the SYNs
 	dials   atomic.Int32
 	hosts   int
-	meet    sync.Map // for each pair of addresses, a channel that passes one end of the socket
+	lost    atomic.Pointer[atomic.Bool] // silences the direct sockets that were opened while it was current
+	meet    sync.Map                    // for each pair of addresses, a channel that passes one end of the socket
 }
 
 func runDirectNetwork(t *testing.T, f func(*directNetwork), changes ...func(*testNode)) {
 	t.Helper()
 	d := &directNetwork{}
+	d.lost.Store(new(atomic.Bool))
 	runNATNetwork(t, natNetwork{silent: true, changes: append(changes, d.plugIn)}, 1, 2, func(n *natNetwork) {
 		d.natNetwork, d.relay, d.laptop, d.db = n, n.public[0], n.edges[0], n.edges[1]
 		f(d)
@@ -49,7 +52,7 @@ func (d *directNetwork) plugIn(tn *testNode) {
 	tn.editOptions = func(o *Options) {
 		o.dialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
 			conn, err := d.open(ctx, tn, netip.MustParseAddrPort(from.LocalAddr().String()), to)
-			return faultyConn{conn, tn}, err
+			return faultyConn{vanishing{conn, d.lost.Load()}, tn}, err
 		}
 		if edit != nil {
 			edit(o)
@@ -171,6 +174,49 @@ func TestDirectConnectionEnds(t *testing.T) {
 			}, restrict)
 		})
 	}
+}
+
+// Without a report from the end that has moved, its callers would wait 30 s for their keepalive.
+func TestMovedEdgeReportsItsLostConnections(t *testing.T) {
+	runDirectNetwork(t, func(d *directNetwork) {
+		client := d.joinClient(50, d.relay, d.configure)
+		d.others = append(d.others, client)
+		d.advance(5 * time.Second)
+		ofServer, ofClient := d.laptop.talk(d.db), client.talk(d.db)
+		d.expectPath(client, "")
+		d.lost.Swap(new(atomic.Bool)).Store(true)
+		d.db.self.Member().Registry.CloseFrom([]netip.Addr{netip.MustParseAddrPort(d.db.Info().Gossip).Addr()})
+		d.waitFor(2*time.Second, "the server's stream ends", func() bool { return len(ofServer) > 0 })
+		d.db.cfg.Gossip.Advertise = []string{strings.Replace(d.db.cfg.Gossip.Advertise[0], ".2:", ".3:", 1)}
+		d.db.reload(d.db.cfg)
+		d.waitFor(8*time.Second, "the client's stream ends", func() bool { return len(ofClient) > 0 })
+		testutil.NoError(d.t, callEcho(client.dialPeer(d.db.name), 0))
+	})
+}
+
+// At full size, most pairs of members are not active peers, and cannot probe each other without the relay.
+func TestManyDirectMembersOutliveTheirRelay(t *testing.T) {
+	testenv.Long(t)
+	runDirectNetwork(t, func(d *directNetwork) {
+		for len(d.edges) < testenv.ByTier(6, 6, 2*gossip.MaxActive+2) {
+			d.addEdge()
+		}
+		d.settle(1)
+		d.advance(15 * time.Second)
+		streams := map[string]chan error{}
+		for _, edge := range d.edges[2:] {
+			streams[edge.name] = edge.talk(d.db)
+		}
+		d.advance(time.Second)
+		d.relay.kill()
+		d.advance(3 * time.Minute)
+		for name, ended := range streams {
+			if len(ended) > 0 {
+				t.Errorf("the stream of %s ended: %v", name, <-ended)
+			}
+		}
+		d.expectNoAlarm(gossip.KindDead)
+	})
 }
 
 func TestNodesThatNeverDialDirectly(t *testing.T) {

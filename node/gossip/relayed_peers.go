@@ -13,11 +13,15 @@ import (
 // the peer's own address and perhaps for a failed relay, and then needs two more round trips.
 const relayExtraTime = time.Second
 
-// relayed reports whether a peer has relays, or had them recently. A refused or closed connection
-// then says nothing about the peer, because the relay may have failed.
+// relayed reports whether a peer has relays, had them recently, or has lost them without becoming
+// reachable. A refused or closed connection then says nothing about the peer, because the relay may have failed.
 func (m *Machine) relayed(now time.Time, id pki.ID) bool {
 	e := m.view.Get(id)
-	return e != nil && (len(e.Relays) > 0 || now.Sub(m.peerState(id).relayed) < relayMemory)
+	if e == nil {
+		return false
+	}
+	changed := m.peerState(id).relayed
+	return len(e.Relays) > 0 || now.Sub(changed) < relayMemory || !changed.IsZero() && !e.OffersRelay
 }
 
 // relaysChanged handles a peer's new member record, given the relays in the previous one.

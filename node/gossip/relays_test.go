@@ -221,7 +221,8 @@ func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 	for since, wantDead := range map[time.Duration]bool{2 * time.Second: false, relayMemory + 5*time.Second: true} {
 		nw := convergedNetwork(t, 3, 4, 10*time.Second)
 		a, edge := nw.nodes[0], nw.nodes[1]
-		edge.step(func() { // the next round withdraws it
+		edge.cfg.Relay.Offer = true // as by default
+		edge.step(func() {          // the next round withdraws it
 			edge.relays.announced = []view.Relay{{Address: "relay:1"}}
 			if err := edge.publish(nw.now); err != nil {
 				t.Fatal(err)

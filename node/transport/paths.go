@@ -27,13 +27,14 @@ type routed struct {
 // route wraps a connection that was dialed by a path.
 func (p *Pool) route(conn net.Conn, path string) routed {
 	r := routed{raw: hook(conn), path: path, proxied: proxied(conn)}
-	_, ownEdge := conn.(*gated)
-	if address, relayed := view.SplitPath(path); relayed && !ownEdge {
+	if address, relayed := view.SplitPath(path); relayed && !p.isOwn(address) {
 		r.session = p.config.Registry.Direct.Wrap(conn, direct.Origin{Via: address, Path: path, Tune: tune}, 0)
 		r.raw = hook(r.session)
 	}
 	return r
 }
+
+func (p *Pool) isOwn(relay string) bool { return p.config.Hub != nil && p.config.IsOwn(relay) }
 
 // proxied reports whether a dialer made a connection through an outbound proxy.
 func proxied(conn net.Conn) bool {
@@ -45,7 +46,7 @@ func proxied(conn net.Conn) bool {
 // gRPC grows with the backoff. Where a name must be looked up, only gRPC's limit applies.
 func (p *Pool) connect(ctx context.Context, id pki.ID, path string) (net.Conn, error) {
 	address, relayed := view.SplitPath(path)
-	if relayed && p.config.Hub != nil && p.config.IsOwn(address) {
+	if relayed && p.isOwn(address) {
 		if conn, err := p.config.Hub.Dial(ctx, id); !errors.Is(err, relay.ErrNoEdge) {
 			return conn, err
 		}
