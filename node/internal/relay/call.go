@@ -134,6 +134,13 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 	if !e.attached() {
 		return nil, ErrNoEdge
 	}
+	if from.Known && from.Conn != nil && !from.Opening.programs { // the others do not compete with gossip
+		if h.pacer.congested() && time.Since(e.admitted) < congestedSpacing {
+			h.reached(LimitRate, e.id)
+			return nil, errTooMany
+		}
+		e.admitted = time.Now()
+	}
 	limiter := e.unknown
 	if from.Known {
 		limiter = e.known

@@ -25,6 +25,10 @@ const (
 	// separately to callers at known addresses and to all others.
 	NewRate  = 32
 	NewBurst = 256
+
+	// congestedSpacing is the time between an edge's new gossip connections while gossip waits for the rate.
+	// With more, all handshakes would time out and be repeated, and the relay would never recover.
+	congestedSpacing = 10 * time.Second
 )
 
 // An edge counts as throttled once its connections have waited for throttleWait in total, and until
@@ -83,6 +87,7 @@ type edge struct {
 	// The hub guards the remaining fields.
 	session   *Session // the latest, even if it has ended
 	calls     int
+	admitted  time.Time // its latest connection for gossip from a known address
 	waited    time.Duration
 	quiet     *time.Timer // clears waited
 	throttled bool

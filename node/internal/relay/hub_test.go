@@ -88,6 +88,32 @@ func closedWithin(conn net.Conn, d time.Duration) bool {
 	return errors.Is(err, io.EOF)
 }
 
+func TestCongestedRelaySpacesOutGossipConnections(t *testing.T) {
+	withHub(t, func(f fixture) {
+		s, programs := f.attach(1), f.attach(2)
+		f.openings[s.edge.id] = Opening{named: true, edge: keyOf(s.edge.id)}
+		expect := func(s *Session, want ...bool) {
+			t.Helper()
+			for i := range want {
+				if _, _, offered := f.call(s, true); offered != want[i] {
+					f.Errorf("connection %d was offered: %v", i, offered)
+				}
+			}
+		}
+		f.Configure(true, 32<<10)
+		relieved := make(chan struct{})
+		go f.pacer.take(&s.edge.share, gossipClass, 1<<30, relieved)
+		synctest.Wait()
+		expect(s, true, false)
+		expect(programs, true, true)
+		<-time.After(congestedSpacing)
+		expect(s, true, false)
+		close(relieved)
+		synctest.Wait()
+		expect(s, true, true)
+	})
+}
+
 func TestTicketWorksOnce(t *testing.T) {
 	withHub(t, func(f fixture) {
 		s := f.attach(1)

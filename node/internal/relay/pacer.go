@@ -39,7 +39,8 @@ const (
 
 // A pacer is a token bucket that edges share in turns.
 type pacer struct {
-	rate atomic.Int64 // bytes per second; 0 for no limit
+	rate   atomic.Int64          // bytes per second; 0 for no limit
+	queued [classes]atomic.Int64 // bytes that wait
 
 	mu      sync.Mutex
 	tokens  float64
@@ -72,6 +73,9 @@ func (p *pacer) setRate(rate int64) {
 // turn returns the most that one request may ask for, or 0 if there is no limit.
 func (p *pacer) turn() int { return int(min(maxTurn, p.rate.Load()/turnsPerSecond)) }
 
+// congested reports whether gossip waits for longer than the turn of a program can explain.
+func (p *pacer) congested() bool { return p.queued[gossipClass].Load() > p.rate.Load()/turnsPerSecond }
+
 // take waits until size bytes may pass or done is closed, and returns how long that took.
 func (p *pacer) take(s *share, c class, size int, done <-chan struct{}) time.Duration {
 	if p.rate.Load() == 0 {
@@ -89,6 +93,8 @@ func (p *pacer) take(s *share, c class, size int, done <-chan struct{}) time.Dur
 		return 0
 	}
 	began := time.Now()
+	p.queued[c].Add(int64(size))
+	defer p.queued[c].Add(-int64(size))
 	select {
 	case <-r.granted:
 	case <-done:
