@@ -269,6 +269,7 @@ func TestFailedAttemptIsRepeated(t *testing.T) {
 	testenv.Long(t)
 	runDirectNetwork(t, func(d *directNetwork) {
 		const failed = "the routers did not allow a direct connection"
+		d.advance(time.Minute) // a failure does not count just after a success
 		d.blocked.Store(true)
 		d.expectPath(d.laptop, failed)
 		d.dials.Store(0)

@@ -12,8 +12,10 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+const fleetAtDefaultRate = 64
+
 // runFleet runs f on members that reach each other only through one relay. The rate is off while they
-// join, which takes less than a minute. A fleet below the maximum then gets its share of the default.
+// join, which takes less than a minute. It is then set as the deployment guide says.
 func runFleet(t *testing.T, size int, f func(n *natNetwork, pub *testNode)) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
@@ -26,7 +28,11 @@ func runFleet(t *testing.T, size int, f func(n *natNetwork, pub *testNode)) {
 		for range 2 {
 			n.relayedRate("joined", 10*time.Second)
 		}
-		pub.changeRelay(func(c *config.Relay) { c.Rate = config.Default().Relay.Rate * config.Bytes(size) / relay.MaxEdges })
+		rate := config.Default().Relay.Rate
+		if size > fleetAtDefaultRate {
+			rate = config.Bytes(size) * 8 << 10
+		}
+		pub.changeRelay(func(c *config.Relay) { c.Rate = rate })
 		f(n, pub)
 		var stops sync.WaitGroup // one by one, the rest would gossip about each
 		for _, tn := range n.all() {
@@ -83,7 +89,7 @@ func TestRelayOfAFleetRestarts(t *testing.T) {
 
 func TestOneRelayServesAFleet(t *testing.T) {
 	serial(t)
-	runFleet(t, testenv.ByTier(0, 34, relay.MaxEdges), func(n *natNetwork, pub *testNode) {
+	runFleet(t, testenv.ByTier(0, fleetAtDefaultRate, relay.MaxEdges), func(n *natNetwork, pub *testNode) {
 		for range 5 { // until the connections of the joins have expired
 			n.relayedRate("settling", 10*time.Second)
 		}

@@ -317,11 +317,10 @@ func sink(s interface{ RecvMsg(any) error }, received *atomic.Int64) (err error)
 	return err
 }
 
-// While a transfer uses up the burst and then the rate, calls on its connection stay quick.
+// While a transfer uses up the burst and then the default rate, calls on its connection stay quick.
 func TestCallsBesideARelayedTransfer(t *testing.T) {
 	var received atomic.Int64
-	slow := func(tn *testNode) { tn.cfg.Relay.Rate = 256 << 10 }
-	runNATNetwork(t, natNetwork{changes: []func(*testNode){slow, serveBulk(&received)}}, 1, 2, func(n *natNetwork) {
+	runNATNetwork(t, natNetwork{changes: []func(*testNode){serveBulk(&received)}}, 1, 2, func(n *natNetwork) {
 		conn := n.edges[0].dialPeer(n.edges[1].name)
 		for _, method := range []string{"Down", "Up"} {
 			ctx, stop := context.WithCancel(n.t.Context())

@@ -190,7 +190,7 @@ func Default() Config {
 		Stop:      Stop{Timeout: 20 * time.Second},
 		Log:       Log{Format: "text", Level: "info"},
 		Proxy:     Proxy{}.WithDefaults(),
-		Relay:     Relay{Offer: true, Rate: 2 << 20, Use: []string{RelayAuto}, Direct: true},
+		Relay:     Relay{Offer: true, Rate: 256 << 10, Use: []string{RelayAuto}, Direct: true},
 	}
 }
 

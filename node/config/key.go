@@ -280,7 +280,7 @@ var table = []Key{
 		Path: "relay.rate", Type: Amount, Live: true, Rule: "32KiB to 1024GiB, or 0 for no limit",
 		Doc: "The limit on the traffic that this node relays, in bytes per second, for all members and both " +
 			"directions together. After a quiet period, 256 seconds' worth can pass at full speed. The default " +
-			"allows at most 5.4 TB a month.",
+			"allows at most 0.7 TB a month.",
 		field: func(c *Config) any { return &c.Relay.Rate }, check: bytesWithin(32<<10, 1<<40),
 	},
 	{

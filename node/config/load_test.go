@@ -51,7 +51,7 @@ func TestLoadPrecedence(t *testing.T) {
 		{"proxy.memory", "1GiB", "default"},
 		{"relay.direct", "true", "default"},
 		{"relay.offer", "true", "default"},
-		{"relay.rate", "2MiB", "default"},
+		{"relay.rate", "256KiB", "default"},
 		{"relay.use", "auto", "default"},
 		{"outbound.proxy", "", "default"},
 		{"route", "", "default"},
