@@ -50,7 +50,7 @@ func problemOf(peers []*adminpb.Peer) problem {
 	one, two := m.glyph+" "+listed(peers, 1), m.glyph+" "+listed(peers, 2)
 	t := problem{s: m.s, texts: [wordings]string{two + " " + m.word, two + " " + m.word, one + " " + m.word, one}}
 	if stateRank(peers[0]) < 2 {
-		t.texts[0] += " " + seconds(millis(peers[0].GetAgeMs()))
+		t.texts[0] += " " + seconds(millis(peers[0].GetAgeMs()-peers[0].GetDelayMs()))
 	}
 	return t
 }
@@ -68,7 +68,7 @@ func listed(peers []*adminpb.Peer, most int) string {
 func hasSingleCause(l health.Loss) bool { return l.Majority || l.Region() }
 
 func lossProblem(l health.Loss) problem {
-	n, since := len(l.Peers), seconds(millis(l.Peers[0].GetAgeMs()))
+	n, since := len(l.Peers), seconds(millis(l.Peers[0].GetAgeMs()-l.Peers[0].GetDelayMs()))
 	if l.Majority {
 		of, who := fmt.Sprintf("%d of %d silent", n, l.Known), ""
 		if n <= 3 {

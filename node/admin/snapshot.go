@@ -154,7 +154,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	}
 	out := &adminpb.Peer{
 		Id: peer.ID.String(), Name: peer.Name, Mode: peer.Mode.String(), State: peer.State.String(), Reason: peer.Reason,
-		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(p.currentAge(peer.Age)),
+		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(p.currentAge(peer.Age)), DelayMs: millis(peer.Delay),
 		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses), Failures: count(peer.Failures), Suspect: peer.Suspect, Sequence: peer.BeatSequence, Leaf: cert, Services: peer.Services, Serves: peer.Serves,
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),

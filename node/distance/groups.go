@@ -152,7 +152,7 @@ func (t *Tracker) Paths(now time.Time) map[pki.ID]Path {
 	out := map[pki.ID]Path{}
 	for _, e := range t.cfg.View.Entries() {
 		if estimate := t.Estimate(now, e); estimate.N > 0 {
-			sampleLife := t.sampleLife(e)
+			sampleLife := now.Sub(t.oldest(now, e, t.paths[e.ID]))
 			out[e.ID] = Path{Estimate: estimate, Samples: t.paths[e.ID].samples.Since(now.Add(-sampleLife)), Counts: sampleLife, Group: letters[e.ID]}
 		}
 	}

@@ -14,6 +14,8 @@ const (
 	activeAtOnce  = 4                // active peers probed per call of Pings
 	probeSpacing  = 15 * time.Second // interval between round-robin probes of the other peers
 	firstSpacing  = 8 * time.Second  // replaces probeSpacing while some peers are unmeasured
+	wholeSpacing  = 3 * time.Second  // the same for direct peers in a view that is not full, where that soon ends
+	steadySpacing = time.Minute      // replaces probeSpacing while probes need handshakes and RTTs do not change
 	probePings    = 5                // samples per round-robin probe
 	busySpacing   = 5 * time.Second  // a busy node still measures this often
 	peersPerTurn  = 16               // round-robin peers per extra turn in a batch
@@ -68,12 +70,24 @@ func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func
 	}
 	t.nextProbe = now.Add(probeSpacing)
 	if next, ok := t.nextTurn(); ok {
-		if next.probed.IsZero() {
-			t.nextProbe = now.Add(firstSpacing)
-		}
-		pings = append(pings, t.ping(now, t.cfg.View.Get(next.id)))
+		e := t.cfg.View.Get(next.id)
+		t.nextProbe = now.Add(t.spacing(now, e, next.probed.IsZero()))
+		pings = append(pings, t.ping(now, e))
 	}
 	return pings
+}
+
+// spacing returns the time from a round-robin probe of e to the next one.
+func (t *Tracker) spacing(now time.Time, e *view.Entry, first bool) time.Duration {
+	switch many := t.roundRobin > maxKeptOpen; {
+	case first && many && len(e.Relays) == 0 && !t.cfg.View.Full():
+		return wholeSpacing
+	case first:
+		return firstSpacing
+	case many && now.Sub(t.shifted) > latency.Fresh:
+		return steadySpacing
+	}
+	return probeSpacing
 }
 
 // PingProviders returns the probes that keep the given peers measured and grouped, without waiting
@@ -184,7 +198,7 @@ func (t *Tracker) drawTurns() {
 	t.roundRobin = 0
 	all, ids := t.cfg.Scratch.turns[:0], t.cfg.View.IDs()
 	for i, e := range t.cfg.View.Entries() {
-		if !measurable(e) || e.Active {
+		if !measurable(e) || e.Active || e.QuietPace() > 0 && !t.Quiet {
 			continue
 		}
 		t.roundRobin++
@@ -203,8 +217,8 @@ func (t *Tracker) drawTurns() {
 // Came schedules a newly heard peer ahead of those that were already measured. If all queued turns
 // are for new peers, it waits for the next draw.
 func (t *Tracker) Came(e *view.Entry) {
-	if p := t.paths[e.ID]; !e.Server() || p != nil && !p.probed.IsZero() {
-		return // it is a client, or was measured before it left
+	if p := t.paths[e.ID]; !e.Server() || e.QuietPace() > 0 || p != nil && !p.probed.IsZero() {
+		return // it is a client or quiet, or was measured before it left
 	}
 	t.roundRobin++ // until the next draw recounts
 	measured := slices.IndexFunc(t.turns, func(next turn) bool { return !next.probed.IsZero() })

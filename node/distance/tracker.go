@@ -8,6 +8,7 @@ package distance
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/latency"
@@ -18,6 +19,9 @@ import (
 
 // rebuildEvery is the default of Config.Rebuild.
 const rebuildEvery = 30 * time.Second
+
+// minShift is the smallest difference between two RTTs that is not noise.
+const minShift = 5 * time.Millisecond
 
 // Config holds the settings and dependencies of a [Tracker].
 type Config struct {
@@ -41,12 +45,15 @@ type Scratch struct {
 //     since.
 //   - places reflects groups and the view as of when stale was last false.
 type Tracker struct {
+	Quiet bool // this node is quiet. Other nodes leave it to quiet ones to measure the RTT between them.
+
 	cfg   Config
 	paths map[pki.ID]*path
 
 	roundRobin int    // number of peers that are probed in round-robin order
 	turns      []turn // the next few of them
 	nextProbe  time.Time
+	shifted    time.Time // when a probe last contradicted an estimate
 	nextBusy   time.Time // a busy node sends no probes before this time
 
 	urgent map[pki.ID]bool // peers with a probe from PingProviders in flight
@@ -71,6 +78,7 @@ type path struct {
 	samples latency.Samples
 	probed  time.Time // last probe in either direction
 	dialed  time.Time // last probe by this node, whose connection stays open for a while
+	sampled time.Time // of the latest sample
 	probing bool
 	grouped bool // its estimate counted in the last regrouping
 }
@@ -121,7 +129,14 @@ func (t *Tracker) Visited(now time.Time, id pki.ID, rtts []time.Duration) {
 
 func (t *Tracker) add(now time.Time, id pki.ID, rtts []time.Duration) {
 	p := t.path(id)
+	if len(rtts) >= latency.Enough {
+		was, is := t.Estimate(now, t.cfg.View.Get(id)).Distance, slices.Min(rtts)
+		if was > 0 && (is-was).Abs() > max(was/4, minShift) {
+			t.shifted = now
+		}
+	}
 	for _, rtt := range rtts {
+		p.sampled = now
 		p.samples.Add(now, rtt)
 		if p.samples.Count(now.Add(-latency.Fresh)) == latency.Enough {
 			t.regroupSoon(now) // it now has enough samples to form a group
@@ -135,7 +150,12 @@ func (t *Tracker) Estimate(now time.Time, e *view.Entry) latency.Estimate {
 	if p == nil {
 		return latency.Estimate{}
 	}
-	return p.samples.Estimate(now.Add(-t.sampleLife(e)))
+	return p.samples.Estimate(t.oldest(now, e, p))
+}
+
+// oldest returns the time of the oldest sample that counts. The latest probe counts until the next one.
+func (t *Tracker) oldest(now time.Time, e *view.Entry, p *path) time.Time {
+	return earliest(now.Add(-t.sampleLife(e)), p.sampled)
 }
 
 // sampleLife returns how long a peer's samples stay valid: a few minutes, or two round-robin cycles

@@ -28,7 +28,12 @@ func (m *Machine) Give(gives bool) { m.cfg.Gives = gives }
 
 // Hold sets the hash of this node's data, or 0 if it is unknown. Different data can have the same
 // data signature.
-func (m *Machine) Hold(hash uint64) { m.dataHash = hash }
+func (m *Machine) Hold(hash uint64) {
+	if hash != m.dataHash {
+		m.dataHash = hash
+		m.wake(latest(m.published, m.pace.wokenAt))
+	}
+}
 
 // dataSource compares a peer's data with this node's. If only one of them has data, they are as far
 // apart as possible: a new node needs everything, and one that was cleared has deletions to report.

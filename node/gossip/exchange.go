@@ -7,54 +7,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const (
-	calmIntervals     = 6                 // gossip intervals between exchanges while the view is calm
-	calmAtMost        = 10 * time.Second  // upper limit for that, unless the interval is longer
-	calmAfter         = time.Minute       // a full view is calm this long after the last change
-	calmCheckInterval = 2 * checkInterval // between checks of a calm view
-)
-
-// exchangeInterval returns the time between this node's exchanges, which is longer in a calm view.
-// In a full view, only active peers are evaluated by heartbeat age, and they are also probed. Most
-// heartbeats are those of other peers, and are needed less often while nothing changes.
-func (m *Machine) exchangeInterval(now time.Time) time.Duration {
-	if m.calm(now) {
-		return max(m.cfg.Interval, min(calmIntervals*m.cfg.Interval, calmAtMost))
-	}
-	return m.cfg.Interval
-}
-
-func (m *Machine) calm(now time.Time) bool {
-	return m.view.Full() && m.mode() == pki.Server && (m.changedAt.IsZero() || now.Sub(m.changedAt) >= calmAfter)
-}
-
-// checkSpacing returns the time between checks while no peer is late. In a calm view, nothing is
-// urgent, and only exchanges cost more than checks.
-func (m *Machine) checkSpacing(now time.Time) time.Duration {
-	if m.calm(now) && len(m.active.ids) >= fewActive {
-		return calmCheckInterval
-	}
-	return checkInterval
-}
-
-// markChanged restores the normal rate of exchanges and checks, so that a change spreads quickly.
-func (m *Machine) markChanged(now time.Time) {
-	m.changedAt = now
-	if m.nextRound.Sub(now) > checkInterval+roundSlack {
-		m.nextRound = now.Add(roundSlack) // another active peer may be wanted
-		m.nextCheck = earliest(m.nextCheck, m.nextRound)
-	}
-	if m.nextExchange.Sub(now) > 2*m.cfg.Interval { // scheduled while the view was calm
-		m.nextExchange = now.Add(m.cfg.Interval)
-	}
-}
-
 // partner selects an active peer with no exchange in flight. It alternates between a random peer
 // and the one that has waited longest, so that no peer depends on chance alone.
 func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 	free, warm := m.scratch.free[:0], m.scratch.warm[:0]
 	for i := range m.active.links {
-		if a := m.active.links[i].state; !a.exchanging {
+		if a := m.active.links[i].state; !a.exchanging && m.wantsExchange(now, m.linked(i)) {
 			free = append(free, i)
 			if a.warm {
 				warm = append(warm, i)
@@ -79,6 +37,12 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 		return id, true
 	}
 	return m.active.ids[free[m.cfg.Random.IntN(len(free))]], true
+}
+
+// wantsExchange reports whether an active peer takes its turn. A quiet one calls this node itself, so it
+// is called only if it seems to have dropped the link.
+func (m *Machine) wantsExchange(now time.Time, e *view.Entry) bool {
+	return e == nil || m.quiet() || now.Sub(e.HashAt) >= 2*quietActive*e.QuietPace()
 }
 
 // lastExchange returns the midpoint between this node's last exchange with an active peer and that
@@ -185,7 +149,7 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	}
 	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
 	resp := ExchangeResponse{
-		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.recordHashes(), Gives: m.cfg.Gives, DataHash: m.dataHash,
+		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.recordHashes(), Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now),
 	}
 	resp.Beats = m.cfg.Spare.heartbeats(len(d.Beats))
 	for i, b := range d.Beats {
@@ -200,7 +164,9 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 		return
 	}
 	a := m.peerState(c.to)
-	a.lastPulled = now
+	if a.lastPulled = now; resp.Idle {
+		m.detector.Relax(now, max(m.cfg.Interval, calmAtMost))
+	}
 	m.linkConfirmed(now, c.to, resp)
 	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
 	a.gives, a.dataHash = resp.Gives, resp.DataHash

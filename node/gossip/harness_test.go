@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"container/heap"
 	"crypto/sha256"
 	"encoding/hex"
@@ -59,8 +60,10 @@ type testNode struct {
 	chain           pki.Chain
 	disk            Saved
 	backup          Saved
-	lacks           uint32 // the feature flags that its member record omits
-	timerGeneration int    // incremented to cancel the pending timer
+	interval        time.Duration // of exchanges and heartbeats; 0 for a second
+	called          int           // requests received
+	lacks           uint32        // the feature flags that its member record omits
+	timerGeneration int           // incremented to cancel the pending timer
 	events          []Notice
 	sent            map[string]int // number of requests, by message name
 	signaturesSent  int            // data signatures
@@ -140,7 +143,8 @@ func (nw *testNetwork) firstNode() *testNode {
 func (tn *testNode) start() {
 	nw := tn.nw
 	cfg := Config{
-		Identity: tn.identity, Genesis: nw.genesis, Chain: tn.chain, Settings: Settings{Name: tn.name, Interval: time.Second}, Period: time.Second,
+		Identity: tn.identity, Genesis: nw.genesis, Chain: tn.chain, Settings: Settings{Name: tn.name, Interval: cmp.Or(tn.interval, time.Second)},
+		Period:   cmp.Or(tn.interval, time.Second),
 		LeafLife: 24 * time.Hour, TableLimit: nw.tableLimit,
 		Random: rand.New(rand.NewPCG(nw.random.Uint64(), 2)), Secrets: randomReader{nw.random}, Seal: tn.sign,
 	}
@@ -376,6 +380,7 @@ func (nw *testNetwork) deliver(a *testNode, s Send) {
 			r.Observed = "192.0.2.1"
 			s.Request = r
 		}
+		b.called++
 		resp := b.Receive(nw.now, a.identity.ID(), s.Request)
 		b.flush()
 		b.checkMessage(resp)

@@ -45,7 +45,7 @@ func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, asked bool, e *view
 		age = e.Completed(now) // before the update
 	}
 	verdict := e.Advance(now, b.Contact, b.Beat)
-	if asked && (verdict == view.Advanced || verdict == view.Revived) {
+	if asked && m.detector.Slack() == 0 && (verdict == view.Advanced || verdict == view.Revived) {
 		e.Relied()
 	}
 	switch verdict {
@@ -88,6 +88,7 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 		m.hastenExchange(now)
 	}
 	if e.Mode == pki.Server {
+		m.wake(now)
 		m.cache.heard(now, e.Contact, m.view)
 		if was == view.Dead || !e.Instead {
 			m.queue(now, e.ID)

@@ -41,7 +41,7 @@ func (m *Machine) admitActive(now time.Time, id pki.ID, urgent bool) bool {
 	switch {
 	case m.mode() != pki.Server || m.left:
 		return false
-	case m.Active(id) || len(m.active.ids) < MaxActive:
+	case m.Active(id) || len(m.active.ids) < m.maxActive():
 	case urgent && !now.Before(m.active.nextUrgent):
 		m.active.nextUrgent = now.Add(urgentSpacing) // so that newcomers cannot displace everyone
 		m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
@@ -92,7 +92,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	a := m.peerState(c.to)
 	switch {
 	case m.mode() == pki.Client || resp.Active && !e.State.Fallen():
-		if m.freeSlotForDirect(now, e); m.Active(c.to) || len(m.active.ids) < MaxActive {
+		if m.freeSlotForDirect(now, e); m.Active(c.to) || len(m.active.ids) < m.maxActive() {
 			m.activate(c.to)
 		} else if m.mode() == pki.Server {
 			m.dropLink(now, c.to) // others came first

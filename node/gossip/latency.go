@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/distance"
@@ -28,7 +29,9 @@ const measureTimeout = 5 * time.Second
 func (m *Machine) Order(now time.Time) []Place { return m.distances.Order(now) }
 
 // Warm reports whether an idle connection to the peer should stay open.
-func (m *Machine) Warm(id pki.ID) bool { return m.distances.Warm(id) }
+func (m *Machine) Warm(id pki.ID) bool {
+	return m.Connected(id) || slices.Contains(m.ring.quiet, id) || !m.quiet() && !m.quietPeer(id) && m.distances.Warm(id)
+}
 
 // Timed records the round trips that this node measured during a peer's RTT probe.
 func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {

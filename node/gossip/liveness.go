@@ -48,6 +48,7 @@ func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 }
 
 func (m detectorHost) Suspect(now time.Time, to pki.ID, hints []Hint) {
+	m.wake(now)
 	m.send(now, to, HintRequest{Hints: hints})
 	m.lastSend().Timeout = m.responseTimeout(to)
 }
@@ -71,7 +72,7 @@ func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 		m.markChanged(now)
 		m.suspendLink(e)
 		if e.Reason == "silent" && e.Server() && m.mode() == pki.Server {
-			m.admissions.SetAbsence(e.ID, admissions.Absence{Silent: true, Since: e.Born().UnixMilli()})
+			m.admissions.SetAbsence(e.ID, admissions.Absence{Silent: true, Since: m.detector.SilentSince(e).UnixMilli()})
 		}
 		m.emit(KindDead, Error, e.ID, "%s", why)
 	case view.Late:
@@ -147,7 +148,9 @@ func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
 // timed records a call's round-trip time, unless that may include a handshake.
 func (m *Machine) timed(now time.Time, c *call) {
 	connected := m.Connected(c.to)
-	m.ring.answered = m.ring.answered || c.to == m.ring.successor
+	if c.to == m.ring.successor {
+		m.ring.answered, m.ring.control, m.detector.Successor = true, time.Time{}, c.to
+	}
 	if _, join := c.req.(JoinRequest); join || !connected {
 		return
 	}
@@ -180,6 +183,9 @@ func (m *Machine) failed(now time.Time, c *call, how Failure) {
 			Refused: how == Absent && (a.known || witnesses > 0), Closed: a.closed,
 			Hidden: m.relayed(now, c.to) && len(m.Relays(c.to)) == 0,
 		})
+	}
+	if m.detector.Suspects(c.to) {
+		m.wake(now)
 	}
 }
 
@@ -247,6 +253,7 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bo
 	for i, h := range hints {
 		e := m.view.Get(h.ID)
 		if h.ID == m.ID() {
+			m.wake(now)
 			if e = m.ownEntry(); !h.Stalled {
 				m.doubtReach(from)
 			}

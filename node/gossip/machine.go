@@ -147,7 +147,7 @@ type Machine struct {
 	halted     bool      // the process has been reported as halted
 	nextRefute time.Time // earliest time to refute a suspicion of this node again
 	dialRound  time.Time // the last maintenance round that could open connections
-	changedAt  time.Time // the last call of markChanged
+	pace       pace
 
 	records     [NumRecordKinds]recordTable
 	offers      map[pki.ID]partialOffer
@@ -195,7 +195,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 		peerStates: map[pki.ID]*peerState{}, calls: map[uint64]*call{}, offers: map[pki.ID]partialOffer{},
 		cache:    newAddressCache(saved.Reserve, now),
 		services: newServices(cfg.Services, saved.Services, now),
-		aliveSet: aliveSet{at: now},
+		aliveSet: aliveSet{at: now}, pace: pace{wokenAt: now},
 	}
 	m.detector = liveness.New(liveness.Config{
 		Self: m.id, View: m.view, Node: detectorHost{m}, Random: cfg.Random, Period: cfg.Period, Strict: cfg.Strict, Silent: m.mode() == pki.Client,
@@ -248,7 +248,7 @@ func (m *Machine) Deadline() time.Time {
 	if !m.left {
 		next = earliest(next, m.distances.NextRound())
 	}
-	for _, t := range [...]time.Time{m.nextExchange, m.outbox.next, m.early.next, m.detector.Deadline()} {
+	for _, t := range [...]time.Time{m.nextExchange, m.outbox.next, m.early.next, m.ring.control, m.detector.Deadline()} {
 		if !t.IsZero() && t.Before(next) {
 			next = t
 		}
@@ -262,7 +262,7 @@ func (m *Machine) Advance(now time.Time) {
 	m.tick(now)
 	if m.left {
 		m.nextCheck = now.Add(checkInterval)
-		m.nextExchange, m.outbox.next, m.early.next = time.Time{}, time.Time{}, time.Time{}
+		m.nextExchange, m.outbox.next, m.early.next, m.ring = time.Time{}, time.Time{}, time.Time{}, ring{}
 		m.detector.Stop()
 		return
 	}
@@ -280,6 +280,9 @@ func (m *Machine) Advance(now time.Time) {
 	}
 	if !m.early.next.IsZero() && !now.Before(m.early.next) {
 		m.runEarlyExchanges(now)
+	}
+	if !m.ring.control.IsZero() && !now.Before(m.ring.control) {
+		m.ring.control, m.nextExchange = time.Time{}, now
 	}
 	if !now.Before(m.nextExchange) {
 		m.nextExchange = now.Add(m.interval(now))

@@ -83,6 +83,9 @@ func (m *Machine) enforceMinEpoch(now time.Time, c *view.Contact) {
 // storeRecord puts a newer member record into the view.
 func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	before := m.view.Get(c.ID)
+	if c.Mode == pki.Server && !routine(before, c) {
+		m.wake(now)
+	}
 	m.watchDuplicate(now, before, c)
 	left := before != nil && before.State == view.Left
 	moved := before != nil && !slices.Equal(before.Addresses, c.Addresses)

@@ -44,14 +44,17 @@ func (m *Machine) maintain(now time.Time) {
 		m.seekActive(now)
 		m.keepCarrier(now)
 		m.askUnreachable(now)
-		m.dialCache(now)
-		m.dialServices(now)
 		m.verifyObserved(now)
 		m.testReach(now)
-		m.keepDirectPeers(now)
-		m.measure(now)
+		if m.optionalDialsDue(now) {
+			m.dialCache(now)
+			m.dialServices(now)
+			m.keepDirectPeers(now)
+			m.measure(now)
+		}
 	}
 	m.crossCheck(now)
+	m.checkPace(now)
 	m.tendRelays(now)
 	m.reportOrder()
 	if !now.Before(m.nextPrune) {
@@ -203,7 +206,7 @@ func (m *Machine) takeCandidate(now time.Time) (pki.ID, bool) {
 }
 
 func (m *Machine) joinable(now time.Time, e *view.Entry, a *peerState) bool {
-	return e.Server() && !e.State.Fallen() && (a == nil || !a.joining && m.due(now, a))
+	return e.Server() && !e.State.Fallen() && (e.QuietPace() == 0 || len(m.active.ids) < fewActive) && (a == nil || !a.joining && m.due(now, a))
 }
 
 // drawCandidates draws up to candidatesAtOnce peers that may be joined.
@@ -234,6 +237,8 @@ func (m *Machine) drawCandidates(now time.Time) {
 // Otherwise, two sides of a long partition would have no free slot for a link between them.
 func (m *Machine) shuffleActive(now time.Time) {
 	switch {
+	case len(m.active.ids) > m.maxActive(): // it has become quiet
+		m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
 	case len(m.active.ids) < MaxActive || !m.view.Full():
 	case m.active.nextShuffle.IsZero():
 		m.active.nextShuffle = now.Add(m.jittered(shuffleEvery))
@@ -268,6 +273,8 @@ func (m *Machine) wantActive(now time.Time) int {
 		return ClientServers
 	case m.busy(now):
 		return startActive
+	case m.quiet():
+		return fewActive
 	case len(m.active.ids) < soonActive:
 		return soonActive
 	case now.Before(m.active.nextTopUp):

@@ -79,6 +79,7 @@ type ExchangeResponse struct {
 	Hints       []Hint        // as in a request
 	Summary     *view.Summary // the responder's data signature; nil if the caller has it
 	SummaryHeld uint64        // hash of the responder's copy of the caller's; 0 for none
+	Idle        bool          // the responder has slowed its exchanges, so its heartbeats are older
 	Passive     bool          // the responder declines to be the caller's active peer
 	Gives       bool          // peers may replicate the sender's data
 	DataHash    uint64        // 0 if unknown

@@ -37,12 +37,14 @@ func (m *Machine) slow(now time.Time, id pki.ID, took time.Duration) bool {
 	return rtt.N > 0 && took > slowAnswer+2*rtt.Distance
 }
 
-// extendTimeouts gives the calls of an overloaded node time to finish. A call that times out has cost
+// extendTimeouts gives the calls of an overloaded or quiet node time to finish. A call that times out has cost
 // both ends its work, and is followed by a probe and a new connection.
 func (m *Machine) extendTimeouts() {
-	if m.Overloaded() {
-		for i := range m.effects.Sends {
-			m.effects.Sends[i].Timeout = busyTimeout
+	for i := range m.effects.Sends {
+		if s := &m.effects.Sends[i]; m.Overloaded() {
+			s.Timeout = busyTimeout
+		} else if m.quiet() || m.quietPeer(s.To) {
+			s.Timeout = max(s.Timeout, quietTimeout)
 		}
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// When every answer is slow, nodes must not make more calls than they do when idle, or they would
+// When every answer is slow, nodes must not make more calls than they do at the normal pace, or they would
 // sustain the overload. They declare nobody dead, and return to normal afterward.
 func TestOverloadAddsNoCalls(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(24)
-	nw.advance(time.Minute)
+	nw.advance(calmAfter / 2)
 	callsIn := func(d time.Duration) (calls int) {
 		for _, a := range nw.nodes {
 			clear(a.sent)
@@ -37,7 +37,7 @@ func TestOverloadAddsNoCalls(t *testing.T) {
 	}
 	nw.advance(20 * time.Second)
 	if calls := callsIn(30 * time.Second); calls > idle {
-		t.Errorf("%d calls in an overload, and %d when idle", calls, idle)
+		t.Errorf("%d calls in an overload, and %d before it", calls, idle)
 	}
 
 	nw.latency = normal

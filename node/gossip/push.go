@@ -100,10 +100,13 @@ func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
 	return req
 }
 
-// pushTo draws fanOut active peers. It prefers those with an open connection, because handshakes
-// are the main cost when a whole network starts at once.
+// pushTo draws fanOut peers: the successor, so that no member is left out, and active ones. It prefers
+// open connections, because handshakes are the main cost when a whole network starts at once.
 func (m *Machine) pushTo(now time.Time) []pki.ID {
 	drawn := lists.Map(m.cfg.Random.Perm(len(m.active.ids)), func(k int) pki.ID { return m.active.ids[k] })
+	if m.ring.answered {
+		drawn = lists.ToFront(drawn, m.ring.successor)
+	}
 	isWarm := func(id pki.ID) bool { return m.peerState(id).warm }
 	targets := lists.Filter(drawn, isWarm)
 	if len(targets) == 0 || !m.busy(now) {

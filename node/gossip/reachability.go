@@ -113,9 +113,9 @@ func (m *Machine) findDoubter(now time.Time) bool {
 	for i, l := range m.active.links {
 		a, limit := l.state, reachConfirm
 		if a.called.After(a.linked) {
-			limit += 2 * MaxActive * m.exchangeInterval(now)
+			limit += 2 * MaxActive * m.slowed(idleIntervals)
 		}
-		if now.Sub(latest(a.called, a.linked)) > limit && now.Sub(a.witnessed) >= reachEvery {
+		if now.Sub(latest(a.called, a.linked)) > limit && now.Sub(a.witnessed) >= reachEvery && !m.quiet() && !m.quietPeer(m.active.ids[i]) {
 			m.doubtReach(m.active.ids[i])
 		}
 	}
@@ -134,9 +134,11 @@ func (m *Machine) witnesses(now time.Time) []*view.Entry {
 			peers = append(peers, e)
 		}
 	}
-	slices.SortStableFunc(peers, func(a, b *view.Entry) int { return m.peerState(a.ID).called.Compare(m.peerState(b.ID).called) })
+	slices.SortStableFunc(peers, func(a, b *view.Entry) int {
+		return cmp.Or(cmp.Compare(a.QuietPace(), b.QuietPace()), m.peerState(a.ID).called.Compare(m.peerState(b.ID).called))
+	})
 	if e := m.likelyFailure(); e != nil {
-		peers = slices.Insert(slices.DeleteFunc(peers, func(p *view.Entry) bool { return p == e }), 0, e)
+		peers = lists.ToFront(peers, e)
 	}
 	if len(peers) == 0 {
 		return nil
@@ -255,7 +257,7 @@ func (m *Machine) concludeReach(now time.Time) {
 		}
 	case failed >= 0:
 		r.decided, r.retry, r.failed, r.partly, r.good = true, 0, trials[failed], reached, 0
-		r.next = now.Add(reachDoubt)
+		r.next = now.Add(max(reachDoubt, quietRounds*m.ownRecord.QuietPace()))
 	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }):
 		r.decided, r.retry = r.decided || reached, min(max(reachFirst, 2*r.retry), reachEvery)
 		r.next = now.Add(m.jittered(r.retry))

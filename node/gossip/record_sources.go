@@ -51,7 +51,7 @@ func (m *Machine) crossCheck(now time.Time) {
 	if len(m.active.ids) == 0 || now.Before(m.nextCrossCheck) {
 		return
 	}
-	m.nextCrossCheck = now.Add(crossCheckEvery)
+	m.nextCrossCheck = now.Add(max(crossCheckEvery, quietRounds*m.ownRecord.QuietPace()))
 	var source *view.Entry // for as many kinds as possible, to save connections
 	for _, kind := range slices.Backward(accessKinds) {
 		mixed := slices.ContainsFunc(m.active.ids, func(id pki.ID) bool { return !m.carries(id, kind) })

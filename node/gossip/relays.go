@@ -314,7 +314,7 @@ func (m *Machine) relayedPeers() []pki.ID {
 
 // freeSlotForDirect drops a relayed active peer if e is a direct one that this node lacks.
 func (m *Machine) freeSlotForDirect(now time.Time, e *view.Entry) {
-	if len(m.active.ids) == MaxActive && len(e.Relays) == 0 && !m.Active(e.ID) && m.lacksDirectPeers() {
+	if len(m.active.ids) == m.maxActive() && len(e.Relays) == 0 && !m.Active(e.ID) && m.lacksDirectPeers() {
 		relayed := m.relayedPeers()
 		m.dropLink(now, relayed[m.cfg.Random.IntN(len(relayed))])
 	}

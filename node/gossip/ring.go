@@ -16,6 +16,8 @@ type ring struct {
 	successor pki.ID    // zero if there is none
 	answered  bool      // it has answered since it became the successor
 	next      time.Time // earliest time of the next probe
+	control   time.Time // when an idle node tests its own connectivity, unless the successor has answered
+	quiet     []pki.ID  // the quiet peers before the successor, which this node watches too
 }
 
 // probeSuccessor sends the ring probe if it is due. A partial view sends none, because its
@@ -27,23 +29,32 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	last := m.ring
 	m.ring = ring{next: now.Add(m.cfg.Interval - 2*roundSlack)} // rounds may come this early
 	if !m.Whole(now) {
+		m.detector.Successor = pki.ID{}
 		return
 	}
-	if e := m.successor(); e != nil {
+	if e := m.successor(now); e != nil {
 		m.ring.successor, m.ring.answered = e.ID, last.answered && last.successor == e.ID
-		m.sendProbe(now, e)
+		if m.sendProbe(now, e); m.idle(now) {
+			m.ring.control = now.Add(m.lastSend().Timeout / 3)
+		}
 	}
 }
 
 // successor returns the next peer by ID, or nil. It skips the peers that are probed anyway because
-// they are suspected or unreachable.
-func (m *Machine) successor() *view.Entry {
+// they are suspected or unreachable. It also skips quiet peers, and calls those at their own pace.
+func (m *Machine) successor(now time.Time) *view.Entry {
 	entries := m.view.Entries()
 	first, _ := slices.BinarySearchFunc(m.view.IDs(), m.id, pki.ID.Compare)
 	for i := range entries {
 		e := entries[(first+i)%len(entries)]
-		if liveness.Monitored(e) && !e.Unreachable && !m.detector.Suspects(e.ID) {
+		switch {
+		case !liveness.Monitored(e) || e.Unreachable || m.detector.Suspects(e.ID):
+		case e.QuietPace() == 0 || m.quiet():
 			return e
+		default:
+			if m.ring.quiet = append(m.ring.quiet, e.ID); now.Sub(latest(e.HashAt, m.peerState(e.ID).exchanged)) >= e.QuietPace() {
+				m.exchange(now, e.ID)
+			}
 		}
 	}
 	return nil

@@ -42,12 +42,14 @@ func (m *Machine) publish(now time.Time) error {
 		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(recordLifetimes * m.cfg.LeafLife).Unix(),
 		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.hashChain.Anchor(), Period: m.cfg.Period,
 		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.left, Tags: m.cfg.Tags,
-		Offers: m.cfg.Offers, Features: view.Features, LeafEnds: certExpiry, Relays: m.relays.announced, OffersRelay: m.relays.offered,
+		Offers: m.cfg.Offers, Features: m.features(now), Interval: view.DeclaredInterval(m.cfg.Interval),
+		LeafEnds: certExpiry, Relays: m.relays.announced, OffersRelay: m.relays.offered,
 	})
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)
 	}
 	m.own.Sequence, m.ownRecord = sequence, c
+	m.pace.features, m.detector.Quiet, m.distances.Quiet = m.features(now), m.quiet(), m.quiet()
 	own := m.own
 	m.effects.Save.Own = &own
 	m.queue(now, m.ID())

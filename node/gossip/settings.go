@@ -47,6 +47,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	m.view.Keep(s.DeadKeep)
 	m.view.Size(s.ViewSize)
 	m.tendRelays(now)
+	m.wake(now)
 	m.nextCheck = now
 	if soon := now.Add(m.interval(now)); soon.Before(m.nextExchange) {
 		m.nextExchange = soon
@@ -58,7 +59,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 func (m *Machine) recordOutdated(c *view.Contact) bool {
 	return c.Name != m.cfg.Name || !slices.Equal(c.Serves, m.cfg.Serves) || !slices.Equal(c.Tags, m.cfg.Tags) ||
 		!slices.Equal(c.Addresses, m.cfg.Addresses) || !slices.Equal(c.Services, m.services.addresses()) ||
-		!slices.Equal(c.Offers, m.cfg.Offers)
+		!slices.Equal(c.Offers, m.cfg.Offers) || c.Interval != view.DeclaredInterval(m.cfg.Interval)
 }
 
 // configured returns a copy with new configured addresses. Those that an operator added remain.

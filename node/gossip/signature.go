@@ -45,6 +45,9 @@ func (m *Machine) publishSignature(now time.Time, s signature.Signature) error {
 	if err := m.advanceHeartbeat(now); err != nil {
 		return err
 	}
+	if own.Full() != m.ownSummary.Full() {
+		m.wake(now)
+	}
 	m.ownSummary = own
 	return nil
 }

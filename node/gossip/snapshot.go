@@ -63,6 +63,7 @@ type Peer struct {
 	Distance   float64       // divergence between the peer's data and this node's
 	Comparable bool          // whether Distance is valid
 	Age        time.Duration // age of the peer's latest heartbeat
+	Delay      time.Duration // the part of Age that passed before a dead or unreachable peer went silent
 	Active     bool          // whether this node gossips with the peer directly
 
 	Roles pki.Roles // that the peer holds
@@ -121,7 +122,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	alive := m.alive()
 	s.Disagree = lists.Filter(m.active.ids, func(id pki.ID) bool {
 		e := m.view.Get(id)
-		return e != nil && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
+		return e != nil && e.QuietPace() == 0 && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
 	})
 	s.Isolated, s.PartialView = m.Isolated(), !m.Whole(now)
 	s.Converged = len(s.Disagree) == 0 && !s.Isolated
@@ -130,7 +131,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 
 func (m *Machine) stallLimit() time.Duration {
 	bound, _ := m.detector.Judgement()
-	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor)
+	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor-m.detector.Slack())
 }
 
 // Overdue reports whether this node has published no heartbeat yet, or none within its stall limit.
@@ -167,6 +168,9 @@ func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
 	p.Distance, p.Comparable = m.ownSummary.Distance(e)
 	if e.State != view.Evicted {
 		p.Roles = m.rolesOf(e.Chain).Roles
+	}
+	if e.State == view.Dead || e.Unreachable {
+		p.Delay = m.detector.SilentSince(e).Sub(e.Born())
 	}
 	p.Failures, p.Witnesses = m.detector.Against(e.ID)
 	p.Limit, p.DirectLimit, p.Verdict = m.detector.Limit(e), m.detector.DirectLimit(e), m.detector.Verdict(e)

@@ -13,6 +13,7 @@ import (
 type history struct {
 	past        stale.Past
 	since       time.Time // a heartbeat produced after this shows that the peer is back
+	silent      time.Time // see Detector.SilentSince
 	incarnation uint64
 	reported    time.Time // when a hint about the peer was last queued
 	stalled     bool      // Stalled of that hint
@@ -24,7 +25,7 @@ type history struct {
 func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason) {
 	e := s.entry
 	f := j.history(e.ID)
-	f.verdict = j.verdictOn(now, s, why)
+	f.verdict, f.silent = j.verdictOn(now, s, why), j.SilentSince(e)
 	f.past.Fell(now, e.Born(), why, j.detector.Own(e.ID, e.Period))
 	f.since, f.incarnation = s.since, e.Incarnation
 	j.detector.Fell(e.ID)

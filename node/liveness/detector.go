@@ -85,10 +85,16 @@ type Config struct {
 // only while [Health] says that they can be trusted.
 type Detector struct {
 	Health
+	Successor pki.ID // receives every report, so that the ring reaches the members that chance misses; may be zero
+	Quiet     bool   // this node has asked to be called rarely
+
 	cfg         Config
 	detector    *stale.Detector
-	bound       stale.Bound // the threshold from the latest check
-	ages        []stale.Age // the ages that it was computed from
+	bound       stale.Bound   // the threshold from the latest check
+	ages        []stale.Age   // the ages that it was computed from
+	slack       time.Duration // added to the threshold; see Relax
+	allWell     time.Time     // when the network was last idle, with this node connected
+	relaxed     time.Time     // the last call of Relax
 	nextAges    time.Time
 	suspects    []*suspicion // sorted by ID
 	histories   map[pki.ID]*history

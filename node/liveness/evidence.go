@@ -15,7 +15,7 @@ import (
 func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
 	if j.usesThreshold(e) {
 		j.detector.Beat(e.ID, e.Incarnation, e.BeatSequence, e.Born())
-		if seen.After(j.outageEnd) {
+		if seen.After(j.outageEnd) && j.slackOf(e) == 0 {
 			j.detector.Completed(e.ID, age)
 		}
 	}

@@ -21,6 +21,11 @@ const (
 	farLimit  = 2 * time.Minute
 	quiet     = 5 * time.Second // an active peer that has not reported for this long is probed
 	turnEvery = time.Second     // interval between round-robin probes
+
+	// A heartbeat reaches every member within slackRounds exchanges, and one more for every peersPerRound peers.
+	slackRounds   = 6
+	peersPerRound = 12
+	noticedWithin = 5 * time.Second // the time that the ring probe needs to end an idle period
 )
 
 // usesThreshold reports whether the adaptive threshold applies to the peer's gossiped heartbeats.
@@ -30,11 +35,49 @@ func (j *Detector) usesThreshold(e *view.Entry) bool { return e.Active || !j.cfg
 func (j *Detector) limitOf(e *view.Entry) time.Duration {
 	switch {
 	case !j.usesThreshold(e):
-		return max(j.bound.Limit, farLimit)
+		return max(j.bound.Limit, farLimit+j.slackOf(e))
 	case j.cfg.Strict:
 		return j.bound.Limit
 	}
-	return max(j.bound.Limit, time.Duration(j.bound.Stretch*float64(j.detector.Own(e.ID, e.Period))))
+	return max(j.bound.Limit, time.Duration(j.bound.Stretch*float64(j.detector.Own(e.ID, e.Period)))+j.slackOf(e))
+}
+
+// Relax raises the threshold because members exchange only once per interval. The detector learns
+// nothing from the ages meanwhile, so the usual threshold is back soon after the last call.
+func (j *Detector) Relax(now time.Time, interval time.Duration) {
+	if j.slack == 0 {
+		j.nextAges = now
+	}
+	j.relaxed, j.slack = now, interval*time.Duration(slackRounds+len(j.cfg.View.IDs())/peersPerRound)
+	if now.Sub(j.outageEnd) > j.slack { // otherwise, it may have missed a failure
+		j.allWell = now
+	}
+}
+
+// Slack returns how much [Detector.Relax] adds to the threshold.
+func (j *Detector) Slack() time.Duration { return j.slack }
+
+// slackOf includes the time that a quiet peer's heartbeat may wait for a call.
+func (j *Detector) slackOf(e *view.Entry) time.Duration { return j.slack + 2*e.QuietPace() }
+
+// SilentSince estimates when a dead or unreachable peer failed. An idle network would soon have noticed, however old
+// the peer's latest heartbeat is.
+func (j *Detector) SilentSince(e *view.Entry) time.Time {
+	if f := j.histories[e.ID]; f != nil && e.State == view.Dead {
+		return latest(e.Born(), f.silent)
+	}
+	if j.Quiet || !e.Server() {
+		return e.Born()
+	}
+	return latest(e.Born(), j.allWell.Add(-noticedWithin-e.QuietPace()))
+}
+
+// clientLimit scales a limit for client-mode members to the pace of a quiet one.
+func clientLimit(e *view.Entry, limit time.Duration) time.Duration {
+	if e.QuietPace() == 0 {
+		return limit
+	}
+	return limit/time.Second*e.Interval + e.Period
 }
 
 // Limit returns the failure threshold for a peer, or 0 if there is none yet. For a late or dead
@@ -42,7 +85,7 @@ func (j *Detector) limitOf(e *view.Entry) time.Duration {
 func (j *Detector) Limit(e *view.Entry) time.Duration {
 	switch limit := j.limitOf(e); {
 	case !e.Server():
-		return clientLate
+		return clientLimit(e, clientLate)
 	case e.State == view.Late, e.State == view.Dead:
 		return min(limit, j.detector.Direct(e.ID, e.Period))
 	default:
@@ -69,6 +112,9 @@ func (j *Detector) overdue(now time.Time, e *view.Entry) bool {
 func (j *Detector) Check(now, published time.Time) time.Duration {
 	if !j.Sees(now) {
 		return 0
+	}
+	if j.slack > 0 && !j.Quiet && now.Sub(j.relaxed) > max(j.bound.Floor-j.slack, agesEvery) { // the old heartbeats have been replaced
+		j.slack, j.nextAges = 0, now
 	}
 	if len(j.suspects) > 0 || !now.Before(j.nextAges) {
 		j.checkAges(now, published)
@@ -109,7 +155,7 @@ func (j *Detector) recheck(now time.Time, s *suspicion) {
 func (j *Detector) checkAges(now, published time.Time) {
 	j.ages = j.ages[:0]
 	if !published.IsZero() {
-		j.ages = append(j.ages, stale.Age{ID: j.cfg.Self, Age: now.Sub(published), Period: j.cfg.Period})
+		j.ages = append(j.ages, stale.Age{ID: j.cfg.Self, Age: now.Sub(published), Period: j.cfg.Period, Slack: j.slack})
 	}
 	var silent []*view.Entry
 	for _, e := range j.cfg.View.Entries() {
@@ -119,7 +165,7 @@ func (j *Detector) checkAges(now, published time.Time) {
 				silent = append(silent, e)
 			}
 		case Monitored(e) && j.usesThreshold(e):
-			j.ages = append(j.ages, stale.Age{ID: e.ID, Age: e.Age(now), Period: e.Period})
+			j.ages = append(j.ages, stale.Age{ID: e.ID, Age: e.Age(now), Period: e.Period, Slack: j.slackOf(e)})
 		}
 	}
 	for _, e := range silent { // after the scan, because too many dead peers make the view drop some
@@ -154,10 +200,10 @@ func (j *Detector) checkClient(now time.Time, e *view.Entry) (dead bool) {
 	switch {
 	case e.State != view.Alive && e.State != view.Late:
 		return false
-	case e.Age(now) > clientDead:
+	case e.Age(now) > clientLimit(e, clientDead):
 		return true
 	}
-	j.late(now, e, e.Age(now) > clientLate)
+	j.late(now, e, e.Age(now) > clientLimit(e, clientLate))
 	return false
 }
 
@@ -172,13 +218,14 @@ func (j *Detector) probeNext(now time.Time) {
 			wait = quiet
 		}
 		// The age comes first: it rules out most peers, and needs only the entry's first cache line.
-		if Monitored(e) && e.Age(now) >= wait && now.Sub(e.Direct.Met) >= wait && j.suspicion(e.ID) == nil && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
+		if Monitored(e) && e.Age(now) >= wait && min(e.Age(now), now.Sub(e.Direct.Met)) >= wait+j.slackOf(e) && j.suspicion(e.ID) == nil &&
+			(next == nil || e.Direct.Met.Before(next.Direct.Met)) {
 			next = e
 		}
 	}
 	switch {
 	case next == nil, !j.takeProbeTurn(now):
-	case !next.Active && next.Age(now) > 2*farLimit:
+	case !next.Active && next.Age(now) > 2*farLimit+j.slackOf(next):
 		j.cfg.Node.Drop(now, next)
 	default:
 		next.Direct.Met = now

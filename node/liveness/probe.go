@@ -160,9 +160,9 @@ func (j *Detector) Slept(due, now time.Time) (halted bool) {
 func (j *Detector) Halted(now time.Time) bool { return j.pauses.excessive(now) }
 
 // unrefuted reports whether a suspect's grace period is over and a refutation could have arrived,
-// because some peer called this node. Clients are exempt, since nobody calls them. If there is no
+// because some peer called this node. Clients and quiet nodes get few calls, and are exempt. If there is no
 // other peer, a refused connection shows that the network works.
 func (j *Detector) unrefuted(now time.Time, s *suspicion) bool {
 	return !now.Before(s.until) &&
-		(j.cfg.Silent || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
+		(j.cfg.Silent || j.Quiet || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
 }

@@ -41,7 +41,7 @@ func checkRecord(cfg config.Config, mode pki.Mode, depth int) error {
 	c := view.Contact{
 		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Services: cfg.Services, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
 		Sequence: milliseconds, Incarnation: seconds, Epoch: seconds, MinEpoch: seconds, NotAfter: seconds, LeafEnds: seconds,
-		Features: view.Features, Left: true,
+		Features: view.Features, Interval: view.DeclaredInterval(cfg.Gossip.Interval), Left: true,
 	}
 	if mode == pki.Server {
 		c.Addresses, c.Offers = dialer.PlannedGossipAddresses(cfg), services.OffersOf(nil, cfg.Routes, nil)

@@ -12,12 +12,13 @@ import (
 // deviations is the number of standard deviations by which an age may exceed the mean.
 const deviations = 2
 
-// An Age describes one node for [Detector.Limit]. The caller sets the first three fields, and Limit
+// An Age describes one node for [Detector.Limit]. The caller sets the first four fields, and Limit
 // fills in the rest.
 type Age struct {
 	ID     pki.ID
 	Age    time.Duration // age of its latest known heartbeat, on this node's clock
 	Period time.Duration // its declared heartbeat interval; 0 if none
+	Slack  time.Duration // how much deliberately slow gossip may add to the age
 
 	Own     time.Duration // its typical heartbeat interval
 	Trusted bool          // included in the mean and standard deviation
@@ -42,11 +43,11 @@ func (d *Detector) Limit(ages []Age) Bound {
 		return d.plain(ages)
 	}
 	d.paces = d.paces[:0]
+	b := Bound{Stretch: d.tolerance(), Floor: d.cfg.Least}
 	for i := range ages {
-		ages[i].Own = d.Own(ages[i].ID, ages[i].Period)
+		ages[i].Own = d.Own(ages[i].ID, ages[i].Period) + times(ages[i].Slack, 1/b.Stretch)
 		d.paces = append(d.paces, ages[i].Own)
 	}
-	b := Bound{Stretch: d.tolerance(), Floor: d.cfg.Least}
 	if len(ages) > 0 {
 		b.Floor = max(b.Floor, times(nth(d.paces, len(d.paces)/2), b.Stretch))
 	}

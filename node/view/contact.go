@@ -45,11 +45,12 @@ const (
 	FeatureBulk            = 8192  // transfer responses of several messages
 	FeatureRecordOffers    = 16384 // offers of evictions, certificate revocations and grants
 	FeatureTLSPickup       = 32768 // as a relay, pickups over TLS
+	FeatureIdle            = 65536 // slower exchanges while nothing changes
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
-		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup
+		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed
@@ -66,6 +67,7 @@ type Contact struct {
 	NotAfter    int64   // expiry in Unix seconds, checked with pki.Tolerance
 	Sequence    uint64
 	Period      time.Duration // declared heartbeat interval
+	Interval    time.Duration // see DeclaredInterval
 	Key         pki.Key
 	Name        string
 	Mode        pki.Mode
@@ -85,6 +87,25 @@ type Contact struct {
 
 	Relays      []Relay // where callers that cannot reach Addresses connect instead
 	OffersRelay bool    // its owner passes connections on to other members
+}
+
+// quietFrom is the gossip and heartbeat interval from which a member is quiet.
+const quietFrom = 10 * time.Second
+
+// DeclaredInterval returns a gossip interval as a member record states it: in whole seconds, and 0 for less than two.
+func DeclaredInterval(interval time.Duration) time.Duration {
+	if interval < 2*time.Second {
+		return 0
+	}
+	return interval.Truncate(time.Second)
+}
+
+// QuietPace returns the time between routine calls to a quiet member, or 0 for any other member.
+func (c *Contact) QuietPace() time.Duration {
+	if min(c.Interval, c.Period) < quietFrom {
+		return 0
+	}
+	return c.Interval
 }
 
 // Located holds a member's addresses and the hash of its verified admission chain. It is what a

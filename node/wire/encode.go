@@ -33,7 +33,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.ExchangeResponse:
 		pb := exchangeResponseWith(m.Hashes)
 		pb.Beats, pb.Contacts, pb.AliveHash = heartbeatBytes(m.Beats), envelopes(m.Contacts), m.AliveHash
-		pb.Hints, pb.Exited, pb.Passive = hintBytes(m.Hints), exitedBits(m.Hints), m.Passive
+		pb.Hints, pb.Exited, pb.Passive, pb.Idle = hintBytes(m.Hints), exitedBits(m.Hints), m.Passive, m.Idle
 		pb.Signature, pb.SignatureHeld, pb.Gives, pb.DataHash = summaryEnvelope(m.Summary), m.SummaryHeld, m.Gives, m.DataHash
 		return pb
 	case gossip.PushRequest:

@@ -134,6 +134,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 		Features:    pb.GetFeatures(),
 		Relays:      parseRelays(pb),
 		OffersRelay: pb.GetOffersRelay(),
+		Interval:    min(time.Duration(pb.GetIntervalS())*time.Second, view.MaxPeriod),
 	}
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err

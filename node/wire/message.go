@@ -223,7 +223,7 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 
 func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digest int) (m gossip.ExchangeResponse, err error) {
 	m.AliveHash, m.Hashes, m.DataHash = pb.GetAliveHash(), recordHashes(pb), pb.GetDataHash()
-	m.SummaryHeld, m.Passive, m.Gives = pb.GetSignatureHeld(), pb.GetPassive(), pb.GetGives()
+	m.SummaryHeld, m.Passive, m.Gives, m.Idle = pb.GetSignatureHeld(), pb.GetPassive(), pb.GetGives(), pb.GetIdle()
 	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}

@@ -92,6 +92,7 @@ func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Conta
 		Incarnation:  c.Incarnation,
 		Anchor:       c.Anchor[:],
 		PeriodMs:     uint32(c.Period / time.Millisecond), //nolint:gosec // at most view.MaxPeriod
+		IntervalS:    uint32(c.Interval / time.Second),    //nolint:gosec // at most view.MaxPeriod
 		Addresses:    c.Addresses,
 		Services:     c.Services,
 		Serves:       c.Serves,

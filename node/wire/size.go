@@ -22,7 +22,7 @@ func Size(m gossip.Message) int {
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
-			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Gives)
+			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Idle)*3/2 + flagSize(m.Gives)
 	case gossip.PushRequest:
 		if !m.IsZero() || len(m.Absences) > 0 {
 			break

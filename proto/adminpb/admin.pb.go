@@ -2427,6 +2427,9 @@ type Peer struct {
 	Roles         []string `protobuf:"bytes,40,rep,name=roles,proto3" json:"roles,omitempty"`                              // The roles that the peer holds, according to this node's grants.
 	ShortLived    bool     `protobuf:"varint,41,opt,name=short_lived,json=shortLived,proto3" json:"short_lived,omitempty"` // True if the peer does not respond and is presumed to be a finished job, which findings ignore.
 	ViaReason     string   `protobuf:"bytes,42,opt,name=via_reason,json=viaReason,proto3" json:"via_reason,omitempty"`     // Why the connection through via is not direct, as text for display. Empty without via.
+	// For a dead or unreachable peer, the estimated part of age_ms that passed before it went silent.
+	// Heartbeats travel slowly in an idle network.
+	DelayMs       int64 `protobuf:"varint,43,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2753,6 +2756,13 @@ func (x *Peer) GetViaReason() string {
 		return x.ViaReason
 	}
 	return ""
+}
+
+func (x *Peer) GetDelayMs() int64 {
+	if x != nil {
+		return x.DelayMs
+	}
+	return 0
 }
 
 type EventsRequest struct {
@@ -9121,7 +9131,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xad\v\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xc8\v\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9168,7 +9178,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vshort_lived\x18) \x01(\bR\n" +
 	"shortLived\x12\x1d\n" +
 	"\n" +
-	"via_reason\x18* \x01(\tR\tviaReason\x1a7\n" +
+	"via_reason\x18* \x01(\tR\tviaReason\x12\x19\n" +
+	"\bdelay_ms\x18+ \x01(\x03R\adelayMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +

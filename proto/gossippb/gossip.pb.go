@@ -252,8 +252,10 @@ type Contact struct {
 	ServiceFlags []byte `protobuf:"bytes,25,opt,name=service_flags,json=serviceFlags,proto3" json:"service_flags,omitempty"`
 	// Bit i is set if the rate limit of the relay at relays[i] is delaying this node's connections.
 	ThrottledRelays uint32 `protobuf:"varint,26,opt,name=throttled_relays,json=throttledRelays,proto3" json:"throttled_relays,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The node's gossip interval in seconds, or 0 if it is less than two.
+	IntervalS     uint32 `protobuf:"varint,27,opt,name=interval_s,json=intervalS,proto3" json:"interval_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Contact) Reset() {
@@ -464,6 +466,13 @@ func (x *Contact) GetServiceFlags() []byte {
 func (x *Contact) GetThrottledRelays() uint32 {
 	if x != nil {
 		return x.ThrottledRelays
+	}
+	return 0
+}
+
+func (x *Contact) GetIntervalS() uint32 {
+	if x != nil {
+		return x.IntervalS
 	}
 	return 0
 }
@@ -1427,7 +1436,9 @@ type ExchangeResponse struct {
 	// Marks the hints whose peers appear to have exited, as in HintRequest.
 	Exited uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
 	// A hash of the responder's grants, or 0 if it has none or the same as the caller.
-	GrantsHash    uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
+	GrantsHash uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
+	// Whether the responder has slowed its exchanges because nothing changes.
+	Idle          bool `protobuf:"varint,21,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1565,6 +1576,13 @@ func (x *ExchangeResponse) GetGrantsHash() uint64 {
 		return x.GrantsHash
 	}
 	return 0
+}
+
+func (x *ExchangeResponse) GetIdle() bool {
+	if x != nil {
+		return x.Idle
+	}
+	return false
 }
 
 type SignatureRequest struct {
@@ -4514,7 +4532,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bEnvelope\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xf6\x05\n" +
+	"\x04seal\x18\x03 \x01(\fR\x04seal\"\x95\x06\n" +
 	"\aContact\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\fR\anetwork\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
@@ -4542,7 +4560,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\foffers_relay\x18\x17 \x01(\bR\voffersRelay\x12\x1c\n" +
 	"\tunhealthy\x18\x18 \x03(\tR\tunhealthy\x12#\n" +
 	"\rservice_flags\x18\x19 \x01(\fR\fserviceFlags\x12)\n" +
-	"\x10throttled_relays\x18\x1a \x01(\rR\x0fthrottledRelays\"\xbb\x01\n" +
+	"\x10throttled_relays\x18\x1a \x01(\rR\x0fthrottledRelays\x12\x1d\n" +
+	"\n" +
+	"interval_s\x18\x1b \x01(\rR\tintervalS\"\xbb\x01\n" +
 	"\x0fRegisterRequest\x124\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.RegisterHelloH\x00R\x05hello\x124\n" +
 	"\x05claim\x18\x02 \x01(\v2\x1c.g2g.gossip.v1.RegisterClaimH\x00R\x05claim\x124\n" +
@@ -4610,7 +4630,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x16\n" +
 	"\x06exited\x18\x13 \x01(\x06R\x06exited\x12\x1f\n" +
 	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
-	"grantsHash\"\x98\x04\n" +
+	"grantsHash\"\xac\x04\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +
@@ -4629,7 +4649,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x16\n" +
 	"\x06exited\x18\x13 \x01(\x06R\x06exited\x12\x1f\n" +
 	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
-	"grantsHash\"\x12\n" +
+	"grantsHash\x12\x12\n" +
+	"\x04idle\x18\x15 \x01(\bR\x04idle\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
 	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xd6\x03\n" +

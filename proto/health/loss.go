@@ -41,9 +41,9 @@ func LossOf(s *adminpb.Snapshot) Loss {
 		}
 	}
 	l := Loss{Known: len(silent) + len(heard), RegionMS: math.NaN()}
-	slices.SortStableFunc(silent, func(a, b *adminpb.Peer) int { return cmp.Compare(a.GetAgeMs(), b.GetAgeMs()) })
+	slices.SortStableFunc(silent, func(a, b *adminpb.Peer) int { return cmp.Compare(silence(a), silence(b)) })
 	for from, to := 0, 0; to < len(silent); to++ {
-		for silent[to].GetAgeMs()-silent[from].GetAgeMs() > lossWindow.Milliseconds() {
+		for silence(silent[to])-silence(silent[from]) > lossWindow {
 			from++
 		}
 		if to+1-from > len(l.Peers) {
@@ -94,8 +94,10 @@ func (l Loss) text() string {
 	if more := len(names) - namesListed; more > 0 {
 		list += fmt.Sprintf(" and %d more", more)
 	}
-	return fmt.Sprintf("%d of %d peers went silent %s ago (%s)", len(l.Peers), l.Known, span(millis(l.Peers[0].GetAgeMs())), list)
+	return fmt.Sprintf("%d of %d peers went silent %s ago (%s)", len(l.Peers), l.Known, span(silence(l.Peers[0])), list)
 }
+
+func silence(p *adminpb.Peer) time.Duration { return millis(p.GetAgeMs() - p.GetDelayMs()) }
 
 // isSilent reports whether a peer was declared silent, or is both unreachable and overdue. The
 // second case covers a node that is cut off and so cannot confirm its suspicions.

@@ -40,3 +40,8 @@ func Find[T any](list []T, match func(T) bool) (found T) {
 	}
 	return found
 }
+
+// ToFront returns v, followed by the other elements of list.
+func ToFront[T comparable](list []T, v T) []T {
+	return append([]T{v}, Filter(list, func(o T) bool { return o != v })...)
+}

@@ -1,0 +1,145 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/liveness"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	calmIntervals     = 6                 // gossip intervals between exchanges while a full view is calm
+	idleIntervals     = 10                // the same while a whole view is idle
+	calmAtMost        = 10 * time.Second  // upper limit for both, unless the interval is longer
+	calmAfter         = time.Minute       // a view is calm or idle this long after the last change
+	calmCheckInterval = 2 * checkInterval // between checks of a calm view
+
+	quietActive  = 4               // active peers of a quiet node, at most
+	quietRounds  = 10              // its intervals between dials that can wait
+	quietTimeout = 2 * CallTimeout // for calls from or to it, because a radio may have to wake up
+)
+
+// pace holds what decides how often this node calls its peers.
+type pace struct {
+	changedAt time.Time // the last call of markChanged
+	wokenAt   time.Time // the last call of wake
+	features  uint32    // as last published
+	nextDials time.Time // when a quiet node next makes the dials that can wait
+}
+
+// exchangeInterval returns the time between this node's exchanges, which is longer while nothing
+// changes. Probes detect failures then, and pushes carry the first change.
+func (m *Machine) exchangeInterval(now time.Time) time.Duration {
+	switch {
+	case m.calm(now):
+		return m.slowed(calmIntervals)
+	case m.idle(now):
+		return m.slowed(idleIntervals)
+	}
+	return m.cfg.Interval
+}
+
+func (m *Machine) slowed(factor time.Duration) time.Duration {
+	return max(m.cfg.Interval, min(factor*m.cfg.Interval, calmAtMost))
+}
+
+// calm reports whether a full view has been stable. Its peers come and go, so few changes count.
+func (m *Machine) calm(now time.Time) bool {
+	return m.view.Full() && m.mode() == pki.Server && (m.pace.changedAt.IsZero() || now.Sub(m.pace.changedAt) >= calmAfter)
+}
+
+// idle reports whether a whole view has been stable, and the ring probe works.
+func (m *Machine) idle(now time.Time) bool {
+	return m.ring.answered && now.Sub(m.pace.wokenAt) >= calmAfter
+}
+
+// checkSpacing returns the time between checks while no peer is late. In a calm view, nothing is
+// urgent, and only exchanges cost more than checks.
+func (m *Machine) checkSpacing(now time.Time) time.Duration {
+	if m.calm(now) && len(m.active.ids) >= fewActive {
+		return calmCheckInterval
+	}
+	return checkInterval
+}
+
+// markChanged restores the normal rate of exchanges and checks, so that a change spreads quickly.
+func (m *Machine) markChanged(now time.Time) {
+	m.wake(now)
+	m.pace.changedAt = now
+	if m.nextRound.Sub(now) > checkInterval+roundSlack {
+		m.nextRound = now.Add(roundSlack) // another active peer may be wanted
+		m.nextCheck = earliest(m.nextCheck, m.nextRound)
+	}
+	if m.nextExchange.Sub(now) > 2*m.cfg.Interval { // scheduled while the view was calm
+		m.nextExchange = now.Add(m.cfg.Interval)
+	}
+}
+
+// wake restores the normal rate of exchanges in a whole view.
+func (m *Machine) wake(now time.Time) {
+	if now.Sub(m.pace.wokenAt) >= calmAfter && m.mode() == pki.Server && !m.view.Full() && !m.quiet() {
+		m.nextExchange = earliest(m.nextExchange, now.Add(soonDelay))
+	}
+	m.pace.wokenAt = now
+}
+
+// checkPace keeps the normal rate while the failure of some member would show only in heartbeat ages.
+func (m *Machine) checkPace(now time.Time) {
+	if m.features(now) != m.pace.features {
+		_ = m.publish(now) // the next round tries again
+	}
+	needsAges := func(e *view.Entry) bool {
+		return liveness.Monitored(e) && (e.Features&view.FeatureIdle == 0 || e.QuietPace() == 0 && (e.Unreachable || e.Interval != m.ownRecord.Interval))
+	}
+	if m.quiet() || m.ownRecord.Features&view.FeatureIdle == 0 || slices.ContainsFunc(m.view.Entries(), needsAges) {
+		m.wake(now)
+	}
+	if m.quiet() || m.idle(now) {
+		m.detector.Relax(now, m.exchangeInterval(now))
+	}
+}
+
+// features returns this node's feature flags. It speaks for its clients, which other members do not list.
+func (m *Machine) features(now time.Time) uint32 {
+	if m.cfg.Strict || m.Whole(now) && slices.ContainsFunc(m.view.Entries(), func(e *view.Entry) bool {
+		return !e.Server() && e.Listed() && e.Features&view.FeatureIdle == 0
+	}) {
+		return view.Features &^ view.FeatureIdle
+	}
+	return view.Features
+}
+
+// routine reports whether a member record only renews a running member's hash chain or certificate. In a
+// network of any size, some member does that every few minutes.
+func routine(before *view.Entry, c *view.Contact) bool {
+	return running(before) && (before.Epoch != c.Epoch) != (before.Incarnation != c.Incarnation)
+}
+
+// quiet reports whether this node has asked to be called rarely. See [view.Contact.QuietPace].
+func (m *Machine) quiet() bool { return m.ownRecord.QuietPace() > 0 }
+
+// quietPeer reports whether a peer has asked to be called rarely.
+func (m *Machine) quietPeer(id pki.ID) bool {
+	e := m.view.Get(id)
+	return e != nil && e.QuietPace() > 0
+}
+
+// maxActive returns how many active peers this node accepts.
+func (m *Machine) maxActive() int {
+	if m.quiet() {
+		return quietActive
+	}
+	return MaxActive
+}
+
+// optionalDialsDue reports whether this round may make the dials that a connected node can postpone.
+func (m *Machine) optionalDialsDue(now time.Time) bool {
+	connected := len(m.active.ids) > 0 && (len(m.relays.links) > 0 || m.wantRelays() == 0)
+	if m.quiet() && connected && !m.detector.Starting(now) && now.Before(m.pace.nextDials) {
+		return false
+	}
+	m.pace.nextDials = now.Add(quietRounds * m.cfg.Interval)
+	return true
+}

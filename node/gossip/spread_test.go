@@ -1,0 +1,76 @@
+package gossip
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A change is made by one node, and may concern another. It returns a test for whether a node knows of it.
+type change struct {
+	name  string
+	limit time.Duration
+	make  func(by, of *testNode) func(*testNode) bool
+}
+
+var changes = []change{
+	{"tag", time.Second, func(_, of *testNode) func(*testNode) bool {
+		of.reconfigure(func(s *Settings) { s.Tags = []string{"zone=a"} })
+		return func(tn *testNode) bool { return len(tn.Held(of.ID()).Tags) == 1 }
+	}},
+	{"service", time.Second, func(_, of *testNode) func(*testNode) bool {
+		of.reconfigure(func(s *Settings) { s.Serves = []string{"test.Echo"} })
+		return func(tn *testNode) bool { return len(tn.Held(of.ID()).Serves) == 1 }
+	}},
+	{"token", 10 * time.Second, func(by, _ *testNode) func(*testNode) bool {
+		by.step(func() { mustFirst(by.Nominate(by.nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})) })
+		return func(tn *testNode) bool { return len(tn.tokens.Nominations()) == 1 }
+	}},
+	{"role removal", time.Second / 2, func(by, of *testNode) func(*testNode) bool {
+		by.grantsTo(of, pki.Roles{})
+		return func(tn *testNode) bool { return tn.sees(of) == pki.Roles{} }
+	}},
+	{"eviction", time.Second / 2, func(by, of *testNode) func(*testNode) bool {
+		by.rules(RuleRequest{Peer: of.ID()})
+		return func(tn *testNode) bool { return tn.stateOf(of.ID()) == view.Evicted }
+	}},
+}
+
+func (tn *testNode) reconfigure(edit func(*Settings)) {
+	s := tn.cfg.Settings
+	edit(&s)
+	tn.step(func() { testutil.NoError(tn.nw.t, tn.Configure(tn.nw.now, s)) })
+}
+
+// Each change reaches every member of an idle network quickly. With -v, the test prints how quickly.
+func TestChangesSpreadInAnIdleNetwork(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	took := make([][]time.Duration, len(changes))
+	for seed := range uint64(testenv.ByTier(0, 1, 30)) {
+		nw := convergedNetwork(t, seed, 32, 0)
+		nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(50)) * time.Millisecond }
+		by, of := nw.nodes[0], nw.nodes[31]
+		by.grantsTo(of, testutil.Must(pki.NewRoles("web")))
+		for i, c := range changes {
+			nw.advance(calmAfter + 20*time.Second)
+			began, knows := nw.now, c.make(by, of)
+			for slices.ContainsFunc(nw.nodes[:31], func(tn *testNode) bool { return !knows(tn) }) {
+				if nw.advance(5 * time.Millisecond); nw.now.Sub(began) > c.limit {
+					t.Fatalf("seed %d: the %s has not reached every member after %s", seed, c.name, c.limit)
+				}
+			}
+			took[i] = append(took[i], nw.now.Sub(began))
+		}
+	}
+	for i, times := range took {
+		slices.Sort(times)
+		t.Logf("%s: median %s, worst %s", changes[i].name, times[len(times)/2], slices.Max(times))
+	}
+}
