@@ -84,7 +84,7 @@ func (t *Tracker) spacing(now time.Time, e *view.Entry, first bool) time.Duratio
 		return wholeSpacing
 	case first:
 		return firstSpacing
-	case many && now.Sub(t.shifted) > latency.Fresh:
+	case many && now.Sub(t.shifted) > steadySpacing:
 		return steadySpacing
 	}
 	return probeSpacing

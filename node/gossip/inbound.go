@@ -34,7 +34,7 @@ type inboundCheck struct {
 // the same host can get past a firewall that blocks every peer.
 func (m *Machine) calledBy(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); e != nil && e.Server() {
-		m.addresses.inbound = inboundCheck{since: now}
+		m.addresses.inbound, m.pace.calledAt = inboundCheck{since: now}, now
 		m.noteCall(now, id)
 	}
 }

@@ -71,6 +71,9 @@ func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 	case view.Dead:
 		m.markChanged(now)
 		m.suspendLink(e)
+		for _, id := range m.ring.quiet { // their next exchange would be too late to carry the verdict
+			m.scheduleExchange(now, id)
+		}
 		if e.Reason == "silent" && e.Server() && m.mode() == pki.Server {
 			m.admissions.SetAbsence(e.ID, admissions.Absence{Silent: true, Since: m.detector.SilentSince(e).UnixMilli()})
 		}
@@ -149,7 +152,7 @@ func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
 func (m *Machine) timed(now time.Time, c *call) {
 	connected := m.Connected(c.to)
 	if c.to == m.ring.successor {
-		m.ring.answered, m.ring.control, m.detector.Successor = true, time.Time{}, c.to
+		m.ring.answered, m.ring.control = true, time.Time{}
 	}
 	if _, join := c.req.(JoinRequest); join || !connected {
 		return

@@ -200,6 +200,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.detector = liveness.New(liveness.Config{
 		Self: m.id, View: m.view, Node: detectorHost{m}, Random: cfg.Random, Period: cfg.Period, Strict: cfg.Strict, Silent: m.mode() == pki.Client,
 	}, now)
+	m.detector.Recipients = m.successorFirst
 	m.tokens = m.newTokens(now, saved)
 	m.rulings.Table = rulings.New(cfg.Identity.Key(), saved.Rulings)
 	m.grants.Table, m.effects.Roles = roles.New(cfg.Identity.Key(), m.rulings.Table, saved.Grants), true

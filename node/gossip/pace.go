@@ -25,6 +25,7 @@ const (
 type pace struct {
 	changedAt time.Time // the last call of markChanged
 	wokenAt   time.Time // the last call of wake
+	calledAt  time.Time // the last call from a server-mode peer
 	features  uint32    // as last published
 	nextDials time.Time // when a quiet node next makes the dials that can wait
 }
@@ -95,6 +96,9 @@ func (m *Machine) checkPace(now time.Time) {
 	}
 	if m.quiet() || m.ownRecord.Features&view.FeatureIdle == 0 || slices.ContainsFunc(m.view.Entries(), needsAges) {
 		m.wake(now)
+	}
+	if m.idle(now) && now.Sub(m.pace.calledAt) > max(m.cfg.Interval, checkInterval)+roundSlack {
+		m.nextExchange = now // a ring probe is missing, so peers may suspect this node
 	}
 	if m.quiet() || m.idle(now) {
 		m.detector.Relax(now, m.exchangeInterval(now))

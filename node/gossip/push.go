@@ -100,13 +100,11 @@ func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
 	return req
 }
 
-// pushTo draws fanOut peers: the successor, so that no member is left out, and active ones. It prefers
+// pushTo draws fanOut peers: the successor and active ones. It prefers
 // open connections, because handshakes are the main cost when a whole network starts at once.
 func (m *Machine) pushTo(now time.Time) []pki.ID {
 	drawn := lists.Map(m.cfg.Random.Perm(len(m.active.ids)), func(k int) pki.ID { return m.active.ids[k] })
-	if m.ring.answered {
-		drawn = lists.ToFront(drawn, m.ring.successor)
-	}
+	drawn = m.successorFirst(drawn)
 	isWarm := func(id pki.ID) bool { return m.peerState(id).warm }
 	targets := lists.Filter(drawn, isWarm)
 	if len(targets) == 0 || !m.busy(now) {

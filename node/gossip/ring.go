@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -29,10 +30,15 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	last := m.ring
 	m.ring = ring{next: now.Add(m.cfg.Interval - 2*roundSlack)} // rounds may come this early
 	if !m.Whole(now) {
-		m.detector.Successor = pki.ID{}
 		return
 	}
-	if e := m.successor(now); e != nil {
+	e, quiet := m.successor()
+	for _, q := range quiet {
+		if m.ring.quiet = append(m.ring.quiet, q.ID); now.Sub(latest(q.HashAt, m.peerState(q.ID).exchanged)) >= q.QuietPace() {
+			m.exchange(now, q.ID)
+		}
+	}
+	if e != nil {
 		m.ring.successor, m.ring.answered = e.ID, last.answered && last.successor == e.ID
 		if m.sendProbe(now, e); m.idle(now) {
 			m.ring.control = now.Add(m.lastSend().Timeout / 3)
@@ -40,24 +46,30 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	}
 }
 
-// successor returns the next peer by ID, or nil. It skips the peers that are probed anyway because
-// they are suspected or unreachable. It also skips quiet peers, and calls those at their own pace.
-func (m *Machine) successor(now time.Time) *view.Entry {
+// successor returns the next peer by ID, or nil, and the quiet peers before it. It skips the peers that
+// are probed anyway because they are suspected or unreachable.
+func (m *Machine) successor() (next *view.Entry, quiet []*view.Entry) {
 	entries := m.view.Entries()
 	first, _ := slices.BinarySearchFunc(m.view.IDs(), m.id, pki.ID.Compare)
 	for i := range entries {
-		e := entries[(first+i)%len(entries)]
-		switch {
+		switch e := entries[(first+i)%len(entries)]; {
 		case !liveness.Monitored(e) || e.Unreachable || m.detector.Suspects(e.ID):
 		case e.QuietPace() == 0 || m.quiet():
-			return e
+			return e, quiet
 		default:
-			if m.ring.quiet = append(m.ring.quiet, e.ID); now.Sub(latest(e.HashAt, m.peerState(e.ID).exchanged)) >= e.QuietPace() {
-				m.exchange(now, e.ID)
-			}
+			quiet = append(quiet, e)
 		}
 	}
-	return nil
+	return nil, quiet
+}
+
+// successorFirst adds the successor to the recipients of a report, so that the ring reaches the members
+// that random choice misses.
+func (m *Machine) successorFirst(ids []pki.ID) []pki.ID {
+	if e, _ := m.successor(); e != nil && !m.ring.successor.IsZero() {
+		return lists.ToFront(ids, e.ID)
+	}
+	return ids
 }
 
 // Connected reports whether this node keeps a connection to the peer in regular use: the peer is

@@ -85,8 +85,8 @@ type Config struct {
 // only while [Health] says that they can be trusted.
 type Detector struct {
 	Health
-	Successor pki.ID // receives every report, so that the ring reaches the members that chance misses; may be zero
-	Quiet     bool   // this node has asked to be called rarely
+	Recipients func(active []pki.ID) []pki.ID // if set, orders or extends the peers that may receive a report
+	Quiet      bool                           // this node has asked to be called rarely
 
 	cfg         Config
 	detector    *stale.Detector

@@ -168,8 +168,8 @@ func (j *Detector) flush(now time.Time) {
 	})
 	active, suspected, refuted := slices.Clone(j.cfg.Node.Active()), 0, 0
 	j.cfg.Random.Shuffle(len(active), func(a, b int) { active[a], active[b] = active[b], active[a] })
-	if Monitored(j.cfg.View.Get(j.Successor)) {
-		active = lists.ToFront(active, j.Successor)
+	if j.Recipients != nil {
+		active = j.Recipients(active)
 	}
 	for _, id := range active {
 		if j.suspicion(id) != nil {

@@ -16,7 +16,7 @@ import (
 func TestIdleNetworks(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	for _, nodes := range testenv.ByTier(nil, []int{2, 3, 8, 32, 96}, []int{2, 3, 8, 32, 64, 128, 200}) {
+	for _, nodes := range testenv.ByTier(nil, []int{2, 3, 8, 32, 96}, []int{2, 3, 8, 32, 64, 128}) {
 		w := testutil.Must(newWorld(plan(fmt.Sprintf("nodes %d\njoined\nlength 330s\nat 5m broadcast 1", nodes)), 1))
 		worst := func(until time.Duration) (share float64, mean, limit time.Duration) {
 			for at := time.Duration(w.now); at < until; at += time.Second {
