@@ -77,6 +77,17 @@ func (l *peerConn) moved(addresses []string) {
 	l.update(addresses, l.conn != nil && l.conn.GetState() != connectivity.Ready)
 }
 
+func (l *peerConn) established() bool {
+	return l.conn != nil && l.conn.GetState() == connectivity.Ready
+}
+
+// shareable reports whether the connection is established and most of its streams are free.
+func (l *peerConn) shareable() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.running < MaxStreams/4 && l.established()
+}
+
 // take detaches and returns the connection, which the caller must close.
 func (l *peerConn) take() *grpc.ClientConn {
 	conn := l.conn

@@ -153,7 +153,7 @@ func (p *Pool) ready(id pki.ID) *grpc.ClientConn {
 		return nil
 	}
 	l := &peer.conns[forPrograms]
-	if l.conn == nil || l.conn.GetState() != connectivity.Ready {
+	if !l.established() {
 		return nil
 	}
 	l.ask()

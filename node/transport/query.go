@@ -28,6 +28,8 @@ const (
 	// maxQuery limits a Query request, the only message of g2g's own methods that may exceed
 	// MaxMessage.
 	maxQuery = fanout.MaxQuestion + fanout.MaxProof + 4<<10
+	// maxSharedQuestion limits the payload of a flood on a gossip connection.
+	maxSharedQuestion = 16 << 10
 	// maxParts limits the response messages for one query. The largest valid result takes about
 	// 150.
 	maxParts = 192
@@ -73,20 +75,33 @@ func sendAnswers(stream grpc.ServerStreamingServer[gossippb.QueryResponse], r fa
 	return nil
 }
 
-// Query sends a query to a peer and calls accepted when the peer acknowledges it. It uses the
-// connection for programs, so that gossip never waits for large answers. A search is the exception:
-// it is small and must be quick, and gossip's connection to an active peer is already open.
-func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
-	u, begun := forPrograms, time.Now()
+// useFor selects the connection for a query. A search is small, and always shares the gossip connection.
+// A flood crosses every active link, mostly as a duplicate, so it shares that connection to save a
+// handshake, unless it would crowd out gossip or take gossip's priority at a relay.
+func (p *Pool) useFor(to pki.ID, r fanout.Request) use {
 	if r.IsFind() {
-		u = forGossip
+		return forGossip
 	}
+	if flood := r.All && len(r.Direct) == 0; !flood || len(r.Question) > maxSharedQuestion || p.Warm(to) {
+		return forPrograms
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if peer := p.peers[to]; peer != nil && len(ownAddresses(peer.addresses)) == len(peer.addresses) && peer.conns[forGossip].shareable() {
+		return forGossip
+	}
+	return forPrograms
+}
+
+// Query sends a query to a peer and calls accepted when the peer acknowledges it.
+func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
+	u, begun := p.useFor(to, r), time.Now()
 	conn, err := p.get(to, u, addresses)
 	if err != nil {
 		return fanout.Response{}, err
 	}
 	acknowledged := false
-	response, err := askQuery(ctx, conn, r, func(seen bool) { acknowledged = true; accepted(seen) })
+	response, err := p.askQuery(ctx, to, conn, r, func(seen bool) { acknowledged = true; accepted(seen) })
 	if acknowledged || !Unreached(err) {
 		return response, err
 	}
@@ -96,12 +111,12 @@ func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanou
 		return response, err
 	}
 	defer end()
-	return askQuery(again, conn, r, accepted, grpc.WaitForReady(true))
+	return p.askQuery(again, to, conn, r, accepted, grpc.WaitForReady(true))
 }
 
 var queryStream = &grpc.StreamDesc{StreamName: "Query", ServerStreams: true}
 
-func askQuery(ctx context.Context, conn *grpc.ClientConn, r fanout.Request, accepted func(seen bool), options ...grpc.CallOption) (fanout.Response, error) {
+func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r fanout.Request, accepted func(seen bool), options ...grpc.CallOption) (fanout.Response, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
 	raw, err := conn.NewStream(ctx, queryStream, gossippb.Gossip_Query_FullMethodName,
@@ -140,6 +155,11 @@ func askQuery(ctx context.Context, conn *grpc.ClientConn, r fanout.Request, acce
 		if err := wire.QueryAnswers(next.GetAnswers(), answers); err != nil {
 			return fanout.Response{}, err
 		}
+		if i == 1 { // responses of this size need a larger window than gossip's, so connect for the next one
+			if wide, err := p.get(to, forPrograms, nil); err == nil {
+				wide.Connect()
+			}
+		}
 	}
 	return fanout.Response{}, fmt.Errorf("send query: the peer sent too many response messages (limit %d)", maxParts)
 }
@@ -149,7 +169,7 @@ func (p *Pool) Warm(id pki.ID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
-	return peer != nil && peer.conns[forPrograms].conn != nil && peer.conns[forPrograms].conn.GetState() == connectivity.Ready
+	return peer != nil && peer.conns[forPrograms].established()
 }
 
 // Links returns the peers with an established gossip connection and their latest RTTs, sorted by

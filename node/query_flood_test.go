@@ -1,0 +1,117 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/transport"
+)
+
+// partialView is the carrier of a node that takes the network to be larger than its view.
+type partialView struct{ *queries.Queries }
+
+func (c partialView) Neighborhood(ctx context.Context) (*fanout.Neighborhood, error) {
+	near, err := c.Queries.Neighborhood(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &fanout.Neighborhood{Peers: near.Peers}, nil
+}
+
+// floodQuery sends a complete query as it is sent in a large network.
+func (tn *testNode) floodQuery(q Query) fanout.Result {
+	engine := fanout.New(fanout.Config{ID: tn.ID(), Carrier: partialView{tn.queries}, IDs: rand.Reader})
+	return testutil.Must(engine.Query(context.Background(), q))
+}
+
+// applicationConnections counts the established application connections from callers to peers.
+func applicationConnections(callers []*testNode, peers ...*testNode) (count int) {
+	for _, caller := range callers {
+		for _, peer := range peers {
+			if caller.queries.Warm(peer.ID()) {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+// A flood opens no connection, whether a server or a client starts it, and names an absent member (M13).
+func TestFloodUsesOpenConnections(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		servers := nw.startServers(8)
+		client := nw.joinClient(8, servers[0])
+		nw.advance(30 * time.Second)
+		for origin, want := range map[*testNode]int{servers[0]: 8, client: 9} {
+			if r := origin.floodQuery(Query{}); r.Coverage != fanout.Complete || len(r.Answers) != want {
+				t.Errorf("query from %s: %s with %d answers", origin.name, r.Coverage, len(r.Answers))
+			}
+		}
+		if opened := applicationConnections(append(servers, client), servers...); opened != 0 {
+			t.Errorf("the queries opened %d connections", opened)
+		}
+		servers[7].kill()
+		if r := servers[0].floodQuery(Query{}); r.Coverage != fanout.Partial || len(r.Missed) != 1 || r.Missed[0].Name != "n7" {
+			t.Errorf("without n7: %s, missed %v", r.Coverage, r.Missed)
+		}
+	})
+}
+
+// A flood does not take the priority that gossip has at a relay.
+func TestFloodAvoidsRelayedGossipConnections(t *testing.T) {
+	runNATNetwork(t, natNetwork{}, 3, 1, func(n *natNetwork) {
+		n.advance(2 * time.Minute) // idle connections close
+		r := n.public[0].floodQuery(Query{})
+		if opened := applicationConnections(n.public, n.edges...); r.Coverage != fanout.Complete || len(r.Answers) != 4 || opened == 0 {
+			t.Errorf("%s with %d answers, and %d connections to the edge", r.Coverage, len(r.Answers), opened)
+		}
+	})
+}
+
+// Heavy floods move to the application connection, and cause no false death at 128 kbit/s.
+func TestHeavyFloodsLeaveTheGossipConnection(t *testing.T) {
+	for name, c := range map[string]struct{ queries, question, answer int }{
+		"large answer":  {1, 0, 300 << 10},
+		"large payload": {1, fanout.MaxQuestion, 0},
+		"many queries":  {transport.MaxStreams, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+				peer, link := nw.startFounder(), rate.NewLimiter(rate.Inf, packetSize)
+				origin := nw.joinServer(1, peer, func(tn *testNode) { tn.behind(link) })
+				testutil.NoError(t, peer.HandleQuery("ask", func(context.Context, []byte) ([]byte, error) { return make([]byte, c.answer), nil }))
+				nw.advance(30 * time.Second)
+				link.SetLimit(16_000)
+				var all sync.WaitGroup
+				for range c.queries {
+					all.Go(func() {
+						if r := origin.floodQuery(Query{Name: "ask", Question: make([]byte, c.question), Budget: fanout.MaxBudget}); len(r.Answers) != 1 {
+							t.Errorf("missed %v", r.Missed)
+						}
+					})
+					nw.advance(time.Microsecond)
+				}
+				all.Wait()
+				if !origin.queries.Warm(peer.ID()) {
+					t.Error("no application connection is open")
+				}
+				if dead := slices.Concat(origin.eventDetails(gossip.KindDead), peer.eventDetails(gossip.KindDead)); len(dead) > 0 {
+					t.Errorf("false deaths: %q", dead)
+				}
+				link.SetLimit(rate.Inf)
+				stopAll([]*testNode{origin, peer})
+				nw.advance(time.Second) // for the reads that are still waiting for the link
+			})
+		})
+	}
+}
