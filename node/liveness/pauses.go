@@ -3,9 +3,9 @@ package liveness
 import "time"
 
 const (
-	minPause    = 2 * time.Second  // shortest delay that counts as a pause, as by SIGSTOP or the host
-	pausesKept  = 4                // number of pauses remembered
-	pauseWindow = 10 * time.Second // period over which pauses are added up
+	minPause    = 1500 * time.Millisecond // shortest delay that counts as a pause, as by SIGSTOP or the host
+	pausesKept  = 4                       // number of pauses remembered
+	pauseWindow = 10 * time.Second        // period over which pauses are added up
 )
 
 // pauses records when this process recently did not run. A process that is paused repeatedly for a
@@ -17,11 +17,11 @@ type pauses struct {
 	next     int
 }
 
-// note records a pause that ended at now, excluding any overlap with the previous pause.
-func (h *pauses) note(from, now time.Time) {
-	from = latest(from, h.to[(h.next+pausesKept-1)%pausesKept])
-	if now.Sub(from) >= minPause {
-		h.from[h.next], h.to[h.next] = from, now
+// note records a pause that began between ran and due and ended at now, if it may have lasted minPause.
+func (h *pauses) note(ran, due, now time.Time) {
+	ran = latest(ran, h.to[(h.next+pausesKept-1)%pausesKept])
+	if now.Sub(ran) >= minPause {
+		h.from[h.next], h.to[h.next] = latest(ran, ran.Add(due.Sub(ran)/2)), now
 		h.next = (h.next + 1) % pausesKept
 	}
 }

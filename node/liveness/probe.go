@@ -150,7 +150,7 @@ func (j *Detector) Slept(due, now time.Time) (halted bool) {
 	if !due.Before(j.outageEnd) { // otherwise, this pause has been noticed before
 		j.overload.add(now, overslept)
 	}
-	j.pauses.note(due.Add(-due.Sub(j.ran)/2), now) // the pause began between the last turn and due
+	j.pauses.note(latest(j.ran, j.heard), due, now)
 	j.outageEnd, j.answers, j.suspects = now, [2]answer{}, nil
 	return j.Halted(now)
 }
