@@ -23,7 +23,9 @@ func (m *Machine) busy(now time.Time) bool { return m.detector.Busy(now) || m.Ov
 func (m *Machine) noteAnswer(now time.Time, c *call) {
 	switch c.req.(type) {
 	case ExchangeRequest, ProbeRequest, HintRequest, PushRequest:
-		m.detector.Timed(now, m.slow(now, c.to, now.Sub(c.begun)))
+		if !m.detector.Suspects(c.to) { // a suspect gets many probes, and its delays are probably its own
+			m.detector.Timed(now, m.slow(now, c.to, now.Sub(c.begun)))
+		}
 	}
 }
 

@@ -51,3 +51,22 @@ func TestOverloadAddsNoCalls(t *testing.T) {
 		t.Error("the overload outlasts its cause")
 	}
 }
+
+// An overloaded node ignores late answers, so it would never find a repeatedly paused peer stalled.
+func TestSlowSuspectIsNoOverload(t *testing.T) {
+	nw := newNetwork(t, 5)
+	nw.startServers(18)
+	nw.advance(20 * time.Second)
+	a := nw.nodes[0]
+	slow := &call{to: a.active.ids[0], req: ProbeRequest{}, begun: nw.now.Add(-time.Second)}
+	a.failed(nw.now, slow, Unanswered)
+	for _, suspected := range []bool{true, false} {
+		for range 5 {
+			a.noteAnswer(nw.now, slow)
+		}
+		if a.Overloaded() == suspected {
+			t.Errorf("suspected: %t, overloaded: %t", suspected, a.Overloaded())
+		}
+		a.detector.Forget(slow.to)
+	}
+}
