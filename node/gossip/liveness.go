@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
@@ -145,7 +146,13 @@ func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 // connectTime returns how long a probe needs if it has to connect first, which takes three round trips
 // in all. With less time, every probe of a distant peer would fail and make the next one connect again.
 func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
-	return min(m.distances.Estimate(now, e).Distance*7/2, CallTimeout)
+	rtt := m.distances.Estimate(now, e).Distance
+	if rtt == 0 { // assume the upper quartile of the distinct RTTs, which a few distant peers do not raise
+		all := lists.Map(m.view.Entries(), func(o *view.Entry) time.Duration { return m.distances.Estimate(now, o).Distance })
+		all = slices.Compact(slices.Sorted(slices.Values(append(all, 0))))
+		rtt = all[len(all)*3/4]
+	}
+	return min(rtt*7/2, CallTimeout)
 }
 
 // timed records a call's round-trip time, unless that may include a handshake.
