@@ -33,8 +33,10 @@ const (
 	fewSuspects   = 4                      // more at once point to the failure of a relay
 	relayRecovery = 15 * time.Second       // how long the edges of a restarted relay take to return
 	probeSpacing  = time.Second
-	probeSoon     = 500 * time.Millisecond // probe interval after an answer without progress
-	checkSoon     = 200 * time.Millisecond // check interval while there are suspects
+	probeSoon     = 500 * time.Millisecond  // probe interval after an answer without progress
+	checkSoon     = 200 * time.Millisecond  // check interval while there are suspects
+	longProbe     = 1100 * time.Millisecond // more than two probes of a nearby peer take to fail
+	rareFailure   = time.Minute             // failures that are closer together point to message loss
 	minLimit      = 500 * time.Millisecond
 )
 
@@ -101,6 +103,7 @@ type Detector struct {
 	nextTurn    time.Time // when the next round-robin probe of a full view is due
 	control     time.Time // when the next control probe is due; zero if none is
 	lastControl time.Time // when the last control probe was sent
+	lastFailed  time.Time // when a timeout last counted against any peer
 	outbox      outbox
 }
 

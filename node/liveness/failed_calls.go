@@ -24,7 +24,7 @@ type Call struct {
 // Failed records a failed call.
 func (j *Detector) Failed(now time.Time, c Call) {
 	e, s := j.cfg.View.Get(c.To), j.suspicion(c.To)
-	requested := c.Probe && s != nil && !c.Begun.Before(s.probed)
+	routine, requested := c.Probe && s == nil, c.Probe && s != nil && !c.Begun.Before(s.probed)
 	if requested {
 		s.probing = false
 	}
@@ -55,7 +55,10 @@ func (j *Detector) Failed(now time.Time, c Call) {
 		if s.failures++; s.failures == 1 {
 			j.startGrace(now, s, c)
 		}
-		s.failed = now
+		if routine && now.Sub(c.Begun) > longProbe && now.Sub(j.lastFailed) > rareFailure && !s.indirect && !j.Overloaded() {
+			j.report(now, s.hint(false)) // so that the members' slow probes overlap with this node's second
+		}
+		s.failed, j.lastFailed = now, now
 	}
 	j.conclude(now, s)
 	if j.suspicion(c.To) == s && s.failures < enough && (!c.Probe || now.Sub(c.Begun) >= checkSoon) {
