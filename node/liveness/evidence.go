@@ -86,7 +86,13 @@ func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
 		return // the member's report predates the exit
 	}
 	e.Direct.Shown = now
-	if s == nil || s.failures+s.reporters == 0 || now.Sub(s.reportedAlive) < probeSpacing {
+	if s == nil || s.failures+s.reporters == 0 {
+		return
+	}
+	if now.Sub(s.reportedAlive) < probeSpacing {
+		if s.refused { // a refusal is so quick that it can come between two reports of the same sighting
+			s.until = latest(s.until, now.Add(refuteTime+probeSpacing))
+		}
 		return
 	}
 	s.failures, s.calls, s.refused, s.reportedAlive = 0, 0, false, now
