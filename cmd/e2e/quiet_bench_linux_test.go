@@ -1,0 +1,74 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// BenchmarkQuietDevice measures the traffic of a device behind NAT with the settings of the deployment
+// guide, in a network of 32. Every member then calls it, and it loses its link. Run it with -benchtime 1x.
+func BenchmarkQuietDevice(b *testing.B) {
+	const settle, minutes, month = 2 * time.Minute, 10, 30 * 24 * 60
+	for _, public := range []int{1, 31} {
+		b.Run(fmt.Sprint("public=", public), func(b *testing.B) {
+			l := newLab(b, 0)
+			l.public = true
+			var others []*site
+			for i := range 31 {
+				if name := fmt.Sprint("n", i); i < public {
+					others = append(others, l.add().site(name))
+				} else {
+					others = append(others, l.addNAT(fmt.Sprint("192.168.", i)).addHost().site(name))
+				}
+			}
+			network(b, others)
+			router := l.addNAT("192.168.100")
+			device := router.addHost().site("device")
+			device.env = append(device.env, "G2G_GOSSIP_INTERVAL=30s", "G2G_SIGNATURE_PERIOD=30s")
+			startMembers(others[0], device)
+
+			<-time.After(settle)
+			began := router.ipBytes()
+			var perMinute []int
+			for range minutes {
+				before := router.ipBytes()
+				<-time.After(time.Minute)
+				perMinute = append(perMinute, router.ipBytes()-before)
+			}
+			b.Log("bytes in each minute:", perMinute)
+			b.ReportMetric(float64(router.ipBytes()-began)*month/minutes/1e6, "MB/30days")
+
+			for _, s := range others {
+				if err := s.ping(device); err != nil {
+					b.Error(err)
+				}
+			}
+			checkNeverDead(b, append(others, device)...)
+			dead := awaiting(b, others, "peer:device=dead", 2*time.Minute)
+			l.cut(router.host)
+			b.ReportMetric(dead(time.Now()).Seconds(), "s-to-detect")
+		})
+	}
+}
+
+// ipBytes returns the size of all IP packets between the host and the lab's router, in both directions.
+func (h *host) ipBytes() (total int) {
+	const ethernetHeader = 14
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", h.id))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	_, counters, _ := strings.Cut(string(data), "wan0:")
+	for column, weight := range map[int]int{0: 1, 1: -ethernetHeader, 8: 1, 9: -ethernetHeader} {
+		n, err := strconv.Atoi(strings.Fields(counters)[column])
+		if err != nil {
+			h.t.Fatal(err)
+		}
+		total += n * weight
+	}
+	return total
+}

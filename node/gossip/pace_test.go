@@ -1,0 +1,170 @@
+package gossip
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	untilIdle = calmAfter + 30*time.Second
+	slowPace  = 30 * time.Second
+)
+
+// addMember joins a node with the given interval, which lacks some feature flags.
+func (nw *testNetwork) addMember(mode pki.Mode, interval time.Duration, lacks uint32) *testNode {
+	first := nw.nodes[0]
+	tn := nw.addNode(fmt.Sprint("m", len(nw.nodes)), first, mode)
+	tn.kill()
+	tn.interval, tn.lacks = interval, lacks
+	tn.start()
+	tn.step(func() { tn.Introduce(nw.now, first.ID(), []*view.Contact{first.Contact()}) })
+	return tn
+}
+
+func countIdle(nodes []*testNode) int {
+	return lists.Count(nodes, func(tn *testNode) bool { return tn.idle(tn.nw.now) })
+}
+
+func (nw *testNetwork) expectNoAlarms() {
+	nw.t.Helper()
+	for _, tn := range nw.nodes {
+		if i := slices.IndexFunc(tn.events, func(n Notice) bool { return n.Kind == KindDead || n.Kind == KindLate }); i >= 0 {
+			nw.t.Fatalf("%s: %+v", tn.name, tn.events[i])
+		}
+	}
+}
+
+func TestWhoKeepsANetworkAwake(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for name, c := range map[string]struct {
+		add  func(*testNetwork)
+		idle bool
+	}{
+		"a client":        {func(nw *testNetwork) { nw.addMember(pki.Client, 0, 0) }, true},
+		"a quiet client":  {func(nw *testNetwork) { nw.addMember(pki.Client, slowPace, 0) }, true},
+		"a quiet server":  {func(nw *testNetwork) { nw.addMember(pki.Server, slowPace, 0) }, true},
+		"a slow server":   {func(nw *testNetwork) { nw.addMember(pki.Server, 3*time.Second, 0) }, false},
+		"an older server": {func(nw *testNetwork) { nw.addMember(pki.Server, 0, view.FeatureIdle) }, false},
+		"an older client": {func(nw *testNetwork) { nw.addMember(pki.Client, 0, view.FeatureIdle) }, false},
+		"a strict server": {func(nw *testNetwork) { nw.nodes[0].cfg.Strict = true }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nw := convergedNetwork(t, 1, 8, untilIdle)
+			c.add(nw)
+			nw.advance(3 * time.Minute)
+			if n := countIdle(nw.nodes[:8]); c.idle && n != 8 || !c.idle && n != 0 {
+				t.Errorf("%d of 8 nodes are idle", n)
+			}
+			nw.expectNoAlarms()
+		})
+	}
+}
+
+// In an old network, some member is always renewing its hash chain or certificate.
+func TestRenewalsWakeNobody(t *testing.T) {
+	nw := convergedNetwork(t, 1, 8, untilIdle)
+	a, b := nw.nodes[0], nw.nodes[1]
+	a.step(func() { testutil.NoError(t, a.newIncarnation(nw.now)) })
+	b.step(func() { testutil.Must(b.Rotate(nw.now)) })
+	nw.advance(3 * time.Second)
+	for _, tn := range nw.nodes[2:] {
+		if !tn.idle(nw.now) || tn.Held(a.ID()).Contact != a.Contact() || tn.Held(b.ID()).Contact != b.Contact() {
+			t.Errorf("%s has woken up or lacks a record", tn.name)
+		}
+	}
+}
+
+// Servers and clients detect a partition of an idle network soon, and attribute it to one cause.
+func TestPartitionOfAnIdleNetwork(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for seed := range uint64(testenv.ByTier(0, 1, 9)) {
+		nw := convergedNetwork(t, seed, 24, untilIdle)
+		client := nw.addMember(pki.Client, 0, 0)
+		nw.advance(2 * time.Minute)
+		near, far := nw.nodes[:4+8*(seed%3)], nw.nodes[4+8*(seed%3):24]
+		nw.split(far)
+		var took time.Duration
+		for _, gone := range far {
+			took += nw.waitFor(25*time.Second-took, everywhere(gone, view.Dead, near...))
+		}
+		t.Logf("%d of 24 are dead after %s", len(far), took)
+		for _, gone := range far {
+			took += nw.waitFor(time.Minute-took, everywhere(gone, view.Dead, client))
+		}
+		t.Logf("the client knows after %s", took)
+		for _, p := range near[0].Snapshot(nw.now).Peers {
+			if silent := p.Age - p.Delay; p.State == view.Dead && p.Server() && (silent-took).Abs() > 7*time.Second {
+				t.Errorf("seed %d: %s seems silent for %s instead of %s", seed, p.Name, silent, took)
+			}
+		}
+		nw.advance(pastListing)
+		expectMissing(t, "after the split", near, far)
+	}
+}
+
+// Quiet members make and get few calls, slow nobody down, and learn what matters.
+func TestQuietMembers(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for _, size := range []struct{ normal, quiet int }{{24, 1}, {8, 8}, {3, testenv.ByTier(0, 20, 60)}} {
+		for seed := range uint64(testenv.ByTier(0, 1, 5)) {
+			t.Run(fmt.Sprint(size, seed), func(t *testing.T) {
+				nw := convergedNetwork(t, seed, size.normal, 4*time.Minute)
+				for range size.quiet {
+					nw.addMember(pki.Server, slowPace, 0)
+					nw.advance(1700 * time.Millisecond)
+				}
+				nw.advance(3 * time.Minute)
+				nw.waitFor(0, nw.allAlive)
+				normal, quiet := nw.nodes[:size.normal], nw.nodes[size.normal:]
+				if calls := nw.mostCalls(quiet, 20*slowPace); calls > 8*20 || countIdle(normal) != len(normal) {
+					t.Errorf("%d calls in 20 intervals; %d nodes are idle", calls, countIdle(normal))
+				}
+				nw.expectNoAlarms()
+
+				last := len(normal) - 1
+				nw.split(normal[last:])
+				t.Log("a normal member is dead after", nw.waitFor(10*time.Second, everywhere(normal[last], view.Dead, normal[:last]...)))
+				t.Log("the quiet ones know after another", nw.waitFor(slowPace, everywhere(normal[last], view.Dead, quiet...)))
+				nw.advance(untilIdle)
+				normal[0].rules(RuleRequest{Peer: normal[last].ID()})
+				nw.waitFor(time.Second, everywhere(normal[last], view.Evicted, quiet...))
+
+				nw.advance(untilIdle)
+				normal[last].kill()
+				nw.split(quiet[:1])
+				t.Log("a quiet member is dead after", nw.waitFor(2*slowPace, everywhere(quiet[0], view.Dead, normal[:last]...)))
+				nw.advance(5 * time.Minute)
+				nw.split(nil)
+				t.Log("it is back after", nw.waitFor(slowPace, everywhere(quiet[0], view.Alive, normal[:last]...)))
+			})
+		}
+	}
+}
+
+// mostCalls returns the most calls that one of the nodes makes and receives in the next period.
+func (nw *testNetwork) mostCalls(nodes []*testNode, period time.Duration) (most int) {
+	for _, tn := range nodes {
+		tn.called, tn.sent = 0, map[string]int{}
+	}
+	nw.advance(period)
+	for _, tn := range nodes {
+		calls := tn.called
+		for _, n := range tn.sent {
+			calls += n
+		}
+		most = max(most, calls)
+	}
+	nw.t.Logf("at most %d calls; the first node received %d and sent %v", most, nodes[0].called, nodes[0].sent)
+	return most
+}
