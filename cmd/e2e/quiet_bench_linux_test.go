@@ -12,7 +12,7 @@ import (
 // BenchmarkQuietDevice measures the traffic of a device behind NAT with the settings of the deployment
 // guide, in a network of 32. Every member then calls it, and it loses its link. Run it with -benchtime 1x.
 func BenchmarkQuietDevice(b *testing.B) {
-	const settle, minutes, month = 2 * time.Minute, 10, 30 * 24 * 60
+	const settle, minutes, month = 2, 10, 30 * 24 * 60
 	for _, public := range []int{1, 31} {
 		b.Run(fmt.Sprint("public=", public), func(b *testing.B) {
 			l := newLab(b, 0)
@@ -31,12 +31,15 @@ func BenchmarkQuietDevice(b *testing.B) {
 			device.env = append(device.env, "G2G_GOSSIP_INTERVAL=30s", "G2G_SIGNATURE_PERIOD=30s")
 			startMembers(others[0], device)
 
-			<-time.After(settle)
+			samples := time.Tick(time.Minute)
+			for range settle {
+				<-samples
+			}
 			began := router.ipBytes()
 			var perMinute []int
 			for range minutes {
 				before := router.ipBytes()
-				<-time.After(time.Minute)
+				<-samples
 				perMinute = append(perMinute, router.ipBytes()-before)
 			}
 			b.Log("bytes in each minute:", perMinute)

@@ -130,6 +130,10 @@ func TestQuietMembers(t *testing.T) {
 				if calls := nw.mostCalls(quiet, 20*slowPace); calls > 8*20 || countIdle(normal) != len(normal) {
 					t.Errorf("%d calls in 20 intervals; %d nodes are idle", calls, countIdle(normal))
 				}
+				nw.partitioned = func(_, to *testNode) bool { return to == quiet[0] } // as while its relay restarts
+				nw.advance(2 * slowPace)
+				nw.split(nil)
+				nw.advance(2 * slowPace)
 				nw.expectNoAlarms()
 
 				last := len(normal) - 1
@@ -143,7 +147,7 @@ func TestQuietMembers(t *testing.T) {
 				nw.advance(untilIdle)
 				normal[last].kill()
 				nw.split(quiet[:1])
-				t.Log("a quiet member is dead after", nw.waitFor(2*slowPace, everywhere(quiet[0], view.Dead, normal[:last]...)))
+				t.Log("a quiet member is dead after", nw.waitFor(3*slowPace, everywhere(quiet[0], view.Dead, normal[:last]...)))
 				nw.advance(5 * time.Minute)
 				nw.split(nil)
 				t.Log("it is back after", nw.waitFor(slowPace, everywhere(quiet[0], view.Alive, normal[:last]...)))

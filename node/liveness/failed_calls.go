@@ -71,7 +71,7 @@ func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
 	if s.until.IsZero() || s.exited {
 		s.since = latest(s.since, c.Begun)
 	}
-	s.until = j.refuteBy(now, s, c)
+	s.until = j.refuteBy(now, s, c).Add(s.entry.QuietPace()) // a quiet peer shows that it is alive with its next call
 	s.indirect = OneWay(s.entry) || len(s.entry.Relays) > 0 || c.Hidden
 }
 

@@ -163,6 +163,9 @@ func (j *Detector) Halted(now time.Time) bool { return j.pauses.excessive(now) }
 // because some peer called this node. Clients and quiet nodes get few calls, and are exempt. If there is no
 // other peer, a refused connection shows that the network works.
 func (j *Detector) unrefuted(now time.Time, s *suspicion) bool {
+	if OneWay(s.entry) && s.entry.Age(now) < refuteFar { // its calls fail although it runs, so gossip gets time too
+		return false
+	}
 	return !now.Before(s.until) &&
 		(j.cfg.Silent || j.Quiet || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
 }
