@@ -14,7 +14,7 @@ const (
 	activeAtOnce  = 4                // active peers probed per call of Pings
 	probeSpacing  = 15 * time.Second // interval between round-robin probes of the other peers
 	firstSpacing  = 8 * time.Second  // replaces probeSpacing while some peers are unmeasured
-	wholeSpacing  = 3 * time.Second  // the same for direct peers in a view that is not full, where that soon ends
+	idleSpacing   = 2 * time.Second  // the same for direct peers of an idle node, which has time to finish the job
 	steadySpacing = time.Minute      // replaces probeSpacing while probes need handshakes and RTTs do not change
 	probePings    = 5                // samples per round-robin probe
 	busySpacing   = 5 * time.Second  // a busy node still measures this often
@@ -80,8 +80,8 @@ func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func
 // spacing returns the time from a round-robin probe of e to the next one.
 func (t *Tracker) spacing(now time.Time, e *view.Entry, first bool) time.Duration {
 	switch many := t.roundRobin > maxKeptOpen; {
-	case first && many && len(e.Relays) == 0 && !t.cfg.View.Full():
-		return wholeSpacing
+	case first && many && len(e.Relays) == 0 && t.Idle:
+		return idleSpacing
 	case first:
 		return firstSpacing
 	case many && now.Sub(t.shifted) > steadySpacing:

@@ -45,6 +45,7 @@ type Scratch struct {
 //     since.
 //   - places reflects groups and the view as of when stale was last false.
 type Tracker struct {
+	Idle  bool // this node has slowed its exchanges
 	Quiet bool // this node is quiet. Other nodes leave it to quiet ones to measure the RTT between them.
 
 	cfg   Config

@@ -46,6 +46,7 @@ func (m *Machine) measure(now time.Time) {
 	if m.detector.Starting(now) {
 		return
 	}
+	m.distances.Idle = m.idle(now)
 	var dialable func(pki.ID) bool
 	if m.unreachable {
 		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && !now.Before(m.peerState(id).next) }

@@ -46,7 +46,7 @@ var troubles = []trouble{
 	{"stopped", "at 30s stop 10%", 5, [4]bounds{{6, 0, 0, 9}, {6, 0, 0, 13}, {7, 0, 0, 17}, {7, 0, 0, 11}}},
 	{"stalled", "at 30s stall 5%", 8, [4]bounds{{9, 0, 0, 8}, {9, 0, 0, 11}, {10, 0, 0, 12}, {10, 0, 0, 8}}},
 	{"blocked for 8 s of 9", "at 30s block 12% for 8s every 9s", 0, [4]bounds{{7, 0, 0, 29}, {6, 0, 0, 37}, {7, 0, 0, 48}, {7, 0, 0, 32}}},
-	{"blocked for 2 s, 16 ms apart", "at 30s block 12% for 2048ms every 2064ms", 0, [4]bounds{{0, 0, 0, 32}, {0, 0, 0, 68}, {0, 0, 0, 82}, {0, 0, 0, 37}}},
+	{"blocked for 2 s, 16 ms apart", "at 30s block 12% for 2048ms every 2064ms", 0, [4]bounds{{0, 0, 0, 32}, {0, 0, 0, 68}, {0, 0, 0, 82}, {0, 0, 0, 36}}},
 	{"port cut", "at 30s close 5%", 0, [4]bounds{{0, 0, 0, 10}, {0, 0, 0, 17}, {0, 80, 0, 35}, {0, 5, 0, 15}}},
 	{"port cut for 5 s of 10", "at 30s close 5% for 5s every 10s", 0, [4]bounds{{0, 0, 0, 14}, {0, 0, 0, 27}, {0, 80, 0, 43}, {0, 5, 0, 17}}},
 	{"port rejects", "at 30s reject 5%", 0, [4]bounds{{0, 0, 0, 10}, {0, 0, 0, 12}, {0, 80, 0, 25}, {0, 5, 0, 9}}},
