@@ -224,3 +224,28 @@ func TestOrderFollowsTheView(t *testing.T) {
 		t.Error("an unreachable peer is still in the order, or that it changed is not told once")
 	}
 }
+
+// Probes slow down while they confirm the estimates, which do not expire meanwhile.
+func TestProbesFollowChangesOfRTT(t *testing.T) {
+	const peers = 40
+	d, now := tracker(peers, Config{}), start
+	run := func(length, rtt time.Duration) (probes int) {
+		for end := now.Add(length); now.Before(end); now = now.Add(time.Second) {
+			for _, p := range d.Pings(now, nil, false, nil) {
+				d.Answered(now, p.To, slices.Repeat([]time.Duration{rtt}, p.Count))
+				probes++
+			}
+		}
+		for _, e := range d.cfg.View.Entries() {
+			if got := d.Estimate(now, e).Distance; got != rtt {
+				t.Fatalf("after %s, an estimate is %s instead of %s", now.Sub(start), got, rtt)
+			}
+		}
+		return probes
+	}
+	run(peers*firstSpacing, 10*time.Millisecond)
+	if probes := run(time.Hour, 10*time.Millisecond); probes > int(time.Hour/steadySpacing) {
+		t.Errorf("%d probes in an hour without changes", probes)
+	}
+	run(peers*probeSpacing+2*steadySpacing, 80*time.Millisecond)
+}

@@ -42,8 +42,8 @@ func (m *Machine) exchangeInterval(now time.Time) time.Duration {
 	return m.cfg.Interval
 }
 
-func (m *Machine) slowed(factor time.Duration) time.Duration {
-	return max(m.cfg.Interval, min(factor*m.cfg.Interval, calmAtMost))
+func (m *Machine) slowed(factor int) time.Duration {
+	return max(m.cfg.Interval, min(time.Duration(factor)*m.cfg.Interval, calmAtMost))
 }
 
 // calm reports whether a full view has been stable. Its peers come and go, so few changes count.

@@ -77,7 +77,7 @@ func clientLimit(e *view.Entry, limit time.Duration) time.Duration {
 	if e.QuietPace() == 0 {
 		return limit
 	}
-	return limit/time.Second*e.Interval + e.Period
+	return time.Duration(limit.Seconds())*e.Interval + e.Period
 }
 
 // Limit returns the failure threshold for a peer, or 0 if there is none yet. For a late or dead
