@@ -93,7 +93,7 @@ func TestJSONFieldsAreTheContract(t *testing.T) {
 		value any
 		want  string
 	}{
-		{"staleness", api.StalenessView{}, "limit_ms mean_ms sd_ms n stretch floor_ms isolated peers"},
+		{"staleness", api.StalenessView{}, "limit_ms mean_ms sd_ms n stretch floor_ms allowance_ms isolated peers"},
 		{"staleness peers", api.AgeView{}, "id name age_ms own_ms trusted state witnesses"},
 		{"status", api.StatusView{}, "id name network mode version uptime_s gossip_address register_address advertised observed peers clients limit_ms limit_n mean_ms sd_ms signature leaf isolated"},
 		{"status.peers", api.PeerCounts{}, "alive late dead left evicted unreachable"},

@@ -100,6 +100,7 @@ func selfOf(p Picture) *adminpb.Self {
 	if g.Contact != nil {
 		self.Advertised, self.Offers = g.Contact.Addresses, offersOf(g.Contact.AllOffers())
 	}
+	self.AllowanceMs = millis(g.Bound.Slack)
 	self.LimitMs, self.LimitN, self.FloorMs, self.Stretch = millis(g.Bound.Limit), count(g.Bound.N), millis(g.Bound.Floor), g.Bound.Stretch
 	self.MeanMs, self.SdMs = floatMillis(g.Bound.Mean), floatMillis(g.Bound.StdDev)
 	self.Leaf, self.Signature = certificateOf(p.Leaf), &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}

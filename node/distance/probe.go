@@ -158,7 +158,7 @@ func (t *Tracker) ping(now time.Time, e *view.Entry) Ping {
 	p := t.path(e.ID)
 	count := probePings
 	switch {
-	case e.Unreachable, e.Active && p.samples.Count(now.Add(-latency.Fresh)) >= latency.Enough:
+	case e.Unreachable, e.Active && !t.Quiet && p.samples.Count(now.Add(-latency.Fresh)) >= latency.Enough:
 		count = 1 // enough to test reachability, or for a peer that is measured often
 	case p.probed.IsZero():
 		count = latency.Enough // enough to group it; more follow in its turn

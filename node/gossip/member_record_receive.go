@@ -86,6 +86,9 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if c.Mode == pki.Server && !routine(before, c) {
 		m.wake(now)
 	}
+	if before != nil && before.Period != c.Period {
+		m.detector.Repaced(c.ID)
+	}
 	m.watchDuplicate(now, before, c)
 	left := before != nil && before.State == view.Left
 	moved := before != nil && !slices.Equal(before.Addresses, c.Addresses)

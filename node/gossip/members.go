@@ -229,6 +229,8 @@ func (m *Machine) drawCandidates(now time.Time) {
 			}
 		}
 	}
+	entries := m.view.Entries()
+	slices.SortStableFunc(candidates, func(a, b int) int { return cmp.Compare(entries[a].QuietPace(), entries[b].QuietPace()) })
 	m.active.candidates = lists.Map(candidates[:min(len(candidates), candidatesAtOnce)], func(i int) pki.ID { return all[i] })
 	m.active.drawnAt = now
 }
@@ -270,7 +272,7 @@ func (m *Machine) askUnreachable(now time.Time) {
 func (m *Machine) wantActive(now time.Time) int {
 	switch {
 	case m.mode() == pki.Client:
-		return ClientServers
+		return ClientServers + min(ClientServers, lists.Count(m.active.ids, m.quietPeer))
 	case m.busy(now):
 		return startActive
 	case m.quiet():

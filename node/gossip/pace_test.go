@@ -49,9 +49,21 @@ func TestWhoKeepsANetworkAwake(t *testing.T) {
 		add  func(*testNetwork)
 		idle bool
 	}{
-		"a client":        {func(nw *testNetwork) { nw.addMember(pki.Client, 0, 0) }, true},
-		"a quiet client":  {func(nw *testNetwork) { nw.addMember(pki.Client, slowPace, 0) }, true},
-		"a quiet server":  {func(nw *testNetwork) { nw.addMember(pki.Server, slowPace, 0) }, true},
+		"a client":       {func(nw *testNetwork) { nw.addMember(pki.Client, 0, 0) }, true},
+		"a quiet client": {func(nw *testNetwork) { nw.addMember(pki.Client, slowPace, 0) }, true},
+		"a quiet server": {func(nw *testNetwork) { nw.addMember(pki.Server, slowPace, 0) }, true},
+		"a client of a quiet server": {func(nw *testNetwork) {
+			server, client := nw.addMember(pki.Server, slowPace, 0), nw.addMember(pki.Client, 0, 0)
+			nw.advance(5 * time.Second)
+			client.step(func() { client.join(nw.now, server.ID()) })
+		}, true},
+		"a restart with a long period": {func(nw *testNetwork) {
+			tn := nw.nodes[1]
+			tn.stop()
+			tn.start()
+			tn.cfg.Period = slowPace
+			tn.step(func() { testutil.NoError(nw.t, tn.publish(nw.now)) })
+		}, true},
 		"a slow server":   {func(nw *testNetwork) { nw.addMember(pki.Server, 3*time.Second, 0) }, false},
 		"an older server": {func(nw *testNetwork) { nw.addMember(pki.Server, 0, view.FeatureIdle) }, false},
 		"an older client": {func(nw *testNetwork) { nw.addMember(pki.Client, 0, view.FeatureIdle) }, false},

@@ -49,7 +49,7 @@ func (m *Machine) publish(now time.Time) error {
 		return fmt.Errorf("publish member record: %w", err)
 	}
 	m.own.Sequence, m.ownRecord = sequence, c
-	m.pace.features, m.detector.Quiet, m.distances.Quiet = m.features(now), m.quiet(), m.quiet()
+	m.pace.features, m.detector.Quiet, m.distances.Quiet = m.features(now), c.QuietPace(), m.quiet()
 	own := m.own
 	m.effects.Save.Own = &own
 	m.queue(now, m.ID())

@@ -131,7 +131,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 
 func (m *Machine) stallLimit() time.Duration {
 	bound, _ := m.detector.Judgement()
-	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor-m.detector.Slack())
+	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor-bound.Slack)
 }
 
 // Overdue reports whether this node has published no heartbeat yet, or none within its stall limit.

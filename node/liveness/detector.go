@@ -88,7 +88,7 @@ type Config struct {
 type Detector struct {
 	Health
 	Recipients func(active []pki.ID) []pki.ID // if set, orders or extends the peers that may receive a report
-	Quiet      bool                           // this node has asked to be called rarely
+	Quiet      time.Duration                  // this node's pace if it is quiet, or 0
 
 	cfg         Config
 	detector    *stale.Detector
@@ -125,6 +125,9 @@ func Monitored(e *view.Entry) bool {
 func OneWay(e *view.Entry) bool {
 	return e.Unreachable && e.Born().After(e.UnreachedAt.Add(refuteSlack))
 }
+
+// Repaced discards what was learned about a peer that has declared another heartbeat interval.
+func (j *Detector) Repaced(id pki.ID) { j.detector.Forget(id) }
 
 // Forget discards all state for a peer that is no longer in the view.
 func (j *Detector) Forget(id pki.ID) {

@@ -66,18 +66,18 @@ func (j *Detector) SilentSince(e *view.Entry) time.Time {
 	if f := j.histories[e.ID]; f != nil && e.State == view.Dead {
 		return latest(e.Born(), f.silent)
 	}
-	if j.Quiet || !e.Server() {
+	if j.Quiet > 0 || !e.Server() {
 		return e.Born()
 	}
 	return latest(e.Born(), j.allWell.Add(-noticedWithin-e.QuietPace()))
 }
 
-// clientLimit scales a limit for client-mode members to the pace of a quiet one.
-func clientLimit(e *view.Entry, limit time.Duration) time.Duration {
-	if e.QuietPace() == 0 {
-		return limit
+// clientLimit scales a limit for a client-mode member if it or this node is quiet.
+func (j *Detector) clientLimit(e *view.Entry, limit time.Duration) time.Duration {
+	if pace := max(e.QuietPace(), j.Quiet); pace > 0 {
+		return time.Duration(limit.Seconds())*pace + e.Period
 	}
-	return time.Duration(limit.Seconds())*e.Interval + e.Period
+	return limit
 }
 
 // Limit returns the failure threshold for a peer, or 0 if there is none yet. For a late or dead
@@ -85,7 +85,7 @@ func clientLimit(e *view.Entry, limit time.Duration) time.Duration {
 func (j *Detector) Limit(e *view.Entry) time.Duration {
 	switch limit := j.limitOf(e); {
 	case !e.Server():
-		return clientLimit(e, clientLate)
+		return j.clientLimit(e, clientLate)
 	case e.State == view.Late, e.State == view.Dead:
 		return min(limit, j.detector.Direct(e.ID, e.Period))
 	default:
@@ -113,7 +113,7 @@ func (j *Detector) Check(now, published time.Time) time.Duration {
 	if !j.Sees(now) {
 		return 0
 	}
-	if j.slack > 0 && !j.Quiet && now.Sub(j.relaxed) > max(j.bound.Floor-j.slack, agesEvery) { // the old heartbeats have been replaced
+	if j.slack > 0 && j.Quiet == 0 && now.Sub(j.relaxed) > max(j.bound.Floor-j.bound.Slack, agesEvery) { // the old heartbeats have been replaced
 		j.slack, j.nextAges = 0, now
 	}
 	if len(j.suspects) > 0 || !now.Before(j.nextAges) {
@@ -172,6 +172,7 @@ func (j *Detector) checkAges(now, published time.Time) {
 		j.declareDead(now, &suspicion{id: e.ID, entry: e, since: now}, stale.Silent)
 	}
 	j.bound = j.detector.Limit(j.ages)
+	j.bound.Slack = min(j.slack, j.bound.Floor)
 	var oldest time.Duration
 	for i := range j.ages {
 		a := &j.ages[i]
@@ -200,10 +201,10 @@ func (j *Detector) checkClient(now time.Time, e *view.Entry) (dead bool) {
 	switch {
 	case e.State != view.Alive && e.State != view.Late:
 		return false
-	case e.Age(now) > clientLimit(e, clientDead):
+	case e.Age(now) > j.clientLimit(e, clientDead):
 		return true
 	}
-	j.late(now, e, e.Age(now) > clientLimit(e, clientLate))
+	j.late(now, e, e.Age(now) > j.clientLimit(e, clientLate))
 	return false
 }
 

@@ -167,5 +167,5 @@ func (j *Detector) unrefuted(now time.Time, s *suspicion) bool {
 		return false
 	}
 	return !now.Before(s.until) &&
-		(j.cfg.Silent || j.Quiet || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
+		(j.cfg.Silent || j.Quiet > 0 || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
 }

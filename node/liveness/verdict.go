@@ -45,7 +45,7 @@ func (j *Detector) Verdict(e *view.Entry) *Verdict {
 func (j *Detector) verdictOn(now time.Time, s *suspicion, why stale.Reason) Verdict {
 	e := s.entry
 	if !e.Server() {
-		return Verdict{At: now, Cause: CauseNoCalls, Age: e.Age(now), Limit: clientLimit(e, clientDead)}
+		return Verdict{At: now, Cause: CauseNoCalls, Age: e.Age(now), Limit: j.clientLimit(e, clientDead)}
 	}
 	v := Verdict{
 		At: now, Age: e.Age(now), Limit: j.limitOf(e), Own: j.detector.Own(e.ID, e.Period),

@@ -26,6 +26,10 @@ type Age struct {
 	Suspect bool          // also past Own times the tolerance factor, so it should be probed
 }
 
+func (a *Age) allowed(stretch float64) time.Duration {
+	return round(float64(a.Own)*stretch + float64(a.Slack))
+}
+
 // A Bound is a failure threshold and the figures that it was computed from.
 type Bound struct {
 	Limit   time.Duration
@@ -33,7 +37,8 @@ type Bound struct {
 	StdDev  time.Duration // population standard deviation of the trusted ages
 	N       int           // number of trusted ages
 	Stretch float64       // the tolerance factor; 0 under the basic rule
-	Floor   time.Duration // lower bound of Limit: Stretch times the median interval; 0 under the basic rule
+	Slack   time.Duration // the part of Floor that allows for slow gossip
+	Floor   time.Duration // lower bound of Limit: Stretch times the median interval, plus slack; 0 under the basic rule
 }
 
 // Limit computes the failure threshold and fills in the results for each element of ages. ages
@@ -45,11 +50,11 @@ func (d *Detector) Limit(ages []Age) Bound {
 	d.paces = d.paces[:0]
 	b := Bound{Stretch: d.tolerance(), Floor: d.cfg.Least}
 	for i := range ages {
-		ages[i].Own = d.Own(ages[i].ID, ages[i].Period) + times(ages[i].Slack, 1/b.Stretch)
-		d.paces = append(d.paces, ages[i].Own)
+		ages[i].Own = d.Own(ages[i].ID, ages[i].Period)
+		d.paces = append(d.paces, ages[i].allowed(b.Stretch))
 	}
 	if len(ages) > 0 {
-		b.Floor = max(b.Floor, times(nth(d.paces, len(d.paces)/2), b.Stretch))
+		b.Floor = max(b.Floor, nth(d.paces, len(d.paces)/2))
 	}
 	list, cutoff := d.trust(ages, b.Floor)
 	b.N, b.Mean, b.StdDev = list.n, round(list.mean), round(list.deviation())
@@ -58,7 +63,7 @@ func (d *Detector) Limit(ages []Age) Bound {
 		a := &ages[i]
 		a.Trusted = a.Age <= cutoff
 		a.Late = a.Age > b.Limit
-		a.Suspect = a.Late && a.Age > times(a.Own, b.Stretch)
+		a.Suspect = a.Late && a.Age > a.allowed(b.Stretch)
 	}
 	return b
 }

@@ -9,14 +9,15 @@ import (
 
 // StalenessView is the failure threshold and the heartbeat ages that it is computed from.
 type StalenessView struct {
-	LimitMS  int64     `json:"limit_ms"`
-	MeanMS   float64   `json:"mean_ms"`
-	SdMS     float64   `json:"sd_ms"`
-	N        uint32    `json:"n"`
-	Stretch  float64   `json:"stretch"`
-	FloorMS  int64     `json:"floor_ms"`
-	Isolated bool      `json:"isolated"`
-	Peers    []AgeView `json:"peers"`
+	LimitMS     int64     `json:"limit_ms"`
+	MeanMS      float64   `json:"mean_ms"`
+	SdMS        float64   `json:"sd_ms"`
+	N           uint32    `json:"n"`
+	Stretch     float64   `json:"stretch"`
+	FloorMS     int64     `json:"floor_ms"`
+	AllowanceMS int64     `json:"allowance_ms"`
+	Isolated    bool      `json:"isolated"`
+	Peers       []AgeView `json:"peers"`
 }
 
 // AgeView is one peer's heartbeat age and the evidence against the peer.
@@ -40,7 +41,7 @@ func stalenessOf(s *adminpb.Snapshot) StalenessView {
 	self := s.GetSelf()
 	view := StalenessView{
 		LimitMS: self.GetLimitMs(), MeanMS: self.GetMeanMs(), SdMS: self.GetSdMs(), N: self.GetLimitN(), Stretch: self.GetStretch(),
-		FloorMS: self.GetFloorMs(), Isolated: self.GetIsolated(), Peers: []AgeView{},
+		FloorMS: self.GetFloorMs(), AllowanceMS: self.GetAllowanceMs(), Isolated: self.GetIsolated(), Peers: []AgeView{},
 	}
 	for _, p := range s.GetPeers() {
 		if p.GetMode() == ModeServer {

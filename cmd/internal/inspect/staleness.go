@@ -69,7 +69,7 @@ func stalenessFields(s api.StalenessView) []cli.Field {
 		{Label: "threshold", Value: limit},
 		{Label: "mean", Value: fmt.Sprintf("%s (standard deviation %s, from %s)",
 			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "heartbeat age"))},
-		{Label: "floor", Value: fmt.Sprintf("%s (median heartbeat interval x %.2f)", cli.Milliseconds(s.FloorMS), s.Stretch)},
+		{Label: "floor", Value: fmt.Sprintf("%s (median heartbeat interval x %.2f%s)", cli.Milliseconds(s.FloorMS), s.Stretch, allowance(s.AllowanceMS))},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	}
 }
@@ -92,4 +92,11 @@ var ageListing = cli.Listing[api.AgeView]{
 		}},
 	},
 	Name: func(v api.AgeView) string { return v.Name },
+}
+
+func allowance(ms int64) string {
+	if ms == 0 {
+		return ""
+	}
+	return ", plus " + cli.Milliseconds(ms) + " because the network is idle or this node is quiet"
 }
