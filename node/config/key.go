@@ -122,7 +122,7 @@ var table = []Key{
 		Path: "gossip.interval", Type: Duration, Live: true, Rule: "100ms to 1h",
 		Doc: "How often this node starts a gossip exchange. While nothing changes, the node waits up to ten " +
 			"times as long, but at most 10s. A shorter interval uses more bandwidth and CPU. If this and " +
-			"`signature.period` are both at least 10s, the node is quiet: peers call it at this pace.",
+			"signature.period are both at least 10s, the node is quiet: peers call it at this pace.",
 		field: func(c *Config) any { return &c.Gossip.Interval }, check: within(100*time.Millisecond, time.Hour),
 	},
 	{
