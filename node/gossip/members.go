@@ -362,7 +362,7 @@ func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bo
 			k++
 		}
 		there := k < len(all) && all[k] == a.ID
-		if there && held[k].State != view.Dead && held[k].State != view.Unheard && !m.awaitsRelay(held[k]) {
+		if there && held[k].State != view.Dead && held[k].State != view.Unheard && !m.awaitsRelay(now, held[k]) {
 			continue
 		}
 		fallen = fallen || there && held[k].State == view.Dead
@@ -408,7 +408,9 @@ func (m *Machine) Withdraw() { m.left = true }
 func (m *Machine) Meet(now time.Time, record *view.Contact, resp JoinResponse) {
 	m.recordMember(now, record, true)
 	if resp.Beat.Sequence == 0 && !resp.Active {
-		return // it is withdrawn and about to exit, and introduces itself when it starts
+		// It is withdrawn and about to exit. When it starts, it may have no route to any member.
+		m.cache.heard(now, record, m.view)
+		return
 	}
 	m.learn(now, record.ID, record)
 	m.joined(now, &call{to: record.ID}, resp)
