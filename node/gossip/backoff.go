@@ -38,6 +38,7 @@ type peerState struct {
 	witnessed time.Time    // when it last tested this node's addresses because it seemed unable to connect
 	called    time.Time    // when it last called this node
 	relayed   time.Time    // when its relays last changed
+	followed  bool         // this node has checked whether those relays can call it
 	relay     relayBackoff // as a relay for this node
 
 	summary  summary.Peer

@@ -43,14 +43,21 @@ type reachability struct {
 	good    int    // successful tests since then
 	routine bool   // the latest test succeeded, so the next one asks only one peer
 	slow    int    // consecutive tests in which a handshake timed out
+
+	callers []*caller     // the peers that have failed, oldest first
+	unasked bool          // none of them could be asked at the latest round
+	pause   time.Duration // doubles with each relay that a caller cannot reach
+	resume  time.Time     // when to try an untested relay again
 }
 
-// A trial is one peer's part in a test.
+// A trial is one peer's part in a test of this node's addresses, or of a relay's.
 type trial struct {
 	peer     pki.ID
 	name     string
-	queue    []string // addresses that are still to be tried
-	open     int      // requests in flight
+	relay    *view.Contact // nil for this node
+	doubted  bool          // the peer seemed unable to connect
+	queue    []string      // addresses that are still to be tried
+	open     int           // requests in flight
 	failures []DialFailure
 	reached  bool
 	unclear  bool // a request went unanswered, which is no evidence
@@ -66,9 +73,9 @@ func (m *Machine) noteCall(now time.Time, peer pki.ID) {
 	}
 }
 
-// doubtReach schedules a test because peer seems unable to connect to this node.
+// doubtReach schedules a test because peer seems unable to connect to this node, even through its relays.
 func (m *Machine) doubtReach(peer pki.ID) {
-	if m.reach.failed == nil && m.reach.doubter.IsZero() {
+	if m.reach.doubter.IsZero() {
 		m.reach.doubter = peer
 	}
 }
@@ -88,7 +95,11 @@ func (m *Machine) testReach(now time.Time) {
 	if len(m.active.ids) == 0 || len(r.trials) > 0 || m.verifyingObserved() {
 		return
 	}
-	switch {
+	unasked := r.failed != nil && m.callersThat(askable) == 0
+	if unasked && !r.unasked { // a new relay needs a caller to test it
+		r.next = now
+	}
+	switch r.unasked = unasked; {
 	case r.next.IsZero():
 		r.next = now.Add(reachFirst - 2*roundSlack) // the next round
 		return
@@ -118,8 +129,27 @@ func (m *Machine) findDoubter(now time.Time) bool {
 		if now.Sub(latest(a.called, a.linked)) > limit && now.Sub(a.witnessed) >= reachEvery && !m.quiet() && !m.quietPeer(m.active.ids[i]) {
 			m.doubtReach(m.active.ids[i])
 		}
+		if e := m.linked(i); e != nil && len(e.Relays) > 0 && !a.followed && m.reach.doubter.IsZero() {
+			a.followed = true
+			m.doubtRelaysOf(e)
+		}
 	}
 	return !m.reach.doubter.IsZero()
+}
+
+// doubtRelaysOf schedules a test by a peer's relay that has never called this node. The peer may be a
+// neighbor, and in a large site most members are not active peers of the caller that is cut off.
+func (m *Machine) doubtRelaysOf(peer *view.Entry) {
+	for _, e := range m.view.Entries() {
+		if relaysFor(e, peer) && askable(e) && latest(m.peerState(e.ID).called, m.peerState(e.ID).witnessed).IsZero() {
+			m.doubtReach(e.ID)
+		}
+	}
+}
+
+// relaysFor reports whether the edge lists an address of e as its relay.
+func relaysFor(e, edge *view.Entry) bool {
+	return e.OffersRelay && slices.ContainsFunc(edge.Relays, func(r view.Relay) bool { return slices.Contains(e.Addresses, r.Address) })
 }
 
 func (m *Machine) testsReach() bool {
@@ -142,6 +172,9 @@ func (m *Machine) witnesses(now time.Time) []*view.Entry {
 	}
 	if len(peers) == 0 {
 		return nil
+	}
+	if e := m.view.Get(m.reach.doubter); e != nil && e != peers[0] && m.mayWitness(e) {
+		return []*view.Entry{peers[0], e}
 	}
 	if second := m.secondWitness(now, peers[0], peers[1:]); second != nil && !m.reach.routine {
 		return []*view.Entry{peers[0], second}
@@ -166,17 +199,23 @@ func (m *Machine) secondWitness(now time.Time, first *view.Entry, others []*view
 	return cmp.Or(others...)
 }
 
-// likelyFailure returns the peer that failed before or has caused a doubt, or else one that may have
+// likelyFailure returns a peer that failed before or has caused a doubt, or else one that may have
 // no IP version in common with this node. It returns nil if there is none.
 func (m *Machine) likelyFailure() *view.Entry {
-	id := m.reach.doubter
-	if m.reach.failed != nil {
-		id = m.reach.failed.peer
+	ids := lists.Map(m.reach.callers, func(c *caller) pki.ID { return c.id })
+	if t := m.reach.failed; t != nil {
+		ids = slices.Insert(ids, min(m.reach.good, 1)*len(ids), t.peer) // once it has succeeded, the others come first
 	}
-	if e := m.view.Get(id); e != nil && e.Server() && e.State == view.Alive && (!e.Unreachable || m.otherFamily(e)) {
-		return e
+	for _, id := range append(ids, m.reach.doubter) {
+		if e := m.view.Get(id); e != nil && m.mayWitness(e) {
+			return e
+		}
 	}
 	return m.otherFamilyPeer()
+}
+
+func (m *Machine) mayWitness(e *view.Entry) bool {
+	return e.Server() && e.State == view.Alive && (!e.Unreachable || m.otherFamily(e))
 }
 
 // otherFamily reports whether a peer and this node advertise no IP version in common.
@@ -192,7 +231,7 @@ func (m *Machine) otherFamilyPeer() *view.Entry {
 // the peer tries the others, and the first one again.
 func (m *Machine) beginTrial(now time.Time, e *view.Entry) *trial {
 	t, addresses := &trial{peer: e.ID, name: e.Name}, m.reach.addresses
-	if e.ID == m.reach.doubter {
+	if t.doubted = e.ID == m.reach.doubter; t.doubted {
 		m.peerState(e.ID).witnessed = now
 	}
 	if e.Unreachable { // it cannot even be asked
@@ -219,7 +258,11 @@ func (m *Machine) trialAnswered(now time.Time, t *trial, address string, resp *R
 	if t.over() || m.left {
 		return
 	}
+	defer m.tendRelays(now)
 	switch t.open--; {
+	case t.relay != nil:
+		m.relayTested(now, t, address, resp)
+		return
 	case resp == nil:
 		t.unclear = true
 	case resp.Error == "":
@@ -232,7 +275,6 @@ func (m *Machine) trialAnswered(now time.Time, t *trial, address string, resp *R
 		m.continueTrial(now, t, reachAtOnce)
 	}
 	m.concludeReach(now)
-	m.tendRelays(now)
 }
 
 // concludeReach ends the test once all of its trials are over, and schedules the next.
@@ -247,7 +289,11 @@ func (m *Machine) concludeReach(now time.Time) {
 		r.slow = 0
 	}
 	reached := slices.ContainsFunc(trials, func(t *trial) bool { return t.reached })
-	failed := slices.IndexFunc(trials, func(t *trial) bool { return !t.reached && !t.unclear && (!t.slow || r.slow >= reachGood) })
+	fails := func(t *trial) bool { return !t.reached && !t.unclear && (!t.slow || r.slow >= reachGood) }
+	failed := slices.IndexFunc(trials, fails)
+	for _, t := range trials {
+		m.noteCaller(t, fails(t))
+	}
 	switch {
 	case !slices.Equal(r.addresses, m.ownRecord.Addresses): // the next round tests the new ones
 	case r.routine && !reached:
@@ -266,7 +312,7 @@ func (m *Machine) concludeReach(now time.Time) {
 	case r.failed != nil && len(m.relays.links) > 0 && r.good+1 < reachGood:
 		r.good, r.retry, r.next = r.good+1, 0, now.Add(reachConfirm)
 	default:
-		r.decided, r.retry, r.failed, r.routine = true, 0, nil, true
+		r.decided, r.retry, r.failed, r.callers, r.routine = true, 0, nil, nil, true
 	}
 }
 

@@ -23,11 +23,12 @@ func (m *Machine) chooseRelay(now time.Time) *view.Entry {
 	if e := m.otherFamilyPeer(); e != nil {
 		need = familiesOf(e.Addresses)
 	}
+	unserved := m.unserved(now)
 	for _, e := range m.view.Entries() {
 		if !m.mayRelay(now, e) {
 			continue
 		}
-		if rank := m.rankRelay(e, need); len(best) == 0 || rank > bestRank {
+		if rank := m.rankRelay(e, need, unserved); len(best) == 0 || rank > bestRank {
 			best, bestRank = []*view.Entry{e}, rank
 		} else if rank == bestRank {
 			best = append(best, e)
@@ -51,30 +52,27 @@ func (m *Machine) mayRelay(now time.Time, e *view.Entry) bool {
 		now.Before(m.peerState(e.ID).relay.next) || !m.cfg.Relay.allows(e.Contact) {
 		return false
 	}
-	if !m.cfg.Relay.auto() || m.isWitness(e) {
+	if !m.cfg.Relay.auto() {
 		return true
 	}
-	if witness := m.view.Get(m.reach.failed.peer); witness != nil && m.otherFamily(witness) &&
-		familiesOf(e.Addresses)&familiesOf(witness.Addresses) == 0 {
-		return false // the witness could not connect to it either
+	yes, open := m.reachers(now, e.Contact)
+	if now.Before(m.reach.resume) {
+		open = 0
+	} else if len(e.Relays) > 0 { // some peer cannot reach it, so it is a last resort
+		open &^= m.served(now, nil)
 	}
-	// A neighbor that can call this node is behind the same NAT.
-	return m.peerState(e.ID).called.IsZero() ||
-		slices.ContainsFunc(e.Addresses, func(a string) bool { return view.IsPublic(a) || !sameSubnet(a, m.ownRecord.Addresses) })
+	return m.improves(now, yes|open)
 }
 
-func (m *Machine) isWitness(e *view.Entry) bool {
-	return m.reach.failed != nil && m.reach.failed.peer == e.ID
-}
-
-// rankRelay returns a number that is higher for a better candidate. Need is the IP version that some
-// peer has and this node lacks, if there is one.
-func (m *Machine) rankRelay(e *view.Entry, need families) (rank int) {
+// rankRelay returns a number that is higher for a candidate to try earlier. Need is the IP version that
+// some peer has and this node lacks, if there is one.
+func (m *Machine) rankRelay(e *view.Entry, need families, unserved []*view.Entry) (rank int) {
 	public := slices.ContainsFunc(e.Addresses, view.IsPublic)
-	apart := !slices.ContainsFunc(m.relays.links, func(l *relayLink) bool {
-		return sameSubnet(relayAddresses(l.record, l.Dialed)[0], e.Addresses)
-	})
-	for _, good := range []bool{familiesOf(e.Addresses)&need != 0, public, !public && m.isWitness(e), apart} {
+	caller := m.callersThat(func(c *view.Entry) bool { return c == e }) != 0
+	sure := m.reach.pause > 0 && // a guess has failed
+		slices.ContainsFunc(unserved, func(c *view.Entry) bool { return c == e || relaysFor(e, c) })
+	apart := !slices.ContainsFunc(m.relays.links, func(l *relayLink) bool { return sameSubnet(m.relayAddresses(l)[0], e.Addresses) })
+	for _, good := range []bool{sure, familiesOf(e.Addresses)&need != 0, len(e.Relays) == 0, public, !public && caller, apart} {
 		if rank *= 2; good {
 			rank++
 		}
@@ -82,23 +80,31 @@ func (m *Machine) rankRelay(e *view.Entry, need families) (rank int) {
 	return rank
 }
 
-// relayAddresses returns the one or two addresses of a relay that callers should dial. It prefers
-// public ones, then the one that this node dialed, and a second IP version.
-func relayAddresses(relay *view.Contact, dialed string) []string {
+// rankAddresses sorts a relay's addresses: those that callers have reached, public ones, and then the
+// one that this node dialed.
+func rankAddresses(relay *view.Contact, dialed string, reached []string) []string {
 	rank := func(address string) (rank int) {
-		if !view.IsPublic(address) {
-			rank += 2
-		}
-		if address != dialed {
-			rank++
+		for _, good := range []bool{slices.Contains(reached, address), view.IsPublic(address), address == dialed} {
+			if rank *= 2; good {
+				rank++
+			}
 		}
 		return rank
 	}
-	all := slices.Clone(relay.Addresses)
-	slices.SortStableFunc(all, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
-	second := slices.IndexFunc(all, func(a string) bool { return familyOf(a) != familyOf(all[0]) })
-	if second < 0 && all[0] != dialed {
-		second = slices.Index(all, dialed)
+	return slices.SortedStableFunc(slices.Values(relay.Addresses), func(a, b string) int { return rank(b) - rank(a) })
+}
+
+// relayAddresses returns the one or two addresses of a relay that callers should dial. The second is
+// the best one that may serve other callers than the first, or else the one that this node dialed.
+func (m *Machine) relayAddresses(l *relayLink) []string {
+	reached := lists.Map(m.reach.callers, func(c *caller) string { return c.verdicts[l.record.ID].address })
+	all := rankAddresses(l.record, l.Dialed, reached)
+	second := slices.IndexFunc(all, func(a string) bool {
+		return a != all[0] && (slices.Contains(reached, a) || familyOf(a) != familyOf(all[0]) ||
+			view.IsPublic(a) && (a == l.Dialed || !view.IsPublic(all[0])))
+	})
+	if second < 0 && all[0] != l.Dialed {
+		second = slices.Index(all, l.Dialed)
 	}
 	if second < 0 {
 		return all[:1]
@@ -109,6 +115,11 @@ func relayAddresses(relay *view.Contact, dialed string) []string {
 // whyNoRelay explains why the node has fewer relays than it wants.
 func (m *Machine) whyNoRelay(now time.Time) string {
 	var reasons []string
+	for _, c := range m.reach.callers {
+		if e := m.view.Get(c.id); len(c.verdicts) > 0 && slices.Contains(m.unserved(now), e) && askable(e) {
+			reasons = append(reasons, e.Name+" can connect neither to this node nor to the relays that it has tried")
+		}
+	}
 	for _, e := range m.view.Entries() {
 		if a := m.peerStates[e.ID]; a != nil && m.failedAsRelay(now, e.ID, a) && !e.State.Fallen() && m.cfg.Relay.allows(e.Contact) {
 			reasons = append(reasons, e.Name+": "+a.relay.reason)

@@ -58,8 +58,8 @@ func (m *Machine) relayStatus(now time.Time) RelayStatus {
 			continue
 		}
 		s.Relays = append(s.Relays, Relay{
-			ID: l.record.ID, Name: l.record.Name, Addresses: relayAddresses(l.record, l.Dialed),
-			Register: l.registerAddress(), Throttled: l.throttled(now), Since: l.since,
+			ID: l.record.ID, Name: l.record.Name, Addresses: m.relayAddresses(l),
+			Register: m.registerAddress(l), Throttled: l.throttled(now), Since: l.since,
 		})
 	}
 	if len(s.Relays) < m.wantRelays() {

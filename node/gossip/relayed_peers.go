@@ -33,7 +33,7 @@ func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Rela
 		return
 	}
 	a := m.peerState(e.ID)
-	a.relayed, a.next = now, time.Time{}
+	a.relayed, a.next, a.followed = now, time.Time{}, false
 	m.effects.Rerouted = append(m.effects.Rerouted, e.ID)
 	m.distances.ContactsChanged()
 	if e.Unreachable && len(e.Relays) > 0 && liveness.Monitored(e) && !m.left {

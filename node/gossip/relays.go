@@ -60,9 +60,11 @@ type relays struct {
 	nextPin time.Time
 }
 
-// A relayLink is a relay that this node uses or is connecting to.
+// A relayLink is a relay that this node uses, is connecting to, or is having its callers test.
 type relayLink struct {
 	record *view.Contact
+	trial  *trial // the latest test by a caller
+	chosen bool   // it has passed a test, or is named in relay.use
 	asked  time.Time
 	since  time.Time // when it accepted this node; zero until then
 	slowed time.Time // when it last began to throttle
@@ -96,10 +98,14 @@ func (r *relays) find(id pki.ID) *relayLink {
 
 func (r *relays) working() []*relayLink { return lists.Filter(r.links, (*relayLink).up) }
 
+func (r *relays) chosen() []*relayLink {
+	return lists.Filter(r.links, func(l *relayLink) bool { return l.chosen })
+}
+
 // WantedRelays returns the relays to which the driver should keep a stream open. Effects.Relays
 // reports a change.
 func (m *Machine) WantedRelays() []*view.Contact {
-	return lists.Map(m.relays.links, func(l *relayLink) *view.Contact { return l.record })
+	return lists.Map(m.relays.chosen(), func(l *relayLink) *view.Contact { return l.record })
 }
 
 // RelayUp records that a relay has accepted this node, or that the state of its stream has changed.
@@ -176,9 +182,9 @@ func (m *Machine) wantRelays() int {
 }
 
 // awaitsRelay reports whether to keep dialing a peer that has left. Normally such a peer calls when
-// it returns, but it cannot call a node that lacks a relay.
-func (m *Machine) awaitsRelay(e *view.Entry) bool {
-	return e.State == view.Left && e.OffersRelay && len(m.relays.links) < m.wantRelays()
+// it returns, but it cannot call a node that lacks a relay within its reach.
+func (m *Machine) awaitsRelay(now time.Time, e *view.Entry) bool {
+	return e.State == view.Left && e.OffersRelay && (len(m.relays.chosen()) < m.wantRelays() || slices.Contains(m.unserved(now), e))
 }
 
 // tendRelays drops and takes relays as needed, and updates the member record.
@@ -191,17 +197,32 @@ func (m *Machine) tendRelays(now time.Time) {
 			m.dropRelay(now, l, reason)
 		}
 	}
-	for len(m.relays.links) < m.wantRelays() {
+	if working := m.relays.working(); len(working) > MaxRelays {
+		spare := slices.MaxFunc(working, func(a, b *relayLink) int { return m.coverage(m.served(now, a)) - m.coverage(m.served(now, b)) })
+		m.dropRelay(now, spare, "more peers can connect to another relay")
+	}
+	for len(m.relays.links) < m.wantRelays() || m.seeksReplacement(now) {
 		e := m.chooseRelay(now)
 		if e == nil {
 			break
 		}
-		m.relays.links, m.effects.Relays = append(m.relays.links, &relayLink{record: e.Contact, asked: now}), true
-		m.relays.nextPin = time.Time{}
+		m.relays.links = append(m.relays.links, &relayLink{record: e.Contact, asked: now})
+	}
+	for _, l := range m.relays.links {
+		if yes, _ := m.reachers(now, l.record); !l.chosen && (!m.cfg.Relay.auto() || m.improves(now, yes)) {
+			l.chosen, m.effects.Relays, m.relays.nextPin = true, true, time.Time{}
+		}
+		m.testRelay(now, l)
 	}
 	m.announceRelays(now)
 	m.warnLacking(now)
 	m.reach.settled = m.reach.settled || !m.RelaysPending(now)
+}
+
+// seeksReplacement reports whether to try one more relay, because a caller can reach none of the others.
+func (m *Machine) seeksReplacement(now time.Time) bool {
+	return m.cfg.Relay.auto() && len(m.relays.links) == MaxRelays && len(m.relays.working()) == MaxRelays && len(m.unserved(now)) > 0 &&
+		!slices.ContainsFunc(m.relays.links, func(l *relayLink) bool { _, open := m.reachers(now, l.record); return open != 0 })
 }
 
 // reviewRelay reports whether to drop a relay, and why.
@@ -224,15 +245,16 @@ func (m *Machine) reviewRelay(now time.Time, l *relayLink) (reason string, drop 
 	default:
 		m.effects.Relays = m.effects.Relays || e.Contact != l.record
 		l.record = e.Contact
-		return "", false
+		yes, open := m.reachers(now, l.record)
+		return "", !l.chosen && m.cfg.Relay.auto() && !m.improves(now, yes|open)
 	}
 }
 
 // offersRelay reports whether this node should offer to relay. One that some peer cannot reach does
-// so only if it has a public address and another peer can.
+// so only if it has edges, or if another peer can and it may be public. Edges test the offer.
 func (m *Machine) offersRelay() bool {
 	return m.cfg.Relay.Offer && m.mode() == pki.Server &&
-		(m.reach.failed == nil || m.reach.partly && slices.ContainsFunc(m.cfg.Addresses, view.IsPublic))
+		(m.reach.failed == nil || len(m.relays.edges) > 0 || m.reach.partly && slices.ContainsFunc(m.cfg.Addresses, view.IsPublic))
 }
 
 // announceRelays publishes a member record if the relays or the offer to relay have changed.
@@ -241,7 +263,7 @@ func (m *Machine) announceRelays(now time.Time) {
 	var list []view.Relay
 	for i := range view.MaxRelays / MaxRelays { // each relay's best address comes first
 		for _, l := range r.working() {
-			addresses := relayAddresses(l.record, l.Dialed)
+			addresses := m.relayAddresses(l)
 			if i < len(addresses) && !slices.ContainsFunc(list, func(r view.Relay) bool { return r.Address == addresses[i] }) {
 				list = append(list, view.Relay{Address: addresses[i], Throttled: l.throttled(now)})
 			}
@@ -321,11 +343,11 @@ func (m *Machine) freeSlotForDirect(now time.Time, e *view.Entry) {
 }
 
 // registerAddress returns the address of the relay's registration port, or "" if it has none.
-func (l *relayLink) registerAddress() string {
+func (m *Machine) registerAddress(l *relayLink) string {
 	if l.RegisterPort == 0 {
 		return ""
 	}
-	gossip := relayAddresses(l.record, l.Dialed)[0]
+	gossip := m.relayAddresses(l)[0]
 	return gossip[:strings.LastIndexByte(gossip, ':')+1] + strconv.Itoa(int(l.RegisterPort))
 }
 
@@ -334,7 +356,7 @@ func (l *relayLink) registerAddress() string {
 func (m *Machine) TokenAddresses(own []string) []string {
 	var relays []string
 	for _, l := range m.relays.working() {
-		if a := l.registerAddress(); a != "" && !slices.Contains(own, a) && !slices.Contains(relays, a) {
+		if a := m.registerAddress(l); a != "" && !slices.Contains(own, a) && !slices.Contains(relays, a) {
 			relays = append(relays, a)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -38,16 +39,24 @@ func newBench(t *testing.T, seed uint64, peers ...string) bench {
 	return b
 }
 
-// test runs one test of reachability. Answer returns nil for a request that gets no response.
+// test runs one test of reachability. Answer returns nil for a request that gets no response. Every
+// peer can connect to every other, except at the addresses in 192.168.0.0/16.
 func (b bench) test(answer func(peer string) *ReachResponse) {
 	b.reach.next = startTime
 	b.testReach(startTime)
 	for sends := b.Effects().Sends; len(sends) > 0; sends = b.Effects().Sends {
 		for _, s := range sends {
-			if _, ok := s.Request.(ReachRequest); !ok {
+			req, ok := s.Request.(ReachRequest)
+			if !ok {
 				continue
 			}
-			if resp := answer(b.Held(s.To).Name); resp != nil {
+			if e := lists.Find(b.view.Entries(), func(e *view.Entry) bool { return slices.Contains(e.Addresses, req.Address) }); e != nil {
+				resp := ReachResponse{Error: "expected node " + b.ID().String() + ", found " + e.ID.String()}
+				if strings.HasPrefix(req.Address, "192.168.") || familyOf(req.Address)&familiesOf(b.Held(s.To).Addresses) == 0 {
+					resp.Error = "timeout"
+				}
+				b.Reply(startTime, s.Call, resp)
+			} else if resp := answer(b.Held(s.To).Name); resp != nil {
 				b.Reply(startTime, s.Call, *resp)
 			} else {
 				b.Fail(startTime, s.Call, Unanswered)
@@ -153,14 +162,19 @@ func TestEvidenceForRelays(t *testing.T) {
 }
 
 func TestRelayAddresses(t *testing.T) {
-	for _, c := range []struct{ all, dialed, want string }{
-		{"10.0.0.1:1 172.17.0.1:1", "10.0.0.1:1", "10.0.0.1:1"},
-		{"172.17.0.1:1 10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"},
-		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "198.51.100.1:1 10.0.0.1:1"},
-		{"198.51.100.1:1 198.51.100.2:1 [2001:db8::1]:1", "198.51.100.2:1", "198.51.100.2:1 [2001:db8::1]:1"},
+	for _, c := range []struct{ all, dialed, reached, want string }{
+		{"10.0.0.1:1 172.17.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1"},
+		{"172.17.0.1:1 10.0.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1"},
+		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "", "198.51.100.1:1 10.0.0.1:1"},
+		{"198.51.100.1:1 198.51.100.2:1 [2001:db8::1]:1", "198.51.100.2:1", "", "198.51.100.2:1 [2001:db8::1]:1"},
+		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1 198.51.100.1:1"},
+		{"10.244.0.1:1 10.0.0.1:30001", "10.244.0.1:1", "10.0.0.1:30001", "10.0.0.1:30001 10.244.0.1:1"},
+		{"10.244.0.1:1 pod.svc:1 lb.example:1", "lb.example:1", "pod.svc:1", "pod.svc:1 lb.example:1"},
 	} {
-		if got := strings.Join(relayAddresses(&view.Contact{Addresses: strings.Fields(c.all)}, c.dialed), " "); got != c.want {
-			t.Errorf("%s, dialed at %s: got %s, want %s", c.all, c.dialed, got, c.want)
+		m := Machine{reach: reachability{callers: []*caller{{verdicts: map[pki.ID]verdict{{}: {address: c.reached}}}}}}
+		l := &relayLink{record: &view.Contact{Addresses: strings.Fields(c.all)}, RelayState: RelayState{Dialed: c.dialed}}
+		if got := strings.Join(m.relayAddresses(l), " "); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }

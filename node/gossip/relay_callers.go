@@ -1,0 +1,153 @@
+package gossip
+
+import (
+	"maps"
+	"math/bits"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxCallers is how many cut-off callers a node chooses its relays for.
+const maxCallers = 4
+
+// A caller is a peer that has failed to connect to this node. It stands for the members of its site,
+// and tests each relay for them, because no address reveals who can reach it.
+type caller struct {
+	id       pki.ID
+	verdicts map[pki.ID]verdict // by relay
+}
+
+// A verdict is the result of a caller's attempt to connect to a relay.
+type verdict struct {
+	address string        // at which it succeeded; empty if it failed
+	record  *view.Contact // the relay's at the time
+	expires time.Time     // of a failure
+}
+
+// A callerSet has bit i set for reachability.callers[i].
+type callerSet uint8
+
+// noteCaller records the outcome of a trial of this node's own addresses. Only a peer that has caused
+// a doubt displaces another caller or repeats its tests, so that a working setup costs nothing.
+func (m *Machine) noteCaller(t *trial, failed bool) {
+	r := &m.reach
+	known := slices.ContainsFunc(r.callers, func(c *caller) bool { return c.id == t.peer })
+	r.callers = slices.DeleteFunc(r.callers, func(c *caller) bool {
+		return m.view.Get(c.id) == nil || c.id == t.peer && (t.reached || failed && t.doubted)
+	})
+	if !failed || known && !t.doubted {
+		return
+	}
+	if len(r.callers) == maxCallers {
+		gone := slices.IndexFunc(r.callers, func(c *caller) bool { return m.view.Get(c.id).State.Fallen() })
+		if gone < 0 && !t.doubted {
+			return
+		}
+		r.callers = slices.Delete(r.callers, max(gone, 0), max(gone, 0)+1)
+	}
+	r.callers, r.pause, r.resume = append(r.callers, &caller{t.peer, map[pki.ID]verdict{}}), 0, time.Time{}
+}
+
+// callersThat returns the callers in the view that match.
+func (m *Machine) callersThat(match func(*view.Entry) bool) (set callerSet) {
+	for i, c := range m.reach.callers {
+		if e := m.view.Get(c.id); e != nil && match(e) {
+			set |= 1 << i
+		}
+	}
+	return set
+}
+
+func askable(e *view.Entry) bool { return e.State == view.Alive && !e.Unreachable }
+
+// reachers returns the callers that can connect to a relay, and those that have yet to be asked.
+func (m *Machine) reachers(now time.Time, relay *view.Contact) (yes, open callerSet) {
+	for i, c := range m.reach.callers {
+		switch e, v := m.view.Get(c.id), c.verdicts[relay.ID]; {
+		case e == nil:
+		case c.id == relay.ID || slices.Contains(relay.Addresses, v.address),
+			e.Unreachable && m.otherFamily(e) && familiesOf(e.Addresses)&familiesOf(relay.Addresses) != 0: // it cannot be asked
+			yes |= 1 << i
+		case askable(e) && (!now.Before(v.expires) || v.record.Incarnation != relay.Incarnation || !slices.Equal(v.record.Addresses, relay.Addresses)):
+			open |= 1 << i
+		}
+	}
+	return yes, open
+}
+
+// served returns the callers that can connect to a chosen relay other than except.
+func (m *Machine) served(now time.Time, except *relayLink) (set callerSet) {
+	for _, l := range m.relays.chosen() {
+		if yes, _ := m.reachers(now, l.record); l != except {
+			set |= yes
+		}
+	}
+	return set
+}
+
+// coverage returns how many of the callers are alive.
+func (m *Machine) coverage(set callerSet) int {
+	return bits.OnesCount8(uint8(set & m.callersThat(func(e *view.Entry) bool { return !e.State.Fallen() })))
+}
+
+// improves reports whether a relay that the callers in set can reach is worth a free slot, or that of
+// another relay. A replacement must raise the coverage, so the choice cannot oscillate.
+func (m *Machine) improves(now time.Time, set callerSet) bool {
+	chosen := m.relays.chosen()
+	return set != 0 && (len(chosen) < MaxRelays || slices.ContainsFunc(chosen, func(l *relayLink) bool {
+		return m.coverage(set|m.served(now, l)) > m.coverage(m.served(now, nil))
+	}))
+}
+
+// testRelay asks the next caller to dial a relay. The caller expects this node there, so its error
+// names the member that it found instead.
+func (m *Machine) testRelay(now time.Time, l *relayLink) {
+	if _, open := m.reachers(now, l.record); open != 0 && (l.trial == nil || l.trial.over()) {
+		addresses := rankAddresses(l.record, "", nil)
+		l.trial = &trial{peer: m.reach.callers[bits.TrailingZeros8(uint8(open))].id, relay: l.record, queue: append(addresses, addresses[0])}
+		m.continueTrial(now, l.trial, 1)
+	}
+}
+
+// relayTested records the outcome of one request of testRelay. The response is nil if there was none.
+func (m *Machine) relayTested(now time.Time, t *trial, address string, resp *ReachResponse) {
+	t.reached = resp != nil && strings.HasSuffix(resp.Error, "found "+t.relay.ID.String())
+	if t.slow = t.slow || resp == nil || resp.Slow; !t.reached {
+		m.continueTrial(now, t, 1) // in order, so that the best address wins
+	}
+	r := &m.reach
+	c := lists.Find(r.callers, func(c *caller) bool { return c.id == t.peer })
+	if c == nil || !t.over() {
+		return
+	}
+	maps.DeleteFunc(c.verdicts, func(id pki.ID, _ verdict) bool { return m.view.Get(id) == nil })
+	if t.reached {
+		c.verdicts[t.relay.ID] = verdict{address: address}
+		return
+	}
+	life := reachEvery
+	if t.slow {
+		life = reachConfirm
+	} else if m.served(now, nil)&(1<<slices.Index(r.callers, c)) == 0 {
+		life = reachDoubt
+	}
+	c.verdicts[t.relay.ID] = verdict{record: t.relay, expires: now.Add(life)}
+	r.pause = min(max(firstRetry, 2*r.pause), lastRetry)
+	r.resume = now.Add(r.pause)
+}
+
+// unserved returns the callers that can connect to none of the chosen relays, as far as is known.
+func (m *Machine) unserved(now time.Time) (peers []*view.Entry) {
+	served := m.served(now, nil)
+	for i, c := range m.reach.callers {
+		if e := m.view.Get(c.id); e != nil && served&(1<<i) == 0 {
+			peers = append(peers, e)
+		}
+	}
+	return peers
+}
