@@ -58,6 +58,9 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		}
 	}
 	for _, f := range p.Self.Forwards {
+		if p.Self.Status.Isolated {
+			blameIsolation(f)
+		}
 		c, failed := f.Failure()
 		switch {
 		case f.Listen == "" && noPeer != nil && c.Cause == health.CauseNoProvider:
@@ -81,6 +84,18 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		err = writeBalancers(a.Out, p)
 	}
 	return cmp.Or(err, cmp.Or(failures...))
+}
+
+// blameIsolation corrects the checks in which a provider lacks a role. An isolated node cannot fetch
+// grants, so the provider may well hold it.
+func blameIsolation(f api.ForwardView) {
+	for i, c := range f.Checks {
+		if c.Cause == health.CauseExcluded && slices.ContainsFunc(f.Allow, api.IsRole) {
+			c.Cause, c.Message = health.CauseUnreachable, "this node cannot connect to any member, so it may not know the provider's roles"
+			c.Advice = "on this node, run g2g doctor; g2g why " + c.Provider + " shows each address and relay that failed"
+			f.Checks[i] = c
+		}
+	}
 }
 
 // writeBalancers prints a table of providers for each balancer.

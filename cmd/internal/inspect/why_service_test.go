@@ -1,0 +1,17 @@
+package inspect
+
+import (
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+func TestIsolatedNodeDoesNotBlameARole(t *testing.T) {
+	for entry, want := range map[string]health.Cause{"role:web": health.CauseUnreachable, "g2gn1_other": health.CauseExcluded} {
+		f := api.ForwardView{Allow: []string{entry}, Checks: []health.Check{{Cause: health.CauseExcluded}}}
+		if blameIsolation(f); f.Checks[0].Cause != want {
+			t.Errorf("with %s in the allow list: %+v", entry, f.Checks[0])
+		}
+	}
+}
