@@ -317,7 +317,7 @@ func (c peerCredentials) verifyMember(open *connection) error {
 		if c.via != "" { // a relay serves the connections that are not for one of its edges
 			return fmt.Errorf("node %s is not connected to this relay", c.expected.Short())
 		}
-		return fmt.Errorf("expected node %s, found %s", c.expected, found)
+		return fmt.Errorf("expected node %s, found %s", c.expected, found) // wire format in a response to Reach
 	}
 	member, err := open.verifyMember(c.source.Trust(), time.Now())
 	if err != nil {

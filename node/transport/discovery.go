@@ -7,12 +7,18 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Found checks that the given node is at address by completing a handshake and disconnecting.
-func Found(ctx context.Context, c PoolConfig, address string, node pki.ID) error {
-	return peerCredentials{source: c.Source, registry: c.Registry, expected: node}.find(ctx, c.Dial, address)
+// Found checks that the given node is at one of [view.Paths] by completing a handshake and disconnecting.
+func Found(ctx context.Context, c PoolConfig, path string, node pki.ID) error {
+	creds := peerCredentials{source: c.Source, registry: c.Registry, expected: node}
+	address, relayed := view.SplitPath(path)
+	if relayed {
+		creds.via = address
+	}
+	return creds.find(ctx, c.Dial, address)
 }
 
 func (c peerCredentials) find(ctx context.Context, dial Dialer, address string) error {

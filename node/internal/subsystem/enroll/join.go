@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -232,7 +231,11 @@ func (e *Enroller) joinOnce(ctx context.Context, token credential, addresses []s
 	for _, address := range addresses {
 		out, err := e.register(ctx, token, address, p)
 		if err == nil {
-			return joinedBy(out, address), nil
+			joined := joinedBy(out)
+			if token.signRoot == nil && !token.Standing() { // the others have already called a member
+				joined.Advice = e.checkGossipPorts(ctx, out, address)
+			}
+			return joined, nil
 		}
 		if errors.Is(err, errNotSaved) {
 			return admin.Joined{}, fmt.Errorf("join: %w", err) // another address would not help
@@ -255,27 +258,43 @@ func (e *Enroller) joinOnce(ctx context.Context, token credential, addresses []s
 	return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)
 }
 
-func joinedBy(out transport.Outcome, address string) admin.Joined {
+func joinedBy(out transport.Outcome) admin.Joined {
 	return admin.Joined{
 		Network: out.Genesis.Network(), Acceptor: out.Acceptor.ID, Nominator: out.Chain.Nominator(),
 		Mode: out.Chain.Mode(), Depth: out.Chain.Depth(), Warning: out.Warning, Observed: out.Observed,
-		Advice: acceptorAdvice(out.Acceptor, address, out.Observed),
 	}
 }
 
-// acceptorAdvice detects an acceptor that was reached over the internet at address, but does not know
-// its public address. That is the default on a cloud VM.
-func acceptorAdvice(acceptor *view.Contact, address, observed string) string {
+// checkGossipPorts returns advice if a node that has registered at address can connect neither to its
+// acceptor nor to a member that it introduced, as behind a forwarded port. It blocks for up to peekTimeout.
+func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, address string) string {
 	host, _, _ := net.SplitHostPort(address)
-	public := func(host string) bool {
-		ip, err := netip.ParseAddr(host)
-		return err == nil && view.IsPublic(netip.AddrPortFrom(ip, 0).String())
-	}
-	if !public(host) && !public(observed) || len(acceptor.Relays) > 0 || slices.ContainsFunc(acceptor.Addresses, view.IsPublic) {
+	dialedBack := out.Chain.Mode() == pki.Server && out.Warning == ""
+	if dialedBack && slices.ContainsFunc(out.Acceptor.Addresses, func(a string) bool { return strings.HasPrefix(a, net.JoinHostPort(host, "")) }) {
 		return ""
 	}
-	return fmt.Sprintf("%s accepted this node at %s, but advertises only %s, which this node probably cannot reach; "+
-		"set gossip.advertise on %[1]s to its public address", acceptor.Name, address, strings.Join(acceptor.Addresses, ", "))
+	limited, cancel := context.WithTimeout(ctx, peekTimeout)
+	defer cancel()
+	pool := transport.PoolConfig{Source: e.Self, Registry: e.Self.Member().Registry, Dial: e.Dialer.Dial}
+	members := append([]*view.Contact{out.Acceptor}, out.Contacts...)
+	_, err := transport.First(limited, members, func(ctx context.Context, c *view.Contact) (bool, error) {
+		return transport.First(ctx, c.Paths(), func(ctx context.Context, path string) (bool, error) {
+			return true, transport.Found(ctx, pool, path, c.ID)
+		}, func(bool) {})
+	}, func(bool) {})
+	if err == nil || ctx.Err() != nil {
+		return ""
+	}
+	outlook := "this node is isolated until you"
+	if dialedBack && e.Settings().Relay.Offer {
+		outlook = "members that can connect to this node will use it as their relay; for a direct path,"
+	}
+	return fmt.Sprintf("%s accepted this node at %s, but this node cannot connect to its gossip port at %s; %s %s",
+		out.Acceptor.Name, address, strings.Join(out.Acceptor.Addresses, ", "), outlook, exposeAdvice(out.Acceptor))
+}
+
+func exposeAdvice(acceptor *view.Contact) string {
+	return "open or forward that port and set gossip.advertise on " + acceptor.Name + " to include its outside address"
 }
 
 func (e *Enroller) register(ctx context.Context, token credential, address string, p membership.Listeners) (transport.Outcome, error) {

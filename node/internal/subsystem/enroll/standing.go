@@ -79,7 +79,7 @@ func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki
 		return conn, err
 	}, func(c *grpc.ClientConn) { _ = c.Close() })
 	if err != nil {
-		return err
+		return fmt.Errorf("%w (joining this way also needs the gossip port: %s)", err, exposeAdvice(welcome.Contact))
 	}
 	defer func() { _ = conn.Close() }()
 	ctx, cancel := context.WithTimeout(ctx, peekTimeout)
