@@ -105,7 +105,7 @@ func (m *Machine) testReach(now time.Time) {
 		return
 	case r.addresses != nil && !slices.Equal(r.addresses, m.ownRecord.Addresses):
 		r.routine = false
-	case r.decided && now.Sub(r.doubted) >= reachDoubt && m.findDoubter(now):
+	case r.decided && now.Sub(r.doubted) >= r.doubtSpacing() && m.findDoubter(now):
 		r.doubted = now
 	case now.Before(r.next):
 		return
@@ -116,6 +116,12 @@ func (m *Machine) testReach(now time.Time) {
 	}
 	r.doubter = pki.ID{}
 	m.concludeReach(now)
+}
+
+// doubtSpacing returns the least time between two tests that peers cause. It is shorter after a start,
+// when a false doubt would keep the node from its relays for a minute.
+func (r *reachability) doubtSpacing() time.Duration {
+	return min(max(reachConfirm, r.doubted.Sub(r.started)), reachDoubt)
 }
 
 // findDoubter reports whether a peer seems unable to connect. Links go both ways, so that includes an

@@ -94,8 +94,8 @@ func rankAddresses(relay *view.Contact, dialed string, reached []string) []strin
 	return slices.SortedStableFunc(slices.Values(relay.Addresses), func(a, b string) int { return rank(b) - rank(a) })
 }
 
-// relayAddresses returns the one or two addresses of a relay that callers should dial. The second is
-// the best one that may serve other callers than the first, or else the one that this node dialed.
+// relayAddresses returns the addresses of a relay that callers should dial: the best one, one that may
+// serve other callers or that this node dialed, and the relay's first, which its own site uses.
 func (m *Machine) relayAddresses(l *relayLink) []string {
 	reached := lists.Map(m.reach.callers, func(c *caller) string { return c.verdicts[l.record.ID].address })
 	all := rankAddresses(l.record, l.Dialed, reached)
@@ -106,10 +106,11 @@ func (m *Machine) relayAddresses(l *relayLink) []string {
 	if second < 0 && all[0] != l.Dialed {
 		second = slices.Index(all, l.Dialed)
 	}
-	if second < 0 {
-		return all[:1]
+	list := slices.Compact([]string{all[0], all[max(second, 0)]})
+	if !slices.Contains(list, l.record.Addresses[0]) {
+		list = append(list, l.record.Addresses[0])
 	}
-	return []string{all[0], all[second]}
+	return list
 }
 
 // whyNoRelay explains why the node has fewer relays than it wants.

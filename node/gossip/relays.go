@@ -261,10 +261,10 @@ func (m *Machine) offersRelay() bool {
 func (m *Machine) announceRelays(now time.Time) {
 	r := &m.relays
 	var list []view.Relay
-	for i := range view.MaxRelays / MaxRelays { // each relay's best address comes first
+	for i := range view.MaxRelays { // each relay's best address comes first
 		for _, l := range r.working() {
 			addresses := m.relayAddresses(l)
-			if i < len(addresses) && !slices.ContainsFunc(list, func(r view.Relay) bool { return r.Address == addresses[i] }) {
+			if i < len(addresses) && len(list) < view.MaxRelays && !slices.ContainsFunc(list, func(r view.Relay) bool { return r.Address == addresses[i] }) {
 				list = append(list, view.Relay{Address: addresses[i], Throttled: l.throttled(now)})
 			}
 		}

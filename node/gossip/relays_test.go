@@ -164,12 +164,12 @@ func TestEvidenceForRelays(t *testing.T) {
 func TestRelayAddresses(t *testing.T) {
 	for _, c := range []struct{ all, dialed, reached, want string }{
 		{"10.0.0.1:1 172.17.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1"},
-		{"172.17.0.1:1 10.0.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1"},
+		{"10.244.0.1:1 172.17.0.1:1 10.0.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1 10.244.0.1:1"},
 		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "", "198.51.100.1:1 10.0.0.1:1"},
-		{"198.51.100.1:1 198.51.100.2:1 [2001:db8::1]:1", "198.51.100.2:1", "", "198.51.100.2:1 [2001:db8::1]:1"},
+		{"198.51.100.1:1 198.51.100.2:1 [2001:db8::1]:1", "198.51.100.2:1", "", "198.51.100.2:1 [2001:db8::1]:1 198.51.100.1:1"},
 		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1 198.51.100.1:1"},
 		{"10.244.0.1:1 10.0.0.1:30001", "10.244.0.1:1", "10.0.0.1:30001", "10.0.0.1:30001 10.244.0.1:1"},
-		{"10.244.0.1:1 pod.svc:1 lb.example:1", "lb.example:1", "pod.svc:1", "pod.svc:1 lb.example:1"},
+		{"10.244.0.1:1 pod.svc:1 lb.example:1", "lb.example:1", "pod.svc:1", "pod.svc:1 lb.example:1 10.244.0.1:1"},
 	} {
 		m := Machine{reach: reachability{callers: []*caller{{verdicts: map[pki.ID]verdict{{}: {address: c.reached}}}}}}
 		l := &relayLink{record: &view.Contact{Addresses: strings.Fields(c.all)}, RelayState: RelayState{Dialed: c.dialed}}
@@ -269,4 +269,19 @@ func TestOneWitnessHasNoRelay(t *testing.T) {
 	if b.test(failsAt("direct")); !b.Snapshot(startTime).Relay.Needed {
 		t.Error("the direct peer was not asked")
 	}
+}
+
+// g2g join exits before the node starts, and the node may then have no route to any member.
+func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
+	nw := convergedNetwork(t, 1, 2, time.Second)
+	acceptor := nw.nodes[0]
+	vm := nw.addNode("vm", acceptor, pki.Server) // it knows no address
+	record := vm.Contact()
+	vm.kill()
+	acceptor.step(func() { acceptor.Meet(nw.now, record, JoinResponse{Contact: record}) })
+	if nw.advance(time.Minute); acceptor.Held(record.ID) != nil {
+		t.Error("the node is listed before it has started")
+	}
+	vm.start()
+	nw.waitFor(10*time.Second, nw.allAlive)
 }
