@@ -1,0 +1,225 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A siteNetwork has members in sites, each with a routing table of its own. Packets to an address that
+// is not in the table are dropped. All nodes serve test.Echo.
+type siteNetwork struct {
+	*testNetwork
+	nodes  []*testNode
+	routes sync.Map // from "site address" to the address on the in-memory network
+}
+
+func runSites(t *testing.T, f func(*siteNetwork)) {
+	t.Helper()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		n := &siteNetwork{testNetwork: nw}
+		defer func() { stopAll(n.running()) }()
+		f(n)
+	})
+}
+
+func (n *siteNetwork) running() []*testNode {
+	return slices.DeleteFunc(slices.Clone(n.nodes), func(tn *testNode) bool { return tn.Node == nil })
+}
+
+// route makes an address lead to a listener, for the members of some sites.
+func (n *siteNetwork) route(address, listener string, sites ...string) {
+	for _, site := range sites {
+		n.routes.Store(site+" "+address, listener)
+	}
+}
+
+// start starts a member of a site, where its addresses lead to it. The first one founds the network.
+func (n *siteNetwork) start(site string, addresses ...string) *testNode {
+	configure := func(tn *testNode) {
+		withEcho(tn)
+		host, dial := strings.TrimSuffix(tn.cfg.Gossip.Listen, ":0"), tn.dial
+		tn.cfg.Gossip.Listen, tn.cfg.Register.Listen, tn.cfg.Gossip.Advertise = host+":7401", host+":7402", addresses
+		tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if to, ok := n.routes.Load(site + " " + address); ok {
+				conn, err := dial(ctx, to.(string))
+				n.routes.Store(site+" "+to.(string), to) // pickups go to the address that a name resolved to
+				return conn, err
+			}
+			if strings.Contains(address, ".svc:") {
+				return nil, &net.DNSError{Err: "no such host", Name: address, IsNotFound: true}
+			}
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		for _, a := range addresses {
+			n.route(a, tn.cfg.Gossip.Listen, site)
+		}
+	}
+	if len(n.nodes) == 0 {
+		n.nodes = append(n.nodes, n.startFounder(configure))
+	} else {
+		n.nodes = append(n.nodes, n.startUnjoined(len(n.nodes), configure))
+	}
+	return n.nodes[len(n.nodes)-1]
+}
+
+// join registers a node through a forwarded port, which is all that it learns of the acceptor.
+func (n *siteNetwork) join(tn *testNode, site string, acceptor *testNode, mode pki.Mode) admin.Joined {
+	n.t.Helper()
+	const nodePort = "10.200.0.1:30402"
+	n.route(nodePort, acceptor.cfg.Register.Listen, site)
+	joined, err := tn.Join(n.t.Context(), acceptor.newToken(gossip.NominateRequest{Mode: mode}), nodePort)
+	if err != nil {
+		n.t.Fatalf("join %s: %v", tn.name, err)
+	}
+	return joined
+}
+
+// podAddresses returns the addresses of pod i, which are the same in every cluster.
+func podAddresses(i int) []string {
+	return []string{fmt.Sprintf("10.244.%d.10:7401", i), fmt.Sprintf("g2g-%d.g2g.default.svc:7401", i)}
+}
+
+// startCluster founds a network of pods in site "a".
+func (n *siteNetwork) startCluster(size int) []*testNode {
+	for i := range size {
+		if pod := n.start("a", podAddresses(i)...); i > 0 {
+			n.join(pod, "a", n.nodes[0], pki.Server)
+		}
+	}
+	return slices.Clone(n.nodes)
+}
+
+// addVM adds a member that its own site and site "a" can connect to.
+func (n *siteNetwork) addVM(site, address string) (*testNode, admin.Joined) {
+	vm := n.start(site, address)
+	n.route(address, vm.cfg.Gossip.Listen, "a")
+	return vm, n.join(vm, site, n.nodes[0], pki.Server)
+}
+
+// awaitCalls waits until each of the callers can call each of the providers.
+func (n *siteNetwork) awaitCalls(when string, limit time.Duration, callers, providers []*testNode) {
+	n.t.Helper()
+	began := time.Now()
+	for _, from := range callers {
+		for _, to := range providers {
+			for from != to && (from.peer(to.ID()) == nil || callEcho(from.dialPeer(to.name), 0) != nil) {
+				if n.advance(time.Second); time.Since(began) > limit {
+					n.t.Fatalf("%s, %s cannot call %s, which has %+v", when, from.name, to.name, to.gossipSnapshot().Relay)
+				}
+			}
+		}
+	}
+	n.t.Logf("%s, calls work after %s", when, time.Since(began))
+}
+
+func TestPodsFollowTheirCallers(t *testing.T) {
+	runSites(t, func(n *siteNetwork) {
+		pods := n.startCluster(3)
+		first, joined := n.addVM("office", "10.1.0.1:7401")
+		expectContains(n.t, "the advice", joined.Advice, "will use it as their relay")
+		n.awaitCalls("with one VM", 30*time.Second, n.nodes, n.nodes)
+		for _, pod := range pods {
+			if events := pod.eventDetails(gossip.KindRelay); len(events) != 1 || !slices.Equal(pod.relayNames(), []string{first.name}) {
+				t.Errorf("%s has the relays %v after %q", pod.name, pod.relayNames(), events)
+			}
+		}
+		if testenv.Quick() {
+			return
+		}
+
+		second, _ := n.addVM("office", "10.1.0.2:7401")
+		n.waitFor(2*time.Minute, "both slots are taken", func() bool {
+			n.advance(time.Second)
+			return !slices.ContainsFunc(pods, func(pod *testNode) bool { return len(pod.relayNames()) < gossip.MaxRelays })
+		})
+		remote, _ := n.addVM("factory", "10.2.0.1:7401")
+		n.awaitCalls("with a VM in another site", 3*time.Minute, []*testNode{first, second, remote}, pods)
+
+		remote.stop()
+		n.advance(30 * time.Second)
+		remote.start()
+		n.awaitCalls("after its restart", time.Minute, []*testNode{first, second, remote}, pods)
+
+		first.stop()
+		pods[2].stop()
+		pods[2] = n.start("a", podAddresses(3)...)
+		n.join(pods[2], "a", pods[0], pki.Server)
+		n.awaitCalls("after a VM has left and a pod was replaced", 3*time.Minute, []*testNode{second, remote}, pods)
+	})
+}
+
+func TestJoinSaysThatTheGossipPortIsMissing(t *testing.T) {
+	runSites(t, func(n *siteNetwork) {
+		pod := n.startCluster(1)[0]
+		for _, mode := range []pki.Mode{pki.Server, pki.Client} {
+			joined := n.join(n.start("home", "192.168.1.2:7401"), "home", pod, mode)
+			expectContains(n.t, "the advice", joined.Advice, "isolated until you open or forward that port and set gossip.advertise on n0")
+		}
+		token, _ := pki.ParseToken(pod.newStandingToken(time.Hour))
+		_, err := n.start("home", "192.168.1.3:7401").Join(n.t.Context(), token, "10.200.0.1:30402")
+		expectErrorContains(n.t, err, "also needs the gossip port")
+
+		vm, _ := n.addVM("office", "10.1.0.1:7401")
+		n.awaitCalls("with a VM", 30*time.Second, []*testNode{vm}, []*testNode{pod})
+		n.route("10.1.0.1:7401", vm.cfg.Gossip.Listen, "home")
+		if joined := n.join(n.start("home"), "home", pod, pki.Client); joined.Advice != "" {
+			t.Errorf("with a relay in reach, the advice is %q", joined.Advice)
+		}
+	})
+}
+
+// If every site can connect to one member, then every member can call every server. The others may have
+// the same addresses as each other, and may look public without being so.
+func TestOneReachableMemberConnectsAllSites(t *testing.T) {
+	parallel(t)
+	for seed := range uint64(testenv.ByTier(1, 4, 20)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			runSites(t, func(n *siteNetwork) {
+				random, sites := rand.New(rand.NewPCG(seed, 1)), []string{"a", "b", "home"}
+				outside := []string{"10.200.0.1:30401", "198.51.100.1:30401", "lb.example:7401"}[random.IntN(3)]
+				home, addresses := "vm", []string{outside}
+				if seed%2 == 0 { // the member is a pod
+					home, addresses = "a", slices.Insert(podAddresses(0), 2*random.IntN(2), outside)
+				}
+				hub := n.start(home, addresses...)
+				n.route(outside, hub.cfg.Gossip.Listen, sites...)
+				if addresses[0] != outside && random.IntN(2) == 0 { // no hairpin NAT
+					n.routes.Delete("a " + outside)
+				}
+				for _, site := range sites[:2] {
+					for i := range 2 + random.IntN(testenv.ByTier(1, 2, 5)) {
+						if addresses := podAddresses(i); site != home || i > 0 {
+							n.join(n.start(site, addresses[:1+random.IntN(2)]...), site, hub, pki.Server)
+						}
+					}
+				}
+				if random.IntN(2) == 0 {
+					n.join(n.start("home", []string{"192.168.1.2:7401", "203.0.113.1:7401"}[random.IntN(2)]), "home", hub, pki.Server)
+				}
+				servers, site := slices.Clone(n.nodes), sites[random.IntN(3)]
+				n.join(n.start(site), site, hub, pki.Client)
+				n.awaitCalls("after the joins", 3*time.Minute, n.nodes, servers)
+				if !testenv.Quick() {
+					restarted := servers[random.IntN(2)*random.IntN(len(servers))] // often the hub
+					restarted.stop()
+					n.advance(time.Duration(random.IntN(20)) * time.Second)
+					restarted.start()
+					n.awaitCalls("after a restart of "+restarted.name, 3*time.Minute, n.nodes, servers)
+				}
+			})
+		})
+	}
+}
