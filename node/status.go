@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/linked"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -44,6 +45,9 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 		if leaf, ok := m.Registry.Leaf(peer.ID); ok {
 			p.Leaves[peer.ID] = leaf
 		}
+	}
+	if ctx.Value(linked.ConfirmBackends{}) != nil {
+		p.Routes = n.services.ConfirmBackends(ctx)
 	}
 	return p, nil
 }

@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -52,6 +53,7 @@ type Source interface {
 //	/metrics               Prometheus metrics for the node, the Go runtime and the process
 //	/healthz               200 if the node's event loop responds, otherwise 503
 //	/readyz                200 if the node can serve calls, otherwise 503 with the reason
+//	/readyz/backends       like /readyz, but also 503 unless the backend of every route is up
 //	/grpc.health.v1.Health the gRPC health service (requires HTTP/2); service "" mirrors /readyz
 //
 // A node is not ready if it is not a member, is shutting down, has stalled or cannot be reached by
@@ -63,15 +65,19 @@ func Handler(s Source) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", requireResponsive(cache, promhttp.HandlerFor(registry, promhttp.HandlerOpts{})))
 	mux.Handle("GET /healthz", requireResponsive(cache, http.HandlerFunc(serveOK)))
-	mux.Handle("GET /readyz", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := cache.ready(); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		serveOK(w, r)
-	}))
+	mux.HandleFunc("GET /readyz", cache.serveReady)
+	// A cache of its own keeps a backend that hangs from delaying the liveness check.
+	mux.HandleFunc("GET /readyz/backends", (&reportCache{source: s, backends: true}).serveReady)
 	mux.Handle("POST /grpc.health.v1.Health/", healthServer(cache))
 	return mux
+}
+
+func (cache *reportCache) serveReady(w http.ResponseWriter, r *http.Request) {
+	if err := cache.ready(); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	serveOK(w, r)
 }
 
 func serveOK(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
@@ -109,7 +115,8 @@ func reportOf(p admin.Picture) report {
 
 // A reportCache caches the node's report, so that frequent requests do not load the node.
 type reportCache struct {
-	source Source
+	source   Source
+	backends bool // readiness requires the backends of all routes
 
 	mu     sync.Mutex
 	until  time.Time // when report and err expire
@@ -117,7 +124,10 @@ type reportCache struct {
 	err    error
 }
 
-var errSilent = errors.New("the node is not responding")
+var (
+	errSilent  = errors.New("the node is not responding")
+	errBackend = errors.New("a route's backend is not ready")
+)
 
 func (cache *reportCache) get() (report, error) {
 	cache.mu.Lock()
@@ -127,6 +137,9 @@ func (cache *reportCache) get() (report, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
+	if cache.backends {
+		ctx = context.WithValue(ctx, linked.ConfirmBackends{}, true)
+	}
 	cache.report, cache.err = report{}, errSilent // the real error may name the node
 	if p, err := cache.source.Picture(ctx); err == nil {
 		cache.report, cache.err = reportOf(p), nil
@@ -138,5 +151,8 @@ func (cache *reportCache) get() (report, error) {
 // ready returns why the node is not ready, or nil.
 func (cache *reportCache) ready() error {
 	r, err := cache.get()
+	if cache.backends && slices.ContainsFunc(r.Routes, func(route admin.Rule) bool { return route.Error != "" }) {
+		return cmp.Or(r.unready, errBackend)
+	}
 	return cmp.Or(err, r.unready)
 }

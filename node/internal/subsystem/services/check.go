@@ -59,6 +59,22 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	return routes, forwards, ctx.Err()
 }
 
+// ConfirmBackends returns the routes after testing those whose health is unknown. It skips a backend
+// that has passed before, because many TCP servers log or count every connection.
+func (s *Services) ConfirmBackends(ctx context.Context) []admin.Rule {
+	var p admin.Picture
+	s.Describe(&p)
+	for i, r := range p.Routes {
+		if passed, _ := s.confirmed.Load(r.Service); passed == r.Address || r.Health != string(proxy.Unchecked) {
+			continue
+		}
+		if p.Routes[i].Error = s.Routes.Check(ctx, r.Service); p.Routes[i].Error == "" {
+			s.confirmed.Store(r.Service, r.Address)
+		}
+	}
+	return p.Routes
+}
+
 // rolesCommand implements [proxy.ForwardsConfig.RolesCommand]. The command lists the present roles too,
 // because it replaces them.
 func (s *Services) rolesCommand(member pki.Chain, role string) string {

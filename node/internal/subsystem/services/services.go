@@ -93,6 +93,7 @@ type Services struct {
 	Forwards *proxy.Forwards
 
 	balancers sync.Map // a set of *tracked
+	confirmed sync.Map // by service, the address of the backend that last passed ConfirmBackends
 
 	mu    sync.Mutex
 	lists map[string]config.AllowList // of the registered services and the listeners

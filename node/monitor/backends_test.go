@@ -1,0 +1,88 @@
+package monitor_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/monitor"
+	"github.com/g2g-net/g2g/node/nodetest"
+)
+
+const backendsPath = "/readyz/backends"
+
+func TestReadinessWaitsForBackends(t *testing.T) {
+	for name, route := range map[string]config.Passage{
+		"grpc": {}, "grpc without health checks": {NoHealthCheck: true}, "tcp": {Protocol: config.ProtocolTCP},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			backend := grpc.NewServer()
+			go func() { _ = backend.Serve(l) }()
+			t.Cleanup(backend.Stop)
+			var started atomic.Bool
+			var connections atomic.Int32
+			route.Service, route.Address, route.Allow = "shop.Cart", l.Addr().String(), node.Allow("*")
+			n := nodetest.Start(t, 1, func(_ int, cfg *node.Config, opt *node.Options) {
+				cfg.Routes = []config.Passage{route}
+				opt.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+					if !started.Load() {
+						return nil, errors.New("connection refused")
+					}
+					connections.Add(1)
+					return new(net.Dialer).DialContext(ctx, "tcp", address)
+				}
+			})[0]
+			h := monitor.Handler(n)
+			awaitOK(t, h, "/readyz")
+			if code, body := get(t, h, backendsPath); code != http.StatusServiceUnavailable || body != "a route's backend is not ready\n" {
+				t.Errorf("before the backend has started: %d %s", code, body)
+			}
+			started.Store(true)
+			awaitOK(t, h, backendsPath)
+			before := connections.Load()
+			awaitOK(t, monitor.Handler(n), backendsPath) // a new handler has nothing cached
+			if route.TCP() && connections.Load() != before {
+				t.Error("each probe connects to the backend")
+			}
+		})
+	}
+}
+
+func awaitOK(t *testing.T, h http.Handler, path string) {
+	t.Helper()
+	ticks, end := time.Tick(20*time.Millisecond), time.Now().Add(30*time.Second)
+	for code, body := get(t, h, path); code != http.StatusOK; code, body = get(t, h, path) {
+		if (<-ticks).After(end) {
+			t.Fatalf("%s gives %d %s", path, code, body)
+		}
+	}
+}
+
+func TestBackendsPathIncludesReadiness(t *testing.T) {
+	member, leaving, failed := memberPicture(), memberPicture(), memberPicture()
+	leaving.Leaving = true
+	failed.Routes = []admin.Rule{{Health: "healthy"}, {Health: "unhealthy", Error: "dial 192.0.2.7:9000: connection refused"}}
+	for want, picture := range map[string]*admin.Picture{
+		"ok": &member, "the node is shutting down": &leaving, "a route's backend is not ready": &failed, "the node is not responding": nil,
+	} {
+		s := &source{}
+		s.picture.Store(picture)
+		if code, body := get(t, monitor.Handler(s), backendsPath); body != want+"\n" || (code == http.StatusOK) != (want == "ok") {
+			t.Errorf("got %d %q, want %q", code, body, want)
+		}
+	}
+}
