@@ -105,12 +105,14 @@ type Dir struct {
 }
 
 // Create creates a directory that only this user can access, along with any missing parents. An
-// existing directory keeps its permissions.
+// existing directory keeps its permissions, unless it is only the mount point of g2g.toml.
 func Create(path string) error {
 	_, missing := os.Stat(path)
 	err := os.MkdirAll(path, 0o700)
 	if err == nil && missing != nil {
 		err = RestrictAccess(path)
+	} else if err == nil {
+		err = takeOver(path)
 	}
 	if err != nil {
 		return fmt.Errorf("create data directory: %w", err)

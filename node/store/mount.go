@@ -1,6 +1,8 @@
 package store
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,4 +20,25 @@ func IsMounted(path string) bool {
 		}
 	}
 	return false
+}
+
+// mountsSuffix ends the name of the directory that takeOver has moved aside.
+const mountsSuffix = ".mounts"
+
+// takeOver replaces a data directory that a container runtime has created, as root, only to mount
+// g2g.toml in it. The node can neither write to that directory nor remove it, but it can rename it.
+// A link then leads to the mounted file, and the runtime follows that link at later starts.
+func takeOver(path string) error {
+	path = filepath.Clean(path)
+	file, aside := filepath.Join(path, ConfigFile), path+mountsSuffix
+	info, err := os.Lstat(path)
+	entries, _ := os.ReadDir(path)
+	if err != nil || info.Mode().Perm()&0o022 != 0 || OwnerOf(info).User != 0 || os.Geteuid() == 0 || len(entries) != 1 || !IsMounted(file) {
+		return nil //nolint:nilerr // the caller reports a directory that it cannot use
+	}
+	if err := os.Rename(path, aside); err != nil {
+		return fmt.Errorf("%s belongs to root, because it did not exist when %s was mounted in it: %w; "+
+			"create it as user %d first, or mount a volume there", path, ConfigFile, err, os.Geteuid())
+	}
+	return errors.Join(os.Mkdir(path, 0o700), os.Symlink(filepath.Join("..", filepath.Base(aside), ConfigFile), file), syncDirectory(os.Open, path))
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +90,7 @@ func createForOwner(path string) (created []string, err error) {
 		created, dir = slices.Insert(created, 0, dir), filepath.Dir(dir)
 	}
 	if err != nil || len(created) == 0 {
-		return nil, err
+		return nil, cmp.Or(err, takeOver(path))
 	}
 	if _, err := resolveLinks(filepath.Dir(created[0])); err != nil {
 		return nil, err
