@@ -87,6 +87,57 @@ func TestPods(t *testing.T) {
 	}
 }
 
+// TestPodsWithAConfigMap mounts g2g.toml in pods whose volumes are empty. One creates the network and
+// the other joins it. Both then restart at new addresses with a changed ConfigMap.
+func TestPodsWithAConfigMap(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
+	s := newPods(t)
+	s.configMap = filepath.Join(s.dir, "g2g.toml")
+	setTag := func(tag string) {
+		if err := os.WriteFile(s.configMap, []byte(`tags = ["`+tag+`"]`), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	setTag("version=1")
+	first, second := s.start(), s.start()
+	first.awaitSocket()
+	first.exec("init")
+	s.token = first.exec("nominate --standing")
+	s.tell()
+	s.settled()
+	clitest.WantContains(t, second.run("tags"), "version", "1")
+	if out, err := second.command("g2g", "config", "set", "name", "b").CombinedOutput(); err == nil || !strings.Contains(string(out), "ConfigMap") {
+		t.Errorf("g2g config set: %v: %s", err, out)
+	}
+	setTag("release=2")
+	for _, p := range s.pods {
+		p.stop()
+		s.move(p)
+		p.launch()
+		s.settled()
+		clitest.WantContains(t, p.run("tags"), "release", "2")
+	}
+}
+
+func TestFirstPodDoesNotSaveItsAddress(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
+	first := newPods(t).start()
+	first.awaitSocket()
+	first.exec("init")
+	saved, err := os.ReadFile(filepath.Join(first.volume, "node", "g2g.toml"))
+	if err != nil || strings.Contains(string(saved), first.host.ip) || !strings.Contains(string(saved), `name = "g2g-0"`) {
+		t.Errorf("%v:\n%s", err, saved)
+	}
+}
+
+// awaitSocket waits until the node accepts commands, which is later than it answers probes.
+func (p *pod) awaitSocket() {
+	p.t.Helper()
+	p.run("wait", "--for", "peers>=0")
+}
+
 // pods are a StatefulSet.
 type pods struct {
 	t       *testing.T
@@ -97,6 +148,8 @@ type pods struct {
 	caller  *pod // a sidecar outside the StatefulSet; nil for none
 	backend *grpc.Server
 	held    chan chan struct{} // calls that are to last: each ends when its channel is closed
+
+	configMap string // a file to mount as g2g.toml; empty for none
 }
 
 // A pod is a node on a host of its own. Its volume outlives that.
@@ -141,6 +194,11 @@ mount --bind "$token" /run/g2g
 mount --bind "$names" /etc/hosts
 mount --bind /dev/null /etc/resolv.conf
 mount --bind "$volume" /var/lib/g2g
+if [ -n "${CONFIG_MAP:-}" ]; then # like runc, it creates the mount point and its directory as root
+	mkdir -p -m 755 /var/lib/g2g/node
+	[ -e /var/lib/g2g/node/g2g.toml ] || touch /var/lib/g2g/node/g2g.toml
+	mount --bind -o ro "$CONFIG_MAP" /var/lib/g2g/node/g2g.toml
+fi
 for at in / /run /run/g2g /var/lib /dev/shm; do mount -o remount,bind,ro $at; done
 exec setpriv --reuid 65532 --regid 65532 --groups 65532 --no-new-privs --bounding-set -all --inh-caps -all --pdeathsig KILL /run/bin/g2g "$@"
 `
@@ -180,7 +238,7 @@ func (s *pods) newPod(name string, spec container) *pod {
 func (s *pods) move(p *pod) {
 	s.t.Helper()
 	p.host = s.lab.add()
-	p.env = p.spec.environ(p.name, p.host.ip)
+	p.env = append(p.spec.environ(p.name, p.host.ip), "CONFIG_MAP="+s.configMap)
 	p.enter = append(p.host.enter(), "unshare", "--mount", "sh", "-ec", podRoot, "sh", p.volume, p.token, filepath.Join(s.dir, "hosts"))
 	err := filepath.WalkDir(p.volume, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.Type()&os.ModeSocket != 0 {
@@ -434,7 +492,7 @@ func (s *pods) call() (end func() int) {
 	} else {
 		_ = conn.Close()
 	}
-	caller.until("/readyz", http.StatusOK)
+	caller.until("/readyz/backends", http.StatusOK)
 	s.settled()
 	s.pods[0].reaches(caller.name)
 	conn := s.dial(caller.host)

@@ -3,15 +3,42 @@ package setup
 import (
 	"bytes"
 	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// initialConfig returns the contents of a new g2g.toml. config.Template writes the seed addresses
-// under their old name, which every release accepts. A user who typed the new name gets that one.
+const advertiseKey = "gossip.advertise"
+
+func fromEnvironment(origin string) bool { return strings.HasPrefix(origin, "environment ") }
+
+// interfaceAddrs is a variable so that tests can replace it.
+var interfaceAddrs = net.InterfaceAddrs
+
+// isOwnAddress reports whether a host:port has the IP address of a network interface other than loopback.
+func isOwnAddress(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	ip, err := netip.ParseAddr(host)
+	own, _ := interfaceAddrs()
+	return err == nil && !ip.IsLoopback() && slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip.String()+"/") })
+}
+
+// initialConfig returns the contents of a new g2g.toml. It omits advertised addresses from the
+// environment if they include one of the host's own, which in a pod changes at every start. The node
+// advertises those by default.
+//
+// config.Template writes the seed addresses under their old name, which every release accepts. A user
+// who typed the new name gets that one.
 func initialConfig(loaded config.Loaded) []byte {
+	if fromEnvironment(loaded.Origin(advertiseKey)) && slices.ContainsFunc(loaded.Config.Gossip.Advertise, isOwnAddress) {
+		loaded.Config.Gossip.Advertise = nil
+	}
 	data := config.Template(loaded.Config)
 	if cli.UsesSeedsName(loaded) {
 		return bytes.Replace(data, []byte("\nservices = "), []byte("\nseeds = "), 1)
@@ -19,18 +46,25 @@ func initialConfig(loaded config.Loaded) []byte {
 	return data
 }
 
-// respellConfig replaces the g2g.toml that node.Found has just written with initialConfig. It
-// ignores errors, because both have the same meaning.
-func respellConfig(ctx context.Context, dir string, loaded config.Loaded) {
-	if !cli.UsesSeedsName(loaded) {
-		return
-	}
+// finishConfig replaces the g2g.toml that creating a network has just written with initialConfig. If
+// a running node wrote the file, it also removes the advertised addresses that this node gets from its
+// environment. It ignores errors, because the node works with either file.
+func finishConfig(ctx context.Context, a *cli.App, dir string, loaded config.Loaded) {
 	file, err := local.OpenConfig(ctx, dir)
 	if err != nil {
 		return
 	}
 	defer file.Close()
-	if bytes.Equal(file.Original, config.Template(loaded.Config)) {
-		_ = file.Write(initialConfig(loaded))
+	data := file.Original
+	if bytes.Equal(data, config.Template(loaded.Config)) {
+		data = initialConfig(loaded)
+	}
+	running, _ := api.Ask(ctx, a, func(node *api.Client) (api.ConfigView, error) { return node.Config(ctx) })
+	if slices.ContainsFunc(running.Settings, func(s api.SettingView) bool { return s.Key == advertiseKey && fromEnvironment(s.Origin) }) {
+		unset, _ := config.Unset(advertiseKey)
+		data, _, err = unset.Apply(data, file.Path)
+	}
+	if err == nil && !bytes.Equal(data, file.Original) {
+		_ = file.Write(data)
 	}
 }

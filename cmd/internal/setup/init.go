@@ -89,7 +89,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		warnOfFileSystem(a, dir)
 		made.Dir, made.DryRun = dir, o.DryRun
 		if !o.DryRun && written {
-			respellConfig(c.Context(), dir, loaded)
+			finishConfig(c.Context(), a, dir, loaded)
 		}
 		hintUnsavedFlags(a, !written, flags.Values())
 		return reportFounded(a, made, f.Value, loaded.Config)

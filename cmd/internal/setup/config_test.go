@@ -1,0 +1,44 @@
+package setup
+
+import (
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/config"
+)
+
+func TestInitialConfigOmitsThePodAddress(t *testing.T) {
+	interfaceAddrs = func() (own []net.Addr, _ error) {
+		for _, text := range []string{"127.0.0.1/8", "10.244.0.17/24", "fd00:10::3/64"} {
+			ip, network, _ := net.ParseCIDR(text)
+			own = append(own, &net.IPNet{IP: ip, Mask: network.Mask})
+		}
+		return own, nil
+	}
+	defer func() { interfaceAddrs = net.InterfaceAddrs }()
+	for _, c := range []struct {
+		variable, flag string
+		saved          bool
+	}{
+		{"[10.244.0.17]:7401,g2g-0.g2g.default.svc:7401", "", false},
+		{"[fd00:10:0::3]:7401", "", false},
+		{"10.244.0.1:7401", "", true}, // not the host's own, so the node could not find it out
+		{"mesh.example:7401", "", true},
+		{"127.0.0.1:7401", "", true},
+		{"10.244.0.17:7401", "10.244.0.17:7401", true},
+	} {
+		environment, flags := map[string]string{"G2G_GOSSIP_ADVERTISE": c.variable, "G2G_TAGS": "zone=a"}, config.Values{}
+		if c.flag != "" {
+			flags[advertiseKey] = []string{c.flag}
+		}
+		loaded, err := config.Load(t.TempDir(), func(name string) string { return environment[name] }, flags)
+		if err != nil {
+			t.Fatal(err)
+		}
+		file := string(initialConfig(loaded))
+		if strings.Contains(file, "\ngossip.advertise") != c.saved || !strings.Contains(file, "\ntags = [\"zone=a\"]") {
+			t.Errorf("%+v:\n%s", c, file)
+		}
+	}
+}
