@@ -37,6 +37,8 @@ const docsHead = `# Configuration
 
 A node reads its settings from ~g2g.toml~ in its data directory. ~g2g init~ and ~g2g join~ create this file with
 the settings that you gave them. It also shows the most common settings as comments, with their default values.
+They do not save a ~gossip.advertise~ from the environment if it includes an IP address of one of the host's network
+interfaces, or if it is that of a running node, because a pod's address changes at every start.
 
 Flags override environment variables, which override the file, which overrides the defaults. Run
 ~g2g config view --origin~ to see each value and its source, and ~g2g config set KEY VALUE~ to change one.
@@ -81,6 +83,10 @@ Commands change the file by replacing it, which is impossible if it is mounted a
 volume, such as a ConfigMap. Change the file at its source instead. Then run ~g2g reload~, or restart the node if the
 file is mounted by itself, because such a mount can keep showing the old contents. ~g2g init --force~ and a restore that
 would change a file that is mounted by itself fail before they change anything.
+
+If you mount the file in a data directory that does not exist yet, the container runtime creates that directory as root.
+A node that runs as another user then adds ~.mounts~ to the directory's name, creates its own, and links ~g2g.toml~ to
+the mounted file. Keep both directories.
 
 The commands that change a route, forward or handler do so in place, and keep the comments in its table.
 
