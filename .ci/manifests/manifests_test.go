@@ -51,7 +51,7 @@ func TestKubernetes(t *testing.T) {
 	set := decode[apps.StatefulSet](t, documents[2], "apps/v1", "StatefulSet")
 
 	pod := set.Spec.Template
-	checkPod(t, pod, set.Spec.VolumeClaimTemplates, service.Spec.Selector, budget.Spec.Selector.MatchLabels, set.Spec.Selector.MatchLabels)
+	checkPod(t, pod, "/readyz", set.Spec.VolumeClaimTemplates, service.Spec.Selector, budget.Spec.Selector.MatchLabels, set.Spec.Selector.MatchLabels)
 	if set.Spec.ServiceName != service.Name || service.Spec.ClusterIP != core.ClusterIPNone {
 		t.Error("the pods have no names in DNS")
 	}
@@ -96,7 +96,10 @@ func TestSidecar(t *testing.T) {
 	_, document, _ := strings.Cut(read(t, "../../docs/kubernetes.md"), "```yaml\n")
 	document, _, _ = strings.Cut(document, "```")
 	deployment := decode[apps.Deployment](t, document, "apps/v1", "Deployment")
-	checkPod(t, deployment.Spec.Template, nil, deployment.Spec.Selector.MatchLabels)
+	checkPod(t, deployment.Spec.Template, "/readyz/backends", nil, deployment.Spec.Selector.MatchLabels)
+	if deployment.Spec.MinReadySeconds < 10 {
+		t.Error("a rollout would stop an old pod before callers know the new one")
+	}
 	sidecar := deployment.Spec.Template.Spec.InitContainers[0]
 	if !is(sidecar.RestartPolicy, core.ContainerRestartPolicyAlways) {
 		t.Error("g2g is not a native sidecar")
@@ -111,7 +114,7 @@ func is[T comparable](field *T, want T) bool { return field != nil && *field == 
 
 // checkPod checks what types cannot: that names resolve, that every container has resource
 // requests, and that the pod meets the restricted Pod Security Standard.
-func checkPod(t *testing.T, pod core.PodTemplateSpec, claims []core.PersistentVolumeClaim, selectors ...map[string]string) {
+func checkPod(t *testing.T, pod core.PodTemplateSpec, readiness string, claims []core.PersistentVolumeClaim, selectors ...map[string]string) {
 	t.Helper()
 	for _, labels := range selectors {
 		if len(labels) == 0 || !maps.Equal(labels, pod.Labels) {
@@ -137,7 +140,10 @@ func checkPod(t *testing.T, pod core.PodTemplateSpec, claims []core.PersistentVo
 		if c.Name != "g2g" {
 			continue
 		}
-		for path, probe := range map[string]*core.Probe{"/healthz": c.LivenessProbe, "/readyz": c.ReadinessProbe} {
+		if limits := c.Resources.Limits; limits.Memory().Cmp(*c.Resources.Requests.Memory()) < 0 || !limits.Cpu().IsZero() {
+			t.Errorf("g2g needs a memory limit and no CPU limit: %v", limits)
+		}
+		for path, probe := range map[string]*core.Probe{"/healthz": c.LivenessProbe, readiness: c.ReadinessProbe} {
 			get := probe.HTTPGet
 			if get.Path != path || !slices.ContainsFunc(c.Ports, func(p core.ContainerPort) bool { return p.Name == get.Port.StrVal }) {
 				t.Errorf("the probe for %s is %v", path, get)

@@ -40,6 +40,7 @@ sync() { :; }
 fake_ssh() { (cd safe && eval "$2"); }
 fake_scp() { cp -p "$2" "safe/${3#*:}"; }
 fake_kubectl() {
+	[ "$1" != --context ] || shift 2
 	case $1-$2 in
 	exec-*)
 		[ "$2" = -i ] || exec </dev/null
@@ -235,7 +236,7 @@ func TestRecipesKeepTheSecret(t *testing.T) {
 	node, key := newFounder(t)
 	token := node.run("nominate", "--standing")
 	example := regexp.MustCompile(`(?m)^  g2g .*\|\n.*\| kubectl .*`).FindString(node.run("help", "generate", "secret"))
-	all := slices.Concat(recipes(t, "docs/kubernetes.md", "nominate"), recipes(t, "docs/operations.md", "kubectl"), []string{example})
+	all := slices.Concat(recipes(t, "docs/kubernetes.md", "generate secret"), recipes(t, "docs/operations.md", "kubectl"), []string{example})
 	for _, recipe := range all {
 		testRecipe(t, node, recipe, func(w *workstation) recipeCheck {
 			w.write("founder.key", key)

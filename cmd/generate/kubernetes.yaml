@@ -63,6 +63,7 @@ spec:
             - {name: monitor, containerPort: 7403}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 1Gi}
           livenessProbe:
             httpGet: {path: /healthz, port: monitor}
             timeoutSeconds: 5
