@@ -36,7 +36,7 @@ type peerState struct {
 
 	linked    time.Time    // the first round after it became active; zero until then
 	witnessed time.Time    // when it last tested this node's addresses because it seemed unable to connect
-	called    time.Time    // when it last called this node
+	called    time.Time    // when it last called this node, other than to join
 	relayed   time.Time    // when its relays last changed
 	followed  bool         // this node has checked whether those relays can call it
 	relay     relayBackoff // as a relay for this node

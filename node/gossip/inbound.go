@@ -32,10 +32,10 @@ type inboundCheck struct {
 
 // calledBy records a request from a member. Calls from clients do not count, because a client on
 // the same host can get past a firewall that blocks every peer.
-func (m *Machine) calledBy(now time.Time, id pki.ID) {
+func (m *Machine) calledBy(now time.Time, id pki.ID, req Message) {
 	if e := m.view.Get(id); e != nil && e.Server() {
 		m.addresses.inbound, m.pace.calledAt = inboundCheck{since: now}, now
-		m.noteCall(now, id)
+		m.noteCall(now, id, req)
 	}
 }
 

@@ -37,7 +37,7 @@ func (m *Machine) Warm(id pki.ID) bool {
 func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
 	m.distances.Visited(now, id, rtts)
 	if m.Active(id) {
-		m.noteCall(now, id)
+		m.noteCall(now, id, PingRequest{})
 	}
 }
 

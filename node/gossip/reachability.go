@@ -66,10 +66,12 @@ type trial struct {
 
 func (t *trial) over() bool { return t.reached || t.unclear || t.open == 0 && len(t.queue) == 0 }
 
-// noteCall records a call from a server-mode peer.
-func (m *Machine) noteCall(now time.Time, peer pki.ID) {
-	if m.testsReach() {
-		m.peerState(peer).called, m.reach.called = now, true
+// noteCall records a call from a server-mode peer. A join does not show that the peer can connect to this
+// node, because it may have come through a seed address.
+func (m *Machine) noteCall(now time.Time, peer pki.ID, req Message) {
+	m.reach.called = m.testsReach()
+	if _, join := req.(JoinRequest); m.reach.called && !join {
+		m.peerState(peer).called = now
 	}
 }
 

@@ -14,7 +14,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.tick(now)
 	m.NoteContact(now)
 	m.detector.Heard(now, from)
-	m.calledBy(now, from)
+	m.calledBy(now, from, req)
 	switch req := req.(type) {
 	case JoinRequest:
 		return m.receiveJoin(now, from, req)

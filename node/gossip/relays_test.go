@@ -98,7 +98,7 @@ func TestChoiceOfRelays(t *testing.T) {
 		for seed := range uint64(40) {
 			b := newBench(t, seed, c.peers...)
 			for _, peer := range c.peers[1:] {
-				b.calledBy(startTime, b.peers[strings.Fields(peer)[0]].ID)
+				b.calledBy(startTime, b.peers[strings.Fields(peer)[0]].ID, PushRequest{})
 			}
 			b.test(failsAt(strings.Fields(c.peers[0])[0]))
 			seen[b.wanted()] = true
@@ -152,7 +152,7 @@ func TestEvidenceForRelays(t *testing.T) {
 	if expect("after enough good tests", false); !b.Contact().OffersRelay {
 		t.Error("the node does not offer to relay again")
 	}
-	b.calledBy(startTime, b.peers["a"].ID)
+	b.calledBy(startTime, b.peers["a"].ID, PushRequest{})
 	b.test(failsAt("b"))
 	if expect("after a routine test that failed", false); b.reach.next.After(startTime) {
 		t.Error("the failure is not checked at once")
@@ -284,4 +284,15 @@ func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
 	}
 	vm.start()
 	nw.waitFor(10*time.Second, nw.allAlive)
+}
+
+// A peer that reaches only a load balancer in front of the node keeps joining through it.
+func TestSeedDialsDoNotHideACutOffCaller(t *testing.T) {
+	b := newBench(t, 1, "vm 10.1.0.1")
+	b.test(failsAt("nobody"))
+	now := startTime.Add(reachConfirm + time.Second)
+	vm := b.peers["vm"]
+	if b.Receive(now, vm.ID, JoinRequest{Contact: vm.Contact}); !b.findDoubter(now) {
+		t.Error("the peer is not asked to test the node's addresses")
+	}
 }
