@@ -62,6 +62,7 @@ out the settings that are not in effect.
 
 - A dotted name refers to a key in a TOML table: ~gossip.listen~ is the ~listen~ key under ~[gossip]~.
   You can also write the dotted name itself, above the first table, unless the file has a ~[gossip]~ table.
+- Sizes are in bytes, or have a binary unit, as in ~256KiB~, ~64MiB~ or ~64Mi~. ~KB~ and ~M~ are rejected as ambiguous.
 - Durations need a unit, as in ~500ms~, ~10s~ or ~1h30m~. In the file, write them in quotes.
 - Write a list as ~["a:1", "b:2"]~ in the file and as ~a:1,b:2~ in an environment variable. On the command line, repeat
   the flag.

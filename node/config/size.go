@@ -24,9 +24,12 @@ func (b Bytes) String() string {
 	return strconv.FormatInt(int64(b), 10)
 }
 
-// ParseBytes parses a non-negative integer with an optional unit: B, KiB, MiB or GiB. It rejects
-// units such as KB and MB, which could mean powers of either 1000 or 1024.
+// ParseBytes parses a non-negative integer with an optional unit: B, KiB, MiB or GiB, or Ki, Mi or Gi
+// as in Kubernetes. It rejects units such as KB and M, which could mean powers of either 1000 or 1024.
 func ParseBytes(text string) (Bytes, error) {
+	if strings.HasSuffix(text, "i") {
+		text += "B"
+	}
 	number, size := text, Bytes(1)
 	for _, u := range units {
 		if n, ok := strings.CutSuffix(text, u.name); ok {
