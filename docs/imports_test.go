@@ -44,6 +44,7 @@ var layers = map[string]int{
 	"node/internal/admissions":  1,
 	"node/internal/roles":       1,
 	"node/internal/audit":       0,
+	"node/internal/flowctl":     0,
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,
 	"node/internal/manifest":    1,

@@ -95,7 +95,7 @@ func (n *Node) startMember(
 	}
 	m.Pool = transport.NewPool(transport.PoolConfig{
 		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, DialTimesOut: true, Hub: &n.relays.Hub,
-		Watch: proxy.Reach(), Limits: n.services.Limits, Grants: n.self.OwnGrants,
+		Watch: proxy.Reach(), Limits: n.services.Limits, Budget: n.services.Calls.Budget(), Grants: n.self.OwnGrants,
 		IsOwn: func(address string) bool { return slices.Contains(n.self.Contact().Addresses, address) },
 		// This must not block. If the report is dropped, the next exchange finds the broken connection.
 		Broken: func(id pki.ID) { n.loop.Offer(func(now time.Time, m *gossip.Machine) { m.Broken(now, id) }) },

@@ -129,8 +129,8 @@ type Options struct {
 	Reloader admin.Reloader
 
 	// Standalone says that the process does nothing but run this node, so proxy.memory can be
-	// compared with the whole heap. Otherwise, the node counts only the calls whose receivers do not
-	// keep up, each as one proxy.window.
+	// compared with the whole heap. Otherwise, the node counts only the data of calls whose receivers
+	// do not keep up, and takes a smaller share of a container's memory.
 	Standalone bool
 
 	// JoinOnly keeps the node of "g2g join" from gossiping, so that peers list it only once it is

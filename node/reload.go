@@ -63,7 +63,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	}
 	n.relays.Reload(now)
 	n.evictor.ListsChanged()
-	n.services.Calls.SetMemory(int64(next.Proxy.WithDefaults().Memory))
+	n.services.SetMemory(next.Proxy)
 	change.Commit(next.Stop.Timeout)
 	if m := n.self.Member(); m != nil && m.Listening() {
 		n.services.Routes.Apply(next.Routes, next.Stop.Timeout)

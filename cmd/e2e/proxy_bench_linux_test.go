@@ -193,19 +193,38 @@ func relayDelayed(l net.Listener, target string, delay time.Duration) {
 	}
 }
 
-// BenchmarkDistantStream measures one stream and one tunnel between nodes that are 100 ms apart. The
-// delay is added above TCP, so the result shows the limit of g2g's windows, not of the kernel's.
-func BenchmarkDistantStream(b *testing.B) {
-	const size = 400 << 20
-	link := listenLoopback(b)
-	far, near := newSite(b, "far"), newSite(b, "near")
-	far.env = []string{"G2G_GOSSIP_ADVERTISE=" + link.Addr().String()}
+// distantPair makes a network of two nodes, whose connections to far have a delay in each direction.
+func distantPair(t testing.TB, far, near *site, delay time.Duration, start func(*site)) {
+	link := listenLoopback(t)
+	far.env = append(far.env, "G2G_GOSSIP_ADVERTISE="+link.Addr().String())
 	far.found()
-	far.start()
-	go relayDelayed(link, far.ready["gossip"], 50*time.Millisecond)
+	start(far)
+	go relayDelayed(link, far.ready["gossip"], delay)
 	near.join(far)
-	near.start()
-	await(b, []*site{far, near}, "alive==1")
+	start(near)
+	await(t, []*site{far, near}, "alive==1")
+}
+
+// BenchmarkDistantStream measures one stream and one tunnel between nodes that are 100 ms apart. The
+// delay is added above TCP, so the result shows the limit of g2g's windows, not of the kernel's. It also
+// measures nodes with the memory of a small container, and the g2g binary at the absolute path BASELINE_BINARY.
+func BenchmarkDistantStream(b *testing.B) {
+	b.Run("default", func(b *testing.B) { measureDistantStream(b, func(s *site) { s.start() }) })
+	b.Run("128MiB", func(b *testing.B) {
+		measureDistantStream(b, func(s *site) {
+			defer s.limitMemory()()
+			s.start()
+		})
+	})
+	if baseline := os.Getenv("BASELINE_BINARY"); baseline != "" {
+		b.Run("baseline", func(b *testing.B) { measureDistantStream(b, func(s *site) { s.binary = baseline; s.start() }) })
+	}
+}
+
+func measureDistantStream(b *testing.B, start func(*site)) {
+	const size = 400 << 20
+	far, near := newSite(b, "far"), newSite(b, "near")
+	distantPair(b, far, near, 50*time.Millisecond, start)
 	files := listenLoopback(b)
 	sums := streamRandom(files, size)
 	tunnel := connect(far, near, "tcp", "files", files.Addr().String())

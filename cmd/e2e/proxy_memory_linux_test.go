@@ -90,13 +90,13 @@ func (s *site) peakMemory() (mib int) {
 	return mib >> 10
 }
 
-// Without the limit, the unread streams would hold 640 MiB.
+// Even with the smallest windows, the unread streams would hold about 200 MiB.
 func TestClientThatNeverReads(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	const streams = 80
+	const streams = 1000
 	far, near := pair(t)
-	near.run("config", "set", "proxy.memory", "100MiB")
+	near.run("config", "set", "proxy.memory", "100Mi")
 	server := startLoadServer(t)
 	address := connect(far, near, "grpc", loadService, server.address)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*clitest.Timeout)
@@ -111,7 +111,7 @@ func TestClientThatNeverReads(t *testing.T) {
 	for i := range streams {
 		flood(ctx, t, stuck, []int{32 << 10, 256 << 10}[i%2])
 	}
-	for m := wrapperspb.Bytes(make([]byte, 100)); server.floods.Load() < streams-12; <-ticker.C {
+	for m := wrapperspb.Bytes(make([]byte, 100)); server.floods.Load() < streams/10; <-ticker.C {
 		if _, err := reader.SendMsg(m), reader.RecvMsg(m); err != nil {
 			t.Fatalf("another client's stream failed after %d of the unread ones had ended: %v", server.floods.Load(), err)
 		}

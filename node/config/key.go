@@ -251,17 +251,17 @@ var table = []Key{
 	},
 	{
 		Path: "proxy.window", Type: Amount, Rule: "64KiB to 64MiB, or 0 for the default",
-		Doc: "How much data this node accepts from a peer on one stream or tunnel before the receiver has read it. " +
+		Doc: "The most data that this node accepts from a peer on one stream or tunnel before the receiver has read it. " +
 			"A stream can carry somewhat less than one window per round trip, so a larger window is faster between " +
-			"distant nodes. Each stream whose receiver is slow holds up to one window in memory.",
+			"distant nodes. Windows grow to this size as needed, within proxy.memory.",
 		field: func(c *Config) any { return &c.Proxy.Window }, check: bytesWithin(64<<10, 64<<20),
 	},
 	{
 		Path: "proxy.memory", Type: Amount, Live: true,
 		Rule: "64MiB to 1024GiB, and at least four times the sum of proxy.max_message and proxy.window; or 0 for the default",
-		Doc: "The limit on the memory that calls and tunnels make this node use. Above it, the node ends calls, " +
-			"starting with those of the client that has the most unread data. Keep it well below the memory " +
-			"limit of the container or machine.",
+		Doc: "The limit on the memory that calls and tunnels make this node use. The node slows senders down to stay " +
+			"within it, and ends calls only as a last resort. The default is lowered to fit the memory limit of a " +
+			"container. Keep any other value at or below half of that limit.",
 		field: func(c *Config) any { return &c.Proxy.Memory }, check: bytesWithin(64<<20, 1<<40), cross: crossProxy,
 	},
 	{

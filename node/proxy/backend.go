@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 )
 
 const (
@@ -39,6 +41,7 @@ type Dialer func(ctx context.Context, address string) (net.Conn, error)
 type backend struct {
 	address string
 	dial    Dialer
+	budget  *flowctl.Budget
 	streams atomic.Uint32 // the server's limit per connection; 0 until it is known
 
 	mu     sync.Mutex
@@ -126,7 +129,7 @@ func (b *backend) authority() string {
 }
 
 func (b *backend) options(c *backendConn) []grpc.DialOption {
-	return []grpc.DialOption{
+	return append(b.budget.DialOptions(window, nil),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := b.dial(ctx, address)
@@ -140,14 +143,13 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(time.Minute),
 		grpc.WithMaxHeaderListSize(decodeHeaders),
-		grpc.WithStaticStreamWindowSize(window),
 		grpc.WithStaticConnWindowSize(connWindow),
 		grpc.WithStatsHandler(Reach()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: recheckEvery},
 			MinConnectTimeout: acceptTime,
 		}),
-	}
+	)
 }
 
 func (b *backend) close() {

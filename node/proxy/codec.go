@@ -5,10 +5,35 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 )
 
-// A frame is one encoded message.
-type frame struct{ data mem.BufferSlice }
+// A frame is one encoded message, or a piece of one.
+type frame struct {
+	data  mem.BufferSlice
+	piece flowctl.Piece
+}
+
+// receive reads the next message or piece of a stream. It fails if the whole message exceeds limit.
+func (f *frame) receive(from messageStream, r *flowctl.Reader, limit int) error {
+	if err := from.RecvMsg(f); err != nil {
+		return err
+	}
+	f.piece = r.Piece()
+	if size := max(f.data.Len(), f.piece.Total); size > limit {
+		f.free()
+		return sizeError{size, limit}
+	}
+	return nil
+}
+
+// message returns the argument for one SendMsg that passes the frame on. The caller must still free the frame.
+func (f *frame) message() any {
+	if f.piece.Total > 0 {
+		return f.piece.Prepare(f.data)
+	}
+	return f
+}
 
 // free releases the frame's buffers, which must not be used afterward.
 func (f *frame) free() {

@@ -107,7 +107,7 @@ func (s filteredStream) SendMsg(m any) error {
 
 func (s filteredStream) write(data net.Buffers) error {
 	for chunk := range slices.Chunk(data[0], chunkSize) {
-		f := frame{mem.BufferSlice{mem.Copy(chunk, mem.DefaultBufferPool())}}
+		f := frame{data: mem.BufferSlice{mem.Copy(chunk, mem.DefaultBufferPool())}}
 		err := s.messageStream.SendMsg(&f)
 		if f.free(); err != nil {
 			return err

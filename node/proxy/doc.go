@@ -38,9 +38,10 @@ const (
 
 	maxStreams    = 4 * inflight.MaxPerForward // on one client connection; high enough that calls are refused, not queued
 	maxConns      = 256                        // gRPC client connections to one port
-	window        = 1 << 20                    // unread bytes of a stream
+	window        = 1 << 20                    // the most unread bytes of a stream
 	connWindow    = 4 << 20                    // bytes in transit on a connection
 	maxKept       = 256 << 10                  // bytes of a call that are kept for another peer; gRPC keeps as many
+	minKept       = 32 << 10                   // likewise, while memory is scarce
 	streamWorkers = 64
 	handshakeTime = 5 * time.Second
 

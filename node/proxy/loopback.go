@@ -27,14 +27,15 @@ func (r *Routes) Loopback(self func() pki.Member) (grpc.ClientConnInterface, err
 		var current atomic.Pointer[net.Conn]
 		l := NewListener(context.Background(), Addr{}, nil, func() {})
 		load := r.config.Calls.Open(inflight.Embedded, func() { _ = (*current.Load()).Close() })
-		r.self.server = grpc.NewServer(
-			grpc.ForceServerCodecV2(Codec()), grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(connWindow),
+		budget := r.config.Calls.Budget()
+		r.self.server = grpc.NewServer(append(budget.ServerOptions(window, nil),
+			grpc.ForceServerCodecV2(Codec()), grpc.StaticConnWindowSize(connWindow),
 			grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error { return r.Handle(in, load, self()) }),
-		)
-		go func() { _ = r.self.server.Serve(l) }()             // it ends with Close
-		r.self.conn, _ = grpc.NewClient("passthrough:///self", // fails only for invalid options
+		)...)
+		go func() { _ = r.self.server.Serve(l) }()                                                     // it ends with Close
+		r.self.conn, _ = grpc.NewClient("passthrough:///self", append(budget.DialOptions(window, nil), // fails only for invalid options
 			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()),
-			grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(connWindow),
+			grpc.WithStaticConnWindowSize(connWindow),
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 				conn, err := l.connect(ctx, pki.Member{})
 				if err == nil {
@@ -42,7 +43,7 @@ func (r *Routes) Loopback(self func() pki.Member) (grpc.ClientConnInterface, err
 				}
 				return conn, err
 			}),
-		)
+		)...)
 	})
 	if r.self.conn == nil {
 		return nil, errStopping

@@ -90,20 +90,19 @@ func newGRPCServer(p *port, c ForwardsConfig) *grpcServer {
 	s := &grpcServer{table: p.table, gate: p.gate, calls: c.Calls, log: c.Log}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.closing, s.close = context.WithCancel(s.ctx)
-	s.server = grpc.NewServer(
+	s.server = grpc.NewServer(append(c.Calls.Budget().ServerOptions(window, nil),
 		grpc.Creds(diverter{insecure.NewCredentials(), s}),
 		grpc.ForceServerCodecV2(Codec()),
 		grpc.UnknownServiceHandler(s.handle),
 		grpc.MaxRecvMsgSize(c.MaxMessage+messageSlack),
 		grpc.MaxHeaderListSize(decodeHeaders),
 		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.StaticStreamWindowSize(window),
 		grpc.StaticConnWindowSize(connWindow),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.ConnectionTimeout(handshakeTime),
 		// A client's pings end here, so the backend's policy does not apply and any rate will do.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
-	)
+	)...)
 	return s
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -32,8 +33,10 @@ type relay struct {
 
 // newRelay prepares to relay in. The caller must close the result.
 func newRelay(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int) *relay {
-	r := &relay{source: source{in: in, call: call, maxMessage: maxMessage}, method: method}
+	r := &relay{source: source{in: in, reader: flowctl.Inbound(in.Context()), call: call, maxMessage: maxMessage}, method: method}
 	r.source.attached.L = &r.source.mu
+	r.source.reader.Split()
+	call.Watch(inflight.Request, r.source.reader)
 	r.headers, _ = metadata.FromIncomingContext(in.Context())
 	for _, value := range r.headers["content-type"] {
 		_, r.subtype, _ = strings.Cut(value, "+")
@@ -49,7 +52,10 @@ func (r *relay) close() { r.source.close() }
 func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
 	defer cancel()
-	options := append(make([]grpc.CallOption, 0, 5), rawCodec, grpc.MaxCallRecvMsgSize(r.source.maxMessage))
+	responses, reading := flowctl.Outbound()
+	responses.Split()
+	r.source.call.Watch(inflight.Response, responses)
+	options := append(make([]grpc.CallOption, 0, 6), rawCodec, reading, grpc.MaxCallRecvMsgSize(r.source.maxMessage))
 	if r.subtype != "" {
 		options = append(options, grpc.CallContentSubtype(r.subtype))
 	}
@@ -65,7 +71,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 		return nil, err
 	}
 	r.source.attach(out, cancel)
-	trailer, err := r.relayResponse(out, seen)
+	trailer, err := r.relayResponse(out, responses, seen)
 	cancel() // unblocks the source
 	if sourceErr := r.source.detach(); sourceErr != nil {
 		return nil, sourceErr
@@ -74,7 +80,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 }
 
 // relayResponse relays the response, and returns its trailers and status.
-func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, error) {
+func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *reach) (metadata.MD, error) {
 	in, call := r.source.in, r.source.call
 	header, _ := out.Header() // RecvMsg reports any error
 	if header != nil {
@@ -92,7 +98,9 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 	}
 	var f frame
 	for {
-		if err := out.RecvMsg(&f); err != nil {
+		if err := f.receive(out, reader, r.source.maxMessage); errors.As(err, new(sizeError)) {
+			return nil, err // the stream has not ended, so it has no trailers
+		} else if err != nil {
 			trailer := strip(out.Trailer())
 			if header == nil {
 				trailer = seen.name(trailer)
@@ -102,8 +110,8 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 			}
 			return trailer, explainSize(err)
 		}
-		var m any = &f
-		if seen.gzip.Load() && seen.plain.Load() { // the backend may have left it uncompressed to protect a secret
+		m := f.message()
+		if f.piece.Total == 0 && seen.gzip.Load() && seen.plain.Load() { // the backend may have left it uncompressed to protect a secret
 			prepared, err := codec.Uncompressed(&f)
 			if err != nil { // possible only with another version of gRPC
 				f.free()
@@ -118,9 +126,14 @@ func (r *relay) relayResponse(out grpc.ClientStream, seen *reach) (metadata.MD, 
 	}
 }
 
-func tooLarge(size, limit int) error {
-	return status.Errorf(codes.ResourceExhausted,
-		"the message has %d bytes, but proxy.max_message is %s on this node", size, config.Bytes(limit))
+// A sizeError reports a message that exceeds proxy.max_message.
+type sizeError struct{ size, limit int }
+
+func (e sizeError) Error() string { return e.GRPCStatus().Err().Error() }
+
+func (e sizeError) GRPCStatus() *status.Status {
+	return status.Newf(codes.ResourceExhausted,
+		"the message has %d bytes, but proxy.max_message is %s on this node", e.size, config.Bytes(e.limit))
 }
 
 // explainSize adds the name of the setting to gRPC's error for a message that is too large. The

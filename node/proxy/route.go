@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -130,7 +131,7 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(r.running)
 	rt := &route{
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
-		backend: &backend{address: rule.Address, dial: r.config.Dial}, dialFailed: make(chan error, 1),
+		backend: &backend{address: rule.Address, dial: r.config.Dial, budget: r.config.Calls.Budget()}, dialFailed: make(chan error, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
 		listener: r.listeners[rule.Service], active: ctx,
 	}
@@ -184,7 +185,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if err != nil {
 		return unsent(in, err)
 	}
-	if tunnel {
+	if call.Watch(inflight.Request, flowctl.Inbound(ctx)); tunnel {
 		ended := call.AuditTunnel(ctx)
 		defer func() { ended(err) }()
 	}

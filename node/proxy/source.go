@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -19,9 +20,10 @@ const frameOverhead = 64
 // them so that it can replay them on another stream.
 type source struct {
 	in         grpc.ServerStream
+	reader     *flowctl.Reader // of in
 	call       *inflight.Call
 	maxMessage int
-	keepFirst  bool        // the first message is kept whatever its size
+	keepFirst  bool        // the first message is kept whatever its size, unless it arrives in pieces
 	settled    atomic.Bool // no other stream will be tried
 
 	mu       sync.Mutex // held while sending, which keeps the messages in order
@@ -43,7 +45,7 @@ func (s *source) attach(out grpc.ClientStream, cancel context.CancelFunc) {
 	defer s.mu.Unlock()
 	s.out, s.cancel = out, cancel
 	for _, f := range s.kept {
-		if out.SendMsg(f) != nil {
+		if out.SendMsg(f.message()) != nil {
 			break // RecvMsg reports why
 		}
 	}
@@ -80,12 +82,7 @@ func (s *source) close() {
 func (s *source) run() {
 	for {
 		f := new(frame)
-		err := s.in.RecvMsg(f)
-		if size := f.data.Len(); size > s.maxMessage {
-			f.free()
-			err = tooLarge(size, s.maxMessage)
-		}
-		if err != nil {
+		if err := f.receive(s.in, s.reader, s.maxMessage); err != nil {
 			s.end(err)
 			return
 		}
@@ -109,12 +106,15 @@ func (s *source) send(f *frame) bool {
 	if len(s.kept) > 0 || !s.keepFirst {
 		s.size += f.data.Len() + frameOverhead
 	}
-	if s.size > maxKept {
+	scarce := s.size > minKept && s.size <= maxKept && !s.call.Budget().Fits(int64(f.data.Len()))
+	if s.size > maxKept || scarce {
 		s.settled.Store(true)
 	}
 	s.call.Sending(inflight.Request, f.data.Len())
-	err := s.out.SendMsg(f)
-	s.call.Sent(inflight.Request)
+	err := s.out.SendMsg(f.message())
+	if s.call.Sent(inflight.Request); scarce {
+		s.out.Context() // makes gRPC give up its own retry, and release the messages too
+	}
 	s.kept, s.keptSize = append(s.kept, f), s.keptSize+f.data.Len()
 	if s.settled.Load() {
 		s.release()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -122,7 +123,9 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 	timeout := time.AfterFunc(limit, cancel)
 	defer timeout.Stop()
 	seen.Tunnel = true
-	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec)
+	responses, reading := flowctl.Outbound()
+	s.call.Watch(inflight.Response, responses)
+	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec, reading)
 	if err == nil {
 		err = seen.allowed()
 	}

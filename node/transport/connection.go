@@ -2,10 +2,13 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/credentials"
 
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -26,11 +29,14 @@ type connection struct {
 	verify   func([]byte, pki.Genesis) (pki.Chain, error) // verifies chains; nil means pki.VerifyChain
 	rolesOf  func(pki.Chain) pki.Roles                    // if inbound
 	allow    func(pki.Chain) error                        // see Pool.ServiceOptions
-	key      any                                          // registry key, if inbound
+	key      any                                          // registry key
 	claims   pki.LeafClaims                               // the peer's verified certificate; zero if it sent none
 	verdict  atomic.Pointer[verdict]
 	ending   sync.Once
 	pings    pings
+
+	info      credentials.TLSInfo // what gRPC passes to calls
+	handshake time.Duration       // how long it took
 
 	load     *inflight.Conn // nil unless it is inbound and the server has services or routes
 	ownCalls atomic.Int32   // calls of g2g's own methods in flight
@@ -38,6 +44,13 @@ type connection struct {
 	silent   atomic.Int32   // calls of Registry.CloseSilent since the last traffic
 
 	announced sync.Once // to ServerConfig.Accepted
+}
+
+// established records a handshake that has just succeeded.
+func (c *connection) established(conn *tls.Conn, began time.Time) (err error) {
+	c.info, c.handshake = tlsInfo(conn), time.Since(began)
+	c.key, err = keyOf(c.info)
+	return err
 }
 
 // verdict caches the result of checking a connection. It is valid while trust is current.

@@ -172,21 +172,19 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 }
 
 func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (credentials.AuthInfo, error) {
+	began := time.Now()
 	if err := conn.Handshake(); err != nil { // gRPC has set its ConnectionTimeout as the deadline
 		return nil, err
 	}
-	info := tlsInfo(conn)
-	key, err := keyOf(info)
-	if err != nil {
+	if err := open.established(conn, began); err != nil {
 		return nil, err
 	}
-	open.key = key
 	c.registry.add(open)
 	member, err := c.admitIfMember(open)
 	if err != nil {
 		return nil, err
 	}
-	return info, open.session.Start(context.Background(), conn, member, relay.ForPrograms(info.State.ServerName))
+	return open.info, open.session.Start(context.Background(), conn, member, relay.ForPrograms(open.info.State.ServerName))
 }
 
 func (c serverCredentials) config(open *connection) *tls.Config {
@@ -247,7 +245,7 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 		c.via, c.session = address, route.session
 	}
 	began := time.Now()
-	conn, _, err := c.connectTLS(ctx, dialled)
+	conn, open, err := c.connectTLS(ctx, dialled)
 	if err != nil && c.via != "" {
 		err = fmt.Errorf("through relay %s: %w", c.via, err)
 	}
@@ -262,22 +260,22 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 	}
 	c.registry.dials.connected(c.expected, route.path, c.via, c.session)
 	if c.via != "" || c.programs && route.proxied {
-		return pace(conn, true, true, c.session), tlsInfo(conn), nil
+		return pace(conn, true, true, c.session), open.info, nil
 	}
-	return conn, tlsInfo(conn), nil
+	return conn, open.info, nil
 }
 
-func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, pki.LeafClaims, error) {
+func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, *connection, error) {
 	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, session: c.session, verify: c.registry.VerifyChain, allow: c.allow}
 	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.dialled)
 	conn := tls.Client(counted, c.config(open))
 	if err := c.runHandshake(ctx, conn, open); err != nil {
 		c.registry.traffic.failed.Add(1)
 		open.end()
-		return nil, pki.LeafClaims{}, err
+		return nil, nil, err
 	}
 	counted.endHandshake()
-	return conn, open.claims, nil
+	return conn, open, nil
 }
 
 func (c peerCredentials) config(open *connection) *tls.Config {
@@ -297,7 +295,11 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 }
 
 func (c peerCredentials) runHandshake(ctx context.Context, conn *tls.Conn, open *connection) error {
+	began := time.Now()
 	if err := handshake(ctx, conn); err != nil {
+		return err
+	}
+	if err := open.established(conn, began); err != nil {
 		return err
 	}
 	c.registry.add(open)

@@ -52,7 +52,7 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 	if err != nil {
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w: %w", address, ErrUnreachable, err)
 	}
-	conn, claims, err := peerCredentials{source: c.Source, registry: c.Registry}.connectTLS(ctx, raw)
+	conn, open, err := peerCredentials{source: c.Source, registry: c.Registry}.connectTLS(ctx, raw)
 	if err != nil {
 		_ = raw.Close()
 		if !errors.Is(err, pki.ErrStranger) {
@@ -65,5 +65,5 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 		_ = conn.Close()
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)
 	}
-	return client, claims.ID, nil
+	return client, open.claims.ID, nil
 }

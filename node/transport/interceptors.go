@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -73,6 +74,7 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 			return err
 		}
 		tracked.call.Audit(ctx)
+		tracked.call.Watch(inflight.Request, flowctl.Inbound(ctx))
 		if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
 			md, _ := metadata.FromIncomingContext(ctx)
 			delete(md, inflight.Grants)

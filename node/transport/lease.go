@@ -90,6 +90,7 @@ func (p *Pool) ServiceOptions(allow func(pki.Chain) error) []grpc.DialOption {
 // programDialOptions returns the options that all connections for application calls share.
 func (p *Pool) programDialOptions() []grpc.DialOption {
 	options := append(dialOptions(), programOptions(p.config.Limits)...)
+	options = append(options, p.config.Budget.DialOptions(p.config.Limits.Window, p.config.Registry.handshakeTime)...)
 	if p.config.Watch != nil {
 		options = append(options, grpc.WithStatsHandler(p.config.Watch))
 	}

@@ -37,7 +37,6 @@ func programOptions(l Limits) []grpc.DialOption {
 		grpc.WithMaxHeaderListSize(programHeaders),
 		grpc.WithReadBufferSize(programBuffer),
 		grpc.WithWriteBufferSize(programBuffer),
-		grpc.WithStaticStreamWindowSize(l.Window),
 		grpc.WithStaticConnWindowSize(l.connWindow()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(int(l.MaxMessage)), grpc.MaxCallSendMsgSize(int(l.MaxMessage))),
 	}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/stats"
 
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
@@ -67,6 +69,8 @@ type PoolConfig struct {
 	// Watch, if set, observes the calls of applications.
 	Watch  stats.Handler
 	Limits Limits
+	// Budget sizes the windows of the calls of applications. Nil selects one of the default size.
+	Budget *flowctl.Budget
 	// Grants, if set, returns the grants to present with the calls on a Channel.
 	Grants func() []byte
 	// Hub, if set, reaches the node's own edges. IsOwn reports whether a relay's address is the node's.
@@ -96,7 +100,7 @@ type pooled struct {
 
 // NewPool returns an empty pool.
 func NewPool(c PoolConfig) *Pool {
-	c.Limits = c.Limits.withDefaults()
+	c.Limits, c.Budget = c.Limits.withDefaults(), cmp.Or(c.Budget, flowctl.NewBudget(0))
 	return &Pool{config: c, peers: make(map[pki.ID]*pooled)}
 }
 

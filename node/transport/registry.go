@@ -38,7 +38,7 @@ const (
 //
 //   - A connection is in peers, under the ID in its verified certificate, from before its
 //     membership is checked until it closes.
-//   - An inbound connection is in calls, under a unique key, for the same time.
+//   - A connection is in calls, under a unique key, for the same time.
 //   - order holds exactly the keys of certs, most recently seen last. owners holds exactly the
 //     hashes of its values.
 type Registry struct {
@@ -315,6 +315,16 @@ func (r *Registry) find(ctx context.Context) (*connection, error) {
 		return c, nil
 	}
 	return nil, errClosed
+}
+
+// handshakeTime returns how long the handshake of a call's connection took, or 0 if that is closed. It
+// serves as an upper bound of the RTT, which both ends know for every path and every kind of member.
+func (r *Registry) handshakeTime(ctx context.Context) time.Duration {
+	c, err := r.find(ctx)
+	if err != nil {
+		return 0
+	}
+	return c.handshake
 }
 
 // keyOf returns a key that is unique to the connection: the pointer to its own copy of the peer's

@@ -181,16 +181,16 @@ func gossipOptions(c ServerConfig) []grpc.ServerOption {
 	if !c.servesPrograms() {
 		return append(commonOptions(), grpc.MaxConcurrentStreams(MaxStreams), grpc.MaxRecvMsgSize(maxQuery))
 	}
-	return append(commonOptions(),
+	options := append(commonOptions(),
 		grpc.MaxConcurrentStreams(programStreams),
 		grpc.MaxRecvMsgSize(max(int(c.Limits.MaxMessage), maxQuery)),
 		grpc.MaxSendMsgSize(int(c.Limits.MaxMessage)),
 		grpc.MaxHeaderListSize(programHeaders),
 		grpc.NumStreamWorkers(programWorkers),
 		grpc.WriteBufferSize(programBuffer),
-		grpc.StaticStreamWindowSize(c.Limits.Window),
 		grpc.StaticConnWindowSize(c.Limits.connWindow()),
 	)
+	return append(options, c.Calls.Budget().ServerOptions(c.Limits.Window, c.Registry.handshakeTime)...)
 }
 
 func commonOptions() []grpc.ServerOption {

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -16,6 +18,14 @@ const (
 
 	startupTime = 20 * time.Second // a node has settled by then
 )
+
+// limitHeap makes Go collect garbage before the process reaches the memory limit of its cgroup, unless the
+// environment sets GOMEMLIMIT. It leaves a third of the limit for the binary and the kernel's socket buffers.
+func limitHeap() {
+	if limit, err := memlimit.FromCgroup(); err == nil && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(limit/3) * 2) //nolint:gosec // limits fit in an int64
+	}
+}
 
 // A gcTuner spends memory to save CPU time while a node starts and while it has routes or forwards.
 // A nil gcTuner does nothing.

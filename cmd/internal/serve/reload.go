@@ -122,6 +122,7 @@ func (r *reloader) apply(ctx context.Context, next config.Config) error {
 	if err := r.node.Reload(ctx, next); err != nil {
 		return err
 	}
+	limitHeap() // a pod can be resized while it runs
 	r.gc.configure(next)
 	return r.log.Set(next.Log)
 }

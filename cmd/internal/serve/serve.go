@@ -148,6 +148,7 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 		return cli.IgnoreInterrupt(ctx, err)
 	}
 	reload := newReloader(a, o, log, loaded)
+	limitHeap()
 	reload.gc = tuneGC(loaded.Config)
 	defer reload.gc.stop()
 	var on *handlers

@@ -22,14 +22,18 @@ const (
 )
 
 var errMemory = status.New(codes.ResourceExhausted,
-	"the node ended this call because too much data was waiting to be read (see proxy.memory and proxy.window)")
+	"the node ended this call because too much data was waiting to be read (see proxy.memory)")
 
 // SetMemory sets the memory limit in bytes; 0 means none.
 //
-// gRPC does not report how much a stream has buffered. The tracker therefore compares the limit with
-// the size of the heap, and uses estimates only to choose what to end. If the heap also holds an
-// application's own data, the estimates must exceed the limit as well.
-func (t *Tracker) SetMemory(limit int64) { t.memory.Store(limit) }
+// The budget keeps calls within the limit by slowing their senders down. Ending calls is the last resort,
+// for what it cannot control, such as too many stalled calls or large compressed messages. The tracker
+// compares the limit with the size of the heap, and uses estimates only to choose what to end. If the heap
+// also holds an application's own data, the estimates must exceed the limit as well.
+func (t *Tracker) SetMemory(limit int64) {
+	t.memory.Store(limit)
+	t.config.Budget.SetMemory(limit)
+}
 
 // watch schedules a check unless one is scheduled. An idle node runs none.
 func (t *Tracker) watch() {
@@ -95,7 +99,7 @@ func (t *Tracker) estimate() (e estimate) {
 		for c := range conn.tracked {
 			s := stall{call: c, since: c.began.UnixNano(), held: c.kept.Load()}
 			if since := cmp.Or(c.sending[Response].Load(), c.sending[Request].Load()); since != 0 && since <= cutoff {
-				s.since, s.held = since, s.held+t.config.Window+c.size.Load()
+				s.since, s.held = since, s.held+c.unread()+c.size.Load()
 			}
 			if s.held > 0 && c.aborted == nil {
 				h.stalled, h.held = append(h.stalled, s), h.held+s.held
@@ -105,6 +109,16 @@ func (t *Tracker) estimate() (e estimate) {
 		e.holders, e.held, e.calls = append(e.holders, h), e.held+h.held, e.calls+h.calls
 	}
 	return e
+}
+
+// unread returns the bytes that wait in the call's streams, or a whole window if that is unknown.
+func (c *Call) unread() int64 {
+	requests, knowsRequests := c.readers[Request].Load().Unread()
+	responses, knowsResponses := c.readers[Response].Load().Unread()
+	if !knowsRequests && !knowsResponses {
+		return c.rule.tracker.config.Window
+	}
+	return requests + responses
 }
 
 // potential returns the most memory that the calls can be blamed for.

@@ -47,6 +47,13 @@ func inScene(t *testing.T, ownsHeap bool, f func(s *scene)) {
 		if s.tracker.watching.Load() {
 			t.Error("an idle tracker still checks its memory")
 		}
+		for conn := range s.tracker.conns {
+			conn.Closed()
+			conn.Queued(1) // a handler can outlive its connection
+		}
+		if b := s.tracker.Budget(); !b.Fits(testLimit/8) || b.Fits(testLimit/8+1) {
+			t.Error("closed connections have not returned exactly their backlogs to the budget")
+		}
 	})
 }
 

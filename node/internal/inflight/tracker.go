@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/audit"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -28,8 +29,9 @@ const (
 
 // Config configures a [Tracker].
 type Config struct {
-	Window     int64 // what a stream can buffer while its receiver does not read
+	Window     int64 // what a stream is assumed to buffer while its receiver does not read
 	MaxMessage int64
+	Budget     *flowctl.Budget // sizes the windows of streams; nil selects one of the default size
 
 	// OwnsHeap means that nothing but the node allocates in this process; see [Tracker.SetMemory].
 	OwnsHeap bool
@@ -78,6 +80,9 @@ func NewTracker(c Config) *Tracker {
 	if c.heap == nil {
 		c.heap = heapSize
 	}
+	if c.Budget == nil {
+		c.Budget = flowctl.NewBudget(0)
+	}
 	if c.Identify == nil {
 		c.Identify = func(id pki.ID, _ pki.Chain) allow.Member { return allow.Member{ID: id} }
 	}
@@ -89,6 +94,9 @@ func NewTracker(c Config) *Tracker {
 	}
 	return &Tracker{config: c, conns: map[*Conn]struct{}{}, stats: map[statsKey]*stats{}, byMember: map[pki.ID]int{}}
 }
+
+// Budget returns Config.Budget.
+func (t *Tracker) Budget() *flowctl.Budget { return t.config.Budget }
 
 // Running returns the number of calls in flight on one side.
 func (t *Tracker) Running(side Side) int {
@@ -153,7 +161,7 @@ type Conn struct {
 	kind    Kind
 	close   func()
 	calls   atomic.Int64
-	backlog atomic.Int64 // bytes that gRPC has queued but not written
+	backlog atomic.Int64 // bytes that gRPC has queued but not written; negative once it is closed
 	audited sync.Map     // the caller's pki.Roles by *Rule; see Call.Audit
 
 	// Guarded by the tracker's lock.
@@ -175,6 +183,7 @@ func (c *Conn) Closed() {
 	c.tracker.mu.Lock()
 	defer c.tracker.mu.Unlock()
 	delete(c.tracker.conns, c)
+	c.tracker.config.Budget.Queue(-max(0, c.backlog.Swap(-1)))
 }
 
 // Enter counts a call until [Conn.Leave]. [Rule.Begin] calls it for the calls of applications.
@@ -191,14 +200,21 @@ func (c *Conn) Busy() bool { return c.calls.Load() > 0 }
 
 // Queued records that a message of n bytes was passed to gRPC. The message stays in memory until the
 // client reads it, even after its call has ended.
-func (c *Conn) Queued(n int) { c.backlog.Add(int64(n)) }
+func (c *Conn) Queued(n int) { c.addBacklog(int64(n)) }
 
 // Written records that n bytes were written to the socket. They include framing, which gradually
 // cancels the messages that gRPC dropped instead of writing.
-func (c *Conn) Written(n int) {
+func (c *Conn) Written(n int) { c.addBacklog(-int64(n)) }
+
+func (c *Conn) addBacklog(n int64) {
 	for {
 		old := c.backlog.Load()
-		if old == 0 || c.backlog.CompareAndSwap(old, max(0, old-int64(n))) {
+		next := max(0, old+n)
+		if old < 0 || old == next {
+			return
+		}
+		if c.backlog.CompareAndSwap(old, next) {
+			c.tracker.config.Budget.Queue(next - old)
 			return
 		}
 	}
@@ -228,6 +244,8 @@ type Call struct {
 	kept    atomic.Int64    // bytes held for another attempt
 	queued  atomic.Int64    // size of the last response that was added to the backlog
 
+	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
+
 	// Guarded by the tracker's lock.
 	peer    pki.ID
 	chain   pki.Chain // of the peer; kept, because a provider can leave the query order or renew its chain
@@ -249,8 +267,18 @@ func (c *Call) Sending(d Direction, size int) {
 // Sent undoes [Call.Sending].
 func (c *Call) Sent(d Direction) { c.sending[d].Store(0) }
 
-// Keep records how many bytes the call holds in order to send them again.
-func (c *Call) Keep(n int) { c.kept.Store(int64(n)) }
+// Watch sets the reader of the stream on which the data of one direction arrives, which may be nil.
+func (c *Call) Watch(d Direction, r *flowctl.Reader) { c.readers[d].Store(r) }
+
+// Budget returns the budget of the call's tracker.
+func (c *Call) Budget() *flowctl.Budget { return c.rule.tracker.config.Budget }
+
+// Keep records how many bytes the call holds in order to send them again. It must end with 0.
+func (c *Call) Keep(n int) {
+	if change := int64(n) - c.kept.Swap(int64(n)); change != 0 {
+		c.Budget().Queue(change)
+	}
+}
 
 // Respond sends a message of the given size to the caller, and accounts for its memory.
 func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {

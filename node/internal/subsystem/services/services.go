@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/encoding"
@@ -26,6 +27,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/membership"
@@ -92,8 +94,9 @@ type Services struct {
 	Routes   *proxy.Routes
 	Forwards *proxy.Forwards
 
-	balancers sync.Map // a set of *tracked
-	confirmed sync.Map // by service, the address of the backend that last passed ConfirmBackends
+	balancers sync.Map     // a set of *tracked
+	confirmed sync.Map     // by service, the address of the backend that last passed ConfirmBackends
+	memory    atomic.Int64 // for calls; see SetMemory
 
 	mu    sync.Mutex
 	lists map[string]config.AllowList // of the registered services and the listeners
@@ -110,12 +113,14 @@ func New(cfg Config) *Services {
 	s, limits := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}, cfg.Settings().Proxy.WithDefaults()
 	s.lists, s.listeners = maps.Collect(maps.All(cfg.Allow)), map[string]*proxy.Listener{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
+	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
-		Window: int64(limits.Window), MaxMessage: int64(limits.MaxMessage), OwnsHeap: s.Standalone, Trail: s.Events.Trail,
+		Budget: budget, Window: int64(budget.Initial(s.Limits.Window)), MaxMessage: int64(limits.MaxMessage),
+		OwnsHeap: s.Standalone, Trail: s.Events.Trail,
 		CatchingUp: s.Self.CatchingUp, AwaitRecords: s.Self.AwaitRecordsFor,
 		Identify: s.Self.Identify, ChainOf: s.Self.ChainOf, Learn: s.Self.LearnGrants, Denied: s.reportDenial, Shed: s.reportOverload,
 	})
-	s.Calls.SetMemory(int64(limits.Memory))
+	s.SetMemory(limits)
 	for _, name := range s.Registered.Names() {
 		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]))
 	}
@@ -322,11 +327,6 @@ func (s *Services) reportDenial(side inflight.Side, service string, peer pki.ID)
 		}
 	}
 	s.Events.Emit(event, "service", service)
-}
-
-func (s *Services) reportOverload(calls, conns int) {
-	s.Events.Emit(gossip.Notice{Kind: gossip.KindOverloaded, Severity: gossip.Warning, Detail: fmt.Sprintf(
-		"ended %d calls and %d connections to stay within proxy.memory (%s)", calls, conns, s.Settings().Proxy.WithDefaults().Memory)})
 }
 
 // OpenForwards opens the ports of all forwards, or none.

@@ -1,0 +1,68 @@
+// Package flowctl sizes the HTTP/2 receive windows of gRPC streams, so that they share a node's memory.
+//
+// A stream starts with a small window. The window grows while its receiver keeps up with a distant
+// sender, as long as the [Budget] has memory left, and it shrinks again when the receiver slows down.
+// Nothing here blocks or ends a stream: a sender that has used up its window simply waits. The other
+// end needs only standard HTTP/2.
+package flowctl
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	minWindow = 64 << 10 // gRPC ignores smaller ones
+
+	// Each of these is a divisor of the memory limit.
+	initialShare = 1024 // the initial window of one stream
+	messageShare = 8    // the messages that a proxy holds whole
+
+	// Windows may grow by half of the memory less overhead, or by an eighth if that is more. The overhead
+	// is for the heap of the node itself and for the fixed buffers of streams, which do not scale down.
+	overhead = 24 << 20
+
+	// A stream whose RTT is below farRTT may use only a part of the memory for growth. It loses little by
+	// that, and it cannot give a window back while it is idle.
+	farRTT  = 50 * time.Millisecond
+	nearRTT = farRTT / 16
+
+	defaultMemory = 1 << 30
+)
+
+// A Budget is the memory that the streams of one node share. It is safe for concurrent use.
+type Budget struct {
+	initial  int64
+	memory   atomic.Int64
+	growth   atomic.Int64 // bytes by which windows exceed their initial size
+	messages atomic.Int64 // bytes of large messages that are being passed on, and those passed to Queue
+}
+
+// NewBudget returns a budget of the given number of bytes; 0 selects 1 GiB.
+func NewBudget(memory int64) *Budget {
+	memory = cmp.Or(memory, defaultMemory)
+	b := &Budget{initial: max(minWindow, memory/initialShare)}
+	b.memory.Store(memory)
+	return b
+}
+
+// SetMemory changes the size of the budget. The initial window stays, because gRPC fixes it for each server.
+func (b *Budget) SetMemory(memory int64) { b.memory.Store(cmp.Or(memory, defaultMemory)) }
+
+// Initial returns the initial window of a stream whose window may grow to limit.
+func (b *Budget) Initial(limit int32) int32 { return int32(min(int64(limit), b.initial)) } //nolint:gosec // at most limit
+
+// Queue adds n, which may be negative, to the bytes of messages that wait to be written, or to be sent again.
+func (b *Budget) Queue(n int64) { b.messages.Add(n) }
+
+// growthFor returns by how much a window may exceed its initial size, given by how much it does now. That
+// is half of what the others leave, so busy streams converge on equal windows and a new one finds capacity.
+func (b *Budget) growthFor(own int64, rtt time.Duration) int64 {
+	part := float64(min(max(rtt, nearRTT), farRTT)) / float64(farRTT)
+	memory := b.memory.Load()
+	return max(0, int64(part*float64(max(memory/2-overhead, memory/8)))-(b.growth.Load()-own)) / 2
+}
+
+// Fits reports whether n more bytes of messages are within the budget.
+func (b *Budget) Fits(n int64) bool { return b.messages.Load()+n <= b.memory.Load()/messageShare }

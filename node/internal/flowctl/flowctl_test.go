@@ -1,0 +1,288 @@
+package flowctl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/mem"
+
+	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/transport/memnet"
+)
+
+// These tests also fail if a version of gRPC changes the private fields that the package uses.
+
+const testWindow = 8 << 20
+
+var (
+	bidirectional = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
+	content       = func() []byte {
+		b := make([]byte, 24<<20)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(b)
+		return b
+	}()
+)
+
+type raw []byte
+
+func (m *raw) Encode() (mem.BufferSlice, error) { return mem.BufferSlice{mem.SliceBuffer(*m)}, nil }
+
+func (m *raw) Decode(data mem.BufferSlice) error {
+	*m = data.Materialize()
+	return nil
+}
+
+type stream interface {
+	SendMsg(any) error
+	RecvMsg(any) error
+}
+
+// A link is a client and a server that share a budget.
+type link struct {
+	t        *testing.T
+	conn     *grpc.ClientConn
+	handlers sync.Map // by method
+	opened   atomic.Int32
+}
+
+func newLink(t *testing.T, b *Budget, rtt time.Duration) *link {
+	l, measured := &link{t: t}, func(context.Context) time.Duration { return rtt }
+	network := memnet.New(func(_, _ netip.Addr) time.Duration { return rtt / 2 })
+	server := grpc.NewServer(append(b.ServerOptions(testWindow, measured), grpc.ForceServerCodecV2(codec.Codec{}),
+		grpc.StaticConnWindowSize(4*testWindow), grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
+			method, _ := grpc.Method(in.Context())
+			handler, _ := l.handlers.Load(method)
+			handler.(func(stream, *Reader))(in, Inbound(in.Context()))
+			return nil
+		}))...)
+	listener := testutil.Must(network.Host("10.0.0.1").Listen("10.0.0.1:0"))
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(server.Stop)
+	l.conn = testutil.Must(grpc.NewClient("passthrough:///"+listener.Addr().String(), append(b.DialOptions(testWindow, measured),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticConnWindowSize(4*testWindow),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.Codec{})),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			return network.Host("10.0.0.2").Dial(ctx, address)
+		}))...))
+	t.Cleanup(func() { _ = l.conn.Close() })
+	return l
+}
+
+// transfer runs send at one end of a new stream and receive at the other, until the receiver returns.
+func (l *link) transfer(upload bool, send func(stream), receive func(stream, *Reader)) {
+	method, received := fmt.Sprint("/a.B/", l.opened.Add(1)), make(chan struct{})
+	l.handlers.Store(method, func(in stream, r *Reader) {
+		if upload {
+			defer close(received)
+			receive(in, r)
+		} else {
+			send(in)
+		}
+	})
+	ctx, cancel := context.WithTimeout(l.t.Context(), time.Hour) // turns a deadlock into an error
+	defer cancel()
+	r, option := Outbound()
+	out := testutil.Must(l.conn.NewStream(ctx, bidirectional, method, option))
+	if !upload {
+		receive(out, r)
+		return
+	}
+	send(out)
+	_ = out.CloseSend()
+	<-received
+}
+
+// sendAll returns a sender of data in messages whose sizes come from size.
+func sendAll(data []byte, size func() int) func(stream) {
+	return func(s stream) {
+		for len(data) > 0 {
+			m := raw(data[:min(size(), len(data))])
+			if data = data[len(m):]; s.SendMsg(&m) != nil {
+				return
+			}
+		}
+	}
+}
+
+// receiveAll fails the test unless the stream carries exactly data. It calls after for each message.
+func receiveAll(t *testing.T, s stream, data []byte, after func(m raw)) {
+	for {
+		var m raw
+		err := s.RecvMsg(&m)
+		if errors.Is(err, io.EOF) && len(data) == 0 {
+			return
+		}
+		if err != nil || !bytes.HasPrefix(data, m) {
+			t.Errorf("wrong data or an error with %d bytes left: %v", len(data), err)
+			return
+		}
+		data = data[len(m):]
+		after(m)
+	}
+}
+
+func expectReleased(t *testing.T, b *Budget) {
+	t.Helper()
+	if synctest.Wait(); b.growth.Load() != 0 || b.messages.Load() != 0 {
+		t.Errorf("after all streams have ended, %d bytes of growth and %d of messages are reserved", b.growth.Load(), b.messages.Load())
+	}
+}
+
+// Whatever the sizes of messages, the speeds of readers and the changes of the budget, all data arrives, and the
+// data that waits stays within the initial windows plus half of the memory.
+func TestWindowsStayWithinTheBudget(t *testing.T) {
+	for seed := range uint64(testenv.ByTier(2, 12, 200)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				const streams, memory = 12, 32 << 20
+				random := rand.New(rand.NewPCG(seed, 0))
+				b := NewBudget(memory)
+				l := newLink(t, b, time.Duration(1+random.IntN(200))*time.Millisecond)
+				var readers sync.Map
+				var all sync.WaitGroup
+				for i := range uint64(streams) {
+					sizes, pauses := rand.New(rand.NewPCG(seed, 2*i+1)), rand.New(rand.NewPCG(seed, 2*i+2))
+					data, largest := content[i:][:random.IntN(6<<20)], 4<<10<<random.IntN(9)
+					all.Go(func() {
+						l.transfer(i%2 == 0, sendAll(data, func() int { return sizes.IntN(largest) }), func(s stream, r *Reader) {
+							readers.Store(r, nil)
+							defer readers.Delete(r)
+							if i%3 == 0 {
+								r.Split()
+							}
+							receiveAll(t, s, data, func(m raw) {
+								if pauses.IntN(1<<20) >= len(m) {
+									return
+								}
+								b.SetMemory(memory >> pauses.IntN(3))
+								time.Sleep(time.Duration(pauses.IntN(3000)) * time.Millisecond)
+								if n := unreadOf(&readers); n > streams*minWindow+memory/2 {
+									t.Errorf("%d bytes are unread", n)
+								}
+							})
+						})
+					})
+				}
+				all.Wait()
+				expectReleased(t, b)
+			})
+		})
+	}
+}
+
+func unreadOf(readers *sync.Map) (sum int64) {
+	for r := range readers.Range {
+		n, _ := r.(*Reader).Unread()
+		sum += n
+	}
+	return sum
+}
+
+func TestWindowFollowsTheReader(t *testing.T) {
+	for _, upload := range []bool{false, true} {
+		t.Run(fmt.Sprint("upload=", upload), func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				const rtt, first, fast, slow = 100 * time.Millisecond, 31 << 15, 12 << 20, 22 << 20
+				b := NewBudget(0)
+				newLink(t, b, rtt).transfer(upload, sendAll(content, func() int { return 32 << 10 }), func(s stream, r *Reader) {
+					read := 0
+					receiveAll(t, s, content, func(m raw) {
+						switch read += len(m); {
+						case read == first:
+							if growth := b.growth.Load(); growth < testWindow*3/4 {
+								t.Errorf("the first round trip opened the window by only %d bytes", growth)
+							}
+						case read == fast:
+							time.Sleep(time.Second)
+							if n, _ := r.Unread(); n < testWindow/2 || n > testWindow {
+								t.Errorf("a fast reader that stops has %d bytes unread", n)
+							}
+						case read == slow:
+							if n, _ := r.Unread(); n > int64(b.Initial(testWindow)) || b.growth.Load() != 0 {
+								t.Errorf("a slow reader has %d bytes unread, and has reserved %d", n, b.growth.Load())
+							}
+						case read > fast:
+							time.Sleep(rtt)
+						}
+					})
+				})
+				expectReleased(t, b)
+			})
+		})
+	}
+}
+
+// A stream cannot give its window back while it is idle, so near ones must leave the growth to distant ones.
+func TestIdleNearStreamsLeaveMemoryForDistantOnes(t *testing.T) {
+	b := NewBudget(0)
+	for range 1000 {
+		b.growth.Add(min(testWindow, b.growthFor(0, time.Millisecond)))
+	}
+	for i := range 50 {
+		if got := b.growthFor(0, farRTT); got < testWindow {
+			t.Fatalf("distant stream %d may grow by only %d bytes", i, got)
+		}
+		b.growth.Add(testWindow)
+	}
+}
+
+func TestPiecesAddUpToTheirMessages(t *testing.T) {
+	sizes := []int{0, 1, pieceSize, pieceSize + 1, 3 * pieceSize, 0, 1 << 20, 7}
+	for _, full := range []bool{false, true} {
+		testutil.Bubble(t, func(t *testing.T) {
+			b, queued, pieces := NewBudget(64<<20), int64(0), 0
+			if full {
+				queued = 64 << 20
+			}
+			b.Queue(queued)
+			l := newLink(t, b, time.Millisecond)
+			l.handlers.Store("/a.B/Echo", func(in stream, r *Reader) {
+				r.Split()
+				for m := new(raw); in.RecvMsg(m) == nil; m = new(raw) {
+					if p := r.Piece(); p.Total > 0 {
+						pieces++
+						_ = in.SendMsg(p.Prepare(mem.BufferSlice{mem.SliceBuffer(*m)}))
+					} else {
+						_ = in.SendMsg(m)
+					}
+				}
+			})
+			out := testutil.Must(l.conn.NewStream(t.Context(), bidirectional, "/a.B/Echo"))
+			for _, size := range sizes {
+				sent, echoed := raw(content[size:][:size]), raw{}
+				if _, err := out.SendMsg(&sent), out.RecvMsg(&echoed); err != nil || !slices.Equal(sent, echoed) {
+					t.Fatalf("a message of %d bytes came back as %d bytes: %v", size, len(echoed), err)
+				}
+			}
+			if _, err := out.CloseSend(), out.RecvMsg(new(raw)); !errors.Is(err, io.EOF) || (pieces > 0) != full {
+				t.Errorf("%d pieces with a full budget: %t; %v", pieces, full, err)
+			}
+			b.Queue(-queued)
+			expectReleased(t, b)
+		})
+	}
+}
+
+func TestUnknownStreamsAreLeftAlone(t *testing.T) {
+	var r Reader
+	r.attach(t.Context(), &path{budget: NewBudget(0)}, serverParser(new(serverStream)))
+	if _, known := r.Unread(); known || clientParser(new(clientStream)).swap((*hook)(&r)) != nil || inFlowOf((*hook)(&r)).resize(1) != 0 {
+		t.Error("a type without gRPC's fields was taken for a stream")
+	}
+}

@@ -1,0 +1,105 @@
+package flowctl
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+// An RTT returns the round-trip time of the connection of a stream, given the stream's context.
+type RTT func(context.Context) time.Duration
+
+// A path holds what the streams of one server or client have in common.
+type path struct {
+	budget *Budget
+	limit  int32 // of a window
+	rtt    RTT
+}
+
+// ServerOptions makes the windows of a server's streams follow the budget, up to limit. They must come
+// before any other stream interceptor. A nil rtt means that the clients are near.
+func (b *Budget) ServerOptions(limit int32, rtt RTT) []grpc.ServerOption {
+	p := &path{b, limit, rtt}
+	return []grpc.ServerOption{grpc.StaticStreamWindowSize(b.Initial(limit)), grpc.ChainStreamInterceptor(p.serve)}
+}
+
+// DialOptions is like [Budget.ServerOptions], but its options must come after any other stream interceptor.
+func (b *Budget) DialOptions(limit int32, rtt RTT) []grpc.DialOption {
+	p := &path{b, limit, rtt}
+	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(b.Initial(limit)), grpc.WithChainStreamInterceptor(p.call)}
+}
+
+type readerKey struct{}
+
+// Inbound returns the reader of the requests of a handler's stream, or nil.
+func Inbound(ctx context.Context) *Reader {
+	r, _ := ctx.Value(readerKey{}).(*Reader)
+	return r
+}
+
+// Outbound returns the reader of the responses of the one call that gets the option.
+func Outbound() (*Reader, grpc.CallOption) {
+	o := new(readerOption)
+	return &o.reader, o
+}
+
+type readerOption struct {
+	grpc.EmptyCallOption
+	reader Reader
+}
+
+type serverStream struct {
+	grpc.ServerStream
+	ctx    context.Context //nolint:containedctx // replaces the stream's
+	reader Reader
+}
+
+func (s *serverStream) Context() context.Context { return s.ctx }
+
+func (p *path) serve(server any, in grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	s := &serverStream{ServerStream: in}
+	s.ctx = context.WithValue(in.Context(), readerKey{}, &s.reader)
+	s.reader.attach(s.ctx, p, serverParser(in))
+	return handler(server, s)
+}
+
+type clientStream struct {
+	grpc.ClientStream
+	path    *path
+	reader  *Reader
+	started bool
+}
+
+func (p *path) call(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	out, err := open(ctx, desc, conn, method, options...)
+	if err != nil {
+		return nil, err
+	}
+	for _, option := range options {
+		if o, ok := option.(*readerOption); ok {
+			return &clientStream{ClientStream: out, path: p, reader: &o.reader}, nil
+		}
+	}
+	return &clientStream{ClientStream: out, path: p, reader: new(Reader)}, nil
+}
+
+// RecvMsg attaches the reader once the headers have arrived. Until then, gRPC may retry on another stream.
+func (s *clientStream) RecvMsg(m any) error {
+	if !s.started {
+		s.started = true
+		if header, _ := s.Header(); header != nil { // RecvMsg reports any error
+			s.reader.attach(s.Context(), s.path, clientParser(s.ClientStream))
+		}
+	}
+	return s.ClientStream.RecvMsg(m)
+}
+
+// attach inserts r in front of the stream in slot. It does nothing with an unknown version of gRPC.
+func (r *Reader) attach(ctx context.Context, p *path, slot parserSlot) {
+	r.ctx, r.path = ctx, p
+	if canSendPieces() {
+		r.stream = slot.swap((*hook)(r))
+		r.attached.Store(r.stream != nil)
+	}
+}

@@ -1,0 +1,170 @@
+package flowctl
+
+import (
+	"context"
+	"encoding/binary"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/mem"
+)
+
+const (
+	headerSize = 5        // of a gRPC message: a compression flag and a length
+	pieceSize  = 32 << 10 // of a message that is passed on in pieces
+
+	resizeEvery = 16 << 10             // bytes; small messages do not each pay for a decision
+	readJitter  = 5 * time.Millisecond // added to the RTT, for the scheduling delays at both ends
+
+	// headroom is the ratio of a window to what was read in the last round trip. It lets the first burst
+	// of a transfer open the default window fully.
+	headroom = 8
+)
+
+// A Reader sits between gRPC's message parser and one HTTP/2 stream, and resizes that stream's window.
+// Only [Reader.Unread] may be called concurrently with RecvMsg. The exported methods accept a nil Reader,
+// and one that is not attached to a stream.
+type Reader struct {
+	path     *path
+	ctx      context.Context //nolint:containedctx // of the stream, whose end releases the reservations
+	stream   messageReader
+	attached atomic.Bool
+
+	window     *inFlow // nil until it is first resized
+	rtt        time.Duration
+	recent     float64 // bytes read, decaying with the RTT
+	resized    time.Time
+	unreported int64 // bytes read since then
+
+	split    bool
+	previous int64 // size of the last message, if it was large and whole
+	piece    Piece
+	left     int // bytes of a split message that follow piece
+
+	mu               sync.Mutex
+	growth, messages int64 // reserved in the budget
+	watched, ended   bool
+}
+
+// Split lets RecvMsg return a large uncompressed message in pieces if the budget has no capacity for all
+// of it. The caller must then check [Reader.Piece] after each RecvMsg, and enforce its own size limit.
+func (r *Reader) Split() {
+	if r != nil {
+		r.split = true
+	}
+}
+
+// A Piece describes a part of a message. The zero value stands for a whole message.
+type Piece struct {
+	Total int // size of the message
+	first bool
+}
+
+// Piece describes what the last RecvMsg returned.
+func (r *Reader) Piece() Piece {
+	if r == nil {
+		return Piece{}
+	}
+	return r.piece
+}
+
+// Unread returns the bytes that have arrived but not been read, and whether it knows that number.
+func (r *Reader) Unread() (n int64, known bool) {
+	if r == nil || !r.attached.Load() {
+		return 0, false
+	}
+	return inFlowOf(r.stream).unread()
+}
+
+// A hook has the methods that gRPC's parser calls.
+type hook Reader
+
+// ReadMessageHeader reads the header of the next message, or makes one up for the next piece.
+func (h *hook) ReadMessageHeader(header []byte) error {
+	r := (*Reader)(h)
+	if r.left == 0 {
+		if err := r.stream.ReadMessageHeader(header); err != nil {
+			return err
+		}
+		size := int64(binary.BigEndian.Uint32(header[1:]))
+		if r.piece = (Piece{}); !r.split || r.holdWhole(size, header[0] != 0) {
+			return nil
+		}
+		r.piece.Total, r.left = int(size), int(size)
+	}
+	n := min(r.left, pieceSize)
+	r.piece.first, r.left = r.left == r.piece.Total, r.left-n
+	header[0] = 0
+	binary.BigEndian.PutUint32(header[1:], uint32(n)) //nolint:gosec // at most pieceSize
+	return nil
+}
+
+// Read reads the n bytes of a message or piece.
+func (h *hook) Read(n int) (mem.BufferSlice, error) {
+	r := (*Reader)(h)
+	if r.unreported += int64(headerSize + n); r.unreported >= resizeEvery {
+		r.resize()
+	}
+	return r.stream.Read(n)
+}
+
+// holdWhole reports whether to read a message whole, and reserves the memory for that. The previous
+// message counts too, because gRPC queues it while this one is read.
+func (r *Reader) holdWhole(size int64, compressed bool) bool {
+	b, large := r.path.budget, size
+	if size <= max(pieceSize, b.initial/4) {
+		large = 0
+	}
+	whole := large == 0 || compressed || size > math.MaxInt32 || b.Fits(r.previous+large-r.messages)
+	if !whole {
+		large = 0
+	}
+	r.reserve(&r.messages, &b.messages, r.previous+large)
+	r.previous = large
+	return whole
+}
+
+// resize moves the window toward what the recent rate of reading needs, within the budget.
+func (r *Reader) resize() {
+	initial, now := int64(r.path.budget.Initial(r.path.limit)), time.Now()
+	if initial == int64(r.path.limit) {
+		return
+	}
+	if r.window == nil {
+		if r.window = inFlowOf(r.stream); r.path.rtt != nil {
+			r.rtt = r.path.rtt(r.ctx)
+		}
+	}
+	r.recent = r.recent*math.Exp(-float64(now.Sub(r.resized))/float64(r.rtt+readJitter)) + float64(r.unreported)
+	r.resized, r.unreported = now, 0
+	wanted := max(0, min(int64(headroom*r.recent), int64(r.path.limit))-initial)
+	if change := min(wanted, r.path.budget.growthFor(r.growth, r.rtt)) - r.growth; change != 0 {
+		r.reserve(&r.growth, &r.path.budget.growth, r.growth+r.window.resize(change))
+	}
+}
+
+// reserve sets one of the stream's reservations to n, and updates the budget's total.
+func (r *Reader) reserve(own *int64, total *atomic.Int64, n int64) {
+	if n == *own {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.ended {
+		total.Add(n - *own)
+	}
+	if *own = n; !r.watched {
+		r.watched = true
+		context.AfterFunc(r.ctx, r.release)
+	}
+}
+
+func (r *Reader) release() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ended = true
+	r.path.budget.growth.Add(-r.growth)
+	r.path.budget.messages.Add(-r.messages)
+}

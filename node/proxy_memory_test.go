@@ -1,0 +1,85 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding/gzip"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// The program's own heap exceeds proxy.memory, and so does the data that its connections have yet to read.
+func TestSlowReadersOfAnEmbeddedNodeGetEverything(t *testing.T) {
+	const memory = 64 << 20
+	own, body := make([]byte, memory), make([]byte, testenv.ByTier(256<<10, 1<<20, 1<<20))
+	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+	runNetwork(t, 25*time.Millisecond, func(nw *testNetwork) {
+		small := func(tn *testNode) { tn.cfg.Proxy.Memory = memory }
+		server := nw.startFounder(small)
+		client := nw.joinServer(1, server, small)
+		nw.waitFor(10*time.Second, "the server is available", func() bool { return len(client.Order()) == 1 })
+		l := testutil.Must(server.Listen("files", Allow("*")))
+		var readers []net.Conn
+		var writers sync.WaitGroup
+		for i := range 100 {
+			reader, writer := client.connect(l.Addr().String(), l)
+			if i%2 == 0 {
+				reader, writer = writer, reader
+			}
+			readers = append(readers, reader)
+			writers.Go(func() { _, _ = writer.Write(body); _ = writer.Close() })
+		}
+		time.Sleep(3 * time.Second)
+		synctest.Wait()
+		for i, reader := range readers { // one at a time, so none may depend on memory that a later one holds
+			if got, err := io.ReadAll(reader); err != nil || !bytes.Equal(got, body) {
+				t.Errorf("reader %d got %d bytes: %v", i, len(got), err)
+			}
+			_ = reader.Close()
+		}
+		writers.Wait()
+		stopAll([]*testNode{client, server})
+	})
+	runtime.KeepAlive(own)
+}
+
+// Without memory for whole messages, either node or both pass them on in pieces.
+func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
+	runProxy(t, func(p *proxyFixture) {
+		const exhausted = 1 << 40
+		request := strings.Repeat("0123456789", 40_000)
+		for _, scarce := range [][]*testNode{{p.own}, {p.far}, {p.own, p.far}} {
+			for _, tn := range scarce {
+				tn.Node.services.Calls.Budget().Queue(exhausted)
+			}
+			for _, options := range [][]grpc.CallOption{nil, {grpc.UseCompressor(gzip.Name)}} {
+				if got, err := ask(p.t.Context(), p.conn, say, request, options...); err != nil || got != "you said "+request {
+					t.Errorf("got %d bytes: %v", len(got), err)
+				}
+			}
+			for _, tn := range scarce {
+				tn.Node.services.Calls.Budget().Queue(-exhausted)
+			}
+		}
+		p.own.Node.services.Calls.Budget().Queue(exhausted)
+		p.far.Node.services.Calls.Budget().Queue(exhausted)
+		for what, size := range map[string]int{"request": 4 << 20, "response": 4<<20 - 8} {
+			_, err := ask(p.t.Context(), p.conn, say, strings.Repeat("x", size), grpc.MaxCallRecvMsgSize(8<<20))
+			p.expectCode("too large a "+what, err, codes.ResourceExhausted)
+			expectContains(t, what, fmt.Sprint(err), "proxy.max_message")
+		}
+	})
+}
