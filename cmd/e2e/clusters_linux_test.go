@@ -143,8 +143,14 @@ func TestTwoClusters(t *testing.T) {
 			if through == "vm" {
 				vm.calls(a0, a1, b0, b1)
 			}
-			checkRelayed(t, b1.site, a1.site, hub.site)
-			checkRelayed(t, a1.site, b1.site, hub.site)
+			for _, p := range []clusterPod{a1, b0, b1} {
+				p.awaitRelay(hub.site)
+				for _, e := range p.events("relay") {
+					if name, ok := strings.CutPrefix(e.Detail, "now reachable through relay "); ok && name != hub.name {
+						t.Errorf("%s took %s as a relay", p.name, name)
+					}
+				}
+			}
 		})
 	}
 }
