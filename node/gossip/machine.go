@@ -136,6 +136,7 @@ type Machine struct {
 	calls      map[uint64]*call // the requests in flight, by number
 	lastCall   uint64
 	cache      addressCache
+	newcomers  []newcomer
 
 	outbox  outbox
 	early   earlyExchanges

@@ -48,6 +48,7 @@ func (m *Machine) maintain(now time.Time) {
 		m.testReach(now)
 		if m.optionalDialsDue(now) {
 			m.dialCache(now)
+			m.dialNewcomers(now)
 			m.dialServices(now)
 			m.keepDirectPeers(now)
 			m.measure(now)
@@ -408,8 +409,7 @@ func (m *Machine) Withdraw() { m.left = true }
 func (m *Machine) Meet(now time.Time, record *view.Contact, resp JoinResponse) {
 	m.recordMember(now, record, true)
 	if resp.Beat.Sequence == 0 && !resp.Active {
-		// It is withdrawn and about to exit. When it starts, it may have no route to any member.
-		m.cache.heard(now, record, m.view)
+		m.awaitNewcomer(now, record) // it is withdrawn and about to exit
 		return
 	}
 	m.learn(now, record.ID, record)
@@ -433,7 +433,10 @@ func (m *Machine) Addresses(id pki.ID) []string {
 	if e := m.view.Get(id); e != nil {
 		return e.Paths()
 	}
-	return m.cache.addresses(id)
+	if m.cache.has(id) {
+		return m.cache.addresses(id)
+	}
+	return m.newcomerAddresses(id)
 }
 
 // Find returns the member record of the peer that a token's pin identifies.

@@ -282,8 +282,11 @@ func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
 	if nw.advance(time.Minute); acceptor.Held(record.ID) != nil {
 		t.Error("the node is listed before it has started")
 	}
+	if len(acceptor.Reserve()) != 1 {
+		t.Error("the node is cached, so a lone acceptor would count itself as isolated")
+	}
 	vm.start()
-	nw.waitFor(10*time.Second, nw.allAlive)
+	nw.waitFor(lastRetry, nw.allAlive)
 }
 
 // A peer that reaches only a load balancer in front of the node keeps joining through it.
