@@ -223,3 +223,30 @@ func TestOneReachableMemberConnectsAllSites(t *testing.T) {
 		})
 	}
 }
+
+// A pod of another cluster can have the same address as a relay.
+func TestCallsOutliveTheTwinOfTheirRelay(t *testing.T) {
+	testenv.Long(t)
+	runSites(t, func(n *siteNetwork) {
+		const outside = "10.200.0.1:30401"
+		hub := n.start("a", podAddresses(0)[0], outside)
+		n.route(outside, hub.cfg.Gossip.Listen, "b")
+		n.routes.Delete("a " + outside) // no hairpin NAT
+		caller, twin, provider := n.start("a", podAddresses(1)[0]), n.start("b", podAddresses(0)[0]), n.start("b", podAddresses(2)[0])
+		n.join(caller, "a", hub, pki.Server)
+		caller.stop()
+		caller.cfg.Relay.Direct = false
+		caller.start()
+		n.join(twin, "b", hub, pki.Server)
+		n.join(provider, "b", hub, pki.Server)
+		n.awaitCalls("after the joins", 3*time.Minute, []*testNode{caller}, n.nodes)
+		result := make(chan error, 1)
+		conn := caller.dialPeer(provider.name)
+		go func() { result <- callEcho(conn, 30*time.Second) }()
+		n.advance(time.Second)
+		twin.kill()
+		if err := <-result; err != nil || len(caller.eventDetails(gossip.KindDead)) == 0 {
+			t.Errorf("the call ended with %v; deaths: %q", err, caller.eventDetails(gossip.KindDead))
+		}
+	})
+}

@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/meter"
 	"github.com/g2g-net/g2g/node/internal/relay"
@@ -146,7 +147,9 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 		// Calls through a relay that hangs would otherwise wait for their keepalive.
 		if evicted := event.Kind == gossip.KindEvicted; evicted || event.Kind == gossip.KindDead {
 			if e := machine.Held(event.Peer); e != nil && e.State.Fallen() {
-				m.Registry.CloseVia(e.Addresses, evicted)
+				// A live relay can have the same address, as pods in two clusters do.
+				gone := func(address string) bool { return evicted || machine.RelayName(address) == address }
+				m.Registry.CloseVia(lists.Filter(e.Addresses, gone), evicted)
 			}
 		}
 	}
