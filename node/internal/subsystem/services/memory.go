@@ -38,10 +38,16 @@ func memoryFor(p config.Proxy, standalone bool, container int64) int64 {
 
 // SetMemory applies proxy.memory, and reads the container's limit again.
 func (s *Services) SetMemory(p config.Proxy) {
-	memory := memoryFor(p, s.Standalone, containerMemory())
+	container := containerMemory()
+	memory := memoryFor(p, s.Standalone, container)
 	s.Calls.SetMemory(memory)
-	if s.memory.Swap(memory) != memory && memory != int64(p.WithDefaults().Memory) {
+	switch {
+	case s.memory.Swap(memory) == memory:
+	case memory != int64(p.WithDefaults().Memory):
 		s.Log.Info("lowered proxy.memory to fit the cgroup's memory limit", "memory", config.Bytes(memory).String())
+	case memory > container/2:
+		s.Log.Warn("proxy.memory exceeds half of the cgroup's memory limit; unset it, or the process may be killed",
+			"memory", config.Bytes(memory).String(), "limit", config.Bytes(container).String())
 	}
 }
 
