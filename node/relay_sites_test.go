@@ -167,6 +167,9 @@ func TestJoinSaysThatTheGossipPortIsMissing(t *testing.T) {
 		for _, mode := range []pki.Mode{pki.Server, pki.Client} {
 			joined := n.join(n.start("home", "192.168.1.2:7401"), "home", pod, mode)
 			expectContains(n.t, "the advice", joined.Advice, "isolated until you open or forward that port and set gossip.advertise on n0")
+			if strings.Contains(joined.Advice, "this node's own gossip port") != (mode == pki.Server) {
+				t.Errorf("in %s mode, the advice is %q", mode, joined.Advice)
+			}
 		}
 		token, _ := pki.ParseToken(pod.newStandingToken(time.Hour))
 		_, err := n.start("home", "192.168.1.3:7401").Join(n.t.Context(), token, "10.200.0.1:30402")

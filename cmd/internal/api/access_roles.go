@@ -36,7 +36,7 @@ func (c *Client) holders(ctx context.Context, a *cli.App, before, after []string
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	p, _ := c.Picture(ctx)
-	if p.Self.RolesState == "" {
+	if p.Self.RolesState == "" || p.Self.Status.Isolated { // an isolated node may lack grants
 		return nil
 	}
 	tokens, _ := c.Nominations(ctx)

@@ -86,15 +86,17 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 	return cmp.Or(err, cmp.Or(failures...))
 }
 
-// blameIsolation corrects the checks in which a provider lacks a role. An isolated node cannot fetch
-// grants, so the provider may well hold it.
+// blameIsolation corrects the checks in which a provider is missing or lacks a role. An isolated node
+// cannot fetch member records or grants, so both may well exist.
 func blameIsolation(f api.ForwardView) {
 	for i, c := range f.Checks {
 		if c.Cause == health.CauseExcluded && slices.ContainsFunc(f.Allow, api.IsRole) {
 			c.Cause, c.Message = health.CauseUnreachable, "this node cannot connect to any member, so it may not know the provider's roles"
 			c.Advice = "on this node, run g2g doctor; g2g why " + c.Provider + " shows each address and relay that failed"
-			f.Checks[i] = c
+		} else if c.Cause == health.CauseNoProvider && f.Listen != "" {
+			c.Message, c.Advice = "this node cannot connect to any member, so it may not know the providers", "on this node, run g2g doctor"
 		}
+		f.Checks[i] = c
 	}
 }
 

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -13,5 +14,13 @@ func TestIsolatedNodeDoesNotBlameARole(t *testing.T) {
 		if blameIsolation(f); f.Checks[0].Cause != want {
 			t.Errorf("with %s in the allow list: %+v", entry, f.Checks[0])
 		}
+	}
+}
+
+func TestIsolatedNodeDoesNotDenyThatProvidersExist(t *testing.T) {
+	var f api.ForwardView
+	f.Listen, f.Checks = "127.0.0.1:9100", []health.Check{{Cause: health.CauseNoProvider, Message: "no member provides the service"}}
+	if blameIsolation(f); !strings.Contains(f.Checks[0].Message, "cannot connect to any member") {
+		t.Errorf("%+v", f.Checks[0])
 	}
 }

@@ -285,12 +285,17 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 	if err == nil || ctx.Err() != nil {
 		return ""
 	}
-	outlook := "this node is isolated until you"
-	if dialedBack && e.Settings().Relay.Offer {
-		outlook = "members that can connect to this node will use it as their relay; for a direct path,"
+	advice := "this node is isolated until you " + exposeAdvice(out.Acceptor)
+	switch {
+	case dialedBack && e.Settings().Relay.Offer:
+		advice = "members that can connect to this node will use it as their relay; for a direct path, " + exposeAdvice(out.Acceptor)
+	case dialedBack:
+		advice += ", or turn on relay.offer here"
+	case out.Chain.Mode() == pki.Server:
+		advice += ", or let members connect to this node's own gossip port"
 	}
-	return fmt.Sprintf("%s accepted this node at %s, but this node cannot connect to its gossip port at %s; %s %s",
-		out.Acceptor.Name, address, strings.Join(out.Acceptor.Addresses, ", "), outlook, exposeAdvice(out.Acceptor))
+	return fmt.Sprintf("%s accepted this node at %s, but this node cannot connect to its gossip port at %s; %s",
+		out.Acceptor.Name, address, strings.Join(out.Acceptor.Addresses, ", "), advice)
 }
 
 func exposeAdvice(acceptor *view.Contact) string {
