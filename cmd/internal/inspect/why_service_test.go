@@ -19,7 +19,7 @@ func TestIsolatedNodeDoesNotBlameARole(t *testing.T) {
 
 func TestIsolatedNodeDoesNotDenyThatProvidersExist(t *testing.T) {
 	var f api.ForwardView
-	f.Listen, f.Checks = "127.0.0.1:9100", []health.Check{{Cause: health.CauseNoProvider, Message: "no member provides the service"}}
+	f.Listen, f.Checks = "127.0.0.1:0", []health.Check{{Cause: health.CauseNoProvider, Message: "no member provides the service"}}
 	if blameIsolation(f); !strings.Contains(f.Checks[0].Message, "cannot connect to any member") {
 		t.Errorf("%+v", f.Checks[0])
 	}
