@@ -47,8 +47,8 @@ var advice = [remedyCount]string{
 	remedyProxy:    "check outbound.proxy, and that the proxy allows connections to the gossip ports of peers",
 	remedyHandshake: "if the peers are running, check the path MTU with ping -M do -s 1472 HOST, " +
 		"and lower this machine's MTU if only smaller packets get through",
-	remedyNetwork: "check this machine's network connection; peers behind NAT must be able to connect to its gossip port, " +
-		"and need relay.offer to be on here",
+	remedyNetwork: "check this machine's network connection, and for peers behind NAT, that they can connect to " +
+		"its gossip port and that relay.offer is on",
 	remedyDNS: admin.DNSAdvice,
 	remedyFirewall: "check that no firewall blocks the gossip port. " +
 		"If the peers have moved, add a peer's new gossip address with g2g seeds add HOST:PORT",
