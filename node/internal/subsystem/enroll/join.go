@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/outbound"
@@ -277,7 +278,9 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 	defer cancel()
 	pool := transport.PoolConfig{Source: e.Self, Registry: e.Self.Member().Registry, Dial: e.Dialer.Dial}
 	members := append([]*view.Contact{out.Acceptor}, out.Contacts...)
-	_, err := transport.First(limited, members, func(ctx context.Context, c *view.Contact) (bool, error) {
+	ids := lists.Map(members, func(c *view.Contact) string { return c.ID.String() })
+	_, err := transport.First(limited, ids, func(ctx context.Context, id string) (bool, error) {
+		c := members[slices.Index(ids, id)]
 		return transport.First(ctx, c.Paths(), func(ctx context.Context, path string) (bool, error) {
 			return true, transport.Found(ctx, pool, path, c.ID)
 		}, func(bool) {})
