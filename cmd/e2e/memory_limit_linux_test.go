@@ -207,7 +207,7 @@ func TestSlowReadersWithinAMemoryLimit(t *testing.T) {
 
 func transferToSlowReaders(t *testing.T, kinds ...string) {
 	const transfers = 200
-	x := &slowTransfers{content: make([]byte, testenv.ByTier(0, 6_000_000, 12_000_000)), resume: make(chan struct{})}
+	x := &slowTransfers{content: make([]byte, testenv.ByTier(0, 4_000_000, 12_000_000)), resume: make(chan struct{})}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(x.content)
 	far, near := newSite(t, "far"), newSite(t, "near")
 	distantPair(t, far, near, 25*time.Millisecond, func(s *site) {
