@@ -30,6 +30,7 @@ const (
 	Unanswered Failure = iota // nothing came back in time, or the connection broke
 	Declined                  // the peer responded with a rejection
 	Absent                    // the connection was refused, because the port is closed or a firewall rejects it
+	Congested                 // it timed out while application data kept arriving from the peer
 )
 
 // Hint names a peer that seems to have failed.
@@ -189,7 +190,7 @@ func (m *Machine) failed(now time.Time, c *call, how Failure) {
 	if _, witnesses := m.detector.Against(c.to); how != Declined && !m.left {
 		a := m.peerState(c.to)
 		m.detector.Failed(now, liveness.Call{
-			To: c.to, Begun: c.begun, Probe: probe, Slow: join,
+			To: c.to, Begun: c.begun, Probe: probe, Slow: join || how == Congested,
 			Refused: how == Absent && (a.known || witnesses > 0), Closed: a.closed,
 			Hidden: m.relayed(now, c.to) && len(m.Relays(c.to)) == 0,
 		})

@@ -120,8 +120,13 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	case PushRequest:
 		defer m.retryAnnounce(now, c, req)
 	}
+	if how == Congested && now.Sub(c.begun) < CallTimeout {
+		a.slow = CallTimeout // the next calls get the full time, and count if they fail
+		m.failed(now, c, how)
+		return
+	}
 	a.warm = false
-	if how == Absent && m.relayed(now, c.to) {
+	if how == Congested || how == Absent && m.relayed(now, c.to) {
 		how = Unanswered
 	}
 	if how == Unanswered && m.detector.Blames(c.begun) {

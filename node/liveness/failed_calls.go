@@ -14,7 +14,7 @@ type Call struct {
 	To      pki.ID
 	Begun   time.Time
 	Probe   bool // it was a probe, for any reason
-	Slow    bool // it needed a handshake, which is slow on a busy machine
+	Slow    bool // it needed a handshake, which is slow on a busy machine, or waited behind application data
 	Refused bool // the connection was refused at an address where the peer answered before
 
 	Closed time.Time // when the peer's host last closed a connection (see [Detector.Closed]); may be zero

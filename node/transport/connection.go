@@ -41,6 +41,7 @@ type connection struct {
 	load     *inflight.Conn // nil unless it is inbound and the server has services or routes
 	ownCalls atomic.Int32   // calls of g2g's own methods in flight
 	lastCall atomic.Int64   // Unix nanoseconds; initially when it was opened
+	lastData atomic.Int64   // Unix nanoseconds; when it last received data for an application
 	silent   atomic.Int32   // calls of Registry.CloseSilent since the last traffic
 
 	announced sync.Once // to ServerConfig.Accepted

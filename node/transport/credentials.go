@@ -146,11 +146,11 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 			c.port = portShared
 		}
 	}
-	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.accepted)
+	counted := c.registry.traffic.count(open, &c.registry.traffic.accepted)
 	var below net.Conn = counted
 	if c.calls != nil {
 		open.load = c.calls.Open(inflight.Member, open.end)
-		counted.serving, below = open, &lingering{Conn: counted, open: open}
+		below = &lingering{Conn: counted, open: open}
 	}
 	conn := tls.Server(below, c.config(open))
 	info, err := c.runHandshake(conn, open)
@@ -267,7 +267,7 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 
 func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, *connection, error) {
 	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, session: c.session, verify: c.registry.VerifyChain, allow: c.allow}
-	counted := c.registry.traffic.count(open.raw, &c.registry.traffic.dialled)
+	counted := c.registry.traffic.count(open, &c.registry.traffic.dialled)
 	conn := tls.Client(counted, c.config(open))
 	if err := c.runHandshake(ctx, conn, open); err != nil {
 		c.registry.traffic.failed.Add(1)

@@ -85,6 +85,17 @@ func (r *Registry) CloseCalls(id pki.ID) int {
 	return r.end(func(c *connection) bool { return c.claims.ID == id && c.programs })
 }
 
+// SinceData returns the time since data for an application last arrived from a node. It is huge if none has.
+func (r *Registry) SinceData(id pki.ID) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var last int64
+	for _, c := range r.peers[id] {
+		last = max(last, c.lastData.Load())
+	}
+	return time.Since(time.Unix(0, last))
+}
+
 // CloseBelow closes a node's connections whose certificate epoch is below minEpoch. Publish the
 // corresponding Trust first, so that no handshake can slip through in between.
 func (r *Registry) CloseBelow(id pki.ID, minEpoch uint64) int {

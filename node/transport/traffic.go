@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -124,13 +125,13 @@ func sizeOf(message any) uint64 {
 type counted struct {
 	raw
 	traffic *traffic
-	flow    *flow       // switched after the handshake, before any concurrent use
-	serving *connection // set if its load is tracked
+	flow    *flow // switched after the handshake, before any concurrent use
+	open    *connection
 }
 
-func (t *traffic) count(c raw, direction *atomic.Uint64) *counted {
+func (t *traffic) count(c *connection, direction *atomic.Uint64) *counted {
 	direction.Add(1)
-	return &counted{raw: c, traffic: t, flow: &t.handshake}
+	return &counted{raw: c.raw, open: c, traffic: t, flow: &t.handshake}
 }
 
 // endHandshake counts all further bytes as socket traffic.
@@ -141,8 +142,11 @@ func (c *counted) Read(b []byte) (int, error) {
 	if n > 0 {
 		c.flow.reads.Add(1)
 		c.flow.read.Add(uint64(n))
-		if c.serving != nil {
-			c.serving.silent.Store(0)
+		if c.open.programs || c.open.busy() {
+			c.open.lastData.Store(time.Now().UnixNano())
+		}
+		if c.open.load != nil {
+			c.open.silent.Store(0)
 		}
 	}
 	return n, err
@@ -153,9 +157,9 @@ func (c *counted) Write(b []byte) (int, error) {
 	if n > 0 {
 		c.flow.writes.Add(1)
 		c.flow.written.Add(uint64(n))
-		if c.serving != nil {
-			c.serving.load.Written(n)
-			c.serving.silent.Store(0)
+		if c.open.load != nil {
+			c.open.load.Written(n)
+			c.open.silent.Store(0)
 		}
 	}
 	return n, err

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/transport"
@@ -120,6 +122,8 @@ func (s *Self) Classify(to pki.ID, begun time.Time, err error) gossip.Failure {
 		return gossip.Declined
 	case s.Member().Pool.Absent(to, begun):
 		return gossip.Absent
+	case status.Code(err) == codes.DeadlineExceeded && s.Member().Registry.SinceData(to) < time.Since(begun)/2:
+		return gossip.Congested // not for earlier data, which a peer may have sent just before it failed
 	}
 	return gossip.Unanswered
 }

@@ -1,0 +1,72 @@
+package node
+
+import (
+	"io"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/transport/memnet"
+)
+
+// The queues of the client's link fill up, so that the RTT rises from 50 ms to a peak within a second.
+func TestCongestedPeerStaysAvailable(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		peak       time.Duration
+		idle, lost bool
+	}{
+		{name: "data keeps arriving", peak: 1500 * time.Millisecond},
+		{name: "no data arrives", peak: 1500 * time.Millisecond, idle: true, lost: true},
+		{name: "beyond the call timeout", peak: 3 * time.Second, lost: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			parallel(t)
+			testutil.Bubble(t, func(t *testing.T) {
+				var queued atomic.Int64
+				congested := netip.MustParseAddr("10.0.0.2") // the client's
+				nw := &testNetwork{t: t, net: memnet.New(func(from, to netip.Addr) time.Duration {
+					if from != congested && to != congested {
+						return 25 * time.Millisecond
+					}
+					return 25*time.Millisecond + time.Duration(queued.Load())
+				})}
+				nodes := nw.startServers(3)
+				server, client := nodes[0], nodes[1]
+				l := testutil.Must(server.Listen("files", Allow("*")))
+				time.Sleep(10 * time.Second) // until the timeouts reflect the empty path
+				dialed, accepted := client.connect(l.Addr().String(), l)
+				var transfer sync.WaitGroup
+				transfer.Go(func() { _, _ = io.Copy(io.Discard, dialed) })
+				transfer.Go(func() { _, _ = io.Copy(accepted, accepted) })
+				for tick := range 300 {
+					if !c.idle {
+						testutil.Must(dialed.Write([]byte{1}))
+					}
+					queued.Store(int64(c.peak/2) * int64(min(tick, 20)) / 20)
+					time.Sleep(50 * time.Millisecond)
+				}
+				for tn, peer := range map[*testNode]*testNode{client: server, server: client} {
+					lost := slices.ContainsFunc(tn.events.Ring.Since(time.Hour, time.Now()), func(e admin.Event) bool {
+						return e.Peer == peer.ID() && slices.Contains([]gossip.Kind{gossip.KindUnreached, gossip.KindLate, gossip.KindDead}, e.Kind)
+					})
+					if lost != c.lost {
+						t.Errorf("%s has stopped using %s: got %t, want %t", tn.name, peer.name, lost, c.lost)
+					}
+				}
+				_, _ = dialed.Close(), accepted.Close()
+				transfer.Wait()
+				queued.Store(0)
+				stopAll(nodes)
+				synctest.Wait()
+			})
+		})
+	}
+}
