@@ -60,14 +60,20 @@ func (s *site) limitMemory() (started func()) {
 }
 
 // slowTransfers are transfers of the same content, whose readers all stop early and go on together.
+//
+// The senders start together once all transfers are open. Their first burst can starve the delayed link,
+// which runs in the same process, and a node does not open calls to a peer from which nothing arrives.
 type slowTransfers struct {
 	content []byte
 	sent    atomic.Int64 // writes, by all senders
 	paused  atomic.Int32 // readers
+	opened  atomic.Int32 // transfers that have reached the backend
+	start   chan struct{}
 	resume  chan struct{}
 }
 
 func (x *slowTransfers) send(size int, write func([]byte) error) error {
+	<-x.start
 	for rest := x.content; len(rest) > 0; rest = rest[min(size, len(rest)):] {
 		if err := write(rest[:min(size, len(rest))]); err != nil {
 			return err
@@ -138,6 +144,7 @@ func (x *slowTransfers) throughTunnel(t *testing.T, far, near *site) func(upload
 				defer conn.Close()
 				var kind [1]byte
 				if _, err := conn.Read(kind[:]); err == nil { // a health check sends nothing
+					x.opened.Add(1)
 					_ = x.overTCP(conn, kind[0] == 'f') // the client sees any failure
 				}
 			}()
@@ -165,6 +172,7 @@ func (x *slowTransfers) throughGRPC(t *testing.T, far, near *site, size int, fla
 			if !strings.HasPrefix(method, "/lab.") {
 				return status.Error(codes.Unimplemented, "unknown method")
 			}
+			x.opened.Add(1)
 			return x.overGRPC(s, strings.HasSuffix(method, "/false"), size)
 		}))
 	go func() { _ = server.Serve(l) }()
@@ -207,7 +215,8 @@ func TestSlowReadersWithinAMemoryLimit(t *testing.T) {
 
 func transferToSlowReaders(t *testing.T, kinds ...string) {
 	const transfers = 200
-	x := &slowTransfers{content: make([]byte, testenv.ByTier(0, 4_000_000, 12_000_000)), resume: make(chan struct{})}
+	x := &slowTransfers{content: make([]byte, testenv.ByTier(0, 4_000_000, 12_000_000))}
+	x.start, x.resume = make(chan struct{}), make(chan struct{})
 	_, _ = rand.NewChaCha8([32]byte{}).Read(x.content)
 	far, near := newSite(t, "far"), newSite(t, "near")
 	distantPair(t, far, near, 25*time.Millisecond, func(s *site) {
@@ -229,9 +238,16 @@ func transferToSlowReaders(t *testing.T, kinds ...string) {
 	for i := range transfers {
 		go func() { results <- ways[i/2%len(ways)](i%2 == 0) }()
 	}
-	// All buffers are full once the senders make no progress. The node checks its memory several times in that period.
 	ticker := time.NewTicker(500 * time.Millisecond)
 	defer ticker.Stop()
+	for deadline := time.Now().Add(clitest.Timeout); x.opened.Load() < transfers && time.Now().Before(deadline); {
+		<-ticker.C
+	}
+	if opened := x.opened.Load(); opened < transfers {
+		t.Errorf("only %d of %d transfers have reached the backend", opened, transfers)
+	}
+	close(x.start)
+	// All buffers are full once the senders make no progress. The node checks its memory several times in that period.
 	for before := int64(-1); len(results) == 0 && (x.paused.Load() < transfers || before != x.sent.Load()); {
 		before = x.sent.Load()
 		<-ticker.C

@@ -108,8 +108,14 @@ func TestClientThatNeverReads(t *testing.T) {
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
 	stuck := dialGRPC(t, address, grpc.WithStaticStreamWindowSize(64<<10))
-	for i := range streams {
-		flood(ctx, t, stuck, []int{32 << 10, 256 << 10}[i%2])
+	unread := make([]grpc.ClientStream, streams) // all opened first, because the node may close their connection
+	for i := range unread {
+		if unread[i], err = stuck.NewStream(ctx, bidirectional, floodMethod); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i, s := range unread {
+		_ = s.SendMsg(wrapperspb.Bytes(make([]byte, []int{32 << 10, 256 << 10}[i%2]))) // fails if the node has ended the call
 	}
 	for m := wrapperspb.Bytes(make([]byte, 100)); server.floods.Load() < streams/10; <-ticker.C {
 		if _, err := reader.SendMsg(m), reader.RecvMsg(m); err != nil {
