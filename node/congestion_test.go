@@ -18,6 +18,7 @@ import (
 
 // The queues of the client's link fill up, so that the RTT rises from 50 ms to a peak within a second.
 func TestCongestedPeerStaysAvailable(t *testing.T) {
+	parallel(t)
 	for _, c := range []struct {
 		name       string
 		peak       time.Duration
@@ -28,7 +29,6 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 		{name: "beyond the call timeout", peak: 3 * time.Second, lost: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			parallel(t)
 			testutil.Bubble(t, func(t *testing.T) {
 				var queued atomic.Int64
 				congested := netip.MustParseAddr("10.0.0.2") // the client's
