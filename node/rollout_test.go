@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,11 +43,12 @@ func TestRolloutFailsNoCall(t *testing.T) {
 				old := nw.joinServer(1, first, routing(oldApp), withProtocol)
 				caller := nw.joinClient(2, first, forwarding, withProtocol)
 				nw.waitFor(10*time.Second, "the caller finds the service", func() bool { return len(caller.Serving(backendName)) == 1 })
+				request := "hello"
 				callFor := func(d time.Duration, phase string) {
 					for end := time.Now().Add(d); time.Now().Before(end); nw.advance(400 * time.Millisecond) {
 						conn := nw.dialForward(caller.Info().Forwards[0])
 						ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-						_, err := ask(ctx, conn, say, "hello")
+						_, err := ask(ctx, conn, say, request)
 						nw.expectCode(phase, err, codes.OK)
 						cancel()
 						_ = conn.Close()
@@ -67,7 +69,9 @@ func TestRolloutFailsNoCall(t *testing.T) {
 					callFor(minReady, "while both pods are ready")
 					oldApp.close()
 					nw.advance(time.Millisecond)
+					request = strings.Repeat("x", 300<<10) // more than gRPC keeps for a retry
 					callFor(4*time.Second, fmt.Sprint("after the application of ", old.name, " has stopped"))
+					request = "hello"
 					old.stop()
 					callFor(2*time.Second, fmt.Sprint("after ", old.name, " has stopped"))
 					old, oldApp = pod, app

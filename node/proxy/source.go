@@ -23,7 +23,7 @@ type source struct {
 	reader     *flowctl.Reader // of in
 	call       *inflight.Call
 	maxMessage int
-	keepFirst  bool        // the first message is kept whatever its size, unless it arrives in pieces
+	keepFirst  bool        // the first message is kept even if memory is scarce, unless it arrives in pieces
 	settled    atomic.Bool // no other stream will be tried
 
 	mu       sync.Mutex // held while sending, which keeps the messages in order
@@ -103,10 +103,11 @@ func (s *source) send(f *frame) bool {
 		f.free()
 		return false
 	}
-	if len(s.kept) > 0 || !s.keepFirst {
+	fits := s.call.Budget().Fits(int64(f.data.Len()))
+	if len(s.kept) > 0 || !s.keepFirst && !fits { // a unary request of any size can be retried
 		s.size += f.data.Len() + frameOverhead
 	}
-	scarce := s.size > minKept && s.size <= maxKept && !s.call.Budget().Fits(int64(f.data.Len()))
+	scarce := s.size > minKept && s.size <= maxKept && !fits
 	if s.size > maxKept || scarce {
 		s.settled.Store(true)
 	}
