@@ -18,10 +18,10 @@
 // # Retries
 //
 // A call fails over to another peer only if it is certain that the first peer did not process it:
-// either the connection broke before the call was sent, or the peer reported that it did not
-// process the call. If a connection breaks after a call was sent, the call may have been executed,
-// so the caller receives an error. To retry idempotent methods in that case too, configure a gRPC
-// retry policy. Retries go to a different peer.
+// either the connection broke before the call was sent, or the peer refused its HTTP/2 stream. If
+// a connection breaks after a call was sent, the call may have been executed, so the caller receives
+// an error. So does the first caller of a route whose backend has just stopped. To retry idempotent
+// methods in those cases too, configure a gRPC retry policy. Retries go to a different peer.
 //
 // # Scope
 //
