@@ -110,6 +110,12 @@ func TestPodsWithAConfigMap(t *testing.T) {
 	if out, err := second.command("g2g", "config", "set", "name", "b").CombinedOutput(); err == nil || !strings.Contains(string(out), "ConfigMap") {
 		t.Errorf("g2g config set: %v: %s", err, out)
 	}
+	second.stop() // without its data directory, it starts over beside what the first start has left
+	if err := os.RemoveAll(filepath.Join(second.volume, "node")); err != nil {
+		t.Fatal(err)
+	}
+	second.launch()
+	second.run("wait", "--for", "joined")
 	setTag("release=2")
 	for _, p := range s.pods {
 		p.stop()

@@ -36,7 +36,12 @@ func takeOver(path string) error {
 	if err != nil || info.Mode().Perm()&0o022 != 0 || OwnerOf(info).User != 0 || os.Geteuid() == 0 || len(entries) != 1 || !IsMounted(file) {
 		return nil //nolint:nilerr // the caller reports a directory that it cannot use
 	}
-	if err := os.Rename(path, aside); err != nil {
+	err = os.Rename(path, aside)
+	for n := 2; errors.Is(err, os.ErrExist); n++ { // only root can remove what an earlier takeover has left
+		aside = fmt.Sprint(path, mountsSuffix, n)
+		err = os.Rename(path, aside)
+	}
+	if err != nil {
 		return fmt.Errorf("%s belongs to root, because it did not exist when %s was mounted in it: %w; "+
 			"create it as user %d first, or mount a volume there", path, ConfigFile, err, os.Geteuid())
 	}
