@@ -157,7 +157,7 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 	if p.Shared {
 		register = port.Share()
 	}
-	n.services.Routes.Apply(cfg.Routes, cfg.Stop.Timeout)
+	n.services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
 	if len(cfg.Routes) > 0 || n.services.HasListeners() {
 		server.Routes = n.services.Routes
 	}

@@ -66,7 +66,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	n.services.SetMemory(next.Proxy)
 	change.Commit(next.Stop.Timeout)
 	if m := n.self.Member(); m != nil && m.Listening() {
-		n.services.Routes.Apply(next.Routes, next.Stop.Timeout)
+		n.services.ApplyRoutes(next.Routes, next.Stop.Timeout)
 		if len(next.Routes) > 0 {
 			n.ports.EnableRoutes(n.services.Routes)
 		}

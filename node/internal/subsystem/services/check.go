@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
@@ -73,6 +74,12 @@ func (s *Services) ConfirmBackends(ctx context.Context) []admin.Rule {
 		}
 	}
 	return p.Routes
+}
+
+// ApplyRoutes replaces the routes, whose backends must then be confirmed again.
+func (s *Services) ApplyRoutes(routes []config.Passage, grace time.Duration) {
+	s.Routes.Apply(routes, grace)
+	s.confirmed.Clear()
 }
 
 // rolesCommand implements [proxy.ForwardsConfig.RolesCommand]. The command lists the present roles too,
