@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -81,5 +82,51 @@ func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
 			p.expectCode("too large a "+what, err, codes.ResourceExhausted)
 			expectContains(t, what, fmt.Sprint(err), "proxy.max_message")
 		}
+	})
+}
+
+// Whatever calls have done, the budget is free again once they are idle. A request that takes most of it can then be retried.
+func TestIdleCallsLeaveTheBudgetFree(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const memory = 32 << 20
+		stopped, running := nw.backend(), nw.backend()
+		first := nw.startFounder(routing(stopped))
+		caller := nw.joinClient(2, first, forwarding, func(tn *testNode) {
+			tn.editOptions = func(o *Options) { o.Standalone = true }
+		})
+		budget := caller.Node.services.Calls.Budget()
+		budget.SetMemory(memory) // as in a container with twice that
+		nw.waitFor(10*time.Second, "the caller finds the service", func() bool { return len(caller.Serving(backendName)) == 1 })
+		conn := nw.dialForward(caller.Info().Forwards[0])
+		ctx, cancel := context.WithCancel(context.Background())
+		expectFree := func(after string) {
+			nw.advance(time.Second)
+			if !budget.Fits(memory/8 - 8<<10) {
+				t.Errorf("memory stays reserved after %s", after)
+			}
+		}
+		testutil.Must(ask(ctx, conn, say, strings.Repeat("x", 300<<10), grpc.UseCompressor(gzip.Name)))
+		expectFree("a compressed response")
+
+		open := testutil.Must(conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, talk))
+		testutil.NoError(t, open.SendMsg(text(strings.Repeat("x", 300<<10))))
+		testutil.NoError(t, open.RecvMsg(text("")))
+		if nw.advance(time.Second); !budget.Fits(memory/8 - 308<<10) {
+			t.Error("an idle stream has reserved more than its last request")
+		}
+		cancel()
+		expectFree("the end of a stream")
+
+		second := nw.joinServer(1, first, routing(running))
+		nw.waitFor(20*time.Second, "the caller finds both providers", func() bool { return len(caller.Serving(backendName)) == 2 })
+		stopped.close()
+		nw.advance(time.Millisecond)
+		for range 3 {
+			_, err := ask(context.Background(), conn, say, strings.Repeat("x", 3<<20))
+			nw.expectCode("a large request", err, codes.OK)
+		}
+		_ = conn.Close()
+		stopAll([]*testNode{caller, second, first})
+		running.close()
 	})
 }

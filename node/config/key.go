@@ -246,7 +246,7 @@ var table = []Key{
 	{
 		Path: "proxy.max_message", Type: Amount, Rule: "64KiB to 256MiB, or 0 for the default",
 		Doc: "The maximum size of a gRPC message in a route, a forward or a Go service, after decompression. A " +
-			"message must fit the limit on both nodes. Nodes buffer whole messages. TCP tunnels have no such limit.",
+			"message must fit the limit on both nodes. TCP tunnels have no such limit.",
 		field: func(c *Config) any { return &c.Proxy.MaxMessage }, check: bytesWithin(64<<10, 256<<20),
 	},
 	{

@@ -103,7 +103,7 @@ func (s *source) send(f *frame) bool {
 		f.free()
 		return false
 	}
-	fits := s.call.Budget().Fits(int64(f.data.Len()))
+	fits := s.call.Budget().CanKeep(int64(f.data.Len()))
 	if len(s.kept) > 0 || !s.keepFirst && !fits { // a unary request of any size can be retried
 		s.size += f.data.Len() + frameOverhead
 	}

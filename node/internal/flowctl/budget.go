@@ -17,7 +17,7 @@ const (
 
 	// Each of these is a divisor of the memory limit.
 	initialShare = 1024 // the initial window of one stream
-	messageShare = 8    // the messages that a proxy holds whole
+	messageShare = 8    // the messages that a proxy holds whole, and again those that it keeps for a retry
 
 	// Windows may grow by half of the memory less overhead, or by an eighth if that is more. The overhead
 	// is for the heap of the node itself and for the fixed buffers of streams, which do not scale down.
@@ -37,6 +37,7 @@ type Budget struct {
 	memory   atomic.Int64
 	growth   atomic.Int64 // bytes by which windows exceed their initial size
 	messages atomic.Int64 // bytes of large messages that are being passed on, and those passed to Queue
+	kept     atomic.Int64 // bytes passed to Keep
 }
 
 // NewBudget returns a budget of the given number of bytes; 0 selects 1 GiB.
@@ -53,8 +54,15 @@ func (b *Budget) SetMemory(memory int64) { b.memory.Store(cmp.Or(memory, default
 // Initial returns the initial window of a stream whose window may grow to limit.
 func (b *Budget) Initial(limit int32) int32 { return int32(min(int64(limit), b.initial)) } //nolint:gosec // at most limit
 
-// Queue adds n, which may be negative, to the bytes of messages that wait to be written, or to be sent again.
+// Queue adds n, which may be negative, to the bytes of messages that wait to be written.
 func (b *Budget) Queue(n int64) { b.messages.Add(n) }
+
+// Keep adds n, which may be negative, to the bytes of requests that are kept for a retry. They have a share
+// of their own, so that the estimates for other messages cannot make a call fail.
+func (b *Budget) Keep(n int64) { b.kept.Add(n) }
+
+// CanKeep reports whether n more bytes of kept requests are within the budget.
+func (b *Budget) CanKeep(n int64) bool { return b.kept.Load()+n <= b.memory.Load()/messageShare }
 
 // growthFor returns by how much a window may exceed its initial size, given by how much it does now. That
 // is half of what the others leave, so busy streams converge on equal windows and a new one finds capacity.

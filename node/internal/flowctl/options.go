@@ -40,7 +40,7 @@ func Inbound(ctx context.Context) *Reader {
 
 // Outbound returns the reader of the responses of the one call that gets the option.
 func Outbound() (*Reader, grpc.CallOption) {
-	o := new(readerOption)
+	o := &readerOption{reader: Reader{outbound: true}}
 	return &o.reader, o
 }
 

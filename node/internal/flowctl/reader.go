@@ -39,6 +39,7 @@ type Reader struct {
 	unreported int64 // bytes read since then
 
 	split    bool
+	outbound bool  // it reads responses, which count toward the budget as a backlog once they are passed on
 	previous int64 // size of the last message, if it was large and whole
 	piece    Piece
 	left     int // bytes of a split message that follow piece
@@ -85,6 +86,10 @@ type hook Reader
 func (h *hook) ReadMessageHeader(header []byte) error {
 	r := (*Reader)(h)
 	if r.left == 0 {
+		if r.outbound && r.previous != 0 {
+			r.previous = 0
+			r.reserve(&r.messages, &r.path.budget.messages, 0)
+		}
 		if err := r.stream.ReadMessageHeader(header); err != nil {
 			return err
 		}

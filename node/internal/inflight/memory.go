@@ -15,6 +15,9 @@ const (
 	checkEvery = 100 * time.Millisecond // while there are calls
 	stallTime  = 50 * time.Millisecond  // a send that takes longer counts as stalled
 
+	// largeBacklog is held against a local client even if compression may have made it smaller.
+	largeBacklog = 8 << 20
+
 	// maxUnexplained is how many checks in a row must find no stalled calls that explain the excess
 	// before a connection is closed on suspicion. Calls may be about to stall, or a peer about to
 	// cancel them.
@@ -60,7 +63,7 @@ func (t *Tracker) clampBacklogs(heap int64) (busy bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.conns {
-		c.Written(int(max(0, c.backlog.Load()-heap)))
+		c.addBacklog(min(0, heap-c.backlog.Load()), min(0, heap-c.certain.Load()))
 		busy = busy || c.Busy()
 	}
 	return busy
@@ -92,7 +95,7 @@ func (t *Tracker) estimate() (e estimate) {
 	cutoff := time.Now().Add(-stallTime).UnixNano()
 	for conn := range t.conns {
 		h := &holder{conn: conn, calls: conn.calls.Load(), backlog: conn.backlog.Load()}
-		if conn.kind == Local && h.backlog >= t.config.Window {
+		if conn.kind == Local && (conn.certain.Load() >= t.config.Window || h.backlog >= largeBacklog) {
 			h.held = h.backlog
 		}
 		e.backlog += h.backlog - h.held

@@ -161,8 +161,9 @@ type Conn struct {
 	kind    Kind
 	close   func()
 	calls   atomic.Int64
-	backlog atomic.Int64 // bytes that gRPC has queued but not written; negative once it is closed
-	audited sync.Map     // the caller's pki.Roles by *Rule; see Call.Audit
+	backlog gauge    // bytes that gRPC has queued but not written, at most
+	certain gauge    // the part of them that is known to take memory, and counts toward the budget
+	audited sync.Map // the caller's pki.Roles by *Rule; see Call.Audit
 
 	// Guarded by the tracker's lock.
 	tracked map[*Call]struct{}
@@ -183,7 +184,8 @@ func (c *Conn) Closed() {
 	c.tracker.mu.Lock()
 	defer c.tracker.mu.Unlock()
 	delete(c.tracker.conns, c)
-	c.tracker.config.Budget.Queue(-max(0, c.backlog.Swap(-1)))
+	c.backlog.Store(-1)
+	c.tracker.config.Budget.Queue(-max(0, c.certain.Swap(-1)))
 }
 
 // Enter counts a call until [Conn.Leave]. [Rule.Begin] calls it for the calls of applications.
@@ -197,28 +199,6 @@ func (c *Conn) Leave() { c.calls.Add(-1) }
 
 // Busy reports whether the connection has calls in flight.
 func (c *Conn) Busy() bool { return c.calls.Load() > 0 }
-
-// Queued records that a message of n bytes was passed to gRPC. The message stays in memory until the
-// client reads it, even after its call has ended.
-func (c *Conn) Queued(n int) { c.addBacklog(int64(n)) }
-
-// Written records that n bytes were written to the socket. They include framing, which gradually
-// cancels the messages that gRPC dropped instead of writing.
-func (c *Conn) Written(n int) { c.addBacklog(-int64(n)) }
-
-func (c *Conn) addBacklog(n int64) {
-	for {
-		old := c.backlog.Load()
-		next := max(0, old+n)
-		if old < 0 || old == next {
-			return
-		}
-		if c.backlog.CompareAndSwap(old, next) {
-			c.tracker.config.Budget.Queue(next - old)
-			return
-		}
-	}
-}
 
 // A Direction is one of the two ways in which a call's data flows.
 type Direction int
@@ -276,27 +256,8 @@ func (c *Call) Budget() *flowctl.Budget { return c.rule.tracker.config.Budget }
 // Keep records how many bytes the call holds in order to send them again. It must end with 0.
 func (c *Call) Keep(n int) {
 	if change := int64(n) - c.kept.Swap(int64(n)); change != 0 {
-		c.Budget().Queue(change)
+		c.Budget().Keep(change)
 	}
-}
-
-// Respond sends a message of the given size to the caller, and accounts for its memory.
-func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
-	queued := size
-	s, ok := grpc.ServerTransportStreamFromContext(stream.Context()).(interface{ SendCompress() string })
-	if !c.rule.tracker.config.OwnsHeap && ok && s.SendCompress() != "" && s.SendCompress() != "identity" {
-		queued = 0 // its size is unknown, and there is no heap size to correct a guess
-	}
-	c.conn.Queued(queued)
-	c.Sending(Response, size)
-	err := stream.SendMsg(m)
-	c.Sent(Response)
-	if err != nil {
-		c.conn.Written(queued)
-		return err
-	}
-	c.queued.Store(int64(queued))
-	return nil
 }
 
 // Connected records the latency of a tunnel now, instead of its whole lifetime at the end.
@@ -345,7 +306,7 @@ func (c *Call) End(err error) error {
 	if c.aborted != nil {
 		err = c.aborted.Err()
 	} else if code := status.Code(err); code == codes.Canceled || code == codes.DeadlineExceeded {
-		c.conn.Written(int(c.queued.Load())) // gRPC drops what the caller no longer wants
+		c.dropResponses()
 	}
 	delete(r.calls, c)
 	delete(c.conn.tracked, c)

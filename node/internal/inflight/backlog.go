@@ -1,0 +1,71 @@
+package inflight
+
+import (
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+)
+
+// writeQuota is how many bytes gRPC queues for a stream before it makes the next message wait.
+const writeQuota = 64 << 10
+
+// A gauge counts bytes, and stops at zero. A negative value means that its connection is closed.
+type gauge struct{ atomic.Int64 }
+
+// add adds n, which may be negative, and returns the actual change.
+func (g *gauge) add(n int64) int64 {
+	for {
+		old := g.Load()
+		next := max(0, old+n)
+		if old < 0 || old == next {
+			return 0
+		}
+		if g.CompareAndSwap(old, next) {
+			return next - old
+		}
+	}
+}
+
+// Queued records that a message of n bytes was passed to gRPC. The message stays in memory until the
+// client reads it, even after its call has ended.
+func (c *Conn) Queued(n int) { c.addBacklog(int64(n), int64(n)) }
+
+// Written records that n bytes were written to the socket. They include framing, which gradually
+// cancels the messages that gRPC dropped instead of writing.
+func (c *Conn) Written(n int) { c.Queued(-n) }
+
+func (c *Conn) addBacklog(n, certain int64) {
+	c.backlog.add(n)
+	if change := c.certain.add(certain); change != 0 {
+		c.tracker.config.Budget.Queue(change)
+	}
+}
+
+// Respond sends a message of the given size to the caller, and accounts for its memory.
+func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
+	queued, certain := int64(size), int64(size)
+	s, ok := grpc.ServerTransportStreamFromContext(stream.Context()).(interface{ SendCompress() string })
+	if ok && s.SendCompress() != "" && s.SendCompress() != "identity" {
+		if certain = 0; !c.rule.tracker.config.OwnsHeap {
+			queued = 0 // its size is unknown, and there is no heap size to correct a guess
+		}
+	}
+	c.conn.addBacklog(queued, certain)
+	c.Sending(Response, size)
+	err := stream.SendMsg(m)
+	c.Sent(Response)
+	if err != nil {
+		c.conn.addBacklog(-queued, -certain)
+		return err
+	}
+	c.queued.Store(queued)
+	return nil
+}
+
+// dropResponses accounts for the data that gRPC drops when the caller no longer wants it. The budget gets
+// back the most that this can be, because it would miss any remainder for as long as the connection lasts.
+func (c *Call) dropResponses() {
+	if last := c.queued.Load(); last > 0 {
+		c.conn.addBacklog(-last, -last-writeQuota)
+	}
+}
