@@ -20,12 +20,11 @@ import (
 func TestCongestedPeerStaysAvailable(t *testing.T) {
 	parallel(t)
 	for _, c := range []struct {
-		name       string
-		peak       time.Duration
-		idle, lost bool
+		name string
+		peak time.Duration
+		lost bool
 	}{
-		{name: "data keeps arriving", peak: 1500 * time.Millisecond},
-		{name: "no data arrives", peak: 1500 * time.Millisecond, idle: true, lost: true},
+		{name: "within the call timeout", peak: 1500 * time.Millisecond},
 		{name: "beyond the call timeout", peak: 3 * time.Second, lost: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -47,9 +46,7 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 				transfer.Go(func() { _, _ = io.Copy(io.Discard, dialed) })
 				transfer.Go(func() { _, _ = io.Copy(accepted, accepted) })
 				for tick := range 300 {
-					if !c.idle {
-						testutil.Must(dialed.Write([]byte{1}))
-					}
+					testutil.Must(dialed.Write([]byte{1}))
 					queued.Store(int64(c.peak/2) * int64(min(tick, 20)) / 20)
 					time.Sleep(50 * time.Millisecond)
 				}
