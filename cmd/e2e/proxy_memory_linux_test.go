@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -102,6 +103,9 @@ func TestClientThatNeverReads(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*clitest.Timeout)
 	defer cancel()
 	reader, err := dialGRPC(t, address).NewStream(ctx, bidirectional, echoMethod)
+	if m := new(wrapperspb.BytesValue); err == nil {
+		err = errors.Join(reader.SendMsg(m), reader.RecvMsg(m))
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

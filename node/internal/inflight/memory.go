@@ -15,6 +15,9 @@ const (
 	checkEvery = 100 * time.Millisecond // while there are calls
 	stallTime  = 50 * time.Millisecond  // a send that takes longer counts as stalled
 
+	// leastHeld spares a call that holds less than it takes to run one, because ending it would free nothing.
+	leastHeld = 4 << 10
+
 	// largeBacklog is held against a local client even if compression may have made it smaller.
 	largeBacklog = 8 << 20
 
@@ -104,7 +107,7 @@ func (t *Tracker) estimate() (e estimate) {
 			if since := cmp.Or(c.sending[Response].Load(), c.sending[Request].Load()); since != 0 && since <= cutoff {
 				s.since, s.held = since, s.held+c.unread()+c.size.Load()
 			}
-			if s.held > 0 && c.aborted == nil {
+			if s.held >= min(leastHeld, t.config.Window) && c.aborted == nil {
 				h.stalled, h.held = append(h.stalled, s), h.held+s.held
 			}
 		}

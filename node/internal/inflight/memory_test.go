@@ -146,3 +146,20 @@ func TestApplicationHeapIsNotBlamedOnCalls(t *testing.T) {
 		}
 	})
 }
+
+// Ending all stalled calls does not free enough, and another call keeps a small request for a retry.
+func TestCallThatHoldsLittleIsSpared(t *testing.T) {
+	inScene(t, true, func(s *scene) {
+		small := s.open(1, 0, false, 0)
+		for call := range small.conn.tracked {
+			call.Keep(1)
+		}
+		cause := s.open(testLimit/testWindow-1, testWindow, true, 0)
+		s.heap.Add(testLimit)
+		time.Sleep(2 * checkEvery)
+		s.heap.Add(-testLimit)
+		if s.expectUnharmed(small); cause.aborted.Load() == 0 {
+			t.Error("no stalled call was ended")
+		}
+	})
+}
