@@ -230,3 +230,24 @@ func TestItemsGetNoBulkRequests(t *testing.T) {
 		stopAll([]*testNode{f})
 	})
 }
+
+// Across a long distance, a batch takes one round trip, even if it exceeds the initial window of applications.
+func TestBulkBatchTakesOneRoundTrip(t *testing.T) {
+	const delay, limit = 150 * time.Millisecond, 4 << 20
+	runNetwork(t, delay, func(nw *testNetwork) {
+		perBatch := transfers.BulkLimit(limit) / 4096
+		configure := func(tn *testNode) { tn.cfg.Data.Rate, tn.cfg.Proxy.Memory = limit, 64<<20 }
+		f := nw.startFounder(configure)
+		n := nw.joinServer(1, f, configure)
+		nodes := []*testNode{f, n}
+		nw.waitForAlivePeers(time.Minute, nodes, 1)
+		f.loadLarge(6 * perBatch)
+		nw.waitFor(time.Minute, "the batches have grown", func() bool { return n.sampleCount() > perBatch })
+		start := n.sampleCount()
+		nw.advance(7 * delay)
+		if got := n.sampleCount() - start; got < 5*perBatch/2 {
+			t.Errorf("%d samples arrived in three round trips, and a batch holds about %d", got, perBatch)
+		}
+		stopAll(nodes)
+	})
+}

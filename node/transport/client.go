@@ -116,6 +116,7 @@ const redialPoll = 20 * time.Millisecond
 type Channel struct {
 	pool   *Pool
 	id     pki.ID
+	use    use
 	newest func(context.Context) []string
 
 	mu     sync.Mutex
@@ -127,7 +128,15 @@ type Channel struct {
 // addresses in the peer's latest member record, if any. It is called only while there is no
 // connection.
 func (p *Pool) Channel(id pki.ID, known []string, newest func(context.Context) []string) *Channel {
-	return &Channel{pool: p, id: id, newest: newest, known: slices.Clone(known)}
+	return &Channel{pool: p, id: id, use: forPrograms, newest: newest, known: slices.Clone(known)}
+}
+
+// BulkChannel is like [Pool.Channel], but uses a separate connection on which a bulk batch takes one round
+// trip. Its windows are outside the budget, so the caller must run only one transfer at a time.
+func (p *Pool) BulkChannel(id pki.ID, known []string, newest func(context.Context) []string) *Channel {
+	c := p.Channel(id, known, newest)
+	c.use = forBulk
+	return c
 }
 
 // Invoke performs a unary call.
@@ -154,7 +163,7 @@ func (c *Channel) Reset() {
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
 	if peer := c.pool.peers[c.id]; peer != nil {
-		peer.conns[forPrograms].update(peer.addresses, true)
+		peer.conns[c.use].update(peer.addresses, true)
 	}
 }
 
@@ -168,23 +177,23 @@ func (c *Channel) Reconnect(ctx context.Context, since time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	for conn.GetState() == connectivity.TransientFailure {
-		if !c.pool.redialSince(c.id, since) || !chans.Sleep(ctx, redialPoll) {
+		if !c.pool.redialSince(c.id, c.use, since) || !chans.Sleep(ctx, redialPoll) {
 			return false
 		}
 	}
 	return true
 }
 
-// redialSince skips the backoff of a peer's application connection, without interrupting an attempt. It
+// redialSince skips the backoff of a peer's connection for u, without interrupting an attempt. It
 // reports false once a dial that began at since or later has failed, or a handshake has.
-func (p *Pool) redialSince(id pki.ID, since time.Time) bool {
+func (p *Pool) redialSince(id pki.ID, u use, since time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
 	if peer == nil {
 		return false
 	}
-	l := &peer.conns[forPrograms]
+	l := &peer.conns[u]
 	lost := l.lostDial()
 	if !lost.IsZero() && lost.Before(since) && time.Since(l.freshened) >= redialPoll {
 		l.freshened = time.Now()
@@ -201,12 +210,12 @@ func (c *Channel) withGrants(ctx context.Context) context.Context {
 }
 
 func (c *Channel) conn(ctx context.Context) (*grpc.ClientConn, error) {
-	if conn := c.pool.ready(c.id); conn != nil {
+	if conn := c.pool.ready(c.id, c.use); conn != nil {
 		return conn, nil
 	}
-	conn, err := c.pool.get(c.id, forPrograms, c.lookUp(ctx))
+	conn, err := c.pool.get(c.id, c.use, c.lookUp(ctx))
 	if errors.Is(err, ErrNoAddress) {
-		conn, err = c.pool.get(c.id, forPrograms, c.lastKnown())
+		conn, err = c.pool.get(c.id, c.use, c.lastKnown())
 	}
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())

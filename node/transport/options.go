@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/transfers"
 )
 
 // ownCodec is the option that every call of g2g's own methods needs.
@@ -40,6 +41,13 @@ func programOptions(l Limits) []grpc.DialOption {
 		grpc.WithStaticConnWindowSize(l.connWindow()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(int(l.MaxMessage)), grpc.MaxCallSendMsgSize(int(l.MaxMessage))),
 	}
+}
+
+// bulkOptions returns the overrides of programOptions for bulk transfers. Each batch is a new stream, whose
+// window could grow only after a round trip, so it starts large enough for a whole batch and its framing.
+func bulkOptions() []grpc.DialOption {
+	const batch = transfers.MaxBulk + transfers.MaxBulk/8
+	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(batch), grpc.WithStaticConnWindowSize(2 * batch)}
 }
 
 // tune sets the options of a socket between two nodes.

@@ -23,6 +23,7 @@ type use uint8
 const (
 	forGossip use = iota
 	forPrograms
+	forBulk     // transfers of large batches; see bulkOptions
 	forServices // connections that package client opens in a leased slot
 	uses
 )

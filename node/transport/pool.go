@@ -79,8 +79,8 @@ type PoolConfig struct {
 }
 
 // A Pool holds the outbound connections to peers: for each peer, one for gossip and, on demand, one
-// for application calls. The remote node must be the expected peer and a server-mode member. Calls
-// fail fast while a peer is unreachable. A Pool is safe for concurrent use.
+// each for application calls and bulk transfers. The remote node must be the expected peer and a
+// server-mode member. Calls fail fast while a peer is unreachable. A Pool is safe for concurrent use.
 type Pool struct {
 	config PoolConfig
 
@@ -148,15 +148,15 @@ func (p *Pool) slot(id pki.ID, addresses []string) (peer *pooled, evicted []*grp
 	return &pooled{addresses: slices.Clone(addresses), listed: slices.Clone(addresses)}, evicted, nil
 }
 
-// ready returns the application connection to a peer if it is established, or nil.
-func (p *Pool) ready(id pki.ID) *grpc.ClientConn {
+// ready returns the peer's connection for u if it is established, or nil.
+func (p *Pool) ready(id pki.ID, u use) *grpc.ClientConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
 	if peer == nil {
 		return nil
 	}
-	l := &peer.conns[forPrograms]
+	l := &peer.conns[u]
 	if !l.established() {
 		return nil
 	}
@@ -185,7 +185,7 @@ func (p *Pool) irreplaceable(id pki.ID, peer *pooled) bool {
 
 // idle returns the time since any of the peer's connections was last used.
 func (p *pooled) idle(now time.Time) time.Duration {
-	return min(p.conns[forGossip].idle(now), p.conns[forPrograms].idle(now))
+	return min(p.conns[forGossip].idle(now), p.conns[forPrograms].idle(now), p.conns[forBulk].idle(now))
 }
 
 // take detaches and returns the connections that are not wanted. none reports whether the peer has
@@ -232,8 +232,13 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	l.resolver.InitialState(l.state(peer.addresses))
 	creds := peerCredentials{source: p.config.Source, registry: p.config.Registry, expected: id, programs: u != forGossip}
 	creds.result = &l.handshake
-	options := append(dialOptions(), grpc.WithDefaultCallOptions(ownCodec))
-	if u == forPrograms {
+	var options []grpc.DialOption
+	switch u {
+	case forGossip:
+		options = append(dialOptions(), grpc.WithDefaultCallOptions(ownCodec))
+	case forBulk:
+		options = slices.Concat(dialOptions(), programOptions(p.config.Limits), bulkOptions())
+	default:
 		options = p.programDialOptions()
 	}
 	l.conn, err = grpc.NewClient(scheme+":///"+id.String(), append(options,
@@ -368,8 +373,10 @@ func (p *Pool) freshen(id pki.ID) (failed []*grpc.ClientConn) {
 	if !ok || p.closed {
 		return nil
 	}
-	if l := &peer.conns[forPrograms]; l.conn != nil && l.conn.GetState() == connectivity.TransientFailure {
-		l.update(peer.addresses, true)
+	for _, u := range []use{forPrograms, forBulk} {
+		if l := &peer.conns[u]; l.conn != nil && l.conn.GetState() == connectivity.TransientFailure {
+			l.update(peer.addresses, true)
+		}
 	}
 	l := &peer.conns[forGossip]
 	if l.conn == nil {

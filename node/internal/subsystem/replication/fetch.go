@@ -162,8 +162,7 @@ func (f *fetcher) transfer(
 		}
 		return 0, 0, err
 	}
-	newest := func(ctx context.Context) []string { return f.AddressesOf(ctx, from.ID) }
-	conn := f.Self.Member().Pool.Channel(from.ID, newest(ctx), newest)
+	conn := f.channel(ctx, source, from.ID)
 	var (
 		result      batchResult
 		size, count int
@@ -201,6 +200,16 @@ func (f *fetcher) transfer(
 		f.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)
 	}
 	return result.fresh, pause, nil
+}
+
+// channel returns the channel for transfers from a peer. It does not depend on the size of the next batch,
+// because the link would mistake the handshake of a new connection for congestion.
+func (f *fetcher) channel(ctx context.Context, source dataSource, id pki.ID) *transport.Channel {
+	pool, newest := f.Self.Member().Pool, func(ctx context.Context) []string { return f.AddressesOf(ctx, id) }
+	if source.maxBatch(&f.in) > transport.MaxRoom {
+		return pool.BulkChannel(id, newest(ctx), newest)
+	}
+	return pool.Channel(id, newest(ctx), newest)
 }
 
 // abandonBulk handles a bulk batch that timed out. Megabytes may be queued for a link that has become
