@@ -203,6 +203,9 @@ func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced 
 			}
 		}
 	}
+	if len(in.Rulings) > 0 && m.needsOffers(from) { // no pull can bring the rest
+		in.Rulings, _ = m.withoutPartialRetirement(now, from, in.Rulings)
+	}
 	for kind, count := range in.counts() {
 		if count > 0 && (RecordKind(kind) != Rulings || !m.awaitsPull(now, from, in.Rulings)) {
 			m.records[kind].take(now, from, in)

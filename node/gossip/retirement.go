@@ -7,16 +7,26 @@ import (
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/rulings"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // A retirement evicts a member but keeps its descendants. That voids what the member has signed, so its
 // signer also signs replacements. This file keeps a node from applying a retirement before those.
 
-// retirementSpread is how long the records of a retirement may take to reach an older peer. It limits the
-// delay of one that is meant to reinstate members.
-const retirementSpread = 10 * time.Second
+const (
+	// retirementSpread is how long a retirement waits for the rest of its records. It limits the delay of
+	// one that is meant to reinstate members.
+	retirementSpread = 10 * time.Second
+	// maxWaitingRetirements limits those that wait. Further ones apply at once, so that no peer can block evictions.
+	maxWaitingRetirements = 64
+)
+
+// A waitingRetirement would readmit a member, and came from a peer that may have sent only part of its records.
+type waitingRetirement struct {
+	record rulings.Sealed
+	from   pki.ID
+	until  time.Time
+}
 
 // isNewRetirement reports whether s is a retirement that the table lacks.
 func (m *Machine) isNewRetirement(s rulings.Sealed) bool {
@@ -24,53 +34,109 @@ func (m *Machine) isNewRetirement(s rulings.Sealed) bool {
 	return s.Out && !s.Node.IsZero() && len(s.Kept) > 0 && held.Version < s.Version
 }
 
-// previewRetirement returns the set with list applied, and the known members that then have access. It
-// returns no members unless list has a new retirement.
-func (m *Machine) previewRetirement(now time.Time, list []rulings.Sealed) (after *pki.Rulings, members []pki.Chain) {
+// previewRetirement returns the table with list applied, or nil unless list has a new retirement.
+func (m *Machine) previewRetirement(now time.Time, list []rulings.Sealed) *rulings.Table {
 	if !slices.ContainsFunc(list, m.isNewRetirement) {
-		return nil, nil
+		return nil
 	}
-	trial := rulings.New(m.cfg.Identity.Key(), m.rulings.All())
-	trial.Take(now, list)
-	for _, r := range append(m.admissions.All().Records, admissions.Record{Chain: m.cfg.Chain}) {
-		if _, err := trial.Set().Judge(r.Chain); err == nil {
-			members = append(members, r.Chain)
-		}
-	}
-	return trial.Set(), members
+	after := rulings.New(m.cfg.Identity.Key(), m.rulings.All())
+	after.Take(now, list)
+	return after
 }
 
-// readmits reports whether a retirement in list would readmit a member. Either it is meant to, or some
+// knownChains returns this node's chain and those of its admission records.
+func (m *Machine) knownChains() []pki.Chain {
+	return append(lists.Map(m.admissions.All().Records, func(r admissions.Record) pki.Chain { return r.Chain }), m.cfg.Chain)
+}
+
+func admits(t *rulings.Table, c pki.Chain) bool {
+	_, err := t.Set().Judge(c)
+	return err == nil
+}
+
+// readmits reports whether a retirement in list may readmit a member. Either it is meant to, or some
 // of its records are missing.
 func (m *Machine) readmits(now time.Time, list []rulings.Sealed) bool {
-	_, members := m.previewRetirement(now, list)
-	return slices.ContainsFunc(members, func(c pki.Chain) bool {
-		_, err := m.rulings.Set().Judge(c)
-		return err != nil
+	after := m.previewRetirement(now, list)
+	if after == nil {
+		return false
+	}
+	known := map[pki.ID]bool{}
+	for _, c := range m.knownChains() {
+		if known[c.Subject().ID()] = true; admits(after, c) && !admits(m.rulings.Table, c) {
+			return true
+		}
+	}
+	unknown := lists.Filter(after.All(), func(s rulings.Sealed) bool { return s.Out && !known[s.Node] })
+	return voidsAny(after, lists.Filter(list, m.isNewRetirement), unknown)
+}
+
+// voidsAny reports whether the retirements void one of the evictions without another in its place. This
+// is all that a node can tell about a subject whose chain it does not know.
+func voidsAny(after *rulings.Table, retirements, evictions []rulings.Sealed) bool {
+	type subject struct {
+		node  pki.ID
+		token pki.TokenID
+	}
+	retired, inForce := map[pki.ID]bool{}, map[subject]bool{}
+	for _, r := range retirements {
+		retired[r.Node] = true
+	}
+	for _, s := range evictions {
+		if admits(after, s.Chain) {
+			inForce[subject{s.Node, s.Token}] = true
+		}
+	}
+	return slices.ContainsFunc(evictions, func(s rulings.Sealed) bool {
+		return !inForce[subject{s.Node, s.Token}] && slices.ContainsFunc(s.Chain.Links(), func(a pki.Admission) bool { return retired[a.Subject.ID()] })
 	})
 }
 
-// withoutPartialRetirement returns the pulled records that can be applied now. An older peer may itself
-// hold only part of a recent retirement, and a later pull then brings the rest.
-func (m *Machine) withoutPartialRetirement(now time.Time, from pki.ID, list []rulings.Sealed) []rulings.Sealed {
-	if m.supports(from, view.FeatureRecordOffers) || !m.readmits(now, list) {
-		return list
+// withoutPartialRetirement returns the records that can be applied now, out of a list that may hold only
+// part of a retirement. Those include the waiting retirements once list completes them.
+func (m *Machine) withoutPartialRetirement(now time.Time, from pki.ID, list []rulings.Sealed) (ready []rulings.Sealed, omitted bool) {
+	waiting := lists.Map(m.rulings.waiting, func(w waitingRetirement) rulings.Sealed { return w.record })
+	if all := slices.Concat(list, lists.Filter(waiting, m.isNewRetirement)); !m.readmits(now, all) {
+		return all, false
 	}
-	return lists.Filter(list, func(s rulings.Sealed) bool {
-		age := now.Sub(time.UnixMilli(int64(s.Version))) //nolint:gosec // an overflow makes it old
-		return !m.isNewRetirement(s) || age.Abs() >= retirementSpread
-	})
+	if len(waiting) > 0 && !m.readmits(now, list) {
+		return list, false
+	}
+	ready = lists.Filter(list, func(s rulings.Sealed) bool { return !m.isNewRetirement(s) || !m.delayRetirement(now, from, s) })
+	return ready, len(ready) < len(list)
+}
+
+// delayRetirement adds s to the waiting retirements, unless it is one. It reports false if there are too many.
+func (m *Machine) delayRetirement(now time.Time, from pki.ID, s rulings.Sealed) bool {
+	hash := s.Hash()
+	switch {
+	case slices.ContainsFunc(m.rulings.waiting, func(w waitingRetirement) bool { return w.record.Hash() == hash }):
+	case len(m.rulings.waiting) >= maxWaitingRetirements:
+		return false
+	default:
+		m.rulings.waiting = append(m.rulings.waiting, waitingRetirement{s, from, now.Add(retirementSpread)})
+	}
+	return true
+}
+
+// takeOverdueRetirements applies the retirements that have waited for retirementSpread.
+func (m *Machine) takeOverdueRetirements(now time.Time) {
+	for len(m.rulings.waiting) > 0 && !now.Before(m.rulings.waiting[0].until) {
+		w := m.rulings.waiting[0]
+		m.rulings.waiting = slices.Delete(m.rulings.waiting, 0, 1)
+		m.takeRulings(now, w.from, []rulings.Sealed{w.record})
+	}
 }
 
 // awaitsGrants reports whether a retirement in list would change the roles of a member that it keeps. It then
 // pulls the sender's grants, which may replace those that it voids. The records apply when that pull ends.
 func (m *Machine) awaitsGrants(now time.Time, from pki.ID, list []rulings.Sealed) bool {
-	after, members := m.previewRetirement(now, list)
-	if len(members) == 0 || m.needsOffers(from) || !m.carries(from, Grants) {
+	after := m.previewRetirement(now, list)
+	if after == nil || m.needsOffers(from) || !m.carries(from, Grants) {
 		return false
 	}
-	grants := m.grants.Set().With(after)
-	if !slices.ContainsFunc(members, func(c pki.Chain) bool { return grants.Of(c) != m.grants.Set().Of(c) }) {
+	grants := m.grants.Set().With(after.Set())
+	if !slices.ContainsFunc(m.knownChains(), func(c pki.Chain) bool { return admits(after, c) && grants.Of(c) != m.grants.Set().Of(c) }) {
 		return false
 	}
 	for _, c := range m.calls { // the order does not matter

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -107,51 +108,126 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 	}
 }
 
+// A partialRetirement is a network in which only peer runs beside member, and neither has the records yet.
+type partialRetirement struct {
+	nw                            *testNetwork
+	peer, member, retired, stolen *testNode
+	all, part                     []rulings.Sealed
+}
+
+// newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew.
+func newPartialRetirement(t *testing.T, peerLacks uint32, skew time.Duration, reinstate bool) partialRetirement {
+	nw := convergedNetwork(t, 1, 4, 5*time.Second)
+	root, r := nw.nodes[0], partialRetirement{nw: nw, retired: nw.nodes[1], peer: nw.nodes[2], member: nw.nodes[3]}
+	r.peer.kill()
+	r.peer.lacks = peerLacks
+	r.peer.start()
+	kept := r.retired.admits("kept", pki.Server)
+	r.stolen = kept.admits("stolen", pki.Server)
+	nw.advance(time.Minute)
+	r.retired.rules(RuleRequest{Peer: r.stolen.ID()})
+	nw.advance(time.Second)
+	plan := testutil.Must(root.Plan(nw.now.Add(skew), RuleRequest{Peer: r.retired.ID(), KeepOthers: true, Reinstate: reinstate}, nil))
+	r.all = lists.Map(plan.Rulings, root.seals)
+	r.part = r.all[len(r.all)-1:]
+	for _, tn := range []*testNode{root, r.retired, kept, r.stolen} {
+		tn.kill()
+	}
+	nw.afterStep = func(*testNode) {
+		if !reinstate && r.member.checkChain(nw.now, r.stolen.chain) == nil {
+			t.Fatal("the evicted member is admitted")
+		}
+	}
+	return r
+}
+
+func (r partialRetirement) mustApplyWithin(t *testing.T, d time.Duration) {
+	t.Helper()
+	if r.nw.advance(d); r.member.checkChain(r.nw.now, r.retired.chain) == nil {
+		t.Error("the retired member is still admitted")
+	}
+}
+
 // Version 0.4 pushes and applies the records of a retirement in parts, and in any order.
 func TestPartOfRetirementFromOlderPeer(t *testing.T) {
 	for name, c := range map[string]struct {
 		peerHasAll, reinstate bool
-		within                time.Duration
+		skew, within          time.Duration
 	}{
 		"the peer pushes a part":          {peerHasAll: true, within: time.Second},
 		"the peer holds only a part":      {within: retirementSpread / 2},
+		"the signer's clock is behind":    {skew: -30 * time.Second, within: retirementSpread / 2},
+		"the signer's clock is ahead":     {skew: 30 * time.Second, within: retirementSpread / 2},
 		"the retirement has no remainder": {reinstate: true, within: retirementSpread + 2*syncSpacing},
 	} {
 		t.Run(name, func(t *testing.T) {
-			nw := convergedNetwork(t, 1, 4, 5*time.Second)
-			root, retired, old, member := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
-			old.kill()
-			old.lacks = view.FeatureRecordOffers
-			old.start()
-			kept := retired.admits("kept", pki.Server)
-			stolen := kept.admits("stolen", pki.Server)
-			nw.advance(5 * time.Second)
-			retired.rules(RuleRequest{Peer: stolen.ID()})
-			nw.advance(time.Second)
-			plan := testutil.Must(root.Plan(nw.now, RuleRequest{Peer: retired.ID(), KeepOthers: true, Reinstate: c.reinstate}, nil))
-			all := lists.Map(plan.Rulings, root.seals)
-			part := all[len(all)-1:]
-			for _, tn := range []*testNode{root, retired, kept, stolen} {
-				tn.kill()
-			}
-			nw.afterStep = func(*testNode) {
-				if !c.reinstate && member.checkChain(nw.now, stolen.chain) == nil {
-					t.Fatal("the evicted member is admitted")
-				}
-			}
-
-			began := nw.now
-			old.rulings.Take(nw.now, part)
-			member.hears(old, part...)
+			r := newPartialRetirement(t, view.FeatureRecordOffers, c.skew, c.reinstate)
+			r.peer.rulings.Take(r.nw.now, r.part)
+			r.member.hears(r.peer, r.part...)
 			if !c.peerHasAll {
-				nw.advance(time.Second)
+				r.nw.advance(time.Second)
 			}
-			old.rulings.Take(nw.now, all)
-			nw.advance(c.within - nw.now.Sub(began))
-			if member.checkChain(nw.now, retired.chain) == nil {
-				t.Error("the retired member is still admitted")
-			}
+			r.peer.rulings.Take(r.nw.now, r.all)
+			r.mustApplyWithin(t, c.within)
 		})
+	}
+}
+
+// Pushes can be lost or overtake each other, and the node cannot ask a sender behind a firewall for the rest.
+func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
+	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
+		for _, reinstate := range []bool{false, true} {
+			t.Run(fmt.Sprint(lacks, "/", reinstate), func(t *testing.T) {
+				r := newPartialRetirement(t, lacks, 0, reinstate)
+				r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+				r.nw.advance(2 * CallTimeout)
+				if !r.member.needsOffers(r.peer.ID()) {
+					t.Fatal("the member believes that it can call the peer")
+				}
+				r.member.hears(r.peer, r.part...)
+				r.nw.advance(retirementSpread - time.Second)
+				if reinstate {
+					r.mustApplyWithin(t, 3*time.Second)
+					return
+				}
+				r.member.hears(r.peer, r.all[:len(r.all)-1]...)
+				r.mustApplyWithin(t, 0)
+			})
+		}
+	}
+}
+
+// A node that has joined later, or is in a large network, has no chain by which to notice a readmission.
+func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
+	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
+		r := newPartialRetirement(t, lacks, 0, false)
+		known := lists.Filter(r.member.admissions.All().Records, func(a admissions.Record) bool { return a.Chain.Subject().ID() != r.stolen.identity.ID() })
+		r.member.admissions.Table = admissions.New(admissions.Log{Records: known})
+		r.peer.rulings.Take(r.nw.now, r.all)
+		r.member.hears(r.peer, r.part...)
+		r.mustApplyWithin(t, time.Second)
+	}
+}
+
+// A peer that fills the queue of waiting retirements blocks no eviction, and other retirements never wait.
+func TestWaitingRetirementsAreLimited(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	root, unknown, retirement := r.nw.nodes[0], &testNode{Machine: &Machine{id: nobody(0)}}, r.part[0].Ruling
+	r.member.hears(unknown, r.part...)
+	r.member.hears(unknown, root.seals(pki.Ruling{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
+	if r.member.checkChain(r.nw.now, r.peer.chain) == nil {
+		t.Error("a retirement that readmits nobody waits")
+	}
+	for i := range maxWaitingRetirements {
+		if r.member.checkChain(r.nw.now, r.retired.chain) != nil {
+			t.Fatalf("one of %d waiting retirements was applied", i+1)
+		}
+		retirement.Version++
+		r.member.hears(unknown, root.seals(retirement))
+	}
+	r.mustApplyWithin(t, 0)
+	if r.nw.advance(2 * retirementSpread); len(r.member.rulings.waiting) > 0 {
+		t.Errorf("%d retirements still wait", len(r.member.rulings.waiting))
 	}
 }
 

@@ -21,6 +21,8 @@ const rejectionLife = 3 * lastRetry
 // evictions holds the revocation records and what is known about this node's own membership.
 type evictions struct {
 	*rulings.Table
+	waiting []waitingRetirement // oldest first
+
 	self      string // why this node is no longer a member; empty if it is one
 	rejection string // the reason that a peer gave for rejecting a call
 	by        pki.ID // that peer
@@ -58,11 +60,14 @@ func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, d
 	// No record fills half a message, so a response that would fit twice has left nothing out.
 	last := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
 	if all.count += len(in.Rulings); last || !withinLimits || all.count > 2*rulings.Max {
-		list := m.withoutPartialRetirement(now, c.to, all.Rulings)
+		list, omitted := all.Rulings, false
+		if !m.supports(c.to, view.FeatureRecordOffers) { // an older peer may itself hold only part of a retirement
+			list, omitted = m.withoutPartialRetirement(now, c.to, list)
+		}
 		if m.awaitsGrants(now, c.to, list) {
 			return false, false
 		}
-		return m.takeRulings(now, c.to, list) > 0, len(list) == len(all.Rulings)
+		return m.takeRulings(now, c.to, list) > 0, !omitted
 	}
 	// Peers accept only rulings.Max hashes. Those that are cut off move to the front if the peer sends their records.
 	hashes := append(lists.Map(in.Rulings, rulings.Sealed.Hash), c.req.(PullRequest).Held...)
