@@ -28,6 +28,10 @@ type waitingRetirement struct {
 	until  time.Time
 }
 
+func recordsOf(waiting []waitingRetirement) []rulings.Sealed {
+	return lists.Map(waiting, func(w waitingRetirement) rulings.Sealed { return w.record })
+}
+
 // isNewRetirement reports whether s is a retirement that the table lacks.
 func (m *Machine) isNewRetirement(s rulings.Sealed) bool {
 	held, _ := m.rulings.Held(s.Sealer, s.Ruling)
@@ -63,68 +67,69 @@ func (m *Machine) readmits(now time.Time, list []rulings.Sealed) bool {
 	}
 	known := map[pki.ID]bool{}
 	for _, c := range m.knownChains() {
-		if known[c.Subject().ID()] = true; admits(after, c) && !admits(m.rulings.Table, c) {
+		if admits(after, c) && !admits(m.rulings.Table, c) {
 			return true
 		}
+		known[c.Subject().ID()] = true
 	}
-	unknown := lists.Filter(after.All(), func(s rulings.Sealed) bool { return s.Out && !known[s.Node] })
-	return voidsAny(after, lists.Filter(list, m.isNewRetirement), unknown)
+	return slices.ContainsFunc(m.rulings.All(), func(s rulings.Sealed) bool { return s.Out && !known[s.Node] && m.voids(after, s) })
 }
 
-// voidsAny reports whether the retirements void one of the evictions without another in its place. This
-// is all that a node can tell about a subject whose chain it does not know.
-func voidsAny(after *rulings.Table, retirements, evictions []rulings.Sealed) bool {
-	type subject struct {
-		node  pki.ID
-		token pki.TokenID
+// voids reports whether an eviction loses its effect in the table after, and no ancestor of its signer has
+// replaced it. This is all that a node can tell about a token, or a member whose chain it does not know.
+func (m *Machine) voids(after *rulings.Table, s rulings.Sealed) bool {
+	if admits(after, s.Chain) {
+		return false
 	}
-	retired, inForce := map[pki.ID]bool{}, map[subject]bool{}
-	for _, r := range retirements {
-		retired[r.Node] = true
-	}
-	for _, s := range evictions {
-		if admits(after, s.Chain) {
-			inForce[subject{s.Node, s.Token}] = true
+	lost, signer := admits(m.rulings.Table, s.Chain), pki.Ruling{Node: s.Sealer.ID()}
+	for _, link := range s.Chain.Links() {
+		if replacement, _ := after.Held(link.Nominator, s.Ruling); replacement.Out {
+			return false
 		}
+		// If the signer was already evicted, that has covered its descendants until a record keeps some.
+		old, _ := m.rulings.Held(link.Nominator, signer)
+		latest, _ := after.Held(link.Nominator, signer)
+		lost = lost || latest.Version > old.Version && len(latest.Kept) > 0
 	}
-	return slices.ContainsFunc(evictions, func(s rulings.Sealed) bool {
-		return !inForce[subject{s.Node, s.Token}] && slices.ContainsFunc(s.Chain.Links(), func(a pki.Admission) bool { return retired[a.Subject.ID()] })
-	})
+	return lost
 }
 
-// withoutPartialRetirement returns the records that can be applied now, out of a list that may hold only
-// part of a retirement. Those include the waiting retirements once list completes them.
+// withoutPartialRetirement returns the records that can be applied now, out of a list that may hold only part
+// of a retirement. It queues such a retirement, reports that as omitted, and adds it to the list that completes it.
 func (m *Machine) withoutPartialRetirement(now time.Time, from pki.ID, list []rulings.Sealed) (ready []rulings.Sealed, omitted bool) {
-	waiting := lists.Map(m.rulings.waiting, func(w waitingRetirement) rulings.Sealed { return w.record })
-	if all := slices.Concat(list, lists.Filter(waiting, m.isNewRetirement)); !m.readmits(now, all) {
+	m.rulings.waiting = slices.DeleteFunc(m.rulings.waiting, func(w waitingRetirement) bool { return !m.isNewRetirement(w.record) })
+	if all := slices.Concat(list, recordsOf(m.rulings.waiting)); !m.readmits(now, all) {
 		return all, false
 	}
-	if len(waiting) > 0 && !m.readmits(now, list) {
+	if len(m.rulings.waiting) > 0 && !m.readmits(now, list) {
 		return list, false
 	}
 	ready = lists.Filter(list, func(s rulings.Sealed) bool { return !m.isNewRetirement(s) || !m.delayRetirement(now, from, s) })
 	return ready, len(ready) < len(list)
 }
 
-// delayRetirement adds s to the waiting retirements, unless it is one. It reports false if there are too many.
+// delayRetirement adds s to the waiting retirements, unless it is one. It reports false if s cannot wait.
 func (m *Machine) delayRetirement(now time.Time, from pki.ID, s rulings.Sealed) bool {
-	hash := s.Hash()
+	hash, until := s.Hash(), now.Add(retirementSpread)
+	if resumed := m.catchUp.resumed; !resumed.IsZero() { // it must apply before the waiting calls are released
+		until = resumed.Add(catchUpLimit / 2)
+	}
 	switch {
 	case slices.ContainsFunc(m.rulings.waiting, func(w waitingRetirement) bool { return w.record.Hash() == hash }):
-	case len(m.rulings.waiting) >= maxWaitingRetirements:
+	case len(m.rulings.waiting) >= maxWaitingRetirements || !now.Before(until):
 		return false
 	default:
-		m.rulings.waiting = append(m.rulings.waiting, waitingRetirement{s, from, now.Add(retirementSpread)})
+		m.rulings.waiting = append(m.rulings.waiting, waitingRetirement{s, from, until})
 	}
 	return true
 }
 
-// takeOverdueRetirements applies the retirements that have waited for retirementSpread.
+// takeOverdueRetirements applies together the retirements whose wait has ended.
 func (m *Machine) takeOverdueRetirements(now time.Time) {
-	for len(m.rulings.waiting) > 0 && !now.Before(m.rulings.waiting[0].until) {
-		w := m.rulings.waiting[0]
-		m.rulings.waiting = slices.Delete(m.rulings.waiting, 0, 1)
-		m.takeRulings(now, w.from, []rulings.Sealed{w.record})
+	isOverdue := func(w waitingRetirement) bool { return !now.Before(w.until) }
+	if overdue := lists.Filter(m.rulings.waiting, isOverdue); len(overdue) > 0 {
+		m.rulings.waiting = slices.DeleteFunc(m.rulings.waiting, isOverdue)
+		m.takeRulings(now, overdue[0].from, recordsOf(overdue))
 	}
 }
 

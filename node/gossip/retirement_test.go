@@ -199,14 +199,55 @@ func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
 
 // A node that has joined later, or is in a large network, has no chain by which to notice a readmission.
 func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
-	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
-		r := newPartialRetirement(t, lacks, 0, false)
-		known := lists.Filter(r.member.admissions.All().Records, func(a admissions.Record) bool { return a.Chain.Subject().ID() != r.stolen.identity.ID() })
-		r.member.admissions.Table = admissions.New(admissions.Log{Records: known})
-		r.peer.rulings.Take(r.nw.now, r.all)
-		r.member.hears(r.peer, r.part...)
-		r.mustApplyWithin(t, time.Second)
+	for name, prepare := range map[string]func(partialRetirement){
+		"the retired member has evicted it": func(partialRetirement) {},
+		"so has a member without authority": func(r partialRetirement) {
+			r.member.hears(r.peer, r.peer.seals(pki.Ruling{Node: r.stolen.identity.ID(), Version: 1, Out: true}))
+		},
+		"the retired member was evicted before": func(r partialRetirement) {
+			r.member.hears(r.peer, r.nw.nodes[0].seals(pki.Ruling{Node: r.retired.identity.ID(), Version: 1, Out: true}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newPartialRetirement(t, 0, 0, false)
+			prepare(r)
+			r.member.forgetAdmission(r.stolen)
+			r.peer.rulings.Take(r.nw.now, r.all)
+			r.member.hears(r.peer, r.part...)
+			r.nw.advance(time.Second)
+			if r.member.isNewRetirement(r.part[0]) {
+				t.Error("the retirement has not been applied")
+			}
+		})
 	}
+}
+
+func (tn *testNode) forgetAdmission(of *testNode) {
+	others := lists.Filter(tn.admissions.All().Records, func(r admissions.Record) bool { return r.Chain.Hash() != of.chain.Hash() })
+	tn.admissions.Table = admissions.New(admissions.Log{Records: others})
+}
+
+// A returning node whose peers run 0.4 applies a reinstating retirement before it releases calls.
+func TestWaitingRetirementAppliesDuringCatchUp(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	r.member.kill()
+	r.peer.rulings.Take(r.nw.now, r.all)
+	r.member.start()
+	r.nw.afterStep = func(*testNode) {
+		if r.member.RolesSynchronized() && r.member.isNewRetirement(r.part[0]) {
+			t.Fatal("calls are released before the retirement applies")
+		}
+	}
+	r.mustApplyWithin(t, catchUpLimit-time.Second)
+}
+
+// An eviction that a node receives together with the retirement that voids it has never been in force there.
+func TestNewNodeDelaysNoRetirement(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	r.peer.rulings.Take(r.nw.now, r.all)
+	r.member.loseTables()
+	r.member.forgetAdmission(r.stolen)
+	r.mustApplyWithin(t, time.Second)
 }
 
 // A peer that fills the queue of waiting retirements blocks no eviction, and other retirements never wait.

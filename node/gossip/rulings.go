@@ -21,7 +21,7 @@ const rejectionLife = 3 * lastRetry
 // evictions holds the revocation records and what is known about this node's own membership.
 type evictions struct {
 	*rulings.Table
-	waiting []waitingRetirement // oldest first
+	waiting []waitingRetirement
 
 	self      string // why this node is no longer a member; empty if it is one
 	rejection string // the reason that a peer gave for rejecting a call

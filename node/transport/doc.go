@@ -13,7 +13,7 @@
 // port. They share one [Registry], which tracks open connections, and one [Gate], which limits inbound
 // connections.
 // Application services are served on the gossip port. A [Pool] holds the outbound connections to
-// peers, with separate connections for gossip and for application calls.
+// peers, with separate connections for gossip, application calls and bulk transfers.
 package transport
 
 import "github.com/g2g-net/g2g/pki"

@@ -23,8 +23,8 @@ const (
 	// MaxLeaves limits the peer certificates that a registry remembers.
 	MaxLeaves = 1024
 	// MaxInboundPerPeer limits the inbound connections from one peer. The oldest is closed first,
-	// because after the peer crashes that is the dead one. A peer needs one connection, and a
-	// second while it replaces the first.
+	// because after the peer crashes that is the dead one. A peer needs up to three
+	// connections, and twice as many while it replaces them.
 	MaxInboundPerPeer = 8
 	// MaxServingPerPeer replaces that limit on a node with services or routes. A peer opens a
 	// connection for each of its forwards, and replaced connections stay open until their last
