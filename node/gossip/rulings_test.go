@@ -374,6 +374,68 @@ func TestEvictedNodeReportsNoSuccess(t *testing.T) {
 	}
 }
 
+// A reinstated node works at once, although the ancestor that has rejected it never accepts another call.
+func TestReinstatementOutdatesRejection(t *testing.T) {
+	for name, requests := range map[string]func(signer, evicted pki.ID) []RuleRequest{
+		"the signer is retired": func(signer, _ pki.ID) []RuleRequest {
+			return []RuleRequest{{Peer: signer, KeepOthers: true, Reinstate: true}}
+		},
+		"a vouch follows the retirement": func(signer, evicted pki.ID) []RuleRequest {
+			return []RuleRequest{{Peer: signer, KeepOthers: true}, {Peer: evicted, Vouch: true}}
+		},
+		"a vouch overrides the stopped signer": func(_, evicted pki.ID) []RuleRequest {
+			return []RuleRequest{{Peer: evicted, Vouch: true}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nw, root, signer := convergedPair(t)
+			evicted := signer.admits("evicted", pki.Server)
+			child, signerID := evicted.admits("child", pki.Client), signer.ID()
+			nw.advance(5 * time.Second)
+			signer.rules(RuleRequest{Peer: evicted.ID()})
+			nw.advance(time.Second)
+			signer.kill()
+			for _, tn := range []*testNode{evicted, child} {
+				tn.step(func() { tn.Rejected(nw.now, signerID, "evicted") })
+			}
+			for _, req := range requests(signerID, evicted.ID()) {
+				root.rules(req)
+			}
+			nw.advance(rejectionLife / 3)
+			for _, tn := range []*testNode{evicted, child} {
+				if why := tn.Evicted(nw.now); why != "" {
+					t.Errorf("%s is still locked out: %s", tn.name, why)
+				}
+			}
+		})
+	}
+}
+
+// A descendant cannot lift a rejection, and an evicted ancestor cannot cause one.
+func TestRejectionNeedsAuthority(t *testing.T) {
+	nw, root, parent := convergedPair(t)
+	member := parent.admits("member", pki.Server)
+	child := member.admits("child", pki.Server)
+	nw.advance(5 * time.Second)
+	root.rules(RuleRequest{Peer: parent.ID(), KeepOthers: true})
+	nw.advance(time.Second)
+	if member.Rejected(nw.now, parent.ID(), "evicted"); member.Evicted(nw.now) != "" {
+		t.Error("the rejection by an evicted ancestor counts")
+	}
+	member.Rejected(nw.now, root.ID(), "evicted")
+	if member.hears(child, child.seals(pki.Ruling{Node: member.ID(), Version: 1})); member.Evicted(nw.now) == "" {
+		t.Error("a descendant's record has lifted the rejection")
+	}
+}
+
+func TestRenewalOutdatesRejection(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	b.Rejected(nw.now, a.ID(), "the membership has expired")
+	if b.RenewMembership(nw.now, b.chain); b.Evicted(nw.now) != "" {
+		t.Error("the rejection still counts")
+	}
+}
+
 // standing makes a standing token of a node.
 func (tn *testNode) standing(life time.Duration) (token pki.Token) {
 	tn.step(func() {
