@@ -192,7 +192,7 @@ func (m *Machine) failed(now time.Time, c *call, how Failure) {
 		m.detector.Failed(now, liveness.Call{
 			To: c.to, Begun: c.begun, Probe: probe, Slow: join || how == Congested,
 			Refused: how == Absent && (a.known || witnesses > 0), Closed: a.closed,
-			Hidden: m.relayed(now, c.to) && len(m.Relays(c.to)) == 0,
+			Hidden: m.mayLackRelay(now, c.to),
 		})
 	}
 	if m.detector.Suspects(c.to) {

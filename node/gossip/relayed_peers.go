@@ -24,6 +24,19 @@ func (m *Machine) relayed(now time.Time, id pki.ID) bool {
 	return len(e.Relays) > 0 || now.Sub(changed) < relayMemory || !changed.IsZero() && !e.OffersRelay
 }
 
+// mayLackRelay reports whether a peer may be running although nothing can connect to it: it has lost its
+// relays, they have all failed, or it is new and may not have noticed yet that it needs one.
+func (m *Machine) mayLackRelay(now time.Time, id pki.ID) bool {
+	e := m.view.Get(id)
+	switch {
+	case e == nil:
+		return false
+	case len(e.Relays) > 0:
+		return !slices.ContainsFunc(e.Relays, func(r view.Relay) bool { return m.liveRelay(r.Address) != nil })
+	}
+	return m.relayed(now, id) || e.Direct.Answered.IsZero() && now.Sub(e.FirstSeen) < relayMemory
+}
+
 // relaysChanged handles a peer's new member record, given the relays in the previous one.
 func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Relay) {
 	if len(before) == 0 && len(e.Relays) > 0 && m.otherFamily(e) {
@@ -83,13 +96,21 @@ func (m *Machine) Relays(id pki.ID) []view.Relay {
 
 // RelayName returns the name of the relay at an address, or the address if it is not in the view.
 func (m *Machine) RelayName(address string) string {
+	if relay := m.liveRelay(address); relay != nil {
+		return relay.Name
+	}
+	return address
+}
+
+// liveRelay returns the member record of the running relay at an address, or nil if the view has none.
+func (m *Machine) liveRelay(address string) *view.Contact {
 	if slices.Contains(m.ownRecord.Addresses, address) {
-		return m.ownRecord.Name
+		return m.ownRecord
 	}
 	for _, e := range m.view.Entries() {
 		if e.OffersRelay && !e.State.Fallen() && slices.Contains(e.Addresses, address) {
-			return e.Name
+			return e.Contact
 		}
 	}
-	return address
+	return nil
 }

@@ -18,7 +18,7 @@ type Call struct {
 	Refused bool // the connection was refused at an address where the peer answered before
 
 	Closed time.Time // when the peer's host last closed a connection (see [Detector.Closed]); may be zero
-	Hidden bool      // the peer just lost its relays, so members may be unable to reach it and refute
+	Hidden bool      // the peer may lack a working relay, so members may be unable to reach it and refute
 }
 
 // Failed records a failed call.
