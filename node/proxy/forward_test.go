@@ -48,7 +48,8 @@ func listen(t *testing.T) net.Listener {
 
 func dialPeer(t *testing.T, id pki.ID, at string) fakePeer {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+at, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()))
+	conn, err := grpc.NewClient("passthrough:///"+at, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()),
+		grpc.WithMaxHeaderListSize(resetSize)) // as on a node; a provider cannot force a reset without it
 	if err != nil {
 		t.Fatal(err)
 	}
