@@ -13,6 +13,9 @@ import (
 // the peer's own address and perhaps for a failed relay, and then needs two more round trips.
 const relayExtraTime = time.Second
 
+// relaySearch is how long a new member may take to notice that it needs a relay, and to announce one.
+const relaySearch = 15 * time.Second
+
 // relayed reports whether a peer has relays, had them recently, or has lost them without becoming
 // reachable. A refused or closed connection then says nothing about the peer, because the relay may have failed.
 func (m *Machine) relayed(now time.Time, id pki.ID) bool {
@@ -34,7 +37,7 @@ func (m *Machine) mayLackRelay(now time.Time, id pki.ID) bool {
 	case len(e.Relays) > 0:
 		return !slices.ContainsFunc(e.Relays, func(r view.Relay) bool { return m.liveRelay(r.Address) != nil })
 	}
-	return m.relayed(now, id) || e.Direct.Answered.IsZero() && now.Sub(e.FirstSeen) < relayMemory
+	return m.relayed(now, id) || e.Direct.Answered.IsZero() && now.Sub(e.FirstSeen) < relaySearch
 }
 
 // relaysChanged handles a peer's new member record, given the relays in the previous one.

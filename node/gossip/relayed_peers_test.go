@@ -39,7 +39,7 @@ func TestPeerMayLackARelay(t *testing.T) {
 	check("a new peer that has answered", 0, false)
 	peer.Direct.Answered = time.Time{}
 	check("a new peer that has not answered", 0, true)
-	check("the same peer later", relayMemory, false)
+	check("the same peer later", relaySearch, false)
 
 	edge, offer := *peer.Contact, *relay.Contact
 	edge.Relays, offer.OffersRelay = []view.Relay{{Address: relay.Addresses[0]}}, true
