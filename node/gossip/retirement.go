@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -124,9 +125,12 @@ func (m *Machine) delayRetirement(now time.Time, from pki.ID, s rulings.Sealed) 
 	return true
 }
 
-// takeOverdueRetirements applies together the retirements whose wait has ended.
+// takeOverdueRetirements applies together the retirements whose wait has ended. When the node stops, it also
+// ends for those that their sender would neither offer nor let this node pull.
 func (m *Machine) takeOverdueRetirements(now time.Time) {
-	isOverdue := func(w waitingRetirement) bool { return !now.Before(w.until) }
+	isOverdue := func(w waitingRetirement) bool {
+		return !now.Before(w.until) || m.left && m.needsOffers(w.from) && !m.supports(w.from, view.FeatureRecordOffers)
+	}
 	if overdue := lists.Filter(m.rulings.waiting, isOverdue); len(overdue) > 0 {
 		m.rulings.waiting = slices.DeleteFunc(m.rulings.waiting, isOverdue)
 		m.takeRulings(now, overdue[0].from, recordsOf(overdue))
@@ -146,7 +150,11 @@ func (m *Machine) awaitsGrants(now time.Time, from pki.ID, list []rulings.Sealed
 	}
 	for _, c := range m.calls { // the order does not matter
 		if c.to == from && len(c.deferredRulings()) > 0 {
-			return true // the pull that follows it brings list again
+			// The pull that follows it brings list again. If that fails, only a newer peer offers it.
+			if !m.supports(from, view.FeatureRecordOffers) && len(c.collected.Rulings)+len(list) <= rulings.Max {
+				c.collected.Rulings = append(c.collected.Rulings, list...)
+			}
+			return true
 		}
 	}
 	req := PullRequest{Kind: Grants, Held: m.grants.Hashes(nil)}

@@ -197,6 +197,67 @@ func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
 	}
 }
 
+// Version 0.4 makes no offers, so behind a firewall its push can be the only way in which records arrive.
+func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
+	t.Run("the pull fails", func(t *testing.T) {
+		for _, reinstate := range []bool{false, true} {
+			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, reinstate)
+			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+			r.member.hears(r.peer, r.part...)
+			r.member.hears(r.peer, r.all[:len(r.all)-1]...)
+			r.mustApplyWithin(t, retirementSpread+2*time.Second)
+		}
+	})
+	t.Run("the node restarts", func(t *testing.T) {
+		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+		r.nw.advance(2 * CallTimeout)
+		r.member.hears(r.peer, r.part...)
+		r.member.restart()
+		r.mustApplyWithin(t, 0)
+	})
+	t.Run("a pull of grants fails", func(t *testing.T) {
+		nw, retired, kept, plan := newRetirementWithRole(t)
+		root, peer, member, other := nw.nodes[0], nw.nodes[2], nw.nodes[3], nw.nodes[4]
+		peer.kill()
+		peer.lacks = view.FeatureRecordOffers
+		peer.start()
+		nw.advance(time.Minute)
+		nw.partitioned = func(*testNode, *testNode) bool { return true }
+		member.hears(peer, root.seals(plan.Rulings[0]))
+		member.hears(peer, root.seals(plan.Rulings[0]), root.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+		nw.advance(2 * CallTimeout)
+		for tn, want := range map[*testNode]bool{retired: false, other: false, kept: true} {
+			if got := member.checkChain(nw.now, tn.chain) == nil; got != want {
+				t.Errorf("%s is admitted: %t", tn.name, got)
+			}
+		}
+	})
+}
+
+// A peer that can be asked again, or that makes offers, brings the whole retirement after a restart.
+func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
+	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
+		r := newPartialRetirement(t, lacks, 0, false)
+		r.nw.partitioned = func(*testNode, *testNode) bool { return lacks == 0 }
+		r.nw.advance(2 * CallTimeout)
+		r.member.hears(r.peer, r.part...)
+		r.nw.advance(time.Second)
+		if len(r.member.rulings.waiting) == 0 {
+			t.Fatal("the retirement does not wait")
+		}
+		r.member.restart()
+		r.nw.advance(time.Second)
+	}
+}
+
+// restart stops the node gracefully and starts it again.
+func (tn *testNode) restart() {
+	tn.step(func() { tn.Leave(tn.nw.now) })
+	tn.kill()
+	tn.start()
+}
+
 // A node that has joined later, or is in a large network, has no chain by which to notice a readmission.
 func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 	for name, prepare := range map[string]func(partialRetirement){

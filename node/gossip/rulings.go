@@ -72,21 +72,26 @@ func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, d
 
 // awaitsPull reports whether pushed records would displace one that is in force, readmit a member, or need
 // grants. They are then applied together with a pull, which brings the retirement that they depend on or
-// belong to. It starts that pull, unless one is in progress or the peer must offer its records instead.
+// belong to.
 func (m *Machine) awaitsPull(now time.Time, from pki.ID, list []rulings.Sealed) bool {
 	dropped, err := m.rulings.Displaces(now, list)
 	if (err == nil || len(dropped) == 0) && (m.needsOffers(from) || !m.readmits(now, list)) {
 		return m.awaitsGrants(now, from, list)
 	}
+	m.pullRest(now, from, list)
+	return true
+}
+
+// pullRest pulls the records that go with pushed ones, unless a pull is in progress or the peer cannot be called.
+func (m *Machine) pullRest(now time.Time, from pki.ID, pushed []rulings.Sealed) {
 	for _, c := range m.calls { // the order does not matter
 		if c.to == from && c.collected != nil {
-			return true
+			return
 		}
 	}
 	if !m.needsOffers(from) {
-		m.send(now, from, PullRequest{Kind: Rulings, Held: m.rulings.Hashes()}).collected = &collected{since: now, Records: Records{Rulings: slices.Clone(list)}}
+		m.send(now, from, PullRequest{Kind: Rulings, Held: m.rulings.Hashes()}).collected = &collected{since: now, Records: Records{Rulings: slices.Clone(pushed)}}
 	}
-	return true
 }
 
 // takeRulings stores, forwards and enforces new revocation records, and returns their number.
