@@ -18,6 +18,8 @@ const (
 	// retirementSpread is how long a retirement waits for the rest of its records. It limits the delay of
 	// one that is meant to reinstate members.
 	retirementSpread = 10 * time.Second
+	// retirementOvertime is how much longer it waits for pulls in progress. It still applies within catchUpLimit.
+	retirementOvertime = 3 * time.Second
 	// maxWaitingRetirements limits those that wait. Further ones apply at once, so that no peer can block evictions.
 	maxWaitingRetirements = 64
 )
@@ -27,6 +29,8 @@ type waitingRetirement struct {
 	record rulings.Sealed
 	from   pki.ID
 	until  time.Time
+	// onlyCopy means that its sender makes no offers and has not answered a pull, so it may never arrive again.
+	onlyCopy bool
 }
 
 func recordsOf(waiting []waitingRetirement) []rulings.Sealed {
@@ -120,17 +124,42 @@ func (m *Machine) delayRetirement(now time.Time, from pki.ID, s rulings.Sealed) 
 	case len(m.rulings.waiting) >= maxWaitingRetirements || !now.Before(until):
 		return false
 	default:
-		m.rulings.waiting = append(m.rulings.waiting, waitingRetirement{s, from, until})
+		onlyCopy := m.view.Get(from) != nil && !m.supports(from, view.FeatureRecordOffers)
+		m.rulings.waiting = append(m.rulings.waiting, waitingRetirement{s, from, until, onlyCopy})
 	}
 	return true
 }
 
-// takeOverdueRetirements applies together the retirements whose wait has ended. When the node stops, it also
-// ends for those that their sender would neither offer nor let this node pull.
-func (m *Machine) takeOverdueRetirements(now time.Time) {
-	isOverdue := func(w waitingRetirement) bool {
-		return !now.Before(w.until) || m.left && m.needsOffers(w.from) && !m.supports(w.from, view.FeatureRecordOffers)
+// answeredPull records that the waiting retirements from a peer can be pulled again after a restart.
+func (m *Machine) answeredPull(peer pki.ID) {
+	for i, w := range m.rulings.waiting {
+		m.rulings.waiting[i].onlyCopy = w.onlyCopy && w.from != peer
 	}
+}
+
+// saveWaitingRetirements stores those that would be lost when the node stops. They may be incomplete, so it
+// does not push them.
+func (m *Machine) saveWaitingRetirements(now time.Time) {
+	list := recordsOf(lists.Filter(m.rulings.waiting, func(w waitingRetirement) bool { return w.onlyCopy }))
+	if taken := m.rulings.Take(now, list); len(taken) > 0 {
+		m.rulingsChanged()
+		m.effects.Save.Changed[Rulings] = true
+		m.auditRulings(taken)
+	}
+}
+
+// takeOverdueRetirements applies together the retirements whose wait has ended.
+func (m *Machine) takeOverdueRetirements(now time.Time) {
+	if len(m.rulings.waiting) == 0 {
+		return
+	}
+	var overtime time.Duration
+	for _, c := range m.calls { // the order does not matter
+		if c.collected != nil {
+			overtime = retirementOvertime
+		}
+	}
+	isOverdue := func(w waitingRetirement) bool { return !now.Before(w.until.Add(overtime)) }
 	if overdue := lists.Filter(m.rulings.waiting, isOverdue); len(overdue) > 0 {
 		m.rulings.waiting = slices.DeleteFunc(m.rulings.waiting, isOverdue)
 		m.takeRulings(now, overdue[0].from, recordsOf(overdue))

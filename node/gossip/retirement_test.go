@@ -209,12 +209,14 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 		}
 	})
 	t.Run("the node restarts", func(t *testing.T) {
-		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
-		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
-		r.nw.advance(2 * CallTimeout)
-		r.member.hears(r.peer, r.part...)
-		r.member.restart()
-		r.mustApplyWithin(t, 0)
+		for _, cutFor := range []time.Duration{0, 2 * CallTimeout} {
+			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+			r.nw.advance(cutFor)
+			r.member.hears(r.peer, r.part...)
+			r.member.restart()
+			r.mustApplyWithin(t, 0)
+		}
 	})
 	t.Run("a pull of grants fails", func(t *testing.T) {
 		nw, retired, kept, plan := newRetirementWithRole(t)
@@ -237,25 +239,52 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 
 // A peer that can be asked again, or that makes offers, brings the whole retirement after a restart.
 func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
-	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
-		r := newPartialRetirement(t, lacks, 0, false)
-		r.nw.partitioned = func(*testNode, *testNode) bool { return lacks == 0 }
-		r.nw.advance(2 * CallTimeout)
-		r.member.hears(r.peer, r.part...)
-		r.nw.advance(time.Second)
-		if len(r.member.rulings.waiting) == 0 {
-			t.Fatal("the retirement does not wait")
-		}
-		r.member.restart()
-		r.nw.advance(time.Second)
+	for name, c := range map[string]struct {
+		lacks        uint32
+		cut, unknown bool
+	}{
+		"it makes offers":       {cut: true},
+		"it answers pulls":      {lacks: view.FeatureRecordOffers},
+		"it is not in the view": {unknown: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newPartialRetirement(t, c.lacks, 0, false)
+			r.nw.partitioned = func(*testNode, *testNode) bool { return c.cut }
+			r.nw.advance(2 * CallTimeout)
+			if c.unknown {
+				r.peer = &testNode{Machine: &Machine{id: nobody(0)}}
+			}
+			r.member.hears(r.peer, r.part...)
+			if r.nw.advance(time.Second); len(r.member.rulings.waiting) == 0 {
+				t.Fatal("the retirement does not wait")
+			}
+			r.member.restart()
+			r.nw.advance(time.Second)
+		})
 	}
 }
 
-// restart stops the node gracefully and starts it again.
+// restart stops the node gracefully and starts it again. It must not push revocation records while it stops.
 func (tn *testNode) restart() {
 	tn.step(func() { tn.Leave(tn.nw.now) })
+	for _, c := range tn.calls {
+		if req, ok := c.req.(PushRequest); ok && len(req.Rulings) > 0 {
+			tn.nw.t.Errorf("%s pushes revocation records while it stops", tn.name)
+		}
+	}
 	tn.kill()
 	tn.start()
+}
+
+// The wait of a retirement does not end just before a pull in progress brings the rest.
+func TestWaitingRetirementYieldsToPull(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, false)
+	r.member.hears(r.peer, r.part...)
+	r.nw.advance(retirementSpread - 100*time.Millisecond)
+	r.nw.latency = func(*rand.Rand) time.Duration { return 700 * time.Millisecond }
+	r.peer.rulings.Take(r.nw.now, r.all)
+	r.member.hears(r.peer, r.part...)
+	r.mustApplyWithin(t, 2*time.Second)
 }
 
 // A node that has joined later, or is in a large network, has no chain by which to notice a readmission.

@@ -58,6 +58,7 @@ func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, d
 		list, omitted := all.Rulings, false
 		if !m.supports(c.to, view.FeatureRecordOffers) { // an older peer may itself hold only part of a retirement
 			list, omitted = m.withoutPartialRetirement(now, c.to, list)
+			m.answeredPull(c.to)
 		}
 		if m.awaitsGrants(now, c.to, list) {
 			return false, false

@@ -84,7 +84,7 @@ func (m *Machine) Leave(now time.Time) {
 		return
 	}
 	m.left = true
-	m.takeOverdueRetirements(now)
+	m.saveWaitingRetirements(now)
 	if err := m.publish(now); err != nil {
 		m.emit(KindLeft, Error, pki.ID{}, "%v", err)
 		return
