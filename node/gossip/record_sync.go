@@ -203,12 +203,8 @@ func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced 
 			}
 		}
 	}
-	// Either no pull can bring the rest, or no offer makes up for a pull that fails.
-	if len(in.Rulings) > 0 && (m.needsOffers(from) || !m.supports(from, view.FeatureRecordOffers)) {
-		var omitted bool
-		if in.Rulings, omitted = m.withoutPartialRetirement(now, from, in.Rulings); omitted {
-			m.pullRest(now, from, nil)
-		}
+	if len(in.Rulings) > 0 && m.queuesRetirements(from) {
+		in.Rulings = m.queuePushedRetirements(now, from, in.Rulings)
 	}
 	for kind, count := range in.counts() {
 		if count > 0 && (RecordKind(kind) != Rulings || !m.awaitsPull(now, from, in.Rulings)) {

@@ -113,6 +113,23 @@ func (m *Machine) withoutPartialRetirement(now time.Time, from pki.ID, list []ru
 	return ready, len(ready) < len(list)
 }
 
+// queuesRetirements reports whether those that a peer pushes wait in the queue instead of with a pull. Either
+// no pull can bring the rest, or no offer would make up for a pull that fails.
+func (m *Machine) queuesRetirements(from pki.ID) bool {
+	return m.needsOffers(from) || !m.supports(from, view.FeatureRecordOffers)
+}
+
+// queuePushedRetirements returns the pushed records that can be applied now, and asks for the rest of the others.
+func (m *Machine) queuePushedRetirements(now time.Time, from pki.ID, list []rulings.Sealed) []rulings.Sealed {
+	ready, omitted := m.withoutPartialRetirement(now, from, list)
+	if m.left {
+		m.saveWaitingRetirements(now)
+	} else if omitted {
+		m.pullRest(now, from, nil)
+	}
+	return ready
+}
+
 // delayRetirement adds s to the waiting retirements, unless it is one. It reports false if s cannot wait.
 func (m *Machine) delayRetirement(now time.Time, from pki.ID, s rulings.Sealed) bool {
 	hash, until := s.Hash(), now.Add(retirementSpread)

@@ -218,6 +218,21 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 			r.mustApplyWithin(t, 0)
 		}
 	})
+	t.Run("the node is stopping", func(t *testing.T) {
+		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+		r.member.step(func() { r.member.Leave(r.nw.now) })
+		r.member.hears(r.peer, r.part...)
+		r.member.restart()
+		r.mustApplyWithin(t, 0)
+	})
+	t.Run("it cannot wait", func(t *testing.T) {
+		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+		r.member.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
+		r.member.hears(r.peer, r.part...)
+		r.mustApplyWithin(t, 0)
+	})
 	t.Run("a pull of grants fails", func(t *testing.T) {
 		nw, retired, kept, plan := newRetirementWithRole(t)
 		root, peer, member, other := nw.nodes[0], nw.nodes[2], nw.nodes[3], nw.nodes[4]

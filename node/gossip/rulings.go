@@ -76,7 +76,7 @@ func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, d
 // belong to.
 func (m *Machine) awaitsPull(now time.Time, from pki.ID, list []rulings.Sealed) bool {
 	dropped, err := m.rulings.Displaces(now, list)
-	if (err == nil || len(dropped) == 0) && (m.needsOffers(from) || !m.readmits(now, list)) {
+	if (err == nil || len(dropped) == 0) && (m.queuesRetirements(from) || !m.readmits(now, list)) {
 		return m.awaitsGrants(now, from, list)
 	}
 	m.pullRest(now, from, list)
