@@ -4604,7 +4604,7 @@ func (x *RulingsResponse) GetLimitsChecked() bool {
 	return false
 }
 
-// LimitWarning reports that the network nears a limit on its records or on admitting members.
+// LimitWarning reports that the network nears a limit on its records or on admitting members, or has lost a removal.
 type LimitWarning struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Check         string                 `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"` // The name under which g2g doctor lists it.

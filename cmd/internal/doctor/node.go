@@ -218,7 +218,7 @@ func (d *doctor) membership(p api.Picture) {
 // manyRevocations is three quarters of the limit on revocation records.
 const manyRevocations = 1536
 
-// limits warns if the network nears a limit on its records or on admitting members.
+// limits warns if the network nears a limit on its records or on admitting members, or has lost a removal.
 func (d *doctor) limits(ctx context.Context, node *api.Client) {
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()

@@ -23,6 +23,8 @@ const (
 	Void       Status = "void"       // the target has access, although nobody reinstated it
 )
 
+const whySignerEvicted = "the signer has been evicted"
+
 // A Verdict is a revocation record with its effect.
 type Verdict struct {
 	pki.Ruling
@@ -156,7 +158,7 @@ func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 			return Void, fmt.Sprintf("it was admitted through %s, over which the signer has no authority",
 				n.label(l.Chain.Nominator()))
 		case !slices.Contains(s.Kept, l.Chain.Pin()):
-			return Void, "the signer has been evicted"
+			return Void, whySignerEvicted
 		default:
 			status = Superseded
 		}

@@ -20,7 +20,7 @@ const (
 
 const addRoot = "add a new root on another machine with g2g join --founder-key FILE --at HOST:PORT"
 
-// A LimitWarning reports that the network nears a limit that only an operator can move it away from.
+// A LimitWarning reports that the network nears a limit, or has lost a removal. Only an operator can fix either.
 type LimitWarning struct {
 	Check   string // the name under which g2g doctor lists it
 	Message string

@@ -95,7 +95,7 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 		return access.Audit{}, fmt.Errorf("check revocation records: %w", err)
 	}
 	audit := network.Audit()
-	audit.Limits = network.LimitWarnings(e.Self.ID())
+	audit.Limits = append(network.LimitWarnings(e.Self.ID()), network.UndoneRemovals()...)
 	if audit.Gap = found.Gap; unsaved != nil {
 		audit.Gap = unsaved.Error()
 	}

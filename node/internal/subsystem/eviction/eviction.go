@@ -114,6 +114,7 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 		}
 		network := access.New(machine.Facts(now, found.Records))
 		out.Warnings = append(out.Warnings, warnOfUnaware(machine, network, out.Plan, found.Missed)...)
+		out.Warnings = append(out.Warnings, warnOfMissedRemovals(network, req.RuleRequest, out.Plan, found.Missed)...)
 		switch {
 		case req.KeepOthers && !req.Force && found.Gap != "":
 			return errCannotKeep(found.Gap)

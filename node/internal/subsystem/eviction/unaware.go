@@ -54,6 +54,21 @@ func warnOfUnawareOfRemoval(network *access.Network, plan access.Plan, missed []
 	return []string{"absent or cut off: " + names + "; each honors the removed roles until it reaches a member that knows of this change"}
 }
 
+// warnOfMissedRemovals names the members that may hold the only copies of what a retired member has removed.
+// It returns nil if the plan keeps nobody, or if that member is running and so passes its records on itself.
+func warnOfMissedRemovals(network *access.Network, req access.Request, plan access.Plan, missed []fanout.Member) []string {
+	if !req.KeepOthers || req.Reinstate || len(plan.Below(req)) == 0 {
+		return nil
+	}
+	signer := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) { return m.ID == req.Peer, false })
+	others := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) { return m.ID != req.Peer, false })
+	if signer == "" || others == "" {
+		return nil
+	}
+	return []string{"absent members may hold removals that " + signer + " signed: " + others + "; this undoes any that " +
+		"have not reached this node, so check the kept members and their roles, and run g2g doctor when those return"}
+}
+
 // unaware lists the relevant members that are absent, cut off or among the missed ones.
 func unaware(network *access.Network, missed []fanout.Member, judge func(access.Member) (relevant, cutOff bool)) string {
 	var machines, pods []string

@@ -1,0 +1,135 @@
+package access
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// wantUndone checks for one warning with the given text, or none if that is empty.
+func (w *world) wantUndone(text string) {
+	w.t.Helper()
+	got := New(w.Facts).UndoneRemovals()
+	if wantText(w.t, got, text); len(got) != min(1, len(text)) {
+		w.t.Errorf("warnings: %q", got)
+	}
+}
+
+// partitioned makes two changes in order, without the second seeing the first, and then merges their records.
+func (w *world) partitioned(first, second func()) {
+	existing, granted := slices.Clone(w.Existing), w.Granted
+	first()
+	existing, w.Existing, granted, w.Granted = w.Existing, existing, w.Granted, granted
+	second()
+	for _, s := range existing {
+		if New(w.Facts).held(s.Sealer, subjectOf(s.Ruling)).Version < s.Version {
+			w.Existing = append(slices.DeleteFunc(w.Existing, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), s)
+		}
+	}
+	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), slices.Concat(granted.All(), w.Granted.All())).Set()
+}
+
+func TestUndoneRemovalsAreReported(t *testing.T) {
+	type scene struct {
+		*world
+		root, ops, host *member
+		token           pki.Token
+	}
+	tokenRoles := func(s scene, by *member, list string) {
+		testutil.Must(s.trySetRoles(by, RoleRequest{Token: s.token.ID().String(), Roles: named(list)}))
+	}
+	for name, c := range map[string]struct {
+		remove func(s scene, by *member)
+		want   string
+	}{
+		"eviction":        {func(s scene, by *member) { s.do(by, Request{Peer: s.host.ID()}) }, "host (by ops)"},
+		"revocation":      {func(s scene, by *member) { s.do(by, revoke(s.token)) }, "(by ops)"},
+		"role":            {func(s scene, by *member) { s.setRoles(by, s.host, "", "db") }, "host (web)"},
+		"right to grant":  {func(s scene, by *member) { s.narrow(by, s.host, "") }, "host (db)"},
+		"role of a token": {func(s scene, by *member) { tokenRoles(s, by, "") }, "(web)"},
+	} {
+		for signer, founder := range map[string]bool{"root": false, "founder key": true} {
+			t.Run(name+"/"+signer, func(t *testing.T) {
+				var s scene
+				reset := func() {
+					s.world, s.root, s.ops, s.host = delegation(t)
+					s.narrow(s.ops, s.host, "db")
+					s.token = s.standing(s.ops)
+					s.pod(s.token, "pod")
+					tokenRoles(s, s.ops, "web")
+					s.admit(s.ops, "kept", 3)
+					if founder {
+						s.root = nil
+					}
+				}
+				remove := func() { c.remove(s, s.ops) }
+				retire := func() { s.do(s.root, Request{Peer: s.ops.ID(), KeepOthers: true}) }
+
+				reset()
+				remove()
+				retire()
+				s.wantUndone("")
+
+				reset() // what an evicted member signs was never in force
+				s.partitioned(retire, remove)
+				s.wantUndone("")
+
+				reset()
+				s.partitioned(remove, retire)
+				s.wantUndone(c.want)
+				c.remove(s, s.root)
+				s.wantUndone("")
+
+				reset()
+				s.partitioned(remove, retire)
+				s.Now = s.Now.Add(undoneWarningPeriod)
+				s.wantUndone("")
+			})
+		}
+	}
+}
+
+func TestDeliberateChangesAreNotUndoneRemovals(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	guest := w.admit(ops, "guest", 3)
+	deeper := w.admit(guest, "deeper", 4)
+	w.do(ops, Request{Peer: deeper.ID()})
+	w.setRoles(root, host, "web db", "")
+	w.Now = w.Now.Add(time.Minute)
+	w.do(root, Request{Peer: ops.ID(), KeepOthers: true})
+	w.wantUndone("")
+	w.setRoles(root, host, "db", "")
+	w.do(root, Request{Peer: deeper.ID(), Vouch: true})
+	w.wantUndone("")
+}
+
+// While every record reaches every signer and nobody is reinstated, there is nothing to report.
+func TestNoRemovalIsUndoneWithoutPartition(t *testing.T) {
+	for seed := range uint64(10) {
+		w, _, _, _ := delegation(t)
+		r := rand.New(rand.NewPCG(seed, 79))
+		for step := range 50 {
+			w.Now = w.Now.Add(time.Minute)
+			// A request that lacks authority fails, and changes nothing.
+			switch signer, req, _ := w.randomRequest(r); {
+			case step < 12:
+				w.grow(r, fmt.Sprint("n", step))
+			case step < 30 || req.Vouch || req.Reinstate:
+				list := named(pick(r, []string{"", "web", "web db"}))
+				_, _ = w.trySetRoles(signer, RoleRequest{Peer: req.Peer, Token: req.Token, Roles: list, MayGrant: list})
+			default:
+				_, _ = w.try(signer, req)
+			}
+			if got := New(w.Facts).UndoneRemovals(); len(got) > 0 {
+				t.Fatalf("seed %d, step %d: %q", seed, step, got)
+			}
+		}
+	}
+}
