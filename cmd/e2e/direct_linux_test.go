@@ -219,3 +219,19 @@ func TestOldVersionStaysRelayed(t *testing.T) {
 		})
 	}
 }
+
+// The upgrade step of .ci/run sets BASELINE_BINARY to the latest release.
+func TestOldVersionConnectsDirectly(t *testing.T) {
+	old := os.Getenv("BASELINE_BINARY")
+	if old == "" {
+		t.Skip("BASELINE_BINARY is not set")
+	}
+	for _, name := range []string{"caller", "relay", "edge"} {
+		t.Run(name, func(t *testing.T) {
+			parallel(t)
+			n := newTwoNATs(t)
+			map[string]*site{"caller": n.caller.site, "relay": n.relay, "edge": n.edge.site}[name].binary = old
+			n.startEcho().openDirect()
+		})
+	}
+}

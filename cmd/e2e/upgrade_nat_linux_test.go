@@ -25,7 +25,7 @@ import (
 )
 
 // TestUpgradeAndRollbackBehindNAT combines overflow, a quiet device and a new root with an upgrade from
-// BASELINE_BINARY, which must be version 0.4, a rollback and a second upgrade.
+// BASELINE_BINARY, which must be version 0.4 or later, a rollback and a second upgrade.
 func TestUpgradeAndRollbackBehindNAT(t *testing.T) {
 	old := os.Getenv("BASELINE_BINARY")
 	if old == "" || !testenv.ByTier(false, false, true) {
