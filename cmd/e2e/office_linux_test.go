@@ -31,26 +31,37 @@ func (h *host) background(script string) {
 	})
 }
 
+// startSSH runs sshd on port 22 of one of the host's addresses until the test ends. Once it listens, startSSH
+// returns a shell command that logs in, without the destination.
+func (h *host) startSSH(ip string) string {
+	h.t.Helper()
+	testenv.NeedPrograms(h.t, "ssh", "ssh-keygen", "sshd", "unshare")
+	h.need("create a mount namespace", "unshare --mount mount -t tmpfs none /run")
+	dir := h.t.TempDir()
+	h.sh("cd " + dir + "; ssh-keygen -q -t ed25519 -N '' -f key")
+	h.background(`exec unshare --mount sh -ec 'mount -t tmpfs none /run; mkdir /run/sshd
+		exec "$(command -v sshd)" -De -f /dev/null -h "$0/key" -o AuthorizedKeysFile="$0/key.pub" \
+			-o ListenAddress="$1" -o StrictModes=no -o PidFile=none' ` + dir + " " + ip)
+	pollUntil(h.t, clitest.Timeout, func() error { return h.shell("ss -Htln sport 22 | grep -q .").Run() })
+	return "ssh -F /dev/null -i " + dir + "/key -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR"
+}
+
 // TestSSHThroughAProxy reaches a member whose only way out is an HTTP proxy that allows port 443:
 //
 //	desk - tinyproxy - NAT - vm:443 - laptop
 func TestSSHThroughAProxy(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	testenv.NeedPrograms(t, "tinyproxy", "ssh", "ssh-keygen", "sshd", "rsync", "unshare")
+	testenv.NeedPrograms(t, "tinyproxy", "rsync")
 	l, dir := newLab(t, 2), t.TempDir()
 	office := l.addNAT("192.168.1")
 	inside := office.addHost()
-	inside.need("create a mount namespace", "unshare --mount mount -t tmpfs none /run")
 	office.sh(`nft add rule ip nat forward iifname lan0 drop
 		nft insert rule ip nat input ct state established accept`)
 	office.background(`cd ` + dir + `
 		printf 'Listen 192.168.1.1\nPort 3128\nConnectPort 443\nBasicAuth alice s3cret\n' >tinyproxy.conf
 		exec tinyproxy -d -c tinyproxy.conf`)
-	inside.sh("cd " + dir + "; ssh-keygen -q -t ed25519 -N '' -f key")
-	inside.background(`exec unshare --mount sh -ec 'mount -t tmpfs none /run; mkdir /run/sshd
-		exec "$(command -v sshd)" -De -f /dev/null -h "$0/key" -o AuthorizedKeysFile="$0/key.pub" \
-			-o ListenAddress=127.0.0.1 -o StrictModes=no -o PidFile=none' ` + dir)
+	ssh := inside.startSSH("127.0.0.1") + " -o 'ProxyCommand=g2g connect ssh %h'"
 
 	vm, laptop, desk := l.hosts[0].site("vm"), l.hosts[1].site("laptop"), inside.site("desk")
 	const https = ":443" // free, because the host is a new namespace
@@ -84,8 +95,6 @@ func TestSSHThroughAProxy(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "sent"), data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ssh := "ssh -F /dev/null -i " + dir + "/key -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null " +
-		"-o 'ProxyCommand=g2g connect ssh %h'"
 	pollUntil(t, clitest.Timeout, func() error {
 		if out, err := laptop.command("sh", "-c", ssh+" desk echo logged in").CombinedOutput(); err != nil || !bytes.Contains(out, []byte("logged in")) {
 			return fmt.Errorf("ssh: %w: %s", err, out)
