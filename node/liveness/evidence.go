@@ -111,10 +111,14 @@ func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, repor
 		return
 	}
 	s.probing = false
-	switch stuck := j.stuck(now, e, reported); {
+	stuck := j.stuck(now, e, reported)
+	pastThreshold := stuck > 0 || j.overdue(now, e)
+	// The peer answered after begun, so this age excludes the time that the answer took to arrive.
+	missedPeriod := j.cfg.Strict || ownAge(begun, e, reported) > e.Period
+	switch {
 	case !Monitored(e):
 		j.clearSuspicion(e.ID)
-	case stuck <= 0 && !j.overdue(now, e):
+	case !pastThreshold || !missedPeriod:
 		j.clearSuspicion(e.ID)
 		for _, id := range s.members[:min(s.reporters, maxRefutedTo)] {
 			j.refute(now, id, e.ID)
@@ -147,11 +151,16 @@ func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Beat) {
 	if s == nil && j.Sees(now) {
 		j.detector.Met(e.ID, reported.Sequence, ownAge(now, e, reported), e.Period)
 	}
-	if s == nil && j.stuck(now, e, reported) > 0 {
-		s = j.suspect(now, e)
-		s.probed = now
-		j.noteStall(now, s, false)
+	if s != nil || j.stuck(now, e, reported) <= 0 {
+		return
 	}
+	s = j.suspect(now, e)
+	if reported.Age <= e.Period { // the message was delayed or the peer is lying, and a probe shows which
+		j.probe(now, s)
+		return
+	}
+	s.probed = now
+	j.noteStall(now, s, false)
 }
 
 // ownAge returns the heartbeat age that a peer reported, but no less than the time since this node

@@ -12,7 +12,7 @@ import (
 const (
 	agesEvery = 3 * time.Second // longest interval between checks of the ages
 
-	// A client-mode member is assessed only by the time since its last call.
+	// A client-mode member is never probed. It is assessed by the time since its last call or heartbeat.
 	clientLate = 10 * time.Second
 	clientDead = 30 * time.Second
 
@@ -35,12 +35,18 @@ func (j *Detector) usesThreshold(e *view.Entry) bool { return e.Active || !j.cfg
 func (j *Detector) limitOf(e *view.Entry) time.Duration {
 	switch {
 	case !j.usesThreshold(e):
-		return max(j.bound.Limit, farLimit+j.slackOf(e))
+		return max(j.bound.Limit, farLimitOf(e)+j.slackOf(e))
 	case j.cfg.Strict:
 		return j.bound.Limit
 	}
-	return max(j.bound.Limit, time.Duration(j.bound.Stretch*float64(j.detector.Own(e.ID, e.Period)))+j.slackOf(e))
+	usual := j.detector.Own(e.ID, e.Period)
+	learned := time.Duration(j.bound.Stretch * float64(usual))
+	unusedPeriod := max(0, e.Period-usual) // a peer that usually publishes sooner may still take this much longer
+	return max(j.bound.Limit, learned+j.slackOf(e)) + unusedPeriod
 }
+
+// farLimitOf returns the threshold for a peer in a full view that is not active.
+func farLimitOf(e *view.Entry) time.Duration { return max(farLimit, 2*e.Period) }
 
 // Relax raises the threshold because members exchange only once per interval. The detector learns
 // nothing from the ages meanwhile, so the usual threshold is back soon after the last call.
@@ -85,7 +91,7 @@ func (j *Detector) clientLimit(e *view.Entry, limit time.Duration) time.Duration
 func (j *Detector) Limit(e *view.Entry) time.Duration {
 	switch limit := j.limitOf(e); {
 	case !e.Server():
-		return j.clientLimit(e, clientLate)
+		return j.clientLimit(e, clientLate) + extraPeriod(e)
 	case e.State == view.Late, e.State == view.Dead:
 		return min(limit, j.detector.Direct(e.ID, e.Period))
 	default:
@@ -177,8 +183,13 @@ func (j *Detector) checkAges(now, published time.Time) {
 	for i := range j.ages {
 		a := &j.ages[i]
 		oldest = max(oldest, a.Age)
-		if a.Suspect && a.ID != j.cfg.Self {
-			j.pastLimit(now, j.cfg.View.Get(a.ID))
+		if !a.Suspect || a.ID == j.cfg.Self {
+			continue
+		}
+		e := j.cfg.View.Get(a.ID)
+		a.Suspect = j.overdue(now, e) // package stale does not allow for the peer's unused period
+		if a.Suspect {
+			j.pastLimit(now, e)
 		}
 	}
 	j.nextAges = now.Add(min(agesEvery, j.bound.Floor-oldest))
@@ -198,14 +209,25 @@ func (j *Detector) pastLimit(now time.Time, e *view.Entry) {
 // checkClient marks a client-mode member late or alive, and reports whether it should be declared
 // dead.
 func (j *Detector) checkClient(now time.Time, e *view.Entry) (dead bool) {
-	switch {
-	case e.State != view.Alive && e.State != view.Late:
+	if e.State != view.Alive && e.State != view.Late {
 		return false
-	case e.Age(now) > j.clientLimit(e, clientDead):
+	}
+	sinceCall := now.Sub(latest(e.Direct.Shown, e.Born()))
+	silence := max(sinceCall, e.Age(now)-extraPeriod(e))
+	if silence > j.clientLimit(e, clientDead) {
 		return true
 	}
-	j.late(now, e, e.Age(now) > j.clientLimit(e, clientLate))
+	j.late(now, e, silence > j.clientLimit(e, clientLate))
 	return false
+}
+
+// extraPeriod returns the part of a client's period that its limits do not allow for. They assume one
+// heartbeat per second, unless the client is quiet.
+func extraPeriod(e *view.Entry) time.Duration {
+	if e.QuietPace() > 0 {
+		return 0
+	}
+	return max(0, e.Period-time.Second)
 }
 
 // probeNext probes one peer of a full view in round-robin order. It considers active peers that
@@ -226,7 +248,7 @@ func (j *Detector) probeNext(now time.Time) {
 	}
 	switch {
 	case next == nil, !j.takeProbeTurn(now):
-	case !next.Active && next.Age(now) > 2*farLimit+j.slackOf(next):
+	case !next.Active && next.Age(now) > 2*farLimitOf(next)+j.slackOf(next):
 		j.cfg.Node.Drop(now, next)
 	default:
 		next.Direct.Met = now

@@ -51,6 +51,9 @@ func (d *Detector) Limit(ages []Age) Bound {
 	b := Bound{Stretch: d.tolerance(), Floor: d.cfg.Least}
 	for i := range ages {
 		ages[i].Own = d.Own(ages[i].ID, ages[i].Period)
+		if at, known := d.index[ages[i].ID]; known {
+			d.peers[at].period = ages[i].Period
+		}
 		d.paces = append(d.paces, ages[i].allowed(b.Stretch))
 	}
 	if len(ages) > 0 {

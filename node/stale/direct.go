@@ -8,12 +8,13 @@ import (
 )
 
 const (
-	minSpan       = 8   // heartbeats needed to measure a peer's true interval
-	spanBeats     = 32  // it is then measured over this many heartbeats, or up to twice as many
-	directFactor  = 2.0 // margin above the largest ratio of self-reported ages
-	initialDirect = 6.0 // tolerance factor until minRatios ratios, or the peer's interval, are known
-	minDirect     = 2.0 // minimum tolerance factor
-	directFloor   = 2   // minimum direct threshold, as a multiple of Config.Least
+	minSpan        = 8   // heartbeats needed to measure a peer's true interval
+	spanBeats      = 32  // it is then measured over this many heartbeats, or up to twice as many
+	directFactor   = 2.0 // margin above the largest ratio of self-reported ages
+	initialDirect  = 6.0 // tolerance factor until minRatios ratios, or the peer's interval, are known
+	initialPeriods = 3.0 // replaces initialDirect for a peer that publishes well within its declared interval
+	minDirect      = 2.0 // minimum tolerance factor
+	directFloor    = 2   // minimum direct threshold, as a multiple of Config.Least
 )
 
 // A mark records when a heartbeat was produced, on the observer's clock.
@@ -135,15 +136,18 @@ func (d *Detector) Direct(id pki.ID, declared time.Duration) time.Duration {
 	if d.cfg.Strict {
 		return forever
 	}
-	stretch := d.direct.tolerance(d, initialDirect, minDirect, directFactor)
 	floor, before := directFloor*d.cfg.Least, time.Duration(0)
 	if at, known := d.index[id]; known {
 		p := &d.peers[at].direct
 		if pace, known := p.pace(); known {
-			return max(floor, times(d.atLeast(pace, declared), stretch))
+			interval := d.atLeast(pace, declared)
+			// A peer that publishes sooner than it has declared already has a margin.
+			initial := max(initialPeriods, initialDirect*float64(pace)/float64(interval))
+			return max(floor, times(interval, d.direct.tolerance(d, initial, minDirect, directFactor)))
 		}
 		before = p.before
 	}
+	stretch := d.direct.tolerance(d, initialDirect, minDirect, directFactor)
 	return max(floor, times(before, stretch), times(d.atLeast(0, declared), max(initialDirect, stretch)))
 }
 

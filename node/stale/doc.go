@@ -29,6 +29,9 @@
 //  5. It suspects a peer only if its age also exceeds the tolerance factor times the peer's own
 //     interval, so a consistently slow peer is not compared with faster ones.
 //
+// A peer may always use its declared interval in full. Samples within that interval do not raise the
+// tolerance factor, and package liveness adds the part that a peer rarely uses to its threshold.
+//
 // An age that a peer reports about itself includes no gossip delay. Direct applies steps 1 and 2 to
 // those ages alone, which yields a lower threshold.
 //

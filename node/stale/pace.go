@@ -22,6 +22,7 @@ const (
 type pace struct {
 	id     pki.ID
 	own    time.Duration
+	period time.Duration // its declared interval, as of the latest call of Limit
 	count  uint8
 	next   uint8
 	ratios // each sample divided by the value of own before it
@@ -37,7 +38,11 @@ func (p *pace) settled() bool { return p.count >= minPaceSamples }
 // has settled, because the only divisor would be the peer's own declaration.
 func (p *pace) addSample(age time.Duration, share int) {
 	if p.settled() {
-		p.add(float32(float64(age)/float64(p.own)), share)
+		ratio := float32(float64(age) / float64(p.own))
+		if age <= p.period { // a peer may always take this long, so it needs no tolerance
+			ratio = min(ratio, 1)
+		}
+		p.add(ratio, share)
 	}
 	if p.count == paceSamples {
 		p.unplace(p.next)

@@ -1,0 +1,61 @@
+package liveness
+
+import (
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// A message that was sent within the peer's period proves no stall, however late it arrives.
+func TestDelayedMessageProvesNoStall(t *testing.T) {
+	w := newWorld(t, 6)
+	p := w.peers[0]
+	e := w.view.Get(p.id)
+	p.stalls()
+	w.run(time.Second) // its last heartbeat arrives
+	sent := e.Seen
+	reported := view.Beat{Sequence: e.BeatSequence, Age: e.Period / 2}
+
+	arrived := sent.Add(time.Minute)
+	w.judge.Met(arrived, e, reported)
+	w.wants(p, "suspect")
+	w.judge.Answered(arrived, e, sent, reported)
+	w.wants(p, "alive")
+	w.nobody()
+}
+
+// A peer cannot hide a stall by understating the age of its heartbeat.
+func TestUnderstatedAgeHidesNoStall(t *testing.T) {
+	w := newWorld(t, 6)
+	p := w.peers[0]
+	e := w.view.Get(p.id)
+	p.stalls()
+	w.run(time.Second)
+	reported := view.Beat{Sequence: e.BeatSequence}
+
+	later := w.now.Add(time.Minute)
+	w.judge.Met(later, e, reported)
+	for range enough {
+		w.judge.Answered(later, e, later, reported)
+	}
+	w.wants(p, "dead stalled")
+}
+
+// A full view neither suspects nor drops a distant peer whose period exceeds farLimit.
+func TestFullViewKeepsPeerWithLongPeriod(t *testing.T) {
+	w := startWorld(t, view.MaxServers)
+	w.run(5 * time.Second)
+	e := w.view.Get(w.peers[0].id)
+	e.Active = false
+	e.Period = 5 * farLimit
+	later := e.Born().Add(e.Period)
+	for _, other := range w.view.Entries()[1:] {
+		other.Seen = later
+	}
+	w.judge.Check(later, later)
+	if w.judge.overdue(later, e) {
+		t.Error("the peer is overdue within its period")
+	}
+	w.wants(w.peers[0], "alive")
+}
