@@ -15,6 +15,10 @@ const (
 	// node needs a new chain and therefore a new member record.
 	LadderLength      = 4096
 	checkpointSpacing = 64
+
+	// maxTrialSteps limits the hashes spent on a heartbeat that may belong to another hash chain. Honest
+	// peers forward those for a while after a restart, and must not use up a message's hash budget.
+	maxTrialSteps = 256
 )
 
 // A Link authenticates one heartbeat. Hashing it as many times as the heartbeat's sequence number

@@ -62,7 +62,9 @@ func TestBeats(t *testing.T) {
 		{"link of another sequence", w.id.ID(), 1, shifted, FalseLink},
 		{"of another peer", w.id.ID(), 1, other.beat(6), FalseLink},
 		{"of another incarnation", w.id.ID(), 1, next.beat(6), FalseLink},
-		{"of another contact", w.id.ID(), 2, w.beat(6), Unheld},
+		{"of another record with the same chain", w.id.ID(), 2, w.beat(6), Advanced},
+		{"of another record, too far ahead to try", w.id.ID(), 2, w.beat(6 + maxTrialSteps), Unheld},
+		{"of another record with another chain", w.id.ID(), 2, next.beat(6), Unheld},
 		{"of a peer that is not held", other.id.ID(), 1, other.beat(6), Unheld},
 	} {
 		v := New(pki.ID{})

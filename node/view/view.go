@@ -188,13 +188,25 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 			return Full // a conflicting record never displaces another peer
 		}
 		return Conflict
-	case e.book.budget.refilled(now) < 1 && (!c.Left || e.State == Left):
-		return Hasty // one graceful leave per accepted record is exempt
+	case e.rateLimits(now, c):
+		return Hasty
 	}
 	if _, ok := v.findSlot(c); e.needsSlot(c) && !ok {
 		return Full
 	}
 	return Newer
+}
+
+// rateLimits reports whether c, a newer record of the peer, exceeds its rate limit.
+func (e *Entry) rateLimits(now time.Time, c *Contact) bool {
+	tokens := e.book.budget.refilled(now)
+	switch {
+	case c.Left && e.State != Left: // one graceful leave per accepted record is exempt
+		return false
+	case c.Incarnation > e.Incarnation: // no heartbeat can be verified without it, so it may borrow a token
+		return tokens < 0
+	}
+	return tokens < 1
 }
 
 // needsSlot reports whether storing c in e takes a new slot, because the peer had left, was evicted
@@ -325,17 +337,24 @@ const (
 	Advanced  BeatVerdict = iota
 	Revived               // accepted for a dead or unheard peer; see View.Revive
 	Known                 // not newer than the stored heartbeat
-	Unheld                // the view does not have its member record
+	Unheld                // the view has no member record that can verify it
 	FalseLink             // its link does not hash to the anchor, so the sender is lying
 )
 
 // Advance verifies a peer's heartbeat and stores it if it is newer. low holds the low bits of the
 // sequence number of the heartbeat's member record. A forged link costs at most LadderLength
 // hashes. e may be nil.
+//
+// A heartbeat that names another record, such as one that was rate limited, counts if it continues
+// the same hash chain. If it does not, its owner may have started a new chain, so it proves no lie.
 func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 	switch {
-	case e == nil || e.listing.low&0xffff != uint32(low):
+	case e == nil:
 		return Unheld
+	case !e.holdsRecord(low):
+		if e.Steps(low, b) == 0 || !e.verifyLink(b) {
+			return Unheld
+		}
 	case b.Sequence == e.BeatSequence && b.Age < e.heartbeats.claimed:
 		e.heartbeats.claimed = max(0, b.Age)
 		return Known
@@ -360,11 +379,18 @@ func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 
 // Steps returns the number of hashes that Advance would compute for b. e may be nil.
 func (e *Entry) Steps(low uint16, b Beat) uint64 {
-	if e == nil || e.listing.low&0xffff != uint32(low) || b.Sequence <= e.BeatSequence || b.Sequence > LadderLength {
+	if e == nil || b.Sequence <= e.BeatSequence || b.Sequence > LadderLength {
 		return 0
 	}
-	return b.Sequence - e.BeatSequence
+	steps := b.Sequence - e.BeatSequence
+	if !e.holdsRecord(low) && steps > maxTrialSteps {
+		return 0
+	}
+	return steps
 }
+
+// holdsRecord reports whether the sequence number of the stored member record has the given low bits.
+func (e *Entry) holdsRecord(low uint16) bool { return e.listing.low&0xffff == uint32(low) }
 
 // SetLate moves a peer between the states Alive and Late.
 func (v *View) SetLate(now time.Time, id pki.ID, late bool) {
