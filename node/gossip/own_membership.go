@@ -84,13 +84,45 @@ func (m *Machine) isolatedRejection() string {
 	return m.rulings.rejection
 }
 
-// clearRejection forgets a rejection once that peer accepts a call, or no call has been rejected
-// for a while. Acceptance by another peer proves nothing, because it may be evicted too.
+// clearRejection handles a call that a peer has accepted. It forgets a rejection that came from the same
+// peer, has not been repeated for a while, or is contradicted by this acceptance.
 func (m *Machine) clearRejection(now time.Time, by pki.ID) {
-	if m.rulings.rejection != "" && (by == m.rulings.by || now.Sub(m.rulings.at) > rejectionLife) {
+	if m.rulings.rejection == "" {
+		return
+	}
+	expired := now.Sub(m.rulings.at) > rejectionLife
+	if by == m.rulings.by || expired || m.contradictsRejection(by) {
 		m.rulings.rejection = ""
 		m.emit(KindVouched, Info, by, "peer accepts this node as a member again")
 	}
+}
+
+// contradictsRejection reports whether a peer's acceptance shows that the ancestor that has rejected this
+// node missed its reinstatement. Without a reinstatement, it is the accepting peer that lacks a record.
+func (m *Machine) contradictsRejection(acceptor pki.ID) bool {
+	e := m.view.Get(acceptor)
+	ancestor, above := m.cfg.Chain.Place(m.rulings.by)
+	if e == nil || !above || m.sharesBranch(e.Chain, ancestor) {
+		return false // a peer that was evicted together with this node would accept it too
+	}
+	reachesMostPeers := m.isolatedRejection() == ""
+	reinstated := m.rulings.self == "" && slices.ContainsFunc(m.rulings.All(), m.decidesOwnMembership)
+	return reachesMostPeers && reinstated
+}
+
+// sharesBranch reports whether one revocation record below the link at index ancestor could evict both
+// this node and the owner of other.
+func (m *Machine) sharesBranch(other pki.Chain, ancestor int) bool {
+	links := m.cfg.Chain.Links()
+	for i := ancestor + 1; i < len(links); i++ {
+		token, _ := m.cfg.Chain.Token(i)
+		_, sameToken := other.PlaceOfToken(token)
+		_, sameNode := other.Place(links[i].Subject.ID())
+		if sameNode || sameToken && !token.IsZero() {
+			return true
+		}
+	}
+	return false
 }
 
 // decidesOwnMembership reports whether s is about a link of this node's chain, and signed by one of its nominators.
