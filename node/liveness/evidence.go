@@ -90,9 +90,6 @@ func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
 		return
 	}
 	if now.Sub(s.reportedAlive) < probeSpacing {
-		if s.refused { // a refusal is so quick that it can come between two reports of the same sighting
-			s.until = latest(s.until, now.Add(refuteTime+probeSpacing))
-		}
 		return
 	}
 	s.failures, s.calls, s.refused, s.reportedAlive = 0, 0, false, now

@@ -48,11 +48,9 @@ func (j *Detector) Failed(now time.Time, c Call) {
 		if !s.exited {
 			j.sendControl(now, s.id) // a refusal is too quick for the control probe that probe schedules
 		}
-	case s.refused || e.Born().After(c.Begun) || e.Direct.Shown.After(c.Begun) || s.failures > 0 && c.Begun.Before(s.failed) || !j.wasConnected(now, c):
-		// The failure adds no evidence: the peer already refuses connections or has been heard from
-		// since, the call overlapped an earlier failed one, or this node may be cut off.
-	default:
-		if s.failures++; s.failures == 1 {
+	case s.isNewEvidence(c) && j.wasConnected(now, c):
+		s.failures++
+		if s.failures == 1 {
 			j.startGrace(now, s, c)
 		}
 		if routine && now.Sub(c.Begun) > longProbe && now.Sub(j.lastFailed) > rareFailure && !s.indirect && !j.Overloaded() {
@@ -66,13 +64,12 @@ func (j *Detector) Failed(now time.Time, c Call) {
 	}
 }
 
-// startGrace starts the grace period of a suspect after the first of a series of failed calls.
-func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
-	if s.until.IsZero() || s.exited {
-		s.since = latest(s.since, c.Begun)
-	}
-	s.until = j.refuteBy(now, s, c).Add(s.entry.QuietPace()) // a quiet peer shows that it is alive with its next call
-	s.indirect = OneWay(s.entry) || len(s.entry.Relays) > 0 || c.Hidden
+// isNewEvidence reports whether a failed call adds to the evidence. It does not if the suspect already
+// refuses connections or has been heard from since, or if the call overlapped an earlier failed one.
+func (s *suspicion) isNewEvidence(c Call) bool {
+	heardSince := s.entry.Born().After(c.Begun) || s.entry.Direct.Shown.After(c.Begun)
+	overlapped := s.failures > 0 && c.Begun.Before(s.failed)
+	return !s.refused && !heardSince && !overlapped
 }
 
 // Closed records that a peer's host closed a connection that the peer itself had not shut down.
@@ -95,19 +92,6 @@ func (s *suspicion) exit() {
 	}
 }
 
-// refuteBy returns the end of the grace period for a suspect whose first call has failed. The
-// period starts once other members know of the suspicion, because only they can refute it.
-func (j *Detector) refuteBy(now time.Time, s *suspicion, c Call) time.Time {
-	known := latest(s.since, c.Begun)
-	if s.reporters == 0 {
-		known = now.Add(probeSoon) // they are notified after the second failed call
-	}
-	if j.cfg.View.Full() || c.Hidden {
-		return known.Add(refuteFar)
-	}
-	return known.Add(refuteTime)
-}
-
 // conclude reports an unresponsive suspect, and declares it dead once its grace period is over or
 // waived. It first requires proof that the network works: another peer must have answered a call
 // that began after the last failure. If there is no other peer, a refused connection is enough.
@@ -116,13 +100,16 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 		return
 	}
 	j.report(now, s.hint(false))
-	switch {
-	case !s.gone() && !j.failedByAge(now, s) && !j.unrefuted(now, s):
-	case j.answeredSince(s.failed, s.id), s.refused && !j.hasOthers(s.id):
-		j.declareDead(now, s, stale.Silent)
-	default:
-		j.sendControl(now, s.id)
+	graceWaived := s.gone() || j.failedByAge(now, s)
+	if !graceWaived && !j.unrefuted(now, s) {
+		return
 	}
+	networkWorks := j.answeredSince(s.failed, s.id) || j.onlyPeerRefuses(s)
+	if !networkWorks {
+		j.sendControl(now, s.id)
+		return
+	}
+	j.declareDead(now, s, stale.Silent)
 }
 
 // failedByAge reports whether the age of an unresponsive suspect's heartbeat confirms its failure.
@@ -134,7 +121,9 @@ func (j *Detector) failedByAge(now time.Time, s *suspicion) bool {
 	return j.overdue(now, s.entry)
 }
 
-// hasOthers reports whether the view has an alive or late server-mode peer other than id.
-func (j *Detector) hasOthers(id pki.ID) bool {
-	return slices.ContainsFunc(j.cfg.View.Entries(), func(e *view.Entry) bool { return e.ID != id && Monitored(e) })
+// onlyPeerRefuses reports whether the suspect refuses connections and there is no other alive or late
+// server-mode peer. The refusal is then the only possible proof that the network works.
+func (j *Detector) onlyPeerRefuses(s *suspicion) bool {
+	isOther := func(e *view.Entry) bool { return e.ID != s.id && Monitored(e) }
+	return s.refused && !slices.ContainsFunc(j.cfg.View.Entries(), isOther)
 }

@@ -23,6 +23,8 @@ const (
 
 // Health tracks whether this node's observations of its peers can be trusted, or may result from
 // its own problems. It follows Lifeguard's local health (arXiv:1707.00788, section IV-A).
+//
+// Each kind of evidence has one test: [Health.Sees] for heartbeat ages, and [Health.Counts] for failed calls.
 type Health struct {
 	began        time.Time
 	ran          time.Time     // last call of Advance
@@ -47,7 +49,8 @@ type answer struct {
 // Starting reports whether the node started so recently that failures may be due to its own startup
 // or that of the whole network.
 func (h *Health) Starting(now time.Time) bool {
-	return now.Before(h.began.Add(settleIn)) || now.Before(h.came.Add(settleIn)) && now.Before(h.began.Add(settleAtMost))
+	lastChange := latest(h.began, h.came)
+	return now.Before(lastChange.Add(settleIn)) && now.Before(h.began.Add(settleAtMost))
 }
 
 // Came records that a new peer has appeared.
@@ -77,12 +80,23 @@ func (h *Health) Strains(now time.Time, by time.Duration) {
 // Sees reports whether heartbeat ages can be trusted. They cannot just after this node was halted,
 // because peers on the same machine have suspended their heartbeats too.
 func (h *Health) Sees(now time.Time) bool {
-	return !h.Starting(now) && (h.outageEnd.IsZero() || now.Sub(h.outageEnd) >= settling && !h.pauses.excessive(now.Add(-settling)))
+	if h.Starting(now) {
+		return false
+	}
+	if h.outageEnd.IsZero() {
+		return true
+	}
+	settled := now.Add(-settling)
+	return !h.outageEnd.After(settled) && !h.pauses.excessive(settled)
 }
 
 // Counts reports whether a failed call may count as evidence against the peer.
 func (h *Health) Counts(now time.Time, c Call) bool {
-	return !h.Starting(now) && !c.Begun.Before(h.outageEnd) && (c.Refused || !c.Slow && !h.Strained())
+	if h.Starting(now) || c.Begun.Before(h.outageEnd) {
+		return false
+	}
+	mayBeOwnDelay := c.Slow || h.Strained()
+	return c.Refused || !mayBeOwnDelay // no delay causes a refusal
 }
 
 // wasConnected reports whether this node's network worked during the failed call c, which it did if

@@ -106,10 +106,10 @@ func (j *Detector) unanswered() (hints []Hint) {
 
 // Heard records an incoming call from a peer.
 func (j *Detector) Heard(now time.Time, from pki.ID) {
-	if now.Sub(j.called) > refuteTime { // this node's port may have been blocked, keeping refutations out
+	if now.Sub(j.called) > refuteTime {
 		for _, s := range j.suspects {
 			if s.failures > 0 {
-				s.until = latest(s.until, now.Add(probeSpacing))
+				s.grace.reopened = now
 			}
 		}
 	}
@@ -158,14 +158,3 @@ func (j *Detector) Slept(due, now time.Time) (halted bool) {
 // Halted reports whether the process has recently been paused repeatedly and for most of the time.
 // Such a node is unhealthy and must not report progress.
 func (j *Detector) Halted(now time.Time) bool { return j.pauses.excessive(now) }
-
-// unrefuted reports whether a suspect's grace period is over and a refutation could have arrived,
-// because some peer called this node. Clients and quiet nodes get few calls, and are exempt. If there is no
-// other peer, a refused connection shows that the network works.
-func (j *Detector) unrefuted(now time.Time, s *suspicion) bool {
-	if OneWay(s.entry) && s.entry.Age(now) < refuteFar { // its calls fail although it runs, so gossip gets time too
-		return false
-	}
-	return !now.Before(s.until) &&
-		(j.cfg.Silent || j.Quiet > 0 || j.called.After(s.until.Add(-refuteTime)) || s.refused && !j.hasOthers(s.id))
-}

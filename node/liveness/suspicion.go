@@ -13,7 +13,7 @@ type suspicion struct {
 	id            pki.ID
 	entry         *view.Entry
 	since         time.Time // a heartbeat produced after this clears the suspicion
-	until         time.Time // end of the grace period, once calls fail
+	grace         grace
 	failures      int       // consecutive failed calls
 	calls         int       // failed calls, including those that do not count toward failures
 	failed        time.Time // time of the latest counted failure
