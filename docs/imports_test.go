@@ -48,6 +48,7 @@ var layers = map[string]int{
 	"node/internal/flowctl":     0,
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,
+	"node/internal/patience":    0,
 	"node/internal/manifest":    1,
 	"node/internal/direct":      3,
 	"node/internal/relay":       1,

@@ -1,0 +1,166 @@
+package patience
+
+import "time"
+
+const (
+	// overtake is how much later than the last byte a gossip call must begin, so that its answer shows that
+	// a connection is stuck and not merely slow.
+	overtake = 2 * time.Second
+
+	// settle is how long an alternative must have worked if there was none before. After an outage, all
+	// providers return within this time, and the first must not cost the others their sessions.
+	settle = 5 * time.Second
+)
+
+// An Owner is the caller that connections to one peer are opened for. It must be comparable, and its methods
+// must not block.
+type Owner interface {
+	// HasAlternative reports whether another allowed, healthy provider could take its calls.
+	HasAlternative() bool
+
+	// Redial makes its new calls to the peer use a new connection. Open calls stay on the old one.
+	Redial()
+}
+
+// OwnerKey is the key of the Owner in the attributes of an address. It is absent unless the caller is patient.
+type OwnerKey struct{}
+
+// A Path is what gossip knows about the way to the other end of a connection.
+type Path struct {
+	Ended    bool      // the peer has just been found to have exited or stalled, or has been dead for too long
+	Left     bool      // it has announced that it is stopping
+	Doubted  bool      // it is unreachable or dead, or the relay of the connection is dead
+	Awaited  bool      // it has been doubted for less than Limit
+	DiedAt   time.Time // when it or that relay was declared dead; zero unless one of them is
+	Vanished bool      // it is dead, and nothing arrives from it
+	Detour   bool      // only the relay is dead, and the peer has another
+	Deaf     bool      // this node has lost its own link, or was paused
+}
+
+// Facts describe one connection of a patient caller at one moment.
+type Facts struct {
+	Path
+	LastRead time.Time // when the connection last showed that it works
+	LastCall time.Time // when its latest call began
+	Busy     bool      // it has open calls
+	Answered time.Time // when the latest gossip call began that the peer has answered
+
+	Alternative bool // see Owner.HasAlternative
+	Sole        bool // its owner has no other connection to the peer
+}
+
+// An Action is what to do about a connection.
+type Action struct {
+	End     bool // close it, which fails its calls
+	Redial  bool // see Owner.Redial
+	Restart bool // its calls are stuck, so those that can should start over
+	Probe   bool // call the peer on the gossip connection
+}
+
+// A Watch follows the silence of one connection. The zero value is ready to use.
+type Watch struct {
+	silence  silence
+	alone    time.Time // when its peer was last doubted while there was no alternative
+	replaced bool
+}
+
+// A silence holds what has happened since the last byte. A zero time means that it has not happened.
+type silence struct {
+	began  time.Time
+	called time.Time // a call began
+	pinged time.Time // gRPC sent a ping
+	outage time.Time // gossip had trouble too
+	deaf   time.Time // the latest time when that trouble was this node's own
+	over   time.Time // that trouble ended, and has not come back
+}
+
+// Next returns what to do now. Call it about once a second, and after each verdict.
+func (w *Watch) Next(now time.Time, f Facts) (a Action) {
+	w.observe(now, f)
+	if w.ends(now, f) {
+		return Action{End: true}
+	}
+	since, certain := w.stuckSince(now, f)
+	stuck := !since.IsZero() && f.Answered.After(since)
+	a.Restart = stuck && certain
+	a.Redial = !w.replaced && (stuck || f.Vanished)
+	w.replaced = w.replaced || a.Redial
+	if f.Doubted {
+		a.Probe = f.Awaited && (f.Busy || !w.replaced)
+	} else {
+		a.Probe = !since.IsZero() && !stuck
+	}
+	return a
+}
+
+func (w *Watch) observe(now time.Time, f Facts) {
+	s := &w.silence
+	if !f.LastRead.Equal(s.began) {
+		*s = silence{began: f.LastRead}
+	}
+	if s.called.IsZero() && f.LastCall.After(s.began) {
+		s.called = f.LastCall
+	}
+	if due := s.began.Add(Ping); s.pinged.IsZero() && (f.Busy && now.After(due) || f.LastCall.After(due)) {
+		s.pinged = latest(due, f.LastCall) // an idle connection is pinged with its next call
+	}
+	if s.outage.IsZero() && (f.Doubted || f.Deaf) {
+		s.outage = now
+	}
+	if f.Deaf {
+		s.deaf = now
+	}
+	if f.Doubted || f.Deaf {
+		s.over = time.Time{}
+	} else if s.over.IsZero() && !s.outage.IsZero() && f.Answered.After(s.outage) {
+		s.over = now
+	}
+	if f.Doubted && !f.Alternative && !f.Detour {
+		w.alone = now
+	}
+}
+
+// ends reports whether waiting any longer would only harm the connection's calls.
+func (w *Watch) ends(now time.Time, f Facts) bool {
+	s := &w.silence
+	elsewhere := (f.Alternative || f.Detour) && now.Sub(w.alone) >= settle
+	if f.Ended || f.DiedAt.After(s.began) && elsewhere {
+		return true
+	}
+	if s.pinged.IsZero() || now.Sub(s.pinged) < PingTimeout {
+		return false
+	}
+	switch {
+	case f.Left:
+		return true
+	case f.Doubted && elsewhere && now.Sub(s.deaf) >= settle:
+		return true
+	case s.outage.IsZero() && f.Answered.After(s.pinged):
+		return true // only this connection is broken
+	case !s.over.IsZero():
+		// TCP doubles its pauses, so two more retransmissions take up to three times as long as the outage did.
+		return now.Sub(s.over) >= 3*s.over.Sub(s.began)
+	}
+	return now.Sub(s.pinged) >= Limit-Ping
+}
+
+// stuckSince returns a time if the connection may be stuck, and zero otherwise. It counts as stuck if the peer
+// answers a gossip call that began after that time. Unless certain is set, the backend may just be slow.
+func (w *Watch) stuckSince(now time.Time, f Facts) (since time.Time, certain bool) {
+	switch s := &w.silence; {
+	case !s.outage.IsZero():
+		return latest(s.outage, s.began.Add(overtake)), true
+	case !s.pinged.IsZero() && now.Sub(s.pinged) >= overtake:
+		return s.pinged, true
+	case !s.called.IsZero() && now.Sub(s.called) >= PingTimeout && f.Sole: // or each slow call could get a connection of its own
+		return s.called.Add(PingTimeout), false
+	}
+	return time.Time{}, false
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,82 @@
+package patience
+
+import (
+	"testing"
+	"time"
+)
+
+var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func at(second int) time.Time { return start.Add(time.Duration(second) * time.Second) }
+
+// follow reviews a connection each second after its last byte, and returns the seconds at which it is first
+// replaced and ended, or 0. The peer answers each probe at once unless it is doubted or this node is deaf.
+func follow(change func(second int, f *Facts)) (replaced, ended int) {
+	var w Watch
+	var answered time.Time
+	for second := 1; second <= 100; second++ {
+		f := Facts{LastRead: start, Busy: true, Answered: answered, Sole: true}
+		change(second, &f)
+		a := w.Next(at(second), f)
+		if a.Redial && replaced == 0 {
+			replaced = second
+		}
+		if a.End {
+			return replaced, second
+		}
+		if a.Probe && !f.Doubted && !f.Deaf {
+			answered = at(second).Add(time.Millisecond)
+		}
+	}
+	return replaced, 0
+}
+
+func deadFrom(verdict, second int, f *Facts) {
+	f.Doubted = second >= 2
+	f.Awaited = true
+	if second >= verdict {
+		f.DiedAt = at(verdict)
+		f.Vanished = true
+	}
+}
+
+func TestWhenASilentConnectionIsReplacedAndEnded(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		change          func(second int, f *Facts)
+		replaced, ended int
+	}{
+		{"dead without an alternative", func(s int, f *Facts) { deadFrom(4, s, f) }, 4, 70},
+		{"dead with an alternative", func(s int, f *Facts) { deadFrom(4, s, f); f.Alternative = true }, 0, 4},
+		{"dead with a later alternative", func(s int, f *Facts) { deadFrom(4, s, f); f.Alternative = s >= 11 }, 4, 15},
+		{"stalled", func(s int, f *Facts) { f.Ended = s == 6 }, 0, 6},
+		{"left", func(_ int, f *Facts) { f.Left = true; f.Deaf = true }, 0, 30},
+		{"unreachable without an alternative", func(_ int, f *Facts) { f.Doubted = true }, 0, 70},
+		{"unreachable with an alternative", func(_ int, f *Facts) { f.Doubted = true; f.Alternative = true }, 0, 30},
+		{"own link lost", func(_ int, f *Facts) { f.Doubted = true; f.Alternative = true; f.Deaf = true }, 0, 70},
+		{"own link lost unnoticed by gossip, and back", func(s int, f *Facts) { f.Deaf = s > 3 && s < 28 }, 29, 0},
+		{"outage that has ended", func(s int, f *Facts) { f.Doubted = s < 28; f.Alternative = s >= 27 }, 29, 0},
+		{"short outage that broke the connection", func(s int, f *Facts) { f.Doubted = s == 2 }, 4, 30},
+		{"only this connection", func(int, *Facts) {}, 23, 30},
+		{"only this connection, with new calls", func(_ int, f *Facts) { f.LastCall = at(1) }, 12, 30},
+		{"a slow backend on one of several", func(_ int, f *Facts) { f.LastCall = at(1); f.Sole = false }, 23, 30},
+		{"no open calls", func(_ int, f *Facts) { f.Busy = false }, 0, 0},
+		{"a call after a pause", func(s int, f *Facts) {
+			if f.Busy = s >= 50; f.Busy {
+				f.LastCall = at(50)
+			}
+		}, 53, 60},
+	} {
+		if replaced, ended := follow(c.change); replaced != c.replaced || ended != c.ended {
+			t.Errorf("%s: replaced after %d s and ended after %d s, want %d and %d", c.name, replaced, ended, c.replaced, c.ended)
+		}
+	}
+}
+
+func TestHoldEndsBeforeTheDeadline(t *testing.T) {
+	for _, c := range []struct{ deadline, limit time.Time }{{time.Time{}, at(10)}, {at(3), at(3)}, {at(60), at(10)}} {
+		if got := HoldUntil(start, c.deadline); !got.Before(c.limit) || c.limit.Sub(got) > time.Second/2 {
+			t.Errorf("with the deadline %s: got %s, want just before %s", c.deadline, got, c.limit)
+		}
+	}
+}
