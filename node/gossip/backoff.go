@@ -20,15 +20,20 @@ type peerState struct {
 	mutual       bool      // an exchange has confirmed that the link is mutual
 	delay        time.Duration
 	failures     int
+	lastFailure  Failure   // how the latest of those failed
 	callerProbed time.Time // when it was last probed because it called while unreachable
 	pulls        [NumRecordKinds]pullState
 	doubted      time.Time // when it was last probed because it missed a query
 	lastSoon     time.Time
 	soonWait     time.Duration // doubles with each exchange that brings no member record
 	duplicate    duplicateWatch
-	lastAlarm    time.Time     // about invalid data
-	lastPulled   time.Time     // when an exchange with it last succeeded
-	slow         time.Duration // slowest recent round trip on an open connection; 0 before the first
+	lastAlarm    time.Time // about invalid data
+	lastPulled   time.Time // when an exchange with it last succeeded
+	roundTrips   roundTrips
+
+	awaited time.Time // when it was last probed because calls wait for it
+	working time.Time // when it last answered while dead, with a recent heartbeat
+	stalled time.Time // the same, with an overdue one
 
 	closed time.Time // when its host last closed a connection
 	broken time.Time // when it was last probed because of that

@@ -254,7 +254,8 @@ func (m *Machine) send(now time.Time, to pki.ID, req Message) *call {
 		m.effects.Sends = last(&m.spare.sends)
 	}
 	m.effects.Sends = append(m.effects.Sends, Send{
-		Call: m.lastCall, To: to, Addresses: m.Addresses(to), Request: req, Timeout: CallTimeout, Fresh: m.peerState(to).failures > 0,
+		Call: m.lastCall, To: to, Addresses: m.Addresses(to), Request: req,
+		Timeout: max(CallTimeout, m.responseTimeout(to)), Fresh: m.peerState(to).needsFresh(),
 	})
 	return c
 }

@@ -1,8 +1,6 @@
 package gossip
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/admissions"
@@ -15,11 +13,6 @@ import (
 const (
 	probeSpacing  = time.Second // between probes of a peer that may have recovered
 	refuteSpacing = time.Second // between refutations of a suspicion of this node
-
-	// ProbeTimeout is how long to wait for a response, beyond twice the slowest recent round trip.
-	ProbeTimeout     = 500 * time.Millisecond
-	unknownRoundTrip = 250 * time.Millisecond // of a peer that has not answered yet
-	slowDecay        = 0.7                    // applied to the slowest round trip at each response
 )
 
 // Failure is how a call to a peer failed.
@@ -30,7 +23,7 @@ const (
 	Unanswered Failure = iota // nothing came back in time, or the connection broke
 	Declined                  // the peer responded with a rejection
 	Absent                    // the connection was refused, because the port is closed or a firewall rejects it
-	Congested                 // it timed out while application data kept arriving from the peer
+	Congested                 // it timed out while application data kept moving between the two nodes
 )
 
 // Hint names a peer that seems to have failed.
@@ -43,8 +36,8 @@ func (m detectorHost) Active() []pki.ID { return m.active.ids }
 
 func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 	m.sendProbe(now, e)
-	if failed && len(e.Relays) == 0 { // it has already been silent for one full timeout
-		last := m.lastSend()
+	// It has already been silent for one full timeout. If the path has only become slower, a late answer shows that.
+	if last := m.lastSend(); failed && len(e.Relays) == 0 && !m.peerState(e.ID).roundTrips.slowPath() {
 		last.Timeout = max(ProbeTimeout, last.Timeout/2, m.connectTime(now, e))
 	}
 }
@@ -144,44 +137,6 @@ func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 	m.lastSend().Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
 }
 
-// connectTime returns how long a probe needs if it has to connect first, which takes three round trips
-// in all. With less time, every probe of a distant peer would fail and make the next one connect again.
-func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
-	rtt := m.distances.Estimate(now, e).Distance
-	if rtt == 0 { // assume the upper quartile of the distinct RTTs, which a few distant peers do not raise
-		all := lists.Map(m.view.Entries(), func(o *view.Entry) time.Duration { return m.distances.Estimate(now, o).Distance })
-		all = slices.Compact(slices.Sorted(slices.Values(append(all, 0))))
-		rtt = all[len(all)*3/4]
-	}
-	return min(rtt*7/2, CallTimeout)
-}
-
-// timed records a call's round-trip time, unless that may include a handshake.
-func (m *Machine) timed(now time.Time, c *call) {
-	connected := m.Connected(c.to)
-	if c.to == m.ring.successor {
-		m.ring.answered, m.ring.control = true, time.Time{}
-	}
-	if _, join := c.req.(JoinRequest); join || !connected {
-		return
-	}
-	a := m.peerState(c.to)
-	if a.failures == 0 {
-		m.noteAnswer(now, c)
-		a.slow = max(now.Sub(c.begun), time.Duration(slowDecay*float64(a.slow)))
-	}
-}
-
-// responseTimeout returns how long to wait for a peer's response.
-func (m *Machine) responseTimeout(id pki.ID) time.Duration {
-	slow := cmp.Or(m.peerState(id).slow, unknownRoundTrip)
-	timeout := ProbeTimeout + 2*slow
-	if len(m.Relays(id)) > 0 {
-		timeout += relayExtraTime
-	}
-	return min(timeout, CallTimeout)
-}
-
 // failed reports an unanswered call to the failure detector. A refused connection counts as such
 // only if the peer has answered before, or if other members suspect it too.
 func (m *Machine) failed(now time.Time, c *call, how Failure) {
@@ -210,6 +165,8 @@ func (m *Machine) probed(now time.Time, c *call, resp ProbeResponse) {
 	}
 	switch e := m.view.Get(c.to); {
 	case e == nil:
+	case e.State == view.Dead:
+		m.noteDeadAnswer(now, e, resp.Beat.Beat)
 	case m.detector.Suspects(c.to):
 		m.detector.Answered(now, e, c.begun, resp.Beat.Beat)
 	case !m.detector.Outdated(now, c.begun):

@@ -257,7 +257,7 @@ func (m *Machine) continueTrial(now time.Time, t *trial, atOnce int) {
 	for ; t.open < atOnce && len(t.queue) > 0; t.queue = t.queue[1:] {
 		t.open++
 		m.send(now, t.peer, ReachRequest{Address: t.queue[0]}).trial = t
-		m.lastSend().Timeout = reachTimeout
+		m.lastSend().Timeout += reachTimeout - CallTimeout
 	}
 }
 

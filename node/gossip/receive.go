@@ -122,9 +122,11 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	case PullRequest:
 		defer m.takeDeferredRulings(now, c)
 	}
-	if how == Congested && now.Sub(c.begun) < CallTimeout {
-		a.slow = CallTimeout // the next calls get the full time, and count if they fail
-		m.failed(now, c, how)
+	if m.tooHasty(now, c, how) {
+		m.failed(now, c, Congested)
+		if !m.Probing(c.to) {
+			m.Await(now, c.to) // to learn how long an answer takes now
+		}
 		return
 	}
 	a.warm = false
@@ -140,6 +142,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		m.noteStopped(now, c.to)
 	}
 	a.failures++
+	a.lastFailure = how
 	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)
 	a.next = now.Add(m.jittered(a.delay))
 	m.failed(now, c, how)

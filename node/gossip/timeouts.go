@@ -1,0 +1,128 @@
+package gossip
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// This file decides how long a call waits for its response. As in TCP (RFC 6298), each peer has one
+// timeout, which follows the measured round trips and backs off while there is no valid measurement.
+
+const (
+	// ProbeTimeout is how long to wait for a response, beyond twice the slowest recent round trip.
+	ProbeTimeout     = 500 * time.Millisecond
+	unknownRoundTrip = 250 * time.Millisecond // of a peer that has not answered yet
+	slowDecay        = 0.7                    // applied to the slowest round trip at each response
+)
+
+// roundTrips holds what the timeout of one peer is computed from.
+type roundTrips struct {
+	slowest  time.Duration // of the recent ones on an open connection; 0 before the first
+	atLeast  time.Duration // what a call that timed out would have needed; 0 after the next response or failure
+	answered time.Time     // when the latest call that got its response in time began
+}
+
+// slowPath reports whether calls take longer than distance alone could explain.
+func (r *roundTrips) slowPath() bool { return r.atLeast > 0 || r.slowest > CallTimeout/2 }
+
+// measure records a round trip.
+func (r *roundTrips) measure(took time.Duration) {
+	if r.slowest > CallTimeout/2 && took < r.slowest/4 {
+		r.slowest = took // the queue has drained, and some peers are called too rarely for the decay
+	}
+	r.slowest = max(took, time.Duration(slowDecay*float64(r.slowest)))
+}
+
+// needsFresh reports whether the peer's connection may be dead; see [Send.Fresh].
+func (a *peerState) needsFresh() bool {
+	return a.failures > 0 || a.roundTrips.atLeast >= patience.MaxResponseTime
+}
+
+// responseTimeout returns how long to wait for a peer's response.
+func (m *Machine) responseTimeout(id pki.ID) time.Duration {
+	r := m.peerState(id).roundTrips
+	timeout := ProbeTimeout + 2*max(cmp.Or(r.slowest, unknownRoundTrip), r.atLeast)
+	if len(m.Relays(id)) > 0 {
+		timeout += relayExtraTime
+	}
+	return min(timeout, patience.MaxResponseTime)
+}
+
+// connectTime returns how long a probe needs if it has to connect first, which takes three round trips
+// in all. With less time, every probe of a distant peer would fail and make the next one connect again.
+func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
+	rtt := m.distances.Estimate(now, e).Distance
+	if rtt == 0 { // assume the upper quartile of the distinct RTTs, which a few distant peers do not raise
+		all := lists.Map(m.view.Entries(), func(o *view.Entry) time.Duration { return m.distances.Estimate(now, o).Distance })
+		all = slices.Compact(slices.Sorted(slices.Values(append(all, 0))))
+		rtt = all[len(all)*3/4]
+	}
+	return min(rtt*7/2, CallTimeout)
+}
+
+// timed records a call's round-trip time. It skips one that may include a handshake, unless the path is
+// known to be slow: the timeout must then follow the path even if it is too long for a while.
+func (m *Machine) timed(now time.Time, c *call) {
+	connected := m.Connected(c.to)
+	if c.to == m.ring.successor {
+		m.ring.answered, m.ring.control = true, time.Time{}
+	}
+	a := m.peerState(c.to)
+	r := &a.roundTrips
+	r.answered = latest(r.answered, c.begun)
+	if _, join := c.req.(JoinRequest); join {
+		return
+	}
+	clean := connected && a.failures == 0
+	if clean {
+		m.noteAnswer(now, c)
+	}
+	if clean || r.slowPath() {
+		r.measure(now.Sub(c.begun))
+	}
+	r.atLeast = 0
+}
+
+// tooHasty reports whether a call timed out only because the path has become slower, and gives the next calls
+// more time. Such a call is no evidence against the peer. Moving data alone does not excuse the longest
+// timeout, because a hung node can still move data.
+func (m *Machine) tooHasty(now time.Time, c *call, how Failure) bool {
+	r, waited := &m.peerState(c.to).roundTrips, now.Sub(c.begun)
+	e := m.view.Get(c.to)
+	progresses := e != nil && e.Born().After(c.begun)
+	switch {
+	case how == Congested && (waited < patience.MaxResponseTime || progresses):
+		r.atLeast = max(r.atLeast, waited)
+		return true
+	case how == Unanswered && waited >= ProbeTimeout && waited < r.atLeast:
+		return true // it was sent before the node knew better
+	}
+	r.atLeast = 0
+	return false
+}
+
+// ReplyLate records that a peer has answered a call that began at the given time and had already failed
+// for lack of time. The peer is probed again at once, because the delay may have been a single stall.
+func (m *Machine) ReplyLate(now time.Time, id pki.ID, begun time.Time) {
+	m.tick(now)
+	e := m.view.Get(id)
+	if e == nil || m.left {
+		return
+	}
+	r := &m.peerState(id).roundTrips
+	if r.answered.After(begun) {
+		return // a later call has shown what the path is like now
+	}
+	first := r.atLeast == 0
+	r.atLeast = max(r.atLeast, now.Sub(begun))
+	m.detector.SignOfLife(now, e, false)
+	if first {
+		m.sendProbe(now, e)
+	}
+}
