@@ -129,6 +129,7 @@ func (d draw) generators() map[string]func() string {
 		"log.format":       oneOf("text", "json"),
 		"log.level":        oneOf("debug", "info", "warn", "error"),
 		"stale.strict":     boolean, "order.strict": boolean, "handlers.serf": boolean, "relay.offer": boolean, "relay.direct": boolean,
+		"proxy.patient":     boolean,
 		"proxy.max_message": oneOf("0", "64KiB", "256MiB"),
 		"proxy.window":      oneOf("0", "64KiB", "64MiB"),
 		"proxy.memory":      oneOf("0", "64MiB", "1280MiB", "1280MiB", "1024GiB", "1024GiB"),

@@ -25,7 +25,8 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 		lost bool
 	}{
 		{name: "within the call timeout", peak: 1500 * time.Millisecond},
-		{name: "beyond the call timeout", peak: 3 * time.Second, lost: true},
+		{name: "beyond the call timeout", peak: 3 * time.Second},
+		{name: "beyond the longest timeout", peak: 10 * time.Second, lost: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -45,7 +46,7 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 				var transfer sync.WaitGroup
 				transfer.Go(func() { _, _ = io.Copy(io.Discard, dialed) })
 				transfer.Go(func() { _, _ = io.Copy(accepted, accepted) })
-				for tick := range 300 {
+				for tick := range 800 {
 					testutil.Must(dialed.Write([]byte{1}))
 					queued.Store(int64(c.peak/2) * int64(min(tick, 20)) / 20)
 					time.Sleep(50 * time.Millisecond)

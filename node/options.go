@@ -75,6 +75,13 @@ type Options struct {
 	// registers, including refused ones. It sees no other calls, and no connection events.
 	StatsHandler stats.Handler
 
+	// Patient makes the program's calls and connections outlast an outage as TCP does. If a peer falls silent
+	// and no other provider could take its calls, they continue for 70 seconds, even if the peer is declared
+	// dead, and new calls wait up to 10 seconds for its return. Otherwise, calls fail when their peer is
+	// declared dead. It applies to [Node.NewClient], [Node.Dial], [Node.DialContext] and their variants.
+	// Forwards follow the setting proxy.patient instead.
+	Patient bool
+
 	// Items gives the node access to the application's data for replication. The node exchanges
 	// items with peers whose data signatures differ from its own. Unless signature.source is
 	// "application", the node ignores Items and logs a warning.

@@ -199,7 +199,8 @@ func (n *Node) Clients() []Client {
 // and can also fail with [ErrUnreachable] or [ErrBusy].
 //
 // The connection is usable for as long as the node runs, even if the peer changes its address or
-// either side rotates its certificate. Calls fail fast while the peer is unreachable.
+// either side rotates its certificate. Calls fail fast while the peer is unreachable, unless
+// Options.Patient is set.
 //
 // The node manages one connection per peer and shares it among all callers of Dial. For that reason
 // the result is not a [grpc.ClientConn], and does not need to be closed.

@@ -37,6 +37,7 @@ func (n *Node) SetAllow(service string, allow AllowList) error {
 // Connections to peers are opened on demand and belong to the node's connection pool. A connection
 // that is no longer needed is closed after a minute without calls. If no reachable peer serves the
 // service, calls fail immediately with code Unavailable unless they use [grpc.WaitForReady].
+// With Options.Patient, they first wait for a provider that has just fallen silent.
 //
 // In a network larger than the view, the connection also looks up providers that this node does not
 // list. Its first calls wait for that search.

@@ -60,7 +60,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	})
 	n.services = services.New(services.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Dir: n.dir.Path(),
-		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Listen: opt.Listen, Dial: opt.Dial,
+		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen, Dial: opt.Dial,
 		Advertise: n.advertise, Maintain: n.queries.Maintain, Widen: n.queries.Widen, ListsChanged: func() { n.evictor.ListsChanged() },
 		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, AddressesOf: n.queries.AddressesOf,
 	})
@@ -81,7 +81,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		},
 	})
 	n.loop.Wire(driver.Network{
-		Call: n.self.Call, Classify: n.self.Classify, DialSeed: n.dialer.DialSeed, CheckSender: n.self.CheckSender,
+		Call: n.self.Call, Explain: n.self.Explain, Classify: n.self.Classify, DialSeed: n.dialer.DialSeed, CheckSender: n.self.CheckSender,
 	}, n.hooks()...)
 	return nil
 }

@@ -74,7 +74,7 @@ func (b *branch) connect() {
 	b.policy.mu.Lock()
 	b.link = l
 	b.policy.mu.Unlock()
-	l.dial(b.target.endpoints(b.generation))
+	l.dial(b.target.endpoints(b.generation, b.owner()))
 }
 
 // update applies the peer's entry in a new query order, and redials if its addresses changed.
@@ -90,7 +90,7 @@ func (b *branch) update(t target) {
 		if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
 			t.addresses = lease.KeepPaths(t.addresses) // a direct connection outlives its relay
 		}
-		b.link.dial(t.endpoints(b.generation))
+		b.link.dial(t.endpoints(b.generation, b.owner()))
 	}
 }
 
@@ -102,9 +102,19 @@ func (b *branch) reconnect() {
 		defer b.policy.calls.Unlock()
 		if b.link != nil {
 			b.generation++
-			b.link.dial(b.target.endpoints(b.generation))
+			b.link.dial(b.target.endpoints(b.generation, b.owner()))
 		}
 	}()
+}
+
+// forgetFailure drops a connection that has failed or hangs, because its peer has returned.
+func (b *branch) forgetFailure() {
+	b.policy.mu.Lock()
+	ready := b.provider.State() == balance.Ready
+	b.policy.mu.Unlock()
+	if !ready {
+		b.disconnect()
+	}
 }
 
 // disconnect closes the connection, if there is one.

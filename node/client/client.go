@@ -10,7 +10,8 @@
 // the node's query order changes. The balancer spreads calls over four peers in the nearest available
 // latency group, and over up to 64 under load. It avoids a peer that is much slower than the others
 // or fails more calls. Unary calls overflow to a farther group while they would queue for longer than
-// the detour takes. The balancer disconnects from a peer that leaves the query order.
+// the detour takes. The balancer disconnects from a peer that leaves the query order, unless that peer is
+// only unreachable and no other provider is left.
 //
 // With the target g2g:///pkg.Service?pick=order, peers are listed in the virtual query order
 // instead, and each call goes to the first connected peer.
@@ -38,6 +39,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -101,6 +103,13 @@ type explainer interface{ WhyNone(service string) error }
 // A standbyLister is a Node that knows the peers that have withdrawn a service, and may have recovered.
 type standbyLister interface{ Unhealthy(string) []gossip.Place }
 
+// A doubter is a Node that knows the providers that are out of the query order only because calls to them
+// fail. LastResorts returns those to try if there is no other, and whether calls should wait for one.
+type doubter interface {
+	Caller() patience.Caller
+	LastResorts(service string) (places []gossip.Place, awaited bool)
+}
+
 // A widener is a Node that can look up more providers than usual. Widen must not block.
 type widener interface{ Widen(service string) }
 
@@ -149,9 +158,13 @@ type expectation struct {
 
 type expectationKey struct{}
 
-// addressOf returns a resolver address that carries e.
-func addressOf(address string, e expectation) resolver.Address {
-	return resolver.Address{Addr: address, Attributes: attributes.New(expectationKey{}, e)}
+// addressOf returns a resolver address that carries e, and the owner unless that is nil.
+func addressOf(address string, e expectation, owner patience.Owner) resolver.Address {
+	a := attributes.New(expectationKey{}, e)
+	if owner != nil {
+		a = a.WithValue(patience.OwnerKey{}, owner)
+	}
+	return resolver.Address{Addr: address, Attributes: a}
 }
 
 // Expected returns the ID of the node that is expected at a dialed address, given the attributes of

@@ -53,6 +53,7 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 		d = p.rules.Pick(now, &c.Call)
 	}
 	p.followUp(now)
+	d = p.hold(info.Ctx, now, c, d)
 	if d.Wait {
 		if p.wakeAt(d.Until); a != nil {
 			a.Waiting = c.Waiting

@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -38,6 +39,7 @@ type policy struct {
 
 	calls   sync.Mutex
 	node    Node
+	caller  patience.Caller // set with node, under both locks
 	closed  bool
 	untrack func() // may be nil
 
@@ -46,7 +48,8 @@ type policy struct {
 	branches    map[pki.ID]*branch
 	order       []*branch
 	none        error // why order has no healthy peer
-	reconciling bool  // a goroutine is about to call reconcile
+	doubt       doubt
+	reconciling bool // a goroutine is about to call reconcile
 	timer       *time.Timer
 	wake        time.Time // when timer fires; zero if it is not set
 	widen       func()    // asks the node for more providers; may be nil
@@ -88,6 +91,9 @@ func (p *policy) attach(n *resolution) {
 			p.rules.Starting = true
 		}
 	}
+	if d, ok := n.node.(doubter); ok {
+		p.caller = d.Caller()
+	}
 	if w, ok := n.node.(widener); ok {
 		p.widen = func() { w.Widen(n.service) }
 	}
@@ -102,6 +108,9 @@ func (p *policy) setTargets(n *resolution) (gone []*branch) {
 		if b == nil {
 			b = &branch{policy: p, target: t}
 		} else {
+			if p.doubt.lastResort && !n.doubt.lastResort {
+				b.forgetFailure()
+			}
 			b.update(t)
 		}
 		next[t.ID] = b
@@ -113,7 +122,8 @@ func (p *policy) setTargets(n *resolution) (gone []*branch) {
 		}
 	}
 	p.mu.Lock()
-	p.branches, p.order, p.none = next, order, n.none
+	p.branches, p.order = next, order
+	p.none, p.doubt = n.none, n.doubt
 	p.rules.Set(time.Now(), lists.Map(order, func(b *branch) *balance.Provider {
 		b.provider.Target = b.target.Target
 		return &b.provider

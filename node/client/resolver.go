@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -105,9 +106,11 @@ func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	}
 	for {
 		replaced := l.node.OrderReplaced()
-		if places := l.node.Serving(l.service); len(places) > 0 || settled == nil && searched == nil {
+		if places := l.node.Serving(l.service); len(places) > 0 {
 			settled, searched = nil, nil
-			l.update(places, nil)
+			l.update(places, doubt{}, nil)
+		} else if settled == nil && searched == nil {
+			l.updateWithLastResorts()
 		}
 		select {
 		case <-replaced:
@@ -116,7 +119,7 @@ func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 		case <-searched:
 			searched = nil
 		case <-l.node.Stopped():
-			l.update(nil, errStopped)
+			l.update(nil, doubt{}, errStopped)
 			return
 		case <-ctx.Done():
 			return
@@ -124,16 +127,28 @@ func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	}
 }
 
+// updateWithLastResorts is update for a service without a provider in the query order.
+func (l *peerResolver) updateWithLastResorts() {
+	var places []gossip.Place
+	var d doubt
+	if n, ok := l.node.(doubter); ok {
+		places, d.awaited = n.LastResorts(l.service)
+	}
+	d.lastResort = len(places) > 0
+	l.update(places, d, nil)
+}
+
 // update sends the current providers to gRPC. It ignores gRPC's error, because the next change of
 // the order sends another update anyway.
-func (l *peerResolver) update(places []gossip.Place, none error) {
-	if e, ok := l.node.(explainer); ok && none == nil && len(places) == 0 {
+func (l *peerResolver) update(places []gossip.Place, d doubt, none error) {
+	unavailable := len(places) == 0 || d.lastResort
+	if e, ok := l.node.(explainer); ok && none == nil && unavailable {
 		none = e.WhyNone(l.service)
 	}
-	if none == nil && len(places) == 0 {
+	if none == nil && unavailable {
 		none = fmt.Errorf("no available peer serves %s", l.service)
 	}
-	r := &resolution{node: l.node, service: l.service, pick: l.pick, none: none}
+	r := &resolution{node: l.node, service: l.service, pick: l.pick, none: none, doubt: d}
 	s := resolver.State{Attributes: attributes.New(resolutionKey{}, r)}
 	rank := func(p gossip.Place) int { return p.Rank }
 	if l.pick == PickNear {
@@ -156,7 +171,7 @@ func (l *peerResolver) update(places []gossip.Place, none error) {
 			t.RTT = max(p.Distance, 1)
 		}
 		r.targets = append(r.targets, t)
-		s.Endpoints = append(s.Endpoints, t.endpoints(0)...)
+		s.Endpoints = append(s.Endpoints, t.endpoints(0, nil)...)
 	}
 	_ = l.cc.UpdateState(s)
 }
@@ -180,6 +195,13 @@ type resolution struct {
 	service, pick string
 	targets       []target // in the order to try
 	none          error    // why no target is healthy
+	doubt         doubt
+}
+
+// A doubt describes a service whose providers are all out of the query order.
+type doubt struct {
+	lastResort bool // the healthy targets are such providers
+	awaited    bool // calls wait for one of them, even if it is not a target
 }
 
 // A target is a peer to call.
@@ -191,9 +213,9 @@ type target struct {
 }
 
 // endpoints returns one endpoint per address, in the order to try.
-func (t target) endpoints(generation int) (out []resolver.Endpoint) {
+func (t target) endpoints(generation int, owner patience.Owner) (out []resolver.Endpoint) {
 	for _, a := range t.addresses {
-		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{addressOf(a, expectation{t.ID, generation})}})
+		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{addressOf(a, expectation{t.ID, generation}, owner)}})
 	}
 	return out
 }

@@ -79,17 +79,22 @@ const (
 // MaxRelayUse is the maximum number of entries in [Relay.Use].
 const MaxRelayUse = 16
 
-// Proxy limits the calls and tunnels of routes, forwards and Go services. A zero field selects its
+// Proxy limits the calls and tunnels of routes, forwards and Go services. A zero size selects its
 // default.
 type Proxy struct {
 	MaxMessage Bytes // maximum size of a gRPC message
 	Window     Bytes // unread data that the node accepts from a peer on one stream
 	Memory     Bytes // limit on the memory of all calls and tunnels together
+
+	Patient bool // whether forwards and "g2g connect" outlast the silence of their only provider
 }
 
-// WithDefaults returns p with its zero fields replaced by their defaults.
+// WithDefaults returns p with its zero sizes replaced by their defaults.
 func (p Proxy) WithDefaults() Proxy {
-	return Proxy{MaxMessage: cmp.Or(p.MaxMessage, 4<<20), Window: cmp.Or(p.Window, 8<<20), Memory: cmp.Or(p.Memory, 1<<30)}
+	p.MaxMessage = cmp.Or(p.MaxMessage, 4<<20)
+	p.Window = cmp.Or(p.Window, 8<<20)
+	p.Memory = cmp.Or(p.Memory, 1<<30)
+	return p
 }
 
 // HandlerOptions configures all handlers in [Config.On].
@@ -189,7 +194,7 @@ func Default() Config {
 		Leaf:      Leaf{Life: 24 * time.Hour},
 		Stop:      Stop{Timeout: 20 * time.Second},
 		Log:       Log{Format: "text", Level: "info"},
-		Proxy:     Proxy{}.WithDefaults(),
+		Proxy:     Proxy{Patient: true}.WithDefaults(),
 		Relay:     Relay{Offer: true, Rate: 256 << 10, Use: []string{RelayAuto}, Direct: true},
 	}
 }

@@ -265,6 +265,13 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Proxy.Memory }, check: bytesWithin(64<<20, 1<<40), cross: crossProxy,
 	},
 	{
+		Path: "proxy.patient", Type: Switch, Rule: "true or false",
+		Doc: "Whether forwards and \"g2g connect\" outlast an outage when no other provider could take their calls. Open " +
+			"calls and tunnels then continue through 70 s of silence, and new ones wait up to 10 s for the provider. " +
+			"If false, they fail as soon as the provider is declared dead.",
+		field: func(c *Config) any { return &c.Proxy.Patient }, check: oneOf("true", "false"),
+	},
+	{
 		Path: "relay.direct", Type: Switch, Live: true, Rule: "true or false",
 		Doc: "Whether this node's connections leave their relay for a direct path, where the NATs of both ends allow it. " +
 			"Turning it off closes the connections that have done so.",

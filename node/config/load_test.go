@@ -49,6 +49,7 @@ func TestLoadPrecedence(t *testing.T) {
 		{"proxy.max_message", "4MiB", "default"},
 		{"proxy.window", "8MiB", "default"},
 		{"proxy.memory", "1GiB", "default"},
+		{"proxy.patient", "true", "default"},
 		{"relay.direct", "true", "default"},
 		{"relay.offer", "true", "default"},
 		{"relay.rate", "256KiB", "default"},

@@ -86,6 +86,7 @@ type dialKey struct {
 	rule  config.Passage
 	named bool
 	peer  pki.ID
+	from  pki.ID
 }
 
 type dialed struct {
@@ -155,7 +156,7 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 	if !to.Allow.IsSet() {
 		rule.Allow = f.listOf(rule.Name())
 	}
-	s, key := &f.dialer, dialKey{rule, to.Allow.IsSet(), to.Peer}
+	s, key := &f.dialer, dialKey{rule, to.Allow.IsSet(), to.Peer, to.From}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing.Err() != nil {
@@ -164,6 +165,9 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 	if d = s.forwards[key]; d == nil {
 		up := newUpstream(f.config, rule, nil)
 		up.named, up.peer, up.via = key.named, to.Peer, to.Via
+		if !to.From.IsZero() {
+			up.use = ForProgram
+		}
 		up.retesting.Do(func() {}) // the results would not be shown
 		d = &dialed{forward: f.newForward(rule), expiry: time.AfterFunc(dialIdleTime, func() { s.expire(key) })}
 		d.upstreams.set(up)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -25,7 +24,7 @@ type Providers func(target string) int
 func (providers Providers) unaryFailover(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var tried tries
 	for {
-		seen := reach{Attempt: inflight.Attempt{Refused: tried, Waits: waits(opts)}}
+		seen := reach{Attempt: inflight.Attempt{Refused: tried, Waits: inflight.WaitsForReady(opts)}}
 		err := invoke(seen.watch(ctx), method, req, reply, cc, opts...)
 		if !seen.refused(err) || !tried.more(&seen, providers(cc.Target())) || ctx.Err() != nil {
 			return err
@@ -35,7 +34,7 @@ func (providers Providers) unaryFailover(ctx context.Context, method string, req
 
 func (providers Providers) streamFailover(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s := &stream{open: func(tried tries) (grpc.ClientStream, *reach, error) {
-		seen := &reach{Attempt: inflight.Attempt{Refused: tried, Waits: waits(opts), Stream: desc.ClientStreams || desc.ServerStreams}}
+		seen := &reach{Attempt: inflight.Attempt{Refused: tried, Waits: inflight.WaitsForReady(opts), Stream: desc.ClientStreams || desc.ServerStreams}}
 		now, err := open(seen.watch(ctx), desc, cc, method, opts...)
 		return now, seen, err
 	}}
@@ -47,8 +46,6 @@ func (providers Providers) streamFailover(ctx context.Context, desc *grpc.Stream
 	}
 	return s, nil
 }
-
-func waits(opts []grpc.CallOption) bool { return slices.Contains(opts, grpc.WaitForReady(true)) }
 
 // A stream is a client stream that restarts on the next provider as long as no peer has processed
 // it. It keeps only the first message, so it cannot restart after sending a second.

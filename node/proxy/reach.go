@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
@@ -83,6 +84,22 @@ func (r *reach) allowed() error {
 		return status.Error(codes.PermissionDenied, "the provider is not allowed")
 	}
 	return nil
+}
+
+// verify applies the allow list to the chain in the handshake of a stream on a connection that all callers of
+// one peer share. The node may know another chain of that peer, or none.
+func (r *reach) verify(conn grpc.ClientConnInterface, stream grpc.ClientStream) error {
+	shared, ok := conn.(interface {
+		ChainOf(context.Context) (pki.Chain, bool)
+	})
+	if !ok {
+		return nil
+	}
+	chain, open := shared.ChainOf(stream.Context())
+	if !open {
+		return status.Error(codes.Unavailable, "the connection was closed")
+	}
+	return r.call.SetVerifiedPeer(*r.peer.Load(), chain)
 }
 
 // usesGzip reports whether a response whose header has arrived uses gzip. It blocks until that is recorded.

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -105,8 +106,9 @@ func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker
 	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err == nil {
 		waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 		defer stopWaiting()
+		opening := inflight.WithDialDeadline(ctx, time.Now().Add(maxWait)) // so that the last attempt is not held beyond that
 		err = s.call.End(f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
-			again, err := f.connect(ctx, s, conn, seen)
+			again, err := f.connect(opening, s, conn, seen)
 			tried(seen, err)
 			return again, err
 		}))
@@ -117,17 +119,35 @@ func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker
 // connect runs the tunnel through one provider. It reads nothing from the client before the backend
 // is connected, so another provider can be tried after any failure up to that point.
 func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
-	ctx, cancel := context.WithCancel(ctx)
+	for {
+		if again, err = f.connectOnce(ctx, s, conn, seen); !errors.Is(err, errStuck) {
+			return again, err
+		}
+		chans.Sleep(ctx, firstPause) // until the balancer has let go of the old connection
+	}
+}
+
+// errStuck means that a tunnel was requested during an outage, on a connection that TCP has not resumed yet.
+var errStuck = errors.New("the connection is stuck")
+
+func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
+	ctx, cancelFor := context.WithCancelCause(ctx)
+	cancel := func() { cancelFor(nil) }
 	defer cancel()
 	limit := connectTime
 	timeout := time.AfterFunc(limit, cancel)
 	defer timeout.Stop()
+	ctx = inflight.WithRestart(ctx, func() {
+		if timeout.Stop() { // otherwise, the tunnel is open or has failed
+			cancelFor(errStuck)
+		}
+	})
 	seen.Tunnel = true
 	responses, reading := flowctl.Outbound()
 	s.call.Watch(inflight.Response, responses)
 	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec, reading)
 	if err == nil {
-		err = seen.allowed()
+		err = cmp.Or(seen.allowed(), seen.verify(conn, out))
 	}
 	if seen.Last.Load() && timeout.Stop() {
 		limit = acceptTime + time.Second
@@ -141,6 +161,10 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 		}
 	}
 	if !timeout.Stop() {
+		<-ctx.Done()
+		if errors.Is(context.Cause(ctx), errStuck) {
+			return true, errStuck
+		}
 		err = status.Errorf(codes.Unavailable, "no provider connected within %s", limit)
 	}
 	if err != nil {

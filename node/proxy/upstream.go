@@ -36,11 +36,23 @@ type Selection struct {
 	Target string                  // as for package client
 	Keep   func(gossip.Place) bool // which of the target's peers may get calls
 	Find   []Search                // what to look for in a network larger than the view
+	Use    Use
 
 	// Allow, if not nil, must accept each provider as it appears in its handshake, for as long as the
 	// connection lasts.
 	Allow func(allow.Member) error
 }
+
+// A Use is what a connection to providers carries. It decides how long calls wait for a silent provider.
+type Use uint8
+
+// The uses.
+const (
+	ForTest    Use = iota // a test of the path
+	ForCalls              // the calls of a gRPC forward
+	ForTunnels            // the tunnels of a TCP forward, or of g2g connect
+	ForProgram            // the tunnels of the program that embeds the node
+)
 
 // A Search is for the providers of a service, or only for one member or the holders of a role.
 type Search struct {
@@ -72,6 +84,7 @@ type upstream struct {
 	peers   func(context.Context) []gossip.Peer
 	calls   *inflight.Tracker
 	list    allow.List
+	use     Use
 	named   bool // the caller has chosen the list, so the providers outside it are of no interest
 
 	// If via is set, it leads to peer, and replaces the load-balanced connection.
@@ -105,6 +118,10 @@ func auxiliary(service string) bool {
 
 func newUpstream(c ForwardsConfig, rule config.Passage, port []config.Passage) *upstream {
 	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow), peers: c.Peers, rolesCommand: c.RolesCommand}
+	u.use = ForCalls
+	if rule.TCP() {
+		u.use = ForTunnels
+	}
 	u.ctx, u.cancel = context.WithCancel(context.Background())
 	u.draining, u.drain = context.WithCancel(context.Background())
 	if auxiliary(rule.Name()) {
@@ -120,8 +137,10 @@ func (u *upstream) conn() (*grpc.ClientConn, error) {
 	if u.made != nil {
 		return u.made, nil
 	}
+	s := u.selection()
+	s.Use = u.use
 	var err error
-	u.made, err = u.network.Connect(u.selection())
+	u.made, err = u.network.Connect(s)
 	return u.made, err
 }
 

@@ -54,15 +54,14 @@ var preference = []connectivity.State{
 
 func (p *pooled) client(id pki.ID) Client {
 	c := Client{ID: id, Addresses: ownAddresses(p.addresses), State: connectivity.Shutdown, Gossip: connectivity.Shutdown, Latency: p.latency}
-	if l := &p.conns[forGossip]; l.conn != nil {
+	if l := p.conns[forGossip]; l.conn != nil {
 		c.Gossip = l.conn.GetState()
 	}
 	for l := range p.leases { // iteration order does not matter
 		c.State = better(c.State, connectivity.State(l.state.Load()))
 	}
 	var failed time.Time
-	for i := range p.conns {
-		l := &p.conns[i]
+	for _, l := range p.conns {
 		if l.conn != nil {
 			c.State = better(c.State, l.conn.GetState())
 		}
@@ -139,6 +138,34 @@ func (p *Pool) BulkChannel(id pki.ID, known []string, newest func(context.Contex
 	return c
 }
 
+// PatientChannel is like [Pool.Channel], but uses a separate connection whose calls outlast the peer's silence.
+func (p *Pool) PatientChannel(id pki.ID, known []string, newest func(context.Context) []string) *Channel {
+	c := p.Channel(id, known, newest)
+	c.use = forPatient
+	return c
+}
+
+// Connect starts to connect if necessary, and reports whether the connection is established.
+func (c *Channel) Connect(ctx context.Context) bool {
+	conn, err := c.conn(ctx)
+	if err != nil {
+		return false
+	}
+	conn.Connect()
+	return conn.GetState() == connectivity.Ready
+}
+
+// ChainOf returns the chain that the peer presented in the handshake of a stream's connection, given the
+// stream's context. It reports false if that connection has closed.
+func (c *Channel) ChainOf(stream context.Context) (pki.Chain, bool) {
+	open, err := c.pool.config.Registry.find(stream)
+	if err != nil {
+		return pki.Chain{}, false
+	}
+	v := open.verdict.Load()
+	return v.member.Chain, v.err == nil
+}
+
 // Invoke performs a unary call.
 func (c *Channel) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	conn, err := c.conn(ctx)
@@ -193,7 +220,7 @@ func (p *Pool) redialSince(id pki.ID, u use, since time.Time) bool {
 	if peer == nil {
 		return false
 	}
-	l := &peer.conns[u]
+	l := peer.conns[u]
 	lost := l.lostDial()
 	if !lost.IsZero() && lost.Before(since) && time.Since(l.freshened) >= redialPoll {
 		l.freshened = time.Now()

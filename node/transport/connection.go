@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -29,6 +31,7 @@ type connection struct {
 	verify   func([]byte, pki.Genesis) (pki.Chain, error) // verifies chains; nil means pki.VerifyChain
 	rolesOf  func(pki.Chain) pki.Roles                    // if inbound
 	allow    func(pki.Chain) error                        // see Pool.ServiceOptions
+	owner    patience.Owner                               // nil unless it is outbound and its caller is patient
 	key      any                                          // registry key
 	claims   pki.LeafClaims                               // the peer's verified certificate; zero if it sent none
 	verdict  atomic.Pointer[verdict]
@@ -42,7 +45,15 @@ type connection struct {
 	ownCalls atomic.Int32   // calls of g2g's own methods in flight
 	lastCall atomic.Int64   // Unix nanoseconds; initially when it was opened
 	lastData atomic.Int64   // Unix nanoseconds; when it last received data for an application
+	lastRead atomic.Int64   // Unix nanoseconds; when it last received anything
 	silent   atomic.Int32   // calls of Registry.CloseSilent since the last traffic
+
+	pingedUntil time.Time // if inbound, when gRPC may stop pinging it because of its age
+
+	// Used if it has an owner. Pool.Review owns the last two.
+	sent         sentCalls
+	acknowledged time.Time // see lastProgress
+	watch        patience.Watch
 
 	announced sync.Once // to ServerConfig.Accepted
 }
@@ -87,6 +98,26 @@ func (c *connection) verifyMember(trust *pki.Trust, now time.Time) (pki.Member, 
 
 // relayed reports whether a relay carries the connection now.
 func (c *connection) relayed() bool { return c.via != "" && !c.session.Direct() }
+
+// socket returns the connection beneath all wrappers.
+func (c *connection) socket() net.Conn {
+	for conn := net.Conn(c.raw); ; {
+		switch wrapper := conn.(type) {
+		case *hooked:
+			conn = wrapper.Conn
+		case *gated:
+			conn = wrapper.hooked
+		case routed:
+			conn = wrapper.raw
+		case relayedConn:
+			conn = wrapper.Conn
+		case interface{ Unwrap() net.Conn }:
+			conn = wrapper.Unwrap()
+		default:
+			return conn
+		}
+	}
+}
 
 // end closes the raw connection, which ends all of its gRPC streams.
 func (c *connection) end() { _ = c.raw.Close() }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -127,6 +128,7 @@ type serverCredentials struct {
 	registry *Registry
 	port     portKind
 	calls    *inflight.Tracker // nil unless the server has services or routes
+	maxAge   time.Duration     // see ServerConfig.MaxConnectionAge
 }
 
 func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
@@ -150,6 +152,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	var below net.Conn = counted
 	if c.calls != nil {
 		open.load = c.calls.Open(inflight.Member, open.end)
+		open.pingedUntil = time.Now().Add(c.maxAge - c.maxAge/10) // gRPC varies the age by a tenth
 		below = &lingering{Conn: counted, open: open}
 	}
 	conn := tls.Server(below, c.config(open))
@@ -232,6 +235,7 @@ type peerCredentials struct {
 	session  *direct.Session
 
 	allow  func(pki.Chain) error // must accept the peer; may be nil
+	owner  patience.Owner        // nil unless the caller is patient
 	result *handshakeResult      // receives the outcome of each handshake; may be nil
 }
 
@@ -266,7 +270,10 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 }
 
 func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, *connection, error) {
-	open := &connection{raw: hook(dialled), programs: c.programs, via: c.via, session: c.session, verify: c.registry.VerifyChain, allow: c.allow}
+	open := &connection{
+		raw: hook(dialled), programs: c.programs, via: c.via, session: c.session,
+		verify: c.registry.VerifyChain, allow: c.allow, owner: c.owner,
+	}
 	counted := c.registry.traffic.count(open, &c.registry.traffic.dialled)
 	conn := tls.Client(counted, c.config(open))
 	if err := c.runHandshake(ctx, conn, open); err != nil {

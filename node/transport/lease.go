@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -83,7 +84,7 @@ func (p *Pool) ServiceOptions(allow func(pki.Chain) error) []grpc.DialOption {
 		grpc.WithTransportCredentials(expectedCredentials{source: p.config.Source, registry: p.config.Registry, allow: allow}),
 		grpc.WithContextDialer(p.dialLeased),
 		grpc.WithChainUnaryInterceptor(p.config.Registry.traffic.asked),
-		grpc.WithConnectParams(connectParams()),
+		connectParams(false),
 	)
 }
 
@@ -101,19 +102,25 @@ func (p *Pool) programDialOptions() []grpc.DialOption {
 const programIdle = time.Minute
 
 func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error) {
+	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
 	p.mu.Lock()
-	closed := p.closed
+	closed, peer := p.closed, p.peers[id]
 	p.mu.Unlock()
 	if closed {
 		return nil, ErrPoolClosed
 	}
-	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
-	conn, err := p.connect(ctx, id, address)
+	conn, err := p.connect(ctx, id, address, peer.connectLimit(ownerOf(ctx) != nil))
 	if _, relayed := view.SplitPath(address); err == nil && (relayed || proxied(conn)) {
 		return p.route(conn, address), nil
 	}
 	limitUnsent(conn)
 	return conn, err // unwrapped, so that gRPC can set its TCP options
+}
+
+// ownerOf returns the owner of the connection that is being opened, or nil unless its caller is patient.
+func ownerOf(ctx context.Context) patience.Owner {
+	owner, _ := credentials.ClientHandshakeInfoFromContext(ctx).Attributes.Value(patience.OwnerKey{}).(patience.Owner)
+	return owner
 }
 
 // expectedCredentials are the credentials for connections to many peers. The attributes of each
@@ -135,6 +142,6 @@ func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, d
 		return nil, nil, fmt.Errorf("cannot authenticate %s: no node ID is associated with the address",
 			dialled.RemoteAddr())
 	}
-	creds := peerCredentials{source: c.source, registry: c.registry, expected: id, programs: true, allow: c.allow}
+	creds := peerCredentials{source: c.source, registry: c.registry, expected: id, programs: true, allow: c.allow, owner: ownerOf(ctx)}
 	return creds.ClientHandshake(ctx, name, dialled)
 }

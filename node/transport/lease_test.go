@@ -66,7 +66,7 @@ func TestLentPlaces(t *testing.T) {
 }
 
 func TestCountingACallAllocatesNothing(t *testing.T) {
-	l := &Loan{peer: &pooled{}}
+	l := &Loan{peer: newPooled(nil)}
 	if n := testing.AllocsPerRun(100, func() { l.Begin(); l.End(nil, true) }); n != 0 {
 		t.Errorf("%v allocations a call", n)
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/transfers"
 )
 
@@ -34,7 +35,7 @@ func dialOptions() []grpc.DialOption {
 // calls may have no deadline, so keepalive pings must detect a dead connection.
 func programOptions(l Limits) []grpc.DialOption {
 	return []grpc.DialOption{
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: keepaliveTimeout}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: patience.PingTimeout}),
 		grpc.WithMaxHeaderListSize(programHeaders),
 		grpc.WithReadBufferSize(programBuffer),
 		grpc.WithWriteBufferSize(programBuffer),

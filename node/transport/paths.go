@@ -44,16 +44,17 @@ func proxied(conn net.Conn) bool {
 
 // connect opens a raw connection by one of a peer's paths. It limits the time to connect, which in
 // gRPC grows with the backoff. Where a name must be looked up, only gRPC's limit applies.
-func (p *Pool) connect(ctx context.Context, id pki.ID, path string) (net.Conn, error) {
+func (p *Pool) connect(ctx context.Context, id pki.ID, path string, limit time.Duration) (net.Conn, error) {
 	address, relayed := view.SplitPath(path)
 	if relayed && p.isOwn(address) {
 		if conn, err := p.config.Hub.Dial(ctx, id); !errors.Is(err, relay.ErrNoEdge) {
 			return conn, err
 		}
 	}
+	ctx = direct.WithDialLimit(ctx, limit)
 	if _, err := netip.ParseAddrPort(address); err == nil && !p.config.DialTimesOut {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
+		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
 	if relayed {
@@ -190,10 +191,10 @@ func (r *Registry) Relayed() map[pki.ID][]string {
 }
 
 // CloseVia closes the connections that go through a relay with the given addresses: all of them, or
-// only those that this node opened for programs.
+// only those that this node opened for programs that are not patient.
 func (r *Registry) CloseVia(addresses []string, all bool) int {
 	return r.end(func(c *connection) bool {
-		return (all || c.programs) && c.relayed() && slices.Contains(addresses, c.via)
+		return (all || c.programs && c.owner == nil) && c.relayed() && slices.Contains(addresses, c.via)
 	})
 }
 

@@ -2,6 +2,8 @@ package transport
 
 import (
 	"context"
+	"errors"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,8 +23,10 @@ import (
 type use uint8
 
 const (
-	forGossip use = iota
+	forGossip   use = iota
+	forFallback     // a second connection for gossip while the first is in doubt; see freshen.go
 	forPrograms
+	forPatient  // like forPrograms, but its calls outlast a verdict; see package patience
 	forBulk     // transfers of large batches; see bulkOptions
 	forServices // connections that package client opens in a leased slot
 	uses
@@ -38,7 +42,10 @@ type peerConn struct {
 	warm       string // identifies the connection of the last RTT measurement
 
 	freshened time.Time
+	keptUntil time.Time // of a fallback
+	doubted   time.Time // when it became the fallback, if it was established then
 
+	slowPath  atomic.Bool  // its dials get slowConnectTimeout
 	slowDial  atomic.Int64 // how long the latest dial through a proxy took
 	handshake handshakeResult
 	callStats
@@ -49,9 +56,9 @@ const maxRefusals = 64
 
 type generationKey struct{}
 
-// state returns a resolver state with one endpoint per address. Each address carries the
+// endpoints returns a resolver state with one endpoint per address. Each address carries the
 // generation. Changing it makes gRPC open a new connection, while calls on the old one finish.
-func (l *peerConn) state(addresses []string) resolver.State {
+func (l *peerConn) endpoints(addresses []string) resolver.State {
 	var s resolver.State
 	for _, a := range addresses {
 		address := resolver.Address{Addr: a, Attributes: attributes.New(generationKey{}, l.generation)}
@@ -70,7 +77,7 @@ func (l *peerConn) update(addresses []string, redial bool) {
 	if redial {
 		l.generation++
 	}
-	l.resolver.UpdateState(l.state(addresses))
+	l.resolver.UpdateState(l.endpoints(addresses))
 }
 
 // moved updates the addresses. An established connection stays if its address is still among them.
@@ -78,9 +85,15 @@ func (l *peerConn) moved(addresses []string) {
 	l.update(addresses, l.conn != nil && l.conn.GetState() != connectivity.Ready)
 }
 
-func (l *peerConn) established() bool {
-	return l.conn != nil && l.conn.GetState() == connectivity.Ready
+// state returns the state of the connection, which is Shutdown if there is none.
+func (l *peerConn) state() connectivity.State {
+	if l.conn == nil {
+		return connectivity.Shutdown
+	}
+	return l.conn.GetState()
 }
+
+func (l *peerConn) established() bool { return l.state() == connectivity.Ready }
 
 // shareable reports whether the connection is established and most of its streams are free.
 func (l *peerConn) shareable() bool {
@@ -93,6 +106,7 @@ func (l *peerConn) shareable() bool {
 func (l *peerConn) take() *grpc.ClientConn {
 	conn := l.conn
 	l.conn, l.resolver, l.generation, l.warm = nil, nil, 0, ""
+	l.doubted = time.Time{}
 	return conn
 }
 
@@ -111,6 +125,33 @@ type callStats struct {
 	dialEnd  time.Time            // when the last dial ended, successfully or not
 	dialLost time.Time            // when the last dial began, if it failed
 	dialNews chan struct{}        // closed when the next dial ends; nil if nobody waits
+	dialSlow bool                 // the last dial ran out of time
+	answer   answer               // of the unary call that began last
+}
+
+// An answer is the timing of a call that succeeded.
+type answer struct{ began, ended time.Time }
+
+func (a answer) took() time.Duration { return a.ended.Sub(a.began) }
+
+func (t *callStats) lastAnswer() answer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.answer
+}
+
+func (t *callStats) answered(began time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !began.Before(t.answer.began) {
+		t.answer = answer{began, time.Now()}
+	}
+}
+
+func (t *callStats) dialTimedOut() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.dialSlow
 }
 
 // dialStarted records the start of a dial. A dial does not include the TLS handshake.
@@ -138,6 +179,7 @@ func (t *callStats) dialEnded(began time.Time, address string, err error) {
 	if t.dialEnd, t.dialLost = time.Now(), (time.Time{}); err != nil {
 		t.dialLost = began
 	}
+	t.dialSlow = errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 	if t.dialNews != nil {
 		close(t.dialNews)
 		t.dialNews = nil
@@ -240,7 +282,11 @@ func (t *callStats) idle(now time.Time) time.Duration {
 
 func (t *callStats) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	t.begin()
+	began := time.Now()
 	err := invoke(ctx, method, req, reply, cc, opts...)
+	if err == nil {
+		t.answered(began)
+	}
 	t.end(err)
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/flowctl"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
@@ -33,11 +34,15 @@ const (
 	// redialing it, at a cost of four goroutines.
 	failedIdle = 5 * time.Second
 
-	connectTimeout   = time.Second            // for the TCP connection alone
+	connectTimeout   = time.Second            // for the TCP connection alone, unless the path is known to be slow
 	hangTimeout      = 300 * time.Millisecond // after this, Freshen replaces a dial in progress
 	handshakeTimeout = 5 * time.Second        // including TLS, which is slow on a busy machine and costly to repeat
 	backoffFirst     = 200 * time.Millisecond
 	backoffMax       = 5 * time.Second
+
+	// These limits apply where nobody waits for the result, or the caller is patient. They allow for an RTT of 3 s.
+	slowConnectTimeout   = patience.Hold
+	slowHandshakeTimeout = 12 * time.Second
 
 	scheme    = "g2g-peer"
 	authority = "g2g" // placeholder host name, since nodes are identified by ID
@@ -61,7 +66,7 @@ type PoolConfig struct {
 	Source   Source
 	Registry *Registry
 	Dial     Dialer // it must resolve host names itself, which may take long
-	// DialTimesOut says that Dial limits the time to connect. Otherwise, an IP address gets one second.
+	// DialTimesOut says that Dial limits the time to connect. Otherwise, the pool does so for an IP address.
 	DialTimesOut bool
 	// Broken, if set, is called when the remote host closes a gossip connection that the pool still
 	// uses, as happens when the peer's process exits. It must not block.
@@ -93,9 +98,19 @@ type Pool struct {
 type pooled struct {
 	addresses []string
 	listed    []string // the part of addresses that is from the member record
-	conns     [uses]peerConn
+	conns     [uses]*peerConn
+	gossip    [2]*peerConn     // the elements of conns that change places; it needs no lock
 	latency   latency.Estimate // as last passed to Pool.Note
 	leases    map[*Loan]struct{}
+}
+
+func newPooled(addresses []string) *pooled {
+	p := &pooled{addresses: slices.Clone(addresses), listed: slices.Clone(addresses)}
+	for u := range p.conns {
+		p.conns[u] = new(peerConn)
+	}
+	p.gossip = [2]*peerConn{p.conns[forGossip], p.conns[forFallback]}
+	return p
 }
 
 // NewPool returns an empty pool.
@@ -117,6 +132,9 @@ func (p *Pool) get(id pki.ID, u use, addresses []string) (*grpc.ClientConn, erro
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer, evicted, err := p.slot(id, addresses)
+	if err == nil && u == forGossip {
+		peer.useFallback(time.Now())
+	}
 	if err == nil && peer.conns[u].conn == nil {
 		err = p.open(id, u, peer)
 	}
@@ -145,7 +163,7 @@ func (p *Pool) slot(id pki.ID, addresses []string) (peer *pooled, evicted []*grp
 			return nil, nil, ErrPoolFull
 		}
 	}
-	return &pooled{addresses: slices.Clone(addresses), listed: slices.Clone(addresses)}, evicted, nil
+	return newPooled(addresses), evicted, nil
 }
 
 // ready returns the peer's connection for u if it is established, or nil.
@@ -156,7 +174,7 @@ func (p *Pool) ready(id pki.ID, u use) *grpc.ClientConn {
 	if peer == nil {
 		return nil
 	}
-	l := &peer.conns[u]
+	l := peer.conns[u]
 	if !l.established() {
 		return nil
 	}
@@ -185,15 +203,14 @@ func (p *Pool) irreplaceable(id pki.ID, peer *pooled) bool {
 
 // idle returns the time since any of the peer's connections was last used.
 func (p *pooled) idle(now time.Time) time.Duration {
-	return min(p.conns[forGossip].idle(now), p.conns[forPrograms].idle(now), p.conns[forBulk].idle(now))
+	return min(p.conns[forGossip].idle(now), p.conns[forPrograms].idle(now), p.conns[forPatient].idle(now), p.conns[forBulk].idle(now))
 }
 
 // take detaches and returns the connections that are not wanted. none reports whether the peer has
 // no connection or lease left.
 func (p *pooled) take(wanted func(use, *peerConn) bool) (taken []*grpc.ClientConn, none bool) {
 	none = len(p.leases) == 0
-	for i := range p.conns {
-		l := &p.conns[i]
+	for i, l := range p.conns {
 		switch {
 		case l.conn == nil:
 		case wanted(use(i), l):
@@ -227,41 +244,64 @@ func (p *Pool) evictIdle() []*grpc.ClientConn {
 }
 
 func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
-	l := &peer.conns[u]
+	l := peer.conns[u]
 	l.resolver = manual.NewBuilderWithScheme(scheme)
-	l.resolver.InitialState(l.state(peer.addresses))
-	creds := peerCredentials{source: p.config.Source, registry: p.config.Registry, expected: id, programs: u != forGossip}
+	l.resolver.InitialState(l.endpoints(peer.addresses))
+	l.slowPath.Store(u == forFallback || u == forPatient)
+	isGossip := u == forGossip || u == forFallback
+	creds := peerCredentials{source: p.config.Source, registry: p.config.Registry, expected: id, programs: !isGossip}
 	creds.result = &l.handshake
 	var options []grpc.DialOption
-	switch u {
-	case forGossip:
+	switch {
+	case isGossip:
 		options = append(dialOptions(), grpc.WithDefaultCallOptions(ownCodec))
-	case forBulk:
+	case u == forBulk:
 		options = slices.Concat(dialOptions(), programOptions(p.config.Limits), bulkOptions())
+	case u == forPatient:
+		options = append(p.programDialOptions(), p.PatientOptions()...)
+		creds.owner = channelOwner{pool: p, id: id}
 	default:
 		options = p.programDialOptions()
 	}
 	l.conn, err = grpc.NewClient(scheme+":///"+id.String(), append(options,
 		grpc.WithResolvers(l.resolver),
 		grpc.WithTransportCredentials(creds),
-		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return p.dial(ctx, id, u, l, address) }),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			return p.dial(ctx, id, isGossip, l, address, peer.connectLimit(l.slowPath.Load()))
+		}),
 		grpc.WithChainUnaryInterceptor(l.unary, p.config.Registry.traffic.asked),
 		grpc.WithStreamInterceptor(l.stream),
-		grpc.WithConnectParams(connectParams()),
+		connectParams(l.slowPath.Load()),
 	)...)
 	return err
 }
 
-func connectParams() grpc.ConnectParams {
-	return grpc.ConnectParams{
+// connectLimit returns the time for a TCP connection to the peer, which may be nil.
+func (p *pooled) connectLimit(slowPath bool) time.Duration {
+	switch {
+	case slowPath:
+		return slowConnectTimeout
+	case p == nil:
+		return connectTimeout
+	}
+	return min(max(connectTimeout, 2*p.lastAnswer().took()), handshakeTimeout)
+}
+
+// connectParams returns the backoff between attempts to connect, and the limit of each.
+func connectParams(slowPath bool) grpc.DialOption {
+	params := grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: backoffFirst, Multiplier: 1.6, Jitter: 0.2, MaxDelay: backoffMax},
 		MinConnectTimeout: handshakeTimeout,
 	}
+	if slowPath {
+		params.MinConnectTimeout = slowHandshakeTimeout
+	}
+	return grpc.WithConnectParams(params)
 }
 
-func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *peerConn, address string) (net.Conn, error) {
+func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, address string, limit time.Duration) (net.Conn, error) {
 	began := l.dialStarted()
-	conn, err := p.connect(ctx, id, address)
+	conn, err := p.connect(ctx, id, address, limit)
 	l.dialEnded(began, address, err)
 	if err != nil {
 		l.handshake.set(nil)
@@ -271,7 +311,7 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, u use, l *peerConn, address 
 	c := p.route(conn, address)
 	if c.proxied { // a proxy that stops closes its connections too
 		l.slowDial.Store(int64(time.Since(began)))
-	} else if u == forGossip && p.config.Broken != nil {
+	} else if isGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some with its lock held,
 		// so the reader must not wait for that lock.
 		c.raw = &watched{raw: c.raw, broken: func() { go p.broken(id) }}
@@ -315,7 +355,7 @@ func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Tim
 	if p.closed || peer == nil || peer.conns[u].conn == nil || !peer.conns[u].noDialSince(since) {
 		return nil, nil, false
 	}
-	l, addresses := &peer.conns[u], slices.Clone(peer.addresses)
+	l, addresses := peer.conns[u], slices.Clone(peer.addresses)
 	if !redialled && l.conn.GetState() == connectivity.TransientFailure {
 		l.update(addresses, true)
 	}
@@ -349,55 +389,9 @@ func (p *Pool) Redial(id pki.ID) {
 	for l := range peer.leases { // iteration order does not matter, because redial does not block
 		l.redial()
 	}
-	for i := range peer.conns {
-		peer.conns[i].update(peer.addresses, true)
+	for _, l := range peer.conns {
+		l.update(peer.addresses, true)
 	}
-}
-
-// Freshen makes the next gossip call to a peer use a new connection. Call it after a call has
-// failed.
-//   - An established connection may be dead without either end knowing, as after a partition. It is
-//     replaced at most once per connectTimeout, and calls in flight finish on the old one.
-//   - After a failed attempt, gRPC would fail all calls until its next attempt ends, so that
-//     failure is discarded.
-//   - A hanging dial is restarted, because a partition may have healed. A slow handshake continues,
-//     because a busy machine can cause that.
-func (p *Pool) Freshen(id pki.ID) {
-	closeAll(p.freshen(id))
-}
-
-func (p *Pool) freshen(id pki.ID) (failed []*grpc.ClientConn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	peer, ok := p.peers[id]
-	if !ok || p.closed {
-		return nil
-	}
-	for _, u := range []use{forPrograms, forBulk} {
-		if l := &peer.conns[u]; l.conn != nil && l.conn.GetState() == connectivity.TransientFailure {
-			l.update(peer.addresses, true)
-		}
-	}
-	l := &peer.conns[forGossip]
-	if l.conn == nil {
-		return nil
-	}
-	switch l.conn.GetState() {
-	case connectivity.TransientFailure:
-		failed = append(failed, l.take())
-		_ = p.open(id, forGossip, peer) // the next call reports any failure
-	case connectivity.Ready:
-		if now := time.Now(); now.Sub(l.freshened) >= connectTimeout && !p.irreplaceable(id, peer) {
-			l.freshened = now
-			l.update(peer.addresses, true)
-		}
-	case connectivity.Connecting:
-		if l.hangs(time.Now(), hangTimeout+time.Duration(l.slowDial.Load())) {
-			l.update(peer.addresses, true)
-		}
-	case connectivity.Idle, connectivity.Shutdown: // the call will connect
-	}
-	return failed
 }
 
 // Keep drops every peer that is not wanted.
@@ -405,11 +399,14 @@ func (p *Pool) Keep(wanted func(pki.ID) bool) {
 	p.keep(func(id pki.ID, _ use, _ *peerConn) bool { return wanted(id) })
 }
 
-// Sweep closes the connections that have been unused for idle. It keeps the gossip connections of
-// wanted peers, unless they have failed.
+// Sweep closes the connections that have been unused for idle, and the fallbacks that have had their time.
+// It keeps the gossip connections of wanted peers, unless they have failed.
 func (p *Pool) Sweep(idle time.Duration, wanted func(pki.ID) bool) {
 	now := time.Now()
 	p.keep(func(id pki.ID, u use, l *peerConn) bool {
+		if u == forFallback {
+			return l.neededAsFallback(now)
+		}
 		rest := l.idle(now)
 		if u == forGossip && l.conn.GetState() == connectivity.TransientFailure {
 			return rest < failedIdle

@@ -85,17 +85,6 @@ func (r *Registry) CloseCalls(id pki.ID) int {
 	return r.end(func(c *connection) bool { return c.claims.ID == id && c.programs })
 }
 
-// SinceData returns the time since data for an application last arrived from a node. It is huge if none has.
-func (r *Registry) SinceData(id pki.ID) time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var last int64
-	for _, c := range r.peers[id] {
-		last = max(last, c.lastData.Load())
-	}
-	return time.Since(time.Unix(0, last))
-}
-
 // CloseBelow closes a node's connections whose certificate epoch is below minEpoch. Publish the
 // corresponding Trust first, so that no handshake can slip through in between.
 func (r *Registry) CloseBelow(id pki.ID, minEpoch uint64) int {
@@ -130,8 +119,18 @@ func (r *Registry) CloseSilent(count int32) int {
 // lost. No packet can notify the other end, so each [RelayLink] reports its own to the relay, and
 // r.Direct reports the direct ones.
 func (r *Registry) CloseFrom(lost []netip.Addr) int {
+	return r.closeFrom(lost, func(*connection) bool { return true })
+}
+
+// CloseImpatientFrom is like CloseFrom for addresses that may work again. It spares the connections that
+// carry the calls of patient callers, and any member's caller may be one.
+func (r *Registry) CloseImpatientFrom(down []netip.Addr) int {
+	return r.closeFrom(down, func(c *connection) bool { return !c.sent.busy() && !c.busy() })
+}
+
+func (r *Registry) closeFrom(lost []netip.Addr, which func(*connection) bool) int {
 	return r.end(func(c *connection) bool {
-		gone := slices.Contains(lost, hostOf(c.raw.LocalAddr()))
+		gone := slices.Contains(lost, hostOf(c.raw.LocalAddr())) && which(c)
 		if g, ok := c.raw.(*gated); ok && gone && c.relayed() {
 			r.lost = append(r.lost[max(0, len(r.lost)-maxLost):], g)
 		} else if gone {
@@ -139,6 +138,18 @@ func (r *Registry) CloseFrom(lost []netip.Addr) int {
 		}
 		return gone
 	})
+}
+
+// PeersFrom returns the peers to which this node has opened a connection from one of the given addresses.
+func (r *Registry) PeersFrom(local []netip.Addr) (ids []pki.ID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, of := range r.peers {
+		if slices.ContainsFunc(of, func(c *connection) bool { return !c.inbound && slices.Contains(local, hostOf(c.raw.LocalAddr())) }) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // lostVia returns the tickets of the lost connections through a relay. If forget is set, it does so only once.

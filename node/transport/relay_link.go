@@ -222,7 +222,7 @@ type relayConn struct {
 func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 	to := l.Relay.Load()
 	return First(ctx, to.Addresses, func(ctx context.Context, address string) (relayConn, error) {
-		raw, err := l.Config.Dial(ctx, address)
+		raw, err := l.Config.Dial(direct.WithDialLimit(ctx, helloTimeout), address)
 		if err != nil {
 			return relayConn{}, err
 		}
@@ -274,7 +274,7 @@ func (l *RelayLink) pickUpAll(ctx context.Context) {
 func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 	ctx, cancel := context.WithDeadline(ctx, p.expires)
 	defer cancel()
-	raw, err := l.Config.Dial(direct.WithOwnPort(ctx), p.address)
+	raw, err := l.Config.Dial(direct.WithDialLimit(direct.WithOwnPort(ctx), relay.PickupTime), p.address)
 	if err != nil {
 		return
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -47,7 +48,7 @@ const (
 	programStreams = inflight.MaxPerMember + 2*maxOwnCalls
 	maxOwnCalls    = 256 // concurrent calls of g2g's own methods on such a connection
 
-	programPing = 2 * keepaliveMinTime // idle time before a keepalive ping during a call
+	programPing = patience.Ping // idle time before a keepalive ping during a call
 
 	// A registration takes seconds, so a connection that lasts longer has been abandoned.
 	registrationStreams  = 4
@@ -119,9 +120,11 @@ func (c ServerConfig) servesPrograms() bool { return !c.Services.None() || c.Rou
 func NewGossipServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
 	authorizer, recoverer := newAuthorizer(c), recoverer{panics.New(c.Log)}
-	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip}
+	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip, maxAge: c.MaxConnectionAge}
+	pingTimeout := keepaliveTimeout
 	if c.servesPrograms() {
 		creds.calls = c.Calls
+		pingTimeout = backstop - keepaliveTime // Pool.Review closes most connections earlier
 	}
 	options := gossipOptions(c)
 	if c.Services.Stats != nil {
@@ -131,7 +134,7 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 		grpc.Creds(creds),
 		grpc.UnknownServiceHandler(c.unknown),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			MaxConnectionAge: c.MaxConnectionAge, Time: keepaliveTime, Timeout: keepaliveTimeout,
+			MaxConnectionAge: c.MaxConnectionAge, Time: keepaliveTime, Timeout: pingTimeout,
 		}),
 		grpc.ChainUnaryInterceptor(recoverer.unary, c.Registry.traffic.answered, authorizer.unary),
 		grpc.ChainStreamInterceptor(recoverer.stream, authorizer.stream),

@@ -142,8 +142,10 @@ func (c *counted) Read(b []byte) (int, error) {
 	if n > 0 {
 		c.flow.reads.Add(1)
 		c.flow.read.Add(uint64(n))
+		now := time.Now().UnixNano()
+		c.open.lastRead.Store(now)
 		if c.open.programs || c.open.busy() {
-			c.open.lastData.Store(time.Now().UnixNano())
+			c.open.lastData.Store(now)
 		}
 		if c.open.load != nil {
 			c.open.silent.Store(0)

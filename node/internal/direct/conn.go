@@ -161,6 +161,13 @@ func (c *movable) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// Unwrap returns the socket that writes go to.
+func (c *movable) Unwrap() net.Conn {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.out
+}
+
 // Close closes both sockets.
 func (c *movable) Close() error {
 	c.mu.Lock()

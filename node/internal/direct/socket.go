@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/g2g-net/g2g/node/view"
 )
@@ -81,4 +82,17 @@ func DialFrom(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, 
 		_ = d.Control("", "", raw) // after a failure, the dial fails too
 	}
 	return d.DialContext(ctx, "tcp", to.String())
+}
+
+type dialLimitKey struct{}
+
+// WithDialLimit returns a context in which the node's dialer gives each address the given time to connect.
+func WithDialLimit(ctx context.Context, limit time.Duration) context.Context {
+	return context.WithValue(ctx, dialLimitKey{}, limit)
+}
+
+// DialLimit returns the limit that [WithDialLimit] has set, or zero.
+func DialLimit(ctx context.Context) time.Duration {
+	limit, _ := ctx.Value(dialLimitKey{}).(time.Duration)
+	return limit
 }

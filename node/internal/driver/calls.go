@@ -1,10 +1,14 @@
 package driver
 
 import (
+	"context"
 	"time"
+
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -16,8 +20,11 @@ const (
 
 // A Network is how the loop reaches peers. Call and DialSeed block, and run outside the loop.
 type Network struct {
-	// Call makes one of the machine's calls.
-	Call func(gossip.Send) (gossip.Message, error)
+	// Call makes one of the machine's calls, and ignores its timeout.
+	Call func(context.Context, gossip.Send) (gossip.Message, error)
+
+	// Explain adds what is known about the connection to the error of a call.
+	Explain func(to pki.ID, err error) error
 
 	// Classify says how a call that began at the given time failed.
 	Classify func(to pki.ID, begun time.Time, err error) gossip.Failure
@@ -48,8 +55,58 @@ func (l *Loop) work(s gossip.Send) {
 }
 
 func (l *Loop) call(s gossip.Send) {
+	if outlivesTimeout(s) {
+		l.callPastTimeout(s)
+		return
+	}
 	begun := time.Now()
-	resp, err := l.network.Call(s)
+	ctx, cancel := context.WithTimeout(context.Background(), s.Timeout)
+	defer cancel()
+	resp, err := l.network.Call(ctx, s)
+	l.finish(s, begun, resp, err)
+}
+
+// outlivesTimeout reports whether a call goes on after it has failed for lack of time. Every failure leads to
+// a probe or, at a dead peer, to a join, and neither does harm if it arrives late.
+func outlivesTimeout(s gossip.Send) bool {
+	switch s.Request.(type) {
+	case gossip.ProbeRequest, gossip.JoinRequest:
+		return s.Timeout < patience.MaxResponseTime
+	}
+	return false
+}
+
+// callPastTimeout is like call, but also reports a response that arrives after the timeout. Otherwise, the
+// machine could not tell a slow path from a broken one, and would never learn how long to wait.
+func (l *Loop) callPastTimeout(s gossip.Send) {
+	begun := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), patience.MaxResponseTime)
+	defer cancel()
+	counted := make(chan bool, 1)
+	timeout := time.AfterFunc(s.Timeout, func() {
+		waits := !l.Life.Stopping.Reached() && chans.TrySend(l.workers.overdue, struct{}{})
+		if !waits {
+			cancel()
+		}
+		l.finish(s, begun, nil, status.FromContextError(context.DeadlineExceeded).Err())
+		counted <- waits
+	})
+	resp, err := l.network.Call(ctx, s)
+	if timeout.Stop() {
+		l.finish(s, begun, resp, err)
+		return
+	}
+	if <-counted {
+		<-l.workers.overdue
+	}
+	if err == nil {
+		l.Post(func(now time.Time, m *gossip.Machine) { m.ReplyLate(now, s.To, begun) })
+	}
+}
+
+// finish passes the result of a call to the machine.
+func (l *Loop) finish(s gossip.Send, begun time.Time, resp gossip.Message, err error) {
+	err = l.network.Explain(s.To, err)
 	l.workers.end()
 	l.Post(func(now time.Time, m *gossip.Machine) {
 		if err == nil {
@@ -97,10 +154,15 @@ type workers struct {
 	slots chan struct{} // one value per call in flight
 	idle  chan struct{} // one value per idle worker
 	calls chan gossip.Send
+
+	overdue chan struct{} // one value per call that has given up its slot, and waits for a late response
 }
 
 func newWorkers() workers {
-	return workers{slots: make(chan struct{}, maxCalls), idle: make(chan struct{}, maxIdle), calls: make(chan gossip.Send)}
+	return workers{
+		slots: make(chan struct{}, maxCalls), idle: make(chan struct{}, maxIdle), calls: make(chan gossip.Send),
+		overdue: make(chan struct{}, maxCalls),
+	}
 }
 
 // begin takes a slot for a call, and reports whether there was one.

@@ -2,9 +2,11 @@ package inflight
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/pki"
@@ -19,19 +21,52 @@ const Last = "g2g-last"
 
 type dialDeadlineKey struct{}
 
-// TunnelContext returns the context of a tunnel that outlives its dial. [DueWithin] sees the dial's deadline in it.
+// TunnelContext returns the context of a tunnel that outlives its dial. [Deadline] sees the dial's deadline in it.
 func TunnelContext(dial context.Context) (context.Context, context.CancelFunc) {
 	deadline, _ := dial.Deadline()
 	return context.WithCancel(context.WithValue(context.Background(), dialDeadlineKey{}, deadline))
 }
 
-// DueWithin reports whether a call or a dial has less than the given time left.
-func DueWithin(ctx context.Context, d time.Duration) bool {
+// WithDialDeadline returns a context in which [Deadline] is no later than the given time. It does not end then.
+func WithDialDeadline(ctx context.Context, deadline time.Time) context.Context {
+	if earlier := Deadline(ctx); !earlier.IsZero() && earlier.Before(deadline) {
+		return ctx
+	}
+	return context.WithValue(ctx, dialDeadlineKey{}, deadline)
+}
+
+// Deadline returns the deadline of a call or a dial, or the zero time.
+func Deadline(ctx context.Context) time.Time {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline, _ = ctx.Value(dialDeadlineKey{}).(time.Time)
 	}
+	return deadline
+}
+
+// DueWithin reports whether a call or a dial has less than the given time left.
+func DueWithin(ctx context.Context, d time.Duration) bool {
+	deadline := Deadline(ctx)
 	return !deadline.IsZero() && time.Until(deadline) < d
+}
+
+// WaitsForReady reports whether a call with these options waits for a connection instead of failing.
+func WaitsForReady(opts []grpc.CallOption) bool {
+	return slices.Contains(opts, grpc.WaitForReady(true))
+}
+
+type restartKey struct{}
+
+// WithRestart returns the context of a call that may be repeated until it has a response. The node calls restart
+// if the call is stuck on a connection that it has replaced. That can race with the response.
+func WithRestart(ctx context.Context, restart func()) context.Context {
+	return context.WithValue(ctx, restartKey{}, restart)
+}
+
+// Restart returns the function that [WithRestart] has set, or nil.
+func Restart(ctx context.Context) func() {
+	restart, _ := ctx.Value(restartKey{}).(func())
+	return restart
 }
 
 // AttemptKey is the context key of an *Attempt.

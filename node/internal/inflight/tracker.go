@@ -274,9 +274,14 @@ func (c *Call) Connected() {
 // SetPeer records the provider of a forwarded call. If the rule does not allow that peer, it ends the
 // call and returns the reason.
 func (c *Call) SetPeer(id pki.ID) error {
+	return c.SetVerifiedPeer(id, c.rule.tracker.config.ChainOf(id))
+}
+
+// SetVerifiedPeer is like SetPeer, with the chain that the provider has presented in its handshake.
+func (c *Call) SetVerifiedPeer(id pki.ID, chain pki.Chain) error {
 	r := c.rule
 	r.tracker.mu.Lock()
-	c.peer, c.chain = id, r.tracker.config.ChainOf(id)
+	c.peer, c.chain = id, chain
 	why := c.denial()
 	if why == nil {
 		r.tracker.mu.Unlock()

@@ -40,7 +40,7 @@ func (s *Self) checkMembership(chain pki.Chain) error {
 }
 
 // Identify returns what allow lists need to know about a member. If chain is zero, the member must be
-// in the query order. It does not block.
+// in the query order or a last resort. It does not block.
 func (s *Self) Identify(id pki.ID, chain pki.Chain) allow.Member {
 	member := allow.Member{ID: id, Unsynchronized: !s.RolesSynchronized()} // first, so that the roles are not older
 	if chain.IsZero() {

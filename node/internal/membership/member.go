@@ -107,22 +107,25 @@ func (m *Member) Ask(ctx context.Context, s gossip.Send) (gossip.Message, error)
 }
 
 // Call makes one of the machine's calls; see [driver.Network].
-func (s *Self) Call(send gossip.Send) (gossip.Message, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), send.Timeout)
-	defer cancel()
-	m := s.Member()
-	resp, err := m.Ask(ctx, send)
-	return resp, m.Pool.WithHandshakeError(send.To, err)
+func (s *Self) Call(ctx context.Context, send gossip.Send) (gossip.Message, error) {
+	return s.Member().Ask(ctx, send)
+}
+
+// Explain adds the cause of a failed handshake to the error of a gossip call.
+func (s *Self) Explain(to pki.ID, err error) error {
+	return s.Member().Pool.WithHandshakeError(to, err)
 }
 
 // Classify says how a call that began at the given time failed.
 func (s *Self) Classify(to pki.ID, begun time.Time, err error) gossip.Failure {
+	waited := time.Since(begun)
+	timedOut := status.Code(err) == codes.DeadlineExceeded || waited >= gossip.ProbeTimeout // or its dial did
 	switch {
 	case transport.Refused(err):
 		return gossip.Declined
 	case s.Member().Pool.Absent(to, begun):
 		return gossip.Absent
-	case status.Code(err) == codes.DeadlineExceeded && s.Member().Registry.SinceData(to) < time.Since(begun)/2:
+	case timedOut && s.Member().Registry.SinceData(to) < waited/2:
 		return gossip.Congested // not for earlier data, which a peer may have sent just before it failed
 	}
 	return gossip.Unanswered

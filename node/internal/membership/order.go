@@ -27,11 +27,13 @@ const maxCachedServices = 64
 
 // A queryOrder is one published order. It is immutable except for its cache.
 type queryOrder struct {
-	places    []gossip.Place
-	evictedAt map[pki.ID]int64     // of the peers in places that have evaded an eviction; see allow.Member
-	chains    map[pki.ID]pki.Chain // of the peers in places
-	before    map[pki.ID]pki.Chain // the chains of the previous order
-	replaced  chan struct{}        // closed when a newer order is published
+	places      []gossip.Place
+	lastResorts []*LastResort        // sorted by ID
+	dead        []pki.ID             // the other dead peers, sorted
+	evictedAt   map[pki.ID]int64     // of the peers in both lists that have evaded an eviction; see allow.Member
+	chains      map[pki.ID]pki.Chain // of the peers in both lists
+	before      map[pki.ID]pki.Chain // the chains of the previous order
+	replaced    chan struct{}        // closed when a newer order is published
 
 	mu      sync.Mutex
 	serving map[string][]gossip.Place // cached results of providers
@@ -66,11 +68,13 @@ func onlyServing(places []gossip.Place, service string) []gossip.Place {
 	all := lists.Map(places, func(p gossip.Place) order.Place[gossip.Place] {
 		return order.Place[gossip.Place]{Peer: p, Group: p.Rank}
 	})
-	serves := func(p gossip.Place) bool {
-		_, ok := slices.BinarySearch(p.Serves, want.Service)
-		return ok && pki.HasTags(p.Tags, want.Tags)
-	}
-	return lists.Map(order.Only(all, serves), func(p order.Place[gossip.Place]) gossip.Place { return p.Peer })
+	matches := func(p gossip.Place) bool { return serves(p, want) }
+	return lists.Map(order.Only(all, matches), func(p order.Place[gossip.Place]) gossip.Place { return p.Peer })
+}
+
+func serves(p gossip.Place, want pki.Selector) bool {
+	_, ok := slices.BinarySearch(p.Serves, want.Service)
+	return ok && pki.HasTags(p.Tags, want.Tags)
 }
 
 // A publishedOrder holds the current order. Any goroutine may load it, but the event loop owns the
@@ -97,8 +101,8 @@ func (s *Self) Order() []gossip.Place { return s.order.now.Load().places }
 // Serving returns the peers that match a service selector, in query order.
 func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().providers(service) }
 
-// ChainOf returns the chain in the member record of a peer in the query order, or the zero chain. The
-// previous order counts too, because a balancer can still pick from it for a moment.
+// ChainOf returns the chain in the member record of a last resort or a peer in the query order, or the zero
+// chain. The previous order counts too, because a balancer can still pick from it for a moment.
 func (s *Self) ChainOf(id pki.ID) pki.Chain {
 	order := s.order.now.Load()
 	if chain, ok := order.chains[id]; ok {
@@ -116,7 +120,8 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	next, history := newQueryOrder(places), machine.EvictionHistory()
 	next.before = s.order.now.Load().chains
 	learned := s.history.Swap(history) != history
-	for _, p := range places {
+	next.lastResorts, next.dead = s.findLastResorts(now, machine)
+	for _, p := range slices.Concat(places, lists.Map(next.lastResorts, func(r *LastResort) gossip.Place { return r.Place })) {
 		e := machine.Held(p.ID)
 		if e == nil || e.Chain.IsZero() {
 			continue

@@ -57,6 +57,7 @@ type Self struct {
 	contact atomic.Pointer[view.Contact]
 	hosts   atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
 	order   publishedOrder
+	silence silence
 
 	roles             atomic.Pointer[publishedRoles] // never nil
 	rolesSynchronized chan struct{}
@@ -73,7 +74,15 @@ func New(cfg Config) *Self {
 
 // Hooks keeps the snapshots up to date. Other subsystems read them, so these hooks must come first.
 func (s *Self) Hooks() driver.Hooks {
-	return driver.Hooks{Deadline: s.order.deadline, Effects: s.publish, Periodic: s.sweep}
+	return driver.Hooks{Deadline: s.deadline, Effects: s.publish, After: s.review, Periodic: s.sweep, Called: s.noteCall}
+}
+
+func (s *Self) deadline() time.Time {
+	order, review := s.order.deadline(), s.silence.deadline()
+	if order.IsZero() || !review.IsZero() && review.Before(order) {
+		return review
+	}
+	return order
 }
 
 // ID returns the node's ID.
@@ -137,8 +146,8 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		s.publishOrder(now, machine)
 	}
 	for _, event := range effects.Notices {
-		if event.Kind == gossip.KindDead { // if the peer hangs, nothing else would end these calls
-			s.Member().Registry.CloseCalls(event.Peer)
+		if event.Kind == gossip.KindDead {
+			s.declaredDead(now, machine, event.Peer)
 		}
 	}
 	s.contact.Store(machine.Contact())

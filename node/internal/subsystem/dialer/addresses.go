@@ -128,17 +128,26 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 }
 
 // dropLost replaces the connections from the addresses that are no longer in hosts, because TCP would
-// take long to notice. Unless the host has a new address, open calls get one more check to see theirs return.
+// take long to notice. Unless the host has a new address, open calls get one more check to see theirs return,
+// and patient ones continue if only their link is down.
 func (d *Dialer) dropLost(now time.Time, m *membership.Member, hosts []netip.Addr) {
 	own := &d.addresses
 	lost := slices.DeleteFunc(slices.Clone(own.hosts), func(a netip.Addr) bool { return slices.Contains(hosts, a) })
 	if len(lost) > 0 {
 		own.missed = cmp.Or(own.missed, now)
-		defer d.RedialAll()
-		if gained := len(hosts) > len(own.hosts)-len(lost); !gained && now.Sub(own.missed) < interfacesEvery {
+		for _, id := range m.Registry.PeersFrom(lost) { // the others may be direct connections that cannot be replaced
+			defer m.Pool.Redial(id)
+		}
+		gained := len(hosts) > len(own.hosts)-len(lost)
+		if !gained && now.Sub(own.missed) < interfacesEvery {
 			return
 		}
-		m.Registry.CloseFrom(notWorking(lost))
+		removed, down := unusable(systemLinks(), lost)
+		if gained {
+			removed = append(removed, down...)
+		}
+		m.Registry.CloseFrom(removed)
+		m.Registry.CloseImpatientFrom(down)
 	}
 	own.hosts, own.missed = slices.Clone(hosts), time.Time{}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/membership"
@@ -33,7 +34,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Timeout limits a direct connection attempt to one address. One through a proxy takes more round trips.
+// Timeout limits a direct connection attempt to one address, unless the caller allows more. One through a
+// proxy takes more round trips.
 const Timeout, proxyTimeout = time.Second, 5 * time.Second
 
 // maxReachTests limits the concurrent dials that test whether a member is reachable.
@@ -121,7 +123,7 @@ func (d *Dialer) connector(address string) (_ transport.Dialer, proxied bool, er
 		return d.connect, false, err
 	}
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
+		ctx, cancel := context.WithTimeout(ctx, max(proxyTimeout, direct.DialLimit(ctx)))
 		defer cancel()
 		return d.logins.Do(via, address, func() (net.Conn, error) { return outbound.Dial(ctx, d.Dial, via, address) })
 	}, true, nil
@@ -141,7 +143,7 @@ func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return d.Connect(ctx, address)
 	}
-	deadline := time.Now().Add(Timeout)
+	deadline := time.Now().Add(max(Timeout, direct.DialLimit(ctx)))
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	conn, err := dialFirst(ctx, []string{address, address}, func(ctx context.Context, address string) (conn net.Conn, err error) {

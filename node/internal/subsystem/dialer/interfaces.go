@@ -56,12 +56,20 @@ func systemLinks() (links []link) {
 	return links
 }
 
-// notWorking removes the addresses that a working link still has, although hostsOf omits them.
-func notWorking(ips []netip.Addr) []netip.Addr {
-	for _, l := range systemLinks() {
-		ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool { return l.works && slices.Contains(l.ips, ip) })
+// unusable returns those of ips that no link has, and those whose link is down. It omits the addresses that a
+// working link still has, although hostsOf omits them.
+func unusable(links []link, ips []netip.Addr) (removed, down []netip.Addr) {
+	for _, ip := range ips {
+		has := func(l link) bool { return slices.Contains(l.ips, ip) }
+		switch {
+		case slices.ContainsFunc(links, func(l link) bool { return l.works && has(l) }):
+		case slices.ContainsFunc(links, has):
+			down = append(down, ip)
+		default:
+			removed = append(removed, ip)
+		}
 	}
-	return ips
+	return removed, down
 }
 
 func ipsOf(addresses []net.Addr) (ips []netip.Addr) {

@@ -85,3 +85,12 @@ func TestLinkStateChangesWithoutTheAddresses(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressOfALinkThatIsDownMayReturn(t *testing.T) {
+	up, unplugged, gone := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.1.1"), netip.MustParseAddr("10.0.2.1")
+	links := []link{{"eth0", true, []netip.Addr{up}}, {"eth1", false, []netip.Addr{unplugged}}}
+	removed, down := unusable(links, []netip.Addr{up, unplugged, gone})
+	if !slices.Equal(removed, []netip.Addr{gone}) || !slices.Equal(down, []netip.Addr{unplugged}) {
+		t.Errorf("got %v removed and %v down, want %s and %s", removed, down, gone, unplugged)
+	}
+}

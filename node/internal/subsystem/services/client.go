@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -27,6 +28,7 @@ type providers struct {
 	forward  *proxy.Selection // restricts the providers; nil for a program's connection without an allow list
 	peer     pki.ID           // if set, the connection is to this peer, whatever it serves
 	list     config.AllowList // of a program's connection
+	caller   patience.Caller
 }
 
 // Order returns the virtual query order.
@@ -75,7 +77,7 @@ func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
 	case <-c.services.Life.Ready:
 	case <-c.services.Life.Stopping:
 	}
-	options, err := c.services.dialOptions(providers{services: c.services, forward: &s})
+	options, err := c.services.dialOptions(providers{services: c.services, forward: &s, caller: c.services.callerOf(s.Use)})
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +111,7 @@ func (c providers) Lend(peer pki.ID, addresses []string, reconnect func()) (clie
 // DialOptions returns the options for a program's connection to the providers of a service that list
 // allows. If peer is set, the connection is to that peer alone.
 func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.AllowList) ([]grpc.DialOption, error) {
-	c := providers{services: s, peer: peer, list: list}
+	c := providers{services: s, peer: peer, list: list, caller: s.programCaller()}
 	if check := allow.Of(list).Check; list.IsSet() || !peer.IsZero() {
 		c.forward = &proxy.Selection{Find: proxy.Searches(service, list), Allow: check, Keep: func(p gossip.Place) bool {
 			return (peer.IsZero() || p.ID == peer) && check(s.Calls.Provider(p.ID)) == nil
@@ -166,5 +168,9 @@ func (s *Services) dialOptions(c providers) ([]grpc.DialOption, error) {
 			return nil
 		}
 	}
-	return append(m.Pool.ServiceOptions(check), grpc.WithResolvers(client.NewBuilder(c))), nil
+	options := m.Pool.ServiceOptions(check)
+	if c.caller != patience.Impatient {
+		options = append(options, m.Pool.PatientOptions()...)
+	}
+	return append(options, grpc.WithResolvers(client.NewBuilder(c))), nil
 }

@@ -22,7 +22,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/proxy"
-	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -49,7 +48,12 @@ func (s *Services) Tunnel(ctx context.Context, to proxy.Target) (*proxy.Tunnel, 
 
 // Channel returns the shared connection to a peer of a member. Known are the peer's addresses, if any.
 func (s *Services) Channel(id pki.ID, known []string) grpc.ClientConnInterface {
-	return s.Self.Member().Pool.Channel(id, known, func(ctx context.Context) []string { return s.AddressesOf(ctx, id) })
+	pool, newest := s.Self.Member().Pool, func(ctx context.Context) []string { return s.AddressesOf(ctx, id) }
+	plain := pool.Channel(id, known, newest)
+	if !s.Patient {
+		return plain
+	}
+	return patientChannel{Channel: pool.PatientChannel(id, known, newest), impatient: plain, self: s.Self, peer: id}
 }
 
 // DialContext connects the program to PEER:SERVICE. The connection outlives ctx.
@@ -77,6 +81,11 @@ func (s *Services) lostMembership(ctx context.Context) (err error) {
 	return err
 }
 
+// A redialer is the shared connection to a peer; see [transport.Channel.Reconnect].
+type redialer interface {
+	Reconnect(ctx context.Context, since time.Time) bool
+}
+
 // connect opens a tunnel. It waits for a provider that has just started, which this node may still take
 // for stopped, and which cannot check roles yet.
 func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel, error) {
@@ -87,7 +96,7 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 	absent := func() bool {
 		return time.Since(began) < providerWait && slices.Contains(absences, check.Cause)
 	}
-	if c, ok := to.Via.(*transport.Channel); ok && absent() && c.Reconnect(life, began) {
+	if c, ok := to.Via.(redialer); ok && absent() && c.Reconnect(life, began) {
 		t, check, err = s.Tunnel(life, to)
 	}
 	for pause := firstPause; pause < maxPause && status.Code(err) == codes.Unavailable && (inflight.RequiredRole(err) != "" || listed && absent()); pause += pause / 2 {
@@ -184,7 +193,8 @@ func (s *Services) resolve(ctx context.Context, peer string) (pki.ID, error) {
 // awaitProvider returns once the view has a provider, or after providerWait. In a network larger than
 // the view, it returns at once, because the dial searches.
 func (s *Services) awaitProvider(ctx context.Context, service string) {
-	if len(s.Self.Serving(service)) > 0 {
+	resorts, awaited := providers{services: s, caller: s.programCaller()}.LastResorts(service)
+	if len(s.Self.Serving(service)) > 0 || s.Patient && (awaited || len(resorts) > 0) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, providerWait)

@@ -60,6 +60,7 @@ type Config struct {
 	Registered transport.Services
 	Allow      map[string]config.AllowList
 	Standalone bool
+	Patient    bool
 	Listen     func(network, address string) (net.Listener, error)
 	Dial       transport.Dialer
 

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/patience"
+)
+
+// minConnect is how long a patient call waits for a connection even if its deadline is near. The dial of any
+// other caller fails after this time.
+const minConnect = time.Second
+
+// hold revises the decision about a call that has no provider yet. The call waits for a silent provider only
+// if the node expects it back, and fails in time for its caller to get the reason. The caller holds p.mu.
+func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Decision) balance.Decision {
+	if d.Provider != nil || p.rules.State() == balance.Ready {
+		return d
+	}
+	switch {
+	case p.doubt.awaited && c.attempt != nil:
+	case p.doubt.lastResort:
+		return balance.Decision{}
+	case !d.Wait || p.caller == patience.Impatient || c.attempt == nil:
+		return d
+	}
+	if c.Waiting.IsZero() {
+		c.Waiting = now
+	}
+	until := patience.HoldUntil(c.Waiting, inflight.Deadline(ctx))
+	if first := c.Waiting.Add(minConnect); !p.doubt.awaited && until.Before(first) {
+		until = first
+	}
+	if !now.Before(until) {
+		return balance.Decision{}
+	}
+	if d.Until.IsZero() || until.Before(d.Until) {
+		d.Until = until
+	}
+	d.Wait = true
+	return d
+}
+
+// HasAlternative implements [patience.Owner].
+func (b *branch) HasAlternative() bool {
+	p := b.policy
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.doubt.lastResort && slices.ContainsFunc(p.order, func(other *branch) bool {
+		return other.target.ID != b.target.ID && other.provider.Usable()
+	})
+}
+
+// Redial implements [patience.Owner].
+func (b *branch) Redial() { b.reconnect() }
+
+// owner returns the owner of the branch's connections, or nil unless the caller is patient.
+func (b *branch) owner() patience.Owner {
+	if b.policy.caller == patience.Impatient {
+		return nil
+	}
+	return b
+}

@@ -1,0 +1,199 @@
+package membership
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// This file tracks the peers that have fallen silent, and decides what becomes of the calls to them.
+
+const (
+	// reviewEvery is less than the second between the turns of an idle node, so that each has a review.
+	reviewEvery = 800 * time.Millisecond
+
+	// reviewSoon replaces reviewEvery while calls wait for a peer, so that they continue soon after it returns.
+	reviewSoon = 200 * time.Millisecond
+)
+
+// A LastResort is a peer that gets calls only if no provider in the query order can take them.
+type LastResort struct {
+	gossip.Place
+	patience.Doubt
+	awaited atomic.Bool
+}
+
+// Await has the node probe the peer while the query order stays the same. It does not block.
+func (r *LastResort) Await() { r.awaited.Store(true) }
+
+// silence is the state of the reviews of silent connections. The event loop owns it.
+type silence struct {
+	reviewed time.Time
+	next     time.Time // when the next review is due
+	urgent   bool      // calls wait for a peer
+	failed   time.Time // when a gossip call last failed
+	ended    []pki.ID  // dead peers whose calls the next review ends
+}
+
+// deadline asks for a turn only if a review is urgent, so that an idle node does not wake more often.
+func (s *silence) deadline() time.Time {
+	if !s.urgent {
+		return time.Time{}
+	}
+	return s.next
+}
+
+// LastResorts returns the last resorts that match a service selector.
+func (s *Self) LastResorts(service string) (matching []*LastResort) {
+	want, err := pki.ParseSelector(service)
+	if err != nil {
+		return nil
+	}
+	for _, r := range s.order.now.Load().lastResorts {
+		if serves(r.Place, want) {
+			matching = append(matching, r)
+		}
+	}
+	return matching
+}
+
+// LastResort returns a peer if it is a last resort, and nil otherwise.
+func (s *Self) LastResort(id pki.ID) *LastResort {
+	all := s.order.now.Load().lastResorts
+	if i, ok := slices.BinarySearchFunc(all, id, func(r *LastResort, id pki.ID) int { return r.ID.Compare(id) }); ok {
+		return all[i]
+	}
+	return nil
+}
+
+// GivenUp reports whether a peer is dead or unreachable, and the node does not expect it back.
+func (s *Self) GivenUp(id pki.ID) bool {
+	if r := s.LastResort(id); r != nil {
+		return !r.Recent
+	}
+	_, dead := slices.BinarySearchFunc(s.order.now.Load().dead, id, pki.ID.Compare)
+	return dead
+}
+
+// doubt is [gossip.Machine.Doubted], with what the connections know.
+func (s *Self) doubt(now time.Time, machine *gossip.Machine, e *view.Entry) (patience.Doubt, bool) {
+	d, ok := machine.Doubted(now, e)
+	if m := s.Member(); ok && m != nil && m.Registry.SinceRead(e.ID) < patience.Heard {
+		d.Alive = true
+	}
+	return d, ok
+}
+
+// findLastResorts returns the last resorts for a new order, and the other dead peers, both sorted by ID. It also
+// notes the dead peers that have ceased to be a last resort.
+func (s *Self) findLastResorts(now time.Time, machine *gossip.Machine) (resorts []*LastResort, dead []pki.ID) {
+	for _, r := range s.order.now.Load().lastResorts {
+		e := machine.Held(r.ID)
+		if _, still := machine.Doubted(now, e); !still && e != nil && e.State == view.Dead {
+			s.silence.ended = append(s.silence.ended, r.ID)
+		}
+	}
+	for _, e := range machine.Entries() {
+		if d, ok := s.doubt(now, machine, e); ok {
+			resorts = append(resorts, &LastResort{Doubt: d, Place: gossip.Place{
+				ID: e.ID, Name: e.Name, Rank: order.Unmeasured, Addresses: e.Addresses, Relays: e.Relays,
+				Serves: e.Serves, Offers: e.AllOffers(), Features: e.Features, Tags: pki.TagMap(e.Tags),
+			}})
+		} else if e.State == view.Dead {
+			dead = append(dead, e.ID)
+		}
+	}
+	return resorts, dead
+}
+
+// declaredDead ends the calls that a verdict ends. If the peer hangs, nothing else would.
+func (s *Self) declaredDead(now time.Time, machine *gossip.Machine, id pki.ID) {
+	if _, doubted := machine.Doubted(now, machine.Held(id)); !doubted {
+		s.Member().Registry.CloseCalls(id)
+		return
+	}
+	s.Member().Registry.CloseImpatient(id)
+	s.silence.next = now
+}
+
+func (s *Self) noteCall(now time.Time, _ *gossip.Machine, err error) {
+	if err != nil {
+		s.silence.failed = now
+	}
+}
+
+// review applies the rules of package patience to the connections, and probes the peers that calls wait for.
+func (s *Self) review(now time.Time, machine *gossip.Machine) {
+	m := s.Member()
+	if m == nil || now.Before(s.silence.next) {
+		return
+	}
+	paused := now.Sub(s.silence.reviewed) > 2*patience.Heard
+	deaf := paused || now.Sub(s.silence.failed) < patience.Heard && m.Registry.SinceRead(pki.ID{}) > patience.Heard
+	probe := m.Pool.Review(now, func(id pki.ID, relay string) patience.Path {
+		path := s.pathTo(now, machine, id, relay)
+		path.Deaf = deaf
+		return path
+	})
+	for _, r := range s.order.now.Load().lastResorts {
+		if d, ok := s.doubt(now, machine, machine.Held(r.ID)); !ok || d != r.Doubt {
+			s.order.changed = true
+		}
+		if r.Recent && r.awaited.Load() {
+			probe = append(probe, r.ID)
+		}
+	}
+	s.silence = silence{reviewed: now, next: now.Add(reviewEvery), failed: s.silence.failed}
+	if len(probe) == 0 {
+		return
+	}
+	s.silence.urgent = true
+	s.silence.next = now.Add(reviewSoon)
+	for _, id := range probe {
+		machine.Await(now, id)
+	}
+	s.Loop.Commit()
+}
+
+// pathTo describes the way to a peer, through the relay at an address unless that is empty.
+func (s *Self) pathTo(now time.Time, machine *gossip.Machine, id pki.ID, relay string) (path patience.Path) {
+	e := machine.Held(id)
+	if e == nil {
+		return path
+	}
+	d, doubted := s.doubt(now, machine, e)
+	path.Ended = slices.Contains(s.silence.ended, id)
+	path.Left = e.State == view.Left
+	path.Doubted = doubted
+	path.Awaited = doubted && d.Recent
+	if doubted && d.Dead {
+		path.DiedAt = e.Since
+		path.Vanished = !d.Alive
+	} else if dead := deadRelay(machine, relay); dead != nil {
+		path.Doubted = true
+		path.DiedAt = dead.Since
+		path.Detour = !doubted && len(e.Relays) == 0 ||
+			slices.ContainsFunc(e.Relays, func(r view.Relay) bool { return r.Address != relay && deadRelay(machine, r.Address) == nil })
+	}
+	return path
+}
+
+// deadRelay returns the dead member at a relay's address, or nil. A live relay can have the same address, as
+// pods in two clusters do.
+func deadRelay(machine *gossip.Machine, address string) *view.Entry {
+	if address == "" || machine.RelayName(address) != address {
+		return nil
+	}
+	for _, e := range machine.Entries() {
+		if e.State == view.Dead && slices.Contains(e.Addresses, address) {
+			return e
+		}
+	}
+	return nil
+}

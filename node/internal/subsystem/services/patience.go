@@ -1,0 +1,132 @@
+package services
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/proxy"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// holdPoll is how often a held call to one peer checks on its connection.
+const holdPoll = 50 * time.Millisecond
+
+// programCaller returns the kind of caller that the embedding program is.
+func (s *Services) programCaller() patience.Caller {
+	if s.Patient {
+		return patience.Patient
+	}
+	return patience.Impatient
+}
+
+// callerOf returns the kind of caller that a connection of package proxy is for.
+func (s *Services) callerOf(use proxy.Use) patience.Caller {
+	switch {
+	case use == proxy.ForProgram:
+		return s.programCaller()
+	case use == proxy.ForTest || !s.Settings().Proxy.Patient:
+		return patience.Impatient
+	case use == proxy.ForCalls:
+		return patience.UntilDead
+	}
+	return patience.Patient
+}
+
+// Caller returns the kind of caller that the connection is for.
+func (c providers) Caller() patience.Caller { return c.caller }
+
+// LastResorts returns the doubted providers that the connection may use if it has no other, and whether its
+// calls should wait for one.
+func (c providers) LastResorts(service string) (places []gossip.Place, awaited bool) {
+	resorts := []*membership.LastResort{c.services.Self.LastResort(c.peer)}
+	if c.peer.IsZero() {
+		resorts = c.services.Self.LastResorts(service)
+	}
+	for _, r := range resorts {
+		if r == nil || c.forward != nil && !c.forward.Keep(r.Place) {
+			continue
+		}
+		if c.caller.Tries(r.Doubt) {
+			places = append(places, r.Place)
+		}
+		if c.caller != patience.Impatient {
+			r.Await()
+		}
+		awaited = awaited || c.caller.Awaits(r.Doubt)
+	}
+	return places, awaited
+}
+
+// A patientChannel is the connection of a patient program to one peer.
+type patientChannel struct {
+	*transport.Channel
+	impatient *transport.Channel // for a peer that is not expected back
+	self      *membership.Self
+	peer      pki.ID
+}
+
+// Invoke performs a unary call.
+func (c patientChannel) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if err := c.hold(ctx, opts); err != nil {
+		return err
+	}
+	return c.choose(ctx).Invoke(ctx, method, args, reply, opts...)
+}
+
+// NewStream starts a streaming call.
+func (c patientChannel) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	if err := c.hold(ctx, opts); err != nil {
+		return nil, err
+	}
+	return c.choose(ctx).NewStream(ctx, desc, method, opts...)
+}
+
+// Reconnect implements [redialer].
+func (c patientChannel) Reconnect(ctx context.Context, since time.Time) bool {
+	return c.choose(ctx).Reconnect(ctx, since)
+}
+
+// choose returns the channel for a new call. One to a peer that has been given up should fail fast.
+func (c patientChannel) choose(ctx context.Context) *transport.Channel {
+	if c.self.GivenUp(c.peer) && !c.Connect(ctx) {
+		return c.impatient
+	}
+	return c.Channel
+}
+
+// hold blocks while the peer is silent and may return. If it does not return in time, hold returns an error,
+// unless the call waits for a connection anyway.
+func (c patientChannel) hold(ctx context.Context, opts []grpc.CallOption) error {
+	r := c.self.LastResort(c.peer)
+	if r == nil || !patience.Patient.Awaits(r.Doubt) {
+		return nil
+	}
+	until := patience.HoldUntil(time.Now(), inflight.Deadline(ctx))
+	for ; !c.self.GivenUp(c.peer); r = c.self.LastResort(c.peer) {
+		if r != nil {
+			r.Await()
+		}
+		if usable := r == nil || patience.Patient.Tries(r.Doubt); usable && c.Connect(ctx) {
+			return nil
+		}
+		switch left := time.Until(until); {
+		case left <= 0 && inflight.WaitsForReady(opts):
+			return nil
+		case left <= 0:
+			return status.Errorf(codes.Unavailable, "node %s does not respond", c.peer)
+		case !chans.Sleep(ctx, min(holdPoll, left)):
+			return status.FromContextError(ctx.Err()).Err()
+		}
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package transport
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// This file applies the rules of package patience to connections. gRPC's keepalive timeout is fixed for the
+// life of a connection, so it is only a backstop here.
+
+// backstop is how long gRPC lets a connection be silent. It exceeds patience.Limit by the time that a session
+// may have been idle before an outage began.
+const backstop = patience.Limit + patience.Ping
+
+// PatientOptions returns the dial options that a patient caller adds to [Pool.ServiceOptions]. Its addresses
+// must carry a patience.Owner.
+func (p *Pool) PatientOptions() []grpc.DialOption {
+	return []grpc.DialOption{
+		// gRPC also makes the timeout the socket's TCP_USER_TIMEOUT.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: backstop - programPing}),
+		grpc.WithStatsHandler(callCounter{p.config.Registry}),
+		connectParams(true),
+	}
+}
+
+// A channelOwner owns the connections of a patient [Channel], which is to one peer.
+type channelOwner struct {
+	pool *Pool
+	id   pki.ID
+}
+
+func (channelOwner) HasAlternative() bool { return false }
+
+func (o channelOwner) Redial() { (&Channel{pool: o.pool, id: o.id, use: forPatient}).Reset() }
+
+// Review closes or replaces the silent connections of patient callers, and closes the inbound connections of
+// callers that have vanished. path describes the way to a peer through a relay, which is empty if there is
+// none. Review returns the peers to probe. Only one goroutine may call it, about once a second.
+func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience.Path) (probe []pki.ID) {
+	r := p.config.Registry
+	r.closeAbandoned(now)
+	for _, conns := range r.byOwner() {
+		for i, c := range conns {
+			if p.review(now, c, path, i == len(conns)-1, len(conns) == 1) {
+				probe = append(probe, c.claims.ID)
+			}
+		}
+	}
+	return probe
+}
+
+// review applies the rules to one connection, and reports whether to probe its peer. Only the newest connection
+// of an owner gets new calls.
+func (p *Pool) review(now time.Time, c *connection, path func(pki.ID, string) patience.Path, newest, sole bool) (probe bool) {
+	id, relay := c.claims.ID, ""
+	if c.relayed() {
+		relay = c.via
+	}
+	facts := patience.Facts{Path: path(id, relay), LastRead: c.lastProgress(now), Alternative: c.owner.HasAlternative(), Sole: sole}
+	facts.Busy, facts.LastCall = c.sent.state()
+	answered, replaceable := p.gossipState(id)
+	facts.Answered = answered
+	action := c.watch.Next(now, facts)
+
+	redial := action.Redial && newest && replaceable
+	// gRPC would close a connection without calls itself, but blocks for seconds if it cannot write.
+	if action.End || redial && !c.sent.busy() {
+		c.end()
+	}
+	if redial {
+		c.owner.Redial()
+	}
+	if action.Restart && replaceable {
+		c.sent.restart()
+	}
+	return action.Probe
+}
+
+// gossipState returns when the latest gossip call began that a peer has answered, and whether a new
+// connection to the peer is possible.
+func (p *Pool) gossipState(id pki.ID) (answered time.Time, replaceable bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	peer := p.peers[id]
+	if peer == nil {
+		return time.Time{}, false
+	}
+	return peer.lastAnswer().began, !p.irreplaceable(id, peer)
+}
+
+// lastProgress returns when the connection last showed that it works. A ping can wait long behind an upload,
+// so it counts if the peer acknowledges the upload.
+func (c *connection) lastProgress(now time.Time) time.Time {
+	read := time.Unix(0, c.lastRead.Load())
+	if now.Sub(read) > patience.Heard && sinceAcknowledged(c.socket()) < patience.Heard {
+		c.acknowledged = now
+	}
+	if c.acknowledged.After(read) {
+		return c.acknowledged
+	}
+	return read
+}
+
+// byOwner returns the connections of patient callers, oldest first.
+func (r *Registry) byOwner() map[patience.Owner][]*connection {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	owned := map[patience.Owner][]*connection{}
+	for _, of := range r.peers {
+		for _, c := range of {
+			if c.owner != nil {
+				owned[c.owner] = append(owned[c.owner], c)
+			}
+		}
+	}
+	return owned
+}
+
+// closeAbandoned closes the inbound connections that have not answered gRPC's ping by patience.Limit. It spares
+// those of a caller that has been heard long after they fell silent, because TCP may still be backing off
+// after an outage.
+func (r *Registry) closeAbandoned(now time.Time) {
+	r.end(func(c *connection) bool {
+		silent := time.Unix(0, c.lastRead.Load())
+		if c.load == nil || now.Sub(silent) < patience.Limit || now.After(c.pingedUntil) {
+			return false
+		}
+		return lastRead(r.peers[c.claims.ID]).Sub(silent) < patience.Ping+patience.PingTimeout
+	})
+}
+
+func lastRead(conns []*connection) time.Time {
+	var last int64
+	for _, c := range conns {
+		last = max(last, c.lastRead.Load())
+	}
+	return time.Unix(0, last)
+}
+
+// SinceRead returns the time since anything last arrived from a node, or from any node if id is zero. It is
+// huge if nothing has.
+func (r *Registry) SinceRead(id pki.ID) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !id.IsZero() {
+		return time.Since(lastRead(r.peers[id]))
+	}
+	since := time.Duration(math.MaxInt64)
+	for _, of := range r.peers {
+		since = min(since, time.Since(lastRead(of)))
+	}
+	return since
+}
+
+// SinceData returns the time since data for an application last arrived from a node, or since the node last
+// acknowledged an upload that fills the path. It is huge if neither has happened.
+func (r *Registry) SinceData(id pki.ID) time.Duration {
+	r.mu.Lock()
+	conns := slices.Clone(r.peers[id])
+	r.mu.Unlock()
+	since := time.Duration(math.MaxInt64)
+	for _, c := range conns {
+		since = min(since, time.Since(time.Unix(0, c.lastData.Load())))
+		if c.programs || c.busy() {
+			since = min(since, sinceAcknowledged(c.socket()))
+		}
+	}
+	return since
+}
+
+// CloseImpatient is like [Registry.CloseCalls], but spares the connections of patient callers.
+func (r *Registry) CloseImpatient(id pki.ID) int {
+	return r.end(func(c *connection) bool { return c.claims.ID == id && c.programs && c.owner == nil })
+}
