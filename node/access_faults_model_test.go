@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -20,6 +21,7 @@ var modelFaults = map[string]func(*removalModel, modelRemoval){
 	"restore":              (*removalModel).restoreOlder,
 	"suspension":           (*removalModel).suspend,
 	"restart":              (*removalModel).restart,
+	"outage":               (*removalModel).outage,
 }
 
 func (m *removalModel) withoutFault(r modelRemoval) {
@@ -177,6 +179,24 @@ func (m *removalModel) suspend(r modelRemoval) {
 		}
 		return ""
 	})
+}
+
+// outage applies a removal while the victims are silent and have been declared dead. Patient callers have kept
+// their sessions until then. Each member must end them when it learns of the removal, before the victims return.
+func (m *removalModel) outage(r modelRemoval) {
+	end := m.silence(r.victims...)
+	defer end()
+	m.advance(time.Duration(5+m.random.IntN(10)) * time.Second)
+	r.apply()
+	m.converge(r.victims...)
+	for _, s := range m.sessions {
+		if slices.Contains(r.victims, s.to) && !s.hasEnded() {
+			m.t.Fatalf("%s keeps its session with the silent %s", s.from, s.to)
+		}
+	}
+	m.note("the outage ends")
+	end()
+	m.checkRefused("after an outage", lists.Filter(m.members, (*removalMember).holds)...)
 }
 
 // padGrants signs more grants than one pull returns, so that fetching them takes longer than a broadcast.

@@ -14,12 +14,15 @@ type modelLinks struct {
 	mu     sync.Mutex
 	side   map[string]int           // by IP address; hosts reach only those on the same side
 	frozen map[string]chan struct{} // closed when the host resumes
+	silent map[string]chan struct{} // closed when the host's outage ends
 	conns  map[*modelConn]bool
 	sides  int
 }
 
 func newModelLinks() *modelLinks {
-	return &modelLinks{side: map[string]int{}, frozen: map[string]chan struct{}{}, conns: map[*modelConn]bool{}}
+	return &modelLinks{
+		side: map[string]int{}, frozen: map[string]chan struct{}{}, silent: map[string]chan struct{}{}, conns: map[*modelConn]bool{},
+	}
 }
 
 func hostPart(address string) string {
@@ -100,6 +103,17 @@ func (l *modelLinks) freeze(tn *testNode) (resume func()) {
 	return sync.OnceFunc(func() { close(resumed) })
 }
 
+// silence delays everything that members send or receive, as an outage does on connections that survive it.
+func (l *modelLinks) silence(members ...*removalMember) (end func()) {
+	ended := make(chan struct{})
+	l.change(func() {
+		for _, x := range members {
+			l.silent[hostPart(x.cfg.Gossip.Listen)] = ended
+		}
+	})
+	return sync.OnceFunc(func() { close(ended) })
+}
+
 type modelListener struct {
 	net.Listener
 	links *modelLinks
@@ -124,9 +138,12 @@ type modelConn struct {
 func (c *modelConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.links.mu.Lock()
-	resumed := c.links.frozen[c.host]
+	pauses := []chan struct{}{c.links.frozen[c.host], c.links.silent[c.host], c.links.silent[c.peer]}
 	c.links.mu.Unlock()
-	if resumed != nil {
+	for _, resumed := range pauses {
+		if resumed == nil {
+			continue
+		}
 		select {
 		case <-resumed:
 		case <-c.closed:

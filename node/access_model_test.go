@@ -69,10 +69,11 @@ func TestAccessModel(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
 	seeds := *modelSeeds
+	removalSeeds := max(3*seeds, uint64(len(modelOpenings)))
 	if testenv.Race {
-		seeds = 1
+		seeds, removalSeeds = 1, 3
 	}
-	for seed := range 3 * seeds {
+	for seed := range removalSeeds {
 		t.Run(fmt.Sprint("removals ", seed), func(t *testing.T) {
 			t.Parallel()
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) { runRemovalModel(nw, seed) })

@@ -26,6 +26,7 @@ import (
 //     calls that member, short of a restore or a new grant;
 //   - a restored node stops once it meets any member that holds the record;
 //   - a node that resumes runs the broadcasts of the new holder, and not those of the former one;
+//   - a session that outlasts an outage ends when its caller learns of the removal;
 //   - a node that restarts does not wait for an evicted peer;
 //   - once the network has settled, exactly the members that the operator intended hold the role.
 //
@@ -37,6 +38,7 @@ type removalModel struct {
 	random  *rand.Rand
 	trace   []string
 	joined  int
+	patient bool     // whether the programs are
 	ran     sync.Map // of handlerRun
 
 	members  []*removalMember
@@ -88,11 +90,14 @@ var modelOpenings = []struct {
 	{3, "remove the role", "crash after a report"},
 	{2, "remove an unseen grant", "none"},
 	{3, "remove the role", "suspension"},
+	{3, "evict a server", "outage"},
+	{2, "narrow", "outage"},
 }
 
 func runRemovalModel(nw *testNetwork, seed uint64) {
 	m := &removalModel{testNetwork: nw, modelLinks: newModelLinks(), backend: nw.backend(), random: rand.New(rand.NewPCG(seed, 74))}
 	defer m.close()
+	m.patient = seed%3 == 0 || seed < uint64(len(modelOpenings)) && modelOpenings[seed].fault == "outage"
 	if seed < uint64(len(modelOpenings)) {
 		opening := modelOpenings[seed]
 		m.build(opening.servers)
@@ -149,6 +154,9 @@ func (m *removalModel) configure(kind string) func(*testNode) {
 		tn.name = fmt.Sprint(kind, "-", m.joined)
 		tn.cfg.Name = tn.name
 		m.attach(tn)
+		if m.patient {
+			patient(tn)
+		}
 		if forwarding(tn); kind == "first" || kind == "delegate" || kind == "server" {
 			routing(m.backend)(tn)
 			tn.cfg.Routes[0].NoHealthCheck = true
@@ -281,6 +289,12 @@ func (m *removalModel) closeSessions() {
 func (s modelSession) carriesData() bool {
 	defer time.AfterFunc(time.Second, func() { _ = s.conn.Close() }).Stop()
 	return s.ping() == nil
+}
+
+// hasEnded reports whether the caller's end of the session has been closed.
+func (s modelSession) hasEnded() bool {
+	timeout := time.AfterFunc(time.Second, func() { _ = s.conn.Close() })
+	return s.ping() != nil && timeout.Stop()
 }
 
 // failedCall makes one call, on conn unless that is nil, and describes its failure.

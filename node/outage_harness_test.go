@@ -1,0 +1,270 @@
+package node
+
+import (
+	"context"
+	"io"
+	"net"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// verdictTime is more than a node takes to declare a silent peer dead.
+const verdictTime = 6 * time.Second
+
+// An outageNetwork has a patient caller with forwards, a provider of the TCP service "echo" and of test.Echo, and
+// a founder that lets the others check their own connectivity.
+type outageNetwork struct {
+	*testNetwork
+	*lossyLinks
+	founder, provider, caller *testNode
+	nodes                     []*testNode
+	served                    atomic.Int32 // open connections at all providers
+	sessions                  []*session
+}
+
+func runOutage(t *testing.T, f func(n *outageNetwork), callerChanges ...func(*testNode)) {
+	t.Helper()
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		n := newOutageNetwork(nw, 0)
+		defer n.close()
+		n.provider = n.addProvider()
+		n.caller = n.addCaller(callerChanges...)
+		n.converge()
+		f(n)
+	})
+}
+
+func newOutageNetwork(nw *testNetwork, seed uint64) *outageNetwork {
+	n := &outageNetwork{testNetwork: nw, lossyLinks: newLossyLinks(seed)}
+	n.founder = nw.startFounder(n.attach)
+	n.nodes = []*testNode{n.founder}
+	return n
+}
+
+func (n *outageNetwork) close() {
+	for _, s := range n.sessions {
+		_ = s.conn.Close()
+	}
+	for _, tn := range n.nodes {
+		tn.kill()
+	}
+	n.advance(3 * never) // for the segments that are still on their way
+}
+
+func (n *outageNetwork) add(changes ...func(*testNode)) *testNode {
+	n.t.Helper()
+	tn := n.joinServer(len(n.nodes), n.founder, append([]func(*testNode){n.attach}, changes...)...)
+	n.nodes = append(n.nodes, tn)
+	return tn
+}
+
+func (n *outageNetwork) addProvider(changes ...func(*testNode)) *testNode {
+	n.t.Helper()
+	tn := n.add(append(changes, withEcho)...)
+	go n.serveEcho(testutil.Must(tn.Listen("echo", Allow("*"))))
+	return tn
+}
+
+func (n *outageNetwork) serveEcho(l net.Listener) {
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		n.served.Add(1)
+		go func() {
+			defer n.served.Add(-1)
+			defer conn.Close()
+			_, _ = io.Copy(conn, conn)
+		}()
+	}
+}
+
+func (n *outageNetwork) addCaller(changes ...func(*testNode)) *testNode {
+	n.t.Helper()
+	return n.add(append([]func(*testNode){local, patient, func(tn *testNode) {
+		tn.cfg.Forwards = []config.Passage{
+			{Service: "echo", Protocol: config.ProtocolTCP, Address: "127.0.0.1:0", Allow: Allow("*")},
+			{Service: "test.Echo", Address: "127.0.0.1:0"},
+		}
+	}}, changes...)...)
+}
+
+func patient(tn *testNode) { tn.editOptions = func(o *Options) { o.Patient = true } }
+
+func impatient(tn *testNode) {
+	tn.editOptions = nil
+	tn.cfg.Proxy.Patient = false
+}
+
+// converge waits until every node can call every other, and none counts as starting.
+func (n *outageNetwork) converge() {
+	n.t.Helper()
+	n.waitFor(time.Minute, "every node has all others in its order", func() bool {
+		return !slices.ContainsFunc(n.nodes, func(tn *testNode) bool { return len(tn.self.Order()) < len(n.nodes)-1 })
+	})
+	n.advance(8 * time.Second)
+}
+
+func (n *outageNetwork) awaitDead(peer *testNode) {
+	n.t.Helper()
+	n.waitFor(2*verdictTime, peer.name+" is dead", func() bool { return n.caller.peer(peer.ID()).State == view.Dead })
+}
+
+// A dialFunc opens a connection to the service "echo".
+type dialFunc func(context.Context) (net.Conn, error)
+
+// tunnels returns the ways in which a node opens a tunnel to the provider.
+func (n *outageNetwork) tunnels(from *testNode) map[string]dialFunc {
+	forward, name := from.Info().Forwards[0], n.provider.name
+	return map[string]dialFunc{
+		"forward":      func(ctx context.Context) (net.Conn, error) { return n.net.Host("127.0.0.1").Dial(ctx, forward) },
+		"dial of any":  func(ctx context.Context) (net.Conn, error) { return from.DialContext(ctx, "tcp", "*:echo") },
+		"dial by name": func(ctx context.Context) (net.Conn, error) { return from.DialContext(ctx, "tcp", name+":echo") },
+	}
+}
+
+// clients returns the ways in which a node calls test.Echo. They are closed when the test ends.
+func (n *outageNetwork) clients(from *testNode) map[string]grpc.ClientConnInterface {
+	forward, client := n.dialForward(from.Info().Forwards[1]), from.newClient("test.Echo")
+	n.t.Cleanup(func() { _, _ = forward.Close(), client.Close() })
+	return map[string]grpc.ClientConnInterface{"gRPC forward": forward, "NewClient": client, "Dial": from.dialPeer(n.provider.name)}
+}
+
+// echoOnce opens a connection and exchanges one byte, within the given time.
+func echoOnce(dial dialFunc, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), within)
+	defer cancel()
+	conn, err := dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	deadline, _ := ctx.Deadline()
+	_ = conn.SetDeadline(deadline)
+	if _, err = conn.Write([]byte{1}); err == nil {
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return err
+}
+
+func callWithin(conn grpc.ClientConnInterface, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), within)
+	defer cancel()
+	return conn.Invoke(ctx, echoUnary, durationpb.New(0), new(durationpb.Duration))
+}
+
+// A session is an open tunnel to the service "echo".
+type session struct {
+	name   string
+	conn   net.Conn
+	echoed atomic.Int64
+	ended  atomic.Pointer[time.Time]
+}
+
+// open starts a session that sends a byte at the given interval.
+func (n *outageNetwork) open(name string, dial dialFunc, every time.Duration) *session {
+	n.t.Helper()
+	conn, err := dial(context.Background())
+	if err != nil {
+		n.t.Fatalf("%s: %v", name, err)
+	}
+	s := &session{name: name, conn: conn}
+	n.sessions = append(n.sessions, s)
+	go func() {
+		for _, err := conn.Write([]byte{1}); err == nil; _, err = conn.Write([]byte{1}) {
+			n.advance(every)
+		}
+	}()
+	go func() {
+		for _, err := conn.Read(make([]byte, 1)); err == nil; _, err = conn.Read(make([]byte, 1)) {
+			s.echoed.Add(1)
+		}
+		s.ended.Store(new(time.Now()))
+	}()
+	n.waitFor(10*time.Second, name+" echoes", func() bool { return s.echoed.Load() > 0 })
+	return s
+}
+
+// openAll starts one busy session in each of the named ways, or in all.
+func (n *outageNetwork) openAll(names ...string) (sessions []*session) {
+	n.t.Helper()
+	for name, dial := range n.tunnels(n.caller) {
+		if len(names) == 0 || slices.Contains(names, name) {
+			sessions = append(sessions, n.open(name, dial, time.Second))
+		}
+	}
+	return sessions
+}
+
+// expectEnded waits for sessions to end, and checks that each does between the two times from now.
+func (n *outageNetwork) expectEnded(sessions []*session, earliest, latest time.Duration) {
+	n.t.Helper()
+	began := time.Now()
+	n.advance(latest)
+	for _, s := range sessions {
+		if at := s.ended.Load(); at == nil {
+			n.t.Errorf("%s: the session is still open after %s", s.name, latest)
+		} else if took := at.Sub(began); took < earliest {
+			n.t.Errorf("%s: the session ended after %s, want at least %s", s.name, took, earliest)
+		}
+	}
+}
+
+// expectWorking checks that sessions carry data within TCP's longest backoff after an outage of 30 s.
+func (n *outageNetwork) expectWorking(sessions []*session) {
+	n.t.Helper()
+	for _, s := range sessions {
+		before := s.echoed.Load()
+		_, _ = s.conn.Write([]byte{1})
+		n.waitFor(time.Minute, s.name+" echoes or ends", func() bool { return s.echoed.Load() > before || s.ended.Load() != nil })
+		if s.ended.Load() != nil {
+			n.t.Errorf("%s: the session was cut", s.name)
+		}
+	}
+}
+
+// attempts returns one function per kind of new call, which makes such a call with a deadline.
+func (n *outageNetwork) attempts() map[string]func(time.Duration) error {
+	all := map[string]func(time.Duration) error{}
+	for name, dial := range n.tunnels(n.caller) {
+		all[name] = func(within time.Duration) error { return echoOnce(dial, within) }
+	}
+	for name, conn := range n.clients(n.caller) {
+		all[name] = func(within time.Duration) error { return callWithin(conn, within) }
+	}
+	return all
+}
+
+// atOnce runs all attempts concurrently, and passes each result to check.
+func atOnce(attempts map[string]func(time.Duration) error, within time.Duration, check func(name string, took time.Duration, err error)) {
+	done := make(chan struct{})
+	for name, attempt := range attempts {
+		go func() {
+			began := time.Now()
+			err := attempt(within)
+			check(name, time.Since(began), err)
+			done <- struct{}{}
+		}()
+	}
+	for range attempts {
+		<-done
+	}
+}
+
+func (n *outageNetwork) expectSuccess(when string, attempts map[string]func(time.Duration) error, within time.Duration) {
+	atOnce(attempts, within, func(name string, _ time.Duration, err error) {
+		if err != nil {
+			n.t.Errorf("%s, %s failed: %v", when, name, err)
+		}
+	})
+}
