@@ -166,7 +166,7 @@ var userLimits = []limitGroup{
 var protocolLimits = []limitGroup{
 	{"Messages", []limit{
 		{"Size of a gossip message, except a query request", wire.MaxMessage, "bytes"},
-		{"Timeout of a gossip RPC", gossip.CallTimeout, ""},
+		{"Timeout of a gossip RPC, unless the path is slow", gossip.CallTimeout, ""},
 		{"Size of a signed payload, such as a member record", pki.MaxPayload, "bytes"},
 		{"Maximum lifetime of a member record", wire.MaxContactLife, ""},
 		{"Minimum heartbeat interval", view.MinPeriod, ""},
