@@ -338,9 +338,12 @@ func TestUnreachableProviderIsALastResort(t *testing.T) {
 					return len(n.caller.Serving("test.Echo")) == 0
 				})
 				testutil.NoError(n.t, callWithin(allowed, time.Second))
-				blocked.Store(nil) // so that only the list keeps the other client out
+				leases := n.caller.self.Member().Pool.Lent()
 				if err := callWithin(other, time.Second); !strings.Contains(fmt.Sprint(err), "no available") {
 					n.t.Errorf("a client whose list excludes the last resort: got %v, want no provider", err)
+				}
+				if n.caller.self.Member().Pool.Lent() > leases {
+					n.t.Error("a client whose list excludes the last resort has tried to connect to it")
 				}
 			}, kind, firewall)
 		})
