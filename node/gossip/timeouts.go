@@ -25,18 +25,21 @@ const (
 type roundTrips struct {
 	slowest  time.Duration // of the recent ones on an open connection; 0 before the first
 	atLeast  time.Duration // what a call that timed out would have needed; 0 after the next response or failure
+	queued   bool          // since such a call, the round trips have needed more than CallTimeout allows for
 	answered time.Time     // when the latest call that got its response in time began
 }
 
-// slowPath reports whether calls take longer than distance alone could explain.
-func (r *roundTrips) slowPath() bool { return r.atLeast > 0 || r.slowest > CallTimeout/2 }
+// slowPath reports whether calls have outlasted their timeouts although the peer was running. A single slow
+// response in time does not count, because it may include a handshake.
+func (r *roundTrips) slowPath() bool { return r.atLeast > 0 || r.queued }
 
 // measure records a round trip.
 func (r *roundTrips) measure(took time.Duration) {
-	if r.slowest > CallTimeout/2 && took < r.slowest/4 {
+	if r.queued && took < r.slowest/4 {
 		r.slowest = took // the queue has drained, and some peers are called too rarely for the decay
 	}
 	r.slowest = max(took, time.Duration(slowDecay*float64(r.slowest)))
+	r.queued = r.slowPath() && ProbeTimeout+2*r.slowest > CallTimeout
 }
 
 // needsFresh reports whether the peer's connection may be dead; see [Send.Fresh].
@@ -51,7 +54,10 @@ func (m *Machine) responseTimeout(id pki.ID) time.Duration {
 	if len(m.Relays(id)) > 0 {
 		timeout += relayExtraTime
 	}
-	return min(timeout, patience.MaxResponseTime)
+	if r.slowPath() {
+		return min(timeout, patience.MaxResponseTime)
+	}
+	return min(timeout, CallTimeout)
 }
 
 // connectTime returns how long a probe needs if it has to connect first, which takes three round trips
