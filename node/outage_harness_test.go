@@ -220,6 +220,15 @@ func (n *outageNetwork) expectEnded(sessions []*session, earliest, latest time.D
 	}
 }
 
+func (n *outageNetwork) expectOpen(sessions []*session) {
+	n.t.Helper()
+	for _, s := range sessions {
+		if s.ended.Load() != nil {
+			n.t.Errorf("%s: the session was cut", s.name)
+		}
+	}
+}
+
 // expectWorking checks that sessions carry data within TCP's longest backoff after an outage of 30 s.
 func (n *outageNetwork) expectWorking(sessions []*session) {
 	n.t.Helper()
@@ -227,10 +236,8 @@ func (n *outageNetwork) expectWorking(sessions []*session) {
 		before := s.echoed.Load()
 		_, _ = s.conn.Write([]byte{1})
 		n.waitFor(time.Minute, s.name+" echoes or ends", func() bool { return s.echoed.Load() > before || s.ended.Load() != nil })
-		if s.ended.Load() != nil {
-			n.t.Errorf("%s: the session was cut", s.name)
-		}
 	}
+	n.expectOpen(sessions)
 }
 
 // attempts returns one function per kind of new call, which makes such a call with a deadline.

@@ -244,6 +244,28 @@ func TestSessionsEndWithAStalledProvider(t *testing.T) {
 	}
 }
 
+// The provider cannot know of the removal, and would serve the sessions on its return.
+func TestRemovedCallerEndsItsSessionsWithASilentProvider(t *testing.T) {
+	parallel(t)
+	for name, remove := range map[string]func(*outageNetwork) error{
+		"eviction": func(n *outageNetwork) error { return n.founder.Evict(n.t.Context(), n.caller.ID(), "stolen") },
+		"role":     func(n *outageNetwork) error { return n.founder.SetRoles(n.t.Context(), Grant{Peer: n.caller.ID()}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runOutage(t, func(n *outageNetwork) {
+				testutil.NoError(n.t, n.founder.SetRoles(n.t.Context(), Grant{Peer: n.caller.ID(), Roles: roleSet("app")}))
+				n.settle()
+				sessions := n.openAll()
+				n.cut(never, n.provider)
+				n.advance(2 * verdictTime)
+				n.expectOpen(sessions)
+				go func() { _ = remove(n) }() // it waits for the provider
+				n.expectEnded(sessions, 0, 3*time.Second)
+			})
+		})
+	}
+}
+
 // A NAT forgets the connection of the sessions, while gossip works.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	runOutage(t, func(n *outageNetwork) {

@@ -52,7 +52,8 @@ type connection struct {
 
 	// Used if it has an owner. Pool.Review owns the last two.
 	sent         sentCalls
-	acknowledged time.Time // see lastProgress
+	aborted      atomic.Pointer[error] // see abort
+	acknowledged time.Time             // see lastProgress
 	watch        patience.Watch
 
 	announced sync.Once // to ServerConfig.Accepted
@@ -121,6 +122,18 @@ func (c *connection) socket() net.Conn {
 
 // end closes the raw connection, which ends all of its gRPC streams.
 func (c *connection) end() { _ = c.raw.Close() }
+
+// abort is like end. If the connection has an owner, its calls fail with the reason, and what the socket has not
+// sent yet is discarded. TCP would otherwise deliver that after an outage, perhaps to a peer that has been removed.
+func (c *connection) abort(reason error) {
+	if c.owner != nil {
+		c.aborted.Store(&reason)
+		if tcp, ok := c.socket().(interface{ SetLinger(int) error }); ok {
+			_ = tcp.SetLinger(0) // fails only for a closed socket
+		}
+	}
+	c.end()
+}
 
 // untrack removes a closed connection from the tracker of calls.
 func (c *connection) untrack() {

@@ -88,13 +88,13 @@ func (r *Registry) CloseCalls(id pki.ID) int {
 // CloseBelow closes a node's connections whose certificate epoch is below minEpoch. Publish the
 // corresponding Trust first, so that no handshake can slip through in between.
 func (r *Registry) CloseBelow(id pki.ID, minEpoch uint64) int {
-	return r.end(func(c *connection) bool { return c.claims.ID == id && c.claims.Epoch < minEpoch })
+	return r.revoke(func(c *connection) bool { return c.claims.ID == id && c.claims.Epoch < minEpoch })
 }
 
 // CloseOut closes the connections, in both directions, of nodes that are evicted according to trust
 // or whose membership has expired. As with CloseBelow, publish trust first.
 func (r *Registry) CloseOut(trust *pki.Trust, now time.Time) int {
-	return r.end(func(c *connection) bool {
+	return r.revoke(func(c *connection) bool {
 		if c.claims.ID.IsZero() {
 			return false // a registration
 		}
@@ -105,7 +105,7 @@ func (r *Registry) CloseOut(trust *pki.Trust, now time.Time) int {
 
 // CloseDisallowed closes the outbound connections whose handshakes would no longer be allowed.
 func (r *Registry) CloseDisallowed() int {
-	return r.end(func(c *connection) bool { return c.allow != nil && c.allow(c.verdict.Load().member.Chain) != nil })
+	return r.revoke(func(c *connection) bool { return c.allow != nil && c.allow(c.verdict.Load().member.Chain) != nil })
 }
 
 // CloseSilent closes the inbound connections that have had calls but no traffic during the last count
@@ -276,8 +276,26 @@ func (r *Registry) verified(cert []byte) (pki.LeafClaims, bool) {
 
 // end removes and closes the matching connections, and returns their number.
 func (r *Registry) end(which func(*connection) bool) int {
-	var ended []*connection
+	ended := r.take(which)
+	for _, c := range ended {
+		c.end()
+	}
+	return len(ended)
+}
+
+// revoke is like end for the connections of peers that have lost access.
+func (r *Registry) revoke(which func(*connection) bool) int {
+	ended := r.take(which)
+	for _, c := range ended {
+		c.abort(errRemoved)
+	}
+	return len(ended)
+}
+
+// take removes and returns the matching connections, which the caller must close.
+func (r *Registry) take(which func(*connection) bool) (ended []*connection) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	for _, of := range r.peers {
 		for _, c := range of {
 			if which(c) {
@@ -288,11 +306,7 @@ func (r *Registry) end(which func(*connection) bool) int {
 	for _, c := range ended {
 		r.remove(c)
 	}
-	r.mu.Unlock()
-	for _, c := range ended {
-		c.end()
-	}
-	return len(ended)
+	return ended
 }
 
 // forget removes a connection that has closed.

@@ -124,7 +124,7 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 	pingTimeout := keepaliveTimeout
 	if c.servesPrograms() {
 		creds.calls = c.Calls
-		pingTimeout = backstop - keepaliveTime // Pool.Review closes most connections earlier
+		pingTimeout = patience.ResumeLimit - keepaliveTime // Pool.Review closes most connections earlier
 	}
 	options := gossipOptions(c)
 	if c.Services.Stats != nil {

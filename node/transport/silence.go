@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"time"
@@ -15,16 +16,19 @@ import (
 // This file applies the rules of package patience to connections. gRPC's keepalive timeout is fixed for the
 // life of a connection, so it is only a backstop here.
 
-// backstop is how long gRPC lets a connection be silent. It exceeds patience.Limit by the time that a session
-// may have been idle before an outage began.
-const backstop = patience.Limit + patience.Ping
+// The errors with which calls fail if this node closes their connection.
+var (
+	errSilent  = errors.New("the peer has stopped responding or making progress")
+	errRemoved = errors.New("the peer is no longer allowed")
+	errOwnLoss = errors.New("this node has lost its membership or a role while the peer was silent")
+)
 
 // PatientOptions returns the dial options that a patient caller adds to [Pool.ServiceOptions]. Its addresses
 // must carry a patience.Owner.
 func (p *Pool) PatientOptions() []grpc.DialOption {
 	return []grpc.DialOption{
-		// gRPC also makes the timeout the socket's TCP_USER_TIMEOUT.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: backstop - programPing}),
+		// gRPC also makes the timeout the socket's TCP_USER_TIMEOUT, which counts from the first lost segment.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: patience.ResumeLimit}),
 		grpc.WithStatsHandler(callCounter{p.config.Registry}),
 		connectParams(true),
 	}
@@ -70,8 +74,12 @@ func (p *Pool) review(now time.Time, c *connection, path func(pki.ID, string) pa
 	action := c.watch.Next(now, facts)
 
 	redial := action.Redial && newest && replaceable
-	// gRPC would close a connection without calls itself, but blocks for seconds if it cannot write.
-	if action.End || redial && !c.sent.busy() {
+	switch {
+	case action.End && facts.Removed:
+		c.abort(errOwnLoss)
+	case action.End:
+		c.abort(errSilent)
+	case redial && !c.sent.busy(): // gRPC would close it too, but blocks for seconds if it cannot write
 		c.end()
 	}
 	if redial {

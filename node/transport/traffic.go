@@ -151,6 +151,9 @@ func (c *counted) Read(b []byte) (int, error) {
 			c.open.silent.Store(0)
 		}
 	}
+	if reason := c.open.aborted.Load(); err != nil && reason != nil {
+		err = *reason
+	}
 	return n, err
 }
 

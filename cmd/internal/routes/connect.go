@@ -7,6 +7,7 @@ import (
 	"io"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -87,7 +88,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	isolated := slices.IndexFunc(p.Self.Status.Findings, func(f api.FindingView) bool { return f.Kind == health.Isolated })
 	if isolated >= 0 && slices.Contains([]health.Cause{health.CauseNoProvider, health.CauseUnreachable, health.CauseRelay}, c.Cause) {
 		f := p.Self.Status.Findings[isolated]
-		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, f.Message), Hint: f.Advice, Code: cli.ExitUnreachable}
+		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, strings.TrimPrefix(f.Message, "the node is isolated: ")), Hint: f.Advice, Code: cli.ExitUnreachable}
 	}
 	if c.Cause != "" {
 		return connectFailure(c, service, peer)

@@ -39,6 +39,9 @@ type silence struct {
 	urgent   bool      // calls wait for a peer
 	failed   time.Time // when a gossip call last failed
 	ended    []pki.ID  // dead peers whose calls the next review ends
+
+	roles   pki.Roles // this node's, at the last review
+	removed time.Time // when it last lacked its membership, or lost one of those
 }
 
 // deadline asks for a turn only if a review is urgent, so that an idle node does not wake more often.
@@ -136,9 +139,11 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 	}
 	paused := now.Sub(s.silence.reviewed) > 2*patience.Heard
 	deaf := paused || now.Sub(s.silence.failed) < patience.Heard && m.Registry.SinceRead(pki.ID{}) > patience.Heard
+	removed := s.recentlyRemoved(now, machine)
 	probe := m.Pool.Review(now, func(id pki.ID, relay string) patience.Path {
 		path := s.pathTo(now, machine, id, relay)
 		path.Deaf = deaf
+		path.Removed = removed
 		return path
 	})
 	for _, r := range s.order.now.Load().lastResorts {
@@ -149,16 +154,30 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 			probe = append(probe, r.ID)
 		}
 	}
-	s.silence = silence{reviewed: now, next: now.Add(reviewEvery), failed: s.silence.failed}
-	if len(probe) == 0 {
+	s.silence.reviewed = now
+	s.silence.ended = nil
+	s.silence.urgent = len(probe) > 0
+	if !s.silence.urgent {
+		s.silence.next = now.Add(reviewEvery)
 		return
 	}
-	s.silence.urgent = true
 	s.silence.next = now.Add(reviewSoon)
 	for _, id := range probe {
 		machine.Await(now, id)
 	}
 	s.Loop.Commit()
+}
+
+// recentlyRemoved reports whether this node has lost its membership or a role within the time that calls outlast
+// silence. A provider that is silent has not heard of that, and would serve the open sessions when it returns.
+func (s *Self) recentlyRemoved(now time.Time, machine *gossip.Machine) bool {
+	roles := s.RolesOf(s.Member().Chain())
+	lostRole := roles != s.silence.roles && !s.silence.roles.Without(roles).IsZero()
+	if lostRole || machine.Evicted(now) != "" {
+		s.silence.removed = now
+	}
+	s.silence.roles = roles
+	return now.Sub(s.silence.removed) < patience.Limit
 }
 
 // pathTo describes the way to a peer, through the relay at an address unless that is empty.

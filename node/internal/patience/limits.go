@@ -12,6 +12,10 @@ const (
 	// close a silent connection then. TCP's backoff can double an outage, so this covers one of 30 s.
 	Limit = 70 * time.Second
 
+	// ResumeLimit replaces Limit once the two nodes have heard from each other again. It allows for the time that
+	// a session may have been idle before the outage began.
+	ResumeLimit = Limit + Ping
+
 	// Ping is how long a connection with open calls is silent before gRPC pings it. PingTimeout is how long
 	// the answer may take if the caller is not patient, or has an alternative.
 	Ping        = 20 * time.Second

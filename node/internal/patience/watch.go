@@ -34,6 +34,7 @@ type Path struct {
 	DiedAt   time.Time // when it or that relay was declared dead; zero unless one of them is
 	Vanished bool      // it is dead, and nothing arrives from it
 	Detour   bool      // only the relay is dead, and the peer has another
+	Removed  bool      // this node has recently lost its membership or a role, which a silent peer cannot know
 	Deaf     bool      // this node has lost its own link, or was paused
 }
 
@@ -124,7 +125,8 @@ func (w *Watch) observe(now time.Time, f Facts) {
 func (w *Watch) ends(now time.Time, f Facts) bool {
 	s := &w.silence
 	elsewhere := (f.Alternative || f.Detour) && now.Sub(w.alone) >= settle
-	if f.Ended || f.DiedAt.After(s.began) && elsewhere {
+	lostAccess := f.Removed && !f.DiedAt.IsZero()
+	if f.Ended || lostAccess || f.DiedAt.After(s.began) && elsewhere {
 		return true
 	}
 	if s.pinged.IsZero() || now.Sub(s.pinged) < PingTimeout {
@@ -139,7 +141,7 @@ func (w *Watch) ends(now time.Time, f Facts) bool {
 		return true // only this connection is broken
 	case !s.over.IsZero():
 		// TCP doubles its pauses, so two more retransmissions take up to three times as long as the outage did.
-		return now.Sub(s.over) >= 3*s.over.Sub(s.began)
+		return now.Sub(s.over) >= 3*s.over.Sub(s.began) || now.Sub(s.pinged) >= ResumeLimit-Ping
 	}
 	return now.Sub(s.pinged) >= Limit-Ping
 }
