@@ -83,13 +83,14 @@ type comparison struct {
 // 30 s, loses packets or queues them. g2g must cut no session, and fail hardly more calls. A second caller is not
 // patient, which shows what the false verdicts would cost. Run with -v for the figures.
 func TestLinksCompareWithTCP(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	total := new(comparison)
 	t.Cleanup(func() {
 		t.Logf("%d impairments, %d verdicts of dead\nplain: %s\npatient: %s\nimpatient: %s",
 			total.impairments.Load(), total.verdicts.Load(), &total.plain, &total.patient, &total.impatient)
 	})
-	for seed := range testenv.ByTier[uint64](1, 4, 30) {
+	for seed := range testenv.ByTier[uint64](0, 4, 30) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			runNetwork(t, 25*time.Millisecond, func(nw *testNetwork) {
 				c := compareWithTCP(nw, seed)
@@ -125,7 +126,7 @@ func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
 	c.plain.run(ctx, &running, dial, call)
 	for from, w := range map[*testNode]*workload{n.caller: &c.patient, hasty: &c.impatient} {
 		conn := from.newClient("test.Echo")
-		defer conn.Close()
+		nw.t.Cleanup(func() { _ = conn.Close() })
 		w.run(ctx, &running, n.tunnels(from)["forward"], func() error { return callWithin(conn, callDeadline) })
 	}
 
@@ -135,7 +136,7 @@ func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
 		return least + time.Duration(random.Int64N(int64(most-least)))
 	}
 	n.advance(5 * time.Second)
-	for i := range testenv.ByTier(3, 6, 6) {
+	for i := range 6 {
 		var length time.Duration
 		switch i % 3 {
 		case 0:

@@ -43,6 +43,7 @@ func TestSessionsOutlastAnOutage(t *testing.T) {
 // The worst time for an outage is just before the ping of an idle session, which TCP then repeats more than
 // 70 s after the last byte.
 func TestIdleSessionOutlastsAnOutage(t *testing.T) {
+	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
 		s := n.open("forward", n.tunnels(n.caller)["forward"], never)
 		n.advance(patience.Ping - time.Second)
@@ -106,6 +107,7 @@ func TestHeldCallsContinueWhenTheProviderReturns(t *testing.T) {
 // A tunnel that is requested just before the verdict need not wait for the next retransmission on the old
 // connection, which comes after 27 s here. A new TCP connection would not.
 func TestTunnelRequestedInAnOutageStartsOver(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	for _, end := range []string{"provider", "caller"} {
 		t.Run(end, func(t *testing.T) {
@@ -121,6 +123,7 @@ func TestTunnelRequestedInAnOutageStartsOver(t *testing.T) {
 }
 
 func TestWaitingForwardGivesUpAfter30Seconds(t *testing.T) {
+	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
 		n.cut(never, n.provider)
 		n.awaitDead(n.provider)
@@ -134,6 +137,7 @@ func TestWaitingForwardGivesUpAfter30Seconds(t *testing.T) {
 
 // Some connections cannot be replaced, such as direct ones whose relay is down.
 func TestLossOfAnUnusedAddressReplacesNoConnection(t *testing.T) {
+	testenv.Long(t)
 	var lost atomic.Bool
 	twoAddresses := func(tn *testNode) {
 		hosts := []netip.Addr{netip.MustParseAddr(hostPart(tn.cfg.Gossip.Listen)), netip.MustParseAddr("192.0.2.1")}
@@ -170,6 +174,7 @@ func TestImpatientSessionsEndAtTheVerdict(t *testing.T) {
 }
 
 func TestSilenceEndsWorkIfThereIsAnAlternative(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	balanced := []string{"forward", "dial of any"}
 	t.Run("from the start", func(t *testing.T) {
@@ -226,6 +231,7 @@ func TestSilenceEndsWorkIfThereIsAnAlternative(t *testing.T) {
 
 // A provider that is known to be of no use gets no patience.
 func TestSessionsEndWithAStalledProvider(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	for _, outage := range []time.Duration{0, 10 * time.Second} {
 		t.Run(fmt.Sprint("after an outage of ", outage), func(t *testing.T) {
@@ -246,6 +252,7 @@ func TestSessionsEndWithAStalledProvider(t *testing.T) {
 
 // The provider cannot know of the removal, and would serve the sessions on its return.
 func TestRemovedCallerEndsItsSessionsWithASilentProvider(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	for name, remove := range map[string]func(*outageNetwork) error{
 		"eviction": func(n *outageNetwork) error { return n.founder.Evict(n.t.Context(), n.caller.ID(), "stolen") },
@@ -268,6 +275,7 @@ func TestRemovedCallerEndsItsSessionsWithASilentProvider(t *testing.T) {
 
 // A NAT forgets the connection of the sessions, while gossip works.
 func TestSilentConnectionIsReplaced(t *testing.T) {
+	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
 		var sessions []*session
 		forget := n.openedBy(func() { sessions = n.openAll() })
@@ -284,6 +292,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 
 // The provider is behind a NAT, and its relay has an outage.
 func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
+	testenv.Long(t)
 	parallel(t)
 	for relays := 1; relays <= 2; relays++ {
 		t.Run(fmt.Sprint(relays, " relays"), func(t *testing.T) {
@@ -315,6 +324,7 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 
 // Nodes that have lost each other reconnect over a path on which a handshake takes several timeouts.
 func TestSlowPathRecovers(t *testing.T) {
+	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
 		n.cut(10*time.Second, n.provider)
 		n.impair(impairment{queue: time.Second}, never, n.provider)

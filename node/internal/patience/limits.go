@@ -16,9 +16,10 @@ const (
 	// a session may have been idle before the outage began.
 	ResumeLimit = Limit + Ping
 
-	// Ping is how long a connection with open calls is silent before gRPC pings it. PingTimeout is how long
-	// the answer may take if the caller is not patient, or has an alternative.
-	Ping        = 20 * time.Second
+	// Ping is how long a connection with open calls is silent before gRPC pings it.
+	Ping = 20 * time.Second
+
+	// PingTimeout is how long the answer may take if the caller is not patient, or has an alternative.
 	PingTimeout = 10 * time.Second
 
 	// Hold is how long a new call waits for a silent provider.

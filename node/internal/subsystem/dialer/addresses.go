@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // Intervals at which this host's addresses are listed. Losing an address makes calls fail, so only
@@ -135,9 +136,7 @@ func (d *Dialer) dropLost(now time.Time, m *membership.Member, hosts []netip.Add
 	lost := slices.DeleteFunc(slices.Clone(own.hosts), func(a netip.Addr) bool { return slices.Contains(hosts, a) })
 	if len(lost) > 0 {
 		own.missed = cmp.Or(own.missed, now)
-		for _, id := range m.Registry.PeersFrom(lost) { // the others may be direct connections that cannot be replaced
-			defer m.Pool.Redial(id)
-		}
+		defer redial(m, m.Registry.PeersFrom(lost)) // the others may have direct connections that cannot be replaced
 		gained := len(hosts) > len(own.hosts)-len(lost)
 		if !gained && now.Sub(own.missed) < interfacesEvery {
 			return
@@ -150,6 +149,12 @@ func (d *Dialer) dropLost(now time.Time, m *membership.Member, hosts []netip.Add
 		m.Registry.CloseImpatientFrom(down)
 	}
 	own.hosts, own.missed = slices.Clone(hosts), time.Time{}
+}
+
+func redial(m *membership.Member, peers []pki.ID) {
+	for _, id := range peers {
+		m.Pool.Redial(id)
+	}
 }
 
 // PlannedAddresses returns the registration addresses of a node that is not running, or nil if a
