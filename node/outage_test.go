@@ -312,7 +312,8 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 				relay := n.nodes[slices.IndexFunc(n.nodes, func(tn *testNode) bool { return tn.Info().Gossip == via })]
 				n.cut(20*time.Second, relay)
 				if relays == 2 {
-					n.expectEnded(sessions, 0, verdictTime)
+					n.awaitDead(relay)
+					n.expectEnded(sessions, -time.Second, time.Second)
 					return
 				}
 				n.advance(20 * time.Second)

@@ -116,7 +116,7 @@ func (w *Watch) observe(now time.Time, f Facts) {
 	} else if s.over.IsZero() && !s.outage.IsZero() && f.Answered.After(s.outage) {
 		s.over = now
 	}
-	if f.Doubted && !f.Alternative && !f.Detour {
+	if f.Doubted && !f.Alternative {
 		w.alone = now
 	}
 }
@@ -124,7 +124,7 @@ func (w *Watch) observe(now time.Time, f Facts) {
 // ends reports whether waiting any longer would only harm the connection's calls.
 func (w *Watch) ends(now time.Time, f Facts) bool {
 	s := &w.silence
-	elsewhere := (f.Alternative || f.Detour) && now.Sub(w.alone) >= settle
+	elsewhere := f.Detour || f.Alternative && now.Sub(w.alone) >= settle
 	lostAccess := f.Removed && !f.DiedAt.IsZero()
 	if f.Ended || lostAccess || f.DiedAt.After(s.began) && elsewhere {
 		return true
