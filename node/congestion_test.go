@@ -22,10 +22,11 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		peak time.Duration
-		lost bool
+		lost bool // the peers stop using each other
+		blip bool // they may do so until the timeouts have adapted
 	}{
 		{name: "within the call timeout", peak: 1500 * time.Millisecond},
-		{name: "beyond the call timeout", peak: 3 * time.Second},
+		{name: "beyond the call timeout", peak: 3 * time.Second, blip: true},
 		{name: "beyond the longest timeout", peak: 10 * time.Second, lost: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -55,6 +56,9 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 					lost := slices.ContainsFunc(tn.events.Ring.Since(time.Hour, time.Now()), func(e admin.Event) bool {
 						return e.Peer == peer.ID() && slices.Contains([]gossip.Kind{gossip.KindUnreached, gossip.KindLate, gossip.KindDead}, e.Kind)
 					})
+					if c.blip {
+						lost = !slices.ContainsFunc(tn.self.Order(), func(p gossip.Place) bool { return p.ID == peer.ID() })
+					}
 					if lost != c.lost {
 						t.Errorf("%s has stopped using %s: got %t, want %t", tn.name, peer.name, lost, c.lost)
 					}

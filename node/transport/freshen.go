@@ -1,12 +1,14 @@
 package transport
 
 import (
+	"context"
 	"errors"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -70,12 +72,20 @@ func (p *Pool) replaceGossip(now time.Time, id pki.ID, peer *pooled) (dropped []
 		peer.swapFallback()
 		peer.conns[forFallback].keptUntil = now.Add(slowHandshakeTimeout)
 		peer.conns[forFallback].doubted = now
+		go retest(peer.conns[forFallback].conn)
 		_ = p.open(id, forGossip, peer) // the next call reports any failure
 	} else {
 		peer.conns[forGossip].update(peer.addresses, true)
 	}
 	peer.conns[forGossip].freshened = now
 	return dropped
+}
+
+// retest gives a connection that gets no more calls the chance to show that it works. Its statistics record the answer.
+func retest(conn *grpc.ClientConn) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience.MaxResponseTime)
+	defer cancel()
+	_, _ = Ping(ctx, conn)
 }
 
 // dialFallback starts a dial that outlives the calls that wait for it, unless there is a fallback already.
