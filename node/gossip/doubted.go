@@ -13,14 +13,18 @@ import (
 // services may work or soon return. That excludes a peer that has exited, stalled or rejected this node, and
 // one that has been dead for patience.Limit. e may be nil.
 func (m *Machine) Doubted(now time.Time, e *view.Entry) (d patience.Doubt, ok bool) {
-	if e == nil || !e.Server() || e.State != view.Dead && (!e.Unreachable || !liveness.Monitored(e)) {
+	if e == nil || !e.Server() {
+		return d, false
+	}
+	d.Dead = e.State == view.Dead
+	unreachable := e.Unreachable && liveness.Monitored(e)
+	if !d.Dead && !unreachable {
 		return d, false
 	}
 	a, since := m.peerState(e.ID), e.Since
 	if e.Unreachable {
 		since = e.UnreachedAt
 	}
-	d.Dead = e.State == view.Dead
 	if d.Dead {
 		since = latest(since, a.working)
 	}

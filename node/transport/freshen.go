@@ -39,7 +39,8 @@ func (p *Pool) freshen(id pki.ID) (dropped []*grpc.ClientConn) {
 	now := time.Now()
 	for _, u := range []use{forPrograms, forPatient, forBulk} {
 		l := peer.conns[u]
-		if l.state() == connectivity.TransientFailure || u == forPatient && l.hangs(now, connectTimeout) {
+		hangs := u == forPatient && l.hangs(now, connectTimeout) // the others give up by themselves
+		if hangs || l.state() == connectivity.TransientFailure {
 			l.update(peer.addresses, true)
 		}
 	}

@@ -194,7 +194,8 @@ func (r *Registry) Relayed() map[pki.ID][]string {
 // only those that this node opened for programs that are not patient.
 func (r *Registry) CloseVia(addresses []string, all bool) int {
 	return r.end(func(c *connection) bool {
-		return (all || c.programs && c.owner == nil) && c.relayed() && slices.Contains(addresses, c.via)
+		impatient := c.programs && c.owner == nil
+		return (all || impatient) && c.relayed() && slices.Contains(addresses, c.via)
 	})
 }
 

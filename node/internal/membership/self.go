@@ -79,7 +79,8 @@ func (s *Self) Hooks() driver.Hooks {
 
 func (s *Self) deadline() time.Time {
 	order, review := s.order.deadline(), s.silence.deadline()
-	if order.IsZero() || !review.IsZero() && review.Before(order) {
+	reviewFirst := !review.IsZero() && review.Before(order)
+	if order.IsZero() || reviewFirst {
 		return review
 	}
 	return order

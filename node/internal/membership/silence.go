@@ -138,11 +138,11 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 		return
 	}
 	paused := now.Sub(s.silence.reviewed) > 2*patience.Heard
-	deaf := paused || now.Sub(s.silence.failed) < patience.Heard && m.Registry.SinceRead(pki.ID{}) > patience.Heard
+	cutOff := now.Sub(s.silence.failed) < patience.Heard && m.Registry.SinceRead(pki.ID{}) > patience.Heard
 	removed := s.recentlyRemoved(now, machine)
 	probe := m.Pool.Review(now, func(id pki.ID, relay string) patience.Path {
 		path := s.pathTo(now, machine, id, relay)
-		path.Deaf = deaf
+		path.Deaf = paused || cutOff
 		path.Removed = removed
 		return path
 	})
@@ -197,8 +197,9 @@ func (s *Self) pathTo(now time.Time, machine *gossip.Machine, id pki.ID, relay s
 	} else if dead := deadRelay(machine, relay); dead != nil {
 		path.Doubted = true
 		path.DiedAt = dead.Since
-		path.Detour = !doubted && len(e.Relays) == 0 ||
-			slices.ContainsFunc(e.Relays, func(r view.Relay) bool { return r.Address != relay && deadRelay(machine, r.Address) == nil })
+		reachable := !doubted && len(e.Relays) == 0
+		works := func(r view.Relay) bool { return r.Address != relay && deadRelay(machine, r.Address) == nil }
+		path.Detour = reachable || slices.ContainsFunc(e.Relays, works)
 	}
 	return path
 }

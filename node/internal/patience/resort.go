@@ -28,5 +28,8 @@ func (c Caller) Tries(d Doubt) bool {
 
 // Awaits reports whether the caller's new calls wait for a connection to the peer.
 func (c Caller) Awaits(d Doubt) bool {
-	return d.Recent && !d.Closed && (c == Patient || c == UntilDead && (d.Alive || !d.Dead))
+	if c == Impatient || !d.Recent || d.Closed {
+		return false
+	}
+	return c == Patient || c.Tries(d)
 }

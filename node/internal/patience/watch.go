@@ -102,7 +102,9 @@ func (w *Watch) observe(now time.Time, f Facts) {
 	if s.called.IsZero() && f.LastCall.After(s.began) {
 		s.called = f.LastCall
 	}
-	if due := s.began.Add(Ping); s.pinged.IsZero() && (f.Busy && now.After(due) || f.LastCall.After(due)) {
+	due := s.began.Add(Ping)
+	busyWhenDue := f.Busy && now.After(due)
+	if s.pinged.IsZero() && (busyWhenDue || f.LastCall.After(due)) {
 		s.pinged = latest(due, f.LastCall) // an idle connection is pinged with its next call
 	}
 	if s.outage.IsZero() && (f.Doubted || f.Deaf) {
@@ -124,9 +126,11 @@ func (w *Watch) observe(now time.Time, f Facts) {
 // ends reports whether waiting any longer would only harm the connection's calls.
 func (w *Watch) ends(now time.Time, f Facts) bool {
 	s := &w.silence
-	elsewhere := f.Detour || f.Alternative && now.Sub(w.alone) >= settle
+	otherProvider := f.Alternative && now.Sub(w.alone) >= settle
+	elsewhere := f.Detour || otherProvider
+	failsOver := elsewhere && f.DiedAt.After(s.began) // a connection that has worked since the verdict stays
 	lostAccess := f.Removed && !f.DiedAt.IsZero()
-	if f.Ended || lostAccess || f.DiedAt.After(s.began) && elsewhere {
+	if f.Ended || lostAccess || failsOver {
 		return true
 	}
 	if s.pinged.IsZero() || now.Sub(s.pinged) < PingTimeout {

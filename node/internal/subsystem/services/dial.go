@@ -194,7 +194,8 @@ func (s *Services) resolve(ctx context.Context, peer string) (pki.ID, error) {
 // the view, it returns at once, because the dial searches.
 func (s *Services) awaitProvider(ctx context.Context, service string) {
 	resorts, awaited := providers{services: s, caller: s.programCaller()}.LastResorts(service)
-	if len(s.Self.Serving(service)) > 0 || s.Patient && (awaited || len(resorts) > 0) {
+	hasSilentProvider := s.Patient && (awaited || len(resorts) > 0) // the dial waits for that one itself
+	if len(s.Self.Serving(service)) > 0 || hasSilentProvider {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, providerWait)

@@ -53,7 +53,10 @@ func (c providers) LastResorts(service string) (places []gossip.Place, awaited b
 		resorts = c.services.Self.LastResorts(service)
 	}
 	for _, r := range resorts {
-		if r == nil || c.forward != nil && !c.forward.Keep(r.Place) {
+		if r == nil {
+			continue
+		}
+		if excluded := c.forward != nil && !c.forward.Keep(r.Place); excluded {
 			continue
 		}
 		if c.caller.Tries(r.Doubt) {
