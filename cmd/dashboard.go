@@ -23,6 +23,8 @@ func connectDashboard(opt *tui.Options, dir string) {
 	if opt.Dir != "" {
 		c.DirFlag = " --dir " + opt.Dir
 	}
-	opt.Name, opt.Dial, opt.ParseFilter = dir, api.TopDial(dir), peerfilter.ForDashboard
+	opt.Name = dir
+	opt.Dial = api.TopDial(dir)
+	opt.ParseFilter = peerfilter.ForDashboard
 	opt.Console = console{inspect.Explainer{Console: c}, members.Actions{Console: c}, settings.TagEditor{Console: c}}
 }

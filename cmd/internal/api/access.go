@@ -98,7 +98,8 @@ func (g grant) allows(id string) bool {
 // covers reports whether g is for the given service or event.
 func (g grant) covers(subject string) bool {
 	return slices.ContainsFunc(g.subjects, func(own string) bool {
-		return own == subject || (own == "on broadcast" || own == "on *") && strings.HasPrefix(subject, "on broadcast")
+		coversBroadcasts := own == "on broadcast" || own == "on *"
+		return own == subject || (coversBroadcasts && strings.HasPrefix(subject, "on broadcast"))
 	})
 }
 
@@ -195,7 +196,13 @@ func narrows(p, old config.Passage) bool {
 		bits, _ := strconv.ParseUint(cmp.Or(p.SocketMode, "0600"), 8, 32) // the rule is valid
 		return bits
 	}
-	return mode(p)&^mode(old) == 0 && (old.Sources == "" || p.Sources != "" && !slices.ContainsFunc(p.Networks(), isNew))
+	if addedBits := mode(p) &^ mode(old); addedBits != 0 {
+		return false
+	}
+	if old.Sources == "" {
+		return true
+	}
+	return p.Sources != "" && !slices.ContainsFunc(p.Networks(), isNew)
 }
 
 // fallbackGains returns who can newly have a query answered because it has lost its own handler, so that
@@ -253,12 +260,15 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 	access := diffAccess(before, after, known)
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
-	name, evicted := c.namer(ctx), c.EvictedMembers(ctx)
+	name := c.namer(ctx)
+	evicted := c.EvictedMembers(ctx)
 	for i, change := range access {
 		access[i].refused = change.Gains && slices.ContainsFunc(evicted, func(m AdmissionView) bool {
-			return m.ID == change.Member && (m.Evicted == nil || !change.rejoined) && known.roleIn(grantsOf(after)[change.Rule], m.ID) == ""
+			refusedByID := m.ID == change.Member && (m.Evicted == nil || !change.rejoined)
+			return refusedByID && known.roleIn(grantsOf(after)[change.Rule], m.ID) == ""
 		})
-		if access[i].Name = name(change.Member); asked(change) {
+		access[i].Name = name(change.Member)
+		if asked(change) {
 			access[i].Print(a)
 		} else {
 			a.Warn("by an earlier change to %s, %s", config.FileName, access[i])

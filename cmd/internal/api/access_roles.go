@@ -41,7 +41,8 @@ func (c *Client) holders(ctx context.Context, a *cli.App, before, after []string
 	}
 	tokens, _ := c.Nominations(ctx)
 	list, _ := c.Admissions(ctx, "")
-	if known = list.Members; len(known) == 0 { // the network was too slow
+	known = list.Members
+	if len(known) == 0 { // the network was too slow
 		for _, peer := range append(p.Peers, p.Self.asPeer) {
 			known = append(known, AdmissionView{ID: peer.ID, Name: peer.Name, RolesView: RolesView{Roles: peer.Roles}})
 		}
@@ -100,7 +101,8 @@ func (h roleHolders) roleIn(g grant, id string) string {
 // changed entry: the old one for a gain, and the new one for a loss. The result is empty if a member
 // already had the access that it would gain.
 func (h roleHolders) qualify(c AccessChange, g grant) []AccessChange {
-	roles, through := Matching(g.entries, IsRole), h.roleIn(g, c.Member)
+	roles := Matching(g.entries, IsRole)
+	through := h.roleIn(g, c.Member)
 	clause := map[bool]string{true: "; already allowed by another entry: ", false: "; still allowed by another entry: "}[c.Gains]
 	switch {
 	case through != "" && c.Gains:
@@ -109,10 +111,12 @@ func (h roleHolders) qualify(c AccessChange, g grant) []AccessChange {
 		c.Keeps = through
 	case IsRole(c.Member) && h != nil:
 		c.holders = h.describe(c.Member)
-		if unaffected := roleHolders(Matching(h.of(c.Member), func(m AdmissionView) bool {
+		unaffected := roleHolders(Matching(h.of(c.Member), func(m AdmissionView) bool {
 			listed := slices.Contains(g.entries, m.ID) // without @TIME, which an evicted ID needs
-			return h.roleIn(g, m.ID) != "" || g.allows(m.ID) && (m.Evicted == nil || !listed)
-		})); len(unaffected) > 0 {
+			allowedDirectly := g.allows(m.ID) && (m.Evicted == nil || !listed)
+			return h.roleIn(g, m.ID) != "" || allowedDirectly
+		}))
+		if len(unaffected) > 0 {
 			c.except = clause + unaffected.String()
 		}
 	case IsRole(c.Member) && len(g.entries) > 0:

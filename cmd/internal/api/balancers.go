@@ -46,7 +46,9 @@ func balancersOf(s *adminpb.Self, peers []PeerView) []BalancerView {
 			v.ResponseMS = &ms
 		}
 		if i := slices.IndexFunc(peers, func(peer PeerView) bool { return peer.ID == v.ID }); i >= 0 {
-			v.Name, v.Group, v.LatencyMS = peers[i].Name, peers[i].Group, peers[i].LatencyMS
+			v.Name = peers[i].Name
+			v.Group = peers[i].Group
+			v.LatencyMS = peers[i].LatencyMS
 		}
 		return v
 	}

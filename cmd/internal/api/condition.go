@@ -186,7 +186,7 @@ func (c Condition) evaluatePeer(p Picture, o *outcome) {
 		return
 	}
 	o.Seen = Describe(peer)
-	o.Met = peer.State == c.state || c.state == Unreachable && peer.Unreachable
+	o.Met = peer.hasState(c.state)
 	if !o.Met {
 		o.Who = []string{peer.Name}
 	}
@@ -195,7 +195,9 @@ func (c Condition) evaluatePeer(p Picture, o *outcome) {
 // evaluateSignatures compares the divergence of each live peer with the bound. An active peer must
 // have a comparable signature; other peers count only if they have one.
 func (c Condition) evaluateSignatures(p Picture, o *outcome) {
-	largest, compared, incomparable := 0.0, 0, 0
+	largest := 0.0
+	compared := 0
+	incomparable := 0
 	for _, peer := range peersIn(p.Peers, StateAlive) {
 		switch {
 		case peer.Distance != nil && *peer.Distance < c.bound:

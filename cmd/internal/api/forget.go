@@ -75,7 +75,9 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 		return []string{text}, nil // a member that did not answer may still list it
 	}
 	failure, _ := errors.AsType[*cli.Failure](err)
-	if failure != nil && failure.Code == cli.ExitNobody || err == nil && peer.Name == text { // a live peer may have taken the name
+	notFound := failure != nil && failure.Code == cli.ExitNobody
+	foundByName := err == nil && peer.Name == text // a live peer may have taken the name of an absent one
+	if notFound || foundByName {
 		if ids := c.absent(ctx, text); len(ids) > 0 {
 			return ids, nil
 		}
@@ -83,7 +85,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 	switch {
 	case err != nil && text == p.Self.Status.Name:
 		return nil, stillRunning(text, StateAlive)
-	case failure != nil && failure.Code == cli.ExitNobody && !members.Complete:
+	case notFound && !members.Complete:
 		return nil, &cli.Failure{
 			Why:  fmt.Errorf("%w, but the search was incomplete: %s", err, members.Gap()),
 			Hint: "try again later, or pass the peer's full ID", Code: cli.ExitUnreachable,

@@ -45,10 +45,12 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 	current := func(m AdmissionView) bool { return m.Name == text || beginsWith(m.ID, text) }
 	found := Matching(known, func(m AdmissionView) bool { return current(m) || slices.Contains(m.FormerNames, text) })
 	members := Matching(found, func(m AdmissionView) bool {
-		return m.State != StateEvicted && m.State != "expired" || beginsWith(m.ID, text)
+		former := m.State == StateEvicted || m.State == "expired"
+		return !former || beginsWith(m.ID, text)
 	})
 	if purpose != ToReinstate && len(members) > 0 {
-		members[0].NameReused, found = len(members) < len(found), members
+		members[0].NameReused = len(members) < len(found)
+		found = members
 	}
 	switch {
 	case len(found) > 1:
@@ -120,7 +122,8 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 		}
 		list, _ = c.admissions(ctx, &adminpb.AdmissionsRequest{Peer: text, Local: true})
 	}
-	if purpose == ToGrant || len(list.Members) == 0 && !slices.ContainsFunc(peers, func(p PeerView) bool { return p.ID == text }) {
+	foundLocally := len(list.Members) > 0 || slices.ContainsFunc(peers, func(p PeerView) bool { return p.ID == text })
+	if purpose == ToGrant || !foundLocally {
 		list, err = c.Admissions(ctx, text)
 	}
 	switch {
@@ -133,10 +136,13 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 	}
 	listed := map[string]bool{}
 	add := func(m AdmissionView) {
-		if m.Name = cmp.Or(m.Name, m.ID); m.ID != "" && !listed[m.ID] {
-			known, listed[m.ID] = append(known, m), true
+		m.Name = cmp.Or(m.Name, m.ID)
+		if m.ID != "" && !listed[m.ID] {
+			known = append(known, m)
+			listed[m.ID] = true
 		}
 	}
+	// The first entry for an ID wins, so admissions override the view, which overrides revocation records.
 	for _, m := range list.Members {
 		add(m)
 	}

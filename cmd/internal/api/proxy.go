@@ -137,9 +137,17 @@ func (p Picture) lastError(service, provider string) *health.Check {
 // can match any provider whose roles are not known.
 func (p Picture) excludes(service string, provider ProviderView) bool {
 	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool { return f.isFor(service) })
-	return len(forwards) > 0 && !provider.Self && !slices.ContainsFunc(forwards, func(f ForwardView) bool {
-		return grant{entries: f.Allow}.allows(provider.ID) ||
-			slices.ContainsFunc(f.Allow, func(entry string) bool { return holds(provider.Roles, entry) || IsRole(entry) && provider.Roles == nil })
+	if len(forwards) == 0 || provider.Self {
+		return false
+	}
+	mayHold := func(entry string) bool {
+		if provider.Roles == nil {
+			return IsRole(entry)
+		}
+		return holds(provider.Roles, entry)
+	}
+	return !slices.ContainsFunc(forwards, func(f ForwardView) bool {
+		return grant{entries: f.Allow}.allows(provider.ID) || slices.ContainsFunc(f.Allow, mayHold)
 	})
 }
 

@@ -108,7 +108,9 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 		Asked: reply.GetAsked(), Seen: reply.GetSeen(), Failed: reply.GetFailed(), Instead: reply.GetInstead(), Short: reply.GetShort(),
 	}
 	matching := reply.GetMatching()
-	v.Counted, v.Unanswered, v.UnansweredCount = matching != nil, membersOf(matching.GetUnanswered()), int(matching.GetUnansweredCount())
+	v.Counted = matching != nil
+	v.Unanswered = membersOf(matching.GetUnanswered())
+	v.UnansweredCount = int(matching.GetUnansweredCount())
 	if matching.GetExhaustive() {
 		v.MatchingCount = new(v.Succeeded() + v.UnansweredCount)
 	}

@@ -105,6 +105,11 @@ func InState(peers []PeerView, state string) int { return len(peersIn(peers, sta
 
 func peersIn(peers []PeerView, state string) []PeerView {
 	return Matching(peers, func(p PeerView) bool {
-		return p.Mode != ModeClient && (p.State == state || state == Unreachable && p.Unreachable)
+		return p.Mode != ModeClient && p.hasState(state)
 	})
+}
+
+// hasState reports whether p is in a state. It also accepts Unreachable, which is a flag beside the state.
+func (p PeerView) hasState(state string) bool {
+	return p.State == state || (state == Unreachable && p.Unreachable)
 }

@@ -93,8 +93,10 @@ func (c *Client) Evict(
 		return membershipChangeOf(reply), err
 	}
 	wanted := func(r pki.Ruling) bool {
-		target := req.GetToken() == "" && r.Node.String() == req.GetPeer() || r.Token.String() == req.GetToken()
-		return target && r.Out && (len(r.Kept) == 0 || req.GetKeepOthers())
+		isPeer := req.GetToken() == "" && r.Node.String() == req.GetPeer()
+		isToken := r.Token.String() == req.GetToken()
+		keptAsRequested := len(r.Kept) == 0 || req.GetKeepOthers()
+		return r.Out && (isPeer || isToken) && keptAsRequested
 	}
 	carried := func(r pki.Ruling, earlier RevocationView) bool {
 		return r.Out && req.GetKeepOthers() && earlier.By == req.GetPeer()
@@ -115,7 +117,12 @@ func (c *Client) Evict(
 func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	wanted := func(r pki.Ruling) bool { return !r.Out && r.Node.String() == peer || r.Out && len(r.Kept) > 0 }
+	wanted := func(r pki.Ruling) bool {
+		if r.Out {
+			return len(r.Kept) > 0
+		}
+		return r.Node.String() == peer
+	}
 	carried := func(r pki.Ruling, _ RevocationView) bool { return r.Out || r.Node.String() == peer }
 	reply, err := c.RPC.Vouch(ctx, &adminpb.VouchRequest{Peer: peer, Founder: founder != nil})
 	if err != nil || founder == nil || len(reply.GetPayload()) == 0 {
@@ -163,9 +170,14 @@ func (c *Client) sign(
 	}
 	for _, payload := range asked.GetMorePayloads() {
 		signed, err := signIf(payload, func(r pki.Ruling) bool {
-			return slices.ContainsFunc(listed, func(v RevocationView) bool {
-				return v.Out && (v.ID == r.Node.String() || v.TokenID == r.Token.String()) && carried(r, v)
-			}) || r.Out && r.Token.IsZero() && c.hasRejoined(ctx, r.Node)
+			replacesListed := slices.ContainsFunc(listed, func(v RevocationView) bool {
+				sameSubject := v.ID == r.Node.String() || v.TokenID == r.Token.String()
+				return v.Out && sameSubject && carried(r, v)
+			})
+			if replacesListed {
+				return true
+			}
+			return r.Out && r.Token.IsZero() && c.hasRejoined(ctx, r.Node)
 		})
 		if err != nil {
 			return nil, nil, err

@@ -35,7 +35,8 @@ func (v RolesView) RolesText() string {
 // HasGranted reports whether a member has more than it would without any grants. The first member may
 // grant all roles by default.
 func (v RolesView) HasGranted(first bool) bool {
-	return len(v.Roles) > 0 || len(v.MayGrant) > 0 && (!first || v.MayGrant[0] != pki.AnyRole)
+	grantsByDefault := first && len(v.MayGrant) > 0 && v.MayGrant[0] == pki.AnyRole
+	return len(v.Roles) > 0 || (len(v.MayGrant) > 0 && !grantsByDefault)
 }
 
 // GrantView is a signed record that gives roles to a member or to the members of a token.
@@ -98,19 +99,25 @@ func (c *Client) SetRoles(
 ) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	req.DryRun, req.Founder = false, founder != nil
+	req.DryRun = false
+	req.Founder = founder != nil
 	reply, err := c.RPC.SetRoles(ctx, req)
-	if err != nil || founder == nil || len(reply.GetGrantPayloads()) == 0 && reply.GetUnchanged() {
+	nothingToSign := len(reply.GetGrantPayloads()) == 0 && reply.GetUnchanged()
+	if err != nil || founder == nil || nothingToSign {
 		return membershipChangeOf(reply), err
 	}
 	signed, err := signGrants(founder, reply, previewed, func(g pki.Grant) bool {
 		node, standing := g.Subject(reply.GetSubjectChain())
 		token := cmp.Or(g.Token, standing)
-		subject := !node.IsZero() && node.String() == req.GetPeer() || !token.IsZero() && token.String() == req.GetToken()
-		earlier := req.GetPeer() != "" && g.Token.IsZero() && g.Roles.IsZero() && g.MayGrant.IsZero() // empties another admission
-		return earlier && len(reply.GetGrantPayloads()) > 1 || subject &&
-			(req.GetKeepRoles() || slices.Equal(g.Roles.Names(), req.GetRoles())) &&
-			(req.GetKeepMayGrant() || slices.Equal(g.MayGrant.Names(), req.GetMayGrant()))
+		emptiesOtherAdmission := req.GetPeer() != "" && g.Token.IsZero() && g.Roles.IsZero() && g.MayGrant.IsZero()
+		if emptiesOtherAdmission && len(reply.GetGrantPayloads()) > 1 {
+			return true
+		}
+		isPeer := !node.IsZero() && node.String() == req.GetPeer()
+		isToken := !token.IsZero() && token.String() == req.GetToken()
+		rolesMatch := req.GetKeepRoles() || slices.Equal(g.Roles.Names(), req.GetRoles())
+		mayGrantMatches := req.GetKeepMayGrant() || slices.Equal(g.MayGrant.Names(), req.GetMayGrant())
+		return (isPeer || isToken) && rolesMatch && mayGrantMatches
 	})
 	if err == nil {
 		_, err = c.RPC.SetRoles(ctx, &adminpb.SetRolesRequest{SignedGrants: signed})

@@ -37,7 +37,8 @@ period. To renew the membership, give the node a newer token.`,
 	peers := c.Flags().Bool("peers", false, "also check the certificates of connected peers")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if within < 0 || c.Flags().Changed("within") && within == 0 {
+		explicitZero := c.Flags().Changed("within") && within == 0
+		if within < 0 || explicitZero {
 			return cli.WrongUsage("--within must be greater than zero", "try --within 8h")
 		}
 		p, err := api.Fetch(c.Context(), a)

@@ -58,7 +58,8 @@ func ResolveDir(given, from string) (string, error) {
 // ExpandHome replaces a leading ~ with the user's home directory.
 func ExpandHome(path string) (string, error) {
 	rest, ok := strings.CutPrefix(path, "~")
-	if !ok || rest != "" && !os.IsPathSeparator(rest[0]) {
+	namesUser := rest != "" && !os.IsPathSeparator(rest[0]) // as in ~alice
+	if !ok || namesUser {
 		return path, nil
 	}
 	home, err := os.UserHomeDir()

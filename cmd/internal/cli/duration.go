@@ -33,7 +33,8 @@ func (d *duration) Set(text string) error {
 	}
 	n, errDays := strconv.ParseUint(days, 10, 16) // a larger number could overflow
 	more, err := time.ParseDuration(rest)
-	if errDays != nil || err != nil || found && (strings.ContainsAny(rest, "+-") || more > 1000*Day) {
+	invalidAfterDays := found && (strings.ContainsAny(rest, "+-") || more > 1000*Day)
+	if errDays != nil || err != nil || invalidAfterDays {
 		return errors.New(`expected a duration such as "500ms", "1h30m" or "90d"`)
 	}
 	*d = duration(time.Duration(n)*Day + more)

@@ -37,7 +37,9 @@ func RememberConfig(dir string) {
 // readConfig returns the contents of a configuration file. A missing file is empty.
 func readConfig(dir, name string) ([]byte, error) {
 	path := filepath.Join(dir, name)
-	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
+	info, err := os.Stat(path)
+	irregular := err == nil && !info.Mode().IsRegular()
+	if errors.Is(err, fs.ErrNotExist) || irregular {
 		return nil, nil
 	}
 	f, err := store.OpenFile(path)
@@ -161,6 +163,6 @@ func opensRule(last, left config.Config) bool {
 		return i >= 0 && i < len(last) && left[i].Allow != last[i].Allow
 	}
 	i := len(left.On) - 1
-	return opened(last.Routes, left.Routes) || opened(last.Forwards, left.Forwards) ||
-		i >= 0 && i < len(last.On) && left.On[i].AllowList() != last.On[i].AllowList()
+	handlerOpened := i >= 0 && i < len(last.On) && left.On[i].AllowList() != last.On[i].AllowList()
+	return opened(last.Routes, left.Routes) || opened(last.Forwards, left.Forwards) || handlerOpened
 }

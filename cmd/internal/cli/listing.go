@@ -62,7 +62,8 @@ func (l Listing[T]) table(rows []T, wide bool, terminal int) string {
 			c.Wide, c.Spare = false, 0
 		}
 		cells := Map(rows, c.Cell)
-		unused := cmp.Or(cells...) == "" && (c.Optional || !wide && c.Spare > 0 && len(rows) > 0)
+		spare := !wide && c.Spare > 0 && len(rows) > 0
+		unused := cmp.Or(cells...) == "" && (c.Optional || spare)
 		if !unused && (wide || !c.Wide) {
 			columns = append(columns, filled[T]{c, append([]string{c.Title}, cells...)})
 		}
@@ -70,12 +71,14 @@ func (l Listing[T]) table(rows []T, wide bool, terminal int) string {
 	if !wide {
 		columns = fit(columns, max(terminal, TableWidth))
 	}
-	grid, first := make([][]string, 1+len(rows)), 0
+	grid := make([][]string, 1+len(rows))
+	first := 0
 	for i := range grid {
 		grid[i] = Map(columns, func(c filled[T]) string { return c.cells[i] })
 	}
 	if l.NoHeader {
-		grid, first = grid[1:], 1
+		grid = grid[1:]
+		first = 1
 	}
 	var b strings.Builder
 	for i, line := range align(grid, terminal) {

@@ -44,7 +44,8 @@ func (a *App) GuardService(c *cobra.Command) error {
 	if flag != "" {
 		discards, _ = c.Flags().GetBool(flag) // each of these commands defines its flag
 	}
-	if !discards && name != "serve" || os.Geteuid() != 0 || !a.usesService() {
+	guarded := discards || name == "serve"
+	if !guarded || os.Geteuid() != 0 || !a.usesService() {
 		return nil
 	}
 	files, err := os.ReadDir(ServiceDir)

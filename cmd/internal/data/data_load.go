@@ -220,7 +220,9 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if result.loadedView, err = load.Commit(); err != nil {
 		return err
 	}
-	result.Header, result.Labels, result.Faults = report.Header, report.Labels, []string{}
+	result.Header = report.Header
+	result.Labels = report.Labels
+	result.Faults = []string{}
 	result.LeftOut = cli.NonNil(report.LeftOut)
 	defer noteDuration(a, result.loadedView, o)
 	if o.dryRun {
@@ -279,7 +281,8 @@ func storedColumns(ctx context.Context, d sampleStore, dir string, stored dataVi
 // saveColumnNames saves the order of the columns for later loads. A failure does not undo the load.
 func saveColumnNames(a *cli.App, dir string, h store.Header) {
 	if h.Names == nil {
-		if h.Sample = nil; store.ReadColumns(dir) == nil {
+		h.Sample = nil
+		if store.ReadColumns(dir) == nil {
 			return
 		}
 	}
@@ -295,16 +298,19 @@ func readSamples(
 ) (report dataset.Report, first, varied []float32, err error) {
 	p := a.Progress("loading")
 	defer p.End()
-	n, most := 0, 0
+	n := 0
+	mostDistinct := 0
 	report, err = dataset.Read(input, o, func(sample []float32) error {
-		if n++; n == 1 {
+		n++
+		if n == 1 {
 			first = slices.Clone(sample)
 		} else if n%10_000 == 0 {
 			p.Step("loading: %d samples", n)
 		}
 		if n <= 100 {
-			if distinct := len(slices.Compact(slices.Sorted(slices.Values(sample)))); distinct > most {
-				varied, most = slices.Clone(sample), distinct
+			if distinct := len(slices.Compact(slices.Sorted(slices.Values(sample)))); distinct > mostDistinct {
+				varied = slices.Clone(sample)
+				mostDistinct = distinct
 			}
 		}
 		if err := context.Cause(ctx); err != nil {

@@ -70,7 +70,11 @@ status 5 if the peer is not found.`,
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if *unknown && len(args) != 0 || !*unknown && len(args) != 1 {
+		wantArgs := 1
+		if *unknown {
+			wantArgs = 0
+		}
+		if len(args) != wantArgs {
 			return cli.WrongUsage("expected either one PEER or --unknown", `"g2g data origins" lists the nodes that loaded samples`)
 		}
 		var purged purgedView

@@ -221,7 +221,8 @@ func strictJSON(b []byte, p *publication) error {
 	if q.Count == nil {
 		return errors.New("count is required")
 	}
-	if p.Count = uint64(max(0, *q.Count)); float64(p.Count) != *q.Count {
+	p.Count = uint64(max(0, *q.Count))
+	if float64(p.Count) != *q.Count { // the conversion changes a negative, fractional or huge number
 		return fmt.Errorf("count must be a non-negative integer, got %v", *q.Count)
 	}
 	p.Hash = contentHash(q.Hash)

@@ -227,7 +227,9 @@ func (d *demo) join(ctx context.Context, node *demoNode) error {
 // demoConfig returns the basic settings of a node.
 func demoConfig(name string) config.Config {
 	c := config.Default()
-	c.Name, c.Gossip.Listen, c.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
+	c.Name = name
+	c.Gossip.Listen = "127.0.0.1:0"
+	c.Register.Listen = "127.0.0.1:0"
 	return c
 }
 

@@ -123,8 +123,9 @@ func (n *demoNet) dial(ctx context.Context, from int, address string) (net.Conn,
 
 // held reports whether traffic between two nodes is blocked. The caller holds mu.
 func (n *demoNet) held(a, b int) bool {
-	r, s := n.region(a), n.region(b)
-	return n.cut[a] || n.cut[b] || r != s && (n.apart[r] || n.apart[s])
+	regionA, regionB := n.region(a), n.region(b)
+	partitioned := regionA != regionB && (n.apart[regionA] || n.apart[regionB])
+	return n.cut[a] || n.cut[b] || partitioned
 }
 
 // open waits until neither of two nodes is cut off, or for done.
@@ -153,7 +154,8 @@ func (n *demoNet) cutRegion(region int, cut bool) { n.set(n.apart, region, cut) 
 func (n *demoNet) set(what map[int]bool, i int, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if what[i] = cut; !cut {
+	what[i] = cut
+	if !cut {
 		close(n.healed)
 		n.healed = make(chan struct{})
 	}

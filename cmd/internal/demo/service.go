@@ -132,7 +132,8 @@ func callService(ctx context.Context, conn *grpc.ClientConn) {
 		next := time.Now().Add(callInterval)
 		call, cancel := context.WithTimeout(ctx, 2*time.Second)
 		err := conn.Invoke(call, "/"+demoService+"/Greet", &emptypb.Empty{}, &emptypb.Empty{})
-		if cancel(); status.Code(err) == codes.Unavailable {
+		cancel()
+		if status.Code(err) == codes.Unavailable {
 			return
 		}
 		cli.Pause(ctx, time.Until(next))

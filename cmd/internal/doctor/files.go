@@ -73,10 +73,12 @@ func (d *doctor) lostState() bool {
 // key checks a key file, and reports whether it exists.
 func (d *doctor) key(name string) bool {
 	check := map[string]string{store.IdentityFile: "identity", store.FounderFile: "founder"}[name]
-	there, fine := d.private(name)
-	d.locked = d.locked || !fine && name == store.IdentityFile
-	if !there || !fine {
-		return there
+	exists, usable := d.private(name)
+	if !usable && name == store.IdentityFile {
+		d.locked = true
+	}
+	if !exists || !usable {
+		return exists
 	}
 	id, err := local.KeyID(filepath.Join(d.dir, name))
 	switch {
@@ -95,7 +97,7 @@ func (d *doctor) key(name string) bool {
 
 // private checks a file's owner and mode. It reports whether the file exists, and whether a node
 // would accept it.
-func (d *doctor) private(name string) (there, fine bool) {
+func (d *doctor) private(name string) (exists, usable bool) {
 	path := filepath.Join(d.dir, name)
 	info, err := os.Lstat(path)
 	switch {
@@ -118,13 +120,15 @@ func (d *doctor) private(name string) (there, fine bool) {
 // owned reports whether a file is missing or belongs to the user that runs the node. The node only
 // reads its configuration, so that may belong to another user who shares it.
 func (d *doctor) owned(name string) bool {
-	path, node := filepath.Join(d.dir, name), store.NodeOwner(d.dir).User
+	path := filepath.Join(d.dir, name)
+	node := store.NodeOwner(d.dir).User
 	info, err := os.Stat(path)
 	if err != nil || node == 0 {
 		return true
 	}
 	owner, mode := store.OwnerOf(info), info.Mode().Perm()
-	if owner.User == node || name == store.ConfigFile && (mode&0o004 != 0 || mode&0o040 != 0 && owner.Group != 0) {
+	shared := mode&0o004 != 0 || (mode&0o040 != 0 && owner.Group != 0) // readable by all, or by a group other than root's
+	if owner.User == node || (name == store.ConfigFile && shared) {
 		return true
 	}
 	hint := fmt.Sprintf("chown %d %s", node, cli.ShellWord(path))

@@ -171,18 +171,20 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 // boundAs reports whether listening on wanted can result in the bound address.
 func boundAs(wanted, bound string) bool {
 	host, port, err := net.SplitHostPort(wanted)
-	at, atPort, err2 := net.SplitHostPort(bound)
-	if err != nil || err2 != nil || port != "0" && port != atPort {
+	boundHost, boundPort, boundErr := net.SplitHostPort(bound)
+	portMatches := port == "0" || port == boundPort
+	if err != nil || boundErr != nil || !portMatches {
 		return false
 	}
-	ip, is := net.ParseIP(host), net.ParseIP(at)
+	ip, boundIP := net.ParseIP(host), net.ParseIP(boundHost)
 	switch {
 	case host == "":
-		return is == nil || is.IsUnspecified()
-	case ip == nil: // a name
+		return boundIP == nil || boundIP.IsUnspecified()
+	case ip == nil: // a host name
 		return true
 	}
-	return ip.Equal(is) || ip.IsUnspecified() && is.IsUnspecified()
+	bothWildcards := ip.IsUnspecified() && boundIP.IsUnspecified()
+	return ip.Equal(boundIP) || bothWildcards
 }
 
 // certificate checks the node's certificate, and checks its peers' certificates for clock skew.

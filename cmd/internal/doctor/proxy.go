@@ -16,9 +16,12 @@ import (
 func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
 	if tested, err := node.CheckService(ctx, ""); err == nil && p.Self.Status.Evicted == "" {
 		d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Kind == health.Forward }) // the test is newer
-		p, d.tested = tested, true
+		p = tested
+		d.tested = true
 	}
-	routes, forwards, caveat := p.Self.Routes, p.Self.Forwards, ""
+	routes := p.Self.Routes
+	forwards := p.Self.Forwards
+	caveat := ""
 	if !p.Self.HasRules {
 		if d.unread() {
 			caveat = "; routes added to " + config.FileName + " take effect on restart"

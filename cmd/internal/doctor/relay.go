@@ -62,7 +62,8 @@ func sharedHost(a, b api.RelayView) string {
 	for i, one := range a.Addresses {
 		host, _, _ := net.SplitHostPort(one)
 		ip, err := netip.ParseAddr(host)
-		public := err != nil || ip.IsGlobalUnicast() && !ip.IsPrivate()
+		isName := err != nil
+		public := isName || (ip.IsGlobalUnicast() && !ip.IsPrivate())
 		for j, other := range b.Addresses {
 			if otherHost, _, _ := net.SplitHostPort(other); otherHost == host && (public || i+j == 0) {
 				return host

@@ -117,7 +117,8 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		p.Peers = peerfilter.Select(p.Peers, filters)
 		places := p.Order
 		if len(filters) > 0 {
-			if places = p.Only(func(api.PeerView) bool { return true }); len(places) == 0 {
+			places = p.Only(func(api.PeerView) bool { return true })
+			if len(places) == 0 {
 				return &cli.Failure{
 					Why:  errors.New("no peers in the query order match the filter"),
 					Hint: "run g2g peers to see each peer's tags and roles",
@@ -126,7 +127,8 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 			}
 		}
 		if c.Flags().Changed("service") {
-			if places = p.Serving(*service); len(places) == 0 {
+			places = p.Serving(*service)
+			if len(places) == 0 {
 				return &cli.Failure{
 					Why:  fmt.Errorf("no peer in the query order serves %q", *service),
 					Hint: "run g2g catalog to list the services",

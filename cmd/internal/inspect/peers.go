@@ -205,7 +205,8 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 // watchPeers prints JSON for every snapshot, and the other formats when they change. On a terminal,
 // each table replaces the last.
 func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error {
-	redraw, last := a.Screen && cli.IsTable(f), "none yet"
+	redraw := a.Screen && cli.IsTable(f)
+	last := "none yet"
 	comparedAs := f
 	if redraw {
 		comparedAs = cli.AsWide // a terminal may have room for more columns than a buffer
@@ -221,9 +222,13 @@ func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error
 		case cli.AsLines:
 			return cli.WriteLines(a.Out, peers)
 		}
-		compared, before, after := cli.Map(peers, withoutMeasurements), "", "\n"
+		compared := cli.Map(peers, withoutMeasurements)
+		before := ""
+		after := "\n"
 		if redraw {
-			compared, before, after = peers, cli.ClearScreen, ""
+			compared = peers
+			before = cli.ClearScreen
+			after = ""
 		}
 		var text strings.Builder
 		if err := choice.listing.Write(&text, comparedAs, compared); err != nil || text.String() == last {
@@ -237,7 +242,11 @@ func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error
 
 // withoutMeasurements clears the columns that change all the time in a stable network.
 func withoutMeasurements(p api.PeerView) api.PeerView {
-	p.AgeMS, p.Position, p.Distance, p.LatencyMS, p.P99MS = 0, 0, nil, nil, nil
+	p.AgeMS = 0
+	p.Position = 0
+	p.Distance = nil
+	p.LatencyMS = nil
+	p.P99MS = nil
 	return p
 }
 

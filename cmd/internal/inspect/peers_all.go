@@ -71,7 +71,8 @@ func addRoles(ctx context.Context, node *api.Client, p api.Picture, peers []api.
 		roles[m.ID] = m.Roles
 	}
 	for i, peer := range peers {
-		if peers[i].Roles = cli.NonNil(roles[peer.ID]); roles[peer.ID] == nil {
+		peers[i].Roles = cli.NonNil(roles[peer.ID])
+		if roles[peer.ID] == nil {
 			unknown = append(unknown, peer.Name)
 		}
 	}

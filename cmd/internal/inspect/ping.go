@@ -131,12 +131,15 @@ func summarize(p *api.PingView) {
 			answered = append(answered, *t.RttMS)
 		}
 	}
-	p.Sent, p.Answered = len(p.RoundTrips), len(answered)
+	p.Sent = len(p.RoundTrips)
+	p.Answered = len(answered)
 	if len(answered) == 0 {
 		return
 	}
 	slices.Sort(answered)
-	p.MinMS, p.MedianMS, p.MaxMS = &answered[0], new(median(answered)), &answered[len(answered)-1]
+	p.MinMS = &answered[0]
+	p.MedianMS = new(median(answered))
+	p.MaxMS = &answered[len(answered)-1]
 }
 
 // median returns the median of a sorted, nonempty slice.

@@ -72,7 +72,9 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 
 // StatusFields returns the table of g2g status. It lists the warnings after the node's findings.
 func StatusFields(p api.Picture, warnings ...string) []cli.Field {
-	s, now, pid := p.Self.Status, p.Taken, ""
+	s := p.Self.Status
+	now := p.Taken
+	pid := ""
 	if s.PID != 0 {
 		pid = fmt.Sprint(s.PID)
 	}

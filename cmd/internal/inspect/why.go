@@ -276,7 +276,9 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	}
 	g := p.Groups[i]
 	first, last := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
-	view.LabelMS, view.FromMS, view.ToMS = &g.LabelMS, &first, &last
+	view.LabelMS = &g.LabelMS
+	view.FromMS = &first
+	view.ToMS = &last
 	view.Why = fmt.Sprintf("%s is the mean RTT of %s, ranging from %s to %s",
 		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
 	if i > 0 {

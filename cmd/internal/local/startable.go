@@ -26,7 +26,8 @@ func StartingMembership(ctx context.Context, dir string) Membership {
 	ctx, cancel := context.WithTimeout(ctx, membershipTimeout)
 	defer cancel()
 	m, running, _ := CurrentMembership(ctx, dir)
-	if m.dir = dir; !running {
+	m.dir = dir
+	if !running {
 		return m
 	}
 	if client, err := api.Dial(ctx, dir); err == nil {

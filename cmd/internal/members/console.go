@@ -68,7 +68,9 @@ func (c Actions) Evict(ctx context.Context, id string) (tui.Plan, error) {
 	})
 	plan.Preview += "\nAll members will reject the evicted nodes. To keep those that joined through " + name +
 		", run g2g evict --keep-others instead."
-	plan.Command, plan.Question, plan.Answer = "g2g evict "+id+c.DirFlag, "Type "+name+" to confirm the eviction: ", name
+	plan.Command = "g2g evict " + id + c.DirFlag
+	plan.Question = "Type " + name + " to confirm the eviction: "
+	plan.Answer = name
 	return orNoPlan(plan, err)
 }
 

@@ -125,7 +125,9 @@ func (e eviction) check(canPrompt bool) error {
 
 func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founder *pki.Identity) (result api.MembershipChangeView, err error) {
 	req := e.request(e.keepOthers)
-	req.Reason, req.Reinstate, req.Founder = e.reason, e.reinstate, founder != nil
+	req.Reason = e.reason
+	req.Reinstate = e.reinstate
+	req.Founder = founder != nil
 	var peer api.AdmissionView
 	var names []string // the answers that confirm the eviction
 	if e.token != "" {
@@ -133,7 +135,8 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 		names = []string{req.GetToken()}
 	} else {
 		peer, err = node.Member(ctx, e.peer, api.ToRemove)
-		req.Peer, names = peer.ID, []string{peer.Name, peer.ID}
+		req.Peer = peer.ID
+		names = []string{peer.Name, peer.ID}
 	}
 	if err == nil && e.yes.confirmed {
 		err = e.checkYes(names)
@@ -198,9 +201,13 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 		reportDryRun(a, r)
 		return
 	}
-	what, below, names := r.Name, "that joined through it", ": "+cli.ListFirst(r.Below)
+	what := r.Name
+	below := "that joined through it"
+	names := ": " + cli.ListFirst(r.Below)
 	if r.ID == "" {
-		what, below, names = "token "+r.TokenID, "that joined with it", ""
+		what = "token " + r.TokenID
+		below = "that joined with it"
+		names = ""
 	}
 	switch n := len(r.Below); {
 	case r.ID != "" && r.MemberCount == 0 && e.force:

@@ -111,7 +111,8 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 	earlier := api.Matching(all, func(n api.NominationView) bool {
 		return n.Standing && n.Label == issued.Label && n.TokenID != issued.TokenID
 	})
-	if len(earlier) == 0 || issued.Label == "" && len(issued.Roles) > 0 {
+	mayBeUnrelated := issued.Label == "" && len(issued.Roles) > 0
+	if len(earlier) == 0 || mayBeUnrelated {
 		return
 	}
 	previous := earlier[max(0, slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil }))]

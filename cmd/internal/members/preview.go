@@ -119,6 +119,15 @@ func relayWarnings(ctx context.Context, node *api.Client, preview api.Membership
 		"member, they are cut off, and not even g2g vouch reaches them"}
 }
 
+// printsPreview reports whether the affected members are printed as a table. A user who is asked to
+// confirm sees them even with --quiet.
+func (c change) printsPreview(quiet bool) bool {
+	if c.dryRun {
+		return cli.IsTable(c.format.Value)
+	}
+	return c.asks || !quiet
+}
+
 // showPreview prints the affected members. They are the result of a dry run, and otherwise a message.
 func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 	to := a.Err
@@ -129,7 +138,7 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 		if err := c.review(preview); err != nil {
 			return err
 		}
-	} else if c.dryRun && cli.IsTable(c.format.Value) || !c.dryRun && (c.asks || !a.Quiet) {
+	} else if c.printsPreview(a.Quiet) {
 		format := c.format.Value
 		if !cli.IsTable(format) {
 			format = cli.AsTable

@@ -87,12 +87,14 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 		return err
 	}
 	members = api.Matching(members, func(m api.AdmissionView) bool { return m.HasGranted(false) })
-	now, shared := time.Now(), map[string][]api.AdmissionView{}
+	now := time.Now()
+	shared := map[string][]api.AdmissionView{}
 	for _, m := range members {
 		shared[m.TokenID] = append(shared[m.TokenID], m)
 	}
 	tokens = api.Matching(tokens, func(t api.NominationView) bool {
-		return t.HasGranted(false) && (t.State(now).Usable() || t.Standing && len(shared[t.TokenID]) > 0)
+		hasMembers := t.Standing && len(shared[t.TokenID]) > 0
+		return t.HasGranted(false) && (t.State(now).Usable() || hasMembers)
 	})
 	if !cli.IsTable(format) {
 		return cli.WriteObject(a.Out, format, roleHoldersView{cli.NonNil(members), cli.NonNil(tokens)}, "", nil)
@@ -104,9 +106,11 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 		}
 	}
 	for _, t := range tokens {
-		name, by := strings.TrimSpace("token "+t.Label), nominatorName(t)
+		name := strings.TrimSpace("token " + t.Label)
+		by := nominatorName(t)
 		if joined := shared[t.TokenID]; t.Standing && len(joined) > 0 {
-			name, by = fmt.Sprintf("%s (%s)", name, cli.Count(len(joined), "member")), grantedBy(joined[0])
+			name = fmt.Sprintf("%s (%s)", name, cli.Count(len(joined), "member"))
+			by = grantedBy(joined[0])
 		}
 		rows = append(rows, holder{name, t.TokenID, string(t.State(now)), cli.List(t.Roles), cli.List(t.MayGrant), by})
 	}

@@ -71,10 +71,12 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 		return complete.Roles(a)(c, args, typed)
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if r.roles = args; !c.Flags().Changed("token") && len(args) > 0 {
+		r.roles = args
+		if !c.Flags().Changed("token") && len(args) > 0 {
 			r.peer, r.roles = args[0], args[1:]
 		}
-		r.keepRoles, r.keepMayGrant = !*none && len(r.roles) == 0, !*none && !c.Flags().Changed("may-grant")
+		r.keepRoles = !*none && len(r.roles) == 0
+		r.keepMayGrant = !*none && !c.Flags().Changed("may-grant")
 		r.asks = a.CanPrompt() && !*yes
 		if err := r.check(*none); err != nil {
 			return err
@@ -146,9 +148,10 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 			a.Note("%s is %s, admitted by %s", r.peer, peer.ID, peer.Sponsor())
 		}
 	}
-	if req.Peer = peer.ID; err != nil {
+	if err != nil {
 		return result, err
 	}
+	req.Peer = peer.ID
 	if peer.ID == p.Self.ID && founder == nil && !r.keepRoles && len(r.mayGrant) == 0 {
 		req.KeepMayGrant = true // only an ancestor can change that, and --none must work on the first member
 	}
@@ -172,9 +175,13 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 
 func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
 	var now []string
-	subject, holds, mayGrant := result.Name, "holds ", "may grant "
+	subject := result.Name
+	holds := "holds "
+	mayGrant := "may grant "
 	if r.token != "" {
-		subject, holds, mayGrant = "token "+result.TokenID, "gives ", "lets its members grant "
+		subject = "token " + result.TokenID
+		holds = "gives "
+		mayGrant = "lets its members grant "
 	}
 	if !r.keepRoles {
 		now = append(now, holds+cmp.Or(cli.List(r.roles), "no roles"))

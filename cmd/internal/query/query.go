@@ -106,8 +106,12 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 		if q.Question, err = readPayload(c.Context(), a, *question, fanout.MaxQuestion); err != nil {
 			return err
 		}
-		q.Name, q.Fanout, q.TimeoutMs = cli.FirstArg(args), uint32(*sample), timeout.Milliseconds() //nolint:gosec // checked above
-		q.Links, q.Matching, o.format = o.links, *sample == 0, f.Value
+		q.Name = cli.FirstArg(args)
+		q.Fanout = uint32(*sample) //nolint:gosec // checked above
+		q.TimeoutMs = timeout.Milliseconds()
+		q.Links = o.links
+		q.Matching = *sample == 0
+		o.format = f.Value
 		return api.Call(c.Context(), a, func(node *api.Client) error { return query(c.Context(), a, node, &q, o) })
 	}
 	return c
@@ -194,7 +198,8 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
 		failure := &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
 		dead := slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == fanout.Dead.String() })
-		if dead || v.MatchingCount == nil && v.Coverage == api.Complete {
+		uncounted := v.MatchingCount == nil && v.Coverage == api.Complete
+		if dead || uncounted {
 			failure.Hint = "g2g peers --admitted lists the absent members; run g2g forget for those that will not return"
 		}
 		return failure

@@ -20,7 +20,7 @@ func printQuery(a *cli.App, v api.QueryView, o queryOptions) error {
 	switch {
 	case o.format == asText:
 		return printText(a, v.Answers)
-	case o.format == cli.AsJSON && o.links || o.summary && !cli.IsTable(o.format):
+	case o.links && o.format == cli.AsJSON, o.summary && !cli.IsTable(o.format):
 		return cli.WriteObject(a.Out, o.format, v, "", nil)
 	}
 	absent := slices.Concat(v.Unanswered, otherMissed(v))
@@ -174,7 +174,9 @@ func queryError(v api.QueryView, requireAll bool) error {
 
 // noAnswers returns the error for a query that no node answered.
 func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
-	what, tags, hint := "the query", "", "run g2g peers --all to check the members' states and tags"
+	what := "the query"
+	tags := ""
+	hint := "run g2g peers --all to check the members' states and tags"
 	if q.GetName() != "" {
 		what = fmt.Sprintf("query %q", q.GetName())
 	}
@@ -191,12 +193,14 @@ func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
 	some := func(reason fanout.Reason) bool {
 		return slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == reason.String() })
 	}
+	mayBeMisspelled := !v.Counted && q.GetName() != "" && v.Coverage != api.Partial
+	coverageUnknown := v.Counted && v.Coverage == api.Unknown
 	switch {
 	case some(fanout.Timeout):
 		hint = "if the handler needs more time, increase --timeout"
-	case some(fanout.NoHandler) || !v.Counted && q.GetName() != "" && v.Coverage != api.Partial:
+	case some(fanout.NoHandler) || mayBeMisspelled:
 		hint = "check the spelling of the query's name; g2g handler lists a node's handlers"
-	case len(otherMissed(v)) > 0 || v.Counted && v.Coverage == api.Unknown:
+	case len(otherMissed(v)) > 0 || coverageUnknown:
 		hint = describeCoverage(v, q)
 	}
 	return &cli.Failure{Why: fmt.Errorf("no node%s answered %s%s", tags, what, cause), Hint: hint, Code: cli.ExitNobody}

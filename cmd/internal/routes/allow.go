@@ -122,7 +122,8 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 				Hint: "name the members that keep access with " + command + " MEMBER..., then remove '*' if it is listed", Code: cli.ExitFailed,
 			}
 		}
-		if *list = config.Allow(rest...); len(rest) == 0 {
+		*list = config.Allow(rest...)
+		if len(rest) == 0 {
 			warning = "the allow list is now empty, so no member is allowed"
 		}
 	}

@@ -107,14 +107,19 @@ func connectFailure(c health.Check, service string, peer []string) error {
 	f := &cli.Failure{Why: fmt.Errorf("%s: %s", service, c), Hint: c.Advice, Code: cli.ExitUnreachable}
 	switch named := len(peer) > 0; {
 	case c.Cause == health.CauseNoProvider && named:
-		f.Why, f.Code = fmt.Errorf("no other member that matches %q provides %s", peer[0], service), cli.ExitNobody
+		f.Why = fmt.Errorf("no other member that matches %q provides %s", peer[0], service)
+		f.Code = cli.ExitNobody
 		f.Hint = "run g2g catalog to list the providers, or g2g peers --admitted to see whether the member is absent or evicted"
 	case c.Cause == health.CauseNoProvider:
 		f.Code = cli.ExitNobody
 	case c.Cause == health.CauseProtocol:
-		f.Why, f.Hint, f.Code = fmt.Errorf("%s provides %s over gRPC, not TCP", c.Name, service), "call it through a forward; see g2g forward add", cli.ExitFailed
+		f.Why = fmt.Errorf("%s provides %s over gRPC, not TCP", c.Name, service)
+		f.Hint = "call it through a forward; see g2g forward add"
+		f.Code = cli.ExitFailed
 	case c.Cause == health.CauseExcluded && named:
-		f.Why, f.Hint, f.Code = fmt.Errorf("%s was evicted and has joined again", c.Name), "if you trust it, pass role:NAME or ID@TIME, as in an allow list", cli.ExitRefused
+		f.Why = fmt.Errorf("%s was evicted and has joined again", c.Name)
+		f.Hint = "if you trust it, pass role:NAME or ID@TIME, as in an allow list"
+		f.Code = cli.ExitRefused
 	case c.Cause == health.CauseExcluded, c.Cause == health.CauseDenied:
 		f.Code = cli.ExitRefused
 	}
@@ -158,7 +163,9 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 			}
 		}
 	}()
-	if <-ctx.Done(); errors.Is(context.Cause(ctx), io.EOF) {
+	// The receiver ends ctx with io.EOF when the stream ends normally.
+	<-ctx.Done()
+	if errors.Is(context.Cause(ctx), io.EOF) {
 		return nil
 	}
 	return context.Cause(ctx)

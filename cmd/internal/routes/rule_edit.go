@@ -53,7 +53,8 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 			return cli.WrongUsage("--balance must be call or connection", "")
 		}
 		sources, _ := c.Flags().GetStringSlice("source") // a route has none
-		if r.given.Sources = strings.Join(sources, " "); r.isGiven("allow") {
+		r.given.Sources = strings.Join(sources, " ")
+		if r.isGiven("allow") {
 			r.given.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
 		}
 		added, err := r.rules(nil, services)

@@ -21,7 +21,11 @@ type ruleRequest struct {
 
 // replaces reports whether p takes the place of old, or conflicts with it without --replace.
 func (r ruleRequest) replaces(p, old config.Passage) bool {
-	return p.Name() == old.Name() && (r.kind == config.Route || p.Address == old.Address || r.replace && p.Service == old.Service)
+	if p.Name() != old.Name() {
+		return false
+	}
+	replacesService := r.replace && p.Service == old.Service
+	return r.kind == config.Route || p.Address == old.Address || replacesService
 }
 
 // cleanAddress returns a minimal rule with an address in canonical form. It has sources only if the
@@ -75,9 +79,12 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 // were not given.
 func (r ruleRequest) merge(old config.Passage) config.Passage {
 	p := r.given
-	p.Address, p.Allow = cmp.Or(p.Address, old.Address), replaceList(old.Allow, p.Allow)
+	p.Address = cmp.Or(p.Address, old.Address)
+	p.Allow = replaceList(old.Allow, p.Allow)
 	from, _ := cleanAddress(r.kind, old.Address)
-	if to, _ := cleanAddress(r.kind, p.Address); p.Socket() != "" || from.Sources != "" && to.Sources == "" {
+	to, _ := cleanAddress(r.kind, p.Address)
+	movesToLoopback := from.Sources != "" && to.Sources == ""
+	if p.Socket() != "" || movesToLoopback {
 		old.Sources = "" // the networks of other hosts would lock out the clients of a loopback port
 	}
 	if p.Socket() == "" {

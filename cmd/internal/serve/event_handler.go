@@ -140,7 +140,8 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 	defer poll.Stop()
 	stale := false // there has been a member event since the peers were read
 	reconcile := func() {
-		if stale = false; watchMembers(h.currentEntries()) {
+		stale = false
+		if watchMembers(h.currentEntries()) {
 			h.reconcile()
 			poll.Reset(pollInterval)
 		}
@@ -168,7 +169,8 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 				}
 				h.enqueueEvent(e, entries)
 			case watchMembers(entries):
-				if h.noteRemoval(e); !stale {
+				h.noteRemoval(e)
+				if !stale {
 					stale = true
 					poll.Reset(eventDelay)
 				}

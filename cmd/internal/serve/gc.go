@@ -66,7 +66,8 @@ func (t *gcTuner) change(f func()) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch f(); {
+	f()
+	switch {
 	case t.proxying:
 		debug.SetGCPercent(proxyGCPercent)
 	case t.starting:

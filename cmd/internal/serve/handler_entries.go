@@ -38,7 +38,7 @@ type backlog struct {
 // receives reports whether the handler runs for a kind of member event. An evicted peer is never
 // reported as dead or left, so the handlers for left also run for it.
 func (h *handler) receives(kind roster.Kind) bool {
-	return h.Subscribes(string(kind)) || kind == roster.Evicted && h.Subscribes(node.EventLeft)
+	return h.Subscribes(string(kind)) || (kind == roster.Evicted && h.Subscribes(node.EventLeft))
 }
 
 // wants reports whether the handler runs for an event that is not a member event, provided that the

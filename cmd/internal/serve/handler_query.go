@@ -19,7 +19,10 @@ const maxQueryHandlers = 8
 // queryEntry returns the entry that answers a query, or nil.
 func (h *handlers) queryEntry(name string) (found *handler) {
 	for _, entry := range h.currentEntries() {
-		if names := entry.Queries(); slices.Contains(names, name) || found == nil && slices.Contains(names, fanout.AnyName) {
+		// An entry for the exact name overrides a catch-all, whichever comes first.
+		names := entry.Queries()
+		isFallback := found == nil && slices.Contains(names, fanout.AnyName)
+		if slices.Contains(names, name) || isFallback {
 			found = entry
 		}
 	}

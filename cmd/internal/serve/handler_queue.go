@@ -65,9 +65,15 @@ func (j *job) batchesWith(next *job) bool {
 func (h *handlers) push(j *job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	entry, queued, waiting := j.entry.current, false, 0
+	entry := j.entry.current
+	queued := false // the entry has a job in its queue, waiting or running
+	waiting := 0
 	for _, other := range j.entry.queue.jobs {
-		if queued = queued || other.isFor(j.entry); other.isFor(j.entry) && !other.taken {
+		if !other.isFor(j.entry) {
+			continue
+		}
+		queued = true
+		if !other.taken {
 			waiting++
 		}
 	}
@@ -79,14 +85,18 @@ func (h *handlers) push(j *job) {
 			h.node.HandlerFailed(fmt.Sprintf("handler %s is too slow: %d events are queued, dropping new events",
 				entry.Run[0], maxQueued))
 		}
-		entry.full, reason = true, "the queue is full"
+		entry.full = true
+		reason = "the queue is full"
 	default:
 		if !queued { // to keep its jobs in order, an entry changes its queue only while it has none
-			if entry.queue = new(queue); entry.watchesMembers() {
+			if entry.watchesMembers() {
 				entry.queue = h.memberQueue
+			} else {
+				entry.queue = new(queue)
 			}
 		}
-		entry.full, entry.queue.jobs = false, append(entry.queue.jobs, j)
+		entry.full = false
+		entry.queue.jobs = append(entry.queue.jobs, j)
 		h.wake(entry.queue)
 		return
 	}
@@ -124,10 +134,15 @@ func (h *handlers) nextBatch(q *queue) (batch []*job) {
 		if h.restoring && j.isBroadcast() {
 			continue
 		}
-		if h.ctx.Err() != nil || len(batch) == maxQueued || roles > maxBatchRoles || len(batch) > 0 && !batch[0].batchesWith(j) {
+		full := len(batch) == maxQueued || roles > maxBatchRoles
+		if h.ctx.Err() != nil || full {
 			break
 		}
-		batch, j.taken = append(batch, j), true
+		if len(batch) > 0 && !batch[0].batchesWith(j) {
+			break
+		}
+		batch = append(batch, j)
+		j.taken = true
 		roles += len(j.change.Member.Roles.String()) + len(j.subject.Roles.String())
 	}
 	q.working = batch != nil

@@ -81,16 +81,19 @@ func (s *serfMode) resolve(ctx context.Context, names []string) {
 	defer cancel()
 	var lookups sync.WaitGroup
 	defer lookups.Wait()
-	slots, previous := make(chan struct{}, maxLookups), s.hosts
+	slots := make(chan struct{}, maxLookups)
+	previous := s.hosts
 	s.hosts = make(map[string]*resolvedHost, len(names))
 	for _, name := range names {
 		if s.hosts[name] != nil {
 			continue
 		}
 		host := cmp.Or(previous[name], new(resolvedHost))
-		if s.hosts[name] = host; time.Now().Before(host.expires) || ctx.Err() != nil {
+		s.hosts[name] = host
+		if time.Now().Before(host.expires) || ctx.Err() != nil {
 			continue // after a timeout, the next reading continues with the remaining names
 		}
+		// A failed lookup counts too, so that it is not repeated on every call.
 		host.expires = time.Now().Add(resolveInterval)
 		slots <- struct{}{}
 		lookups.Go(func() {

@@ -32,7 +32,10 @@ type program struct {
 // done first, the program and its descendants are asked to exit, and killed if they do not.
 func executeProgram(ctx context.Context, p *program) error {
 	c := exec.CommandContext(ctx, p.run[0], p.run[1:]...) //nolint:gosec // configured by the operator
-	c.Env, c.Stdin, c.Stdout, c.Stderr = p.environ, strings.NewReader(p.input), &p.output, &p.output
+	c.Env = p.environ
+	c.Stdin = strings.NewReader(p.input)
+	c.Stdout = &p.output
+	c.Stderr = &p.output
 	switch {
 	case p.answerStderr:
 		both := io.MultiWriter(p.answer, &p.output)

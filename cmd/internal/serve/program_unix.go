@@ -87,7 +87,10 @@ func (p *outputPipe) finish() {
 func discard(r *os.File) {
 	defer r.Close()
 	c := exec.Command("/bin/cat")
-	c.Stdin, c.Dir, c.Env, c.SysProcAttr = r, "/", []string{}, &syscall.SysProcAttr{Setpgid: true}
+	c.Stdin = r
+	c.Dir = "/"
+	c.Env = []string{}
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if runChild(c) != nil {
 		_, _ = io.Copy(io.Discard, r)
 	}

@@ -160,14 +160,16 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 				cli.RememberConfig(o.dir)
 			}
 			on = newHandlers(n, loaded.Config, o.dir, a.Environ, log.Logger)
-			if reload.node = on; token != "" {
+			reload.node = on
+			if token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
 			}
 			shown.node.Store(n)
 			return nil
 		},
 	})
-	if endStandBy(); on != nil {
+	endStandBy()
+	if on != nil { // Setup has run, even if the start failed afterwards
 		defer on.stop()
 	}
 	if errors.Is(err, node.ErrStopped) {
@@ -203,7 +205,8 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader,
 				announceReady(a, r, reload.log)
 			}
 		case err := <-joined:
-			if joined = nil; err != nil {
+			joined = nil
+			if err != nil {
 				return errors.Join(err, r.Stop())
 			}
 		case <-r.Node.Done():

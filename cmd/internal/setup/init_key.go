@@ -61,7 +61,8 @@ func moveKey(m *api.FoundedView, to io.Writer, end func() error) error {
 	if err != nil {
 		return fmt.Errorf("the network was created, but the founder key could not be moved from %s: %w", m.Files[i], err)
 	}
-	if m.Files = slices.Delete(m.Files, i, i+1); m.KeyOut != "-" {
+	m.Files = slices.Delete(m.Files, i, i+1)
+	if m.KeyOut != "-" {
 		m.Files = append(m.Files, m.KeyOut)
 	}
 	return nil

@@ -210,7 +210,9 @@ func (t *Tracker) protectNamesakes(changes []Change) []Change {
 		id   pki.ID
 		kind Kind
 	}
-	removed, late, sent := map[string][]pki.ID{}, map[string]bool{}, map[event]Reason{}
+	removed := map[string][]pki.ID{}
+	late := map[string]bool{}
+	sent := map[event]Reason{}
 	for _, c := range changes {
 		if c.Reason != Roles { // which only some handlers receive
 			sent[event{c.Member.ID, c.Kind}] = c.Reason
@@ -225,15 +227,19 @@ func (t *Tracker) protectNamesakes(changes []Change) []Change {
 	}
 	announce := func(r *record) bool { return r.State.live() && !r.restored }
 	for _, r := range t.reported {
-		hit := slices.ContainsFunc(removed[r.Name], func(id pki.ID) bool { return id != r.ID })
-		if reason, ok := sent[event{r.ID, Alive}]; !announce(r) || !hit || ok && reason != Recovered {
+		namesakeRemoved := slices.ContainsFunc(removed[r.Name], func(id pki.ID) bool { return id != r.ID })
+		reason, ok := sent[event{r.ID, Alive}]
+		alreadyAnnounced := ok && reason != Recovered
+		if !announce(r) || !namesakeRemoved || alreadyAnnounced {
 			continue
 		}
 		changes = append(changes, Change{Kind: Alive, Reason: Namesake, Member: r.Member})
 		if _, ok := sent[event{r.ID, Late}]; !ok && r.State == Late {
-			changes, late[r.Name] = append(changes, Change{Kind: Late, Member: r.Member}), true
+			changes = append(changes, Change{Kind: Late, Member: r.Member})
+			late[r.Name] = true
 		}
 	}
+	// A handler that tracks members by name would also mark the namesakes of a late member as late.
 	for _, r := range t.reported {
 		if announce(r) && r.State == Alive && late[r.Name] && sent[event{r.ID, Alive}] != Recovered {
 			changes = append(changes, Change{Kind: Alive, Reason: Recovered, Member: r.Member})
