@@ -188,7 +188,10 @@ func (m *model) selected() *adminpb.Peer {
 		return nil
 	}
 	p := m.snap.byID[m.ui.cursor]
-	if p == nil || m.ui.page == overviewPage && !m.ui.filter.matches(p) {
+	if p == nil {
+		return nil
+	}
+	if m.ui.page == overviewPage && !m.ui.filter.matches(p) {
 		return nil
 	}
 	return p

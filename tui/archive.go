@@ -69,7 +69,10 @@ func (a *archive) thin() {
 func stripPeers(s *adminpb.Snapshot) *adminpb.Snapshot {
 	out := proto.Clone(s).(*adminpb.Snapshot)
 	for _, p := range out.GetPeers() {
-		p.Addresses, p.Services, p.Chain, p.DialFailures = nil, nil, nil, nil
+		p.Addresses = nil
+		p.Services = nil
+		p.Chain = nil
+		p.DialFailures = nil
 	}
 	return out
 }
@@ -82,7 +85,9 @@ func (f packedSnapshot) unpack(newer *snapshot) *adminpb.Snapshot {
 	}
 	for _, p := range s.GetPeers() {
 		if now := newer.byID[p.GetId()]; now != nil {
-			p.Addresses, p.Services, p.Chain = now.GetAddresses(), now.GetServices(), now.GetChain()
+			p.Addresses = now.GetAddresses()
+			p.Services = now.GetServices()
+			p.Chain = now.GetChain()
 		}
 	}
 	return s
@@ -95,7 +100,8 @@ func (m *model) rewind() {
 	}
 	to := m.snap.GetTimeMs() - rewindStep.Milliseconds()
 	i := sort.Search(len(m.archive.snapshots), func(i int) bool { return m.archive.snapshots[i].ms > to }) - 1
-	if i = max(i, 0); len(m.archive.snapshots) == 0 || m.archive.snapshots[i].ms >= m.snap.GetTimeMs() {
+	i = max(i, 0)
+	if len(m.archive.snapshots) == 0 || m.archive.snapshots[i].ms >= m.snap.GetTimeMs() {
 		m.note("already at the oldest snapshot")
 		return
 	}

@@ -80,7 +80,7 @@ func isDrawing(r rune) bool { return r >= 0x2500 && r < 0x25A0 }
 // printable returns r, or a dot if r could control the terminal or has no fixed width.
 func printable(r rune) rune {
 	switch {
-	case r >= ' ' && r < 0x7f || isDrawing(r):
+	case r >= ' ' && r < 0x7f, isDrawing(r):
 		return r
 	case !unicode.IsPrint(r) || isFlagHalf(r):
 		return '·'

@@ -94,9 +94,12 @@ func (m *model) confirm(msg planMsg) {
 		d.finish(plan.Preview, msg.err)
 		return
 	}
-	d.phase, d.text, d.command = confirming, plan.Preview, plan.Command
+	d.phase = confirming
+	d.text = plan.Preview
+	d.command = plan.Command
 	p := newPrompt(plan.Question, "")
-	p.yesNo, p.cancel = plan.Answer == "", (*model).cancelDialog
+	p.yesNo = plan.Answer == ""
+	p.cancel = (*model).cancelDialog
 	p.done = func(m *model, typed string) tea.Cmd {
 		if !p.yesNo && strings.TrimSpace(typed) != plan.Answer {
 			m.ui.dialog = nil
@@ -121,7 +124,8 @@ func (m *model) cancelDialog() {
 func (m *model) cancelIfReplaced(nodeID string) {
 	replaced := m.nodeID != "" && m.nodeID != nodeID
 	m.nodeID = nodeID
-	pending := m.ui.prompt != nil || m.ui.dialog != nil && m.ui.dialog.phase == loading
+	loadingPlan := m.ui.dialog != nil && m.ui.dialog.phase == loading
+	pending := m.ui.prompt != nil || loadingPlan
 	if replaced && pending {
 		m.ui.dialog, m.ui.prompt = nil, nil
 		m.fail("canceled: another node now uses this data directory")
@@ -154,7 +158,8 @@ func (m *model) vouch() tea.Cmd {
 	}
 	p := newPrompt("Vouch for which evicted peer? Name or ID: ", "")
 	p.done = func(m *model, typed string) tea.Cmd {
-		if typed = strings.TrimSpace(typed); typed == "" {
+		typed = strings.TrimSpace(typed)
+		if typed == "" {
 			return nil
 		}
 		return m.preview("Vouch for "+typed, typed, m.opt.Console.Vouch)

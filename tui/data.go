@@ -92,7 +92,9 @@ func (s *scene) trend(mean float64) trend {
 // trendOf compares the divergence of running peers in the first and last thirds of the given number
 // of slots. It ignores peers that lack samples in either third.
 func (s *scene) trendOf(slots int) trend {
-	before, after, n := 0.0, 0.0, 0
+	before := 0.0
+	after := 0.0
+	n := 0
 	for _, p := range s.snap.GetPeers() {
 		if p.Distance == nil || p.GetMode() == "client" || !running(p) {
 			continue
@@ -100,10 +102,13 @@ func (s *scene) trendOf(slots int) trend {
 		w := s.past.window(p.GetId(), distances, s.slot(), slots)
 		old, now := meanOf(w[:slots/3]), meanOf(w[slots-slots/3:])
 		if !math.IsNaN(old + now) {
-			before, after, n = before+old, after+now, n+1
+			before += old
+			after += now
+			n++
 		}
 	}
 	before, after = before/float64(n), after/float64(n)
+	// Without any peers, both means are NaN, and the trend is steady.
 	switch margin := max(before/20, 0.005); {
 	case after < before-margin:
 		return falling
@@ -126,10 +131,12 @@ func (p *snapshot) bands() (bands []band) {
 		b := band{level: levelOf(d)}
 		for _, peer := range p.GetPeers() {
 			if d := p.currentDistance(peer); peer.Distance != nil && !gone(peer) && levelOf(d) == b.level {
-				b.peers, b.sum = append(b.peers, peer), b.sum+d
+				b.peers = append(b.peers, peer)
+				b.sum += d
 			}
 		}
-		if slices.SortStableFunc(b.peers, func(a, b *adminpb.Peer) int { return natural(name(a), name(b)) }); len(b.peers) > 0 {
+		slices.SortStableFunc(b.peers, func(a, b *adminpb.Peer) int { return natural(name(a), name(b)) })
+		if len(b.peers) > 0 {
 			bands = append(bands, b)
 		}
 	}

@@ -31,7 +31,9 @@ type dialog struct {
 }
 
 func (d *dialog) finish(text string, err error) {
-	d.phase, d.text, d.top = finished, text, 0
+	d.phase = finished
+	d.text = text
+	d.top = 0
 	if err != nil {
 		d.failure = "error: " + reason(err)
 	}

@@ -166,7 +166,8 @@ func meanOf(w []float32) (mean float64) {
 
 // bounds returns the minimum and maximum of the finite samples, or NaN if there are none.
 func bounds(w []float32) (lo, hi float64) {
-	if w = finite(w); len(w) == 0 {
+	w = finite(w)
+	if len(w) == 0 {
 		return math.NaN(), math.NaN()
 	}
 	return float64(slices.Min(w)), float64(slices.Max(w))

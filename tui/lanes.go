@@ -38,7 +38,8 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 		lanes = append(lanes, lane{letter: g.GetLetter(), ms: g.GetLabelMs()})
 	}
 	peers := slices.DeleteFunc(slices.Clone(s.GetPeers()), func(p *adminpb.Peer) bool {
-		return p.GetMode() == "client" || p.GetPosition() == 0 && p.LatencyMs == nil
+		unplaced := p.GetPosition() == 0 && p.LatencyMs == nil
+		return p.GetMode() == "client" || unplaced
 	})
 	slices.SortStableFunc(peers, func(a, b *adminpb.Peer) int { return cmp.Compare(stateRank(a), stateRank(b)) })
 	for _, p := range peers {
@@ -110,7 +111,8 @@ func commonPrefix(peers []*adminpb.Peer) string {
 	times := map[string]int{}
 	for _, p := range peers {
 		begin := name(p)[:strings.LastIndexAny(name(p), "-._")+1]
-		if times[begin]++; 2*times[begin] > len(peers) {
+		times[begin]++
+		if 2*times[begin] > len(peers) {
 			return begin
 		}
 	}

@@ -77,7 +77,8 @@ func (c *chart) place(order []*adminpb.Place, avail int) {
 	sum, widest := 0, 0
 	for _, p := range order {
 		w := min(width(c.label(p.GetId())), longestLabel) + 2
-		if sum += w; sum > avail {
+		sum += w
+		if sum > avail {
 			break
 		}
 		widths, widest = append(widths, w), max(widest, w)

@@ -37,16 +37,21 @@ func newModel(opt Options, renderer *renderer) *model {
 	if opt.Zone != nil {
 		m.clockOf = func() time.Time { return time.Now().In(opt.Zone) }
 	}
-	m.renderer, m.fullHistory = renderer, newHistory()
+	m.renderer = renderer
+	m.fullHistory = newHistory()
 	m.past = m.fullHistory
 	m.ui.hidden = hiddenByDefault
-	m.ui.every, m.ui.actions, m.ui.try = opt.Interval, opt.AllowActions, opt.Try
+	m.ui.every = opt.Interval
+	m.ui.actions = opt.AllowActions
+	m.ui.try = opt.Try
 	m.ui.keys = newKeys(opt.AllowActions, opt.Controls)
 	for _, c := range opt.Controls {
 		m.ui.briefs = append(m.ui.briefs, c.Brief)
 	}
 	m.link = link{name: opt.Name, replay: opt.Replay != nil, try: 1}
-	m.reconnect, m.skip, m.call = func() {}, func(time.Duration) {}, func(call) tea.Cmd { return nil }
+	m.reconnect = func() {}
+	m.skip = func(time.Duration) {}
+	m.call = func(call) tea.Cmd { return nil }
 	m.archive.all = m.link.replay
 	m.now = m.clockOf()
 	m.ui.page = viewPages[opt.View]
@@ -88,7 +93,8 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case eventsMsg:
 		m.addEvents(msg.events)
 	case tokensMsg:
-		if m.latestTokens = msg; m.ui.paused.IsZero() {
+		m.latestTokens = msg
+		if m.ui.paused.IsZero() {
 			m.tokens = msg
 		}
 	case whyMsg:
@@ -100,9 +106,12 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case resultMsg:
 		msg.to.finish(msg.text, msg.err)
 	case lostMsg:
-		m.link.down, m.link.try, m.link.next = msg.why, msg.try, msg.next
+		m.link.down = msg.why
+		m.link.try = msg.try
+		m.link.next = msg.next
 	case endedMsg:
-		if m.link.ended = true; msg.err != nil {
+		m.link.ended = true
+		if msg.err != nil {
 			m.fail(msg.err.Error())
 		}
 	case doneMsg:
@@ -147,7 +156,8 @@ func (m *model) addSnapshot(s *adminpb.Snapshot) {
 // keepCursorInTable selects the first row if the selected peer is not in the table. The peer page
 // stays with its peer.
 func (m *model) keepCursorInTable() {
-	if m.snap == nil || m.ui.page == peerPage && m.ui.cursor != "" {
+	showsPeer := m.ui.page == peerPage && m.ui.cursor != ""
+	if m.snap == nil || showsPeer {
 		return
 	}
 	if p := m.snap.byID[m.ui.cursor]; p != nil && m.ui.filter.matches(p) {
@@ -168,13 +178,20 @@ func (m *model) addEvents(events []*adminpb.Event) {
 // pause freezes the screen, or resumes it with the data that arrived in the meantime.
 func (m *model) pause() {
 	if m.ui.paused.IsZero() {
-		m.ui.paused, m.ui.waiting, m.latest = m.now, 0, m.snap
+		m.ui.paused = m.now
+		m.ui.waiting = 0
+		m.latest = m.snap
+		// The capacity is clipped, so that an append to the frozen list cannot overwrite newer events.
 		m.events = m.allEvents[:len(m.allEvents):len(m.allEvents)]
 		return
 	}
-	m.ui.paused, m.ui.ago = time.Time{}, 0
-	m.snap, m.latest, m.past = m.latest, nil, m.fullHistory
-	m.events, m.tokens = m.allEvents, m.latestTokens
+	m.ui.paused = time.Time{}
+	m.ui.ago = 0
+	m.snap = m.latest
+	m.latest = nil
+	m.past = m.fullHistory
+	m.events = m.allEvents
+	m.tokens = m.latestTokens
 }
 
 const (
@@ -184,7 +201,9 @@ const (
 )
 
 func (m *model) note(text string) {
-	m.ui.note, m.ui.noteBad, m.noteEnd = text, false, m.clockOf().Add(noteTime)
+	m.ui.note = text
+	m.ui.noteBad = false
+	m.noteEnd = m.clockOf().Add(noteTime)
 }
 
 func (m *model) fail(text string) {

@@ -39,7 +39,8 @@ func drawPeer(a area, s *scene, p *adminpb.Peer) {
 		left = a.w
 	}
 	drawStaleness(a.at(0, y, left, middle), s, p, true)
-	if y += middle; a.h-y > border {
+	y += middle
+	if a.h-y > border {
 		drawEvents(a.at(0, y, a.w, a.h-y), s, true, "Events for "+name(p), p.GetId())
 	}
 }

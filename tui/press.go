@@ -106,7 +106,8 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 	case key.Matches(k, keys.Columns):
 		ui.choosing = true
 	case key.Matches(k, keys.Zoom):
-		if ui.zoom = (ui.zoom + 1) % panelKinds; ui.zoom == dataPanel && m.snap != nil && !m.snap.hasData {
+		ui.zoom = (ui.zoom + 1) % panelKinds
+		if ui.zoom == dataPanel && m.snap != nil && !m.snap.hasData {
 			ui.zoom++
 		}
 		ui.page = overviewPage
@@ -127,7 +128,10 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 
 // open shows a page from its beginning.
 func (m *model) open(p page) {
-	m.ui.page, m.ui.search, m.ui.eventTop, m.ui.help = p, "", 0, 0
+	m.ui.page = p
+	m.ui.search = ""
+	m.ui.eventTop = 0
+	m.ui.help = 0
 	m.follow()
 }
 

@@ -52,16 +52,20 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 		if bad != nil {
 			return bad
 		}
-		is := bytes.HasPrefix(line, []byte(`{"snapshot":{`))
-		if event := bytes.HasPrefix(line, []byte(`{"event":{`)); len(snapshots) == 0 || !is && !event || !bytes.HasSuffix(line, []byte("}}")) {
-			one, err := readRecord(line)
+		// Parse only up to the first snapshot, and then only the lines that do not look like a complete record.
+		isSnapshot := bytes.HasPrefix(line, []byte(`{"snapshot":{`))
+		isEvent := bytes.HasPrefix(line, []byte(`{"event":{`))
+		looksComplete := (isSnapshot || isEvent) && bytes.HasSuffix(line, []byte("}}"))
+		if len(snapshots) == 0 || !looksComplete {
+			msg, err := readRecord(line)
 			if err != nil {
 				bad = fmt.Errorf("%s: line %d: %w", name, n, err)
-				return nil
+				return nil // an error only if another line follows
 			}
-			_, is = one.(snapshotMsg)
+			_, isSnapshot = msg.(snapshotMsg)
 		}
-		if rec.last = n; is {
+		rec.last = n
+		if isSnapshot {
 			snapshots = append(snapshots[max(0, len(snapshots)+1-tailSnapshots):], n)
 		}
 		return nil
@@ -74,7 +78,8 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 	case len(snapshots) == 0:
 		return nil, fmt.Errorf("%s: not a g2g top recording: no snapshots found", name)
 	}
-	rec.Cut, rec.tail = bad != nil, snapshots[0]
+	rec.Cut = bad != nil
+	rec.tail = snapshots[0]
 	return rec, nil
 }
 
@@ -222,7 +227,8 @@ func (r *Recording) play(send func(any), wait func(time.Duration) bool) {
 	on := true
 	err := r.read(1, func(msg any) bool {
 		if snapshot, ok := msg.(snapshotMsg); ok {
-			if on = before == 0 || wait(min(max(millis(snapshot.s.GetTimeMs()-before), 0), longestPause)); !on {
+			on = before == 0 || wait(min(max(millis(snapshot.s.GetTimeMs()-before), 0), longestPause))
+			if !on {
 				return false
 			}
 			before = snapshot.s.GetTimeMs()

@@ -16,7 +16,8 @@ type relayUse struct {
 
 // relaysOf returns the relays of this node and its running peers, those that throttle first.
 func relaysOf(s *adminpb.Snapshot) (relays []*relayUse) {
-	self, byName := s.GetSelf(), map[string]*relayUse{}
+	self := s.GetSelf()
+	byName := map[string]*relayUse{}
 	get := func(name string) *relayUse {
 		if byName[name] == nil {
 			byName[name] = &relayUse{name: name}
@@ -24,10 +25,11 @@ func relaysOf(s *adminpb.Snapshot) (relays []*relayUse) {
 		}
 		return byName[name]
 	}
-	add := func(member string, its []*adminpb.Relay) {
-		for _, r := range its {
+	add := func(member string, memberRelays []*adminpb.Relay) {
+		for _, r := range memberRelays {
 			use := get(health.RelayName(r))
-			if use.members = append(use.members, member); r.GetThrottled() {
+			use.members = append(use.members, member)
+			if r.GetThrottled() {
 				use.throttled = append(use.throttled, member)
 			}
 		}
@@ -40,7 +42,9 @@ func relaysOf(s *adminpb.Snapshot) (relays []*relayUse) {
 	}
 	if own := self.GetRelay().GetRelaying(); len(own.GetMembers()) > 0 {
 		use := get(self.GetName())
-		use.name, use.members, use.own = use.name+" (this node)", own.GetMembers(), own
+		use.name += " (this node)"
+		use.members = own.GetMembers()
+		use.own = own
 	}
 	slices.SortStableFunc(relays, func(a, b *relayUse) int { return len(b.throttled) - len(a.throttled) })
 	return relays

@@ -18,7 +18,8 @@ const anyRole = "*"
 // roles even if they are not.
 func hasRoles(s *adminpb.Snapshot) bool {
 	self := s.GetSelf()
-	return len(self.GetRoles()) > 0 || len(self.GetMayGrant()) > 0 && !slices.Contains(self.GetMayGrant(), anyRole) ||
+	grantsSome := len(self.GetMayGrant()) > 0 && !slices.Contains(self.GetMayGrant(), anyRole)
+	return len(self.GetRoles()) > 0 || grantsSome ||
 		slices.ContainsFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return len(p.GetRoles()) > 0 })
 }
 

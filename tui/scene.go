@@ -116,8 +116,13 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	}
 	p.groups = groupsOf(s)
 	p.lanes, p.laneOf = lanesOf(s, p.groups)
-	p.lost, p.expiries = health.LossOf(s), expiriesOf(s)
-	p.services, p.relays, p.hasRoles, p.hasData = servicesOf(p), relaysOf(s), hasRoles(s), hasData(s)
+	p.lost = health.LossOf(s)
+	p.expiries = expiriesOf(s)
+	p.services = servicesOf(p)
+	p.relays = relaysOf(s)
+	p.hasRoles = hasRoles(s)
+	p.hasData = hasData(s)
+	// Alerts depend on the loss and the services, so they come after both.
 	p.alerts = alertsOf(p)
 	p.provisional = health.ProvisionalGroups(s) || len(p.groups) < len(s.GetSelf().GetGroups())
 	return p

@@ -117,7 +117,10 @@ func (svc *service) obstacleTo(peer *adminpb.Peer) string {
 		if isRole && !slices.Contains(roles, role) {
 			roles = append(roles, role)
 		}
-		admits = admits || entry == "*" || entry == peer.GetId() || isRole && slices.Contains(peer.GetRoles(), role)
+		holdsRole := isRole && slices.Contains(peer.GetRoles(), role)
+		if entry == "*" || entry == peer.GetId() || holdsRole {
+			admits = true
+		}
 	}
 	switch i := slices.IndexFunc(svc.checks, func(c health.Check) bool { return c.Provider == peer.GetId() }); {
 	case !admits && len(roles) > 0:
@@ -194,7 +197,10 @@ func (svc *service) problem(partialView bool) string {
 	blocked := slices.IndexFunc(svc.providers, func(p provider) bool {
 		return p.obstacle != "" && (failure.Provider == "" || failure.Provider == p.peer.GetId())
 	})
-	unusable := failure.Cause != "" || !partialView && (svc.stranded() || len(svc.names(provider.available)) == 0)
+	unusable := failure.Cause != ""
+	if !unusable && !partialView {
+		unusable = svc.stranded() || len(svc.names(provider.available)) == 0
+	}
 	switch {
 	case failure.Cause == health.CauseSocket:
 		return "its socket was deleted"
@@ -216,7 +222,8 @@ func (svc *service) problem(partialView bool) string {
 func (p *snapshot) worstFirst() []*service {
 	rank := make(map[*service]int, len(p.services))
 	for _, svc := range p.services {
-		if rank[svc] = 2 * int(svc.status().s&colorMask); svc.route != nil || len(svc.forwards) > 0 {
+		rank[svc] = 2 * int(svc.status().s&colorMask)
+		if svc.route != nil || len(svc.forwards) > 0 {
 			rank[svc]++
 		}
 	}

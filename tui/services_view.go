@@ -210,7 +210,9 @@ func (svc *service) balancerFields() (fields []field) {
 }
 
 func providerRow(p provider) listRow {
-	state, calls, trip := word{good, "● " + p.health}, word{dim, "-"}, "-"
+	state := word{good, "● " + p.health}
+	calls := word{dim, "-"}
+	trip := "-"
 	switch {
 	case !p.available():
 		state = word{bold | bad, "✗ " + p.health}

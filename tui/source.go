@@ -159,7 +159,9 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 	ready := false
 	show := func() {
 		send(snapshotMsg{waiting})
-		waiting, ready, reached = nil, false, true
+		waiting = nil
+		ready = false
+		reached = true
 		due.Reset(l.every * 9 / 10) // limits only older nodes; newer ones keep to the interval themselves
 	}
 	for {

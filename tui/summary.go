@@ -115,7 +115,8 @@ func drawPhrases(a area, phrases ...phrase) {
 			if len(p) == 1 || p[len(p)-2].rank >= rank {
 				continue
 			}
-			if phrases[i] = p[:len(p)-1]; wordsWidth(line()) <= a.w {
+			phrases[i] = p[:len(p)-1] // tries the next longer variant, since line reads the last one
+			if wordsWidth(line()) <= a.w {
 				next, rank = i, p[len(p)-2].rank
 			}
 			phrases[i] = p
@@ -197,7 +198,8 @@ func dataVerdict(s *scene) phrase {
 		return phrase{say(8, word{dim, "no data to compare"}), say(0, word{dim, "data -"})}
 	}
 	if outliers := s.snap.outliers(); len(outliers) > 0 {
-		who, value := listed(outliers, 1), distance(distanceOf(outliers[0]))
+		who := listed(outliers, 1)
+		value := distance(distanceOf(outliers[0]))
 		long := "▲ data outlier: " + who + " diverges by " + value
 		if len(outliers) > 1 {
 			long = "▲ data outliers: " + who + " diverge by up to " + value
@@ -208,7 +210,9 @@ func dataVerdict(s *scene) phrase {
 			say(0, word{bold | bad, "▲ outlier " + who}),
 		}
 	}
-	level, t, value := levelOf(mean), s.trend(mean), distance(mean)
+	level := levelOf(mean)
+	t := s.trend(mean)
+	value := distance(mean)
 	st := bold | level.s
 	brief := phrase{say(0, word{st, level.text + " " + value + t.arrow}), say(0, word{st, "data " + value + t.arrow})}
 	lost := s.snap.lost
@@ -235,7 +239,9 @@ func expiryVerdict(s *scene) phrase {
 	}
 	end := s.snap.expiries[0]
 	st := bold | end.s
-	who, in, rank := fit(end.name, 16), " in ", 9
+	who := fit(end.name, 16)
+	in := " in "
+	rank := 9
 	if end.s != plain {
 		in, rank = " ", 2
 	}

@@ -203,13 +203,15 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	}
 	total := margin
 	for _, k := range priority {
-		if on[k] = !s.ui.hidden[k] && !unused[k] && total+widths[k]+gap <= w; on[k] {
+		on[k] = !s.ui.hidden[k] && !unused[k] && total+widths[k]+gap <= w
+		if on[k] {
 			total += widths[k] + gap
 		}
 	}
 	for _, wider := range strips {
 		if grow := wider - widths[heartbeatColumn]; on[heartbeatColumn] && grow > 0 && total+grow+wideBar-minBar <= w {
-			widths[heartbeatColumn], total = wider, total+grow
+			widths[heartbeatColumn] = wider
+			total += grow
 		}
 	}
 	if on[barColumn] && total < w {

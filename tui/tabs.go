@@ -21,7 +21,8 @@ func drawTabs(a area, s *scene) {
 // tabAt returns the page whose tab covers column x.
 func tabAt(x int) (page, bool) {
 	for p, label := range tabs {
-		if x -= len(label) + 2; x < 0 {
+		x -= len(label) + 2
+		if x < 0 {
 			return page(p), true
 		}
 	}

@@ -112,7 +112,8 @@ func fitName(name string, w int) string {
 // prefixEnd returns the length in bytes of the longest prefix of text that fits in width w.
 func prefixEnd(text string, w int) int {
 	for i, r := range text {
-		if w -= runeWidth(r); w < 0 {
+		w -= runeWidth(r)
+		if w < 0 {
 			return i
 		}
 	}
