@@ -108,7 +108,10 @@ func checkHostName(host string) error {
 	}
 	// Some resolvers treat a name whose last label is numeric as an IPv4 address.
 	last := labels[len(labels)-1]
-	if hex, ok := strings.CutPrefix(last, "0x"); strings.Trim(last, "0123456789") == "" || ok && strings.Trim(hex, "0123456789abcdef") == "" {
+	digits, hasHexPrefix := strings.CutPrefix(last, "0x")
+	isDecimal := strings.Trim(last, "0123456789") == ""
+	isHex := hasHexPrefix && strings.Trim(digits, "0123456789abcdef") == ""
+	if isDecimal || isHex {
 		return fmt.Errorf("host %q is neither an IPv4 address nor a DNS name", host)
 	}
 	return nil

@@ -106,7 +106,10 @@ func ParseGrant(payload []byte) (g Grant, err error) {
 	default:
 		r.fail(fmt.Errorf("subject is not a chain hash or token ID (%d bytes)", len(subject)))
 	}
-	g.Until, g.Name, g.Roles, g.MayGrant = r.time(), string(r.short()), r.roles(), r.roles()
+	g.Until = r.time()
+	g.Name = string(r.short())
+	g.Roles = r.roles()
+	g.MayGrant = r.roles()
 	if err = r.done(); err == nil {
 		err = g.Check()
 	}

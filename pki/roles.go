@@ -48,7 +48,10 @@ func (r Roles) checkLength() error {
 // Has reports whether the set contains a role.
 func (r Roles) Has(role string) bool {
 	for name := range strings.SplitSeq(r.names, ",") {
-		if name == role && role != "" || name == AnyRole {
+		if name == AnyRole {
+			return true
+		}
+		if name == role && role != "" { // splitting an empty set yields one empty name
 			return true
 		}
 	}

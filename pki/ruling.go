@@ -164,13 +164,18 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	default:
 		r.fail(fmt.Errorf("subject is not a node ID or token ID (%d bytes)", len(subject)))
 	}
-	out.Out, out.Until, out.Mode, out.Joins = r.flag(), r.time(), Mode(r.u8()), r.time()
-	out.Name, out.Reason = string(r.short()), string(r.short())
+	out.Out = r.flag()
+	out.Until = r.time()
+	out.Mode = Mode(r.u8())
+	out.Joins = r.time()
+	out.Name = string(r.short())
+	out.Reason = string(r.short())
 	for range r.u8() {
 		out.Kept = append(out.Kept, ChainPin(r.raw(len(ChainPin{}))))
 	}
 	if last := len(out.Kept) - 1; last >= 0 && out.Kept[last] == expiryMarker {
-		out.Kept, out.KeepsExpiry = out.Kept[:last], true
+		out.Kept = out.Kept[:last]
+		out.KeepsExpiry = true
 	}
 	return out, r.done()
 }

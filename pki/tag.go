@@ -44,7 +44,9 @@ func CheckTags(tags []string) error {
 		if strings.Compare(key, last) <= 0 {
 			return fmt.Errorf("tag %q: keys must be unique and sorted", tag)
 		}
-		if last, size = key, size+len(tag); size > MaxTagBytes {
+		last = key
+		size += len(tag)
+		if size > MaxTagBytes {
 			return fmt.Errorf("total size of tags exceeds %d bytes", MaxTagBytes)
 		}
 	}
@@ -79,15 +81,18 @@ func CheckTag(tag string) error {
 	if !ok {
 		return fmt.Errorf("tag %.80q: expected key=value", tag)
 	}
-	edge := func(c byte) bool { return c >= 'a' && c <= 'z' || c >= '0' && c <= '9' }
-	if key == "" || len(key) > MaxTagKey || strings.Trim(key, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" || !edge(key[0]) || !edge(key[len(key)-1]) {
+	isAlphanumeric := func(c byte) bool { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') }
+	validLength := key != "" && len(key) <= MaxTagKey
+	validCharacters := strings.Trim(key, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == ""
+	if !validLength || !validCharacters || !isAlphanumeric(key[0]) || !isAlphanumeric(key[len(key)-1]) {
 		return fmt.Errorf("tag %.80q: key must be 1 to %d characters (a-z, 0-9, '-', '_', '.') "+
 			"and start and end with a letter or digit", tag, MaxTagKey)
 	}
 	if key == "pick" {
 		return errors.New("the tag key pick is reserved for peer selection, as in g2g:///pkg.Service?pick=order")
 	}
-	if len(value) > MaxTagValue || !utf8.ValidString(value) || strings.ContainsFunc(value, func(c rune) bool { return c == ',' || unicode.Is(invisible, c) }) {
+	isForbidden := func(c rune) bool { return c == ',' || unicode.Is(invisible, c) }
+	if len(value) > MaxTagValue || !utf8.ValidString(value) || strings.ContainsFunc(value, isForbidden) {
 		return fmt.Errorf("tag %.80q: value must be at most %d bytes of printable text without commas", tag, MaxTagValue)
 	}
 	return nil

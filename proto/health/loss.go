@@ -42,6 +42,7 @@ func LossOf(s *adminpb.Snapshot) Loss {
 	}
 	l := Loss{Known: len(silent) + len(heard), RegionMS: math.NaN()}
 	slices.SortStableFunc(silent, func(a, b *adminpb.Peer) int { return cmp.Compare(silence(a), silence(b)) })
+	// Slide a window over the sorted peers, to find the most that fell silent within lossWindow of each other.
 	for from, to := 0, 0; to < len(silent); to++ {
 		for silence(silent[to])-silence(silent[from]) > lossWindow {
 			from++
@@ -53,7 +54,8 @@ func LossOf(s *adminpb.Snapshot) Loss {
 	if len(l.Peers) < 2 {
 		return l
 	}
-	if l.Majority = len(l.Peers) > len(heard); !l.Majority {
+	l.Majority = len(l.Peers) > len(heard)
+	if !l.Majority {
 		l.RegionMS = regionRTT(l.Peers, heard)
 	}
 	return l
@@ -62,7 +64,10 @@ func LossOf(s *adminpb.Snapshot) Loss {
 // loss returns the loss among the listed peers, or that of the missing members if it is worse.
 func (d *diagnosis) loss() Loss {
 	listed := LossOf(d.snapshot)
-	if d.local.Missing == nil || len(d.local.Missing.Peers) <= len(listed.Peers) && listed.Outage() {
+	if d.local.Missing == nil {
+		return listed
+	}
+	if listed.Outage() && len(listed.Peers) >= len(d.local.Missing.Peers) {
 		return listed
 	}
 	l := Loss{Peers: d.local.Missing.Peers, RegionMS: math.NaN()}
@@ -72,7 +77,8 @@ func (d *diagnosis) loss() Loss {
 			heard++
 		}
 	}
-	l.Known, l.Majority = len(l.Peers)+heard, len(l.Peers) > heard
+	l.Known = len(l.Peers) + heard
+	l.Majority = len(l.Peers) > heard
 	return l
 }
 
@@ -81,7 +87,8 @@ func (l Loss) Region() bool { return !math.IsNaN(l.RegionMS) }
 
 // Outage reports whether the loss is too large to be a coincidence.
 func (l Loss) Outage() bool {
-	return l.Region() || len(l.Peers) >= 2 && len(l.Peers)*outageShare >= l.Known
+	largeShare := len(l.Peers) >= 2 && len(l.Peers)*outageShare >= l.Known
+	return l.Region() || largeShare
 }
 
 func (l Loss) text() string {
@@ -118,13 +125,17 @@ func isHeard(p *adminpb.Peer) bool {
 // regionRTT returns the mean RTT of peers if their RTTs are similar and none of the others has a
 // similar RTT. Otherwise, it returns NaN.
 func regionRTT(peers, others []*adminpb.Peer) float64 {
-	lo, hi, sum := math.Inf(1), 0.0, 0.0
+	lo := math.Inf(1)
+	hi := 0.0
+	sum := 0.0
 	for _, p := range peers {
 		if p.LatencyMs == nil {
 			return math.NaN()
 		}
 		ms := p.GetLatencyMs()
-		lo, hi, sum = min(lo, ms), max(hi, ms), sum+ms
+		lo = min(lo, ms)
+		hi = max(hi, ms)
+		sum += ms
 	}
 	inRegion := func(p *adminpb.Peer) bool {
 		return p.LatencyMs != nil && p.GetLatencyMs() > lo/RegionFactor && p.GetLatencyMs() < hi*RegionFactor

@@ -66,7 +66,9 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 const granter = "the member's root, or another ancestor that may grant the role"
 
 func (c Check) advice(self, service, protocol string) string {
-	name, other, embedded := cmp.Or(c.Name, "the provider"), "grpc", ""
+	name := cmp.Or(c.Name, "the provider")
+	other := "grpc"
+	embedded := ""
 	if protocol == other {
 		other, embedded = "tcp", " (for a Go service, change Options.Allow)"
 	}

@@ -42,7 +42,8 @@ func Available(health string) bool { return health == Healthy || health == Unche
 // Down reports whether a route's backend is known to be down. One failed TCP connection is enough,
 // because a client or a test has met it.
 func Down(route *adminpb.ProxyRule) bool {
-	return route.GetHealth() == Unhealthy || route.GetProtocol() == "tcp" && route.GetError() != ""
+	connectionFailed := route.GetProtocol() == "tcp" && route.GetError() != ""
+	return route.GetHealth() == Unhealthy || connectionFailed
 }
 
 // OwnOffers returns the services of the local node. A backend that is down is unhealthy even before

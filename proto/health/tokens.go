@@ -44,7 +44,8 @@ func ExpiringTokens(tokens []*adminpb.Nomination, now time.Time) (expiring []*ad
 	for _, t := range tokens {
 		state := StateOfToken(t, now)
 		expiry, end := time.Unix(t.GetNotAfter(), 0), time.Unix(t.GetEnds(), 0)
-		inUse := state == TokenStanding || state == TokenExpired && t.GetUsed() > 0 && now.Before(end)
+		membersRemain := state == TokenExpired && t.GetUsed() > 0 && now.Before(end)
+		inUse := state == TokenStanding || membersRemain
 		if !t.GetStanding() || !inUse || now.Before(tokenWarning(expiry, end)) {
 			continue
 		}
