@@ -17,12 +17,19 @@ func (l *layout) warnOfHeader(first, body []record) {
 		return
 	}
 	// A header such as 0,1,2 is clear if it has an empty cell, or if no row looks like it.
-	if top := first[0]; l.skip == 1 && len(top.cells) == l.width && l.integers(top) != nil && !slices.Contains(top.cells, "") &&
-		(len(l.columns) == 1 || slices.ContainsFunc(body, func(r record) bool { return l.integers(r) != nil })) {
-		l.warnings = append(l.warnings, fmt.Sprintf("line %d is skipped as a header; to load it as a sample, use --no-header", top.line))
+	header := first[0]
+	isIntegers := func(r record) bool { return l.integers(r) != nil }
+	skippedIntegers := l.skip == 1 && len(header.cells) == l.width && isIntegers(header) && !slices.Contains(header.cells, "")
+	if skippedIntegers && (len(l.columns) == 1 || slices.ContainsFunc(body, isIntegers)) {
+		l.warnings = append(l.warnings,
+			fmt.Sprintf("line %d is skipped as a header; to load it as a sample, use --no-header", header.line))
 	}
 	top, rest := body[0], body[1:]
-	if l.names != nil || l.counted || len(rest) == 0 || !l.looksLikeNames(top, rest) && !l.lacksLabel(top, rest) && !l.dwarfs(top, rest) {
+	if l.names != nil || l.counted || len(rest) == 0 {
+		return
+	}
+	mayBeHeader := l.looksLikeNames(top, rest) || l.lacksLabel(top, rest) || l.dwarfs(top, rest)
+	if !mayBeHeader {
 		return
 	}
 	advice := "use --header"
@@ -39,15 +46,22 @@ func (l *layout) looksLikeNames(r record, others []record) bool {
 	if names == nil || len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
 		return false
 	}
-	years, series, whole := areYears(names), isSeries(names), false
+	years := areYears(names)
+	series := isSeries(names)
+	otherIntegerRow := false
 	for _, other := range others {
 		values := l.integers(other)
-		years, series, whole = years && !areYears(values), series && !isSeries(values), whole || values != nil
+		years = years && !areYears(values)
+		series = series && !isSeries(values)
+		otherIntegerRow = otherIntegerRow || values != nil
 	}
 	onlyFractions := !slices.ContainsFunc(others, func(r record) bool {
 		return slices.ContainsFunc(l.columns, func(c int) bool { return isWhole(r.cells[c]) })
 	})
-	return years || series && (!whole || len(names) > 3) || onlyFractions && len(names) > 1 && len(others) > 3
+	// Among other rows of integers, a short series could be a coincidence.
+	clearSeries := series && (!otherIntegerRow || len(names) > 3)
+	onlyIntegerRow := onlyFractions && len(names) > 1 && len(others) > 3
+	return years || clearSeries || onlyIntegerRow
 }
 
 // lacksLabel reports whether r alone has an empty first cell, as the header of a labeled table does.
@@ -94,7 +108,10 @@ func isSeries(values []int) bool {
 			return false
 		}
 	}
-	return len(values) > 2 || len(values) == 2 && values[1] == values[0]+1
+	if len(values) == 2 {
+		return values[1] == values[0]+1
+	}
+	return len(values) > 2
 }
 
 // warnOfWidth warns if the header names fewer columns than the rows have. Either the header is a
@@ -120,7 +137,8 @@ func (l *layout) warnOfWidth(header, body []record) {
 // warnOfGroups warns if every decimal separator could also be a thousands separator, as in 1,200.
 // For points, that is plausible only between semicolons, or between tabs if the column also has integers.
 func (l *layout) warnOfGroups(body []record, separator rune) {
-	example, mixed := "", false
+	example := ""
+	mixed := false
 	for _, c := range l.columns {
 		grouped, whole := false, false
 		for _, r := range body {
@@ -128,12 +146,15 @@ func (l *layout) warnOfGroups(body []record, separator rune) {
 			case isWhole(cell):
 				whole = true
 			case commaGroups.MatchString(cell), (separator == ';' || separator == '\t') && pointGroups.MatchString(cell):
-				example, grouped = cmp.Or(example, strings.TrimSpace(cell)), true
+				example = cmp.Or(example, strings.TrimSpace(cell))
+				grouped = true
 			default:
 				return
 			}
 		}
-		mixed = mixed || grouped && (whole || separator == ';')
+		if grouped && (whole || separator == ';') {
+			mixed = true
+		}
 	}
 	const format = "the %[1]s in %[2]s is read as a decimal separator; if it separates thousands, use --decimal %[3]s"
 	if strings.Contains(example, ",") {

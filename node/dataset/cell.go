@@ -49,12 +49,17 @@ func kindOf(cell string) kind {
 
 // holdsData reports whether a cell holds a number or a vector that must not be dropped silently.
 func holdsData(cell string) bool {
-	held := kindOf(cell)
-	if held == words {
+	switch kindOf(cell) {
+	case number:
+		return true
+	case vector:
+		return slices.ContainsFunc(splitValues(strings.Trim(cell, "[]{} ")), isFraction)
+	case words:
 		p := inspect(cell)
 		return p.fractions && p.length > 2
+	default:
+		return false
 	}
-	return held == number || held == vector && slices.ContainsFunc(splitValues(strings.Trim(cell, "[]{} ")), isFraction)
 }
 
 func isMissing(cell string) bool { return slices.Contains(missing, strings.ToLower(cell)) }
@@ -84,7 +89,9 @@ func isWhole(cell string) bool {
 // elements splits a cell that holds a vector: [1, 2], NumPy's [1 2] or PostgreSQL's {1,2}.
 func elements(cell string) ([]string, error) {
 	cell = strings.TrimSpace(cell)
-	if len(cell) < 2 || cell[:1]+cell[len(cell)-1:] != "[]" && cell[:1]+cell[len(cell)-1:] != "{}" {
+	inBrackets := strings.HasPrefix(cell, "[") && strings.HasSuffix(cell, "]")
+	inBraces := strings.HasPrefix(cell, "{") && strings.HasSuffix(cell, "}")
+	if !inBrackets && !inBraces {
 		return nil, fmt.Errorf("%s is not a vector", quoted(cell))
 	}
 	inner := strings.TrimSpace(strings.ReplaceAll(cell[1:len(cell)-1], `"`, "")) // JSON may have numbers as strings

@@ -25,14 +25,18 @@ func (l *layout) checkErrorResponse(body []record) error {
 		return nil
 	}
 	statuses := lists.Count(l.columns, func(c int) bool { return statusKey.MatchString(snakeCase(l.name(c))) })
-	single, onlyStatus := len(body) == 1, statuses > 0 && statuses == len(l.columns)
+	single := len(body) == 1
+	onlyStatus := statuses > 0 && statuses == len(l.columns)
 	for c, cell := range body[0].cells {
 		if kindOf(cell) != words || slices.Contains([]string{"false", "[]", "{}"}, cell) {
 			continue
 		}
 		name := snakeCase(l.name(c))
-		isError, isMessage := errorKey.MatchString(name), messageKey.MatchString(name)
-		if isError && (single || onlyStatus) || isMessage && (onlyStatus || single && (statuses > 0 || len(l.columns) < 2)) {
+		isError := errorKey.MatchString(name) && (single || onlyStatus)
+		// Data can have a message column too, so that name needs more evidence.
+		unlikeData := onlyStatus || (single && (statuses > 0 || len(l.columns) < 2))
+		isErrorMessage := messageKey.MatchString(name) && unlikeData
+		if isError || isErrorMessage {
 			why := fmt.Sprintf("the input is an error response, not data: %s is %s", quoted(l.name(c)), quoted(cell))
 			return &Refusal{why, downloadHint}
 		}
@@ -107,7 +111,9 @@ var (
 // isWholeList reports whether a cell is a complete list, rather than an ID followed by one value.
 func isWholeList(cell string) bool {
 	texts, bracketed := splitList(cell)
-	return isNumbers(texts) && (bracketed || len(texts) > 2 || len(texts) == 2 && !isWhole(texts[0])) || interval.MatchString(cell)
+	pairWithoutID := len(texts) == 2 && !isWhole(texts[0])
+	complete := bracketed || len(texts) > 2 || pairWithoutID
+	return (complete && isNumbers(texts)) || interval.MatchString(cell)
 }
 
 // splitVector returns the column in which most records hold a fragment of a vector next to a
@@ -127,9 +133,12 @@ func splitVector(records []record, decimalCommas bool) int {
 				continue
 			}
 			cell = scalarCall.ReplaceAllString(strings.TrimSpace(cell), "$1")
-			continues := isNumber(c+1) || c+1 < len(r.cells) && vectorEnd.MatchString(strings.TrimSpace(r.cells[c+1]))
-			if continues && vectorStart.MatchString(cell) || isNumber(c-1) && vectorEnd.MatchString(cell) {
-				column, found = c, found+1
+			nextEndsVector := c+1 < len(r.cells) && vectorEnd.MatchString(strings.TrimSpace(r.cells[c+1]))
+			startsVector := vectorStart.MatchString(cell) && (isNumber(c+1) || nextEndsVector)
+			endsVector := isNumber(c-1) && vectorEnd.MatchString(cell)
+			if startsVector || endsVector {
+				column = c
+				found++
 				break
 			}
 		}

@@ -210,8 +210,13 @@ func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, er
 		return Report{}, err
 	}
 	p := &reader{layout: l, yield: yield, commas: o.Decimal == DecimalComma}
-	p.Dimension, p.Header, p.Labels, p.LeftOut = o.Dimension, l.skip > 0, l.labels, l.leftOut
-	p.Format, p.Columns, p.Warnings = FormatTable, l.used(), l.warnings
+	p.Dimension = o.Dimension
+	p.Header = l.skip > 0
+	p.Labels = l.labels
+	p.LeftOut = l.leftOut
+	p.Format = FormatTable
+	p.Columns = l.used()
+	p.Warnings = l.warnings
 	if l.json {
 		p.Format = FormatJSON
 	}
@@ -268,7 +273,8 @@ func open(in *bufio.Reader, o Options) (records source, separator rune, warning 
 	case o.Quoting == "" && o.Decimal == "" && beginsJSON.Match(head):
 		return &values{text: in, line: 1, column: map[string]int{}}, 0, "", nil
 	default:
-		if separator, rival = findSeparator(head, o.Quoting); rival != 0 {
+		separator, rival = findSeparator(head, o.Quoting)
+		if rival != 0 {
 			warning = separatorWarning(head, o, separator, rival)
 		}
 	}
@@ -340,10 +346,11 @@ func (p *reader) accept(sample []float32, bad *Fault) error {
 	p.records++
 	switch {
 	case bad != nil:
-		if p.Bad++; len(p.Faults) < MaxFaults {
+		p.Bad++
+		if len(p.Faults) < MaxFaults {
 			p.Faults = append(p.Faults, *bad)
 		}
-	case p.Bad == 0:
+	case p.Bad == 0: // after an invalid record, the rest is only checked
 		p.Samples++
 		p.Dimension = len(sample)
 		return p.yield(sample)

@@ -108,7 +108,7 @@ var notData = []struct {
 // checkText refuses decoded input that is binary or is a known kind of text without samples.
 func checkText(head []byte) error {
 	head = head[:min(len(head), sniffBytes)]
-	control := lists.Count(head, func(c byte) bool { return c < '\t' || c > '\r' && c < 0x1a })
+	control := lists.Count(head, func(c byte) bool { return c < '\t' || (c > '\r' && c < 0x1a) })
 	// About 8% of random bytes are such control characters. Text may have a few in its labels.
 	if control > 1 && control*25 > len(head) {
 		return &Refusal{

@@ -29,7 +29,10 @@ func isFvecs(head []byte) bool {
 		return false
 	}
 	end := 4 + 4*int(d)
-	return len(head) == end || len(head) >= end+4 && binary.LittleEndian.Uint32(head[end:]) == d
+	if len(head) == end {
+		return true
+	}
+	return len(head) >= end+4 && binary.LittleEndian.Uint32(head[end:]) == d
 }
 
 // holdsIntegers reports whether the values are all zero or subnormal as float32, which is how the

@@ -34,7 +34,8 @@ func (g *gapReader) Read(p []byte) (int, error) {
 		return 0, errGap
 	}
 	n, err := g.from.Read(p)
-	if g.gap.bytes += n; g.isText {
+	g.gap.bytes += n
+	if g.isText {
 		g.gap.lines += bytes.Count(p[:n], []byte("\n"))
 	}
 	return n, err

@@ -89,8 +89,11 @@ func isSerial(values []float64, anyOrder bool) bool {
 	if n < 3 || sorted[0] < 0 || len(slices.Compact(slices.Clone(sorted))) < n {
 		return false
 	}
+	if anyOrder {
+		return true
+	}
 	consecutive := sorted[n-1]-sorted[0] == float64(n-1)
-	return anyOrder || slices.IsSorted(values) && (consecutive || n >= 8)
+	return slices.IsSorted(values) && (consecutive || n >= 8)
 }
 
 // isTimestamps reports whether all values are dates such as 20240131, or Unix times from 2000 to
@@ -117,8 +120,13 @@ func isSerialDates(name string, values []float64) bool {
 	if low < year1950 || high >= year2050 || amountName.MatchString(name) {
 		return false
 	}
-	return dayName.MatchString(name) || len(values) >= 4 && low >= year2000 && high-low <= 3653 &&
-		(allWhole(values) || slices.IsSorted(values)) && slices.ContainsFunc(values, func(x float64) bool { return math.Mod(x, 10) != 0 })
+	if dayName.MatchString(name) {
+		return true
+	}
+	recentDecade := low >= year2000 && high-low <= 3653
+	wholeOrSorted := allWhole(values) || slices.IsSorted(values)
+	notRound := slices.ContainsFunc(values, func(x float64) bool { return math.Mod(x, 10) != 0 })
+	return len(values) >= 4 && recentDecade && wholeOrSorted && notRound
 }
 
 // ranges formats zero-based columns as a value for Options.Columns, such as "2-4,7".

@@ -34,10 +34,14 @@ type layout struct {
 // objects name the columns.
 func detectLayout(first []record, from source, separator rune, o Options) (layout, error) {
 	l := layout{width: usualWidth(first)}
-	l.decimalCommas = o.Decimal == DecimalComma || o.Decimal == "" && separator != ',' && separator != 0
+	commasSeparate := separator == ',' || separator == 0 // CSV or JSON
+	l.decimalCommas = o.Decimal == DecimalComma || (o.Decimal == "" && !commasSeparate)
 	if v, ok := from.(*values); ok {
 		v.closed = true
-		l.json, l.inArray, l.names, l.width = true, v.inArray, v.names, max(l.width, len(v.names))
+		l.json = true
+		l.inArray = v.inArray
+		l.names = v.names
+		l.width = max(l.width, len(v.names))
 	}
 	for i, r := range first {
 		if n := len(l.names) - len(r.cells); n > 0 && r.problem == "" {
@@ -168,7 +172,10 @@ func (l *layout) isHeaderRow(r record, place int) bool {
 	if r.problem != "" {
 		return false
 	}
-	if isComment(r, l.width) || place == 0 && l.isCounts(r) {
+	if isComment(r, l.width) {
+		return true
+	}
+	if place == 0 && l.isCounts(r) {
 		return true
 	}
 	var numbers []string
@@ -188,13 +195,24 @@ func (l *layout) isHeaderRow(r record, place int) bool {
 			}
 		}
 	}
-	return numbers == nil || place == 0 && (len(numbers) > 2 || l.fractions) && countsFrom(numbers, 0)
+	if numbers == nil {
+		return true
+	}
+	// A row of 0 and 1 alone could well be a sample, unless the others have fractions.
+	unlikeSample := len(numbers) > 2 || l.fractions
+	return place == 0 && unlikeSample && countsFrom(numbers, 0)
 }
 
 // isPackedValue reports whether a cell holds a vector and so cannot be a column name.
 func isPackedValue(cell string) bool {
 	p := inspect(cell)
-	return p.length > 2 && (p.fractions || p.readable) || p.length > 0 && (p.filter != "" || p.fractions && callPrefix.MatchString(cell))
+	if p.length > 2 && (p.fractions || p.readable) {
+		return true
+	}
+	// Otherwise only its syntax shows a vector: JSON, or a call such as tensor([0.5]).
+	isJSON := p.filter != ""
+	isCall := p.fractions && callPrefix.MatchString(cell)
+	return p.length > 0 && (isJSON || isCall)
 }
 
 // isCounts reports whether r is a word2vec header: the number of rows, then the number of values
@@ -231,7 +249,8 @@ func isComment(r record, width int) bool {
 func namesOf(r record) []string {
 	names := lists.Map(r.cells, strings.TrimSpace)
 	if len(names) > 0 && strings.HasPrefix(names[0], "#") {
-		if names[0] = strings.TrimSpace(names[0][1:]); names[0] == "" {
+		names[0] = strings.TrimSpace(names[0][1:])
+		if names[0] == "" {
 			names = names[1:]
 		}
 	}
@@ -252,7 +271,8 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 			vectors = append(vectors, c)
 		case len(chosen) == 1 && held == words:
 			if found, ok := l.candidateIn(body, c); ok && found.readable {
-				vectors, l.packing = chosen, found.packing
+				vectors = chosen
+				l.packing = found.packing
 			} else {
 				numeric = chosen
 			}
@@ -282,7 +302,8 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 			return nil, err
 		}
 	}
-	if len(vectors) > 1 || chosen != nil && len(vectors) == 1 && len(numeric) > 0 {
+	choseVectorAndNumbers := chosen != nil && len(vectors) == 1 && len(numeric) > 0
+	if len(vectors) > 1 || choseVectorAndNumbers {
 		return nil, &Refusal{fmt.Sprintf("columns %s and %s both contain vectors", l.title(vectors[0]), l.title(append(vectors, numeric...)[1])), "choose one with --columns"}
 	}
 	l.columns = numeric

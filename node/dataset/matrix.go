@@ -69,7 +69,8 @@ func narrow(row []float64, columns []int) ([]float32, *Fault) {
 	sample := make([]float32, len(columns))
 	for i, c := range columns {
 		x := row[c]
-		switch sample[i] = float32(x); {
+		sample[i] = float32(x)
+		switch {
 		case math.IsNaN(x) || math.IsInf(x, 0):
 			return nil, &Fault{Column: strconv.Itoa(c + 1), Why: fmt.Sprintf("%v is not finite", x)}
 		case math.IsInf(float64(sample[i]), 0):

@@ -114,7 +114,9 @@ func parseNpyHeader(header string) (a npyArray, err error) {
 	case !npyType.MatchString(descr[2]):
 		return a, &Refusal{fmt.Sprintf("NumPy dtype %s is not supported", quoted(descr[2])), astypeHint}
 	}
-	a.fortran, a.size, a.decode = order[1] == "True", int(descr[2][2]-'0'), npyDecoder(descr[2])
+	a.fortran = order[1] == "True"
+	a.size = int(descr[2][2] - '0')
+	a.decode = npyDecoder(descr[2])
 	a.rows, a.width, err = parseNpyShape(shape[1])
 	return a, err
 }

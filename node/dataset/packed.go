@@ -98,7 +98,9 @@ func isNumbers(texts []string) bool {
 	found := false
 	for _, text := range texts {
 		_, err := parseNumber(text, false)
-		if found = found || err == nil; err != nil && !isPlaceholder(text) {
+		if err == nil {
+			found = true
+		} else if !isPlaceholder(text) {
 			return false
 		}
 	}
@@ -172,8 +174,10 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 			x, ok = float64(parsed), err == nil
 		}
 		if ok {
-			sum, p := found[at.filter], at
-			p.length, p.fractions = sum.length+1, sum.fractions || x != float64(int64(x))
+			sum := found[at.filter]
+			p := at
+			p.length = sum.length + 1
+			p.fractions = sum.fractions || x != float64(int64(x))
 			p.readable = p.readable && readable
 			found[at.filter] = p
 		}
@@ -182,7 +186,9 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 	case string:
 		named := len(at.keys) > 0 && vectorName.MatchString(snakeCase(at.keys[len(at.keys)-1]))
 		if p := inspectNamed(value, named); p.length > 0 {
-			at.length, at.fractions, at.readable = p.length, p.fractions, at.readable && isVector(value)
+			at.length = p.length
+			at.fractions = p.fractions
+			at.readable = at.readable && isVector(value)
 			found[at.filter] = at
 		}
 	case []any:
@@ -241,7 +247,9 @@ type candidate struct {
 func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 	found := candidate{column: c}
 	named := vectorName.MatchString(snakeCase(l.name(c)))
-	filled, packed, certain := 0, 0, false
+	filled := 0
+	packed := 0
+	certain := false
 	for _, r := range body {
 		cell := strings.TrimSpace(r.cells[c])
 		if isMissing(cell) {
@@ -254,8 +262,12 @@ func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 		}
 		packed++
 		// Such a cell is a vector even if most records have an error message or nothing instead.
-		certain = certain || p.fractions && (named || p.filter != "" || p.length > 2 && isVector(cell))
-		found.ragged = found.ragged || packed > 1 && p.length != found.length
+		if p.fractions && !certain {
+			certain = named || p.filter != "" || (p.length > 2 && isVector(cell))
+		}
+		if packed > 1 && p.length != found.length {
+			found.ragged = true
+		}
 		if p.outranks(found.packing) {
 			found.packing = p
 		}
@@ -269,7 +281,10 @@ func (c candidate) isMinor(numeric int) bool {
 	if c.fractions {
 		return c.length == 2 && numeric >= 2
 	}
-	return c.ragged && numeric >= 1 || c.length <= numeric
+	if c.ragged && numeric >= 1 {
+		return true
+	}
+	return c.length <= numeric
 }
 
 // resolve decides between the candidates and the columns that would otherwise be loaded. It selects
@@ -294,7 +309,8 @@ func (l *layout) resolve(body []record, candidates []candidate) error {
 			best = c
 		}
 	}
-	obvious := len(l.columns) == 0 || best.fractions && best.length > len(l.columns)
+	outweighsColumns := best.fractions && best.length > len(l.columns)
+	obvious := len(l.columns) == 0 || outweighsColumns
 	if l.json && len(body) == 1 && len(candidates) > 1 && !strings.Contains(best.filter, "[]") {
 		return &Refusal{
 			"the input is a single JSON object that holds several vectors",

@@ -26,7 +26,8 @@ func findSeparator(head []byte, quoting Quoting) (found, rival rune) {
 	}
 	isBracketed := func(cell string) bool {
 		texts, bracketed := splitList(strings.TrimSpace(cell))
-		return bracketed && len(texts) > 2 && isNumbers(texts) || isVector(cell)
+		isList := bracketed && len(texts) > 2 && isNumbers(texts)
+		return isList || isVector(cell)
 	}
 	if separator, ok := keepingWhole(tables, 1, isBracketed); ok {
 		return separator, 0
@@ -52,7 +53,9 @@ func keepingWhole(tables map[rune][]record, minWidth int, whole func(cell string
 		width := usualWidth(tables[separator])
 		n := lists.Count(tables[separator], func(r record) bool { return len(r.cells) == width && slices.ContainsFunc(r.cells, whole) })
 		if width >= minWidth && 2*n >= len(tables[separator]) {
-			found, ok, minWidth = separator, true, width+1
+			found = separator
+			ok = true
+			minWidth = width + 1
 		}
 	}
 	return found, ok
@@ -82,7 +85,8 @@ func shapeOf(records []record, separator rune) shape {
 		numbers, fractions := 0, 0
 		for _, cell := range r.cells {
 			if _, err := parseNumber(cell, separator != ','); err == nil || isVector(cell) || isGrouped(cell) {
-				if numbers++; !isWhole(cell) {
+				numbers++
+				if !isWhole(cell) {
 					fractions++
 				}
 			}
@@ -91,7 +95,9 @@ func shapeOf(records []record, separator rune) shape {
 		case isComment(r, s.width):
 		case numbers > 0 && len(r.cells) == s.width && s.width > 1:
 			s.start = cmp.Or(s.start, r.line)
-			s.numbers, s.fractions, s.labels = s.numbers+numbers, s.fractions+fractions, max(s.labels, s.width-numbers)
+			s.numbers += numbers
+			s.fractions += fractions
+			s.labels = max(s.labels, s.width-numbers)
 		case numbers > 0 || s.numbers > 0:
 			s.ragged++
 		case len(r.cells) == s.width && s.width > 1 && !isBlank(r.cells[1:]): // a title may be padded
@@ -128,7 +134,8 @@ func (s shape) excludes(other shape) bool {
 	if strings.ContainsRune(s.quoted, other.separator) && other.quoted == "" {
 		return true
 	}
-	return s.hasHeader(other) && s.separator != ' ' && (!other.named || other.separator == ' ' && s.separator != '\t')
+	outranksSpaces := other.separator == ' ' && s.separator != '\t'
+	return s.hasHeader(other) && s.separator != ' ' && (!other.named || outranksSpaces)
 }
 
 // hasHeader reports whether s has a header that is not merely a row of other, and fits the records
@@ -137,7 +144,9 @@ func (s shape) hasHeader(other shape) bool {
 	if s.separator == ',' && other.numbers > 0 && other.labels == 0 {
 		return false
 	}
-	return s.named && (s.ragged <= other.ragged && s.start <= other.start || s.ragged < other.ragged && s.numbers >= other.numbers)
+	startsNoLater := s.ragged <= other.ragged && s.start <= other.start
+	fitsBetter := s.ragged < other.ragged && s.numbers >= other.numbers
+	return s.named && (startsNoLater || fitsBetter)
 }
 
 // beats reports whether s is a better table than that of a rarer separator. Finding more integers is
@@ -151,13 +160,16 @@ func (s shape) beats(rarer shape) bool {
 	case s.numbers < rarer.numbers || s.fractions < rarer.fractions:
 		return false
 	}
-	if s.ragged < rarer.ragged || s.labels == 0 && rarer.labels > 0 {
+	avoidsLabels := s.labels == 0 && rarer.labels > 0
+	if s.ragged < rarer.ragged || avoidsLabels {
 		return true
 	}
 	if rarer.separator == '\t' && s.separator == ' ' && s.labels > 1 {
 		return false // tabs and spaces are mixed only in a vector that follows one key
 	}
-	return s.numbers > rarer.numbers && s.fractions > rarer.fractions || s.separator == ',' && s.numbers > 2*rarer.numbers
+	findsMoreFractions := s.numbers > rarer.numbers && s.fractions > rarer.fractions
+	commasFindFarMore := s.separator == ',' && s.numbers > 2*rarer.numbers
+	return findsMoreFractions || commasFindFarMore
 }
 
 // leavesOpen reports whether other is a plausible alternative to s, which is the best shape.
@@ -182,7 +194,8 @@ func separatorWarning(head []byte, o Options, found, rival rune) string {
 		o.Separator = string(separator)
 		// An invalid record, such as the last one of head, only shortens the list.
 		_, _ = readText(bytes.NewReader(head), o, func(sample []float32) error {
-			if samples = append(samples, sample); len(samples) == sniffRecords {
+			samples = append(samples, sample)
+			if len(samples) == sniffRecords {
 				return io.EOF
 			}
 			return nil
@@ -204,7 +217,8 @@ func usualWidth(records []record) (width int) {
 		times[len(r.cells)]++
 	}
 	for n, found := range times {
-		if n > 0 && (found > times[width] || found == times[width] && n > width || width == 0) {
+		winsTie := found == times[width] && n > width
+		if n > 0 && (width == 0 || found > times[width] || winsTie) {
 			width = n
 		}
 	}

@@ -35,7 +35,9 @@ func (t *table) next() (record, error) {
 		if n > 1 && t.quoting == "" {
 			r, n = t.checkSpan(r, n)
 		}
-		r.line, t.line, t.ahead = t.line+1, t.line+n, t.ahead[n:]
+		r.line = t.line + 1
+		t.line += n
+		t.ahead = t.ahead[n:]
 		if r.problem != "" || !isBlank(r.cells) {
 			t.decimal.ungroup(r.cells)
 			t.width = len(r.cells)
@@ -69,14 +71,17 @@ func (t *table) split(text string, quotes bool) (r record, lines int) {
 		}
 		return record{cells: strings.Split(text, string(t.separator))}, 1
 	}
-	text, lines = t.trim(text), 1
+	text = t.trim(text)
+	lines = 1
 	for more := true; more; {
 		var cell, unquoted string
 		if inner, opens := strings.CutPrefix(text, `"`); opens {
 			content, after, end, closed := t.unquote(inner, lines)
 			switch trailing, _, _ := t.cutCell(after); {
 			case closed && strings.TrimSpace(trailing) == "":
-				cell, text, lines = content, after, end
+				cell = content
+				text = after
+				lines = end
 				r.quoted = append(r.quoted, content)
 			case (!closed || end > lines) && !t.allowsOpenQuote(lines):
 				return record{problem: "unterminated quoted field; if quotes are ordinary characters, use --quoting none"}, lines
@@ -91,7 +96,11 @@ func (t *table) split(text string, quotes bool) (r record, lines int) {
 // allowsOpenQuote reports whether a quote that is not closed is an ordinary character, as it is in
 // formats that often have no quoting. In a last line that is incomplete, it is a sign of truncation.
 func (t *table) allowsOpenQuote(lines int) bool {
-	return t.separator == ' ' || t.separator == '\t' && t.quoting == "" && (!t.cut || lines < len(t.ahead))
+	if t.separator == ' ' {
+		return true
+	}
+	truncated := t.cut && lines >= len(t.ahead)
+	return t.separator == '\t' && t.quoting == "" && !truncated
 }
 
 // trim removes leading white space that is not a separator of its own.
@@ -105,7 +114,9 @@ func (t *table) cutCell(text string) (cell, rest string, found bool) {
 	if t.separator != ' ' {
 		cell, rest, found = strings.Cut(text, string(t.separator))
 	} else if i := strings.IndexFunc(text, unicode.IsSpace); i >= 0 {
-		cell, rest, found = text[:i], text[i:], t.trim(text[i:]) != ""
+		cell = text[:i]
+		rest = text[i:]
+		found = t.trim(text[i:]) != ""
 	} else {
 		cell = text
 	}
@@ -121,13 +132,16 @@ func (t *table) unquote(text string, line int) (content, after string, end int, 
 		all = append(all, before...)
 		switch {
 		case strings.HasPrefix(after, `"`):
-			all, text = append(all, '"'), after[1:]
+			all = append(all, '"')
+			text = after[1:]
 		case found:
 			return string(all), after, line, true
 		case t.separator == ' ' || !t.peek(line):
 			return "", "", line, false
 		default:
-			all, text, line = append(all, '\n'), t.ahead[line], line+1
+			all = append(all, '\n')
+			text = t.ahead[line]
+			line++
 		}
 	}
 	return "", "", line, false
@@ -145,7 +159,8 @@ func (t *table) checkSpan(r record, n int) (record, int) {
 			others++
 		}
 	}
-	if rows == 0 || len(last.cells) != len(r.cells) && len(last.cells) != t.width {
+	widthFits := len(last.cells) == len(r.cells) || len(last.cells) == t.width
+	if rows == 0 || !widthFits {
 		return r, n
 	}
 	where := lines(t.line+1, t.line+n)

@@ -44,7 +44,9 @@ func (t *totals) add(row tableRow) {
 		t.labeled = append(t.labeled, row.line)
 		return
 	}
-	if t.last = append(t.last, row); len(t.last) > summaryRows {
+	// Hold back the latest rows, since any of them may turn out to summarize the earlier ones.
+	t.last = append(t.last, row)
+	if len(t.last) > summaryRows {
 		t.sum(t.last[0])
 		t.last = slices.Delete(t.last, 0, 1)
 	}
@@ -58,8 +60,10 @@ func (r tableRow) hasLabel(label *regexp.Regexp) bool {
 }
 
 func (t *totals) sum(row tableRow) {
-	if t.n++; t.n == 1 {
-		t.first, t.columns = row, slices.Repeat([]columnSum{{0, math.Inf(1), math.Inf(-1)}}, len(row.sample))
+	t.n++
+	if t.n == 1 {
+		t.first = row
+		t.columns = slices.Repeat([]columnSum{{0, math.Inf(1), math.Inf(-1)}}, len(row.sample))
 	}
 	for i, value := range row.sample {
 		c, x := t.columns[i], float64(value)
@@ -77,15 +81,18 @@ func (t *totals) warnings() []string {
 			t.sum(row)
 		}
 	}
+	// The first row may be a summary too, so take it out of the sums and compare it with the rest.
 	for i, x := range t.first.sample {
 		t.columns[i].sum -= float64(x)
 	}
-	if t.n--; t.summarizes(t.first, false) {
+	t.n--
+	if t.summarizes(t.first, false) {
 		found = append(found, t.first.line)
 	}
-	if slices.Sort(found); len(found) == 0 {
+	if len(found) == 0 {
 		return nil
 	}
+	slices.Sort(found)
 	others := ""
 	if len(found) > 1 {
 		others = fmt.Sprintf(" (the first of %d such lines)", len(found))

@@ -109,7 +109,10 @@ func (v *values) skipLine() error {
 
 // value reads an array or an object to its end.
 func (v *values) value(first byte) (text, problem string, err error) {
-	all, depth, quoted, escaped := []byte{first}, 1, false, false
+	all := []byte{first}
+	depth := 1
+	quoted := false
+	escaped := false
 	for line := v.line; depth > 0; {
 		c, err := v.char()
 		if errors.Is(err, io.EOF) {
@@ -123,7 +126,8 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		case escaped:
 			escaped = false
 		case quoted:
-			escaped, quoted = c == '\\', c != '"'
+			escaped = c == '\\'
+			quoted = c != '"'
 		case c == '"':
 			quoted = true
 		case c == '[' || c == '{':
@@ -131,7 +135,8 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		case c == ']' || c == '}':
 			depth--
 		}
-		if all = append(all, c); len(all) > MaxRecord {
+		all = append(all, c)
+		if len(all) > MaxRecord {
 			return "", "", recordTooLong(line, "if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE")
 		}
 	}

@@ -35,16 +35,18 @@ func (lineEnds) Transform(dst, src []byte, atEOF bool) (written, read int, err e
 			run = len(src) - read
 		}
 		n := copy(dst[written:], src[read:read+run])
-		written, read = written+n, read+n
+		written += n
+		read += n
 		switch {
-		case n < run || read < len(src) && written == len(dst):
+		case n < run, read < len(src) && written == len(dst):
 			return written, read, transform.ErrShortDst
 		case read == len(src):
 			return written, read, nil
 		case read+1 == len(src) && !atEOF:
 			return written, read, transform.ErrShortSrc
 		}
-		if read++; read == len(src) || src[read] != '\n' {
+		read++ // skips the \r; the next iteration copies a \n that follows it
+		if read == len(src) || src[read] != '\n' {
 			dst[written] = '\n'
 			written++
 		}
