@@ -27,7 +27,8 @@ func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerSt
 		pb := admissionOf(m)
 		pb.Grants = grantsOf(list.Grants[m.ID])
 		part.Members = append(part.Members, pb)
-		if size += proto.Size(pb); size < MaxMessage/2 && i < len(list.Members)-1 {
+		size += proto.Size(pb)
+		if size < MaxMessage/2 && i < len(list.Members)-1 {
 			continue
 		}
 		if err := stream.Send(part); err != nil {

@@ -40,12 +40,14 @@ func (s *service) balancers(now time.Time, want string) (kept []*adminpb.Balance
 			active[name]++
 		}
 	})
+	// Sort first, so that the limits below drop the least important balancers.
 	slices.SortFunc(all, func(a, b *adminpb.Balancer) int {
 		return cmp.Or(cmp.Compare(priority(b), priority(a)), cmp.Compare(b.Calls, a.Calls), cmp.Compare(b.LastCallMs, a.LastCallMs))
 	})
 	for _, b := range all {
 		name, _, _ := strings.Cut(b.Service, "?")
-		if listed[name]++; listed[name] <= maxBalancersPerService && len(kept) < maxBalancers {
+		listed[name]++
+		if listed[name] <= maxBalancersPerService && len(kept) < maxBalancers {
 			b.Others = active[name] - 1
 			kept = append(kept, b)
 		}
@@ -67,14 +69,19 @@ func priority(b *adminpb.Balancer) int {
 func balancerOf(service, pick string, r balance.Report, idle bool) *adminpb.Balancer {
 	b := &adminpb.Balancer{Service: utf8Of(service), Pick: pick, LastCallMs: unixMillis(r.LastCall), Idle: idle}
 	if !idle {
-		b.Overflow, b.OverflowCause = r.Overflow, string(r.Cause)
+		b.Overflow = r.Overflow
+		b.OverflowCause = string(r.Cause)
 	}
 	for _, p := range r.Providers {
 		out := &adminpb.Balancer_Provider{Id: p.ID.String(), Running: count(p.Running), Calls: p.Calls, Failures: p.Failures}
 		if !idle {
-			out.Condition, out.Share, out.FailureRate, out.ResponseMs = string(p.Condition), p.Share, p.FailureRate, floatMillis(p.ResponseTime)
+			out.Condition = string(p.Condition)
+			out.Share = p.Share
+			out.FailureRate = p.FailureRate
+			out.ResponseMs = floatMillis(p.ResponseTime)
 		}
-		b.Providers, b.Calls = append(b.Providers, out), b.Calls+p.Calls
+		b.Providers = append(b.Providers, out)
+		b.Calls += p.Calls
 	}
 	if extra := len(b.Providers) - maxBalancedProviders; extra > 0 {
 		leastUsed := slices.SortedStableFunc(slices.Values(b.Providers), func(p, q *adminpb.Balancer_Provider) int {

@@ -88,7 +88,8 @@ func receiveSamples(stream loadStream, load func(ctx context.Context, replace bo
 			return nil, false, nil
 		}
 		pb := first
-		if first = nil; pb == nil {
+		first = nil
+		if pb == nil {
 			if pb, err = stream.Recv(); err != nil {
 				return nil, false, loadStreamError(err)
 			}

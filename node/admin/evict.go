@@ -80,7 +80,9 @@ func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 }
 
 func vouchRequest(pb *adminpb.VouchRequest) (req RuleRequest, err error) {
-	req.Vouch, req.Founder, req.Sealed = true, pb.GetFounder(), signedRecords(pb.GetSealed(), pb.GetMoreSealed())
+	req.Vouch = true
+	req.Founder = pb.GetFounder()
+	req.Sealed = signedRecords(pb.GetSealed(), pb.GetMoreSealed())
 	if len(req.Sealed) > 0 {
 		return req, nil
 	}
@@ -119,7 +121,10 @@ func (s *service) rule(ctx context.Context, req RuleRequest) (*adminpb.EvictResp
 
 // withPlan adds the fields that all changes have to a response, and as many members as fit.
 func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictResponse {
-	out.Name, out.Old, out.Network, out.MemberCount = r.Name, r.Old, r.Network.String(), count(len(r.Members))
+	out.Name = r.Name
+	out.Old = r.Old
+	out.Network = r.Network.String()
+	out.MemberCount = count(len(r.Members))
 	for _, warning := range r.Warnings {
 		out.Warnings = append(out.Warnings, utf8Of(warning))
 	}
@@ -135,7 +140,8 @@ func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictRe
 	for _, m := range r.Members {
 		const frame = 8
 		pb := admissionOf(m)
-		if remaining -= frame + proto.Size(pb); remaining < 0 {
+		remaining -= frame + proto.Size(pb)
+		if remaining < 0 {
 			break
 		}
 		out.Members = append(out.Members, pb)

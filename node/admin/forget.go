@@ -53,7 +53,8 @@ func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*admin
 	remaining := MaxMessage / 2
 	for _, h := range f.Failed {
 		member := &adminpb.QueryMember{Id: h.ID.String(), Name: h.Name, Reason: utf8Of(h.Reason)}
-		if remaining -= proto.Size(member); remaining < 0 {
+		remaining -= proto.Size(member)
+		if remaining < 0 {
 			break
 		}
 		resp.Failed = append(resp.Failed, member)

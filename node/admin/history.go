@@ -70,7 +70,8 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 	defer h.mu.Unlock()
 	at := h.advance(slotOf(now))
 	h.mean[at] = meanOf(readings)
-	known, peers := h.peers, h.spare[:0]
+	known := h.peers
+	peers := h.spare[:0]
 	for _, r := range readings {
 		for len(known) > 0 && known[0].id.Compare(r.ID) < 0 {
 			known = known[1:]
@@ -81,7 +82,9 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 		} else {
 			p.of = newPeerSeries()
 		}
-		p.of[ages][at], p.of[latencies][at], p.of[distances][at] = float32(millis(r.Age)), missing, missing
+		p.of[ages][at] = float32(millis(r.Age))
+		p.of[latencies][at] = missing
+		p.of[distances][at] = missing
 		if r.Latency > 0 {
 			p.of[latencies][at] = float32(floatMillis(r.Latency))
 		}
@@ -90,6 +93,7 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 		}
 		peers = append(peers, p)
 	}
+	// The old slice becomes the next spare. Clearing it releases the series of peers that are gone.
 	clear(h.peers)
 	h.peers, h.spare = peers, h.peers
 }

@@ -38,7 +38,9 @@ func (s *service) Ping(pb *adminpb.PingRequest, stream grpc.ServerStreamingServe
 		seq++
 		resp := &adminpb.PingResponse{Seq: seq, RttUs: rtt.Microseconds()}
 		if err != nil {
-			resp.RttUs, resp.Error, resp.NotMember = 0, utf8Of(err.Error()), NotMember(err)
+			resp.RttUs = 0
+			resp.Error = utf8Of(err.Error())
+			resp.NotMember = NotMember(err)
 		}
 		return stream.Send(resp)
 	})

@@ -93,7 +93,8 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 		return s.UnimplementedAdminServer.CheckService(ctx, pb)
 	}
 	selector, err := pki.ParseSelector(pb.GetService())
-	if err != nil && pb.GetService() != "" || pb.GetPeer() != "" {
+	invalidService := err != nil && pb.GetService() != "" // an empty name selects all services
+	if invalidService || pb.GetPeer() != "" {
 		return nil, invalidf("check service: %w", cmp.Or(err, errors.New("a peer cannot be specified")))
 	}
 	routes, forwards, err := node.CheckService(ctx, pb.GetService())
@@ -104,7 +105,8 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	snapshot.Self.Routes, snapshot.Self.Forwards = rulesOf(routes), rulesOf(forwards)
+	snapshot.Self.Routes = rulesOf(routes)
+	snapshot.Self.Forwards = rulesOf(forwards)
 	snapshot.Self.Balancers = s.balancers(time.Now(), selector.String())
 	return fit(snapshot), nil
 }

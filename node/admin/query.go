@@ -29,7 +29,8 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 		return nil, err
 	}
 	out := resultOf(r)
-	if out.Busy = busy; !pb.GetMatching() {
+	out.Busy = busy
+	if !pb.GetMatching() {
 		out.Matching = nil
 	}
 	return out, nil

@@ -160,6 +160,7 @@ func (x relayIndex) via(member pki.ID, address string, relays []*adminpb.Relay) 
 // sameRelay returns a function that matches the relay in found, which is a result of find.
 func sameRelay(found *adminpb.Relay) func(*adminpb.Relay) bool {
 	return func(r *adminpb.Relay) bool {
-		return found.GetId() != "" && r.GetId() == found.GetId() || slices.Contains(r.GetAddresses(), found.GetAddresses()[0])
+		sameID := found.GetId() != "" && r.GetId() == found.GetId()
+		return sameID || slices.Contains(r.GetAddresses(), found.GetAddresses()[0])
 	}
 }

@@ -127,7 +127,8 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 				events = append([]Event{gap(seq, dropped)}, events...)
 			}
 			for _, e := range events {
-				if seq = e.Seq; !yield(e) {
+				seq = e.Seq
+				if !yield(e) {
 					return
 				}
 			}

@@ -31,11 +31,15 @@ func (s *service) SetRoles(ctx context.Context, pb *adminpb.SetRolesRequest) (*a
 }
 
 func rolesRequest(pb *adminpb.SetRolesRequest) (req RolesRequest, err error) {
-	if req.Signed = pb.GetSignedGrants(); len(req.Signed) > 0 {
+	req.Signed = pb.GetSignedGrants()
+	if len(req.Signed) > 0 {
 		return req, nil
 	}
-	req.Token, req.Founder, req.DryRun = pb.GetToken(), pb.GetFounder(), pb.GetDryRun()
-	req.KeepRoles, req.KeepMayGrant = pb.GetKeepRoles(), pb.GetKeepMayGrant()
+	req.Token = pb.GetToken()
+	req.Founder = pb.GetFounder()
+	req.DryRun = pb.GetDryRun()
+	req.KeepRoles = pb.GetKeepRoles()
+	req.KeepMayGrant = pb.GetKeepMayGrant()
 	switch {
 	case (pb.GetPeer() == "") == (req.Token == ""):
 		return req, errors.New("specify either a peer or a token")

@@ -27,14 +27,18 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 		for _, peer := range byName(g.Peers) {
 			s.Peers = append(s.Peers, peerOf(p, peer, relays))
 		}
-		s.Self.Groups, s.Self.Order = groupsOf(g.Groups), orderOf(g.Order)
-		local.StallLimit, local.InboundError, local.Connecting = g.StallLimit, g.InboundError, g.Relay.Starting
+		s.Self.Groups = groupsOf(g.Groups)
+		s.Self.Order = orderOf(g.Order)
+		local.StallLimit = g.StallLimit
+		local.InboundError = g.InboundError
+		local.Connecting = g.Relay.Starting
 		local.Missing = lossOf(p.Now, g.Missing)
 		if g.TokenExpiry != 0 {
 			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
 		}
 	}
-	s.Self.Findings, s.Self.Diagnosed = health.Diagnose(s, local), true
+	s.Self.Findings = health.Diagnose(s, local)
+	s.Self.Diagnosed = true
 	return fit(s)
 }
 
@@ -90,35 +94,57 @@ func selfOf(p Picture) *adminpb.Self {
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
 		TakeLimited: p.TakeLimited, GiveLimited: p.GiveLimited, DataExpected: p.DataExpected,
 	}
-	self.HasRules, self.Routes, self.Forwards, self.ServiceStats = true, rulesOf(p.Routes), rulesOf(p.Forwards), statsOf(p.ServiceStats)
+	self.HasRules = true
+	self.Routes = rulesOf(p.Routes)
+	self.Forwards = rulesOf(p.Forwards)
+	self.ServiceStats = statsOf(p.ServiceStats)
 	g := p.Gossip
 	if g == nil {
 		return self
 	}
-	self.Network, self.NetworkName, self.Mode = p.Genesis.Network().String(), p.Genesis.Name, modeOf(p.Chain)
-	self.GossipAddress, self.RegisterAddress, self.Observed = p.GossipAddress, p.RegisterAddress, g.Observed
+	self.Network = p.Genesis.Network().String()
+	self.NetworkName = p.Genesis.Name
+	self.Mode = modeOf(p.Chain)
+	self.GossipAddress = p.GossipAddress
+	self.RegisterAddress = p.RegisterAddress
+	self.Observed = g.Observed
 	if g.Contact != nil {
-		self.Advertised, self.Offers = g.Contact.Addresses, offersOf(g.Contact.AllOffers())
+		self.Advertised = g.Contact.Addresses
+		self.Offers = offersOf(g.Contact.AllOffers())
 	}
 	self.AllowanceMs = millis(g.Bound.Slack)
-	self.LimitMs, self.LimitN, self.FloorMs, self.Stretch = millis(g.Bound.Limit), count(g.Bound.N), millis(g.Bound.Floor), g.Bound.Stretch
-	self.MeanMs, self.SdMs = floatMillis(g.Bound.Mean), floatMillis(g.Bound.StdDev)
-	self.Leaf, self.Signature = certificateOf(p.Leaf), &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
+	self.LimitMs = millis(g.Bound.Limit)
+	self.LimitN = count(g.Bound.N)
+	self.FloorMs = millis(g.Bound.Floor)
+	self.Stretch = g.Bound.Stretch
+	self.MeanMs = floatMillis(g.Bound.Mean)
+	self.SdMs = floatMillis(g.Bound.StdDev)
+	self.Leaf = certificateOf(p.Leaf)
+	self.Signature = &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
 	if g.Sequence > 0 {
 		self.Signature.AgeMs = millis(p.currentAge(g.Age))
 	}
 	if mean, ok := meanDistance(g.Peers); ok {
 		self.Signature.MeanDistance = &mean
 	}
-	self.Depth, self.Chain = count(p.Chain.Depth()), chainOf(p.Chain)
-	self.Clients, self.Active = clientsOf(g.Peers), count(len(g.Active))
-	self.MemberFrom, self.MemberUntil, self.Evicted = g.MemberFrom, g.MemberUntil, utf8Of(g.Evicted)
-	self.Converged, self.Isolated, self.Disagree = g.Converged, g.Isolated, namesOf(p).all(g.Disagree)
-	self.Roles, self.MayGrant, self.RolesState = g.Roles.Names(), g.MayGrant.Names(), "synchronizing"
+	self.Depth = count(p.Chain.Depth())
+	self.Chain = chainOf(p.Chain)
+	self.Clients = clientsOf(g.Peers)
+	self.Active = count(len(g.Active))
+	self.MemberFrom = g.MemberFrom
+	self.MemberUntil = g.MemberUntil
+	self.Evicted = utf8Of(g.Evicted)
+	self.Converged = g.Converged
+	self.Isolated = g.Isolated
+	self.Disagree = namesOf(p).all(g.Disagree)
+	self.Roles = g.Roles.Names()
+	self.MayGrant = g.MayGrant.Names()
+	self.RolesState = "synchronizing"
 	if g.RolesSynchronized {
 		self.RolesState = "synchronized"
 	}
-	self.PartialView, self.Relay = g.PartialView, relayStatusOf(p)
+	self.PartialView = g.PartialView
+	self.Relay = relayStatusOf(p)
 	return self
 }
 
@@ -160,14 +186,22 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
-	out.Offers, out.DirectLimitMs, out.Roles = offersOf(peer.Offers), millis(peer.DirectLimit), peer.Roles.Names()
-	out.Relays, out.OffersRelay = relays.of(peer.Contact), peer.OffersRelay
+	out.Offers = offersOf(peer.Offers)
+	out.DirectLimitMs = millis(peer.DirectLimit)
+	out.Roles = peer.Roles.Names()
+	out.Relays = relays.of(peer.Contact)
+	out.OffersRelay = peer.OffersRelay
 	dials := p.Dials[peer.ID]
-	out.Via, out.DialFailures = relays.via(peer.ID, dials.Via, out.Relays), dialFailuresOf(dials.Failures)
+	out.Via = relays.via(peer.ID, dials.Via, out.Relays)
+	out.DialFailures = dialFailuresOf(dials.Failures)
 	out.ViaReason = dials.Reason
-	out.Group, out.Position, out.ShortLived = peer.Path.Group, count(peer.Position), peer.ShortLived
+	out.Group = peer.Path.Group
+	out.Position = count(peer.Position)
+	out.ShortLived = peer.ShortLived
 	if d := peer.Path; d.N > 0 {
-		out.LatencyMs, out.MedianMs, out.P99Ms = proto.Float64(floatMillis(d.Distance)), proto.Float64(floatMillis(d.Median)), proto.Float64(floatMillis(d.P99))
+		out.LatencyMs = proto.Float64(floatMillis(d.Distance))
+		out.MedianMs = proto.Float64(floatMillis(d.Median))
+		out.P99Ms = proto.Float64(floatMillis(d.P99))
 	}
 	if peer.Comparable {
 		out.Distance = &peer.Distance

@@ -45,7 +45,9 @@ func (c *call) release() {
 // never sent, and before it picks a peer for a retry.
 func (c *call) end(info balancer.DoneInfo) {
 	defer c.release()
-	now, p, outcome := time.Now(), c.link.branch.policy, c.outcome(info)
+	now := time.Now()
+	p := c.link.branch.policy
+	outcome := c.outcome(info)
 	c.link.end(now, info, c.presented)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -59,11 +61,14 @@ func (c *call) end(info balancer.DoneInfo) {
 
 // outcome classifies the end of the call. Without an attempt, the call is not timed.
 func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
-	code, a := status.Code(info.Err), c.attempt
+	code := status.Code(info.Err)
+	a := c.attempt
 	if code == codes.Canceled && a != nil && !a.Tunnel && inflight.DueWithin(c.ctx, time.Since(c.Began())/4) {
 		code = codes.DeadlineExceeded // a forward's client cancels just before the forward's own timer fires
 	}
-	silent := !info.BytesReceived || a != nil && !a.Tunnel && !a.Stream && a.Responses.Load() == 0 // headers can precede the work
+	// Headers can precede the work, so a unary call is silent until its response arrives.
+	awaitsResponse := a != nil && !a.Tunnel && !a.Stream && a.Responses.Load() == 0
+	silent := !info.BytesReceived || awaitsResponse
 	switch {
 	case !info.BytesSent:
 		return balance.Unsent
@@ -79,7 +84,9 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 		return tunnelOutcome(code, a)
 	case providerFault(code):
 		return balance.Failed
-	case a == nil || a.Stream || a.Requests.Load() > 1 || a.Responses.Load() > 1 || code == codes.OK && a.Responses.Load() == 0:
+	case a == nil, a.Stream, a.Requests.Load() > 1, a.Responses.Load() > 1:
+		return balance.Streamed
+	case code == codes.OK && a.Responses.Load() == 0: // a unary call that succeeds has one response
 		return balance.Streamed
 	case code == codes.OK:
 		return balance.Succeeded

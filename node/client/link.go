@@ -70,7 +70,10 @@ func (l *link) present(r *balancer.PickResult) []byte {
 		return nil
 	}
 	key, value := l.presenter.Credentials()
-	if accepted := l.accepted.Load(); len(value) == 0 || accepted != nil && *accepted == string(value) {
+	if len(value) == 0 {
+		return nil
+	}
+	if accepted := l.accepted.Load(); accepted != nil && *accepted == string(value) {
 		return nil
 	}
 	r.Metadata = metadata.Join(r.Metadata, metadata.Pairs(key, string(value)))

@@ -38,9 +38,12 @@ func (p *policy) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, a := time.Now(), c.attempt
+	now := time.Now()
+	a := c.attempt
 	if a != nil {
-		c.Refused, c.Standby, c.Waiting = a.Refused, !a.Waits, a.Waiting
+		c.Refused = a.Refused
+		c.Standby = !a.Waits
+		c.Waiting = a.Waiting
 		if !a.Failed.IsZero() {
 			c.Refused = append(slices.Clip(c.Refused), a.Failed)
 		}
@@ -55,7 +58,8 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	p.followUp(now)
 	d = p.hold(info.Ctx, now, c, d)
 	if d.Wait {
-		if p.wakeAt(d.Until); a != nil {
+		p.wakeAt(d.Until)
+		if a != nil {
 			a.Waiting = c.Waiting
 		}
 		return r, balancer.ErrNoSubConnAvailable
@@ -68,12 +72,15 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 		p.rules.Finish(now, &c.Call, balance.Unsent)
 		return r, err
 	}
-	if c.link = b.link; a != nil {
+	c.link = b.link
+	if a != nil {
 		healthy, unhealthy := p.rules.Alternatives(d.Provider, a.Refused)
-		a.Waiting, a.Observer = time.Time{}, b
+		a.Waiting = time.Time{}
+		a.Observer = b
 		a.Probe.Store(d.Provider.Ejected())
 		a.More.Store(healthy || unhealthy)
-		if a.Last.Store(!healthy); !healthy && (a.Forwarded || b.target.route) { // a header would only slow a Go service down
+		a.Last.Store(!healthy)
+		if !healthy && (a.Forwarded || b.target.route) { // a header would only slow a Go service down
 			r.Metadata = lastHeader
 		}
 	}

@@ -219,11 +219,13 @@ func (p *policy) publish() {
 
 // wakeAt schedules a reconcile for no later than at, unless that is zero. The caller holds p.mu.
 func (p *policy) wakeAt(at time.Time) {
-	if at.IsZero() || p.closed || !p.wake.IsZero() && !at.Before(p.wake) {
+	wakesInTime := !p.wake.IsZero() && !at.Before(p.wake)
+	if at.IsZero() || p.closed || wakesInTime {
 		return
 	}
 	p.stopTimer()
-	p.wake, p.timer = at, time.AfterFunc(time.Until(at), func() {
+	p.wake = at
+	p.timer = time.AfterFunc(time.Until(at), func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.wake = time.Time{}

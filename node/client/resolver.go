@@ -48,7 +48,8 @@ func parse(target string) (service, pick string, err error) {
 	}
 	pick = PickNear
 	if values, given := parameters["pick"]; given { // any other parameter is a tag
-		if len(values) != 1 || values[0] != PickNear && values[0] != PickOrder {
+		valid := len(values) == 1 && (values[0] == PickNear || values[0] == PickOrder)
+		if !valid {
 			return "", "", fmt.Errorf("target %q: invalid pick value %q (valid values: %s, %s)",
 				target, strings.Join(values, " and "), PickNear, PickOrder)
 		}

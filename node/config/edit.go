@@ -128,7 +128,9 @@ func (e Edit) assignment(key string) string {
 // replace changes s to assignment, or removes it if that is empty. It keeps all comments.
 func (s statement) replace(data []byte, assignment string) []byte {
 	start, end := lineStart(data, s.start), nextLine(data, s.end)
-	indent, old, rest := string(data[start:s.start]), string(data[s.start:s.end]), string(data[s.end:end])
+	indent := string(data[start:s.start])
+	old := string(data[s.start:s.end])
+	rest := string(data[s.end:end])
 	var lines string
 	if strings.Contains(old, "\n") && strings.Contains(old, "#") { // a list with comments between its items
 		lines = indent + "#" + strings.ReplaceAll(old, "\n", "\n#") + "\n"
@@ -153,7 +155,8 @@ func (e Edit) insert(data []byte, o outline) []byte {
 	header, inTable := o.header(table)
 	prefix := ""             // turns a key in that part of the file into a path
 	from, to := 0, len(data) // the part of the file that the statement belongs in
-	if inTable = inTable && table != ""; inTable {
+	inTable = inTable && table != ""
+	if inTable {
 		from, prefix = nextLine(data, header.start), table+"."
 	} else {
 		key = e.key.Path
@@ -175,7 +178,8 @@ func (e Edit) insert(data []byte, o outline) []byte {
 			continue
 		}
 		if id == e.key.id() {
-			if at = after; prefix+name == id {
+			at = after
+			if prefix+name == id {
 				key = name
 			}
 			break

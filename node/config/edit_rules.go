@@ -82,7 +82,8 @@ func EditHandler(i int, h *Handler) (Edit, error) {
 	k, _ := lookUp("on")
 	return Edit{key: k, tables: func(c Config) (before, after [][]tableKey) {
 		before = k.tables(c)
-		if after = slices.Clone(before); i >= 0 && i < len(after) {
+		after = slices.Clone(before)
+		if i >= 0 && i < len(after) {
 			after[i] = keys
 		} else if h != nil {
 			after = append(after, keys)
@@ -103,13 +104,16 @@ func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 			file, lineAt(data, s.start), e.key.Path)
 	}
 	before, after := e.tables(layer.Apply(Config{}))
-	n, next := len(before), len(o) // next is the header of the following table
+	n := len(before)
+	next := len(o) // the header of the following table
+	// Edit from the end, so that the offsets of the earlier statements stay valid.
 	for i, s := range slices.Backward(o) {
 		if !s.header {
 			continue
 		}
 		if s.table == e.key.Path {
-			if n--; after[n] == nil {
+			n--
+			if after[n] == nil {
 				data = deleteLines(data, lineStart(data, s.start), nextLine(data, o[next-1].end))
 			} else if !slices.Equal(before[n], after[n]) {
 				data = rewriteTable(data, o[i+1:next], before[n], after[n])
@@ -182,7 +186,9 @@ func rewriteAllow(old, wanted string) string {
 		return strings.FieldsFunc(code[strings.Index(code, "[")+1:], func(r rune) bool { return strings.ContainsRune(" \t,]\"'", r) })
 	}
 	indentOf := func(line string) string { return line[:len(line)-len(strings.TrimLeft(line, " \t"))] }
-	missing, lines, indent := entries(wanted), strings.Split(old, "\n"), "  "
+	missing := entries(wanted)
+	lines := strings.Split(old, "\n")
+	indent := "  "
 	var b strings.Builder
 	for n, line := range lines {
 		code, _, _ := strings.Cut(line, "#")
@@ -190,10 +196,12 @@ func rewriteAllow(old, wanted string) string {
 		for _, entry := range entries(code) {
 			id, _, _ := strings.Cut(entry, "@")
 			if i := slices.IndexFunc(missing, func(e string) bool { return e == id || strings.HasPrefix(e, id+"@") }); i >= 0 {
-				kept, missing = append(kept, tomlString(missing[i])+","), slices.Delete(missing, i, i+1)
+				kept = append(kept, tomlString(missing[i])+",")
+				missing = slices.Delete(missing, i, i+1)
 			}
 		}
-		start, comment := indentOf(line), line[len(strings.TrimRight(code, " \t")):]
+		start := indentOf(line)
+		comment := line[len(strings.TrimRight(code, " \t")):]
 		switch {
 		case n == 0:
 			start = allowKey + " = ["

@@ -150,7 +150,10 @@ func parseHandler(text string) (Handler, error) {
 	if err != nil {
 		return h, fmt.Errorf("on = %s: %w", quoted(text), err)
 	}
-	h.Event, h.Run, h.From, h.FailureOutput = long.Event, long.Run, long.From, long.FailureOutput
+	h.Event = long.Event
+	h.Run = long.Run
+	h.From = long.From
+	h.FailureOutput = long.FailureOutput
 	if long.Allow != nil {
 		h.Allow = Allow(long.Allow...)
 	}
@@ -215,7 +218,7 @@ func checkEvent(event string) string {
 	switch {
 	case filter == anyEvent, filter == queryKind, slices.Contains(kinds, filter):
 		return ""
-	case !named || kind != broadcastKind && kind != queryKind:
+	case !named, kind != broadcastKind && kind != queryKind:
 		return "unknown event " + quoted(event) + `; "g2g help config" describes the valid ones`
 	case kind == queryKind && (name == "who" || strings.HasPrefix(name, "g2g.")):
 		return quoted(event) + " is reserved for built-in queries"
@@ -242,7 +245,8 @@ func crossHandlers(k Key, c Config) (violations []violation) {
 			if answered[name] {
 				violations = append(violations, k.violation(i, h.text(), "query:"+name+" already has a handler"))
 			}
-			if answered[name] = true; len(answered) > MaxHandlers {
+			answered[name] = true
+			if len(answered) > MaxHandlers {
 				return append(violations, k.violation(i, h.text(), fmt.Sprintf("too many query names (limit %d)", MaxHandlers)))
 			}
 		}
@@ -258,7 +262,8 @@ func (c Config) Warnings() (warnings []string) {
 		}
 	}
 	for _, rule := range slices.Concat(c.Routes, c.Forwards) {
-		if checkDates(rule.Allow); strings.Contains(rule.Sources+" ", "/0 ") {
+		checkDates(rule.Allow)
+		if strings.Contains(rule.Sources+" ", "/0 ") {
 			warnings = append(warnings, "every host that can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because sources has a /0 network")
 		}
 		if rule.Balance == BalanceConnection && c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage {
@@ -283,7 +288,10 @@ func (c Config) Warnings() (warnings []string) {
 // name in the broadcast argument and the sender's ID in id. For other events, leave broadcast
 // empty. Entries of the form role:NAME match no one here; see [AllowList.Roles].
 func (h Handler) Matches(kind, broadcast, id string) bool {
-	subscribed := h.Subscribes(kind) || broadcast != "" && h.Subscribes(broadcastKind+":"+broadcast)
+	subscribed := h.Subscribes(kind)
+	if !subscribed && broadcast != "" {
+		subscribed = h.Subscribes(broadcastKind + ":" + broadcast)
+	}
 	peer, _ := pki.ParseID(id) // no list holds the zero ID
 	return subscribed && h.AllowList().Matcher()(peer)
 }

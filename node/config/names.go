@@ -16,7 +16,9 @@ type rename struct{ path, flag string }
 func (k Key) preferred() Key {
 	if k.renamed.path != "" {
 		k.original = k.id()
-		k.Path, k.Flag, k.Env = k.renamed.path, k.renamed.flag, envName(k.renamed.path)
+		k.Path = k.renamed.path
+		k.Flag = k.renamed.flag
+		k.Env = envName(k.renamed.path)
 	}
 	return k
 }

@@ -29,7 +29,8 @@ func outlineOf(data []byte) (o outline) {
 	table := ""
 	for p.NextExpression() {
 		node := p.Expression()
-		s, raw := statement{header: node.Kind != unstable.KeyValue}, node.Raw
+		s := statement{header: node.Kind != unstable.KeyValue}
+		raw := node.Raw
 		if s.header {
 			table = keyPath(node)
 			name := node.Key()
@@ -38,7 +39,9 @@ func outlineOf(data []byte) (o outline) {
 		} else {
 			s.key = keyPath(node)
 		}
-		s.table, s.start, s.end = table, int(raw.Offset), int(raw.Offset+raw.Length)
+		s.table = table
+		s.start = int(raw.Offset)
+		s.end = int(raw.Offset + raw.Length)
 		o = append(o, s)
 	}
 	return o
@@ -63,7 +66,9 @@ func misplaced(data []byte, file string) error {
 	o := outlineOf(data)
 	for _, s := range o {
 		k, known := lookUp(s.key)
-		if _, inTables := lookUp(s.table); !known || k.isTables() || s.table != "" && !inTables && !isTable(s.table) {
+		_, inTables := lookUp(s.table)
+		inUnknownTable := s.table != "" && !inTables && !isTable(s.table)
+		if !known || k.isTables() || inUnknownTable {
 			continue
 		}
 		table, key := splitPath(k.Path)

@@ -42,7 +42,9 @@ func (w *walk) begin(k Key, node *unstable.Node) {
 
 // entryKey reads one key of the open entry.
 func (w *walk) entryKey(node *unstable.Node) {
-	e, name, value := w.open, keyPath(node), node.Value()
+	e := w.open
+	name := keyPath(node)
+	value := node.Value()
 	path := e.key.Path + "." + name
 	if !slices.Contains(e.key.tableKeys(), path) {
 		w.fail(node, "unknown key "+quoted(path)+suggestion(path, e.key.tableKeys()))

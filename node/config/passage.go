@@ -111,7 +111,8 @@ const (
 
 // clean canonicalizes the address. For a forward, localhost becomes its IPv4 address.
 func (p Passage) clean(k Key) Passage {
-	if p.Sources = strings.Join(slices.Sorted(strings.FieldsSeq(p.Sources)), " "); strings.HasPrefix(p.Address, "unix:/") {
+	p.Sources = strings.Join(slices.Sorted(strings.FieldsSeq(p.Sources)), " ")
+	if strings.HasPrefix(p.Address, "unix:/") {
 		p.Address = "unix:" + p.Socket()
 	}
 	p.Address = pki.CleanAddress(p.Address)
@@ -257,5 +258,11 @@ func samePort(a, b string) bool {
 	}
 	ipA, _ := netip.ParseAddr(hostA)
 	ipB, _ := netip.ParseAddr(cmp.Or(hostB, "::"))
-	return hostA == hostB || ipA.IsLoopback() && ipB.IsUnspecified() || hostA == "localhost" && (ipB.IsLoopback() || ipB.IsUnspecified())
+	switch {
+	case hostA == hostB:
+		return true
+	case hostA == "localhost":
+		return ipB.IsLoopback() || ipB.IsUnspecified()
+	}
+	return ipA.IsLoopback() && ipB.IsUnspecified()
 }

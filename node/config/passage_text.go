@@ -80,7 +80,8 @@ func (p *Passage) setOption(o option) error {
 	case waitKey:
 		p.Wait = on
 	case sourcesKey:
-		if p.Sources = strings.TrimSpace(value); p.Sources == "" {
+		p.Sources = strings.TrimSpace(value)
+		if p.Sources == "" {
 			return errors.New("sources must not be empty")
 		}
 	case socketModeKey:
