@@ -40,7 +40,9 @@ func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error
 		return nodeerr.Also(refusal, ErrRefused)
 	case refusal != nil:
 		return nodeerr.Also(refusal, ErrInvalid)
-	case err == nil || queued && errors.Is(err, ErrNoRoom): // it is sent even if it filled the disk
+	case err == nil:
+		return nil
+	case queued && errors.Is(err, ErrNoRoom): // it is sent even if it filled the disk
 		return nil
 	}
 	return fmt.Errorf("broadcast: %w", err)

@@ -151,8 +151,11 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 		Evicted: handler.evicted, Accepted: handler.accepted,
 		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
 	}
-	port, server := transport.NewPort(p.Gossip, gate, &n.relays.Hub), registration
-	n.relays.Port, n.relays.RegisterPort, port.Source = port, n.dialer.TokenPort(), n.self
+	port := transport.NewPort(p.Gossip, gate, &n.relays.Hub)
+	server := registration // a copy: only the gossip port serves routes
+	n.relays.Port = port
+	n.relays.RegisterPort = n.dialer.TokenPort()
+	port.Source = n.self
 	register := gate.Listen(p.Register)
 	if p.Shared {
 		register = port.Share()

@@ -48,6 +48,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	if running {
 		forwards = next.Forwards
 	}
+	// Both steps that can fail come before the swap. Prepare is first, because Cancel can undo it.
 	change, err := n.services.Forwards.Prepare(forwards)
 	if err != nil {
 		return err
@@ -58,7 +59,9 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	}
 	n.services.WarnOpened(n.cfg.Load(), &next)
 	n.replicator.SetRate(next.Data.Rate)
-	if old := n.cfg.Swap(&next); old.Outbound != next.Outbound || next.Relay.Direct && !old.Relay.Direct {
+	old := n.cfg.Swap(&next)
+	directEnabled := next.Relay.Direct && !old.Relay.Direct
+	if old.Outbound != next.Outbound || directEnabled {
 		n.dialer.RedialAll() // so that the change, or a wrong proxy, shows now, and not at the next restart
 	}
 	n.relays.Reload(now)

@@ -34,12 +34,17 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	if err != nil {
 		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
-	p.Genesis, p.Chain, p.GossipAddress, p.RegisterAddress = m.Genesis, m.Chain(), m.GossipAddress, m.RegisterAddress
+	p.Genesis = m.Genesis
+	p.Chain = m.Chain()
+	p.GossipAddress = m.GossipAddress
+	p.RegisterAddress = m.RegisterAddress
 	s, err := n.self.Snapshot(ctx)
 	if err != nil {
 		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
-	p.Gossip, p.Leaf, p.Leaves = &s, n.self.Leaf().Claims, map[pki.ID]pki.LeafClaims{}
+	p.Gossip = &s
+	p.Leaf = n.self.Leaf().Claims
+	p.Leaves = map[pki.ID]pki.LeafClaims{}
 	n.relays.Describe(m, &p)
 	for _, peer := range s.Peers {
 		if leaf, ok := m.Registry.Leaf(peer.ID); ok {

@@ -35,7 +35,8 @@ const publishSpacing = 50 * time.Millisecond
 func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt *node.Options)) []*node.Node {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
-	dirs, nodes := make([]string, count), make([]*node.Node, 0, count)
+	dirs := make([]string, count)
+	nodes := make([]*node.Node, 0, count)
 	for i := range dirs {
 		dirs[i] = t.TempDir()
 	}
@@ -46,7 +47,9 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 	defer cancel() // before the wait
 	for i, dir := range dirs {
 		cfg := node.DefaultConfig()
-		cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = fmt.Sprintf("node-%d", i), "127.0.0.1:0", "127.0.0.1:0"
+		cfg.Name = fmt.Sprintf("node-%d", i)
+		cfg.Gossip.Listen = "127.0.0.1:0"
+		cfg.Register.Listen = "127.0.0.1:0"
 		opt := node.Options{NoAdmin: true, Token: token}
 		if i == 0 {
 			opt.Found = "test"

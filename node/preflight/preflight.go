@@ -83,7 +83,9 @@ func checkListeners(cfg config.Config, mode pki.Mode) error {
 func overlap(a, b string) bool {
 	hostA, portA := listenHost(a)
 	hostB, portB := listenHost(b)
-	return portA == portB && portA != "" && portA != "0" && (hostA == hostB || runtime.GOOS == "linux" && (hostA == "" || hostB == ""))
+	samePort := portA == portB && portA != "" && portA != "0"
+	wildcardConflicts := runtime.GOOS == "linux" && (hostA == "" || hostB == "")
+	return samePort && (hostA == hostB || wildcardConflicts)
 }
 
 // listenHost splits a listen address. The host is empty for a wildcard, which covers both IP versions.

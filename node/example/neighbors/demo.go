@@ -35,7 +35,9 @@ func newDemo(c *cluster, input []knn.Record) *demo {
 
 func (d *demo) run(ctx context.Context, nodes int, timeout time.Duration) error {
 	quarter := len(d.queries) / 4
-	moved, relabeled, deleted := d.queries[:quarter], d.queries[quarter:2*quarter], d.queries[2*quarter:3*quarter]
+	moved := d.queries[:quarter]
+	relabeled := d.queries[quarter : 2*quarter]
+	deleted := d.queries[2*quarter : 3*quarter]
 	stages := []struct {
 		name string
 		run  func(context.Context) error

@@ -68,7 +68,10 @@ func (e entry) bucket() uint64 { return e.keyHash % numBuckets }
 // replaces reports whether e wins over another version of the same key. The hash breaks ties, so
 // all nodes pick the same winner regardless of the order in which records arrive.
 func (e entry) replaces(old entry) bool {
-	return e.Version > old.Version || e.Version == old.Version && e.hash > old.hash
+	if e.Version != old.Version {
+		return e.Version > old.Version
+	}
+	return e.hash > old.hash
 }
 
 // encode returns the form of a valid record that is stored and sent to peers: the version, the key

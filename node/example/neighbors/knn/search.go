@@ -108,7 +108,9 @@ func Members(ctx context.Context, n *node.Node) ([]string, error) {
 func mergeAnswers(req scanRequest, r fanout.Result) (Result, error) {
 	var result Result
 	var failures []string
-	latest, covered, hashes := map[string]Hit{}, map[int]bool{}, map[uint64]bool{}
+	latest := map[string]Hit{}
+	covered := map[int]bool{}
+	hashes := map[uint64]bool{}
 	for _, a := range r.Answers {
 		shards, ok := req.shards(a.ID)
 		if !ok {
@@ -119,7 +121,9 @@ func mergeAnswers(req scanRequest, r fanout.Result) (Result, error) {
 			failures = append(failures, a.Name+": "+cmp.Or(a.Error, "invalid answer"))
 			continue
 		}
-		covered[shards[0]], covered[shards[1]], hashes[resp.Hash] = true, true, true
+		covered[shards[0]] = true
+		covered[shards[1]] = true
+		hashes[resp.Hash] = true
 		result.Nodes++
 		result.Scanned += resp.Scanned
 		for _, hit := range resp.Hits {
