@@ -1,16 +1,16 @@
-# golangci-lint v2. Nothing is on that is not named here, so an upgrade brings no surprise rules.
+# golangci-lint v2. Only the linters listed here are enabled, so an upgrade adds none.
 version: "2"
 
 linters:
   default: none
   enable:
-    - bidichk # characters that make code read otherwise than it runs
+    - bidichk # bidirectional Unicode characters, which can disguise what code does
     - bodyclose
     - copyloopvar
     - durationcheck
     - errcheck
-    - errorlint # a wrapped error must still be found
-    - funlen # a function of more than 70 lines has cases that want names
+    - errorlint # error checks must also match wrapped errors
+    - funlen # a function of more than 70 lines should be split
     - gocritic
     - godox # unfinished work belongs in an issue
     - gosec
@@ -29,7 +29,7 @@ linters:
   settings:
     errcheck:
       exclude-functions:
-        # What a person is shown goes to a terminal or a pipe that may be gone; there is nobody left to tell.
+        # If a write to a terminal or a pipe fails, there is nowhere to report the error.
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
@@ -46,20 +46,20 @@ linters:
       enabled-tags:
         - diagnostic
       disabled-checks:
-        - commentedOutCode # takes worked examples in comments for code
+        - commentedOutCode # mistakes examples in comments for code
     godox:
       keywords: [TODO, FIXME, XXX, HACK, BUG]
     gosec:
       excludes:
-        - G101 # takes every constant with token in its name for a secret
-        - G104 # unchecked errors: errcheck does it, and better
-        - G304 # files named by variables: the operator names the folder and the files
-        - G404 # math/rand: chance in the machine is seeded on purpose; keys and secrets never come from it
+        - G101 # reports every constant with "token" in its name as a credential
+        - G104 # unchecked errors: errcheck covers them
+        - G304 # file paths from variables: the operator chooses the data directory and the files
+        - G404 # math/rand: the state machine is seeded on purpose; keys and secrets never use it
     govet:
       enable-all: true
       disable:
-        - fieldalignment # fields stand in the order they are explained
-        - shadow # err in an inner if is the language's own idiom
+        - fieldalignment # fields are ordered for readability
+        - shadow # shadowing err in an if statement is idiomatic
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -93,13 +93,13 @@ linters:
     staticcheck:
       checks:
         - all
-        - -ST1000 # revive asks for the package comment
-        - -ST1003 # revive and the generated code settle names
-        - -ST1020 # revive asks for the comments of exported names
+        - -ST1000 # revive checks package comments
+        - -ST1003 # naming style: left to revive and the code generator
+        - -ST1020 # revive checks the comments of exported names
         - -ST1021
         - -ST1022
     usetesting:
-      context-background: false # t.Context ends before the clean-up that still needs one
+      context-background: false # t.Context is canceled before cleanup functions run, and they need a context
       context-todo: true
       os-temp-dir: true
 
@@ -107,10 +107,10 @@ linters:
     generated: strict
     warn-unused: false
     rules:
-      # What was only read loses nothing by its close. What was written is closed, and the error looked at, before that.
+      # A deferred Close loses no data after reads. Code that writes also closes explicitly and checks the error.
       - linters: [errcheck]
         source: defer .*\.Close\(\)
-      # Tests write throw-away files, give weak values on purpose and are long where a table is.
+      # Tests write temporary files, use insecure values on purpose, and can have long tables.
       - path: _test\.go
         linters: [errcheck, funlen, gosec]
       - path: _test\.go
