@@ -111,8 +111,10 @@ type roster struct {
 // note records that m was reached, or why it may have been missed. It reports whether m is new.
 func (r *roster) note(m Member) bool {
 	before, known := r.members[m.ID]
+	// Reaching a member is final. Among the reasons for missing it, the highest applies.
+	supersedes := before.Reason != 0 && (m.Reason == 0 || m.Reason > before.Reason)
 	switch {
-	case known && (before.Reason == 0 || m.Reason != 0 && m.Reason <= before.Reason):
+	case known && !supersedes:
 		return false
 	case !known && len(r.members) >= MaxMembers:
 		r.partial = true

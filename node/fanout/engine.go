@@ -139,7 +139,8 @@ func (e *Engine) Query(ctx context.Context, q Query) (Result, error) {
 func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	began := time.Now()
 	if deadline, ok := ctx.Deadline(); ok {
-		if r.Budget = min(r.Budget, deadline.Sub(began)); r.Budget <= 0 {
+		r.Budget = min(r.Budget, deadline.Sub(began))
+		if r.Budget <= 0 {
 			return Result{}, context.DeadlineExceeded
 		}
 	}
@@ -152,10 +153,11 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	}
 	w, err := e.begin(ctx, e.cfg.ID, r, began)
 	waited := err != nil
-	for pause := firstPause; err != nil; w, err = e.begin(ctx, e.cfg.ID, r, began) {
+	for pause := firstPause; err != nil; {
 		if time.Since(began)+2*pause >= r.Budget || !backOff(ctx, &pause) {
 			return Result{}, joinErrors(err, ctx.Err())
 		}
+		w, err = e.begin(ctx, e.cfg.ID, r, began)
 	}
 	if w == nil {
 		return Result{}, errors.New("generate query ID: the random source repeated an ID")

@@ -27,7 +27,8 @@ func (r Request) Gather() *Gathering { return &Gathering{to: r} }
 // the request's limits.
 func (g *Gathering) Add(a Answer) error {
 	g.kept = false
-	if g.answers++; g.answers > g.to.maxAnswers() {
+	g.answers++
+	if g.answers > g.to.maxAnswers() {
 		return fmt.Errorf("too many answers: %d (limit %d)", g.answers, g.to.maxAnswers())
 	}
 	fits, err := g.reserve(a.size())
@@ -37,7 +38,8 @@ func (g *Gathering) Add(a Answer) error {
 	case !fits:
 		g.LeaveOut(1)
 	default:
-		g.response.Answers, g.kept = append(g.response.Answers, a), true
+		g.response.Answers = append(g.response.Answers, a)
+		g.kept = true
 	}
 	return nil
 }
@@ -72,7 +74,8 @@ func (g *Gathering) AddMember(m Member) error {
 	if err := m.check(); err != nil {
 		return err
 	}
-	switch g.members++; {
+	g.members++
+	switch {
 	case !g.to.All:
 		return errors.New("received a member list that was not requested")
 	case g.members > MaxMembers:
@@ -115,7 +118,8 @@ func (g *Gathering) reserve(bytes int) (fits bool, err error) {
 
 func (g *Gathering) count(bytes int) error {
 	_, all := g.to.bounds()
-	if g.size += bytes; g.size > all {
+	g.size += bytes
+	if g.size > all {
 		return fmt.Errorf("response is too large: %d bytes (limit %d)", g.size, all)
 	}
 	return nil

@@ -22,11 +22,13 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	ctx, t := e.admit(ctx, from, r)
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	// admit ran without the lock, so another copy of the request may have begun since the first check.
 	if e.seen.knows(r.ID) || e.seen.knows(t.seenAs(r.ID)) {
 		return nil, nil
 	}
 	local := from == e.cfg.ID
-	if e.all.running >= MaxRunning || !local && e.by[from].running >= MaxRunningPeer {
+	peerAtLimit := !local && e.by[from].running >= MaxRunningPeer
+	if e.all.running >= MaxRunning || peerAtLimit {
 		return nil, ErrBusy
 	}
 	w := &work{engine: e, from: from, local: local, req: r, task: t, began: began, until: began.Add(r.Budget)}

@@ -50,7 +50,8 @@ func (w *work) route() {
 		return
 	}
 	overlay, ok := w.engine.cfg.Carrier.(Overlay)
-	if !ok || !w.req.All && w.req.Name != findQuery {
+	exhaustive := w.req.All || w.req.Name == findQuery
+	if !ok || !exhaustive {
 		w.sample()
 		return
 	}

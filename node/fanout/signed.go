@@ -78,7 +78,9 @@ func (r Request) unwrapped() Request {
 	if !found {
 		return Request{}
 	}
-	r.Proof, r.Name, r.Question = b[2:end], name, b[end+len(name)+1:]
+	r.Proof = b[2:end]
+	r.Name = name
+	r.Question = b[end+len(name)+1:]
 	return r
 }
 
@@ -97,7 +99,8 @@ func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Con
 	var matches bool
 	t.name, t.question, matches = inner.unwrapTags(e.cfg.Tagged)
 	ctx = context.WithValue(ctx, nameKey{}, pki.DecodeMessageName(t.name))
-	if t.handler, t.name = e.handlerFor(t.name); !matches {
+	t.handler, t.name = e.handlerFor(t.name)
+	if !matches {
 		t.handler = nil
 	}
 	if e.cfg.Authenticator == nil || isLookup(r.Name) {

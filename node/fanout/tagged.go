@@ -21,7 +21,9 @@ func (q Query) wrapped() (Query, error) {
 	if size := len(head) + len(q.Question); size > MaxQuestion {
 		return q, fmt.Errorf("payload and tags are too large: %d bytes (limit %d)", size, MaxQuestion)
 	}
-	q.Name, q.Question, q.Tags = tagged, append([]byte(head), q.Question...), nil
+	q.Name = tagged
+	q.Question = append([]byte(head), q.Question...)
+	q.Tags = nil
 	return q, nil
 }
 

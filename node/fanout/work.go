@@ -90,7 +90,9 @@ func (w *work) self(why Reason) Member {
 // note adds m to the roster. A search keeps no list, and only records that it missed a node.
 func (w *work) note(m Member) (added bool) {
 	if w.req.Name == findQuery {
-		w.roster.partial = w.roster.partial || m.Reason != 0 && m.Reason != Lost
+		if m.Reason != 0 && m.Reason != Lost {
+			w.roster.partial = true
+		}
 		return false
 	}
 	return w.roster.note(m)
@@ -101,10 +103,14 @@ func (w *work) takeOwn(a handled) {
 	switch {
 	case a.busy && w.req.All: // in a sample, only an answer can carry the error
 		w.note(w.self(Busy))
-	case a.Unknown && !w.req.Links || w.keep(a.Answer, firsthand):
+	case a.Unknown && !w.req.Links: // there is no answer to keep
 		w.note(w.self(0))
 	default:
-		w.note(w.self(TooLarge))
+		if kept := w.keep(a.Answer, firsthand); kept {
+			w.note(w.self(0))
+		} else {
+			w.note(w.self(TooLarge))
+		}
 	}
 }
 
