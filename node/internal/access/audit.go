@@ -93,7 +93,8 @@ func (n *Network) Audit() Audit {
 		}
 		if s.Out && !s.Token.IsZero() && v.Status != Void {
 			token := n.tokenStatus(s.Token, pki.Key{})
-			token.RevokedAt, token.Roles = signedAt(s.Ruling), cmp.Or(token.Roles, a.Tokens[s.Token].Roles)
+			token.RevokedAt = signedAt(s.Ruling)
+			token.Roles = cmp.Or(token.Roles, a.Tokens[s.Token].Roles)
 			a.Tokens[s.Token] = token
 		}
 		a.Verdicts = append(a.Verdicts, v)
@@ -197,7 +198,9 @@ func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatu
 		if l.standing {
 			status.Roles, _ = n.Granted.Explain(l.Chain)
 		}
-		usable = usable || l.standing && l.denied == nil
+		if l.standing && hasAccess(l) {
+			usable = true
+		}
 		for _, member := range l.children {
 			status.Ends = max(status.Ends, member.ends)
 			if l.standing && member.Name != "" && n.isCurrent(member) {

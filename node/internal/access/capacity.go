@@ -54,11 +54,15 @@ func (n *Network) howToFree(u usage) string {
 	top := slices.MaxFunc(members, func(a, b pki.Key) int { return cmp.Or(u.bySigner[a]-u.bySigner[b], a.ID().Compare(b.ID())) })
 	var commands []string
 	for l := range n.current(top.ID()).subtree() { // its grants matter while they can override those of a descendant
-		if key := l.Chain.Subject(); hasAccess(l) && (key == top || u.noun == grantsNoun && u.bySigner[key] > 0) {
+		key := l.Chain.Subject()
+		signsGrants := u.noun == grantsNoun && u.bySigner[key] > 0
+		if hasAccess(l) && (key == top || signsGrants) {
 			commands = append(commands, "g2g evict "+l.id.Short()+" --keep-others")
 		}
 	}
-	if slices.Reverse(commands); len(commands) == 0 { // the plan reinstates it
+	// Descendants come before their ancestors.
+	slices.Reverse(commands)
+	if len(commands) == 0 { // the plan reinstates it
 		commands = []string{"g2g evict " + top.ID().Short() + " --keep-others"}
 	}
 	how := "retire it on an ancestor or with --founder-key"
@@ -115,14 +119,19 @@ func (n *Network) rulingUsage(added ...pki.Ruling) (u usage, exposed []string) {
 
 // exposedBy names the members that would gain access if only the remaining records were kept.
 func (n *Network) exposedBy(added, remaining []pki.Ruling) (names []string) {
-	set, history, laterSet, laterHistory := n.with(added...), n.historyWith(added...), pki.NewRulings(remaining), n.historyOf(remaining)
+	set := n.with(added...)
+	history := n.historyWith(added...)
+	laterSet := pki.NewRulings(remaining)
+	laterHistory := n.historyOf(remaining)
 	for _, l := range n.links {
-		gains := n.allows(laterSet, l) && (!n.allows(set, l) || refused(history, l) && !refused(laterHistory, l))
+		gains := n.allows(laterSet, l) && (!n.allows(set, l) || refusalEnds(history, laterHistory, l))
 		if _, pod := l.Chain.StandingToken(); pod && set.Names(l.id) && !n.allows(set, l) {
 			// If it loads another token, lists refuse it only while a record names it.
 			history.Add(l.Chain)
 			laterHistory.Add(l.Chain)
-			gains = gains || history.EvictedAt(l.id, pki.Chain{}) != 0 && laterHistory.EvictedAt(l.id, pki.Chain{}) == 0
+			if !gains {
+				gains = history.EvictedAt(l.id, pki.Chain{}) != 0 && laterHistory.EvictedAt(l.id, pki.Chain{}) == 0
+			}
 		}
 		if gains {
 			names = append(names, fmt.Sprintf("%s (%s)", n.label(l.id), l.id.Short()))
@@ -144,9 +153,11 @@ const grantsNoun = "grants"
 // grantUsage counts the grants in a set that can affect a member's roles. With dormant, it includes those
 // of members that have been narrowed, which keep their own grants and can be widened again.
 func (n *Network) grantUsage(set *roles.Set, dormant bool) usage {
-	u, signers := n.newUsage(grantsNoun, roles.Max), map[pki.Key]roles.Signed{}
+	u := n.newUsage(grantsNoun, roles.Max)
+	signers := map[pki.Key]roles.Signed{} // the newest grant of each
 	for _, g := range set.All() {
-		if u.bySigner[g.Signer]++; u.bySigner[g.Signer] == 1 {
+		u.bySigner[g.Signer]++
+		if u.bySigner[g.Signer] == 1 {
 			if g.SignerChain.IsZero() { // it may be only planned
 				g.SignerChain = n.chainOf(g.Signer)
 			}
@@ -270,7 +281,8 @@ func (p *planner) checkRoleCapacity(target *link, removal bool) error {
 
 // CheckNewToken returns an error unless the tables have space for the grant and the record of a token.
 func (n *Network) CheckNewToken(issuer pki.Key, hasRoles, standing bool) (err error) {
-	p, placeholder := &planner{Network: n, signer: issuer}, pki.TokenID{1}
+	p := &planner{Network: n, signer: issuer}
+	placeholder := pki.TokenID{1}
 	if hasRoles {
 		p.addGrant(pki.Grant{Token: placeholder})
 		err = p.checkGrantCapacity(additionFraction)

@@ -40,9 +40,12 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 		if skipUnknown && len(p.bySubject[subjectOf(s.Ruling)]) == 0 {
 			continue
 		}
-		if !s.Out || s.Sealer.ID() != evicted || s.Node == evicted || !filter(s) || !p.appliesBelow(s, opened) ||
-			slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
+		evictsAnother := s.Out && s.Sealer.ID() == evicted && s.Node != evicted
+		if !evictsAnother || !filter(s) || !p.appliesBelow(s, opened) {
 			continue
+		}
+		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
+			continue // add would replace the record that the plan already has about this subject
 		}
 		if len(p.Rulings) > maxCarried {
 			return fmt.Errorf("more than %d revocation records of %s would have to be signed again, because they may apply below %s; "+
@@ -51,7 +54,11 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 		}
 		alone := pki.NewRulings([]pki.Ruling{s.Ruling})
 		p.add(p.takeOver(s.Ruling, func(l *link) bool {
-			return hasAccess(l) || p.req.Vouch && p.allows(after, l) && p.allows(alone, l)
+			if hasAccess(l) {
+				return true
+			}
+			// A vouch also exempts the members that it reinstates, unless this very record evicts them.
+			return p.req.Vouch && p.allows(after, l) && p.allows(alone, l)
 		}))
 		names = append(names, p.subjectLabel(s.Ruling))
 	}
@@ -65,7 +72,11 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names []string) {
 	for _, l := range p.links {
 		if _, below := l.Chain.Place(evicted); below && l.Chain.MayNominate() && opened(l) {
-			names = append(names, map[bool]string{false: p.label(l.id), true: "token " + l.token.String()}[l.standing])
+			name := p.label(l.id)
+			if l.standing {
+				name = "token " + l.token.String()
+			}
+			names = append(names, name)
 		}
 	}
 	if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return len(p.unknownPins(r.Kept)) > 0 }) {

@@ -15,19 +15,24 @@ func (p *planner) carryGrants() {
 	if p.Granted.IsEmpty() {
 		return
 	}
-	before, rulings, unevicted := p.with(), p.after(), p.Granted.With(nil)
+	before := p.with()
+	rulings := p.after()
+	unevicted := p.Granted.With(nil)
 	after := p.rolesAfter()
 	for _, l := range p.links { // parents first, whose new grants limit what their descendants get
-		if l.parent != nil && l.parent.standing || !p.hasAuthority(p.signer, l) || !p.keepsAccess(rulings, l) {
+		if l.viaStandingToken() || !p.hasAuthority(p.signer, l) || !p.keepsAccess(rulings, l) {
 			continue
 		}
 		was, is := p.decision(p.Granted, l), p.decision(after, l)
 		if !p.keepsAccess(before, l) && is.Signer.ID() == p.req.Peer { // Reinstate brings it back
-			if was = p.decision(unevicted, l); p.signedWhileEvicted(was) {
+			was = p.decision(unevicted, l)
+			if p.signedWhileEvicted(was) {
 				was.Effect = roles.Result{}
 			}
 		}
-		if !was.Decides || was.Why == roles.SignerEvicted || was.Signer == is.Signer && is.Why != roles.SignerEvicted {
+		wasInEffect := was.Decides && was.Why != roles.SignerEvicted
+		staysInEffect := was.Signer == is.Signer && is.Why != roles.SignerEvicted
+		if !wasInEffect || staysInEffect {
 			continue
 		}
 		g := pki.Grant{Chain: l.Chain.Hash(), Name: cmp.Or(p.name(l.id), was.Name), Roles: was.Effect.Roles, MayGrant: was.Effect.MayGrant}
@@ -53,7 +58,8 @@ const maxWarnings = 64
 func (p *planner) warnOfReinstatedRoles() {
 	after, unevicted := p.rolesAfter(), p.Granted.With(nil)
 	for _, m := range lists.Filter(p.Members, func(m Member) bool { return m.Action == Reinstate }) {
-		l, command := p.current(m.ID), "g2g roles set "+m.ID.String()
+		l := p.current(m.ID)
+		command := "g2g roles set " + m.ID.String()
 		if token, pod := l.Chain.StandingToken(); pod {
 			command = "g2g roles set --token " + token.String()
 		}
@@ -74,13 +80,17 @@ func (p *planner) warnOfReinstatedRoles() {
 
 // keepsAccess reports whether a member has access, or some member of a standing token.
 func (p *planner) keepsAccess(rulings *pki.Rulings, l *link) bool {
-	return p.allows(rulings, l) || l.standing && slices.ContainsFunc(l.children, func(pod *link) bool { return p.allows(rulings, pod) })
+	if p.allows(rulings, l) {
+		return true
+	}
+	return l.standing && slices.ContainsFunc(l.children, func(pod *link) bool { return p.allows(rulings, pod) })
 }
 
 // CheckCarried returns an error if revocation records would void grants that signer has not replaced.
 func (n *Network) CheckCarried(signer pki.Key, records []pki.Ruling) error {
 	p := &planner{Network: n, signer: signer, Plan: Plan{Rulings: records}}
-	if p.carryGrants(); len(p.Grants) > 0 {
+	p.carryGrants()
+	if len(p.Grants) > 0 {
 		return Refusal("the change would void grants that have not been signed again; run the command again, with a current version of g2g")
 	}
 	return nil

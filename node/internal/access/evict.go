@@ -29,7 +29,7 @@ func (p *planner) evictNode() error {
 	case !slices.ContainsFunc(links, func(l *link) bool { return p.hasAuthority(p.signer, l) }):
 		return fmt.Errorf("evict: %s %w%s", p.Name, ErrNotAbove, p.whereToRun(links...))
 	}
-	if l := p.current(id); l != nil && l.parent != nil && l.parent.standing && l.parent.denied == nil {
+	if l := p.current(id); l != nil && l.viaStandingToken() && hasAccess(l.parent) {
 		p.Token = l.token
 	}
 	if err := p.revoke(pki.Ruling{Node: id, Name: p.name(id)}); err != nil {
@@ -115,11 +115,15 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 	}
 	statements = append(statements, p.about[subject{token: id}]...)
 	trusted := slices.IndexFunc(statements, func(s rulings.Sealed) bool {
+		if p.signer == p.Founder || s.Sealer == p.signer {
+			return true
+		}
 		issuer := p.current(s.Sealer.ID())
-		return p.signer == p.Founder || s.Sealer == p.signer || issuer != nil && p.hasAuthority(p.signer, issuer)
+		return issuer != nil && p.hasAuthority(p.signer, issuer)
 	})
 	// A chain proves who issued the token. Any member could sign a record about it.
-	links, where := p.bySubject[subject{token: id}], "; pass --founder-key FILE"
+	links := p.bySubject[subject{token: id}]
+	where := "; pass --founder-key FILE"
 	authorized := trusted >= 0
 	if len(links) > 0 {
 		authorized = slices.ContainsFunc(links, func(l *link) bool { return p.hasAuthority(p.signer, l) })
@@ -143,7 +147,10 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 // revoke adds the record that evicts the subject of r.
 func (p *planner) revoke(r pki.Ruling) error {
 	held := p.held(p.signer, subjectOf(r))
-	r.Out, r.Reason, r.Kept, r.KeepsExpiry = true, p.req.Reason, nil, false
+	r.Out = true
+	r.Reason = p.req.Reason
+	r.Kept = nil
+	r.KeepsExpiry = false
 	if held.Out {
 		r.Reason = cmp.Or(r.Reason, held.Reason) // repeating an eviction keeps its reason
 	}

@@ -59,8 +59,14 @@ func (n *Network) isStanding(r pki.Ruling) bool {
 // exempt returns r with the given kept list. The members of a standing token keep their expiry,
 // unless r is a record of an earlier version that has already made them permanent.
 func (n *Network) exempt(r pki.Ruling, pins []pki.ChainPin) pki.Ruling {
-	r.KeepsExpiry = len(pins) > 0 && (r.KeepsExpiry || len(r.Kept) == 0 && n.isStanding(r))
-	if r.Kept = pins; len(pins) > 0 {
+	switch {
+	case len(pins) == 0:
+		r.KeepsExpiry = false
+	case !r.KeepsExpiry:
+		r.KeepsExpiry = len(r.Kept) == 0 && n.isStanding(r) // r.Kept is still the previous list
+	}
+	r.Kept = pins
+	if len(pins) > 0 {
 		r.Until = 0
 	}
 	return r
@@ -71,11 +77,14 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 	eligible := hasAccess
 	if p.req.Reinstate {
 		set := p.without(func(other pki.Ruling) bool {
-			return other.Sealer.ID() == r.Node || other.Sealer == p.signer && subjectOf(other) == subjectOf(r)
+			byTarget := other.Sealer.ID() == r.Node
+			earlierVersion := other.Sealer == p.signer && subjectOf(other) == subjectOf(r)
+			return byTarget || earlierVersion
 		})
 		eligible = func(l *link) bool { return p.allows(set, l) }
 	}
 	kept := p.branches(subjectOf(r), eligible, r.Node.IsZero())
+	// A branch is as recent as its most recently seen member. The oldest sort last, where they are dropped first.
 	seen := map[*link]int64{}
 	for _, branch := range kept {
 		for l := range branch.subtree() {

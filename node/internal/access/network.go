@@ -66,6 +66,9 @@ func (l *link) walk(yield func(*link) bool) bool {
 	return yield(l) && !slices.ContainsFunc(l.children, func(c *link) bool { return !c.walk(yield) })
 }
 
+// viaStandingToken reports whether l admits a member of a standing token.
+func (l *link) viaStandingToken() bool { return l.parent != nil && l.parent.standing }
+
 // ancestor returns the link that admits key, if it is above l.
 func (l *link) ancestor(key pki.Key) *link {
 	for l = l.parent; l != nil && l.Chain.Subject() != key; {
@@ -126,10 +129,11 @@ func (n *Network) insert(c pki.Chain) *link {
 	if !l.standing {
 		n.bySubject[subject{node: l.id}] = append(n.bySubject[subject{node: l.id}], l)
 	}
-	if !l.token.IsZero() && (l.parent == nil || !l.parent.standing) {
+	if !l.token.IsZero() && !l.viaStandingToken() {
 		n.bySubject[subject{token: l.token}] = append(n.bySubject[subject{token: l.token}], l)
 	}
-	n.links, n.byChain[c.Hash()] = append(n.links, l), l
+	n.links = append(n.links, l)
+	n.byChain[c.Hash()] = l
 	return l
 }
 
@@ -176,8 +180,11 @@ func (n *Network) held(signer pki.Key, s subject) pki.Ruling {
 
 // hasAuthority reports whether the records of signer apply to l.
 func (n *Network) hasAuthority(signer pki.Key, l *link) bool {
+	if signer == n.Founder {
+		return true
+	}
 	above := l.ancestor(signer)
-	return signer == n.Founder || above != nil && above.denied == nil
+	return above != nil && hasAccess(above)
 }
 
 // current returns the chain that a member uses, or nil if none is known. That is the newest one,

@@ -147,7 +147,8 @@ func (p *planner) add(r pki.Ruling) {
 
 // version returns the version for the signer's next record about s, dated no earlier than at.
 func (p *planner) version(s subject, at time.Time) uint64 {
-	version, signer := p.held(p.signer, s).Next(at), p.current(p.signer.ID())
+	version := p.held(p.signer, s).Next(at)
+	signer := p.current(p.signer.ID())
 	for _, vouch := range p.about[subject{node: p.signer.ID()}] { // or a slow clock would get the record discarded
 		if !vouch.Out && vouch.Joins != 0 && signer != nil && p.hasAuthority(vouch.Sealer, signer) {
 			version = max(version, vouch.Version)
@@ -186,14 +187,16 @@ func (p *planner) listMembers() {
 			}
 		}
 	}
-	after, history, grants := p.after(), p.historyWith(p.Rulings...), p.rolesAfter()
+	after := p.after()
+	history := p.historyWith(p.Rulings...)
+	grants := p.rolesAfter()
 	for _, l := range p.links {
 		ends, err := p.verify(after, l)
 		var action Action
 		switch {
 		case l.denied == nil && err != nil:
 			action = Evict
-		case err == nil && (l.denied != nil || refused(p.history, l) && !refused(history, l)):
+		case err == nil && (l.denied != nil || refusalEnds(p.history, history, l)):
 			action = Reinstate
 		case err == nil && below[l]:
 			action = Keep
@@ -204,8 +207,10 @@ func (p *planner) listMembers() {
 			continue
 		}
 		m := p.member(l)
-		if m.Action = action; err == nil {
-			m.Ends, m.RolesAfter = ends, grants.Of(l.Chain)
+		m.Action = action
+		if err == nil {
+			m.Ends = ends
+			m.RolesAfter = grants.Of(l.Chain)
 		}
 		p.Members = append(p.Members, m)
 	}

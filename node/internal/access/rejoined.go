@@ -28,6 +28,11 @@ func (n *Network) historyOf(records []pki.Ruling) *allow.History {
 // refused reports whether allow lists refuse the member of l, because it has evaded an eviction.
 func refused(h *allow.History, l *link) bool { return h.EvictedAt(l.id, l.Chain) != 0 }
 
+// refusalEnds reports whether allow lists refuse the member of l before a change, but not after it.
+func refusalEnds(before, after *allow.History, l *link) bool {
+	return refused(before, l) && !refused(after, l)
+}
+
 // keepRefusals adds a record about each rejoined member that allow lists would otherwise stop refusing.
 // That happens when the record about its former ancestor or token is signed again, because the member
 // then seems to have moved before the eviction. The new record exempts the chains that are valid.
@@ -35,8 +40,11 @@ func (p *planner) keepRefusals() error {
 	after, history := p.after(), p.historyWith(p.Rulings...)
 	planned := slices.Clone(p.Rulings)
 	for _, l := range p.links {
-		if !refused(p.history, l) || refused(history, l) || !p.allows(after, l) ||
-			!slices.ContainsFunc(p.history.Evaded(l.Chain), func(old pki.Chain) bool { return !p.allows(after, p.byChain[old.Hash()]) }) {
+		if !refusalEnds(p.history, history, l) || !p.allows(after, l) {
+			continue
+		}
+		staysEvicted := func(old pki.Chain) bool { return !p.allows(after, p.byChain[old.Hash()]) }
+		if !slices.ContainsFunc(p.history.Evaded(l.Chain), staysEvicted) {
 			continue
 		}
 		if len(p.Rulings) > maxCarried {
@@ -60,10 +68,14 @@ func (p *planner) warnOfLists() {
 		if !p.isCurrent(l) || !p.allows(after, l) {
 			continue
 		}
-		if at := history.EvictedAt(l.id, l.Chain); at > p.history.EvictedAt(l.id, l.Chain) || at != 0 && !hasAccess(l) {
+		evictedAt := history.EvictedAt(l.id, l.Chain)
+		newlyRefused := evictedAt > p.history.EvictedAt(l.id, l.Chain)
+		returnsRefused := evictedAt != 0 && !hasAccess(l)
+		if newlyRefused || returnsRefused {
 			lose = append(lose, p.label(l.id))
 		}
-		if s := p.held(p.keyOf(p.req.Peer), subject{node: l.id}); s.Out && p.req.KeepOthers && l.ancestor(s.Sealer) == nil && !refused(history, l) {
+		s := p.held(p.keyOf(p.req.Peer), subject{node: l.id})
+		if s.Out && p.req.KeepOthers && l.ancestor(s.Sealer) == nil && !refused(history, l) {
 			unproven = append(unproven, p.label(l.id))
 		}
 	}

@@ -56,7 +56,7 @@ func (n *Network) GrantsOf(id pki.ID) []Grant {
 
 // explain returns a link's roles, and the verdicts about that link or about its standing token.
 func (n *Network) explain(set *roles.Set, l *link) (roles.Result, []roles.Verdict) {
-	if l.parent != nil && l.parent.standing {
+	if l.viaStandingToken() {
 		l = l.parent
 	}
 	r, verdicts := set.Explain(l.Chain)
@@ -119,13 +119,16 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	}
 	self := target != nil && target.id == signer.ID()
 	if self && !req.KeepMayGrant && req.MayGrant.IsZero() {
-		if req.KeepMayGrant = true; req.Roles.IsZero() && !current.MayGrant.IsZero() {
+		req.KeepMayGrant = true // only a grant from above can change what this node may grant
+		if req.Roles.IsZero() && !current.MayGrant.IsZero() {
 			p.warn("this node may still grant %s; only an ancestor or the founder key can change that", current.MayGrant)
 		}
 	}
 	want := req.apply(current)
-	if g.Roles, g.MayGrant = want.Roles, want.MayGrant; self {
-		g.Roles, g.MayGrant = want.Roles.Without(n.decision(n.Granted, target).Effect.Roles), pki.Roles{}
+	g.Roles, g.MayGrant = want.Roles, want.MayGrant
+	if self { // a node's own grant only adds roles to those from above
+		g.Roles = want.Roles.Without(n.decision(n.Granted, target).Effect.Roles)
+		g.MayGrant = pki.Roles{}
 	} else if req.KeepRoles && target != nil { // what it gave itself must last only while it may grant that
 		g.Roles = n.decision(n.Granted, target).Effect.Roles
 		after, _ := n.explain(n.Granted.With(n.with(), g), target)
@@ -161,7 +164,8 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 
 // memberToGrant returns a grant about a member, without its roles, and the member's link.
 func (p *planner) memberToGrant(req RoleRequest) (g pki.Grant, l *link, err error) {
-	if l = p.current(req.Peer); l == nil || l.standing {
+	l = p.current(req.Peer)
+	if l == nil || l.standing {
 		return g, nil, fmt.Errorf("set the roles of %s: %w", req.Peer.Short(), ErrNoPeer)
 	}
 	p.Name = p.label(l.id)
@@ -184,23 +188,34 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 	if g.Token, err = p.findToken(Request{Token: req.Token}); err != nil {
 		return g, nil, err
 	}
+	// Revocation records, admission chains and nominations can each name the issuer. A later source can override it.
 	var issuer pki.Key
 	mayNominate := false
 	for _, s := range p.about[subject{token: g.Token}] {
-		if s.Mode != 0 && (issuer.IsZero() || !s.Out && issuer != p.signer) {
-			issuer, g.Name, g.Until = s.Sealer, s.Name, s.Until
+		replacesIssuer := !s.Out && issuer != p.signer
+		if s.Mode != 0 && (issuer.IsZero() || replacesIssuer) {
+			issuer = s.Sealer
+			g.Name = s.Name
+			g.Until = s.Until
 		}
 	}
 	for _, other := range p.bySubject[subject{token: g.Token}] {
-		if link := other.Chain.Links()[other.Chain.Depth()-1]; other.standing {
-			l, issuer, g.Until = other, link.Nominator, link.IssuedAt
-		} else if issuer.IsZero() || link.Nominator == p.signer && l == nil {
-			issuer, mayNominate = link.Nominator, other.Chain.MayNominate()
+		admission := other.Chain.Links()[other.Chain.Depth()-1]
+		issuedBySigner := admission.Nominator == p.signer && l == nil // a standing token's link takes precedence
+		if other.standing {
+			l = other
+			issuer = admission.Nominator
+			g.Until = admission.IssuedAt
+		} else if issuer.IsZero() || issuedBySigner {
+			issuer = admission.Nominator
+			mayNominate = other.Chain.MayNominate()
 		}
 	}
 	for _, n := range p.Nominations {
 		if n.TokenID() == g.Token {
-			issuer, g.Name, mayNominate = n.Nominator, n.Label, n.MayNominate && n.Mode == pki.Server
+			issuer = n.Nominator
+			g.Name = n.Label
+			mayNominate = n.MayNominate && n.Mode == pki.Server
 		}
 	}
 	p.Token, p.Name = g.Token, g.Name

@@ -20,11 +20,12 @@ func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want roles.Resu
 		return l != current && l.denied == nil && got.Intersect(want) != got
 	}
 	for _, l := range p.bySubject[subject{node: id}] {
-		clears := exceeds(l) || want == roles.Result{} && l != current && l.denied == nil
+		removesAll := want == roles.Result{} && l != current && l.denied == nil
+		clears := exceeds(l) || removesAll
 		if _, pod := l.Chain.StandingToken(); clears && !pod && p.hasAuthority(p.signer, l) {
 			p.addGrant(pki.Grant{Chain: l.Chain.Hash(), Name: p.name(id)})
 		}
-		if exceeds(l) {
+		if exceeds(l) { // evaluated again, because the plan may now have a grant that clears it
 			p.warn("%s has another admission, from token %s, that still gives it roles; revoke that with g2g evict --token %[2]s",
 				p.label(id), l.token)
 		}
@@ -43,7 +44,8 @@ func (p *planner) checkAncestorsHeard() error {
 		if above := l.parent; hasAccess(above) && !answered(above) {
 			why := fmt.Sprintf("this node sees nothing to remove, but cannot reach %s, whose grants take precedence; %s",
 				p.label(above.id), p.runOn(above.Chain.Subject()))
-			if p.warn("%s", why); !connected {
+			p.warn("%s", why)
+			if !connected {
 				return Refusal(why)
 			}
 		}

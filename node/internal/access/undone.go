@@ -80,7 +80,10 @@ func (n *Network) isUndone(s rulings.Sealed) bool {
 
 // regainedRoles returns what a grant that was signed with a retirement gives beyond the retired signer's last one.
 func (n *Network) regainedRoles(l *link) (regained pki.Roles) {
-	inUse := hasAccess(l) || l.standing && slices.ContainsFunc(l.children, hasAccess)
+	inUse := hasAccess(l)
+	if !inUse && l.standing {
+		inUse = slices.ContainsFunc(l.children, hasAccess) // a revoked token can have kept members
+	}
 	if !inUse || l.parent == nil || l.parent.standing {
 		return regained
 	}

@@ -15,7 +15,8 @@ import (
 // the member, and exempts the member from every other record that applies to it.
 func (p *planner) vouch() error {
 	id := p.req.Peer
-	l, own := p.current(id), p.held(p.signer, subject{node: id})
+	l := p.current(id)
+	own := p.held(p.signer, subject{node: id})
 	p.Name = cmp.Or(p.name(id), own.Name, id.Short())
 	if own.Out && (l == nil || !slices.Contains(own.Kept, l.Chain.Pin())) {
 		own.Out, own.Joins = false, 0
@@ -35,7 +36,8 @@ func (p *planner) vouch() error {
 	for _, old := range p.historyWith(p.Rulings...).Evaded(l.Chain) {
 		planned := slices.Clone(p.Rulings)
 		if err := p.reinstate(p.byChain[old.Hash()]); err != nil {
-			if p.Rulings = planned; len(planned) == 0 {
+			p.Rulings = planned // undo what reinstate added before it failed
+			if len(planned) == 0 {
 				return err
 			}
 			p.warn("an earlier eviction of %s stands, so only the lists that have allowed it again accept it (%v)", p.Name, err)
@@ -49,8 +51,11 @@ func (p *planner) vouch() error {
 // evicted and that this node has not seen, because the plan cannot list their effects.
 func (p *planner) discardUnseen(l *link) {
 	eviction, evicted := errors.AsType[*pki.Eviction](l.denied)
-	if !evicted || len(l.children) == 0 && p.rolesAfter().Of(l.Chain).MayGrant.IsZero() {
+	if !evicted {
 		return
+	}
+	if len(l.children) == 0 && p.rolesAfter().Of(l.Chain).MayGrant.IsZero() {
+		return // it has no known descendants and may grant no roles
 	}
 	own := p.held(p.signer, subject{node: l.id})
 	if i := slices.IndexFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == l.id }); i >= 0 {

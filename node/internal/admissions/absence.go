@@ -54,7 +54,8 @@ func (t *Table) Absence(id pki.ID) (a Absence) {
 func (t *Table) SetAbsence(id pki.ID, a Absence) {
 	for _, e := range t.entries {
 		if e.id == id && e.Absence != a {
-			e.Absence, e.unsaved, t.unsaved = a, true, true
+			e.Absence = a
+			t.markUnsaved(e)
 		}
 	}
 }
@@ -63,7 +64,9 @@ func (t *Table) SetAbsence(id pki.ID, a Absence) {
 func (t *Table) Return(id pki.ID, watched bool) {
 	for _, e := range t.entries {
 		if e.id == id && (e.Absence != Absence{} || e.Watched != watched) {
-			e.Absence, e.Watched, e.unsaved, t.unsaved = Absence{}, watched, true, true
+			e.Absence = Absence{}
+			e.Watched = watched
+			t.markUnsaved(e)
 		}
 	}
 }
@@ -72,9 +75,17 @@ func (t *Table) Return(id pki.ID, watched bool) {
 // standing tokens are never expected, because they come and go. With the zero record, it unmarks all.
 func (t *Table) Expect(id pki.ID, latest Record) {
 	for _, e := range t.entries {
-		expected := e.id == id && e.Chain.Hash() == latest.Chain.Hash() && e.Chain.Mode() == pki.Server && !e.Standing()
-		if expected && t.setSigned(e, latest) || e.id == id && e.Expected != expected {
-			e.Expected, e.unsaved, t.unsaved = expected, true, true
+		if e.id != id {
+			continue
+		}
+		expected := e.Chain.Hash() == latest.Chain.Hash() && e.Chain.Mode() == pki.Server && !e.Standing()
+		signedChanged := false
+		if expected {
+			signedChanged = t.setSigned(e, latest)
+		}
+		if signedChanged || e.Expected != expected {
+			e.Expected = expected
+			t.markUnsaved(e)
 		}
 	}
 }
@@ -104,7 +115,8 @@ func (t *Table) Expected(selected func(pki.ID) bool) (list []Record) {
 func (t *Table) Watch(running func(pki.ID) bool) {
 	for _, e := range t.entries {
 		if watched := running(e.id); watched != e.Watched {
-			e.Watched, e.unsaved, t.unsaved = watched, true, true
+			e.Watched = watched
+			t.markUnsaved(e)
 		}
 	}
 }
@@ -113,7 +125,8 @@ func (t *Table) Watch(running func(pki.ID) bool) {
 func (t *Table) Unwatch(selected func(pki.ID) bool) {
 	for _, e := range t.entries {
 		if e.Watched && selected(e.id) {
-			e.Watched, e.unsaved, t.unsaved = false, true, true
+			e.Watched = false
+			t.markUnsaved(e)
 		}
 	}
 }
@@ -126,14 +139,16 @@ func (t *Table) Recover(now time.Time, running func(pki.ID) bool) {
 	var since int64
 	for _, e := range t.entries {
 		if e.Watched && e.Absence == (Absence{}) && !running(e.id) {
-			lost, since = append(lost, e), max(since, e.Seen)
+			lost = append(lost, e)
+			since = max(since, e.Seen)
 		}
 	}
 	if now.Sub(time.UnixMilli(since)) > maxDowntime {
 		return
 	}
 	for _, e := range lost {
-		e.Absence, e.unsaved, t.unsaved = Absence{Silent: true, Since: since}, true, true
+		e.Absence = Absence{Silent: true, Since: since}
+		t.markUnsaved(e)
 	}
 }
 
@@ -142,7 +157,8 @@ func (t *Table) Recover(now time.Time, running func(pki.ID) bool) {
 func (t *Table) Dismiss(before time.Time) {
 	for _, e := range t.entries {
 		if e.Absence.Silent && e.Absence.Since < before.UnixMilli() {
-			e.Absence, e.unsaved, t.unsaved = Absence{Since: max(0, e.Absence.Since-silenceWindow.Milliseconds())}, true, true
+			e.Absence = Absence{Since: max(0, e.Absence.Since-silenceWindow.Milliseconds())}
+			t.markUnsaved(e)
 		}
 	}
 }
@@ -164,10 +180,13 @@ func (t *Table) Silent() (list []Record) {
 // that joined with a standing token are expected to be replaced. Unless the silent members outnumber
 // the live ones, such a node counts only until another joins that way, and for at most a day.
 func Missing(now time.Time, silent, live []Record) []Record {
-	joined, standingJoined := map[string]int64{}, int64(0) // the latest admissions, in Unix milliseconds
+	// The latest admissions, by name and with any standing token, in Unix milliseconds.
+	joined := map[string]int64{}
+	var standingJoined int64
 	for _, r := range live {
 		at := r.Chain.IssuedAt() * 1000
-		if joined[r.Name] = max(joined[r.Name], at); r.Standing() {
+		joined[r.Name] = max(joined[r.Name], at)
+		if r.Standing() {
 			standingJoined = max(standingJoined, at)
 		}
 	}
@@ -178,7 +197,8 @@ func Missing(now time.Time, silent, live []Record) []Record {
 		return duplicate || joined[r.Name] > r.Absence.Since
 	})
 	slices.SortStableFunc(silent, func(a, b Record) int { return cmp.Compare(b.Absence.Since, a.Absence.Since) })
-	if silent = together(silent); len(silent) <= len(live) {
+	silent = together(silent)
+	if len(silent) <= len(live) {
 		replaced := max(standingJoined, now.Add(-StandingPatience).UnixMilli())
 		silent = together(slices.DeleteFunc(silent, func(r Record) bool { return r.Standing() && r.Absence.Since < replaced }))
 	}
@@ -208,14 +228,17 @@ func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool 
 	brief := func(r Record) bool {
 		return young(r, r.Absence.Since, min(max(shortLife, now.Sub(time.UnixMilli(r.Absence.Since))), StandingPatience))
 	}
-	lost, departed := lists.Filter(absent, func(r Record) bool { return r.Absence.Silent && !brief(r) }), map[pki.Key]bool{}
+	lost := lists.Filter(absent, func(r Record) bool { return r.Absence.Silent && !brief(r) })
+	departed := map[pki.Key]bool{}
 	for _, r := range lists.Filter(absent, brief) {
 		at := r.Absence.Since
 		lasting := lists.Count(live, func(o Record) bool { return !young(o, at, shortLife) })
 		outlived := lists.Count(live, func(o Record) bool { return !young(o, at, 0) })
-		departed[r.Chain.Subject()] = (lasting > 1 || lasting == 1 && outlived == 1) && !slices.ContainsFunc(lost, func(o Record) bool {
+		soleSurvivor := lasting == 1 && outlived == 1
+		silentWithIt := func(o Record) bool {
 			return max(at-o.Absence.Since, o.Absence.Since-at) <= silenceWindow.Milliseconds()
-		})
+		}
+		departed[r.Chain.Subject()] = (lasting > 1 || soleSurvivor) && !slices.ContainsFunc(lost, silentWithIt)
 	}
 	return departed
 }

@@ -66,12 +66,14 @@ type Record struct {
 // Merge combines two records of the same chain.
 func (r Record) Merge(other Record) Record {
 	names := slices.Concat(r.Former, []string{r.Name}, other.Former, []string{other.Name})
-	if other.Name != "" && (r.Name == "" || other.Name != r.Name && other.Seen >= r.Seen) {
+	renamed := other.Name != r.Name && other.Seen >= r.Seen
+	if other.Name != "" && (r.Name == "" || renamed) {
 		r.Name, r.Signed = other.Name, other.Signed
 	}
 	r.Former = FormerNames(names, r.Name)
 	r.Seen = max(r.Seen, other.Seen)
-	r.Witnessed, r.Running = r.Witnessed || other.Witnessed, r.Running || other.Running
+	r.Witnessed = r.Witnessed || other.Witnessed
+	r.Running = r.Running || other.Running
 	return r
 }
 
@@ -147,14 +149,18 @@ func New(saved Log) *Table {
 	for _, r := range saved.Records {
 		t.Add(r)
 		if e := t.byChain[r.Chain.Hash()]; e != nil {
-			e.Absence, e.Watched, e.Expected = r.Absence, r.Watched, r.Expected // the last record in the log counts
+			// Add does not merge these fields, so the last record in the log counts.
+			e.Absence = r.Absence
+			e.Watched = r.Watched
+			e.Expected = r.Expected
 			t.setSigned(e, r)
 		}
 	}
 	for _, e := range t.entries {
 		e.savedSeen, e.unsaved = e.Seen, false
 	}
-	t.stored, t.unsaved = len(saved.Records), false
+	t.stored = len(saved.Records)
+	t.unsaved = false
 	return t
 }
 
@@ -164,21 +170,30 @@ func (t *Table) Add(r Record) (firstUse bool) {
 	e, known := t.byChain[r.Chain.Hash()]
 	if !known {
 		e = &entry{Record: Record{Chain: r.Chain}, id: r.Chain.Subject().ID()}
-		t.entries, t.byChain[r.Chain.Hash()] = append(t.entries, e), e
+		t.entries = append(t.entries, e)
+		t.byChain[r.Chain.Hash()] = e
 		t.bytes += e.size()
 	}
 	before := e.Record
 	e.Record = before.Merge(r)
-	e.Running, e.Former = false, e.Former[:min(len(e.Former), MaxFormer)]
+	e.Running = false
+	e.Former = e.Former[:min(len(e.Former), MaxFormer)]
 	t.bytes += e.size() - before.size()
-	if !known || e.Name != before.Name || len(e.Former) != len(before.Former) || e.Witnessed != before.Witnessed ||
-		e.Seen-e.savedSeen > seenPrecision.Milliseconds() {
-		e.unsaved, t.unsaved = true, true
+	changed := e.Name != before.Name || len(e.Former) != len(before.Former) || e.Witnessed != before.Witnessed
+	seenMuchLater := e.Seen-e.savedSeen > seenPrecision.Milliseconds()
+	if !known || changed || seenMuchLater {
+		t.markUnsaved(e)
 	}
 	if len(t.entries) > Max || t.bytes > MaxBytes {
 		t.trim()
 	}
 	return r.Used() && !before.Used()
+}
+
+// markUnsaved makes the next call of Changes include e.
+func (t *Table) markUnsaved(e *entry) {
+	e.unsaved = true
+	t.unsaved = true
 }
 
 // trim drops a sixteenth of a full table, so that the cost is shared by many additions. Permanent
@@ -202,13 +217,17 @@ func (t *Table) trim() {
 	for len(ordered) < len(t.entries) {
 		for i, share := range []int{4, 1, 1, 1} {
 			n := min(share, len(classes[i]))
-			ordered, classes[i] = append(ordered, classes[i][:n]...), classes[i][n:]
+			ordered = append(ordered, classes[i][:n]...)
+			classes[i] = classes[i][n:]
 		}
 	}
-	t.entries, t.bytes, t.rewrite = nil, 0, true
+	t.entries = nil
+	t.bytes = 0
+	t.rewrite = true // appending to the file cannot remove a record
 	for _, e := range ordered {
 		if len(t.entries) < Max-Max/16 && t.bytes < MaxBytes-MaxBytes/16 {
-			t.entries, t.bytes = append(t.entries, e), t.bytes+e.size()
+			t.entries = append(t.entries, e)
+			t.bytes += e.size()
 			continue
 		}
 		delete(t.byChain, e.Chain.Hash())
@@ -233,7 +252,8 @@ func byPriority(entries []*entry, depth int) []*entry {
 		i, ok := index[e.Chain.Member(depth)]
 		if !ok {
 			i = len(branches)
-			index[e.Chain.Member(depth)], branches = i, append(branches, nil)
+			index[e.Chain.Member(depth)] = i
+			branches = append(branches, nil)
 		}
 		branches[i] = append(branches[i], e)
 	}
@@ -264,7 +284,8 @@ func (t *Table) Prune(now time.Time, rulings *pki.Rulings) {
 			return false
 		}
 		delete(t.byChain, e.Chain.Hash())
-		t.bytes, t.rewrite = t.bytes-e.size(), true
+		t.bytes -= e.size()
+		t.rewrite = true
 		return true
 	})
 }
@@ -292,15 +313,18 @@ func (t *Table) Unsaved() bool { return t.unsaved || t.rewrite }
 // of a last-seen time.
 func (t *Table) Changes(exact bool) (l Log) {
 	for _, e := range t.entries {
-		if e.unsaved || exact && e.Seen != e.savedSeen {
+		seenChanged := exact && e.Seen != e.savedSeen
+		if e.unsaved || seenChanged {
 			l.Records = append(l.Records, e.Record)
 			e.savedSeen, e.unsaved = e.Seen, false
 		}
 	}
 	t.stored += len(l.Records)
+	// Superseded records accumulate in the file, so it is rewritten once they are about a third of it.
 	const slack = 64
 	if t.rewrite || t.stored > len(t.entries)+len(t.entries)/2+slack {
-		l, t.stored = t.All(), len(t.entries)
+		l = t.All()
+		t.stored = len(t.entries)
 	}
 	t.unsaved, t.rewrite = false, false
 	return l

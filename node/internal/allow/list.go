@@ -92,8 +92,10 @@ func Of(s Source) List {
 // Check returns nil if an entry matches m, and otherwise [ErrNotListed], [ErrEvictedID] or
 // [ErrUnsynchronized]. A role belongs to the member's present chain, so an evicted ID can hold one.
 func (l List) Check(m Member) error {
-	switch disregarded, listed := l.ids[m.ID]; {
-	case l.everyone || listed && m.EvictedAt <= disregarded:
+	disregarded, listed := l.ids[m.ID]
+	allowedByID := listed && m.EvictedAt <= disregarded
+	switch {
+	case l.everyone || allowedByID:
 		return nil
 	case m.Unsynchronized && len(l.roles) > 0:
 		return ErrUnsynchronized

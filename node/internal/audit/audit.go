@@ -72,9 +72,15 @@ func (t *Trail) SetName(id pki.ID, name string) {
 // Admit reports whether an entry is within the limits, and otherwise counts it.
 func (t *Trail) Admit(k Key) (ok bool) {
 	t.update(k, func(n *tally) {
-		if ok = n.written == 0 || n.written < MaxPerKey && t.repeats < MaxRepeats; !ok {
+		first := n.written == 0
+		mayRepeat := n.written < MaxPerKey && t.repeats < MaxRepeats
+		ok = first || mayRepeat
+		if !ok {
 			n.suppressed++
-		} else if n.written++; n.written > 1 {
+			return
+		}
+		n.written++
+		if !first {
 			t.repeats++
 		}
 	})
@@ -83,7 +89,10 @@ func (t *Trail) Admit(k Key) (ok bool) {
 
 // AddBytes counts the traffic of a tunnel that Admit has suppressed.
 func (t *Trail) AddBytes(k Key, received, sent int64) {
-	t.update(k, func(n *tally) { n.received, n.sent = n.received+received, n.sent+sent })
+	t.update(k, func(n *tally) {
+		n.received += received
+		n.sent += sent
+	})
 }
 
 func (t *Trail) update(k Key, change func(*tally)) {
@@ -92,14 +101,17 @@ func (t *Trail) update(k Key, change func(*tally)) {
 	}
 	t.mu.Lock()
 	if t.tallies == nil {
-		t.tallies, t.repeats, t.timer = map[Key]*tally{}, 0, time.AfterFunc(Window, t.endWindow)
+		t.tallies = map[Key]*tally{}
+		t.repeats = 0
+		t.timer = time.AfterFunc(Window, t.endWindow)
 	}
 	if t.tallies[k] == nil {
 		t.tallies[k] = new(tally)
 	}
 	change(t.tallies[k])
 	full := len(t.tallies) > maxKeys
-	if t.mu.Unlock(); full {
+	t.mu.Unlock()
+	if full {
 		t.endWindow()
 	}
 }
@@ -108,7 +120,8 @@ func (t *Trail) update(k Key, change func(*tally)) {
 func (t *Trail) endWindow() {
 	t.mu.Lock()
 	ended := t.tallies
-	if t.tallies = nil; ended != nil {
+	t.tallies = nil
+	if ended != nil {
 		t.timer.Stop()
 	}
 	t.mu.Unlock()
@@ -125,7 +138,8 @@ func (t *Trail) Write(k Key, attrs ...slog.Attr) {
 	t.mu.Lock()
 	t.batch = append(t.batch, entry{k, time.Now(), t.names[k.Peer], attrs})
 	queued := len(t.batch)
-	if t.mu.Unlock(); queued >= maxBatch || t.closed.Load() {
+	t.mu.Unlock()
+	if queued >= maxBatch || t.closed.Load() {
 		t.writeBatch()
 	} else if queued == 1 {
 		time.AfterFunc(batchDelay, t.writeBatch)

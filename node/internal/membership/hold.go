@@ -31,9 +31,12 @@ type hold struct {
 
 // set records the state at a time. The caller holds the lock.
 func (h *hold) set(now, resumed time.Time, all bool) {
-	if h.lastSeen = now.Round(0); !resumed.Equal(h.resumed) || all != h.all {
+	h.lastSeen = now.Round(0)
+	if !resumed.Equal(h.resumed) || all != h.all {
 		close(h.changed)
-		h.resumed, h.all, h.changed = resumed, all, make(chan struct{})
+		h.resumed = resumed
+		h.all = all
+		h.changed = make(chan struct{})
 	}
 }
 
@@ -59,7 +62,8 @@ func (s *Self) heldFor(needsRoles bool) (left time.Duration, changed <-chan stru
 		h.set(now, now, true)
 		s.Loop.Offer(func(time.Time, *gossip.Machine) {}) // its timer may not have run either
 	}
-	switch h.lastSeen = now.Round(0); {
+	h.lastSeen = now.Round(0) // without the monotonic clock, which can stop during a suspension
+	switch {
 	case h.resumed.IsZero():
 	case needsRoles:
 		left = roleHold - now.Sub(h.resumed)

@@ -117,7 +117,8 @@ func (s *Self) OrderReplaced() <-chan struct{} { return s.order.now.Load().repla
 // publishOrder replaces the order, and passes the peers' RTTs to the connection pool.
 func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	places := machine.Order(now)
-	next, history := newQueryOrder(places), machine.EvictionHistory()
+	next := newQueryOrder(places)
+	history := machine.EvictionHistory()
 	next.before = s.order.now.Load().chains
 	learned := s.history.Swap(history) != history
 	next.lastResorts, next.dead = s.findLastResorts(now, machine)
@@ -128,7 +129,8 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 		}
 		next.chains[p.ID] = e.Chain
 		if at := s.Identify(p.ID, e.Chain).EvictedAt; at != 0 {
-			if next.evictedAt[p.ID] = at; s.order.now.Load().evictedAt[p.ID] == 0 {
+			next.evictedAt[p.ID] = at
+			if s.order.now.Load().evictedAt[p.ID] == 0 { // the previous order did not know, so this is reported once
 				s.Events.Emit(gossip.Notice{
 					Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: p.ID, Name: p.Name,
 					Detail: "was evicted and has joined again; it is a member, but allow lists that name its ID refuse it",
@@ -136,7 +138,8 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 			}
 		}
 	}
-	s.order.at, s.order.changed = now, false
+	s.order.at = now
+	s.order.changed = false
 	previous := s.order.now.Swap(next)
 	close(previous.replaced)
 	if learned || len(next.evictedAt) > 0 {

@@ -157,7 +157,8 @@ func (s *Self) LearnGrants(ctx context.Context, caller pki.Chain, presented []by
 		return
 	}
 	_ = s.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { // if that fails, the caller is denied
-		if m.TakeCallerGrants(now, caller.Subject().ID(), newer); m.Roles() != s.roles.Load().set {
+		m.TakeCallerGrants(now, caller.Subject().ID(), newer)
+		if m.Roles() != s.roles.Load().set {
 			s.publishRoles(m)
 		}
 	})

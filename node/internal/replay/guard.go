@@ -85,7 +85,8 @@ func (g *Guard) Accept(now time.Time, from pki.ID, id [16]byte, sent int64) erro
 	if all := g.senders[pki.ID{}]; all != nil && sent <= all.floor {
 		return ErrReplayed
 	}
-	s, q := cmp.Or(g.senders[from], &sender{}), query{id, sent}
+	s := cmp.Or(g.senders[from], &sender{})
+	q := query{id, sent}
 	if sent <= s.floor || slices.Contains(s.recent, q) {
 		return ErrReplayed
 	}
@@ -93,10 +94,14 @@ func (g *Guard) Accept(now time.Time, from pki.ID, id [16]byte, sent int64) erro
 		if err := g.advance(now, from, sent+lease.Milliseconds()); err != nil {
 			return err
 		}
-		s.mark, g.senders[from] = sent+lease.Milliseconds(), s
+		s.mark = sent + lease.Milliseconds()
+		g.senders[from] = s
 	}
-	if s.recent = append(s.recent, q); len(s.recent) > MaxPerSender {
-		s.floor, s.recent = max(s.floor, s.recent[0].time), s.recent[1:]
+	s.recent = append(s.recent, q)
+	if len(s.recent) > MaxPerSender {
+		// Raising the floor keeps the forgotten query from being accepted again.
+		s.floor = max(s.floor, s.recent[0].time)
+		s.recent = s.recent[1:]
 	}
 	return nil
 }
@@ -108,7 +113,8 @@ func (g *Guard) advance(now time.Time, from pki.ID, mark int64) error {
 	for id, s := range g.senders {
 		marks[id] = s.mark
 	}
-	if marks[from] = mark; len(marks) > MaxSenders {
+	marks[from] = mark
+	if len(marks) > MaxSenders {
 		return fmt.Errorf("more than %d members have sent a signed query recently", MaxSenders)
 	}
 	if err := g.save(marks); err != nil {

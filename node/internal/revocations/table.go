@@ -89,7 +89,8 @@ func (t *Table) Add(now time.Time, c *view.Contact) bool {
 func (t *Table) remove(r record) {
 	delete(t.records, r.ID)
 	issuer := r.Chain.Nominator()
-	if t.byIssuer[issuer]--; t.byIssuer[issuer] == 0 {
+	t.byIssuer[issuer]--
+	if t.byIssuer[issuer] == 0 {
 		delete(t.byIssuer, issuer)
 	}
 	t.stale = true
@@ -102,9 +103,11 @@ func (t *Table) Crowded() bool { return len(t.records) >= MaxPerIssuer }
 // Prune removes the expired records and, from a crowded table, those of evicted members. It reports
 // whether it removed any.
 func (t *Table) Prune(now time.Time, evicted func(pki.Chain) bool) bool {
-	before, crowded := len(t.records), t.Crowded()
+	before := len(t.records)
+	// Removals make the table less crowded, so that is decided once, before any of them.
+	crowded := t.Crowded()
 	for _, r := range t.records { // the order does not matter
-		if expired(r.Contact, now) || crowded && evicted(r.Chain) {
+		if expired(r.Contact, now) || (crowded && evicted(r.Chain)) {
 			t.remove(r)
 		}
 	}

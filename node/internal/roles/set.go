@@ -139,7 +139,8 @@ func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
 			r.MayGrant = All
 		}
 		for _, v := range s.fromAbove(signers, key{link.Nominator, prefix.Hash(), token}) {
-			if v.Link = i; v.Decides {
+			v.Link = i
+			if v.Decides {
 				r = v.Effect
 			}
 			verdicts = append(verdicts, v)
@@ -152,7 +153,8 @@ func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
 		self := signer{link.Subject, r.MayGrant, err != nil}
 		if g, ok := s.grants[key{signer: self.key, chain: prefix.Hash()}]; ok && s.void[self.key] == "" {
 			v := self.judge(g)
-			v.Link, r.Roles = i, r.Roles.Union(v.Effect.Roles)
+			v.Link = i
+			r.Roles = r.Roles.Union(v.Effect.Roles) // a member's grant to itself only adds roles
 			verdicts = append(verdicts, v)
 		}
 		signers = append(signers, self)
@@ -164,7 +166,8 @@ func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
 func (s *Set) fromAbove(signers []signer, link key) (verdicts []Verdict) {
 	decided := false
 	add := func(v Verdict) {
-		if v.Decides = !decided; decided && v.Why != SignerEvicted {
+		v.Decides = !decided // the signers are ordered from the founder key down, so the first verdict decides
+		if decided && v.Why != SignerEvicted {
 			v.Effect, v.Why = Result{}, Overridden
 		}
 		decided = true

@@ -111,15 +111,20 @@ func New(self pki.Key, evictions Evictions, saved []Signed) *Table {
 // dropped signer only if whole is true, which means that list has all that a peer could add.
 func (t *Table) Take(now time.Time, list []Signed, whole bool) (taken []Signed) {
 	for _, s := range list {
-		if _, dropped := t.dropped[s.Signer]; dropped && !whole || s.outdated(now) || !s.Replaces(t.entries[keyOf(s.Grant)]) {
+		if _, dropped := t.dropped[s.Signer]; dropped && !whole {
+			continue
+		}
+		if s.outdated(now) || !s.Replaces(t.entries[keyOf(s.Grant)]) {
 			continue
 		}
 		delete(t.dropped, s.Signer)
-		t.entries[keyOf(s.Grant)], taken = s, append(taken, s)
+		t.entries[keyOf(s.Grant)] = s
+		taken = append(taken, s)
 	}
 	if len(taken) > 0 {
 		t.shrink()
 	}
+	// A later grant in the list, or shrink, may have removed some of them again.
 	return slices.DeleteFunc(taken, func(s Signed) bool { return t.entries[keyOf(s.Grant)].hash != s.hash })
 }
 
@@ -161,7 +166,8 @@ func (s *Set) Needed(signers map[pki.Key]Signed) map[pki.Key]bool {
 
 // shrink drops signers until the table is within its limits, and refreshes it.
 func (t *Table) shrink() {
-	if t.Refresh(); len(t.entries) <= cmp.Or(t.Limit, Max) && len(t.dropped) <= MaxDropped {
+	t.Refresh() // byPriority ranks the signers by the current set
+	if len(t.entries) <= cmp.Or(t.Limit, Max) && len(t.dropped) <= MaxDropped {
 		return
 	}
 	newest, count := map[pki.Key]Signed{}, map[pki.Key]int{}
@@ -173,11 +179,13 @@ func (t *Table) shrink() {
 	for _, s := range t.byPriority(newest, count) {
 		if excess > 0 {
 			s.Dropped = true
-			t.dropped[s.Signer], excess = s, excess-count[s.Signer]
+			t.dropped[s.Signer] = s
+			excess -= count[s.Signer]
 		}
 	}
 	t.removeDropped()
-	if excess = len(t.dropped) - MaxDropped; excess > 0 {
+	excess = len(t.dropped) - MaxDropped
+	if excess > 0 {
 		for _, s := range t.byPriority(t.dropped, nil)[:excess] {
 			delete(t.dropped, s.Signer)
 		}
@@ -211,13 +219,15 @@ func (t *Table) byPriority(signers map[pki.Key]Signed, count map[pki.Key]int) []
 
 // Refresh replaces the set. Call it when the evictions have changed.
 func (t *Table) Refresh() {
-	t.hashes, t.set = t.hashes[:0], &Set{grants: map[key]Signed{}, void: map[pki.Key]Reason{}, rulings: t.evictions.Set()}
+	t.hashes = t.hashes[:0]
+	t.set = &Set{grants: map[key]Signed{}, void: map[pki.Key]Reason{}, rulings: t.evictions.Set()}
 	for k, s := range t.entries { // the order does not matter
 		if s.Version == 0 {
 			t.set.void[s.Signer] = UnknownFormat
 		}
 		s.discarded = t.evictions.Discards(s.SignerChain, s.Version)
-		t.set.grants[k], t.hashes = s, append(t.hashes, s.hash)
+		t.set.grants[k] = s
+		t.hashes = append(t.hashes, s.hash)
 	}
 	for signer := range t.dropped {
 		t.set.void[signer] = Dropped
@@ -229,7 +239,8 @@ func (t *Table) Refresh() {
 // Forget drops the grants that expired long ago, and reports whether there were any.
 func (t *Table) Forget(now time.Time) bool {
 	before := len(t.entries)
-	if maps.DeleteFunc(t.entries, func(_ key, s Signed) bool { return s.outdated(now) }); len(t.entries) == before {
+	maps.DeleteFunc(t.entries, func(_ key, s Signed) bool { return s.outdated(now) })
+	if len(t.entries) == before {
 		return false
 	}
 	t.Refresh()
