@@ -43,20 +43,23 @@ func (b *breaker) begin(now time.Time) {
 // timeouts or UNAVAILABLE recur between responses, the requests may be at fault. Failure rates then
 // decide instead, unless strict is set.
 func (b *breaker) finish(now time.Time, o Outcome, strict bool) (changed bool) {
-	was, eject := b.ejected(), false
+	wasEjected := b.ejected()
+	eject := false
 	switch o {
 	case Unsent, Canceled:
 	case Refused:
 		eject = true
 	case TimedOut, Unavailable:
-		if b.silent++; o == Unavailable || b.silent >= maxSilent {
-			eject, b.tripped = strict || now.Sub(b.tripped) > maxPause, now
+		b.silent++
+		if o == Unavailable || b.silent >= maxSilent {
+			eject = strict || now.Sub(b.tripped) > maxPause
+			b.tripped = now
 		}
 	case Succeeded, Streamed, Answered, Unanswered, Failed:
 		b.silent, b.pause = 0, 0
 	}
-	if eject && !was {
+	if eject && !wasEjected {
 		b.pause, b.next = firstPause, now.Add(firstPause)
 	}
-	return was != b.ejected()
+	return wasEjected != b.ejected()
 }

@@ -48,10 +48,13 @@ func (p *Policy) begin(now time.Time, c *Call, v *Provider) {
 	p.calls++
 	p.running++
 	v.running++
-	v.turn, p.lastCall = p.calls, now
+	v.turn = p.calls
+	p.lastCall = now
 	v.breaker.begin(now)
 	v.count(c.method)
-	c.provider, c.began, c.ahead = v, now, v.lane(c.method).begin(now)
+	c.provider = v
+	c.began = now
+	c.ahead = v.lane(c.method).begin(now)
 	p.noteOverflow(now, c)
 }
 
@@ -63,17 +66,22 @@ func (v *Provider) count(m *method) {
 // Finish records the end of a call that Pick has assigned. It reports whether waiting calls should pick again.
 func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	v, m := c.provider, c.method
-	l, took, timed := v.lane(m), now.Sub(c.began), m.timed()
+	l := v.lane(m)
+	took := now.Sub(c.began)
+	wasTimed := m.timed() // classify and observe can change that
 	p.running--
 	v.running--
 	l.running--
 	l.unanswered = 0
 	m.classify(o)
 	p.noteOutcome(now, c, o)
+	completed := o == Succeeded && !m.streams() && m != &p.untimed
 	// A call that was cut short shows only that the response would have taken longer.
-	longer := o != Succeeded && l.recent.weight > 0 && logOf(took) > l.recent.mean
-	overdue := timed && (o == Canceled && longer || o == TimedOut && (longer || l.recent.weight == 0))
-	if o == Succeeded && !m.streams() && m != &p.untimed || overdue {
+	cutShort := o == Canceled || o == TimedOut
+	longer := cutShort && l.recent.weight > 0 && logOf(took) > l.recent.mean
+	onlySample := o == TimedOut && l.recent.weight == 0
+	overdue := wasTimed && (longer || onlySample)
+	if completed || overdue {
 		v.usage.observe(took)
 		l.observe(now, took, c.ahead)
 		c.correctBaseline(took)
@@ -81,7 +89,8 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	if o == TimedOut && !p.Ordered && m.alsoTimesOutElsewhere(now, v) {
 		o = Failed // it may be a long poll, so failure rates decide
 	}
-	return v.breaker.finish(now, o, p.Ordered) || timed != m.timed()
+	ejectionChanged := v.breaker.finish(now, o, p.Ordered)
+	return ejectionChanged || wasTimed != m.timed()
 }
 
 // Observe records the start or the end of a call within a whole gRPC connection to v. The method is

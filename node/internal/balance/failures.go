@@ -85,7 +85,10 @@ func (v *Provider) failuresOf(m *method) *failures {
 // likelyToFail reports whether a call of the method should avoid the provider.
 func (v *Provider) likelyToFail(now time.Time, m *method) bool {
 	f := v.failuresOf(m)
-	return f != nil && f.failing && v.running >= f.limit || v.errors >= brokenStreak && now.Before(v.brokenUntil)
+	if f != nil && f.failing && v.running >= f.limit {
+		return true
+	}
+	return v.errors >= brokenStreak && now.Before(v.brokenUntil)
 }
 
 func (f *failures) begin(running int, perSecond float64) {
@@ -93,7 +96,8 @@ func (f *failures) begin(running int, perSecond float64) {
 		return
 	}
 	window := max(failureWindow, perSecond) + float64(running)
-	if f.calls++; f.calls > window {
+	f.calls++
+	if f.calls > window {
 		f.tally = f.times(window / f.calls)
 	}
 }
@@ -110,7 +114,8 @@ func (f *failures) add(others int) {
 	}
 	f.failed++
 	f.calls = max(f.calls, f.failed)
-	if f.streak++; f.streak == longStreak && f.failed < 1.5*longStreak { // at a higher rate, streaks are common
+	f.streak++
+	if f.streak == longStreak && f.failed < 1.5*longStreak { // at a higher rate, streaks are common
 		f.tally = tally{longStreak, longStreak}
 	}
 }
@@ -133,11 +138,13 @@ func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
 	}
 	v.usage.fail()
 	f.add(c.others)
-	if p.compareFailures(m); f.failing {
+	p.compareFailures(m)
+	if f.failing {
 		v.brokenUntil = now.Add(firstPause)
 	} else if !v.breaker.ejected() {
 		// Only calls to other providers can show whether the requests are at fault.
-		if m.doubt = min(2, m.doubt+max(minDoubt, f.rate()/2)); f.streak == longStreak {
+		m.doubt = min(2, m.doubt+max(minDoubt, f.rate()/2))
+		if f.streak == longStreak {
 			p.widen(now, p.width+1)
 		}
 	}
@@ -148,7 +155,11 @@ func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
 func (p *Policy) forgive(m *method, tier int) {
 	unused := lists.Filter(p.providers, func(v *Provider) bool {
 		f := v.failuresOf(m)
-		return f != nil && v.lane(m).running == 0 && (f.failing || v.Tier > tier && f.failed >= 1)
+		if f == nil || v.lane(m).running != 0 {
+			return false
+		}
+		fartherAndFailed := v.Tier > tier && f.failed >= 1
+		return f.failing || fartherAndFailed
 	})
 	for _, v := range unused {
 		f := v.failuresOf(m)
@@ -170,8 +181,9 @@ func (p *Policy) compareFailures(m *method) {
 		if f == nil {
 			continue
 		}
-		counted := !f.failing
-		if f.failing = false; f.failed < minFailures || !v.Usable() {
+		counted := !f.failing // the sum of its group includes it, and must not when the two are compared
+		f.failing = false
+		if f.failed < minFailures || !v.Usable() {
 			continue
 		}
 		for i, others := range p.sums {
@@ -185,12 +197,15 @@ func (p *Policy) compareFailures(m *method) {
 
 // fadeFailures lets a method's failures fade. It does nothing if it has just run.
 func (p *Policy) fadeFailures(now time.Time, m *method) {
-	current, elapsed := moment{now, m.calls}, now.Sub(m.reviewed.at)
+	current := moment{now, m.calls}
+	elapsed := now.Sub(m.reviewed.at)
 	if elapsed < reviewTime {
 		return
 	}
-	slowly, quickly := math.Exp(-elapsed.Seconds()/failureMemory.Seconds()), math.Exp(-current.since(m.reviewed)/penaltyTime)
-	m.doubt, m.reviewed = m.doubt*slowly, current
+	slowly := math.Exp(-elapsed.Seconds() / failureMemory.Seconds())
+	quickly := math.Exp(-current.since(m.reviewed) / penaltyTime)
+	m.doubt *= slowly
+	m.reviewed = current
 	for _, v := range p.providers {
 		if f := v.failuresOf(m); f != nil && f.failing {
 			f.tally = f.times(quickly)

@@ -20,12 +20,14 @@ type offer struct {
 // offer considers the first providers of a group, up to the width. Later ones that are connected take
 // the place of those that are not.
 func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
-	members, places := p.members[:0], 0
+	members := p.members[:0]
+	places := 0
 	for _, v := range group {
 		if v.state == Down || v.likelyToFail(now, c.method) || v.breaker.paused(now) || slices.Contains(c.Refused, v.ID) {
 			continue
 		}
-		if o.narrow = places >= p.width; len(members) == p.width {
+		o.narrow = places >= p.width
+		if len(members) == p.width {
 			break
 		}
 		switch {
@@ -34,8 +36,9 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		case v.state == Ready:
 			members = append(members, v)
 		case v.state == Connecting:
-			if o.connecting = latest(o.connecting, v.since); now.Sub(v.since) >= HeadStart+handshakeRTTs*v.RTT {
-				continue
+			o.connecting = latest(o.connecting, v.since)
+			if now.Sub(v.since) >= HeadStart+handshakeRTTs*v.RTT {
+				continue // it is slow to connect, so it leaves its place to the next provider
 			}
 		case o.idle == nil && !o.narrow:
 			o.idle = v
@@ -43,7 +46,8 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		places++
 	}
 	p.members = members
-	if o.best = leastLoaded(now, c.method, members); len(p.groups) > 1 { // otherwise, calls cannot overflow
+	o.best = leastLoaded(now, c.method, members)
+	if len(p.groups) > 1 { // otherwise, calls cannot overflow
 		o.queuing, o.delay = shortestQueue(now, c.method, members)
 	}
 	return o
@@ -75,7 +79,7 @@ const handshakeRTTs = 4
 // others it certainly is. Ties go to the one that has waited longest. A clear outlier gets a call only when
 // its estimate has expired.
 func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider) {
-	first, second := math.Inf(1), math.Inf(1)
+	first, second := math.Inf(1), math.Inf(1) // the two lowest upper bounds of the response time
 	for _, v := range members {
 		if l := v.lane(m); l.known(now) {
 			bound := l.atMost(l.recent)
@@ -84,7 +88,8 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 	}
 	least := math.Inf(1)
 	for _, v := range members {
-		l, cost := v.lane(m), float64(v.running+1)
+		l := v.lane(m)
+		cost := float64(v.running + 1)
 		if l.recent.mean > first+tolerance && l.known(now) {
 			usual := second // one provider that skips the work must not make all the others look slow
 			if len(members) == 2 || l.queueAge(now) < queueMemory {
@@ -97,7 +102,8 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 			}
 			cost *= math.Exp(max(0, excess-tolerance))
 		}
-		if best == nil || cost < least || cost == least && v.turn < best.turn {
+		winsTie := best != nil && cost == least && v.turn < best.turn
+		if best == nil || cost < least || winsTie {
 			best, least = v, cost
 		}
 	}

@@ -26,7 +26,8 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 		return near.best
 	}
 	l := near.queuing.lane(c.method)
-	chosen, unloaded := near, math.Exp(l.baseline.mean)
+	chosen := near
+	unloaded := math.Exp(l.baseline.mean)
 	least := unloaded + near.delay
 	for _, group := range groups[1:] {
 		atBest := unloaded + extraRTT(near.queuing, group[0]).Seconds()
@@ -50,7 +51,8 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 		}
 	}
 	if chosen.best != near.best {
-		c.bypassed, l.avoided = near.queuing, now
+		c.bypassed = near.queuing
+		l.avoided = now
 		p.widen(now, p.width)
 	}
 	return chosen.best
@@ -59,7 +61,12 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 // reach returns the offer of a farther group, and adds a connection to it unless a provider there is free.
 func (p *Policy) reach(now time.Time, c *Call, group []*Provider) offer {
 	o := p.offer(now, c, group)
-	if o.idle != nil && (o.best == nil && now.Sub(o.connecting) >= HeadStart || o.best != nil && (o.best.running > 0 || o.delay > 0)) {
+	if o.idle == nil {
+		return o
+	}
+	noneReady := o.best == nil && now.Sub(o.connecting) >= HeadStart
+	busy := o.best != nil && (o.best.running > 0 || o.delay > 0)
+	if noneReady || busy {
 		p.connect(now, o.idle)
 		o.connecting = now
 	}
@@ -87,7 +94,8 @@ func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*
 			if here.evidence(there) > minEvidence/2.0 { // a few more calls will settle it
 				cost /= 4
 			}
-			if l.doubt = max(0, l.doubt-cost); mayBeFaster {
+			l.doubt = max(0, l.doubt-cost)
+			if mayBeFaster {
 				l.compared = l.calls
 			}
 			return o.best
@@ -95,7 +103,8 @@ func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*
 			return nil // a later call takes its place
 		}
 	}
-	if l.doubt = 0; timeIt {
+	l.doubt = 0
+	if timeIt {
 		l.compared = l.calls
 	}
 	return nil
@@ -112,12 +121,16 @@ func (o overflow) active(now time.Time) bool { return o.cause != "" && now.Sub(o
 
 // noteOverflow counts a call if the condition of a nearer provider has sent it farther.
 func (p *Policy) noteOverflow(now time.Time, c *Call) {
-	if p.Ordered || c.provider.Tier == p.providers[0].Tier && p.standby == nil {
+	if p.Ordered {
 		return
+	}
+	if c.provider.Tier == p.providers[0].Tier && p.standby == nil {
+		return // no provider is nearer, not even an unhealthy one
 	}
 	var cause Condition
 	if c.bypassed != nil && c.bypassed.Tier == p.providers[0].Tier {
-		if cause = c.bypassed.condition(now); cause == "" {
+		cause = c.bypassed.condition(now)
+		if cause == "" {
 			return // a comparison
 		}
 	}

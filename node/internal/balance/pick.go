@@ -45,7 +45,9 @@ func (p *Policy) Pick(now time.Time, c *Call) Decision {
 	if d.Provider != nil {
 		p.begin(now, c, d.Provider)
 	} else if d.Wait {
-		if p.waiting, p.waitedAt = p.waiting+1, now; c.Waiting.IsZero() {
+		p.waiting++
+		p.waitedAt = now
+		if c.Waiting.IsZero() {
 			c.Waiting = now
 		}
 	}
@@ -60,11 +62,14 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 		o := p.offer(now, c, group)
 		burst := o.best != nil && o.best.lane(c.method).running > 0 && p.inBurst(now, c, o.best.lane(c.method).began)
 		another := c.Waiting.IsZero() && (p.calls > 0 || p.waiting > 1) // a program that makes one call needs one connection
-		if o.idle != nil && now.Sub(connecting) >= HeadStart && (another || burst || o.best == nil && now.Sub(o.connecting) >= HeadStart) {
+		noneReady := o.best == nil && now.Sub(o.connecting) >= HeadStart
+		wantsConnection := another || burst || noneReady
+		if o.idle != nil && now.Sub(connecting) >= HeadStart && wantsConnection {
 			p.connect(now, o.idle)
 			o.connecting = now
 		}
-		if connecting = latest(connecting, o.connecting); o.best == nil {
+		connecting = latest(connecting, o.connecting)
+		if o.best == nil {
 			continue
 		}
 		if burst && c.hold(now, connecting).Wait {
@@ -115,7 +120,8 @@ func (p *Policy) lastResort(now time.Time, groups [][]*Provider, c *Call) (d Dec
 			switch {
 			case v.state == Down || slices.Contains(c.Refused, v.ID):
 			case v.state != Ready:
-				if next == nil || next.state == Connecting && now.Sub(next.since) >= HeadStart {
+				headStartOver := next != nil && next.state == Connecting && now.Sub(next.since) >= HeadStart
+				if next == nil || headStartOver {
 					next = v
 				}
 			case d.Provider == nil || v.turn < d.Provider.turn:

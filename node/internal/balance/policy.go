@@ -110,7 +110,9 @@ type Policy struct {
 
 // Set replaces the providers. They must be sorted by tier, with the unhealthy ones last.
 func (p *Policy) Set(now time.Time, providers []*Provider) {
-	p.providers, p.groups, p.standby = providers, nil, nil
+	p.providers = providers
+	p.groups = nil
+	p.standby = nil
 	if p.started.IsZero() && len(providers) > 0 {
 		p.started = now
 	}
@@ -121,7 +123,8 @@ func (p *Policy) Set(now time.Time, providers []*Provider) {
 		case v.Unhealthy:
 			p.standby = [][]*Provider{providers[first:]}
 		case i+1 == len(providers) || providers[i+1].Tier != v.Tier || providers[i+1].Unhealthy:
-			p.groups, first = append(p.groups, providers[first:i+1]), i+1
+			p.groups = append(p.groups, providers[first:i+1])
+			first = i + 1
 		}
 	}
 }
@@ -149,7 +152,10 @@ func (p *Policy) Alternatives(chosen *Provider, refused []pki.ID) (healthy, unhe
 // only continues an attempt that has begun. It returns when to call it again, or the zero time.
 func (p *Policy) Prepare(now time.Time, start bool) time.Time {
 	trying := func(v *Provider) bool { return v.state == Connecting || v.state == Down }
-	if p.State() == Ready || !start && !slices.ContainsFunc(p.providers, trying) {
+	if p.State() == Ready {
+		return time.Time{}
+	}
+	if !start && !slices.ContainsFunc(p.providers, trying) {
 		return time.Time{}
 	}
 	for _, v := range p.providers {
@@ -175,7 +181,8 @@ func (p *Policy) Wants() bool { return p.wanted }
 func (p *Policy) TakeWanted() (wanted []*Provider) {
 	for _, v := range p.providers {
 		if v.wanted {
-			v.wanted, wanted = false, append(wanted, v)
+			v.wanted = false
+			wanted = append(wanted, v)
 		}
 	}
 	p.wanted = false
@@ -187,9 +194,11 @@ func (p *Policy) TakeWanted() (wanted []*Provider) {
 func (p *Policy) Spare() (spare []*Provider) {
 	kept, tier := 0, 0
 	for _, v := range p.providers {
+		sharesLoad := kept < MinWidth && v.Tier == tier && !v.Unhealthy
 		switch {
-		case v.state == Ready && !v.breaker.ejected() && (kept == 0 || kept < MinWidth && v.Tier == tier && !v.Unhealthy):
-			kept, tier = kept+1, v.Tier
+		case v.state == Ready && !v.breaker.ejected() && (kept == 0 || sharesLoad):
+			kept++
+			tier = v.Tier
 		case kept > 0 || v.state == Ready:
 			spare = append(spare, v)
 		}

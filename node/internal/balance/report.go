@@ -53,18 +53,29 @@ type usage struct {
 	timed, seconds  float64
 }
 
-func (u *usage) begin() { u.calls, u.recent.calls = u.calls+1, u.recent.calls+1 }
+func (u *usage) begin() {
+	u.calls++
+	u.recent.calls++
+}
 
-func (u *usage) fail() { u.failures, u.recent.failed = u.failures+1, u.recent.failed+1 }
+func (u *usage) fail() {
+	u.failures++
+	u.recent.failed++
+}
 
-func (u *usage) observe(took time.Duration) { u.timed, u.seconds = u.timed+1, u.seconds+took.Seconds() }
+func (u *usage) observe(took time.Duration) {
+	u.timed++
+	u.seconds += took.Seconds()
+}
 
 func (p *Policy) fadeUsage(elapsed time.Duration) {
 	factor := math.Exp(-min(elapsed, 10*usageMemory).Seconds() / usageMemory.Seconds())
 	p.overflow.calls *= factor
 	for _, v := range p.providers {
 		u := &v.usage
-		u.recent, u.timed, u.seconds = u.recent.times(factor), u.timed*factor, u.seconds*factor
+		u.recent = u.recent.times(factor)
+		u.timed *= factor
+		u.seconds *= factor
 		if u.recent.calls+u.recent.failed+u.timed < 1e-4 { // about half a minute after its last call
 			*u = usage{calls: u.calls, failures: u.failures}
 		}
@@ -88,9 +99,11 @@ func (v *Provider) condition(now time.Time) (c Condition) {
 		}
 		avoided := now.Sub(l.avoided) < overflowLife
 		queues := now.Sub(l.queued.at) < overflowLife && l.running > 1 && l.recent.load > l.baseline.load+tolerance
-		if queues || avoided && l.queueAge(now) < queueMemory && l.recent.mean-l.recent.load < l.baseline.mean+tolerance {
+		avoidedForQueue := avoided && l.queueAge(now) < queueMemory && l.recent.mean-l.recent.load < l.baseline.mean+tolerance
+		if queues || avoidedForQueue {
 			return Busy
-		} else if avoided {
+		}
+		if avoided {
 			c = Slow
 		}
 	}
@@ -99,7 +112,8 @@ func (v *Provider) condition(now time.Time) (c Condition) {
 
 // Report describes where calls go now.
 func (p *Policy) Report(now time.Time) Report {
-	r, total := Report{LastCall: p.lastCall}, math.SmallestNonzeroFloat64
+	r := Report{LastCall: p.lastCall}
+	total := math.SmallestNonzeroFloat64 // never zero, because it is a divisor
 	for _, v := range p.providers {
 		total += v.usage.recent.calls
 	}

@@ -77,11 +77,14 @@ func (m *method) atMost(e estimate) float64  { return e.mean + m.margin(e) }
 func (l *lane) begin(now time.Time) (ahead int) {
 	l.calls++
 	l.began = now
-	if l.unanswered++; l.unanswered == 1 {
+	l.unanswered++
+	if l.unanswered == 1 {
 		l.silentFrom = now
 	}
-	if silence := now.Sub(l.silentFrom); l.unanswered > stallCalls && silence > stallTime && l.baseline.weight > 0 &&
-		(silence-stallTime).Seconds() > probeSpacing*math.Exp(l.atMost(l.baseline)) {
+	silence := now.Sub(l.silentFrom)
+	stalled := l.unanswered > stallCalls && silence > stallTime && l.baseline.weight > 0 &&
+		(silence-stallTime).Seconds() > probeSpacing*math.Exp(l.atMost(l.baseline))
+	if stalled { // no response arrives to update the estimate, so the silence stands in for one
 		l.recent = estimate{mean: logOf(silence), load: math.Log(float64(l.running)), weight: 1}
 		l.queued = moment{now, l.calls}
 		l.sampled = l.queued
@@ -92,7 +95,9 @@ func (l *lane) begin(now time.Time) (ahead int) {
 
 // observe records the response time of a call that began with others ahead of it.
 func (l *lane) observe(now time.Time, took time.Duration, ahead int) {
-	x, e, current := logOf(took), &l.recent, moment{now, l.calls}
+	x := logOf(took)
+	e := &l.recent
+	current := moment{now, l.calls}
 	if e.weight > 0 {
 		l.noise += (math.Abs(x-l.last) - l.noise) / min(l.samples, noiseWindow)
 		e.weight *= math.Exp(-current.since(l.sampled))
@@ -101,7 +106,8 @@ func (l *lane) observe(now time.Time, took time.Duration, ahead int) {
 	e.weight = min(e.weight+1, float64(timeWindow+2*l.running))
 	e.mean += (x - e.mean) / e.weight
 	e.load += (math.Log(float64(ahead+1)) - e.load) / e.weight
-	l.last, l.sampled = x, current
+	l.last = x
+	l.sampled = current
 
 	// The short calls of a burst end first, so an estimate is too low while most calls are still in flight.
 	switch settled := e.weight > float64(l.running); {
