@@ -91,7 +91,9 @@ func (r *Rotator) NextEpoch(now time.Time, machine *gossip.Machine) error {
 // followEpoch issues a certificate if the machine's epoch has changed. That happens in a rotation,
 // and when peers report a later epoch to a node that was restored from a backup.
 func (r *Rotator) followEpoch(now time.Time, machine *gossip.Machine) {
-	m, leaf, epoch := r.Self.Member(), r.Self.Leaf(), machine.Epoch()
+	m := r.Self.Member()
+	leaf := r.Self.Leaf()
+	epoch := machine.Epoch()
 	if m == nil || leaf == nil || leaf.Claims.Epoch == epoch {
 		return
 	}

@@ -106,8 +106,11 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	if now.Before(own.checkAt) {
 		return
 	}
-	own.checkAt, own.listed = now.Add(interfacesEvery), now
-	m, cfg, hosts := d.Self.Member(), d.Settings(), d.Hosts()
+	own.checkAt = now.Add(interfacesEvery)
+	own.listed = now
+	m := d.Self.Member()
+	cfg := d.Settings()
+	hosts := d.Hosts()
 	if len(hosts) == 0 {
 		return
 	}

@@ -119,7 +119,9 @@ func (d *Dialer) route(ctx context.Context, address string) ([]string, transport
 // itself are dialed directly.
 func (d *Dialer) connector(address string) (_ transport.Dialer, proxied bool, err error) {
 	via, err := outbound.Select(d.Settings().Outbound.Proxy, address)
-	if own := d.Self.Contact(); via == nil || via.Host == address || own != nil && slices.Contains(own.Addresses, address) {
+	own := d.Self.Contact()
+	isSelf := own != nil && slices.Contains(own.Addresses, address)
+	if via == nil || via.Host == address || isSelf {
 		return d.connect, false, err
 	}
 	return func(ctx context.Context, address string) (net.Conn, error) {
@@ -232,8 +234,13 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	m := d.Self.Member()
 	err := transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
 	_, dns := errors.AsType[*net.DNSError](err)
-	if proxied && (dns || outbound.LoginFailed(err)) || errors.Is(err, outbound.ErrDown) || err != nil && d.Loop.Overloaded() {
-		return transport.ErrBusy // the failure says nothing about the member
+	// These failures say nothing about the member.
+	proxyUnusable := proxied && (dns || outbound.LoginFailed(err))
+	if proxyUnusable || errors.Is(err, outbound.ErrDown) {
+		return transport.ErrBusy
+	}
+	if err != nil && d.Loop.Overloaded() {
+		return transport.ErrBusy
 	}
 	return err
 }

@@ -121,8 +121,10 @@ func (c *dnsCache) start(host string) (done <-chan struct{}, old bool) {
 		known = &dnsEntry{}
 		c.known[host] = known
 	}
-	if known.done == nil || chans.Closed(known.done) && time.Since(known.began) >= lookUpAgain {
-		known.began, known.done = time.Now(), make(chan struct{})
+	due := known.done != nil && chans.Closed(known.done) && time.Since(known.began) >= lookUpAgain
+	if known.done == nil || due {
+		known.began = time.Now()
+		known.done = make(chan struct{})
 		go c.lookUp(host, known)
 	}
 	return known.done, len(known.addresses) > 0
@@ -149,11 +151,13 @@ func (c *dnsCache) lookUp(host string, known *dnsEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer close(known.done)
-	gone, isDNS := errors.AsType[*net.DNSError](err)
-	if known.err = err; err != nil && !isDNS { // the advice for DNS depends on the form of the error
+	dnsErr, isDNS := errors.AsType[*net.DNSError](err)
+	known.err = err
+	if err != nil && !isDNS { // the advice for DNS depends on the form of the error
 		known.err = &net.DNSError{Err: err.Error(), Name: host, UnwrapErr: err}
 	}
-	if err == nil || isDNS && gone.IsNotFound {
+	notFound := isDNS && dnsErr.IsNotFound
+	if err == nil || notFound { // after any other failure, the earlier answer stays in use
 		known.addresses = nil
 	}
 	for _, a := range found {

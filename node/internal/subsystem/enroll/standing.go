@@ -211,7 +211,9 @@ func (e *Enroller) presentChain(m *membership.Member, peer pki.ID) {
 // logUnusedToken logs why the node did not switch to a token, unless it logged the same last time.
 func (e *Enroller) logUnusedToken(token pki.Token, err error) {
 	why := fmt.Sprint(err)
-	if last := e.standing.logged.Swap(&why); err == nil || e.Life.Stopped.Reached() || last != nil && *last == why {
+	last := e.standing.logged.Swap(&why) // also after a success, so that the next failure is logged again
+	repeated := last != nil && *last == why
+	if err == nil || e.Life.Stopped.Reached() || repeated {
 		return
 	}
 	log := e.Alerts.Warn
@@ -258,7 +260,8 @@ func (e *Enroller) renewNow() (remedy string) {
 		defer cancel()
 		err = e.renewBy(ctx, token)
 	}
-	if e.logUnusedToken(token, err); err != nil {
+	e.logUnusedToken(token, err)
+	if err != nil {
 		return fmt.Sprintf("renewal requires a newer standing token: %v", err)
 	}
 	return "replace the standing token with a newer one, which this node will load automatically"

@@ -82,9 +82,12 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 	network, err := e.savedNetwork(ctx, nil, &unsaved)
 	if err == nil && verify && len(network.Revoked())+len(network.LimitWarnings(e.Self.ID())) > 0 {
 		// A descendant of an evicted member may have joined again with a chain that has none of the subjects.
-		if found = e.AskAdmissions(ctx, "", nil); found.Gap != "" {
-			subjects, all := network.Revoked(), found.Records
-			if found = e.AskAdmissions(ctx, "", subjects); len(subjects) > wire.MaxSubjects {
+		found = e.AskAdmissions(ctx, "", nil)
+		if found.Gap != "" {
+			subjects := network.Revoked()
+			all := found.Records
+			found = e.AskAdmissions(ctx, "", subjects)
+			if len(subjects) > wire.MaxSubjects {
 				found.Gap = cmp.Or(found.Gap, fmt.Sprintf("only the latest %d were looked up", wire.MaxSubjects))
 			}
 			found.Records = append(found.Records, all...)
@@ -96,7 +99,8 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 	}
 	audit := network.Audit()
 	audit.Limits = append(network.LimitWarnings(e.Self.ID()), network.UndoneRemovals()...)
-	if audit.Gap = found.Gap; unsaved != nil {
+	audit.Gap = found.Gap
+	if unsaved != nil {
 		audit.Gap = unsaved.Error()
 	}
 	return audit, nil
@@ -108,7 +112,8 @@ func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found loo
 	if req.KeepOthers || req.Vouch { // an eviction that this node has missed decides who has access afterward
 		e.AwaitEvictions(ctx)
 	}
-	if found = e.AskAdmissions(ctx, "", nil); found.Gap == "" {
+	found = e.AskAdmissions(ctx, "", nil)
+	if found.Gap == "" {
 		return found, nil
 	}
 	const rounds = 3 // the target, the records that apply to it, and the records of their subjects

@@ -100,10 +100,15 @@ func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (c
 // The value for an ID changes when there is a new reason to ask.
 func doubts(now time.Time, m *gossip.Machine, listed []pki.ID) map[pki.ID]int64 {
 	facts := m.Facts(now, nil)
-	oldest, newest, named := now.UnixMilli(), int64(0), map[pki.ID]int64{}
+	// The times of the oldest and the newest eviction, and of the newest one that names each ID.
+	oldest := now.UnixMilli()
+	var newest int64
+	named := map[pki.ID]int64{}
 	for _, s := range facts.Existing {
 		if at := allow.SignedAt(s.Ruling); s.Out {
-			oldest, newest, named[s.Node] = min(oldest, at), max(newest, at), max(named[s.Node], at)
+			oldest = min(oldest, at)
+			newest = max(newest, at)
+			named[s.Node] = max(named[s.Node], at)
 		}
 	}
 	joined := map[pki.ID]int64{} // the earliest admission that this node has seen in use

@@ -32,7 +32,8 @@ func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out adm
 	if err != nil {
 		return out, fmt.Errorf("set roles: %w", err)
 	}
-	if out.Network = m.Genesis.Network(); len(req.Signed) > 0 {
+	out.Network = m.Genesis.Network()
+	if len(req.Signed) > 0 {
 		return out, e.applyGrants(ctx, req.Signed)
 	}
 	found, err := e.gather(ctx, gossip.RuleRequest{Peer: req.Peer, Token: req.Token})

@@ -21,7 +21,8 @@ const maxUnaware, maxUnawarePods = 32, 3
 func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access.Plan, missed []fanout.Member) []string {
 	evicted, addresses := map[pki.ID]bool{}, map[string]bool{}
 	for _, m := range plan.Members {
-		if evicted[m.ID] = m.Action == access.Evict; evicted[m.ID] {
+		evicted[m.ID] = m.Action == access.Evict
+		if evicted[m.ID] {
 			for _, address := range machine.Addresses(m.ID) {
 				addresses[address] = true
 			}
@@ -70,20 +71,21 @@ func warnOfMissedRemovals(network *access.Network, req access.Request, plan acce
 }
 
 // unaware lists the relevant members that are absent, cut off or among the missed ones.
-func unaware(network *access.Network, missed []fanout.Member, judge func(access.Member) (relevant, cutOff bool)) string {
+func unaware(network *access.Network, missed []fanout.Member, classify func(access.Member) (relevant, cutOff bool)) string {
 	var machines, pods []string
 	for _, m := range network.List() {
-		relevant, cutOff := judge(m)
+		relevant, cutOff := classify(m)
 		cutOff = cutOff || slices.ContainsFunc(missed, func(silent fanout.Member) bool { return silent.ID == m.ID })
 		switch {
-		case !relevant || m.State != access.Absent && (m.State != access.Running || !cutOff):
+		case !relevant:
 		case m.Ends != 0 && m.State == access.Absent: // probably replaced, so the others matter more
 			pods = append(pods, m.Label())
-		default:
+		case m.State == access.Absent, m.State == access.Running && cutOff:
 			machines = append(machines, m.Label())
 		}
 	}
-	names, limit := slices.Concat(machines, pods), min(maxUnaware, len(machines)+maxUnawarePods)
+	names := slices.Concat(machines, pods)
+	limit := min(maxUnaware, len(machines)+maxUnawarePods)
 	if more := len(names) - limit; more > 0 {
 		names = append(names[:limit], fmt.Sprintf("%d more (see g2g peers --admitted)", more))
 	}

@@ -105,7 +105,8 @@ func (p *Publisher) ScanSamples() {
 		}
 		p.scanned.Store(nil)
 		sum, err := p.Dir.Samples().Pass()
-		if p.recordScan(err); err != nil {
+		p.recordScan(err)
+		if err != nil {
 			continue
 		}
 		s := sum.Signature()
@@ -204,7 +205,8 @@ func fetch(ctx context.Context, m *membership.Member, e *view.Entry) (*view.Summ
 		return nil, err
 	}
 	resp, ok := answer.(gossip.SignatureResponse)
-	if !ok || resp.Full != nil && resp.Full.ID != e.ID {
+	wrongNode := resp.Full != nil && resp.Full.ID != e.ID
+	if !ok || wrongNode {
 		return nil, errors.New("peer returned the data signature of a different node")
 	}
 	return resp.Full, nil

@@ -36,8 +36,12 @@ func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, listed bool) ([]*vi
 		patience = 0
 	}
 	s, err := q.awaitPeer(ctx, patience)
-	if err != nil || s.Whole && (listed || q.Life.Settled.Reached()) || s.Evicted != "" {
+	if err != nil {
 		return nil, err
+	}
+	viewSuffices := s.Whole && (listed || q.Life.Settled.Reached())
+	if viewSuffices || s.Evicted != "" {
+		return nil, nil
 	}
 	found, err := q.finder.Find(ctx, l)
 	switch {
@@ -90,7 +94,8 @@ func (q *Queries) Find(ctx context.Context, peer string, service pki.Selector) e
 		return err
 	}
 	_, err := q.Resolve(ctx, peer)
-	if errors.Is(err, nodeerr.ErrAmbiguous) || errors.Is(err, nodeerr.ErrNoPeer) && !errors.Is(err, lookup.ErrInconclusive) {
+	ruledOut := errors.Is(err, nodeerr.ErrNoPeer) && !errors.Is(err, lookup.ErrInconclusive)
+	if errors.Is(err, nodeerr.ErrAmbiguous) || ruledOut {
 		return nil
 	}
 	return err

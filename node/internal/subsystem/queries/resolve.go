@@ -36,7 +36,12 @@ type Peer struct {
 func (q *Queries) Resolve(ctx context.Context, text string) (Peer, error) {
 	p, err := q.find(ctx, text)
 	listed := err == nil || errors.Is(err, nodeerr.ErrAmbiguous)
-	if text == "" || !listed && !errors.Is(err, nodeerr.ErrNoPeer) || p.ID == q.Self.ID() || p.Mode == pki.Client && !p.State.Fallen() {
+	failed := !listed && !errors.Is(err, nodeerr.ErrNoPeer)
+	if text == "" || failed {
+		return p, err
+	}
+	liveClient := p.Mode == pki.Client && !p.State.Fallen()
+	if p.ID == q.Self.ID() || liveClient {
 		return p, err
 	}
 	found, lookupErr := q.lookUp(ctx, wire.Lookup{Peer: text}, listed)

@@ -31,7 +31,10 @@ func (r *Relays) retryDirect(peer pki.ID, programs bool) {
 	m := r.Self.Member()
 	d, _ := m.Registry.Dials(peer)
 	worthwhile := programs || r.Direct.KeepPaths(peer, nil) != nil
-	if s := d.Outcome.State; s == direct.Busy || worthwhile && (s == direct.Failed || s == direct.Disabled) {
+	state := d.Outcome.State
+	unsuccessful := state == direct.Failed || state == direct.Disabled
+	worthRetrying := unsuccessful && worthwhile
+	if state == direct.Busy || worthRetrying {
 		m.Pool.Redial(peer)
 	}
 }

@@ -99,8 +99,11 @@ func New(cfg Config) *Relays {
 	for i := range r.warned {
 		r.warned[i].Interval = limitWarningEvery
 	}
-	r.Hub.Moved, r.Hub.Reached = r.moved.Add, r.reportLimit
-	r.Direct.Dial, r.Direct.Obstacle, r.Direct.Lost = cfg.DialFrom, r.obstacle, r.reconcile
+	r.Hub.Moved = r.moved.Add
+	r.Hub.Reached = r.reportLimit
+	r.Direct.Dial = cfg.DialFrom
+	r.Direct.Obstacle = r.obstacle
+	r.Direct.Lost = r.reconcile
 	return r
 }
 

@@ -37,7 +37,8 @@ func (b *budget) setRate(limit config.Bytes) {
 // in advance.
 func (b *budget) spend(bytes int) {
 	now := time.Now()
-	if b.limiter.ReserveN(now, min(bytes, b.limiter.Burst())); b.limiter.TokensAt(now) < 0 {
+	b.limiter.ReserveN(now, min(bytes, b.limiter.Burst())) // a reservation above the burst would take nothing
+	if b.limiter.TokensAt(now) < 0 {
 		b.overdrawn.Store(&now)
 	}
 }
@@ -57,7 +58,10 @@ func (b *budget) maxBatch() int { return transfers.BulkLimit(float64(b.limiter.L
 // usage returns the recent bytes per second, and whether the limit holds them back. A rate close to
 // the limit counts too, because of two nodes with the same limit, only the receiver overdraws it.
 func (b *budget) usage(now time.Time) (recent uint64, limited bool) {
-	recent, at, limit := b.meter.Rate(now), b.overdrawn.Load(), float64(b.limiter.Limit())
-	overdrawn := at != nil && now.Sub(*at) < quietPeriod || b.limiter.TokensAt(now) < 0
+	recent = b.meter.Rate(now)
+	overdrawnAt := b.overdrawn.Load()
+	limit := float64(b.limiter.Limit())
+	recentlyOverdrawn := overdrawnAt != nil && now.Sub(*overdrawnAt) < quietPeriod
+	overdrawn := recentlyOverdrawn || b.limiter.TokensAt(now) < 0
 	return recent, limit > 0 && (overdrawn || float64(recent) >= 0.8*limit)
 }

@@ -82,7 +82,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		return wait
 	}
 	var candidates []transfers.Candidate
-	if f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = f.sources(m) }) != nil {
+	if err := f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = f.sources(m) }); err != nil {
 		return pollEvery
 	}
 	defer f.expect(source, candidates)
@@ -93,10 +93,12 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		}
 		p := f.stateOf(next, candidates)
 		p.link.Limit = source.maxBatch(&f.in)
-		if next.Bulk = next.Bulk && p.link.Limit > transport.MaxRoom; !next.Bulk {
+		next.Bulk = next.Bulk && p.link.Limit > transport.MaxRoom
+		if !next.Bulk {
 			p.link.Limit = 0
 		}
-		switch fresh, pause, err := f.transfer(ctx, source, next, p); {
+		fresh, pause, err := f.transfer(ctx, source, next, p)
+		switch {
 		case err == nil:
 			f.recordProgress(time.Now(), fresh, candidates)
 			return pause
@@ -168,12 +170,15 @@ func (f *fetcher) transfer(
 		size, count int
 		answered    bool
 	)
-	capacity, start := p.link.Batch(), time.Now()
+	capacity := p.link.Batch()
+	start := time.Now()
 	err = transport.AskTransfer(ctx, conn, have, capacity, func(items [][]byte) (err error) {
 		elapsed := time.Since(start)
 		step, cancel := context.WithTimeout(ctx, transport.TransferTime)
 		defer cancel()
-		answered, size, count = true, bytesOf(items), len(items)
+		answered = true
+		size = bytesOf(items)
+		count = len(items)
 		result, err = source.accept(step, p, items)
 		pause = p.link.Received(size, sizeForLargest(items), elapsed)
 		return err
@@ -194,7 +199,11 @@ func (f *fetcher) transfer(
 	}
 	freshBytes := size * min(result.fresh, count) / max(1, count)
 	identical := from.Same && from.Hash != 0
-	if enlarged := result.larger && !identical && p.link.Enlarge(capacity); result.more || enlarged {
+	enlarged := false
+	if result.larger && !identical {
+		enlarged = p.link.Enlarge(capacity)
+	}
+	if result.more || enlarged {
 		f.chooser.Part(time.Now(), from, len(have)+size, freshBytes)
 	} else {
 		f.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)

@@ -44,11 +44,15 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	slots := make(chan struct{}, maxConcurrentChecks)
 	start := func(test func()) {
 		slots <- struct{}{}
-		tests.Go(func() { test(); <-slots })
+		tests.Go(func() {
+			test()
+			<-slots
+		})
 	}
 	for i, r := range routes {
 		start(func() {
-			if routes[i].Error = s.Routes.Check(ctx, r.Service); routes[i].Error != "" && r.Health != string(proxy.Unhealthy) {
+			routes[i].Error = s.Routes.Check(ctx, r.Service)
+			if routes[i].Error != "" && r.Health != string(proxy.Unhealthy) {
 				routes[i].Health = string(proxy.Failing)
 			}
 		})
@@ -69,7 +73,8 @@ func (s *Services) ConfirmBackends(ctx context.Context) []admin.Rule {
 		if passed, _ := s.confirmed.Load(r.Service); passed == r.Address || r.Health != string(proxy.Unchecked) {
 			continue
 		}
-		if p.Routes[i].Error = s.Routes.Check(ctx, r.Service); p.Routes[i].Error == "" {
+		p.Routes[i].Error = s.Routes.Check(ctx, r.Service)
+		if p.Routes[i].Error == "" {
 			s.confirmed.Store(r.Service, r.Address)
 		}
 	}

@@ -54,7 +54,10 @@ func (c providers) Unhealthy(service string) []gossip.Place {
 	want, _ := pki.ParseSelector(service) // the resolver has validated it
 	withdrawn := func(o view.Offer) bool { return o.Name == want.Service && o.Has(view.OfferUnhealthy) }
 	return slices.DeleteFunc(slices.Clone(c.Order()), func(p gossip.Place) bool {
-		return !c.peer.IsZero() || !slices.ContainsFunc(p.Offers, withdrawn) || !pki.HasTags(p.Tags, want.Tags) || c.forward != nil && !c.forward.Keep(p)
+		if !c.peer.IsZero() || !slices.ContainsFunc(p.Offers, withdrawn) || !pki.HasTags(p.Tags, want.Tags) {
+			return true
+		}
+		return c.forward != nil && !c.forward.Keep(p)
 	})
 }
 

@@ -91,7 +91,8 @@ type redialer interface {
 func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel, error) {
 	life, cancel := inflight.TunnelContext(ctx)
 	keep := context.AfterFunc(ctx, cancel)
-	began, listed := time.Now(), to.Via == nil && len(s.Self.Serving(to.Service)) > 0
+	began := time.Now()
+	listed := to.Via == nil && len(s.Self.Serving(to.Service)) > 0
 	t, check, err := s.Tunnel(life, to)
 	absent := func() bool {
 		return time.Since(began) < providerWait && slices.Contains(absences, check.Cause)
@@ -99,11 +100,21 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 	if c, ok := to.Via.(redialer); ok && absent() && c.Reconnect(life, began) {
 		t, check, err = s.Tunnel(life, to)
 	}
-	for pause := firstPause; pause < maxPause && status.Code(err) == codes.Unavailable && (inflight.RequiredRole(err) != "" || listed && absent()); pause += pause / 2 {
+	mayBeStarting := func() bool {
+		if status.Code(err) != codes.Unavailable {
+			return false
+		}
+		if inflight.RequiredRole(err) != "" {
+			return true
+		}
+		return listed && absent()
+	}
+	for pause := firstPause; pause < maxPause && mayBeStarting(); pause += pause / 2 {
 		chans.Sleep(life, pause)
 		t, check, err = s.Tunnel(life, to)
 	}
-	if keep() && err == nil {
+	detached := keep() // from here on, the end of ctx does not close the tunnel
+	if detached && err == nil {
 		return t, nil
 	}
 	cancel()
@@ -161,7 +172,8 @@ func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err 
 			return err
 		}
 	}
-	if to.Peer = id; id.HasPrefix(peer) { // an ID that was evicted does not regain trust by joining again
+	to.Peer = id
+	if id.HasPrefix(peer) { // an ID that was evicted does not regain trust by joining again
 		to.Allow = config.Allow(id.String())
 	}
 	if id != to.From {

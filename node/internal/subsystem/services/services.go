@@ -185,10 +185,12 @@ func (s *Services) SetAllow(service string, list config.AllowList) error {
 // setList records the allow list of one of the program's services. The zero list removes the record.
 func (s *Services) setList(service string, list config.AllowList) {
 	s.mu.Lock()
-	if removed := s.Rules[service] == nil && !list.IsSet(); !removed && isOpen(list) && !isOpen(s.lists[service]) {
+	removed := s.Rules[service] == nil && !list.IsSet()
+	if !removed && isOpen(list) && !isOpen(s.lists[service]) {
 		s.warnOpen("service " + service)
 	}
-	if s.lists[service] = list; !list.IsSet() {
+	s.lists[service] = list
+	if !list.IsSet() {
 		delete(s.lists, service)
 	}
 	s.mu.Unlock()

@@ -34,7 +34,8 @@ func serviceStats(s inflight.Stats) admin.ServiceStats {
 		}
 	}
 	for i, n := range s.Latency {
-		if out.Timed += n; i < len(inflight.Buckets) {
+		out.Timed += n // the buckets are cumulative
+		if i < len(inflight.Buckets) {
 			out.Latency[inflight.Buckets[i]] = out.Timed
 		}
 	}
