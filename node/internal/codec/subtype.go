@@ -17,7 +17,10 @@ func Subtype(ctx context.Context) string {
 	for _, contentType := range metadata.ValueFromIncomingContext(ctx, "content-type") { // gRPC uses the last
 		subtype = strings.TrimLeft(strings.TrimPrefix(contentType, "application/grpc"), "+;")
 	}
-	if subtype == "proto" || encoding.GetCodec(subtype) == nil && encoding.GetCodecV2(subtype) == nil {
+	if subtype == "proto" {
+		return ""
+	}
+	if encoding.GetCodec(subtype) == nil && encoding.GetCodecV2(subtype) == nil {
 		return ""
 	}
 	return subtype

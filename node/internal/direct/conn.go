@@ -111,7 +111,8 @@ func (c *movable) switchWrites(p prover) {
 func (c *movable) update(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f(); c.read > c.count {
+	f()
+	if c.read > c.count {
 		_ = c.Conn.Close() // Read reports the mismatch
 	} else if c.read == c.count && !chans.Closed(c.drained) {
 		c.in = c.next
@@ -135,17 +136,22 @@ func (c *movable) Read(b []byte) (int, error) {
 func (c *movable) readFirst(b []byte) (int, error) {
 	var pending net.Conn
 	n, err := c.Conn.Read(b)
-	c.update(func() { c.read, pending = c.read+uint64(n), c.pending }) //nolint:gosec // not negative
+	c.update(func() {
+		c.read += uint64(n) //nolint:gosec // not negative
+		pending = c.pending
+	})
 	if n > 0 {
 		return n, nil // the next read repeats any error
-	} else if err == nil || pending == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	}
+	if err == nil || pending == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		return 0, err
 	}
 	if _, err := pending.Read(b); !errors.Is(err, io.EOF) { // the end of the socket can overtake the count
 		return 0, err
 	}
 	var mismatch bool
-	if c.update(func() { mismatch = c.count != uncounted && c.read != c.count }); mismatch {
+	c.update(func() { mismatch = c.count != uncounted && c.read != c.count })
+	if mismatch {
 		_ = c.Close()
 		return 0, io.ErrUnexpectedEOF
 	}
@@ -157,7 +163,9 @@ func (c *movable) Write(b []byte) (int, error) {
 	defer c.writing.Unlock()
 	n, err := c.out.Write(b)
 	c.written += uint64(n) //nolint:gosec // not negative
-	c.broken = c.broken || err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.broken = true
+	}
 	return n, err
 }
 
@@ -172,7 +180,8 @@ func (c *movable) Unwrap() net.Conn {
 func (c *movable) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cancel(); c.next != nil {
+	c.cancel()
+	if c.next != nil {
 		_ = c.next.Close()
 	}
 	_ = c.Conn.Close() // either socket may be closed already
@@ -186,7 +195,8 @@ func (c *movable) SetDeadline(t time.Time) error {
 func (c *movable) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readBy = t; c.pending != nil {
+	c.readBy = t
+	if c.pending != nil {
 		_ = c.pending.SetReadDeadline(t)
 	}
 	return c.in.SetReadDeadline(t)

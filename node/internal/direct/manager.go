@@ -68,7 +68,10 @@ func (m *Manager) obstacle() State {
 
 func (m *Manager) full(programs bool) bool {
 	n := m.attempts.Load()
-	return n >= maxAttempts || !programs && n >= maxAttempts/2
+	if programs {
+		return n >= maxAttempts
+	}
+	return n >= maxAttempts/2 // the other half is reserved for programs
 }
 
 // start tracks a session until it closes. If its state is Trying and the limits allow, it also starts
@@ -76,7 +79,8 @@ func (m *Manager) full(programs bool) bool {
 func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	switch state = cmp.Or(s.outcome.State, m.obstacle(), state); {
+	state = cmp.Or(s.outcome.State, m.obstacle(), state)
+	switch {
 	case state != Trying:
 	case !dialable(to):
 		state = Private
@@ -88,7 +92,8 @@ func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
 		m.attempts.Add(1)
 		go m.run(s, to)
 	}
-	if s.outcome.State = state; m.sessions == nil {
+	s.outcome.State = state
+	if m.sessions == nil {
 		m.sessions = map[pki.ID][]*Session{}
 	}
 	m.sessions[s.peer] = append(m.sessions[s.peer], s)
@@ -122,10 +127,14 @@ func (m *Manager) run(s *Session, to netip.AddrPort) {
 	defer m.mu.Unlock()
 	f := m.failureOf(s)
 	others := func() []failure { return slices.DeleteFunc(m.failures, func(other failure) bool { return other == f }) }
-	switch s.outcome.State = Failed; {
+	s.outcome.State = Failed
+	switch {
 	case err == nil:
 		s.direct.Store(true)
-		if s.outcome.State, m.failures = Direct, others(); release.Stop() {
+		s.outcome.State = Direct
+		m.failures = others()
+		// A success frees its slot now, unless the timer already has. Any other attempt holds it for the whole minute.
+		if stopped := release.Stop(); stopped {
 			m.attempts.Add(-1)
 		}
 	case slices.ContainsFunc(m.sessions[s.peer], func(o *Session) bool { return o.Direct() && s.began.Sub(o.began) < AttemptTime }):

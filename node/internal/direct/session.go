@@ -79,7 +79,8 @@ func (s *Session) Negotiate(config *tls.Config, programs bool) {
 	if s == nil {
 		return
 	}
-	if s.outcome.State = s.manager.obstacle(); !s.inbound() && s.manager.full(programs) {
+	s.outcome.State = s.manager.obstacle()
+	if !s.inbound() && s.manager.full(programs) {
 		s.outcome.State = cmp.Or(s.outcome.State, Busy)
 	}
 	if s.inbound() || s.outcome.State == Trying {
@@ -99,7 +100,10 @@ func (s *Session) Start(ctx context.Context, conn *tls.Conn, peer pki.ID, progra
 	if err != nil {
 		return err
 	}
-	s.peer, s.programs, s.key, s.id = peer, programs, secret[:sha256.Size], binary.BigEndian.Uint64(secret[sha256.Size:])
+	s.peer = peer
+	s.programs = programs
+	s.key = secret[:sha256.Size]
+	s.id = binary.BigEndian.Uint64(secret[sha256.Size:])
 	switch {
 	case state.NegotiatedProtocol != Protocol:
 		s.manager.start(s, Unsupported, netip.AddrPort{})

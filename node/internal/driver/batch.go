@@ -62,11 +62,16 @@ func (b *batch) wait(ctx context.Context) error {
 
 // merge adds later changes, so that writing the batch has the same result as writing each in turn.
 func (b *batch) merge(s gossip.Save) {
-	if b.records = b.records || changesAccess(&s); s.Own != nil || s.HeardChanged {
+	b.records = b.records || changesAccess(&s)
+	if s.Own != nil || s.HeardChanged {
 		b.hasten()
 	}
-	if b.whole || !b.save.Merge(s) {
-		b.whole, b.save = true, gossip.Save{}
+	if !b.whole {
+		merged := b.save.Merge(s)
+		b.whole = !merged
+	}
+	if b.whole {
+		b.save = gossip.Save{} // the whole state includes these changes
 	}
 }
 

@@ -138,7 +138,8 @@ func (s *shares) enter(id pki.ID) bool {
 func (s *shares) leave(id pki.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.of[id]--; s.of[id] <= 0 {
+	s.of[id]--
+	if s.of[id] <= 0 {
 		delete(s.of, id)
 	}
 }

@@ -46,7 +46,10 @@ func (l *Loop) holdRemovals(events *[]gossip.Notice) {
 		return
 	}
 	moveIf(&b.events, events, func(e gossip.Notice) bool {
-		return reportsAccess(e) || !e.Peer.IsZero() && slices.ContainsFunc(l.disk.pending(), func(b *batch) bool {
+		if reportsAccess(e) {
+			return true
+		}
+		return !e.Peer.IsZero() && slices.ContainsFunc(l.disk.pending(), func(b *batch) bool {
 			return slices.ContainsFunc(b.events, func(held gossip.Notice) bool { return reportsAccess(held) && held.Peer == e.Peer })
 		})
 	})

@@ -127,7 +127,8 @@ func (l *Loop) advanceWriter() {
 		l.complete(b, b.err)
 	}
 	failure := w.err()
-	if l.fatal != nil || failure != nil && (now.Before(w.again) || l.machine == nil) {
+	cannotRetry := failure != nil && (now.Before(w.again) || l.machine == nil)
+	if l.fatal != nil || cannotRetry {
 		if b := w.queued; b != nil { // the next attempt saves the whole state
 			w.queued = nil
 			l.complete(b, cmp.Or(l.fatal, failure))

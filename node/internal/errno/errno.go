@@ -21,12 +21,18 @@ var winsock = map[syscall.Errno]syscall.Errno{
 
 // Is reports whether err is target or its Winsock equivalent.
 func Is(err error, target syscall.Errno) bool {
+	if errors.Is(err, target) {
+		return true
+	}
 	other, ok := winsock[target]
-	return errors.Is(err, target) || ok && errors.Is(err, other)
+	return ok && errors.Is(err, other)
 }
 
 // Mentions is like Is for an error that has kept only the text of its cause.
 func Mentions(err error, target syscall.Errno) bool {
+	if strings.Contains(err.Error(), target.Error()) {
+		return true
+	}
 	other, ok := winsock[target]
-	return strings.Contains(err.Error(), target.Error()) || ok && strings.Contains(err.Error(), other.Error())
+	return ok && strings.Contains(err.Error(), other.Error())
 }

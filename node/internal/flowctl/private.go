@@ -115,7 +115,9 @@ func (f *inFlow) unread() (n int64, known bool) {
 // preparedFields returns pointers to the parts of m. It reports false if one is missing.
 func preparedFields(m *grpc.PreparedMsg) (header *[]byte, data, payload *mem.BufferSlice, ok bool) {
 	v := reflect.ValueOf(m)
-	header, data, payload = fieldOf[[]byte](v, "hdr"), fieldOf[mem.BufferSlice](v, "encodedData"), fieldOf[mem.BufferSlice](v, "payload")
+	header = fieldOf[[]byte](v, "hdr")
+	data = fieldOf[mem.BufferSlice](v, "encodedData")
+	payload = fieldOf[mem.BufferSlice](v, "payload")
 	return header, data, payload, header != nil && data != nil && payload != nil
 }
 
@@ -130,7 +132,8 @@ func (p Piece) Prepare(bytes mem.BufferSlice) *grpc.PreparedMsg {
 	m := new(grpc.PreparedMsg)
 	header, data, payload, _ := preparedFields(m) // there are no pieces without them
 	bytes.Ref()                                   // SendMsg frees data
-	if *data, *payload = bytes, bytes; p.first {
+	*data, *payload = bytes, bytes
+	if p.first {
 		*header = binary.BigEndian.AppendUint32(make([]byte, 1, headerSize), uint32(p.Total)) //nolint:gosec // it came from such a header
 	}
 	return m

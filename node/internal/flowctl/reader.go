@@ -94,13 +94,19 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 			return err
 		}
 		size := int64(binary.BigEndian.Uint32(header[1:]))
-		if r.piece = (Piece{}); !r.split || r.holdWhole(size, header[0] != 0) {
+		r.piece = Piece{}
+		if !r.split {
+			return nil
+		}
+		compressed := header[0] != 0
+		if whole := r.holdWhole(size, compressed); whole {
 			return nil
 		}
 		r.piece.Total, r.left = int(size), int(size)
 	}
 	n := min(r.left, pieceSize)
-	r.piece.first, r.left = r.left == r.piece.Total, r.left-n
+	r.piece.first = r.left == r.piece.Total
+	r.left -= n
 	header[0] = 0
 	binary.BigEndian.PutUint32(header[1:], uint32(n)) //nolint:gosec // at most pieceSize
 	return nil
@@ -109,7 +115,8 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 // Read reads the n bytes of a message or piece.
 func (h *hook) Read(n int) (mem.BufferSlice, error) {
 	r := (*Reader)(h)
-	if r.unreported += int64(headerSize + n); r.unreported >= resizeEvery {
+	r.unreported += int64(headerSize + n)
+	if r.unreported >= resizeEvery {
 		r.resize()
 	}
 	return r.stream.Read(n)
@@ -133,17 +140,21 @@ func (r *Reader) holdWhole(size int64, compressed bool) bool {
 
 // resize moves the window toward what the recent rate of reading needs, within the budget.
 func (r *Reader) resize() {
-	initial, now := int64(r.path.budget.Initial(r.path.limit)), time.Now()
+	initial := int64(r.path.budget.Initial(r.path.limit))
+	now := time.Now()
 	if initial == int64(r.path.limit) {
 		return
 	}
 	if r.window == nil {
-		if r.window = inFlowOf(r.stream); r.path.rtt != nil {
+		r.window = inFlowOf(r.stream)
+		if r.path.rtt != nil {
 			r.rtt = r.path.rtt(r.ctx)
 		}
 	}
+	// The count decays over one RTT plus jitter, so it approximates the bandwidth-delay product.
 	r.recent = r.recent*math.Exp(-float64(now.Sub(r.resized))/float64(r.rtt+readJitter)) + float64(r.unreported)
-	r.resized, r.unreported = now, 0
+	r.resized = now
+	r.unreported = 0
 	wanted := max(0, min(int64(headroom*r.recent), int64(r.path.limit))-initial)
 	if change := min(wanted, r.path.budget.growthFor(r.growth, r.rtt)) - r.growth; change != 0 {
 		r.reserve(&r.growth, &r.path.budget.growth, r.growth+r.window.resize(change))
@@ -160,7 +171,8 @@ func (r *Reader) reserve(own *int64, total *atomic.Int64, n int64) {
 	if !r.ended {
 		total.Add(n - *own)
 	}
-	if *own = n; !r.watched {
+	*own = n
+	if !r.watched {
 		r.watched = true
 		context.AfterFunc(r.ctx, r.release)
 	}

@@ -27,12 +27,14 @@ func (c *Call) AuditTunnel(ctx context.Context) (ended func(error)) {
 	k, written := c.logUse(ctx, "tunnel opened")
 	opened := time.Now() // later than c.began if the call was held
 	return func(err error) {
-		trail, received, sent := c.rule.tracker.config.Trail, c.BytesReceived.Load(), c.BytesSent.Load()
+		trail := c.rule.tracker.config.Trail
+		received, sent := c.BytesReceived.Load(), c.BytesSent.Load()
 		if !written {
 			trail.AddBytes(k, received, sent)
 			return
 		}
-		trail.Write(audit.Key{Action: "tunnel closed", Peer: k.Peer, Service: k.Service}, slog.Duration("duration", time.Since(opened).Round(time.Millisecond)),
+		trail.Write(audit.Key{Action: "tunnel closed", Peer: k.Peer, Service: k.Service},
+			slog.Duration("duration", time.Since(opened).Round(time.Millisecond)),
 			slog.Int64("received", received), slog.Int64("sent", sent), slog.String("reason", status.Convert(err).Message()))
 	}
 }

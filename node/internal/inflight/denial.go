@@ -37,7 +37,8 @@ func (r *Rule) judgeCaller(ctx context.Context, from pki.Member, mayWait bool) (
 		t.mu.Lock()
 	}
 	m := t.config.Identify(from.ID, from.Chain)
-	if m.Unsynchronized = m.Unsynchronized || catchingUp; m.Unsynchronized {
+	m.Unsynchronized = m.Unsynchronized || catchingUp
+	if m.Unsynchronized {
 		m.Roles = pki.Roles{}
 	}
 	return m.Roles, r.denial(m)

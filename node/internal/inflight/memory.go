@@ -105,14 +105,18 @@ func (t *Tracker) estimate() (e estimate) {
 		for c := range conn.tracked {
 			s := stall{call: c, since: c.began.UnixNano(), held: c.kept.Load()}
 			if since := cmp.Or(c.sending[Response].Load(), c.sending[Request].Load()); since != 0 && since <= cutoff {
-				s.since, s.held = since, s.held+c.unread()+c.size.Load()
+				s.since = since
+				s.held += c.unread() + c.size.Load()
 			}
 			if s.held >= min(leastHeld, t.config.Window) && c.aborted == nil {
-				h.stalled, h.held = append(h.stalled, s), h.held+s.held
+				h.stalled = append(h.stalled, s)
+				h.held += s.held
 			}
 		}
 		slices.SortFunc(h.stalled, func(a, b stall) int { return cmp.Compare(a.since, b.since) })
-		e.holders, e.held, e.calls = append(e.holders, h), e.held+h.held, e.calls+h.calls
+		e.holders = append(e.holders, h)
+		e.held += h.held
+		e.calls += h.calls
 	}
 	return e
 }
@@ -143,14 +147,16 @@ func (t *Tracker) enforce(limit int64) bool {
 	}
 	used := t.config.heap(true)
 	e := t.estimate()
-	if used = min(used, t.potential(e)); used <= limit {
+	used = min(used, t.potential(e))
+	if used <= limit {
 		return false
 	}
 	if e.held >= used/4 {
 		t.config.Shed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
 		return true
 	}
-	if t.unexplained++; t.unexplained < maxUnexplained {
+	t.unexplained++
+	if t.unexplained < maxUnexplained {
 		return true
 	}
 	// Only closing frees what gRPC has queued, or what a caller has sent of a message without end.
@@ -167,9 +173,11 @@ func (t *Tracker) enforce(limit int64) bool {
 func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 	for excess > 0 {
 		h := slices.MaxFunc(all, compareHolders)
-		if len(h.stalled) == 0 || h.conn.kind == Local && h.backlog > h.held/2 {
+		mostlyBacklog := len(h.stalled) > 0 && h.conn.kind == Local && h.backlog > h.held/2
+		if len(h.stalled) == 0 || mostlyBacklog {
 			h.conn.close()
-			excess, *h = excess-h.held, holder{}
+			excess -= h.held
+			*h = holder{}
 			conns++
 			continue
 		}
@@ -181,7 +189,9 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 			abort()
 			calls++
 		}
-		excess, h.held, h.stalled = excess-s.held, h.held-s.held, h.stalled[1:]
+		excess -= s.held
+		h.held -= s.held
+		h.stalled = h.stalled[1:]
 	}
 	return calls, conns
 }

@@ -39,7 +39,8 @@ func (c *Call) Observe(begins bool, code codes.Code) {
 		c.rule.stats.Calls++
 	}
 	c.used = c.used || begins
-	if c.rule.stats.fail(code); c.conn.kind == Local {
+	c.rule.stats.fail(code)
+	if c.conn.kind == Local {
 		t.lastUsed = time.Now()
 	}
 }

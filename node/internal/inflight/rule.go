@@ -221,7 +221,8 @@ func (r *Rule) takeDrained() func() {
 		return func() {}
 	}
 	r.drained = nil
-	if r.stats.rules--; r.stats.rules == 0 {
+	r.stats.rules--
+	if r.stats.rules == 0 {
 		delete(r.tracker.stats, statsKey{r.side, r.service})
 	}
 	return drained

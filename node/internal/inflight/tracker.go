@@ -317,7 +317,8 @@ func (c *Call) End(err error) error {
 	delete(c.conn.tracked, c)
 	t.running[r.side]--
 	if r.side == Server {
-		if t.byMember[c.peer]--; t.byMember[c.peer] == 0 {
+		t.byMember[c.peer]--
+		if t.byMember[c.peer] == 0 {
 			delete(t.byMember, c.peer)
 		}
 	} else if c.conn.kind == Local {
@@ -327,7 +328,9 @@ func (c *Call) End(err error) error {
 		r.recent.note(c.peer, c.began)
 	}
 	r.stats.Running--
-	if code := status.Code(err); !c.multiplexed || code != codes.Canceled && code != codes.Unknown { // as when a client disconnects
+	code := status.Code(err)
+	disconnected := c.multiplexed && (code == codes.Canceled || code == codes.Unknown) // not a failure
+	if !disconnected {
 		r.stats.fail(code)
 	}
 	if !c.timed {
@@ -355,7 +358,11 @@ func (c *Call) condemn(why *status.Status) (abort func(), ok bool) {
 func (c *Conn) Aborter(ctx context.Context) func(*status.Status) {
 	return func(why *status.Status) {
 		s, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ WriteStatus(*status.Status) error })
-		if !ok || s.WriteStatus(why) != nil && ctx.Err() == nil {
+		if !ok {
+			c.close()
+			return
+		}
+		if err := s.WriteStatus(why); err != nil && ctx.Err() == nil {
 			c.close()
 		}
 	}

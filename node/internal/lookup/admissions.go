@@ -139,17 +139,20 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 		if !matchesAdmission(l, r) {
 			continue
 		}
-		a, hash := wire.Admission{Record: r}, r.Chain.Hash()
+		a := wire.Admission{Record: r}
+		hash := r.Chain.Hash()
 		e, listed := s.Get(r.Chain.Subject().ID())
 		due := r.Witnessed || l.Peer != "" || (s.Self.ID.Prefix()^binary.BigEndian.Uint64(hash[:]))%servers < copies
 		answer := func(a wire.Admission) {
 			records.Answers = append(records.Answers,
 				fanout.Answer{ID: answerID(a.Record), Name: cmp.Or(r.Name, "unknown"), Body: wire.EncodeAdmission(a)})
 		}
-		if a.Former = r.Former[:min(len(r.Former), admissions.MaxFormer)]; due && len(a.Former) > 0 {
+		a.Former = r.Former[:min(len(r.Former), admissions.MaxFormer)]
+		if due && len(a.Former) > 0 {
 			answer(a)
 		}
-		switch a.Former = nil; {
+		a.Former = nil
+		switch {
 		case i == 0:
 			a.Since = local.Since
 			answer(a)
@@ -180,7 +183,10 @@ func (d *Directory) admissionReader(l wire.Lookup, local admissions.Log) func(fa
 	return func(answer fanout.Answer) (wire.Admission, bool) {
 		a, err := d.admitted(answer.Body, known[answer.ID])
 		now := time.Now().UnixMilli()
-		a.Seen, a.Since, a.Witnessed = min(a.Seen, now), min(a.Since, now), false
+		// The answer is only a peer's claim: its times cannot lie in the future, and this node has witnessed nothing.
+		a.Seen = min(a.Seen, now)
+		a.Since = min(a.Since, now)
+		a.Witnessed = false
 		return a, err == nil && answerID(a.Record) == answer.ID && matchesAdmission(l, a.Record)
 	}
 }

@@ -168,12 +168,22 @@ func (d *Directory) read(l wire.Lookup, a fanout.Answer) (wire.Record, bool) {
 		verify = nil
 	}
 	r, err := wire.ParseRecord(a.ID, a.Name, a.Body, verify)
-	return r, err == nil && (l.Lost && r.Lost() || d.matches(l, r.Contact))
+	if err != nil {
+		return r, false
+	}
+	wantedAsLost := l.Lost && r.Lost()
+	return r, wantedAsLost || d.matches(l, r.Contact)
 }
 
 // matches is like the function of that name, but also requires the role, according to this node's grants.
 func (d *Directory) matches(l wire.Lookup, c *view.Contact) bool {
-	return matches(l, c) && (l.Role == "" || d.RolesOf != nil && d.RolesOf(c.Chain).Has(l.Role))
+	if !matches(l, c) {
+		return false
+	}
+	if l.Role == "" {
+		return true
+	}
+	return d.RolesOf != nil && d.RolesOf(c.Chain).Has(l.Role)
 }
 
 func matches(l wire.Lookup, c *view.Contact) bool {

@@ -184,7 +184,8 @@ func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	close(t.done)
-	if t.done = nil; ctx.Err() != nil {
+	t.done = nil
+	if ctx.Err() != nil {
 		return time.Now(), ctx.Err()
 	}
 	t.record(err, have)

@@ -80,7 +80,8 @@ func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []s
 
 // unanswered returns the members that match l and have no successful answer in r, sorted by name.
 func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
-	due, gone := map[pki.ID]fanout.Member{}, map[pki.ID]bool{}
+	due := map[pki.ID]fanout.Member{}
+	gone := map[pki.ID]bool{}
 	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead, view.Left: fanout.Dead}
 	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
 		gone[m.ID] = m.State == view.Evicted
@@ -90,7 +91,10 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 	}
 	for _, m := range slices.Concat(r.Reached, r.Missed) {
 		e, known := s.Get(m.ID)
-		missed := m.Reason != 0 && !gone[m.ID] && (len(l.Tags) == 0 || known && matches(l, e.Contact))
+		missed := m.Reason != 0 && !gone[m.ID]
+		if missed && len(l.Tags) > 0 {
+			missed = known && matches(l, e.Contact) // only its member record shows whether it has the tags
+		}
 		if _, listed := due[m.ID]; listed || missed {
 			m.Reason = cmp.Or(m.Reason, fanout.NoHandler)
 			due[m.ID] = m

@@ -41,7 +41,9 @@ func (r *recent) add(record wire.Record) {
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.records, func(_ pki.ID, c cached) bool { return c.expired() })
 	held, known := r.records[record.ID]
-	if known && held.Sequence >= record.Sequence || !known && len(r.records) >= maxRecent {
+	outdated := known && held.Sequence >= record.Sequence
+	full := !known && len(r.records) >= maxRecent
+	if outdated || full {
 		return
 	}
 	if r.records == nil {

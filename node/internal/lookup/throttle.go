@@ -53,9 +53,14 @@ func newThrottle() *throttle {
 func (t *throttle) allow(key string, hops int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now, r := time.Now(), ring{key, min(hops, wide)}
+	now := time.Now()
+	r := ring{key, min(hops, wide)}
 	b := t.buckets[r]
-	if b != nil && b.TokensAt(now) < 1 || !t.all.AllowN(now, 1) {
+	// The ring's own bucket comes first, so that a throttled lookup does not drain the shared one.
+	if b != nil && b.TokensAt(now) < 1 {
+		return false
+	}
+	if !t.all.AllowN(now, 1) {
 		return false
 	}
 	if b == nil {

@@ -43,7 +43,10 @@ func Clock(now time.Time) uint64 { return uint64(max(0, now.UnixMicro())) }
 
 // Supersedes reports whether h is newer than other, which may be the zero Header.
 func (h Header) Supersedes(other Header) bool {
-	return h.Version > other.Version || h.Version == other.Version && h.Purge && !other.Purge
+	if h.Version != other.Version {
+		return h.Version > other.Version
+	}
+	return h.Purge && !other.Purge
 }
 
 // Hash returns a hash of the header.
@@ -90,7 +93,8 @@ func payload(h Header, set []byte) []byte {
 
 // ParseHeader reads the header of an encoded manifest without verifying it.
 func ParseHeader(b []byte) (Header, error) {
-	if len(b) != purgeSize && len(b) < headerSize || len(b) > headerSize+MaxSet {
+	tooShort := len(b) != purgeSize && len(b) < headerSize
+	if tooShort || len(b) > headerSize+MaxSet {
 		return Header{}, fmt.Errorf("invalid manifest length (%d bytes)", len(b))
 	}
 	h := Header{Origin: pki.ID(b), Version: binary.BigEndian.Uint64(b[len(pki.ID{}):]), Purge: len(b) == purgeSize}

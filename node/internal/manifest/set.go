@@ -41,7 +41,8 @@ func (s Set) extend(r Run) Set {
 // Has reports whether the set contains a number.
 func (s Set) Has(serial uint64) bool {
 	i, found := slices.BinarySearchFunc(s, serial, func(r Run, n uint64) int { return cmp.Compare(r.From, n) })
-	return found || i > 0 && serial < s[i-1].To
+	inPreviousRun := i > 0 && serial < s[i-1].To
+	return found || inPreviousRun
 }
 
 // Minus returns the numbers of s that are not in other.
@@ -120,16 +121,22 @@ func decodeSet(b []byte, limit uint64) (s Set, err error) {
 			zeros++
 			continue
 		}
-		if n, width = n<<1|bit, width+1; width <= zeros {
+		n = n<<1 | bit
+		width++
+		if width <= zeros {
 			continue
 		}
-		if at += n; zeros > 62 || at > limit {
+		at += n
+		if zeros > 62 || at > limit {
 			return nil, errSet
 		}
 		if inRun {
 			s = append(s, Run{from, at})
 		}
-		from, inRun, n, zeros, width = at, !inRun, 0, 0, 0
+		from = at
+		inRun = !inRun // gaps and runs alternate
+		n = 0
+		zeros, width = 0, 0
 	}
 	if inRun || width > 0 || zeros > 7 {
 		return nil, errSet

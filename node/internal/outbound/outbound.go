@@ -161,7 +161,8 @@ type Backoff struct {
 func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)) (net.Conn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	retry := b.proxy == via.String() && (b.rejected[address] || len(b.rejected) >= maxRejected && address != b.good)
+	presumedRejected := len(b.rejected) >= maxRejected && address != b.good
+	retry := b.proxy == via.String() && (b.rejected[address] || presumedRejected)
 	if retry {
 		if b.retrying || time.Now().Before(b.next) {
 			return nil, b.err
@@ -173,7 +174,10 @@ func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)
 	conn, err := dial()
 	b.mu.Lock()
 	if err == nil || b.proxy != via.String() {
-		b.proxy, b.good, b.rejected, b.delay = via.String(), address, map[string]bool{}, 2*time.Second
+		b.proxy = via.String()
+		b.good = address
+		b.rejected = map[string]bool{}
+		b.delay = 2 * time.Second
 	}
 	if via.User != nil && LoginFailed(err) {
 		if retry {
@@ -181,7 +185,8 @@ func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)
 		} else if len(b.rejected) < maxRejected || address == b.good {
 			b.rejected[address] = true
 		}
-		b.err, b.next = err, time.Now().Add(b.delay)
+		b.err = err
+		b.next = time.Now().Add(b.delay)
 	}
 	return conn, err
 }

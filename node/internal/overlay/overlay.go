@@ -62,7 +62,10 @@ func take(now time.Time, m *gossip.Machine) *Snapshot {
 		Self:    Entry{Contact: m.Contact(), State: view.Alive, Age: m.Beat(now).Age},
 		Entries: make([]Entry, 0, len(m.Entries())), Evicted: m.Evicted(now), Overdue: m.Overdue(now), taken: time.Now(),
 	}
-	s.Whole, s.Isolated, s.Lost, s.Expected = m.Whole(now), m.Stranded(), m.Lost(now), m.Expected(now)
+	s.Whole = m.Whole(now)
+	s.Isolated = m.Stranded()
+	s.Lost = m.Lost(now)
+	s.Expected = m.Expected(now)
 	for _, p := range m.Order(now) {
 		s.Peers = append(s.Peers, peerOf(m.Held(p.ID), p))
 	}
@@ -72,7 +75,9 @@ func take(now time.Time, m *gossip.Machine) *Snapshot {
 			Unreachable: e.Unreachable, Pinned: e.Pinned, Age: e.Age(now),
 		})
 		// These peers are not in the query order, but a complete result must account for them.
-		outside := e.State == view.Late || e.State == view.Alive && e.Unreachable || e.State == view.Unheard && e.Active
+		unreachable := e.State == view.Alive && e.Unreachable
+		unheard := e.State == view.Unheard && e.Active
+		outside := e.State == view.Late || unreachable || unheard
 		if e.Server() && (outside || recovered(now, e)) {
 			s.Peers = append(s.Peers, peerOf(e, gossip.Place{Rank: order.Unmeasured}))
 		}

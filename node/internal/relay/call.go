@@ -244,7 +244,7 @@ func (h *Hub) copyOnce(c *call, dst, src net.Conn, buffer []byte, large bool, li
 // caller at an unknown address.
 func (h *Hub) send(c *call, dst net.Conn, b []byte) bool {
 	class := gossipClass
-	if c.programs || c.unknownHost && !c.isProven() {
+	if c.programs || (c.unknownHost && !c.isProven()) {
 		class = programClass
 	}
 	if waited := h.pacer.take(&c.edge.share, class, len(b), c.ctx.Done()); waited > 0 {

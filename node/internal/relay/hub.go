@@ -127,7 +127,8 @@ func (h *Hub) Configure(offer bool, bytesPerSecond int64) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.offered = offer; !offer {
+	h.offered = offer
+	if !offer {
 		h.endSessions(ErrNotOffered)
 	}
 }
@@ -255,7 +256,8 @@ func (h *Hub) Enforce(minEpoch map[pki.ID]uint64) {
 	h.mu.Lock()
 	for _, e := range h.edges {
 		c := e.session.credentials
-		if out[e] = !c.Member(); out[e] || c.Epoch < minEpoch[e.id] {
+		out[e] = !c.Member()
+		if out[e] || c.Epoch < minEpoch[e.id] {
 			e.session.end(ErrNotMember)
 		}
 	}
@@ -287,7 +289,8 @@ func (h *Hub) noteWait(e *edge, d time.Duration) {
 		})
 	}
 	e.quiet.Reset(throttleQuiet)
-	if e.waited += d; e.waited >= throttleWait && !e.throttled {
+	e.waited += d
+	if e.waited >= throttleWait && !e.throttled {
 		e.setThrottled(true)
 		h.reached(LimitRate, e.id)
 	}
@@ -325,14 +328,17 @@ func (h *Hub) Stats() Stats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, e := range h.edges {
-		if s.Throttled = s.Throttled || e.throttled; e.attached() {
+		s.Throttled = s.Throttled || e.throttled
+		if e.attached() {
 			s.Edges = append(s.Edges, e.id)
 		}
 	}
 	slices.SortFunc(s.Edges, pki.ID.Compare)
 	for _, c := range h.calls {
-		if s.Connections++; c.programs {
-			s.Programs, s.Called = s.Programs+1, append(s.Called, c.edge.id)
+		s.Connections++
+		if c.programs {
+			s.Programs++
+			s.Called = append(s.Called, c.edge.id)
 		}
 	}
 	return s

@@ -89,7 +89,8 @@ func ReadOpening(r io.Reader) (o Opening, err error) {
 	if _, err := io.ReadFull(r, o.Bytes[recordHeader:]); err != nil {
 		return o, err
 	}
-	if o.Observe = bytes.HasPrefix(o.Bytes, []byte(observeMagic)); o.Observe || bytes.HasPrefix(o.Bytes, []byte(pickupMagic)) {
+	o.Observe = bytes.HasPrefix(o.Bytes, []byte(observeMagic))
+	if o.Observe || bytes.HasPrefix(o.Bytes, []byte(pickupMagic)) {
 		o.Ticket = (*Ticket)(o.Bytes[len(pickupMagic):])
 	} else if !pickup {
 		o.parseName(serverName(o.Bytes))
@@ -103,7 +104,9 @@ func (o *Opening) parseName(name string) {
 	case name[0] == 't':
 		o.Ticket, o.TLS = (*Ticket)(key), true
 	case name[0] == 'g' || name[0] == 'p':
-		o.named, o.edge, o.programs = true, edgeKey(key), ForPrograms(name)
+		o.named = true
+		o.edge = edgeKey(key)
+		o.programs = ForPrograms(name)
 	}
 }
 

@@ -114,7 +114,9 @@ func (p *pacer) refill() {
 func (p *pacer) dispatch() {
 	p.refill()
 	for len(p.turns[gossipClass])+len(p.turns[programClass]) > 0 {
-		c, contested := gossipClass, len(p.turns[programClass]) > 0
+		// Gossip goes first, but yields to waiting programs once it has had its turns.
+		c := gossipClass
+		contested := len(p.turns[programClass]) > 0
 		if contested && (len(p.turns[gossipClass]) == 0 || p.favored >= gossipTurns*p.turn()) {
 			c = programClass
 		}
@@ -126,12 +128,15 @@ func (p *pacer) dispatch() {
 				return
 			}
 			p.tokens -= float64(r.size)
-			if p.favored += r.size; c == programClass || !contested {
+			p.favored += r.size
+			if c == programClass || !contested {
 				p.favored = 0
 			}
 		}
 		close(r.granted)
-		if s.waiting[c], p.turns[c] = s.waiting[c][1:], p.turns[c][1:]; len(s.waiting[c]) > 0 {
+		s.waiting[c] = s.waiting[c][1:]
+		p.turns[c] = p.turns[c][1:]
+		if len(s.waiting[c]) > 0 { // its next request waits behind those of the other shares
 			p.turns[c] = append(p.turns[c], s)
 		}
 	}

@@ -38,7 +38,8 @@ func (o Own) Next(s signature.Signature, incarnation uint64, sign func(signature
 		return o, err
 	}
 	short := full
-	if next.Signature = s.Short(); next.IsShort() {
+	next.Signature = s.Short()
+	if next.IsShort() {
 		if short, err = sign(next); err != nil {
 			return o, err
 		}
@@ -79,6 +80,8 @@ func (o Own) For(now time.Time, to *Peer) *view.Summary {
 	if !to.at.IsZero() && now.Sub(to.at) < wait {
 		return nil
 	}
-	to.sent, to.at, to.wait = o.short.Hash, now, wait
+	to.sent = o.short.Hash
+	to.at = now
+	to.wait = wait
 	return o.short
 }
