@@ -62,24 +62,29 @@ func (c *backendConn) release() { c.running.Add(-1) }
 // the server may only be busy. Keepalive pings could tell, but servers disconnect clients that send many.
 func (c *backendConn) suspect() bool {
 	asked := c.asked.Load()
-	return asked != 0 && time.Since(time.Unix(0, asked)) >= checkTimeout || c.GetState() == connectivity.TransientFailure
+	silent := asked != 0 && time.Since(time.Unix(0, asked)) >= checkTimeout
+	return silent || c.GetState() == connectivity.TransientFailure
 }
 
 // acquire returns a connection with capacity for a stream, which the caller must release. It waits at
 // most limit for the server to accept. If the attempt fails sooner, a call on the result reports why.
 func (b *backend) acquire(ctx context.Context, limit time.Duration) (*backendConn, error) {
-	known := b.streams.Load() != 0
+	limitKnown := b.streams.Load() != 0
 	c, err := b.take()
-	if err != nil || known && c.GetState() == connectivity.Ready {
+	if err != nil {
 		return c, err
+	}
+	if limitKnown && c.GetState() == connectivity.Ready {
+		return c, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	switch ready := awaitConnection(ctx, c.ClientConn); {
+	ready := awaitConnection(ctx, c.ClientConn)
+	switch {
 	case !ready && ctx.Err() != nil:
 		c.release()
 		return nil, errConnectTimeout
-	case ready && !known: // c may have more calls than the server allows
+	case ready && !limitKnown: // c may have more calls than the server allows
 		c.release()
 		return b.take()
 	}
@@ -96,9 +101,13 @@ func (b *backend) take() (c *backendConn, err error) {
 		}
 		return unused
 	})
-	limit := int64(b.streams.Load())
+	limit := int64(b.streams.Load()) // 0 until it is known
 	for _, c := range b.conns {
-		if (limit == 0 || c.running.Load() < limit) && (len(b.conns) == maxBackendConns || !c.suspect()) {
+		if limit != 0 && c.running.Load() >= limit {
+			continue
+		}
+		// A suspect connection is used only if no new one may be opened.
+		if len(b.conns) == maxBackendConns || !c.suspect() {
 			c.running.Add(1)
 			c.asked.CompareAndSwap(0, time.Now().UnixNano())
 			return c, nil
@@ -193,7 +202,8 @@ type settingsReader struct {
 
 func (r *settingsReader) Read(b []byte) (int, error) {
 	n, err := r.Conn.Read(b)
-	if r.asked.Store(0); !r.done {
+	r.asked.Store(0)
+	if !r.done {
 		r.head = append(r.head, b[:n]...)
 		r.parse()
 	}

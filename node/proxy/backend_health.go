@@ -63,21 +63,26 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 		if ctx.Err() != nil {
 			return
 		}
-		before, now := r.checked.Load(), &checkResult{err: err}
-		if last := cmp.Or(before, now); errors.Is(err, errConnectTimeout) {
-			now.failures, now.timeouts = last.failures+1, last.timeouts+1
-		} else if err != nil {
-			now.failures = last.failures + 1
-		} else if r.TCP() {
-			now = nil
+		before := r.checked.Load()
+		result := &checkResult{err: err}
+		last := cmp.Or(before, result)
+		switch {
+		case errors.Is(err, errConnectTimeout):
+			result.failures = last.failures + 1
+			result.timeouts = last.timeouts + 1
+		case err != nil:
+			result.failures = last.failures + 1
+		case r.TCP():
+			result = nil
 		}
-		if r.checked.Store(now); now.health() == Unhealthy {
+		r.checked.Store(result)
+		if result.health() == Unhealthy {
 			for responses := range r.whole.Range {
 				r.whole.Delete(responses)
 				go responses.(*filter).goAway()
 			}
 		}
-		if (before.health() == Unhealthy) != (now.health() == Unhealthy) {
+		if (before.health() == Unhealthy) != (result.health() == Unhealthy) {
 			changed(r.status())
 		}
 	}
@@ -137,7 +142,9 @@ func (r *route) admit(ctx context.Context) error {
 // none, unless it has accepted nothing for acceptTime already.
 func (r *route) patience(ctx context.Context) time.Duration {
 	last := r.checked.Load()
-	if len(metadata.ValueFromIncomingContext(ctx, inflight.Last)) == 0 || last != nil && last.timeouts > int(acceptTime/(checkTimeout+recheckEvery)) {
+	hasAlternative := len(metadata.ValueFromIncomingContext(ctx, inflight.Last)) == 0
+	unresponsive := last != nil && last.timeouts > int(acceptTime/(checkTimeout+recheckEvery))
+	if hasAlternative || unresponsive {
 		return failoverTime
 	}
 	return acceptTime

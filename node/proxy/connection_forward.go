@@ -69,13 +69,15 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	client := newSocket(whole)
 	var responses *filter
 	client.linger(-1) // HTTP/2 itself detects a truncation
-	client.call, client.connected = call, func(seen *reach) {
+	client.call = call
+	client.connected = func(seen *reach) {
 		timeout.Stop()
 		taken <- true
 		context.AfterFunc(ctx, client.close)
 		method := tunnelMethod(f.service)
 		observe := func(begins bool, code codes.Code) {
-			if call.Observe(begins, code); seen.Observer != nil {
+			call.Observe(begins, code)
+			if seen.Observer != nil {
 				seen.Observer.Observe(method, begins, code)
 			}
 		}
@@ -86,12 +88,16 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 				context.AfterFunc(ctx, func() { stop() })
 			}
 		})
-		client.deliver = func(data net.Buffers) error { defer watch(); return responses.pass(data) }
+		client.deliver = func(data net.Buffers) error {
+			defer watch()
+			return responses.pass(data)
+		}
 	}
 	_, err = f.offer(ctx, up, call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
 		return f.connect(ctx, client, conn, seen)
 	})
-	if err = call.End(err); status.Code(err) > codes.Unknown { // a normal close can look like a truncation
+	err = call.End(err)
+	if status.Code(err) > codes.Unknown { // a normal close can look like a truncation
 		f.logFailure(err)
 	}
 	if responses != nil {
@@ -115,12 +121,15 @@ type wholeConn struct {
 
 func (c *wholeConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	// Only frame headers are examined. A header or a payload can span several reads.
 	for ; c.skip < n; c.skip++ {
-		if c.head = append(c.head, b[c.skip]); len(c.head) == frameHead {
+		c.head = append(c.head, b[c.skip])
+		if len(c.head) == frameHead {
 			if http2.FrameType(c.head[3]) == http2.FrameHeaders {
 				c.latest = max(c.latest, binary.BigEndian.Uint32(c.head[5:])&math.MaxInt32)
 			}
-			c.skip, c.head = c.skip+payloadSize(c.head), c.head[:0]
+			c.skip += payloadSize(c.head)
+			c.head = c.head[:0]
 		}
 	}
 	c.skip -= n

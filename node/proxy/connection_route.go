@@ -42,17 +42,24 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	defer context.AfterFunc(ctx, s.close)()
 	out := filteredStream{messageStream: in}
 	out.filter = newResponseFilter(out.write, func(first bool, code codes.Code) {
-		if call.Observe(false, code); !first && code == codes.OK {
+		call.Observe(false, code)
+		if !first && code == codes.OK {
 			rt.served.Add(1)
 		}
 	})
 	requests := &requestFilter{
 		responses: out.filter, service: rt.Service, authority: rt.backend.authority(),
 		identity: []hpack.HeaderField{field(PeerID, caller.ID.String()), field(PeerMode, caller.Mode().String())},
-		judge:    func() (pki.Roles, *status.Status) { call.Observe(true, codes.OK); return call.Judge() },
+		judge: func() (pki.Roles, *status.Status) {
+			call.Observe(true, codes.OK)
+			return call.Judge()
+		},
 	}
-	// After a failed write, the client must still get what the backend has sent.
-	s.call, s.deliver = call, requests.start(func(data net.Buffers) error { _ = s.write(data); return nil })
+	s.call = call
+	s.deliver = requests.start(func(data net.Buffers) error {
+		_ = s.write(data) // after a failed write, the client must still get what the backend has sent
+		return nil
+	})
 	out.end = func(code http2.ErrCode, reason string) {
 		s.close() // first, so that no further call reaches the backend
 		out.filter.end(requests.passed.Load(), code, reason)
@@ -66,19 +73,24 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	received := make(chan error, 1)
 	go func() {
 		err := s.receive(in, inflight.Request)
-		if received <- err; err == nil { // a half-close, which the backend may still answer
+		received <- err
+		if err == nil { // a half-close, which the backend may still answer
 			time.AfterFunc(lastRead, s.close)
 		} else {
 			s.close()
 		}
 	}()
-	switch err = s.send(out); {
-	case errors.Is(err, errFrames):
+	err = s.send(out)
+	if errors.Is(err, errFrames) {
 		out.end(http2.ErrCodeInternal, "the backend does not send valid gRPC")
 		return err
-	case (err == nil || len(received) > 0) && errors.Is(<-received, errFrames):
-		out.end(requests.violation, status.Convert(errFrames).Message())
-		return errFrames
+	}
+	// Wait for the request side only if the response side ended cleanly.
+	if err == nil || len(received) > 0 {
+		if requestErr := <-received; errors.Is(requestErr, errFrames) {
+			out.end(requests.violation, status.Convert(errFrames).Message())
+			return errFrames
+		}
 	}
 	out.end(http2.ErrCodeNo, backendClosed)
 	return nil // HTTP/2 itself detects a truncation
@@ -126,7 +138,8 @@ func (s filteredStream) write(data net.Buffers) error {
 	for chunk := range slices.Chunk(data[0], chunkSize) {
 		f := frame{data: mem.BufferSlice{mem.Copy(chunk, mem.DefaultBufferPool())}}
 		err := s.messageStream.SendMsg(&f)
-		if f.free(); err != nil {
+		f.free()
+		if err != nil {
 			return err
 		}
 	}

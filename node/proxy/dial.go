@@ -107,7 +107,9 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Last, "true")
 	}
 	ours, theirs := newPipe(nil, Addr{ID: to.From})
-	s, connected, ended := newSocket(ours), make(chan *reach, 1), make(chan error, 1)
+	s := newSocket(ours)
+	connected := make(chan *reach, 1)
+	ended := make(chan error, 1)
 	s.connected = func(seen *reach) { connected <- seen }
 	t := &Tunnel{pipe: theirs, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
 	var last *reach
@@ -129,7 +131,9 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		ended <- err
 		close(connected)
 	}()
-	if seen := <-connected; seen != nil {
+	// If the tunnel never opens, connected is closed after the last write to last and lastErr.
+	seen := <-connected
+	if seen != nil {
 		if !to.From.IsZero() {
 			seen.call.WatchDelivery(t.closed.Load)
 		}
@@ -156,15 +160,19 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 	if !to.Allow.IsSet() {
 		rule.Allow = f.listOf(rule.Name())
 	}
-	s, key := &f.dialer, dialKey{rule, to.Allow.IsSet(), to.Peer, to.From}
+	s := &f.dialer
+	key := dialKey{rule, to.Allow.IsSet(), to.Peer, to.From}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing.Err() != nil {
 		return nil, nil
 	}
-	if d = s.forwards[key]; d == nil {
+	d = s.forwards[key]
+	if d == nil {
 		up := newUpstream(f.config, rule, nil)
-		up.named, up.peer, up.via = key.named, to.Peer, to.Via
+		up.named = key.named
+		up.peer = to.Peer
+		up.via = to.Via
 		if !to.From.IsZero() {
 			up.use = ForProgram
 		}

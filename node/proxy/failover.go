@@ -94,7 +94,8 @@ func (s *stream) restartLocked(failed grpc.ClientStream) bool {
 // SendMsg sends a message, and restarts the call if the peer has refused it.
 func (s *stream) SendMsg(m any) error {
 	s.mu.Lock()
-	if s.sent++; s.sent > 1 { // no restart is possible now; unlock so that RecvMsg does not wait for this send
+	s.sent++
+	if s.sent > 1 { // no restart is possible now; unlock so that RecvMsg does not wait for this send
 		now := s.now
 		s.first = nil
 		s.mu.Unlock()

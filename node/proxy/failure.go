@@ -64,7 +64,8 @@ func (u *upstream) failedAt(p gossip.Place, cause health.Cause, err error) healt
 // cannot. It considers the available peers and those in known. At least one result is not empty.
 func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []health.Check) {
 	want, _ := pki.ParseSelector(u.Service) // validated with the configuration
-	peers, absent := slices.Clip(u.network.Order()), map[pki.ID]*view.Entry{}
+	peers := slices.Clip(u.network.Order())
+	absent := map[pki.ID]*view.Entry{}
 	for _, p := range known {
 		gone := p.Mode != pki.Server || p.State == view.Left || p.State == view.Evicted
 		if !gone && !slices.ContainsFunc(peers, func(q gossip.Place) bool { return q.ID == p.ID }) {
@@ -74,13 +75,17 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 	}
 	for _, p := range peers {
 		fail := func(cause health.Cause, message string) { checks = append(checks, checkOf(p, cause, message)) }
-		e, chain := absent[p.ID], u.calls.ChainOf(p.ID)
+		e := absent[p.ID]
+		chain := u.calls.ChainOf(p.ID)
 		if e != nil {
 			chain = e.Chain
 		}
-		switch o, verdict := offerOf(p, u.Name()), u.list.Check(u.calls.Identify(p.ID, chain)); {
-		case o.Name == "" || !pki.HasTags(p.Tags, want.Tags) || len(u.siblings) > 0 && !u.suits(p):
-		case u.named && errors.Is(verdict, allow.ErrNotListed):
+		offer := offerOf(p, u.Name())
+		verdict := u.list.Check(u.calls.Identify(p.ID, chain))
+		switch {
+		case offer.Name == "" || !pki.HasTags(p.Tags, want.Tags): // not a provider
+		case len(u.siblings) > 0 && !u.suits(p): // an unrelated server that also has reflection or health
+		case u.named && errors.Is(verdict, allow.ErrNotListed): // the caller asked for other providers
 		case errors.Is(verdict, allow.ErrUnsynchronized):
 			fail(health.CauseNoProvider, "this node has just started, and is still fetching the grants of roles")
 		case errors.Is(verdict, allow.ErrNotListed):
@@ -92,7 +97,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 			fail(health.CauseProtocol, "it provides the service with another protocol")
 		case verdict != nil:
 			fail(health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
-		case o.Has(view.OfferUnhealthy):
+		case offer.Has(view.OfferUnhealthy):
 			fail(health.CauseBackend, "it reports that its backend is unhealthy")
 		case e == nil:
 			usable = append(usable, p)
@@ -128,7 +133,9 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 func (u *upstream) failures(seen *reach, err error, known []gossip.Peer) []health.Check {
 	usable, checks := u.survey(known)
 	for _, p := range usable {
-		if peer := seen.peer.Load(); !seen.handed.Load() || peer != nil && *peer == p.ID {
+		peer := seen.peer.Load()
+		chosen := peer != nil && *peer == p.ID
+		if !seen.handed.Load() || chosen {
 			checks = append(checks, u.failedAt(p, seen.cause(err), err))
 		}
 	}
@@ -163,7 +170,8 @@ func (u *upstream) remember(checks []health.Check) []health.Check {
 // forward that gets no calls. It returns when the upstream is closed.
 func (u *upstream) retest() {
 	for pause := firstRetest; u.ctx.Err() == nil; {
-		if chans.Sleep(u.ctx, pause); u.failure.Load() == nil {
+		chans.Sleep(u.ctx, pause)
+		if u.failure.Load() == nil {
 			pause = firstRetest
 		} else if u.ctx.Err() == nil {
 			checks := u.test(u.ctx)

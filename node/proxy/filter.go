@@ -59,11 +59,14 @@ type filter struct {
 
 func newFilter(write func(net.Buffers) error) *filter {
 	f := &filter{write: write, accepted: math.MaxUint32, violation: http2.ErrCodeProtocol}
-	f.encoder, f.framer, f.rewrite = hpack.NewEncoder(&f.fragment), http2.NewFramer(&f.out, &f.in), f.emit
+	f.encoder = hpack.NewEncoder(&f.fragment)
+	f.framer = http2.NewFramer(&f.out, &f.in)
+	f.rewrite = f.emit
 	f.framer.SetReuseFrames()
 	f.decoder = hpack.NewDecoder(tableSize, func(h hpack.HeaderField) {
 		if f.block.size <= maxBlock {
-			f.block.fields, f.block.size = append(f.block.fields, h), f.block.size+h.Size()
+			f.block.fields = append(f.block.fields, h)
+			f.block.size += h.Size()
 		}
 	})
 	return f
@@ -145,14 +148,17 @@ func (f *filter) settings(frame *http2.SettingsFrame) error {
 }
 
 func (f *filter) decode(fragment []byte, last bool) error {
-	if f.encoded = append(f.encoded, fragment...); len(f.encoded) > maxBlock {
+	f.encoded = append(f.encoded, fragment...)
+	if len(f.encoded) > maxBlock {
 		return errFrames
-	} else if !last {
+	}
+	if !last {
 		return nil
 	}
 	if _, err := f.decoder.Write(f.encoded); err != nil || f.decoder.Close() != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
-	} else if f.block.size > maxBlock {
+	}
+	if f.block.size > maxBlock {
 		return errFrames
 	}
 	if len(f.encoded) > 0 && f.encoded[0]>>5 == 1 { // a size update (RFC 7541, section 6.3)

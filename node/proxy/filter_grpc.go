@@ -27,13 +27,18 @@ func field(name, value string) hpack.HeaderField { return hpack.HeaderField{Name
 func newResponseFilter(write func(net.Buffers) error, observe func(first bool, code codes.Code), add ...hpack.HeaderField) *filter {
 	f := newFilter(write)
 	f.rewrite = func(b block) error {
-		first, code := false, uint64(0)
+		first := false
+		var code uint64
 		for _, h := range b.fields {
-			if first = first || h.Name == ":status"; h.Name == "grpc-status" {
+			switch h.Name {
+			case ":status":
+				first = true
+			case "grpc-status":
 				code, _ = strconv.ParseUint(h.Value, 10, 16)
 			}
 		}
-		if b.fields = slices.DeleteFunc(b.fields, func(h hpack.HeaderField) bool { return reserved(h.Name) }); first {
+		b.fields = slices.DeleteFunc(b.fields, func(h hpack.HeaderField) bool { return reserved(h.Name) })
+		if first {
 			b.fields = append(b.fields, add...)
 		}
 		observe(first, codes.Code(code))
@@ -60,8 +65,14 @@ type requestFilter struct {
 
 // start completes r, and returns its input. The client's preface is not passed on.
 func (r *requestFilter) start(write func(net.Buffers) error) func(net.Buffers) error {
-	r.filter = newFilter(func(data net.Buffers) error { r.passed.Store(r.latest); return write(data) })
-	r.rewrite, r.drop, r.opposite, r.responses.opposite = r.request, r.discard, r.responses, r.filter
+	r.filter = newFilter(func(data net.Buffers) error {
+		r.passed.Store(r.latest)
+		return write(data)
+	})
+	r.rewrite = r.request
+	r.drop = r.discard
+	r.opposite = r.responses
+	r.responses.opposite = r.filter
 	r.responses.drop = r.surplusAck
 	preface := http2.ClientPreface
 	return func(data net.Buffers) error {
@@ -102,7 +113,8 @@ func (r *requestFilter) request(b block) error {
 		r.refuse(b, why)
 		return nil
 	}
-	if r.fields = append(r.fields, r.identity...); !roles.IsZero() {
+	r.fields = append(r.fields, r.identity...)
+	if !roles.IsZero() {
 		r.fields = append(r.fields, field(PeerRoles, roles.String()))
 	}
 	b.fields = r.fields

@@ -67,7 +67,8 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 	for i := range probed {
 		probes.Go(func() { probed[i] = u.probe(ctx, usable[i]) })
 	}
-	if probes.Wait(); ctx.Err() != nil {
+	probes.Wait()
+	if ctx.Err() != nil {
 		return nil
 	}
 	return append(probed, checks...)
@@ -83,16 +84,18 @@ func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 			return checks[i]
 		}
 	}
-	cause, code, route := seen.cause(err), status.Code(err), offerOf(p, u.Name()).Has(view.OfferChecked)
+	cause := seen.cause(err)
+	code := status.Code(err)
+	isRoute := offerOf(p, u.Name()).Has(view.OfferChecked)
 	switch {
 	case cause != "":
 	case err == nil:
 		return checkOf(p, "", "")
 	case !seen.handed.Load():
 		cause = health.CauseUnreachable
-	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.TCP(), route && seen.unsent.Load():
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.TCP(), isRoute && seen.unsent.Load():
 		cause = health.CauseBackend
-	case route:
+	case isRoute:
 		return checkOf(p, "", "") // the backend has answered that it lacks the method
 	default:
 		return u.untested(p)

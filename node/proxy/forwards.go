@@ -143,7 +143,8 @@ func (c *Change) Commit(grace time.Duration) {
 		byPort[c.ports[i]] = append(byPort[c.ports[i]], rule)
 	}
 	f.draining = slices.DeleteFunc(f.draining, func(e entry) bool { return e.rule.Drained() })
-	next, tables := make([]entry, len(c.rules)), map[*port]map[string]*forward{}
+	next := make([]entry, len(c.rules))
+	tables := map[*port]map[string]*forward{}
 	for i, rule := range c.rules {
 		p := c.ports[i]
 		next[i] = entry{f.forwardFor(p, rule), p}
@@ -154,7 +155,8 @@ func (c *Change) Commit(grace time.Duration) {
 		tables[p][rule.Name()] = next[i].forward
 	}
 	for p, table := range tables {
-		if p.gate.set(byPort[p][0].Networks()); p.file != nil {
+		p.gate.set(byPort[p][0].Networks())
+		if p.file != nil {
 			if err := p.file.Chmod(byPort[p][0].SocketMode); err != nil {
 				f.config.Log.Error("failed to set the mode of a forward's socket", "error", err)
 			}
@@ -162,6 +164,7 @@ func (c *Change) Commit(grace time.Duration) {
 		f.serve(p, table, modeOf(byPort[p][0]), grace)
 	}
 	f.entries.Store(&next)
+	// Retire the ports and forwards that the new configuration no longer has.
 	for _, e := range old {
 		if tables[e.port] == nil && e.port.server != nil {
 			_ = e.port.socket.Close()
@@ -250,8 +253,10 @@ func (f *Forwards) retire(p *port, grace time.Duration) {
 // Status returns the forwards, in the order of the configuration.
 func (f *Forwards) Status() (list []ForwardStatus) {
 	for _, e := range *f.entries.Load() {
-		up, bound := e.upstreams.current(), e.port.socket.Addr().String()
-		if up.Socket() != "" || up.Sources != "" && e.port.key == up.Address { // the system reports every wildcard as [::]
+		up := e.upstreams.current()
+		bound := e.port.socket.Addr().String()
+		mayBeWildcard := up.Sources != "" && e.port.key == up.Address
+		if up.Socket() != "" || mayBeWildcard { // the system reports every wildcard as [::]
 			bound = up.Address
 		}
 		list = append(list, ForwardStatus{

@@ -52,7 +52,8 @@ func (r *Routes) Loopback(self func() pki.Member) (grpc.ClientConnInterface, err
 }
 
 func (l *loopback) close() {
-	if l.once.Do(func() {}); l.conn != nil {
+	l.once.Do(func() {}) // waits for a Loopback call that is creating the connection, and prevents a later one
+	if l.conn != nil {
 		_ = l.conn.Close()
 		l.server.Stop()
 	}

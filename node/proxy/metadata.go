@@ -66,7 +66,8 @@ func fitTrailers(trailer metadata.MD, err error) (metadata.MD, error) {
 	s := status.Convert(err)
 	size := sizeOf(trailer)
 	for _, c := range []byte(s.Message()) {
-		if size++; c < ' ' || c > '~' || c == '%' {
+		size++
+		if c < ' ' || c > '~' || c == '%' {
 			size += 2 // percent-encoded
 		}
 	}

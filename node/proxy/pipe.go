@@ -89,7 +89,9 @@ func (p *pipe) Read(b []byte) (n int, err error) {
 	}
 	for err == nil && n < len(b) && len(f.chunks) > 0 {
 		copied := copy(b[n:], (*f.chunks[0])[f.offset:])
-		if n, f.offset = n+copied, f.offset+copied; f.offset == len(*f.chunks[0]) {
+		n += copied
+		f.offset += copied
+		if f.offset == len(*f.chunks[0]) {
 			mem.DefaultBufferPool().Put(f.pop())
 		}
 	}
@@ -115,11 +117,14 @@ func (f *flow) pop() *[]byte {
 }
 
 func (p *pipe) Write(b []byte) (n int, err error) {
-	f, mine := p.out, false
+	f := p.out
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for err == nil && (n < len(b) || !mine) {
-		switch last := len(f.chunks) - 1; {
+	// One Write at a time owns the pipe, so that concurrent writes do not interleave while they wait for space.
+	owner := false
+	for err == nil && (n < len(b) || !owner) {
+		last := len(f.chunks) - 1
+		switch {
 		case f.writerClosed:
 			err = net.ErrClosed
 		case f.writeBy.passed:
@@ -127,23 +132,27 @@ func (p *pipe) Write(b []byte) (n int, err error) {
 		case f.end != nil || f.readerClosed:
 			err = syscall.EPIPE
 		case !f.writing:
-			f.writing, mine = true, true
-		case mine && last >= 0 && len(*f.chunks[last]) < chunkSize:
+			f.writing = true
+			owner = true
+		case owner && last >= 0 && len(*f.chunks[last]) < chunkSize:
 			chunk := *f.chunks[last]
 			copied := copy(chunk[len(chunk):chunkSize], b[n:])
-			*f.chunks[last], n = chunk[:len(chunk)+copied], n+copied
-			f.moved, f.drained = time.Now(), false
-		case mine && len(f.chunks) < pipeChunks:
+			*f.chunks[last] = chunk[:len(chunk)+copied]
+			n += copied
+			f.moved = time.Now()
+			f.drained = false
+		case owner && len(f.chunks) < pipeChunks:
 			chunk := mem.DefaultBufferPool().Get(chunkSize)
-			*chunk, f.chunks = (*chunk)[:0], append(f.chunks, chunk)
+			*chunk = (*chunk)[:0]
+			f.chunks = append(f.chunks, chunk)
 		default:
-			if mine {
+			if owner { // the pipe is full, and the reader has not been woken yet
 				f.changed.Broadcast()
 			}
 			f.changed.Wait()
 		}
 	}
-	if mine {
+	if owner {
 		f.writing = false
 		f.changed.Broadcast()
 	}
@@ -178,7 +187,9 @@ func (p *pipe) Close() (err error) {
 		} else if p.abortive.Load() {
 			end = syscall.ECONNRESET
 		}
-		p.out.end, p.out.moved, p.out.writerClosed = cmp.Or(p.out.end, end), time.Now(), true
+		p.out.end = cmp.Or(p.out.end, end)
+		p.out.moved = time.Now()
+		p.out.writerClosed = true
 		p.out.set(&p.out.writeBy, time.Time{})
 	})
 	p.closeRead()

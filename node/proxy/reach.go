@@ -66,7 +66,8 @@ func (r *reach) picked(peer pki.ID) {
 
 // unseen reports whether a call that failed with err cannot have been processed.
 func (r *reach) unseen(err error) bool {
-	return status.Code(err) == codes.Unavailable && !r.handed.Load() || r.refused(err)
+	noConnection := status.Code(err) == codes.Unavailable && !r.handed.Load()
+	return noConnection || r.refused(err)
 }
 
 // refused reports whether a peer was reached, but did not pass the call on.
@@ -74,8 +75,11 @@ func (r *reach) refused(err error) bool {
 	if err == nil || !r.handed.Load() {
 		return false
 	}
+	if r.unsent.Load() {
+		return true
+	}
 	s := status.Convert(err)
-	return r.unsent.Load() || s.Code() == codes.Unavailable && !r.heard.Load() && slices.Contains(refusals, s.Message())
+	return s.Code() == codes.Unavailable && !r.heard.Load() && slices.Contains(refusals, s.Message())
 }
 
 // allowed fails if the chosen peer must not get the call's messages. The call has been ended then.

@@ -120,7 +120,8 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			m = prepared
 		}
 		err := call.Respond(in, m, f.data.Len())
-		if f.free(); err != nil {
+		f.free()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -92,12 +92,16 @@ func (r *Routes) Drain() { r.stop() }
 // Apply replaces the routes. Calls that are no longer allowed end at once. Calls to a backend that
 // was removed or replaced can continue for grace.
 func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
-	r.rules, r.grace, rules = rules, grace, slices.Clip(rules)
+	r.rules = rules
+	r.grace = grace
+	rules = slices.Clip(rules) // so that the appends below do not write to the caller's array
 	for service, l := range r.listeners {
 		rules = append(rules, config.Passage{Service: service, Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: *l.list.Load()})
 	}
-	old, next := *r.table.Load(), make(map[string]*route, len(rules))
+	old := *r.table.Load()
+	next := make(map[string]*route, len(rules))
 	for _, rule := range rules {
+		// Rules are compared without their allow lists, so that changing only the list keeps the route.
 		list := rule.Allow
 		rule.Allow = config.AllowList{}
 		if kept := old[rule.Service]; kept != nil && kept.Passage == rule {
@@ -120,6 +124,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 			r.draining = append(r.draining, rt)
 		}
 	}
+	// A service's current allow list also applies to the calls of its draining routes.
 	for _, rt := range slices.AppendSeq(slices.Clone(r.draining), maps.Values(next)) {
 		if current := next[rt.Service]; current != nil {
 			rt.rule.SetAllow(allow.Of(current.allow.Load()))
@@ -185,11 +190,13 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if err != nil {
 		return unsent(in, err)
 	}
-	if call.Watch(inflight.Request, flowctl.Inbound(ctx)); tunnel {
+	call.Watch(inflight.Request, flowctl.Inbound(ctx))
+	if tunnel {
 		ended := call.AuditTunnel(ctx)
 		defer func() { ended(err) }()
 	}
-	switch whole := tunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0; {
+	whole := tunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0
+	switch {
 	case whole && rt.Balance == config.BalanceConnection:
 		err = r.connection(rt, in, call, caller)
 	case tunnel && rt.TCP() && !whole:
@@ -220,13 +227,15 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	relay := newRelay(in, call, method, r.config.MaxMessage)
 	defer relay.close()
 	relay.source.settle()
-	relay.headers[PeerID], relay.headers[PeerMode] = []string{caller.ID.String()}, []string{caller.Mode().String()}
+	relay.headers[PeerID] = []string{caller.ID.String()}
+	relay.headers[PeerMode] = []string{caller.Mode().String()}
 	if !call.Roles.IsZero() {
 		relay.headers[PeerRoles] = []string{call.Roles.String()}
 	}
 	seen := reach{backend: true}
 	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
-	if seen.unsent.Store(false); seen.unseen(err) { // only nodes can say that a call was not sent
+	seen.unsent.Store(false) // only nodes can say that a call was not sent
+	if seen.unseen(err) {
 		return r.unreachable(rt, in, err)
 	}
 	if seen.heard.Load() && ctx.Err() == nil && status.Code(err) != codes.DeadlineExceeded {

@@ -104,7 +104,8 @@ func (s *source) send(f *frame) bool {
 		return false
 	}
 	fits := s.call.Budget().CanKeep(int64(f.data.Len()))
-	if len(s.kept) > 0 || !s.keepFirst && !fits { // a unary request of any size can be retried
+	exempt := len(s.kept) == 0 && (s.keepFirst || fits) // a unary request of any size can be retried
+	if !exempt {
 		s.size += f.data.Len() + frameOverhead
 	}
 	scarce := s.size > minKept && s.size <= maxKept && !fits
@@ -113,10 +114,12 @@ func (s *source) send(f *frame) bool {
 	}
 	s.call.Sending(inflight.Request, f.data.Len())
 	err := s.out.SendMsg(f.message())
-	if s.call.Sent(inflight.Request); scarce {
+	s.call.Sent(inflight.Request)
+	if scarce {
 		s.out.Context() // makes gRPC give up its own retry, and release the messages too
 	}
-	s.kept, s.keptSize = append(s.kept, f), s.keptSize+f.data.Len()
+	s.kept = append(s.kept, f)
+	s.keptSize += f.data.Len()
 	if s.settled.Load() {
 		s.release()
 		return err == nil
@@ -129,7 +132,8 @@ func (s *source) send(f *frame) bool {
 func (s *source) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended = errors.Is(err, io.EOF); !s.ended {
+	s.ended = errors.Is(err, io.EOF)
+	if !s.ended {
 		s.err = err
 		s.cancel()
 	} else if s.out != nil {

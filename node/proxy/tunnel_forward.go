@@ -155,12 +155,14 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	}
 	if err == nil {
 		if header, _ := out.Header(); header == nil {
-			if err = out.RecvMsg(new(frame)); err == nil || errors.Is(err, io.EOF) {
+			err = out.RecvMsg(new(frame)) // a stream without headers has ended, and this returns its status
+			if err == nil || errors.Is(err, io.EOF) {
 				err = status.Error(codes.Internal, "the provider did not open a tunnel")
 			}
 		}
 	}
 	if !timeout.Stop() {
+		// The timer has fired or a restart has stopped it. Either one cancels ctx, and the cause says which.
 		<-ctx.Done()
 		if errors.Is(context.Cause(ctx), errStuck) {
 			return true, errStuck
@@ -172,7 +174,8 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	}
 	s.call.Connected()
 	seen.Responded()
-	if s.established = true; s.connected != nil {
+	s.established = true
+	if s.connected != nil {
 		s.connected(seen)
 	}
 	return false, splice(ctx, s, out, cancel)
@@ -183,7 +186,8 @@ func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel contex
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		switch err := s.send(out); {
+		err := s.send(out)
+		switch {
 		case isSocketError(err):
 			cancel()
 		case err != nil:
@@ -197,6 +201,7 @@ func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel contex
 		}
 	}()
 	defer func() {
+		// The sender may be blocked on the socket or on the stream, so end both before waiting for it.
 		s.close()
 		cancel()
 		<-sent

@@ -30,7 +30,8 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	slow := time.AfterFunc(failoverTime, func() { rt.noteDial(ctx, errConnectTimeout) })
 	conn, err := rt.connect(dialing, caller)
 	slow.Stop()
-	if cancel(); err != nil {
+	cancel()
+	if err != nil {
 		rt.noteDial(ctx, err)
 		return r.unreachable(rt, in, err)
 	}
@@ -56,7 +57,8 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		return err
 	}
 	call.Connected()
-	out, received := newResponseStream(in), make(chan error, 1)
+	out := newResponseStream(in)
+	received := make(chan error, 1)
 	go func() {
 		err := s.receive(in, inflight.Request)
 		received <- err
@@ -69,7 +71,8 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 			out.reset(abort)
 		}
 	}()
-	if err = s.send(out); err == nil {
+	err = s.send(out)
+	if err == nil {
 		if program != nil {
 			call.InTransit(program.taken)
 			sent.Store(true)

@@ -215,7 +215,11 @@ func (u *upstream) excluded() (id pki.ID, ok bool) {
 		if u.keeps(p) {
 			return pki.ID{}, false
 		}
-		if u.suits(p) && (!ok && !u.named || u.list.Matches(p.ID)) {
+		if !u.suits(p) {
+			continue
+		}
+		firstCandidate := !ok && !u.named
+		if firstCandidate || u.list.Matches(p.ID) {
 			id, ok = p.ID, true
 		}
 	}
@@ -261,7 +265,8 @@ func (s *upstreams) acquire() *upstream {
 func (s *upstreams) release(u *upstream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if u.users--; u.users == 0 && u != s.now {
+	u.users--
+	if u.users == 0 && u != s.now {
 		go u.close() // waits for the resolver, which may be waiting for the caller
 	}
 }
@@ -278,7 +283,8 @@ func (s *upstreams) set(u *upstream) {
 		old.replaced.Store(true)
 		old.drain()
 	}
-	if s.now = u; old != nil && old.users == 0 {
+	s.now = u
+	if old != nil && old.users == 0 {
 		go old.close()
 	}
 }
