@@ -49,7 +49,13 @@ func Table() []Rule {
 }
 
 func (r Rule) allows(m pki.Mode) bool {
-	return r.Client && m == pki.Client || r.Server && m == pki.Server
+	switch m {
+	case pki.Client:
+		return r.Client
+	case pki.Server:
+		return r.Server
+	}
+	return false
 }
 
 // authorizer checks every call on one port before its handler runs.

@@ -161,7 +161,8 @@ type gated struct {
 func (c *gated) Read(b []byte) (int, error) {
 	if len(c.unread) > 0 {
 		n := copy(b, c.unread)
-		if c.unread = c.unread[n:]; len(c.unread) == 0 {
+		c.unread = c.unread[n:]
+		if len(c.unread) == 0 {
 			c.unread = nil
 		}
 		return n, nil
@@ -204,7 +205,9 @@ func (g *Gate) evictFor(conn *gated) *gated {
 			return g.dropOne(same)
 		}
 	}
-	if len(candidates) >= maxRelayKnown || len(candidates) >= g.limit && (conn.state == stateUnknown || !g.relays.Load()) {
+	raisedLimit := conn.state != stateUnknown && g.relays.Load() // a relay admits more from known addresses
+	atLimit := len(candidates) >= g.limit && !raisedLimit
+	if atLimit || len(candidates) >= maxRelayKnown {
 		return g.dropOne(dropCandidates(candidates))
 	}
 	return nil
@@ -217,7 +220,8 @@ func dropCandidates(all []*gated) []*gated {
 	count := map[netip.Prefix]int{}
 	busiest := all[0].source
 	for _, c := range all {
-		if count[c.source]++; count[c.source] > count[busiest] {
+		count[c.source]++
+		if count[c.source] > count[busiest] {
 			busiest = c.source
 		}
 	}
@@ -285,14 +289,17 @@ func (c *gated) prove(joiner bool) error {
 		return nil
 	case c.state == stateGone:
 		return errDropped
-	case g.proven >= MaxProven || joiner && g.joiners >= MaxJoiners:
+	case g.proven >= MaxProven:
+		return errTooMany
+	case joiner && g.joiners >= MaxJoiners:
 		return errTooMany
 	}
 	g.leave(c)
 	c.state = stateProven
 	c.free.Store(true)
 	g.proven++
-	if c.joiner = joiner; joiner {
+	c.joiner = joiner
+	if joiner {
 		g.joiners++
 	}
 	g.remember(c.host)
@@ -307,7 +314,8 @@ func (c *gated) prove(joiner bool) error {
 func (c *gated) release(member bool) {
 	c.gate.mu.Lock()
 	defer c.gate.mu.Unlock()
-	if c.gate.leave(c); member {
+	c.gate.leave(c)
+	if member {
 		c.gate.remember(c.host)
 	}
 }

@@ -144,7 +144,10 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain, rolesOf: c.registry.RolesOf}
 	var registration *Port
 	if g, ok := accepted.(*gated); ok {
-		if open.via, open.session, registration = g.via, g.session, g.shared; registration != nil {
+		open.via = g.via
+		open.session = g.session
+		registration = g.shared
+		if registration != nil {
 			c.port = portShared
 		}
 	}
@@ -199,8 +202,9 @@ func (c serverCredentials) config(open *connection) *tls.Config {
 		config.VerifyConnection = checkState
 		return config
 	}
-	if config.ClientAuth = tls.RequireAnyClientCert; c.port == portShared {
-		config.ClientAuth = tls.RequestClientCert
+	config.ClientAuth = tls.RequireAnyClientCert
+	if c.port == portShared {
+		config.ClientAuth = tls.RequestClientCert // a client of the registration server sends none
 	}
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {
 		if c.port == portShared && len(s.PeerCertificates) == 0 {
@@ -263,7 +267,8 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 		return nil, nil, err
 	}
 	c.registry.dials.connected(c.expected, route.path, c.via, c.session)
-	if c.via != "" || c.programs && route.proxied {
+	proxiedCalls := c.programs && route.proxied
+	if c.via != "" || proxiedCalls {
 		return pace(conn, true, true, c.session), open.info, nil
 	}
 	return conn, open.info, nil

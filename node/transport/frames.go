@@ -33,7 +33,9 @@ func (s *frameScanner) next(b []byte) (n int, ended bool) {
 			step = min(len(b)-n, s.size()-s.seen)
 			copy(s.start[min(s.seen, len(s.start)):], b[n:n+step])
 		}
-		if n, s.seen = n+step, s.seen+step; s.seen == s.size() {
+		n += step
+		s.seen += step
+		if s.seen == s.size() {
 			s.seen = 0
 			return n, true
 		}

@@ -72,12 +72,16 @@ func (c *paced) Read(b []byte) (int, error) {
 	wasActive := c.active
 	for rest := b[:n]; len(rest) > 0; {
 		used, ended := c.in.next(rest)
-		if rest = rest[used:]; ended && c.in.start[4] == ackFlag {
+		rest = rest[used:]
+		if ended && c.in.start[4] == ackFlag {
 			c.acknowledged(c.in.start[:])
 		}
 	}
-	if total := c.received.Add(uint32(n)); c.active && (!wasActive || total-c.covered >= receiptBytes) { //nolint:gosec // offsets wrap
-		if c.covered = total; !c.due.Swap(true) {
+	total := c.received.Add(uint32(n)) //nolint:gosec // offsets wrap
+	if c.active && (!wasActive || total-c.covered >= receiptBytes) {
+		c.covered = total
+		alreadyDue := c.due.Swap(true)
+		if !alreadyDue {
 			time.AfterFunc(receiptDelay, c.sendReceipt)
 		}
 	}
@@ -128,7 +132,8 @@ func (c *paced) Write(b []byte) (int, error) {
 		if n, err := c.write(b[:head]); err != nil {
 			return n, err
 		}
-		if c.insertReceipt(); c.gap && head < len(b) {
+		c.insertReceipt()
+		if c.gap && head < len(b) {
 			c.writing.Unlock() // the other end may be waiting for a receipt too
 			c.await()
 			c.writing.Lock()

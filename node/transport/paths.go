@@ -164,7 +164,8 @@ func (r *Registry) Dials(id pki.ID) (_ Dials, ok bool) {
 	out := Dials{Via: d.Via, Failures: maps.Clone(d.Failures)}
 	if d.session != nil {
 		out.Outcome = d.session.Outcome()
-		if out.Via = out.Outcome.Via; out.Outcome.State == direct.Direct {
+		out.Via = out.Outcome.Via
+		if out.Outcome.State == direct.Direct {
 			out.Via = ""
 		}
 	}
@@ -182,7 +183,8 @@ func (r *Registry) Relayed() map[pki.ID][]string {
 			if c.inbound || !c.relayed() {
 				continue
 			}
-			if peers[id] = slices.Clip(peers[id]); c.programs {
+			peers[id] = slices.Clip(peers[id]) // lists the peer even if no relay is added
+			if c.programs {
 				peers[id] = append(peers[id], c.via)
 			}
 		}

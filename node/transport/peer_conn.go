@@ -105,7 +105,10 @@ func (l *peerConn) shareable() bool {
 // take detaches and returns the connection, which the caller must close.
 func (l *peerConn) take() *grpc.ClientConn {
 	conn := l.conn
-	l.conn, l.resolver, l.generation, l.warm = nil, nil, 0, ""
+	l.conn = nil
+	l.resolver = nil
+	l.generation = 0
+	l.warm = ""
 	l.doubted = time.Time{}
 	return conn
 }
@@ -176,7 +179,9 @@ func (t *callStats) dialEnded(began time.Time, address string, err error) {
 	if t.dialAt.Equal(began) { // otherwise a newer dial has started
 		t.dialAt = time.Time{}
 	}
-	if t.dialEnd, t.dialLost = time.Now(), (time.Time{}); err != nil {
+	t.dialEnd = time.Now()
+	t.dialLost = time.Time{}
+	if err != nil {
 		t.dialLost = began
 	}
 	t.dialSlow = errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)

@@ -78,9 +78,14 @@ func (p *pings) next(now time.Time, echo, number uint64) (rtts []time.Duration) 
 	defer p.mu.Unlock()
 	if echo == 0 || echo != p.number { // the first ping of a measurement
 		p.rtts = nil
-	} else if p.rtts = append(p.rtts, now.Sub(p.sent)); len(p.rtts) == latency.Enough {
-		rtts, p.rtts = p.rtts, nil
+	} else {
+		p.rtts = append(p.rtts, now.Sub(p.sent))
 	}
-	p.number, p.sent = number, time.Now()
+	if len(p.rtts) == latency.Enough {
+		rtts = p.rtts
+		p.rtts = nil
+	}
+	p.number = number
+	p.sent = time.Now()
 	return rtts
 }

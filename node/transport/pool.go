@@ -184,7 +184,8 @@ func (p *Pool) ready(id pki.ID, u use) *grpc.ClientConn {
 
 // move applies the addresses of a newer member record.
 func (p *Pool) move(id pki.ID, peer *pooled, addresses []string) {
-	if len(addresses) == 0 || slices.Equal(peer.addresses, addresses) && len(peer.listed) == len(addresses) {
+	unchanged := slices.Equal(peer.addresses, addresses) && len(peer.listed) == len(addresses)
+	if len(addresses) == 0 || unchanged {
 		return
 	}
 	peer.listed = slices.Clone(addresses)
@@ -407,11 +408,14 @@ func (p *Pool) Sweep(idle time.Duration, wanted func(pki.ID) bool) {
 		if u == forFallback {
 			return l.neededAsFallback(now)
 		}
-		rest := l.idle(now)
-		if u == forGossip && l.conn.GetState() == connectivity.TransientFailure {
-			return rest < failedIdle
+		unused := l.idle(now)
+		if u != forGossip {
+			return unused < idle
 		}
-		return rest < idle || u == forGossip && wanted(id)
+		if l.conn.GetState() == connectivity.TransientFailure {
+			return unused < failedIdle
+		}
+		return unused < idle || wanted(id)
 	})
 }
 

@@ -160,13 +160,15 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 	}
 	var throttled atomic.Bool
 	throttled.Store(resp.GetThrottled())
-	changed, ended := make(chan struct{}, 1), make(chan error, 1)
+	changed := make(chan struct{}, 1)
+	ended := make(chan error, 1)
 	go l.proofs.send(ctx, stream)
 	go func() { ended <- l.receive(stream, conn, &throttled, changed) }()
 	if err := l.test(ctx, conn.address); err != nil {
 		return err
 	}
-	for close(accepted); ; {
+	close(accepted)
+	for {
 		state.Throttled = throttled.Load()
 		l.Up(state)
 		select {
@@ -279,37 +281,45 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 		return
 	}
 	relaxKeepalive(raw)
-	request, first := p.Ticket.Pickup(), make([]byte, 1) // the caller's first byte shows that the connection has left the relay's gate
+	request := p.Ticket.Pickup()
+	first := make([]byte, 1) // the caller's first byte shows that the connection has left the relay's gate
 	if l.offersTLS() && (proxied(raw) || l.useTLS.Load()) {
 		config := tlsConfig()
 		config.ServerName = p.Ticket.ServerName()
-		raw, request = outerTLS{tls.Client(raw, config)}, nil // an empty write runs the handshake
+		raw = outerTLS{tls.Client(raw, config)}
+		request = nil // an empty write runs the handshake
 	} else if p.Port != 0 {
-		request, first = p.Ticket.ObservedPickup(), make([]byte, direct.AddressSize+1)
+		request = p.Ticket.ObservedPickup()
+		first = make([]byte, direct.AddressSize+1)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	l.stuck.Store(true)
 	if _, err = raw.Write(request); err == nil {
 		_, err = io.ReadFull(raw, first)
 	}
-	if !stop() || err != nil {
+	canceled := !stop()
+	if canceled || err != nil {
 		_ = raw.Close()
 		return
 	}
 	l.stuck.Store(false)
 	origin := direct.Origin{Via: p.dialed, Tune: tune}
 	if len(first) > 1 {
-		origin.Caller, origin.Edge = netip.AddrPortFrom(p.Caller, p.Port), direct.ParseAddress([direct.AddressSize]byte(first))
+		origin.Caller = netip.AddrPortFrom(p.Caller, p.Port)
+		origin.Edge = direct.ParseAddress([direct.AddressSize]byte(first))
 	}
 	var session *direct.Session
-	first = first[len(first)-1:]
-	if p.Caller.IsValid() { // otherwise, the relay itself is calling
+	first = first[len(first)-1:] // only the last byte is the caller's; the server still has to read it
+	if p.Caller.IsValid() {      // otherwise, the relay itself is calling
 		session = l.Config.Registry.Direct.Wrap(raw, origin, 1)
 		raw = session
 	}
 	conn := l.gate.enterFrom(relayedConn{raw, relayedAddr(p.dialed)}, p.Caller)
 	conn.session = session
-	conn.unread, conn.via, conn.ticket, conn.proved = first, p.dialed, p.Ticket[:], func() { l.proofs.add(p.Ticket) }
+	conn.unread = first
+	conn.via = p.dialed
+	conn.ticket = p.Ticket[:]
+	conn.proved = func() { l.proofs.add(p.Ticket) }
 	l.Port.deliver(arrival{conn: conn})
 }
 

@@ -52,7 +52,8 @@ func (p *Port) Share() net.Listener {
 func (p *Port) accept() {
 	for {
 		conn, err := p.gate.accept(p.listener)
-		switch p.gate.relays.Store(!p.hub.Idle()); {
+		p.gate.relays.Store(!p.hub.Idle())
+		switch {
 		case err != nil: // the server knows which errors are temporary, and how long to pause
 			if !p.deliver(arrival{err: err}) || errors.Is(err, net.ErrClosed) {
 				return
@@ -75,12 +76,14 @@ func (p *Port) route(conn *gated) {
 		var edge net.Conn = conn
 		if opening.TLS && p.Source != nil {
 			config := serverCredentials{source: p.Source, port: portRegistration}.config(&connection{})
-			conn.unread, edge = opening.Bytes, outerTLS{tls.Server(conn, config)}
+			conn.unread = opening.Bytes
+			edge = outerTLS{tls.Server(conn, config)}
 			_, _ = edge.Write(nil) // runs the handshake within the limits of the gate; after a failure, the next write fails too
 		} else if opening.Observe {
 			_, _ = conn.Write(direct.AppendAddress(nil, addrPortOf(conn.RemoteAddr()))) // the next write fails too
 		}
-		if conn.free.Store(true); !p.hub.Pickup(*opening.Ticket, edge) {
+		conn.free.Store(true)
+		if !p.hub.Pickup(*opening.Ticket, edge) {
 			_ = conn.Close()
 			return
 		}
@@ -102,7 +105,8 @@ func (c outerTLS) Close() error { return c.NetConn().Close() }
 // pass relays a connection. The hub limits its time and bytes from here on. A connection from an
 // unknown address also keeps its slot in the gate until the edge has authenticated it.
 func (p *Port) pass(conn *gated, opening relay.Opening) {
-	if conn.free.Store(true); conn.known {
+	conn.free.Store(true)
+	if conn.known {
 		conn.release(false)
 	} else if !p.unknownRate.allow(conn.source) {
 		_ = conn.Close()

@@ -49,7 +49,8 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	if err != nil {
 		return relayError(err)
 	}
-	if session.Drop(first.GetLost()); len(first.GetLost()) > 0 {
+	session.Drop(first.GetLost())
+	if len(first.GetLost()) > 0 {
 		// The hub does not track this node's own connections to the edge. They arrived at the same port.
 		port := open.raw.LocalAddr().String()
 		s.Registry.end(func(c *connection) bool {

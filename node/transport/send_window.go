@@ -47,8 +47,9 @@ func (w *sendWindow) full(now time.Time) bool {
 
 // send records a write of n bytes.
 func (w *sendWindow) send(now time.Time, n int) {
-	idle := w.inTransit() < receiptBytes                 // no receipt is due, so the last measurement would take too long
-	if w.sent += uint32(n); idle || w.timedAt.IsZero() { //nolint:gosec // offsets wrap
+	idle := w.inTransit() < receiptBytes // no receipt is due, so the last measurement would take too long
+	w.sent += uint32(n)                  //nolint:gosec // offsets wrap
+	if idle || w.timedAt.IsZero() {
 		w.timed, w.timedAt = w.sent, now
 	}
 }
@@ -77,7 +78,8 @@ func (w *sendWindow) measured(rtt time.Duration) {
 	if w.rtt == 0 || rtt < w.rtt {
 		w.rtt = rtt
 	}
-	if w.foreign -= w.foreign / 10; w.delivered < minSendWindow {
+	w.foreign -= w.foreign / 10
+	if w.delivered < minSendWindow {
 		w.foreign = min(rtt-w.rtt, maxPathDelay)
 	}
 }

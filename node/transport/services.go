@@ -86,7 +86,8 @@ func (s Services) Names() []string {
 func (s Services) addTo(server *grpc.Server, c checks, config ServerConfig) {
 	c.ownUnary, c.ownStream = chainUnary(s.Unary), chainStream(s.Streams)
 	for _, service := range s.list {
-		if c.rule = config.Rules[service.desc.ServiceName]; c.rule == nil {
+		c.rule = config.Rules[service.desc.ServiceName]
+		if c.rule == nil {
 			c.rule = config.Calls.NewRule(inflight.Server, service.desc.ServiceName, allow.All)
 		}
 		server.RegisterService(c.wrap(service), service.impl)
@@ -121,7 +122,8 @@ func (c *collector) add(s service) {
 		c.errs = append(c.errs, fmt.Errorf("service %q: %w", name, err))
 		return
 	}
-	if c.list = append(c.list, s); !s.adopted {
+	c.list = append(c.list, s)
+	if !s.adopted {
 		c.server.RegisterService(&s.desc, nil)
 	}
 	for _, m := range c.GetServiceInfo()[name].Methods {

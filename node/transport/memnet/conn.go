@@ -205,7 +205,9 @@ func (h *half) abandon() bool {
 	if h.abandoned {
 		return false
 	}
-	h.abandoned, h.queue, h.size = true, nil, 0
+	h.abandoned = true
+	h.queue = nil
+	h.size = 0
 	h.changed.Broadcast()
 	now := time.Now()
 	h.at(now, h.arrival(now), func() { h.reset, h.queue = true, nil })

@@ -62,7 +62,8 @@ func (n *Network) Host(ip string) *Host {
 // selects a free port.
 func (h *Host) Listen(address string) (net.Listener, error) {
 	host, port, err := split(address)
-	if err != nil || host.IsValid() && !host.IsUnspecified() && host != h.address {
+	otherHost := host.IsValid() && !host.IsUnspecified() && host != h.address
+	if err != nil || otherHost {
 		return nil, h.fail("listen", address, syscall.EADDRNOTAVAIL)
 	}
 	n := h.network
@@ -89,7 +90,12 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	n := h.network
 	there := func() time.Duration { return n.latency(h.address, to) }
 	back := func() time.Duration { return n.latency(to, h.address) }
-	if rtt := there() + back(); ctx.Err() != nil || rtt > 0 && !chans.Sleep(ctx, rtt) {
+	rtt := there() + back()
+	interrupted := ctx.Err() != nil
+	if !interrupted && rtt > 0 {
+		interrupted = !chans.Sleep(ctx, rtt)
+	}
+	if interrupted {
 		return nil, h.fail("dial", address, ctx.Err())
 	}
 	n.mu.Lock()
