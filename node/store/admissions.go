@@ -45,11 +45,14 @@ func (d *Dir) Admissions(genesis pki.Genesis) (l admissions.Log, err error) {
 	l.Rewrite = true // until the first record has been read
 	err = d.readRecords(admissionsFormat, func(record []byte) error {
 		content, ok := cutChecksum(record)
-		if !ok || l.Rewrite && len(content) != 8 {
+		first := l.Rewrite // the first record holds only a timestamp
+		badTimestamp := first && len(content) != 8
+		if !ok || badTimestamp {
 			return errors.New("invalid checksum")
 		}
-		if l.Rewrite {
-			l.Since, l.Rewrite = int64(binary.BigEndian.Uint64(content)), false //nolint:gosec // as saved
+		if first {
+			l.Since = int64(binary.BigEndian.Uint64(content)) //nolint:gosec // as saved
+			l.Rewrite = false
 			return nil
 		}
 		a, err := wire.ParseStoredAdmission(content, genesis)

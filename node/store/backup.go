@@ -42,7 +42,9 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	if !member {
 		return ErrNoNetwork
 	}
-	m.ID, m.Network, m.NetworkName = chain.Subject().ID().String(), genesis.Network().String(), genesis.Name
+	m.ID = chain.Subject().ID().String()
+	m.Network = genesis.Network().String()
+	m.NetworkName = genesis.Name
 	if !opt.SkipSamples {
 		if err := d.samples.Verify(ctx); err != nil {
 			return err
@@ -57,7 +59,8 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	}
 	sources := map[string]io.Reader{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		m.Files, sources[name] = append(m.Files, BackupFile{name, int64(len(files[name]))}), bytes.NewReader(files[name])
+		m.Files = append(m.Files, BackupFile{name, int64(len(files[name]))})
+		sources[name] = bytes.NewReader(files[name])
 	}
 	if !opt.SkipSamples {
 		samples, err := d.samples.snapshot()
@@ -66,7 +69,8 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 		}
 		if samples != nil {
 			defer samples.close()
-			m.Files, sources[SamplesFile] = append(m.Files, BackupFile{SamplesFile, samples.size}), samples
+			m.Files = append(m.Files, BackupFile{SamplesFile, samples.size})
+			sources[SamplesFile] = samples
 		}
 	}
 	if !m.Has(GrantsFile) {
@@ -104,6 +108,7 @@ func (d *Dir) readSmallFiles(genesis pki.Genesis) (map[string][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", StateFile, err)
 	}
+	// Load and Founder are called only to validate the files.
 	if _, err := d.Load(); err != nil {
 		return nil, err
 	}
@@ -177,11 +182,14 @@ func (d *Dir) listLeftOut(m *BackupManifest) error {
 	}
 	m.LeftOut = []string{}
 	for _, e := range entries {
-		if name := e.Name(); m.Has(name) || isDisposable(name) || slices.Contains(networkFiles, name) && name != GrantsFile {
+		name := e.Name()
+		unreported := slices.Contains(networkFiles, name) && name != GrantsFile
+		if m.Has(name) || isDisposable(name) || unreported {
 			continue
 		}
-		if m.LeftOutCount++; len(m.LeftOut) < maxLeftOut {
-			m.LeftOut = append(m.LeftOut, e.Name())
+		m.LeftOutCount++
+		if len(m.LeftOut) < maxLeftOut {
+			m.LeftOut = append(m.LeftOut, name)
 		}
 	}
 	return nil

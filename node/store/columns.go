@@ -35,7 +35,13 @@ func ReadHeader(path string) (h Header) {
 	}
 	defer f.Close()
 	in := json.NewDecoder(io.LimitReader(f, maxColumnsFile))
-	if in.Decode(&h.Names) != nil || in.More() && in.Decode(&h.Sample) != nil {
+	if err := in.Decode(&h.Names); err != nil {
+		return Header{}
+	}
+	if !in.More() { // the sample is optional
+		return h
+	}
+	if err := in.Decode(&h.Sample); err != nil {
 		return Header{}
 	}
 	return h

@@ -159,7 +159,9 @@ func (a *answer) parse(item []byte) error {
 		return errors.New("truncated record")
 	}
 	at := func(i int) uint64 { return binary.BigEndian.Uint64(item[1+8*i:]) }
-	kind, e, body := item[0], entry{version: binary.BigEndian.Uint16(item[1:])}, item[3:]
+	kind := item[0]
+	e := entry{version: binary.BigEndian.Uint16(item[1:])}
+	body := item[3:]
 	switch {
 	case kind == itemLegacyEnd && len(item) == 1+8:
 		a.Cursor = at(0)
@@ -201,7 +203,9 @@ func (a *answer) parseSample(e entry, values []byte) error {
 		return errors.New("sample contains a negative zero")
 	}
 	key := sha256.Sum256(values)
-	e.key, e.values, a.dimension = key[:], values, len(sample)
+	e.key = key[:]
+	e.values = values
+	a.dimension = len(sample)
 	a.entries = append(a.entries, e)
 	return nil
 }

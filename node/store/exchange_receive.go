@@ -40,10 +40,11 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 	}
 	limit := max(minNamed, min(maxNamed>>p.unused, (size-requestHead)/4))
 	name := func(prefix uint64, variant uint16) (more bool) {
-		if more = len(r.names) < limit; more {
-			r.names = append(r.names, r.name(prefix, variant))
+		if len(r.names) >= limit {
+			return false
 		}
-		return more
+		r.names = append(r.names, r.name(prefix, variant))
+		return true
 	}
 	err := s.inspect("build data request", now, func(t *sampleTx) (err error) {
 		if s.loading {
@@ -72,7 +73,8 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 		return nil, err
 	}
 	encoded := r.encode()
-	p.last, p.last.names = *r, nil
+	p.last = *r
+	p.last.names = nil
 	return encoded, nil
 }
 
@@ -147,7 +149,8 @@ func (p *Pull) advance(end ending, own index) (more bool) {
 		if p.last.from == 0 {
 			p.manifestHash = end.ManifestHash
 		}
-		if p.manifests = end.Cursor; end.ManifestHash == own.ManifestHash {
+		p.manifests = end.Cursor
+		if end.ManifestHash == own.ManifestHash {
 			p.manifests = 0
 		}
 		if p.manifests != 0 {

@@ -23,6 +23,7 @@ func (t *sampleTx) walk(from uint64, f func(entry) bool) (cursor uint64) {
 	samples, versions := t.bucket(bucketSamples).Cursor(), t.bucket(bucketVersions).Cursor()
 	sk, sv := samples.Seek(start)
 	vk, vv := versions.Seek(start)
+	// Merge the two sorted buckets. A key that is in both yields one entry.
 	for seen := 0; sk != nil || vk != nil; seen++ {
 		order := cmp.Compare(len(vk), len(sk)) // a cursor that has ended comes last
 		if sk != nil && vk != nil {
@@ -36,12 +37,19 @@ func (t *sampleTx) walk(from uint64, f func(entry) bool) (cursor uint64) {
 		}
 		if order <= 0 {
 			if committed(sv, t.load) {
-				e.values, e.version = sv[8:], e.version|1
+				e.values = sv[8:]
+				e.version |= 1 // samples have odd versions, and tombstones even ones
 				e.label, e.labeled = t.label(e.key)
 			}
 			sk, sv = samples.Next()
 		}
-		if seen == maxWalk || (e.values != nil || isTombstone(e.version)) && !f(e) {
+		if seen == maxWalk {
+			return e.prefix()
+		}
+		if e.values == nil && !isTombstone(e.version) {
+			continue
+		}
+		if !f(e) {
 			return e.prefix()
 		}
 	}
@@ -57,7 +65,8 @@ func (t *sampleTx) walkManifests(from uint64, f func(h manifest.Header, encoded 
 		if err != nil {
 			return 0, damaged(bucketManifests, string(k), "%w", err)
 		}
-		if seen++; seen > maxWalk || !f(h, v) {
+		seen++
+		if seen > maxWalk || !f(h, v) {
 			return h.Origin.Prefix(), nil
 		}
 	}
@@ -71,7 +80,7 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 	if err != nil {
 		return nil, err
 	}
-	limit -= len(ending{}.encode(r.kind)) + ItemFrame
+	limit -= len(ending{}.encode(r.kind)) + ItemFrame // reserved for the ending, which is always sent
 	send := func(prefix uint64, item []byte) (more bool) {
 		if r.to != 0 && prefix >= r.to {
 			return false
@@ -79,10 +88,12 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		if item == nil {
 			return true
 		}
-		if limit -= len(item) + ItemFrame; limit >= 0 {
-			items = append(items, item)
+		limit -= len(item) + ItemFrame
+		if limit < 0 {
+			return false
 		}
-		return limit >= 0
+		items = append(items, item)
+		return true
 	}
 	var end ending
 	var confirms bool // the request names this node's manifest
@@ -122,7 +133,8 @@ func (r *request) missing(e entry) []byte {
 	p := e.prefix()
 	if e.values != nil {
 		otherDimension := r.dimension != 0 && int(r.dimension)*valueSize != len(e.values)
-		if otherDimension || r.ranks != 0 && rank(r.ranks, e.key) > r.highest {
+		wouldDiscard := r.ranks != 0 && rank(r.ranks, e.key) > r.highest // the requester's store is full
+		if otherDimension || wouldDiscard {
 			return nil
 		}
 	}

@@ -94,7 +94,8 @@ func resolveFrom(dir, path string, links *int) (string, error) {
 }
 
 func followLink(path string, link fs.FileInfo, links *int) (string, error) {
-	if *links++; *links > maxLinks {
+	*links++
+	if *links > maxLinks {
 		return "", fmt.Errorf("%s: too many symbolic links", path)
 	}
 	target, err := os.Readlink(path)

@@ -112,7 +112,8 @@ func (l *Load) Add(sample []float32) error {
 		return nil
 	}
 	l.seen[key] = struct{}{}
-	if l.batch = append(l.batch, stagedSample{key, b}); len(l.batch) >= l.s.batchSize(l.dimension) {
+	l.batch = append(l.batch, stagedSample{key, b})
+	if len(l.batch) >= l.s.batchSize(l.dimension) {
 		l.err = l.flush()
 	}
 	return l.err
@@ -202,7 +203,9 @@ func (l *Load) Commit() (Stat, error) {
 	if l.err != nil {
 		return Stat{}, errors.Join(fmt.Errorf("load data: %w", l.err), l.Abort())
 	}
-	l.ended, l.err, l.seen = true, errors.New("the data load has already finished"), nil
+	l.ended = true
+	l.err = errors.New("the data load has already finished")
+	l.seen = nil
 	if l.opt.Replace {
 		l.Removed = max(0, l.before.Count-l.before.Received-len(l.kept))
 	}

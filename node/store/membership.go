@@ -42,8 +42,10 @@ func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
 	}
 	member, err := get(tx, bucketMeta, keyMember)
 	switch {
-	case err != nil || g == nil && c == nil && member == nil:
+	case err != nil:
 		return pki.Genesis{}, pki.Chain{}, err
+	case g == nil && c == nil && member == nil: // the node has not joined a network
+		return pki.Genesis{}, pki.Chain{}, nil
 	case g == nil:
 		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the genesis record is missing", ErrDamaged)
 	case c == nil:

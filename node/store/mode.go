@@ -45,7 +45,10 @@ func (d *Dir) Notes() []string { return d.notes }
 // is in that group.
 func checkMode(info fs.FileInfo, path string) error {
 	perm := info.Mode().Perm()
-	if runtime.GOOS == "windows" || perm&(groupBits|otherBits) == 0 || perm&otherBits == 0 && ofOwnGroup(info) {
+	if runtime.GOOS == "windows" || perm&(groupBits|otherBits) == 0 {
+		return nil
+	}
+	if perm&otherBits == 0 && ofOwnGroup(info) {
 		return nil
 	}
 	return fmt.Errorf("permissions %04o allow access by other users; run chmod 600 %s", perm, path)

@@ -15,8 +15,11 @@ func ofOwnGroup(info fs.FileInfo) bool {
 	if !ok {
 		return false
 	}
+	if int(stat.Gid) == os.Getegid() {
+		return true
+	}
 	groups, err := os.Getgroups()
-	return int(stat.Gid) == os.Getegid() || err == nil && slices.Contains(groups, int(stat.Gid))
+	return err == nil && slices.Contains(groups, int(stat.Gid))
 }
 
 // OwnerOf returns the owner of a file.

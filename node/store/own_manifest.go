@@ -61,7 +61,11 @@ func (t *sampleTx) signChange(version uint64, live manifest.Set, replaces bool) 
 	if err := t.sign(version, live); err != nil {
 		return err
 	}
-	return t.updateRecent(func(c *recentChanges) { c.Changed, c.Replaced, c.Confirmed = true, c.Replaced || replaces, false })
+	return t.updateRecent(func(c *recentChanges) {
+		c.Changed = true
+		c.Replaced = c.Replaced || replaces
+		c.Confirmed = false
+	})
 }
 
 // confirm records that a peer has the node's current manifest. The caller holds s.mu. Errors are

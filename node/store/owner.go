@@ -77,7 +77,8 @@ func CheckReadable(path string, names ...string) error {
 		if err == nil {
 			_ = f.Close()
 		} else if errors.Is(err, fs.ErrPermission) {
-			denied, paths = append(denied, name), append(paths, text.ShellWord(file))
+			denied = append(denied, name)
+			paths = append(paths, text.ShellWord(file))
 		}
 	}
 	if len(denied) == 0 {
@@ -85,7 +86,10 @@ func CheckReadable(path string, names ...string) error {
 	}
 	files := strings.Join(paths, " ")
 	remedy := fmt.Sprintf("as root, run chown %d %s && chmod 600 %[2]s", os.Geteuid(), files)
-	if owner := NodeOwner(path).User; owner != 0 && owner != os.Geteuid() || os.Geteuid() < 0 {
+	owner := NodeOwner(path).User
+	otherUser := owner != 0 && owner != os.Geteuid()
+	noUserIDs := os.Geteuid() < 0 // as on Windows
+	if otherUser || noUserIDs {
 		remedy = "run the command as the same user as the node"
 	}
 	return fmt.Errorf("cannot read %s: %w; %s", strings.Join(denied, ", "), fs.ErrPermission, remedy)

@@ -38,7 +38,9 @@ type passResult struct {
 // the change is making progress or has waited for the disk for less than maxSyncTime.
 func (s *Samples) Pass() (sum signature.Sum, err error) {
 	for !s.mu.TryLock() {
-		if last, steps := s.last.Load(), s.steps.Load(); last != nil && (last.steps != steps || s.awaitsDisk()) {
+		last := s.last.Load()
+		steps := s.steps.Load()
+		if last != nil && (last.steps != steps || s.awaitsDisk()) {
 			s.last.Store(&passResult{steps, last.sum})
 			return last.sum, nil
 		}
@@ -55,7 +57,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 			if err != nil {
 				return err
 			}
-			if load != s.scan.load {
+			if load != s.scan.load { // a load was committed, so the partial sum is out of date
 				s.scan = scan{load: load}
 			}
 			sum = stat.Sum
@@ -86,7 +88,8 @@ func (s *Samples) Received() int { return int(s.received.Load()) }
 func (s *Samples) Hash() uint64 { return s.hash.Load() }
 
 func (p *scan) step(tx *bbolt.Tx, stat Stat) error {
-	c, read, size := tx.Bucket([]byte(bucketSamples)).Cursor(), 0, 0
+	c := tx.Bucket([]byte(bucketSamples)).Cursor()
+	read, size := 0, 0
 	k, v := c.First()
 	if p.next != nil {
 		k, v = c.Seek(p.next)
@@ -103,10 +106,11 @@ func (p *scan) step(tx *bbolt.Tx, stat Stat) error {
 		if err := p.sum.Add(sample); err != nil {
 			return damaged(bucketSamples, string(k), "%w", err)
 		}
-		read, size = read+1, size+len(v)
+		read++
+		size += len(v)
 	}
 	if k != nil {
-		p.next = append([]byte(nil), k...)
+		p.next = append([]byte(nil), k...) // k is valid only during the transaction
 		return nil
 	}
 	done := p.sum

@@ -48,7 +48,9 @@ func (d *Dir) QueryMarks() (replay.Marks, error) {
 func (d *Dir) ResumeQueryMarks(started time.Time) (replay.Marks, error) {
 	marks, err := d.QueryMarks()
 	missing := !d.has(QueriesFile)
-	if err != nil || missing && d.has(AdmissionsFile) || marks[pki.ID{}] > started.UnixMilli() { // the clock was set back
+	lost := missing && d.has(AdmissionsFile) // the node has run before
+	clockSetBack := marks[pki.ID{}] > started.UnixMilli()
+	if err != nil || lost || clockSetBack {
 		marks[pki.ID{}] = started.UnixMilli()
 	}
 	if err != nil || missing {

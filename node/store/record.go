@@ -91,7 +91,8 @@ func named(bucket, key string) string {
 func each(tx *bbolt.Tx, bucket string, keySize, bound int, read func(key string, body []byte) error) error {
 	n := 0
 	return tx.Bucket([]byte(bucket)).ForEach(func(k, v []byte) error {
-		if n++; n > bound {
+		n++
+		if n > bound {
 			return fmt.Errorf("%w: more than %d entries in bucket %s", ErrDamaged, bound, bucket)
 		}
 		key := string(k)

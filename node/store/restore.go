@@ -125,6 +125,7 @@ func restoreInto(ctx context.Context, path string, archive io.Reader, now time.T
 	if err := r.target.sweep(); err != nil {
 		return Restored{}, err
 	}
+	// The backup is extracted and validated in a subdirectory, so a bad one replaces none of the target's files.
 	staging := temporaryName("restore")
 	defer func() { _ = root.RemoveAll(staging) }()
 	if r.staging, err = r.target.subdirectory(staging); err != nil {
@@ -134,6 +135,7 @@ func restoreInto(ctx context.Context, path string, archive io.Reader, now time.T
 	if err := r.stage(ctx, archive); err != nil {
 		return Restored{}, err
 	}
+	// This check needs the backup's network, which is known only after staging.
 	if protected && r.target.has(FounderFile) && !r.isFounder(r.target) {
 		return Restored{}, fmt.Errorf("%w: %s is not the founder key of the backup's network",
 			ErrOccupied, filepath.Join(path, FounderFile))
@@ -153,11 +155,13 @@ func (r *restore) lockTarget() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if r.state = info; err != nil || info.Size() == 0 {
+	r.state = info
+	if err != nil || info.Size() == 0 {
 		return err
 	}
 	err = r.target.lockState()
-	if r.interrupted = errors.Is(err, ErrRestoreInterrupted); r.interrupted || errors.Is(err, ErrDamaged) {
+	r.interrupted = errors.Is(err, ErrRestoreInterrupted)
+	if r.interrupted || errors.Is(err, ErrDamaged) {
 		return nil
 	}
 	return err

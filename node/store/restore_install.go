@@ -76,7 +76,13 @@ func (r *restore) install(staging string) error {
 func (r *restore) plan() (added, removed []string) {
 	hasFounder := r.isFounder(r.target)
 	added = slices.DeleteFunc(slices.Clone(r.staged), func(name string) bool {
-		return name == FounderFile && hasFounder || r.sameNode && name == HeardFile && r.target.has(name)
+		switch name {
+		case FounderFile:
+			return hasFounder
+		case HeardFile:
+			return r.sameNode && r.target.has(name)
+		}
+		return false
 	})
 	var obsolete []string
 	if !r.sameNode {

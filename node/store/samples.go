@@ -130,8 +130,11 @@ func (s *Samples) close() error {
 // database opens samples.db. If the file is missing, it creates it if create is set, and otherwise
 // returns nil.
 func (s *Samples) database(create bool) (*Dir, error) {
-	if s.inner != nil || s.absent && !create {
+	if s.inner != nil {
 		return s.inner, nil
+	}
+	if s.absent && !create {
+		return nil, nil
 	}
 	s.absent = false
 	d := &Dir{path: s.dir.path, root: s.dir.root}

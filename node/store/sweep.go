@@ -16,8 +16,12 @@ import (
 // Clear deletes the samples that were loaded here, also on peers. With received, it instead drops
 // the local copies of other nodes' samples. It returns how many samples it removed.
 func (s *Samples) Clear(now time.Time, received bool) (removed int, err error) {
-	if stat, err := s.Stat(); err != nil || received && stat.Count == 0 {
+	stat, err := s.Stat()
+	if err != nil {
 		return 0, err
+	}
+	if received && stat.Count == 0 {
+		return 0, nil
 	}
 	return s.removing("clear data", now, func() error {
 		if received {
