@@ -85,9 +85,14 @@ func parseAdmission(
 			a.Name, a.Chain, err = open(a.Signed)
 		}
 	}
-	a.Seen, a.Running, a.Witnessed, a.Since = pb.GetSeenMs(), pb.GetRunning(), pb.GetWitnessed(), pb.GetCompleteSinceMs()
-	a.Former, a.Expected = pb.GetFormerNames(), pb.GetExpected()
-	a.Absence, a.Watched = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}, pb.GetWatched()
+	a.Seen = pb.GetSeenMs()
+	a.Running = pb.GetRunning()
+	a.Witnessed = pb.GetWitnessed()
+	a.Since = pb.GetCompleteSinceMs()
+	a.Former = pb.GetFormerNames()
+	a.Expected = pb.GetExpected()
+	a.Absence = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}
+	a.Watched = pb.GetWatched()
 	return a, err
 }
 
@@ -99,6 +104,8 @@ func parseAbsence(pb *gossippb.Absence) (r admissions.Report, err error) {
 	if len(pb.GetNode()) != len(r.ID) || pb.GetSinceMs() <= 0 {
 		return r, errors.New("absence: invalid node ID or timestamp")
 	}
-	r.ID, r.Silent, r.Since = pki.ID(pb.GetNode()), pb.GetSilent(), pb.GetSinceMs()
+	r.ID = pki.ID(pb.GetNode())
+	r.Silent = pb.GetSilent()
+	r.Since = pb.GetSinceMs()
 	return r, nil
 }

@@ -25,23 +25,11 @@ func Encode(m gossip.Message) proto.Message {
 			ObservedAddress: m.Observed, Contacts: envelopes(m.Contacts),
 		}
 	case gossip.ExchangeRequest:
-		pb := exchangeRequestWith(m.Hashes)
-		pb.Salt, pb.Digest, pb.Beats, pb.AliveHash = m.Salt, digestBytes(m.Digest), heartbeatBytes(m.Beats), m.AliveHash
-		pb.Hints, pb.Exited, pb.Full, pb.Active = hintBytes(m.Hints), exitedBits(m.Hints), m.Full, m.Active
-		pb.Signature, pb.SignatureHeld, pb.Gives, pb.DataHash = summaryEnvelope(m.Summary), m.SummaryHeld, m.Gives, m.DataHash
-		return pb
+		return encodeExchangeRequest(m)
 	case gossip.ExchangeResponse:
-		pb := exchangeResponseWith(m.Hashes)
-		pb.Beats, pb.Contacts, pb.AliveHash = heartbeatBytes(m.Beats), envelopes(m.Contacts), m.AliveHash
-		pb.Hints, pb.Exited, pb.Passive, pb.Idle = hintBytes(m.Hints), exitedBits(m.Hints), m.Passive, m.Idle
-		pb.Signature, pb.SignatureHeld, pb.Gives, pb.DataHash = summaryEnvelope(m.Summary), m.SummaryHeld, m.Gives, m.DataHash
-		return pb
+		return encodeExchangeResponse(m)
 	case gossip.PushRequest:
-		pb := pushRequestWith(m.Records)
-		pb.Contacts, pb.Beats, pb.Reached, pb.Parted = envelopes(m.Contacts), heartbeatBytes(m.Beats), m.Reached, m.Parted
-		pb.RulingsHash, pb.GrantsHash = m.Hashes[gossip.Rulings], m.Hashes[gossip.Grants]
-		pb.Absences = lists.Map(m.Absences, absenceMessage)
-		return pb
+		return encodePushRequest(m)
 	case gossip.PushResponse:
 		return &gossippb.PushResponse{}
 	case gossip.PullRequest:
@@ -73,6 +61,51 @@ func Encode(m gossip.Message) proto.Message {
 		return &gossippb.PingResponse{} // only the caller knows the RTTs
 	}
 	panic(fmt.Sprintf("wire: cannot encode message type %T", m)) // a bug in g2g
+}
+
+func encodeExchangeRequest(m gossip.ExchangeRequest) proto.Message {
+	pb := exchangeRequestWith(m.Hashes)
+	pb.Salt = m.Salt
+	pb.Digest = digestBytes(m.Digest)
+	pb.Beats = heartbeatBytes(m.Beats)
+	pb.AliveHash = m.AliveHash
+	pb.Hints = hintBytes(m.Hints)
+	pb.Exited = exitedBits(m.Hints)
+	pb.Full = m.Full
+	pb.Active = m.Active
+	pb.Signature = summaryEnvelope(m.Summary)
+	pb.SignatureHeld = m.SummaryHeld
+	pb.Gives = m.Gives
+	pb.DataHash = m.DataHash
+	return pb
+}
+
+func encodeExchangeResponse(m gossip.ExchangeResponse) proto.Message {
+	pb := exchangeResponseWith(m.Hashes)
+	pb.Beats = heartbeatBytes(m.Beats)
+	pb.Contacts = envelopes(m.Contacts)
+	pb.AliveHash = m.AliveHash
+	pb.Hints = hintBytes(m.Hints)
+	pb.Exited = exitedBits(m.Hints)
+	pb.Passive = m.Passive
+	pb.Idle = m.Idle
+	pb.Signature = summaryEnvelope(m.Summary)
+	pb.SignatureHeld = m.SummaryHeld
+	pb.Gives = m.Gives
+	pb.DataHash = m.DataHash
+	return pb
+}
+
+func encodePushRequest(m gossip.PushRequest) proto.Message {
+	pb := pushRequestWith(m.Records)
+	pb.Contacts = envelopes(m.Contacts)
+	pb.Beats = heartbeatBytes(m.Beats)
+	pb.Reached = m.Reached
+	pb.Parted = m.Parted
+	pb.RulingsHash = m.Hashes[gossip.Rulings]
+	pb.GrantsHash = m.Hashes[gossip.Grants]
+	pb.Absences = lists.Map(m.Absences, absenceMessage)
+	return pb
 }
 
 func envelopes(records []*view.Contact) []*gossippb.Envelope {

@@ -99,7 +99,9 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 			return nil, err
 		}
 	}
-	c.Key, c.ID, c.Sealed = e.Key, e.Key.ID(), e
+	c.Key = e.Key
+	c.ID = e.Key.ID()
+	c.Sealed = e
 	return c, nil
 }
 

@@ -206,8 +206,14 @@ func dropSkipped(heartbeats []gossip.IndexedBeat, first int, records []*view.Con
 }
 
 func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeRequest, err error) {
-	m.Salt, m.AliveHash, m.Hashes, m.DataHash = pb.GetSalt(), pb.GetAliveHash(), recordHashes(pb), pb.GetDataHash()
-	m.SummaryHeld, m.Full, m.Active, m.Gives = pb.GetSignatureHeld(), pb.GetFull(), pb.GetActive(), pb.GetGives()
+	m.Salt = pb.GetSalt()
+	m.AliveHash = pb.GetAliveHash()
+	m.Hashes = recordHashes(pb)
+	m.DataHash = pb.GetDataHash()
+	m.SummaryHeld = pb.GetSignatureHeld()
+	m.Full = pb.GetFull()
+	m.Active = pb.GetActive()
+	m.Gives = pb.GetGives()
 	if m.Digest, err = parseDigest(pb.GetDigest()); err != nil {
 		return m, err
 	}
@@ -222,8 +228,13 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 }
 
 func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digest int) (m gossip.ExchangeResponse, err error) {
-	m.AliveHash, m.Hashes, m.DataHash = pb.GetAliveHash(), recordHashes(pb), pb.GetDataHash()
-	m.SummaryHeld, m.Passive, m.Gives, m.Idle = pb.GetSignatureHeld(), pb.GetPassive(), pb.GetGives(), pb.GetIdle()
+	m.AliveHash = pb.GetAliveHash()
+	m.Hashes = recordHashes(pb)
+	m.DataHash = pb.GetDataHash()
+	m.SummaryHeld = pb.GetSignatureHeld()
+	m.Passive = pb.GetPassive()
+	m.Gives = pb.GetGives()
+	m.Idle = pb.GetIdle()
 	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
 		return m, err
 	}

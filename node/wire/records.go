@@ -72,7 +72,8 @@ func (g *Gate) pushedRecords(now time.Time, pb *gossippb.PushRequest) (r gossip.
 }
 
 func encodePullRequest(m gossip.PullRequest) proto.Message {
-	held, offset, total := hashBytes(m.Held), uint32(m.Offset), uint32(m.Total) //nolint:gosec // counts of records in a table
+	held := hashBytes(m.Held)
+	offset, total := uint32(m.Offset), uint32(m.Total) //nolint:gosec // counts of records in a table
 	switch m.Kind {
 	case gossip.Nominations:
 		return &gossippb.NominationsRequest{Versions: lists.Map(m.Versions, versionMessage)}
@@ -138,7 +139,8 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		}
 	case *gossippb.BroadcastsRequest:
 		m.Kind, name = gossip.Broadcasts, "broadcasts"
-		m.Hashes[gossip.Rulings], m.Hashes[gossip.Grants] = pb.GetRulingsHash(), pb.GetGrantsHash()
+		m.Hashes[gossip.Rulings] = pb.GetRulingsHash()
+		m.Hashes[gossip.Grants] = pb.GetGrantsHash()
 		if m.Held, err = hashes(pb.GetHeld(), broadcasts.Max); err == nil {
 			m.Offered.Broadcasts, err = g.broadcasts(pb.GetTold())
 		}
@@ -150,19 +152,28 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 func (g *Gate) pullResponse(now time.Time, pb proto.Message) (m gossip.PullResponse, name string, err error) {
 	switch pb := pb.(type) {
 	case *gossippb.NominationsResponse:
-		m.Kind, name = gossip.Nominations, "nominations response"
+		name = "nominations response"
+		m.Kind = gossip.Nominations
 		m.Nominations, err = g.nominations(pb.GetNominations())
 	case *gossippb.RulingsResponse:
-		m.Kind, m.Wanted, name = gossip.Rulings, pb.GetWanted(), "revocation records response"
+		name = "revocation records response"
+		m.Kind = gossip.Rulings
+		m.Wanted = pb.GetWanted()
 		m.Rulings, err = g.rulings(pb.GetRulings())
 	case *gossippb.RevocationsResponse:
-		m.Kind, m.Wanted, name = gossip.Revocations, pb.GetWanted(), "certificate revocations response"
+		name = "certificate revocations response"
+		m.Kind = gossip.Revocations
+		m.Wanted = pb.GetWanted()
 		m.Revocations, err = g.revocations(now, pb.GetRevocations())
 	case *gossippb.GrantsResponse:
-		m.Kind, m.More, m.Wanted, name = gossip.Grants, pb.GetMore(), pb.GetWanted(), "grants response"
+		name = "grants response"
+		m.Kind = gossip.Grants
+		m.More = pb.GetMore()
+		m.Wanted = pb.GetWanted()
 		m.Grants, err = g.grants(pb.GetGrants())
 	case *gossippb.BroadcastsResponse:
-		m.Kind, name = gossip.Broadcasts, "broadcasts response"
+		name = "broadcasts response"
+		m.Kind = gossip.Broadcasts
 		m.Broadcasts, err = g.broadcasts(pb.GetBroadcasts())
 	}
 	return m, name, err

@@ -27,8 +27,11 @@ func SealContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) 
 func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
 	c.Key, c.ID = identity.Key(), identity.ID()
 	// A member record is immutable.
-	c.Addresses, c.Services, c.Serves = slices.Clone(c.Addresses), slices.Clone(c.Services), slices.Clone(c.Serves)
-	c.Offers, c.Relays = slices.Clone(c.Offers), slices.Clone(c.Relays)
+	c.Addresses = slices.Clone(c.Addresses)
+	c.Services = slices.Clone(c.Services)
+	c.Serves = slices.Clone(c.Serves)
+	c.Offers = slices.Clone(c.Offers)
+	c.Relays = slices.Clone(c.Relays)
 	b, err := encodeContact(network, c, c.Chain.Bytes())
 	if err != nil {
 		return nil, err
@@ -110,7 +113,9 @@ func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Conta
 
 // largestPart returns an error that names the part that an operator could make smaller.
 func largestPart(c *view.Contact, chain int) error {
-	addresses, services, serves := size(c.Addresses), size(c.Services), size(c.Serves)
+	addresses := size(c.Addresses)
+	services := size(c.Services)
+	serves := size(c.Serves)
 	switch {
 	case serves >= max(addresses, services, chain):
 		return fmt.Errorf("%d gRPC service names use %d bytes", len(c.Serves), serves)
