@@ -57,7 +57,10 @@ func (t *Tracker) Round(now time.Time) (change string) {
 		t.nextGroups = now.Add(t.cfg.Rebuild * time.Duration(1+len(t.paths)/peersPerRound))
 	}
 	if due := t.shuffled.Add(t.cfg.Rebuild); t.forProviders && now.Before(due) {
-		t.stale, t.changed, t.nextRound = true, true, due // each shuffle makes callers connect to other providers
+		// Postpone the shuffle, because each one makes callers connect to other providers.
+		t.stale = true
+		t.changed = true
+		t.nextRound = due
 	} else {
 		t.shuffled = now
 		t.PeersChanged()

@@ -56,7 +56,12 @@ func (t *Tracker) Order(now time.Time) []Place {
 
 // PeersChanged records that the set of eligible peers may have changed. It is cheap, because the
 // order is rebuilt only when it is next read.
-func (t *Tracker) PeersChanged() { t.stale, t.shuffle, t.moved, t.changed = true, true, true, true }
+func (t *Tracker) PeersChanged() {
+	t.stale = true
+	t.shuffle = true
+	t.moved = true
+	t.changed = true
+}
 
 // ContactsChanged records that the member record of a peer in the order may have changed.
 func (t *Tracker) ContactsChanged() { t.changed = true }

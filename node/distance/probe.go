@@ -103,7 +103,8 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 		if !eligible(e) {
 			continue
 		}
-		p, oldest := t.path(id), now.Add(-t.sampleLife(e))
+		p := t.path(id)
+		oldest := now.Add(-t.sampleLife(e))
 		measured := p.samples.Count(oldest) >= latency.Enough
 		if measured && !p.grouped {
 			t.regroupProviders(now)
@@ -116,12 +117,17 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 			again = append(again, id)
 		}
 	}
+	// Unmeasured providers go first, because the limit may cut the list short.
 	for _, id := range append(first, again...) {
-		if len(t.urgent) >= providersAtOnce || overloaded && len(t.urgent) >= overloadedAtOnce {
+		throttled := overloaded && len(t.urgent) >= overloadedAtOnce
+		if len(t.urgent) >= providersAtOnce || throttled {
 			break
 		}
 		p := t.path(id)
-		p.probed, p.dialed, p.probing, t.urgent[id] = now, now, true, true
+		p.probed = now
+		p.dialed = now
+		p.probing = true
+		t.urgent[id] = true
 		pings = append(pings, Ping{id, latency.Enough})
 	}
 	return pings
@@ -163,7 +169,9 @@ func (t *Tracker) ping(now time.Time, e *view.Entry) Ping {
 	case p.probed.IsZero():
 		count = latency.Enough // enough to group it; more follow in its turn
 	}
-	p.probed, p.dialed, p.probing = now, now, true
+	p.probed = now
+	p.dialed = now
+	p.probing = true
 	return Ping{e.ID, count}
 }
 
@@ -198,7 +206,10 @@ func (t *Tracker) drawTurns() {
 	t.roundRobin = 0
 	all, ids := t.cfg.Scratch.turns[:0], t.cfg.View.IDs()
 	for i, e := range t.cfg.View.Entries() {
-		if !measurable(e) || e.Active || e.QuietPace() > 0 && !t.Quiet {
+		if !measurable(e) || e.Active {
+			continue
+		}
+		if e.QuietPace() > 0 && !t.Quiet {
 			continue
 		}
 		t.roundRobin++
@@ -217,8 +228,11 @@ func (t *Tracker) drawTurns() {
 // Came schedules a newly heard peer ahead of those that were already measured. If all queued turns
 // are for new peers, it waits for the next draw.
 func (t *Tracker) Came(e *view.Entry) {
-	if p := t.paths[e.ID]; !e.Server() || e.QuietPace() > 0 || p != nil && !p.probed.IsZero() {
-		return // it is a client or quiet, or was measured before it left
+	if !e.Server() || e.QuietPace() > 0 {
+		return
+	}
+	if p := t.paths[e.ID]; p != nil && !p.probed.IsZero() {
+		return // it was measured before it left
 	}
 	t.roundRobin++ // until the next draw recounts
 	measured := slices.IndexFunc(t.turns, func(next turn) bool { return !next.probed.IsZero() })

@@ -118,13 +118,17 @@ func (a assignment) numbered(peers []Peer) assignment {
 func (a assignment) merged(peers []Peer, times float64) assignment {
 	out := slices.Clone(a)
 	for {
-		labels, unsure := out.labels(peers), groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
+		labels := out.labels(peers)
+		unsure := groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
 		near := -1
 		for group := 1; group < len(labels) && near < 0; group++ {
 			// Without the bound, jitter would merge a continuum of regions, one after another.
 			noise := time.Duration(times * min(unsure[group]+unsure[group-1], float64(MaxWaiting)))
 			apart := labels[group] - labels[group-1]
-			if apart < max(Alike, noise) || apart < sameSite && out.gap(peers, group) < times*Floor {
+			switch {
+			case apart < max(Alike, noise): // the labels are indistinguishable
+				near = group
+			case apart < sameSite && out.gap(peers, group) < times*Floor: // a continuum within a site
 				near = group
 			}
 		}
@@ -192,14 +196,19 @@ func (a assignment) strays(peers []Peer, floor float64) []bool {
 // same reports whether a and b group the peers identically, ignoring group numbers and the peers
 // for which counts returns false.
 func (a assignment) same(b assignment, counts func(int) bool) bool {
-	there, back := slices.Repeat([]int{noGroup}, a.groups()), slices.Repeat([]int{noGroup}, b.groups())
+	// The groupings are identical if their group numbers map one to one.
+	aToB := slices.Repeat([]int{noGroup}, a.groups())
+	bToA := slices.Repeat([]int{noGroup}, b.groups())
 	for i := range a {
-		if to, from := there[a[i]], back[b[i]]; to == b[i] && from == a[i] || !counts(i) {
+		to, from := aToB[a[i]], bToA[b[i]]
+		paired := to == b[i] && from == a[i]
+		if paired || !counts(i) {
 			continue
-		} else if to != noGroup || from != noGroup {
+		}
+		if to != noGroup || from != noGroup {
 			return false
 		}
-		there[a[i]], back[b[i]] = b[i], a[i]
+		aToB[a[i]], bToA[b[i]] = b[i], a[i]
 	}
 	return true
 }

@@ -193,7 +193,8 @@ func (g *Grouping) carried(peers []Peer) assignment {
 // better reports whether fresh should replace old, and counts the rounds of strays. Each is scored
 // with its own variance and fresh must score better, or two partitions could replace each other in turn.
 func (g *Grouping) better(peers []Peer, old, fresh assignment, floor float64) bool {
-	moved, strays := movedBetween(old, fresh), old.strays(peers, floor)
+	moved := movedBetween(old, fresh)
+	strays := old.strays(peers, floor)
 	rehome := false
 	for i, p := range peers {
 		if !strays[i] {
@@ -201,10 +202,15 @@ func (g *Grouping) better(peers []Peer, old, fresh assignment, floor float64) bo
 			continue
 		}
 		g.strays[p.ID]++
-		rehome = rehome || g.strays[p.ID] >= strayRounds && moved[i]
+		if g.strays[p.ID] >= strayRounds && moved[i] {
+			rehome = true
+		}
 	}
 	gain := old.criterion(peers, old.variance(peers, floor)) - fresh.criterion(peers, fresh.variance(peers, floor))
-	return rehome && gain > 0 || gain > Strong
+	if rehome {
+		return gain > 0 // any gain is enough to move a persistent stray
+	}
+	return gain > Strong
 }
 
 // change compares two partitions, considering only the peers of the last round.
@@ -248,13 +254,13 @@ func assemble(peers, established []Peer, a assignment) []Group {
 		groups[a[i]].Members = append(groups[a[i]].Members, p)
 	}
 	for _, p := range peers {
-		if p.N > 0 && p.N < Enough && len(groups) > 0 {
+		if p.N > 0 && p.N < Enough && len(groups) > 0 { // too few samples to shape a group, so it joins the nearest
 			to := &groups[nearest(means, p.log())]
 			to.Members = append(to.Members, p)
 		}
 	}
 	for i := range groups {
-		if len(groups[i].Members) > sizes[i] {
+		if len(groups[i].Members) > sizes[i] { // the added peers are out of order
 			slices.SortFunc(groups[i].Members, nearer)
 		}
 		var sum time.Duration
@@ -263,6 +269,6 @@ func assemble(peers, established []Peer, a assignment) []Group {
 		}
 		groups[i].Label = sum / time.Duration(len(groups[i].Members))
 	}
-	slices.Reverse(groups)
+	slices.Reverse(groups) // farthest first
 	return groups
 }

@@ -19,7 +19,7 @@ func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, s
 			j.detector.Completed(e.ID, age)
 		}
 	}
-	if s := j.suspicion(e.ID); s != nil && (e.Born().After(s.since.Add(refuteSlack)) || s.failures+s.answers+s.reporters == 0 && !j.overdue(now, e)) {
+	if s := j.suspicion(e.ID); s != nil && j.clearedByHeartbeat(now, s, e) {
 		if len(s.members) > 0 { // the suspicion has spread, and gossip would refute it too late
 			j.reportAlive(now, e.ID, false)
 		}
@@ -30,6 +30,17 @@ func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, s
 	}
 }
 
+// clearedByHeartbeat reports whether a suspect's latest heartbeat ends the suspicion. One that was
+// produced after the suspicion began always does. An earlier one does if there is no evidence against
+// the peer and it is within its failure threshold.
+func (j *Detector) clearedByHeartbeat(now time.Time, s *suspicion, e *view.Entry) bool {
+	if e.Born().After(s.since.Add(refuteSlack)) {
+		return true
+	}
+	noEvidence := s.failures+s.answers+s.reporters == 0
+	return noEvidence && !j.overdue(now, e)
+}
+
 // Reported handles a member's report that a peer has failed. If named is set, the hint came with a
 // gossip exchange and needs no refutation, because the response carries the latest heartbeats. The
 // work that false reports can cause is rate limited.
@@ -37,10 +48,14 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, n
 	if !Monitored(e) || j.Starting(now) {
 		return
 	}
-	s, exited := j.suspicion(e.ID), h.Exited && h.Incarnation == e.Incarnation
+	s := j.suspicion(e.ID)
+	exited := h.Exited && h.Incarnation == e.Incarnation
+	justSeen := now.Sub(e.Direct.Shown) < probeSpacing
+	justRefuted := s != nil && now.Sub(s.reportedAlive) < refuteTime
 	// A timeout takes longer than these intervals, but a process can exit right after a call.
-	recent := now.Sub(e.Direct.Shown) < probeSpacing || s != nil && now.Sub(s.reportedAlive) < refuteTime
-	if there := OneWay(e) || recent && !exited; there && !h.Stalled && !j.overdue(now, e) {
+	recentlyAlive := (justSeen || justRefuted) && !exited
+	running := OneWay(e) || recentlyAlive
+	if running && !h.Stalled && !j.overdue(now, e) {
 		if !named {
 			j.refute(now, from, e.ID)
 		}
@@ -92,7 +107,10 @@ func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
 	if now.Sub(s.reportedAlive) < probeSpacing {
 		return
 	}
-	s.failures, s.calls, s.refused, s.reportedAlive = 0, 0, false, now
+	s.failures = 0
+	s.calls = 0
+	s.refused = false
+	s.reportedAlive = now
 	if called {
 		s.exited = false
 		j.cfg.Node.Probe(now, e, false) // if it answers, other members will reach it too
@@ -129,9 +147,13 @@ func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, repor
 // dead. One is enough if proved is set, which means that another member also found it stalled and
 // that it is well past its threshold.
 func (j *Detector) noteStall(now time.Time, s *suspicion, proved bool) {
-	s.failures, s.calls, s.refused, s.exited = 0, 0, false, false
+	s.failures = 0
+	s.calls = 0
+	s.refused = false
+	s.exited = false
 	j.late(now, s.entry, true)
-	if s.answers++; s.answers >= enough || proved {
+	s.answers++
+	if s.answers >= enough || proved {
 		s.since = now
 		j.declareDead(now, s, stale.Stalled)
 	}

@@ -23,17 +23,26 @@ type Call struct {
 
 // Failed records a failed call.
 func (j *Detector) Failed(now time.Time, c Call) {
-	e, s := j.cfg.View.Get(c.To), j.suspicion(c.To)
-	routine, requested := c.Probe && s == nil, c.Probe && s != nil && !c.Begun.Before(s.probed)
+	e := j.cfg.View.Get(c.To)
+	s := j.suspicion(c.To)
+	routine := c.Probe && s == nil
+	requested := c.Probe && s != nil && !c.Begun.Before(s.probed)
 	if requested {
 		s.probing = false
 	}
-	if !Monitored(e) || s == nil && OneWay(e) || !j.Counts(now, c) {
+	if !Monitored(e) {
+		return
+	}
+	expected := s == nil && OneWay(e) // the peer is known to be running but unreachable
+	if expected || !j.Counts(now, c) {
 		return
 	}
 	// Suspects cause control probes. Without those, a quiet network may send nothing during a routine
 	// probe, such as a ring probe, so silence does not show that this node is cut off.
-	c.Probe = requested || c.Probe && slices.ContainsFunc(j.suspects, func(o *suspicion) bool { return o != s })
+	otherSuspects := slices.ContainsFunc(j.suspects, func(o *suspicion) bool { return o != s })
+	if !requested && !otherSuspects {
+		c.Probe = false
+	}
 	s = j.suspect(now, e)
 	s.calls++
 	if !c.Closed.IsZero() && !e.Born().After(c.Closed.Add(refuteSlack)) {
@@ -44,7 +53,9 @@ func (j *Detector) Failed(now time.Time, c Call) {
 		if s.failures == 0 {
 			j.startGrace(now, s, c)
 		}
-		s.refused, s.failures, s.failed = true, enough, now
+		s.refused = true
+		s.failures = enough
+		s.failed = now
 		if !s.exited {
 			j.sendControl(now, s.id) // a refusal is too quick for the control probe that probe schedules
 		}
@@ -53,13 +64,17 @@ func (j *Detector) Failed(now time.Time, c Call) {
 		if s.failures == 1 {
 			j.startGrace(now, s, c)
 		}
-		if routine && now.Sub(c.Begun) > longProbe && now.Sub(j.lastFailed) > rareFailure && !s.indirect && !j.Overloaded() {
+		slowProbe := routine && now.Sub(c.Begun) > longProbe
+		isolated := now.Sub(j.lastFailed) > rareFailure
+		if slowProbe && isolated && !s.indirect && !j.Overloaded() {
 			j.report(now, s.hint(false)) // so that the members' slow probes overlap with this node's second
 		}
 		s.failed, j.lastFailed = now, now
 	}
 	j.conclude(now, s)
-	if j.suspicion(c.To) == s && s.failures < enough && (!c.Probe || now.Sub(c.Begun) >= checkSoon) {
+	undecided := j.suspicion(c.To) == s && s.failures < enough
+	failedInstantly := c.Probe && now.Sub(c.Begun) < checkSoon
+	if undecided && !failedInstantly {
 		j.probe(now, s) // if probes fail instantly, Look retries them, to avoid a busy loop
 	}
 }
@@ -88,7 +103,8 @@ func (j *Detector) Closed(now time.Time, id pki.ID) {
 // that already know of the suspicion.
 func (s *suspicion) exit() {
 	if !s.exited {
-		s.exited, s.members = true, s.members[:s.reporters]
+		s.exited = true
+		s.members = s.members[:s.reporters]
 	}
 }
 

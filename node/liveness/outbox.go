@@ -94,11 +94,15 @@ func (s *outbox) soon(now time.Time) {
 // unless the kind of failure changes.
 func (j *Detector) report(now time.Time, h Hint) {
 	f := j.history(h.ID)
-	repeated := !f.reported.IsZero() && now.Sub(f.reported) < hintSpacing && f.stalled == h.Stalled && (f.exited || !h.Exited)
+	recent := !f.reported.IsZero() && now.Sub(f.reported) < hintSpacing
+	newlyExited := h.Exited && !f.exited
+	repeated := recent && f.stalled == h.Stalled && !newlyExited
 	if j.cfg.Silent || len(j.outbox.hints) == MaxHints || repeated {
 		return
 	}
-	f.reported, f.stalled, f.exited = now, h.Stalled, h.Exited
+	f.reported = now
+	f.stalled = h.Stalled
+	f.exited = h.Exited
 	j.outbox.hints = append(j.outbox.hints, h)
 	j.outbox.soon(now)
 }
@@ -149,8 +153,12 @@ func (j *Detector) takeSightings(now time.Time) (live []pki.ID) {
 // unsuspected active peers that do not have the news yet.
 func (j *Detector) flush(now time.Time) {
 	hints, refutations := j.outbox.hints, j.outbox.refutations
-	j.outbox.hints, j.outbox.refutations, j.outbox.next, j.outbox.last = nil, nil, time.Time{}, now
+	j.outbox.hints = nil
+	j.outbox.refutations = nil
+	j.outbox.next = time.Time{}
+	j.outbox.last = now
 	alive := j.takeSightings(now)
+	// Each addressee gets all of its refutations in one message.
 	for len(refutations) > 0 {
 		to := refutations[0].to
 		var live []pki.ID
@@ -162,15 +170,20 @@ func (j *Detector) flush(now time.Time) {
 		})
 		j.cfg.Node.Refute(now, to, live)
 	}
+	// Drop the hints about peers that were forgotten or cleared while the hints were queued.
 	hints = slices.DeleteFunc(hints, func(h Hint) bool {
 		e := j.cfg.View.Get(h.ID)
-		return e == nil || !e.State.Fallen() && j.suspicion(h.ID) == nil
+		if e == nil {
+			return true
+		}
+		return !e.State.Fallen() && j.suspicion(h.ID) == nil
 	})
-	active, suspected, refuted := slices.Clone(j.cfg.Node.Active()), 0, 0
+	active := slices.Clone(j.cfg.Node.Active())
 	j.cfg.Random.Shuffle(len(active), func(a, b int) { active[a], active[b] = active[b], active[a] })
 	if j.Recipients != nil {
 		active = j.Recipients(active)
 	}
+	suspected, refuted := 0, 0
 	for _, id := range active {
 		if j.suspicion(id) != nil {
 			continue

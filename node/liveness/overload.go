@@ -46,8 +46,11 @@ func (o *overload) add(now time.Time, by time.Duration) {
 	if o.score > 0 {
 		o.score = time.Duration(float64(o.score) * math.Exp2(-now.Sub(o.scored).Seconds()/overloadHalfLife.Seconds()))
 	}
-	o.score, o.scored = min(max(o.score+by, 0), overloadAtMost), now
-	o.active = o.score > overloadBegins || o.active && o.score > overloadEnds
+	o.score = min(max(o.score+by, 0), overloadAtMost)
+	o.scored = now
+	// Two thresholds keep the state from flapping.
+	stillOverloaded := o.active && o.score > overloadEnds
+	o.active = o.score > overloadBegins || stillOverloaded
 }
 
 // noteTurn records how late the driver is. [Detector.Slept] records a pause, which a request may notice

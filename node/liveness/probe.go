@@ -12,7 +12,8 @@ const controlSpacing = 250 * time.Millisecond
 
 // Deadline returns when Advance next has work to do, or the zero time if it has none.
 func (j *Detector) Deadline() time.Time {
-	if j.control.IsZero() || !j.outbox.next.IsZero() && j.outbox.next.Before(j.control) {
+	flushFirst := !j.outbox.next.IsZero() && j.outbox.next.Before(j.control)
+	if j.control.IsZero() || flushFirst {
 		return j.outbox.next
 	}
 	return j.control
@@ -38,7 +39,11 @@ func (j *Detector) Advance(now time.Time) {
 }
 
 // Stop cancels all pending reports and probes. Call it when the node leaves.
-func (j *Detector) Stop() { j.control, j.outbox.next, j.suspects = time.Time{}, time.Time{}, nil }
+func (j *Detector) Stop() {
+	j.control = time.Time{}
+	j.outbox.next = time.Time{}
+	j.suspects = nil
+}
 
 // probe asks a suspect for its latest heartbeat. It also schedules a control probe, which is
 // skipped if another peer answers first.
@@ -120,9 +125,12 @@ func (j *Detector) Heard(now time.Time, from pki.ID) {
 
 func (j *Detector) noteHeard(now time.Time) {
 	if j.cutOff { // suspicions formed while this node was cut off are meaningless
-		j.cutOff, j.outageEnd, j.suspects = false, now, nil
+		j.cutOff = false
+		j.outageEnd = now
+		j.suspects = nil
 	}
-	j.heard, j.failingSince = now, time.Time{}
+	j.heard = now
+	j.failingSince = time.Time{}
 }
 
 // HeardAnswer records a peer's answer to a call that started at begun. A verdict on another peer
@@ -151,7 +159,9 @@ func (j *Detector) Slept(due, now time.Time) (halted bool) {
 		j.overload.add(now, overslept)
 	}
 	j.pauses.note(latest(j.ran, j.heard), due, now)
-	j.outageEnd, j.answers, j.suspects = now, [2]answer{}, nil
+	j.outageEnd = now
+	j.answers = [2]answer{}
+	j.suspects = nil
 	return j.Halted(now)
 }
 

@@ -30,7 +30,8 @@ func Of[T any](groups [][]T) []Place[T] {
 	left := make([]int, len(groups))
 	total := 0
 	for i, g := range groups {
-		if left[i] = len(g); left[i] > 0 {
+		left[i] = len(g)
+		if left[i] > 0 {
 			turns = append(turns, i)
 		}
 		total += len(g)

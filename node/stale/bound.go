@@ -60,7 +60,9 @@ func (d *Detector) Limit(ages []Age) Bound {
 		b.Floor = max(b.Floor, nth(d.paces, len(d.paces)/2))
 	}
 	list, cutoff := d.trust(ages, b.Floor)
-	b.N, b.Mean, b.StdDev = list.n, round(list.mean), round(list.deviation())
+	b.N = list.n
+	b.Mean = round(list.mean)
+	b.StdDev = round(list.deviation())
 	b.Limit = max(b.Floor, round(list.limit()))
 	for i := range ages {
 		a := &ages[i]
@@ -152,7 +154,8 @@ func times(d time.Duration, by float64) time.Duration { return round(float64(d) 
 func nth[T cmp.Ordered](s []T, k int) T {
 	low, high := 0, len(s)-1
 	for low < high {
-		pivot, i, j := s[low+(high-low)/2], low, high
+		pivot := s[low+(high-low)/2]
+		i, j := low, high
 		for i <= j {
 			for s[i] < pivot {
 				i++

@@ -162,8 +162,10 @@ type peak struct {
 // note updates the peak of the peer at index at. Usually top is unaffected, so nothing needs to be
 // recomputed.
 func (l *pool) note(at int, s *ratios) {
-	was, is := l.peaks[at], peak{s.top, int32(len(s.list))} //nolint:gosec // at most maxRatios
-	if l.peaks[at] = is; was.count == 0 && is.count > 0 {
+	was := l.peaks[at]
+	is := peak{s.top, int32(len(s.list))} //nolint:gosec // at most maxRatios
+	l.peaks[at] = is
+	if was.count == 0 && is.count > 0 {
 		l.peers++
 		l.changed = true
 	}

@@ -47,12 +47,14 @@ func (d *direct) beat(incarnation uint64, b mark, share int) (stored bool) {
 	}
 	if d.met > 0 && b.sequence > d.met {
 		d.add(d.ratio, share)
-		d.met, stored = 0, true
+		d.met = 0
+		stored = true
 	}
 	if d.first.sequence == 0 {
 		d.first, d.middle = b, b
 	}
-	if d.last = b; b.sequence-d.middle.sequence >= spanBeats {
+	d.last = b
+	if b.sequence-d.middle.sequence >= spanBeats {
 		d.first, d.middle = d.middle, b
 	}
 	return stored

@@ -221,7 +221,8 @@ func (t *branch) count() int {
 func (t *branch) largest(preferred *branch) *branch {
 	best := preferred
 	for o := t.firstChild; o != nil; o = o.sibling {
-		if o.size > best.count() || o.size == best.count() && best != preferred && o.key < best.key {
+		winsTie := o.size == best.count() && best != preferred && o.key < best.key
+		if o.size > best.count() || winsTie {
 			best = o
 		}
 	}

@@ -48,7 +48,8 @@ func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, version
 	}
 	i--
 	for range v.entries {
-		if i++; i == len(v.entries) {
+		i++
+		if i == len(v.entries) {
 			i = 0
 		}
 		e := v.entries[i]
@@ -128,8 +129,12 @@ func (x *index) fill(digest []Version) {
 // Read returns a Reader for digest, invalidating the previous one.
 func (v *View) Read(salt uint64, digest []Version) *Reader {
 	r := &v.reader
-	r.v, r.salt, r.digest, r.limit = v, salt, digest, MaxLongDigest
-	r.index.keys, r.positions = 0, r.positions[:0]
+	r.v = v
+	r.salt = salt
+	r.digest = digest
+	r.limit = MaxLongDigest
+	r.index.keys = 0
+	r.positions = r.positions[:0]
 	r.index.fill(digest)
 	r.match()
 	return r
@@ -217,7 +222,10 @@ type Delta struct {
 func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start int) Delta {
 	d := Delta{Beats: r.delta.Beats[:0], Places: r.delta.Places[:0], Low: r.delta.Low[:0]}
 	fresh := r.fresh[:0]
-	entries, positions, unlisted := r.v.entries, r.match(), 0
+	entries := r.v.entries
+	positions := r.match()
+	unlisted := 0
+	// k == -1 stands for the local node. i is the entry's index in the digest, or negative if it has none.
 	for k := -1; k < len(entries); k++ {
 		e, i := own, -1
 		if k >= 0 {
@@ -226,30 +234,35 @@ func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start 
 		} else if own != nil {
 			i = r.position(own.ID.Prefix())
 		}
-		if e == nil || !e.listing.server && i != 0 {
+		if e == nil || e.State == Evicted {
 			continue
 		}
-		ok := i >= 0
-		if e.State == Evicted || (e.State == Dead || e.State == Unheard) && (!ok || i != 0) {
+		listed := i >= 0
+		isSender := i == 0
+		gossiped := e.listing.server && e.State != Dead && e.State != Unheard
+		if !gossiped && !isSender {
 			continue
 		}
-		if ok && e.listing.low == r.digest[i].Contact && e.BeatSequence <= uint64(r.digest[i].Beat) || !e.Current(now) {
+		sameRecord := listed && e.listing.low == r.digest[i].Contact
+		upToDate := sameRecord && e.BeatSequence <= uint64(r.digest[i].Beat)
+		if upToDate || !e.Current(now) {
 			continue // most entries are already known, so expiry is checked last
 		}
+		newerRecord := listed && int32(e.listing.low-r.digest[i].Contact) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
 		switch {
-		case !ok && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
-		case !ok || i == 0 && e.listing.low != r.digest[i].Contact || int32(e.listing.low-r.digest[i].Contact) > 0: //nolint:gosec // serial number arithmetic (RFC 1982)
+		case !listed && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
+		case !listed, newerRecord, isSender && !sameRecord:
 			if len(d.Contacts) < contacts && len(d.Beats) < beats && bytes >= e.Size() {
 				d.add(now, e, len(r.digest)+len(d.Contacts))
 				d.Contacts = append(d.Contacts, e.Contact)
 				bytes -= e.Size()
-				if !ok {
+				if !listed {
 					unlisted++
 				}
 			} else {
 				d.More = true
 			}
-		case e.listing.low == r.digest[i].Contact && e.BeatSequence > uint64(r.digest[i].Beat) && e.State != Left:
+		case sameRecord && e.State != Left: // only the heartbeat is newer
 			fresh = append(fresh, freshEntry{e, i})
 		}
 	}

@@ -80,7 +80,9 @@ type listing struct {
 
 // setRecord sets the entry's member record and updates its listing.
 func (e *Entry) setRecord(c *Contact) {
-	e.Contact, e.listing.low, e.listing.server = c, c.low(), c.Mode == pki.Server
+	e.Contact = c
+	e.listing.low = c.low()
+	e.listing.server = c.Mode == pki.Server
 }
 
 // Touch returns 0.

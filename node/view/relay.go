@@ -46,8 +46,11 @@ var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 // IsPublic reports whether the host in host:port is a DNS name or is routed on the internet.
 func IsPublic(address string) bool {
 	a, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return true // a DNS name
+	}
 	ip := a.Addr().Unmap()
-	return err != nil || ip.IsGlobalUnicast() && !ip.IsPrivate() && !sharedSpace.Contains(ip)
+	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !sharedSpace.Contains(ip)
 }
 
 // SplitPath returns the address to dial for one of [Paths], and whether it is a relay's.

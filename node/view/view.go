@@ -70,7 +70,8 @@ func (v *View) Keep(dead time.Duration) { v.keep, v.nextExpiry = cmp.Or(dead, Fo
 // Unlist hides a dead or left peer until its state changes, and reports whether it was listed. The
 // record stays until Forget has passed, so that what other nodes still say about the peer is not news.
 func (v *View) Unlist(e *Entry) bool {
-	if e.State != Dead && e.State != Left || e.listing.hidden {
+	gone := e.State == Dead || e.State == Left
+	if !gone || e.listing.hidden {
 		return false
 	}
 	e.listing.hidden = true
@@ -212,7 +213,10 @@ func (e *Entry) rateLimits(now time.Time, c *Contact) bool {
 // needsSlot reports whether storing c in e takes a new slot, because the peer had left, was evicted
 // or has changed its mode.
 func (e *Entry) needsSlot(c *Contact) bool {
-	return e.State == Left || e.State == Evicted || e.State != Dead && e.Mode != c.Mode
+	if e.State == Left || e.State == Evicted {
+		return true
+	}
+	return e.State != Dead && e.Mode != c.Mode
 }
 
 func (v *View) classifyUnknown(c *Contact) Verdict {
@@ -270,7 +274,8 @@ func (v *View) freeSlot(c *Contact) (dropped pki.ID) {
 // replace stores c in e. Heartbeat verification restarts if the owner has begun a new hash chain.
 func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 	if c.Incarnation != e.Incarnation || c.Anchor != e.Anchor {
-		e.BeatSequence, e.heartbeats.link = 0, c.Anchor
+		e.BeatSequence = 0
+		e.heartbeats.link = c.Anchor
 	}
 	v.account(e, -1)
 	e.Instead = false
@@ -284,7 +289,10 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 		v.trimFallen()
 	case !c.Left && (e.State == Left || e.State == Evicted): // an evicted peer has returned with a valid chain
 		v.setState(e, Unheard)
-		e.Since, e.Seen, e.heartbeats.claimed, e.heartbeats.heard = now, now, 0, false
+		e.Since = now
+		e.Seen = now
+		e.heartbeats.claimed = 0
+		e.heartbeats.heard = false
 	}
 	v.scheduleExpiry(e)
 }
@@ -367,7 +375,11 @@ func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 	if e.heartbeats.heard && e.BeatSequence > 0 {
 		claimed = min(claimed, e.Age(now)) // a forwarder cannot make it older than the previous heartbeat
 	}
-	e.BeatSequence, e.heartbeats.link, e.Seen, e.heartbeats.claimed, e.heartbeats.heard = b.Sequence, b.Link, now, claimed, true
+	e.BeatSequence = b.Sequence
+	e.heartbeats.link = b.Link
+	e.Seen = now
+	e.heartbeats.claimed = claimed
+	e.heartbeats.heard = true
 	if e.State == Left || e.State == Evicted {
 		return Known // only a newer member record brings the peer back
 	}
