@@ -101,7 +101,12 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 	}
 	for _, s := range list {
 		id := s.ID()
-		if _, held := t.live[id]; held || !lives(id, now) || len(t.live) >= Max || t.of[s.Sender] >= MaxOfOne || !t.heard[id] && heard[s.Sender] >= maxHeard {
+		if _, held := t.live[id]; held || !lives(id, now) {
+			continue
+		}
+		full := len(t.live) >= Max || t.of[s.Sender] >= MaxOfOne
+		tooManyIDs := !t.heard[id] && heard[s.Sender] >= maxHeard
+		if full || tooManyIDs {
 			continue
 		}
 		s.hash = s.Hash()
@@ -153,7 +158,8 @@ func (t *Table) Forget(now time.Time) bool {
 	for id := range t.live { // the order does not matter
 		if !lives(id, now) {
 			delete(t.live, id)
-			if t.of[id.Sender]--; t.of[id.Sender] == 0 {
+			t.of[id.Sender]--
+			if t.of[id.Sender] == 0 {
 				delete(t.of, id.Sender)
 			}
 		}

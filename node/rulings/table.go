@@ -190,13 +190,24 @@ type victim struct {
 	rank int
 }
 
+// yieldsTo reports whether v may be dropped for s, which has the given rank.
+func (v victim) yieldsTo(s Sealed, rank int) bool {
+	if v.rank != rank {
+		return v.rank > rank
+	}
+	// The hash breaks ties among evicted signers, so that tables that stay full of their records become equal.
+	return rank >= pki.MaxDepth && v.hash <= s.Hash()
+}
+
 // makeSpace drops records from a full table until s fits, and reports whether it does. It first
 // drops those of evicted signers, then those signed farthest from the founder. A member that signs
 // thousands thus displaces none of its ancestors' records.
 func (t *Table) makeSpace(s Sealed, all *victims) bool {
-	count, bytes := len(t.entries)+1, t.bytes+s.Size()
+	count := len(t.entries) + 1
+	bytes := t.bytes + s.Size()
 	if old, ok := t.entries[keyOf(s.Ruling)]; ok {
-		count, bytes = count-1, bytes-old.Size()
+		count--
+		bytes -= old.Size()
 	}
 	limit := cmp.Or(t.Limit, Max)
 	if all.set == nil && (count > limit || bytes > MaxBytes) {
@@ -206,17 +217,19 @@ func (t *Table) makeSpace(s Sealed, all *victims) bool {
 	rest := all.list
 	var chosen []key
 	for count > limit || bytes > MaxBytes {
-		// The hash breaks ties among evicted signers, so that tables that stay full of their records become equal.
-		last, rank := len(rest)-1, t.rank(all.set, s)
-		if last < 0 || rest[last].rank < rank || rest[last].rank == rank && (rank < pki.MaxDepth || rest[last].hash > s.Hash()) {
+		if len(rest) == 0 {
 			return false
 		}
-		v := rest[last]
-		rest = rest[:last]
+		v := rest[len(rest)-1]
+		rest = rest[:len(rest)-1]
+		if !v.yieldsTo(s, t.rank(all.set, s)) {
+			return false
+		}
 		if held, ok := t.entries[v.key]; !ok || held.hash != v.hash || v.key == keyOf(s.Ruling) {
 			continue // already replaced, or about to be replaced by s
 		}
-		count, bytes = count-1, bytes-v.Size()
+		count--
+		bytes -= v.Size()
 		chosen = append(chosen, v.key)
 	}
 	all.list = rest

@@ -28,7 +28,8 @@ func meanDifference(a, b Signature) float64 {
 
 // shareDifference returns the total variation distance between two histograms.
 func shareDifference(a, b []float32) float64 {
-	totalA, totalB, sum := total(a), total(b), 0.0
+	totalA, totalB := total(a), total(b)
+	sum := 0.0
 	for i := range a {
 		sum += math.Abs(float64(a[i])/totalA - float64(b[i])/totalB)
 	}

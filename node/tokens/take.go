@@ -43,7 +43,9 @@ func (t *Table) take(n Sealed, victim pki.TokenID) {
 // wants reports whether to store a nomination, and returns the one to drop for it, or zero.
 func (t *Table) wants(now time.Time, n pki.Nomination) (victim pki.TokenID, ok bool) {
 	own := t.own(n) // after a restore, peers may have a newer version
-	if !own && !t.mayNominate(n.Nominator) || outdated(n, now) || n.NotBefore > now.Add(pki.MaxTokenLife).Unix() {
+	authorized := own || t.mayNominate(n.Nominator)
+	postdated := n.NotBefore > now.Add(pki.MaxTokenLife).Unix()
+	if !authorized || outdated(n, now) || postdated {
 		return victim, false
 	}
 	if i, ok := t.find(n.TokenID()); ok {
@@ -89,7 +91,9 @@ func (t *Table) expired(now time.Time, nominator pki.Key) (victim pki.TokenID, o
 	ends := now.Unix() + 1
 	for i, n := range t.entries {
 		if n.Nominator == nominator && n.NotAfter < ends {
-			ends, victim, ok = n.NotAfter, t.ids[i], true
+			ends = n.NotAfter
+			victim = t.ids[i]
+			ok = true
 		}
 	}
 	return victim, ok
@@ -107,16 +111,21 @@ func (t *Table) crowded(nominator pki.Key) (victim pki.TokenID, ok bool) {
 		switch {
 		case n.Nominator == self:
 		case !seen && !t.knows(n.Nominator):
-			weight[n.Nominator] = MaxNominations
+			weight[n.Nominator] = MaxNominations // so that unknown nominators go first
 		default:
 			weight[n.Nominator]++
 		}
 	}
-	most, ends := weight[nominator]+1, int64(0)
+	most := weight[nominator] + 1
+	ends := int64(0)
 	for i, n := range t.entries {
 		w := weight[n.Nominator]
-		if w > most || w == most && ok && n.NotAfter < ends {
-			most, ends, victim, ok = w, n.NotAfter, t.ids[i], true
+		winsTie := ok && w == most && n.NotAfter < ends
+		if w > most || winsTie {
+			most = w
+			ends = n.NotAfter
+			victim = t.ids[i]
+			ok = true
 		}
 	}
 	return victim, ok

@@ -44,24 +44,29 @@ func (l *Link) Batch() int {
 // stays at least as large as least. Received returns how long to leave the link idle.
 func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Duration) {
 	// If even the smallest batch is slow, the latency has risen.
-	if l.fastest == 0 || elapsed < l.fastest || l.batch == MinBatch && elapsed > l.fastest+batchTime {
+	latencyRose := l.batch == MinBatch && elapsed > l.fastest+batchTime
+	if l.fastest == 0 || elapsed < l.fastest || latencyRose {
 		l.fastest = elapsed
 	}
 	l.extra = 0
-	batch, busy := l.Batch(), elapsed-l.fastest
+	batch := l.Batch()
+	busy := elapsed - l.fastest // approximates how long the data occupied the link
+	growSlowly := l.slow || (elapsed >= batchTime/4 && l.Limit <= MaxBatch)
 	switch {
 	case busy > batchTime:
 		l.slow = true
 		batch = min(batch, max(batch/4, int(float64(size)*float64(batchTime)/float64(busy))))
-	case busy >= batchTime/2 || elapsed >= slowTransfer || 2*size < batch:
-	case l.slow || elapsed >= batchTime/4 && l.Limit <= MaxBatch:
+	case busy >= batchTime/2 || elapsed >= slowTransfer: // the batch is large enough
+	case 2*size < batch: // a short response does not show that the link can carry more
+	case growSlowly:
 		batch += batch / 4
 	default:
 		batch *= 2
 	}
 	// A bulk batch is at most twice what the link has just carried, so it does not outlast a sync.
 	l.batch = min(max(batch, least, MinBatch), max(min(l.Limit, 2*size), MaxBatch))
-	if busy < batchTime/4 || size > MaxBatch && busy <= batchTime {
+	timelyBulk := size > MaxBatch && busy <= batchTime
+	if busy < batchTime/4 || timelyBulk {
 		return 0
 	}
 	return min(busy, 2*slowTransfer)
@@ -73,7 +78,9 @@ func (l *Link) TimedOut() {
 	if batch > MaxBatch { // the link may have become slower by any factor
 		batch = firstBatch
 	}
-	l.batch, l.extra, l.slow = max(batch/4, MinBatch), 0, true
+	l.batch = max(batch/4, MinBatch)
+	l.extra = 0
+	l.slow = true
 }
 
 // Enlarge makes the next request larger than size, in which an item may not have fit. It reports

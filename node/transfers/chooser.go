@@ -91,9 +91,11 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	if c.lead == 0 || c.last != c.leader {
 		c.began = now
 	}
+	withinStreak := c.streak < maxStreak && now.Sub(c.began) < maxTurn
+	leaderMayGo := c.last != c.leader || withinStreak
 	if i := slices.IndexFunc(due, func(p Candidate) bool { return p.ID == c.leader }); i < 0 {
 		c.lead = 0
-	} else if c.lead > 0 && (c.last != c.leader || c.streak < maxStreak && now.Sub(c.began) < maxTurn) {
+	} else if c.lead > 0 && leaderMayGo {
 		return due[i], true
 	}
 	if len(due) > 1 {
@@ -105,7 +107,8 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	}
 	at := c.random.Float64() * total
 	for i, p := range due {
-		if at -= max(p.Distance, epsilon); at < 0 || i == len(due)-1 {
+		at -= max(p.Distance, epsilon)
+		if at < 0 || i == len(due)-1 { // rounding can leave a remainder, which goes to the last peer
 			return p, true
 		}
 	}
@@ -134,7 +137,8 @@ func (c *Chooser) record(with Candidate) *backoff {
 	if c.last != with.ID {
 		c.last, c.streak = with.ID, 0
 	}
-	if c.streak++; c.leader == with.ID {
+	c.streak++
+	if c.leader == with.ID {
 		c.lead = 0 // unless Part renews it
 	}
 	r := c.peers[with.ID]
@@ -145,7 +149,8 @@ func (c *Chooser) record(with Candidate) *backoff {
 	if r.seen.inSync() && !with.inSync() {
 		r.length = 0
 	}
-	r.seen, r.banned = with, false
+	r.seen = with
+	r.banned = false
 	return r
 }
 
@@ -153,11 +158,13 @@ func (c *Chooser) record(with Candidate) *backoff {
 // remaining parts, and Ended evaluates their totals.
 func (c *Chooser) Part(now time.Time, with Candidate, bytes, fresh int) {
 	r := c.record(with)
-	if r.parts++; fresh == 0 && r.parts > maxParts { // the peer never reaches the end
+	r.parts++
+	if fresh == 0 && r.parts > maxParts { // the peer never reaches the end
 		c.Ended(now, with, bytes, 0)
 		return
 	}
-	r.bytes, r.fresh = r.bytes+bytes, r.fresh+fresh
+	r.bytes += bytes
+	r.fresh += fresh
 	r.until = now
 	if fresh > 0 && with.Bulk {
 		r.length = 0 // if the peer's rate is the lower one, it is busy for only a second at a time
@@ -171,8 +178,11 @@ func (c *Chooser) Part(now time.Time, with Candidate, bytes, fresh int) {
 // fresh were new data.
 func (c *Chooser) Ended(now time.Time, with Candidate, bytes, fresh int) {
 	r := c.record(with)
-	bytes, fresh = bytes+r.bytes, fresh+r.fresh
-	r.parts, r.bytes, r.fresh = 0, 0, 0
+	bytes += r.bytes
+	fresh += r.fresh
+	r.parts = 0
+	r.bytes = 0
+	r.fresh = 0
 	switch {
 	case fresh > 0 && 2*fresh >= bytes:
 		r.length = 0
