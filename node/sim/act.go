@@ -142,7 +142,9 @@ func (n *node) close(a Action) {
 
 // resume ends a stop, block or stall.
 func (n *node) resume() {
-	n.flapping, n.stalled, n.healthy = false, false, n.w.now
+	n.flapping = false
+	n.stalled = false
+	n.healthy = n.w.now
 	n.w.returned(n)
 	n.proceed()
 	n.unblock()
@@ -167,13 +169,18 @@ func (w *world) grow(count int) {
 
 // heal ends all partitions, port cuts and added loss. It does not restart or resume any node.
 func (w *world) heal() {
-	w.loss, w.healed = w.plan.Loss, w.now
+	w.loss = w.plan.Loss
+	w.healed = w.now
 	for _, n := range w.nodes {
 		n.old = sides{n.side, n.cut}
 		if n.cut || n.loss > 0 {
 			n.healthy = w.now
 		}
-		n.side, n.cut, n.loss, n.closed, n.closes = 0, false, 0, false, false
+		n.side = 0
+		n.cut = false
+		n.loss = 0
+		n.closed = false
+		n.closes = false
 	}
 }
 

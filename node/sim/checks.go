@@ -158,23 +158,27 @@ func (c *checks) entry(n *node, was *checkedEntry) {
 	if is.contact != was.contact {
 		is.subject = n.w.byID[e.ID]
 	}
-	if is.madeOf = is.subject.madeOf; is == *was && is.checks > 0 {
+	is.madeOf = is.subject.madeOf
+	if is == *was && is.checks > 0 {
 		c.done += is.checks
 		return
 	}
 	done, failed := c.done, c.failed
 	c.version(n, is.subject, e)
 	c.age(n, is.subject, e)
-	if is.checks = c.done - done; c.failed > failed {
-		is.checks = 0
+	is.checks = c.done - done
+	if c.failed > failed {
+		is.checks = 0 // a failed entry is checked again even if it does not change
 	}
 	*was = is
 }
 
 func (c *checks) version(n, subject *node, e *view.Entry) {
-	was, is := n.seen[subject.index], version{e.Sequence, e.Incarnation, e.BeatSequence}
-	back := is.contact < was.contact || is.incarnation < was.incarnation || is.incarnation == was.incarnation && is.beat < was.beat
-	if !c.ok(!back) {
+	was := n.seen[subject.index]
+	is := version{e.Sequence, e.Incarnation, e.BeatSequence}
+	olderHeartbeat := is.incarnation == was.incarnation && is.beat < was.beat
+	rolledBack := is.contact < was.contact || is.incarnation < was.incarnation || olderHeartbeat
+	if !c.ok(!rolledBack) {
 		c.fail(n, "rolled back its record of %s from %+v to %+v", subject.name, was, is)
 	}
 	n.seen[subject.index] = is

@@ -156,7 +156,12 @@ func (w *world) well(n *node) bool { return n.healthy != never && w.now-n.health
 
 // wasPartitioned reports whether two nodes were partitioned within the grace period.
 func (w *world) wasPartitioned(a, b *node) bool {
-	return w.partitioned(a, b) || w.now-w.healed < int64(grace) && (a.old.side != b.old.side || a.old.cut || b.old.cut)
+	if w.partitioned(a, b) {
+		return true
+	}
+	justHealed := w.now-w.healed < int64(grace)
+	separated := a.old.side != b.old.side || a.old.cut || b.old.cut
+	return justHealed && separated
 }
 
 // pollHoldings finds the detections that emitted no event, such as an entry that another replaced.

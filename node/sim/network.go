@@ -52,7 +52,9 @@ func (n *node) send(s gossip.Send) {
 // transmit puts the request on the network. Without an open connection, the TCP and TLS handshakes
 // add two round trips.
 func (f *flight) transmit() {
-	n, s, w := f.from, f.send, f.from.w
+	n := f.from
+	s := f.send
+	w := f.from.w
 	w.count().sent(s.Request)
 	switch {
 	case f.to == nil, len(s.Addresses) == 0:

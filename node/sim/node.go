@@ -184,10 +184,16 @@ func (w *world) start(n *node) {
 		w.checks.fail(n, "failed to start: %v", err)
 		return
 	}
-	n.machine, n.armed, n.stopped, n.stalled = m, never, false, false
-	n.inbox, n.blocked, n.held = nil, false, nil
+	n.machine = m
+	n.armed = never
+	n.stopped = false
+	n.stalled = false
+	n.inbox = nil
+	n.blocked = false
+	n.held = nil
 	n.life++
-	if n.healthy = w.now; n.life == 1 {
+	n.healthy = w.now
+	if n.life == 1 {
 		n.healthy -= int64(grace) // a new node has no earlier fault that could excuse a verdict
 	}
 	n.seen, n.checked = nil, nil
@@ -287,7 +293,12 @@ func (n *node) kill() {
 		return
 	}
 	n.broken()
-	n.machine, n.stopped, n.blocked, n.inbox, n.held, n.armed = nil, false, false, nil, nil, never
+	n.machine = nil
+	n.stopped = false
+	n.blocked = false
+	n.inbox = nil
+	n.held = nil
+	n.armed = never
 	n.life++
 	n.w.running--
 }

@@ -54,7 +54,9 @@ func (w *world) overlay() Overlay {
 // graphs returns the graphs of active links, of alive and late view entries, and of those entries
 // plus the address caches. Links across a partition are left out.
 func (w *world) graphs(up []*node, place map[pki.ID]int32) (active, held, known graph) {
-	active, held, known = make(graph, len(up)), make(graph, len(up)), make(graph, len(up))
+	active = make(graph, len(up))
+	held = make(graph, len(up))
+	known = make(graph, len(up))
 	for i, n := range up {
 		link := func(g graph, id pki.ID) {
 			if j, ok := place[id]; ok && !w.partitioned(n, up[j]) {
@@ -69,7 +71,7 @@ func (w *world) graphs(up []*node, place map[pki.ID]int32) (active, held, known 
 				link(held, e.ID)
 			}
 		}
-		known[i] = held[i][:len(held[i]):len(held[i])]
+		known[i] = held[i][:len(held[i]):len(held[i])] // clipped, so that appending to it copies
 		for _, a := range n.machine.Reserve() {
 			link(known, a.ID)
 		}
@@ -100,7 +102,8 @@ func (g graph) components() (count int, largest float64) {
 	most := 0
 	for i := range g {
 		root := find(int32(i))
-		if sizes[root]++; sizes[root] == 1 {
+		sizes[root]++
+		if sizes[root] == 1 {
 			count++
 		}
 		most = max(most, sizes[root])
@@ -134,7 +137,9 @@ func (o *Overlay) degrees(active, held graph) {
 	}
 	o.ActiveMean = float64(links) / float64(len(active))
 	slices.Sort(in)
-	o.InMean, o.InP99, o.InMax = float64(entries)/float64(len(in)), in[(len(in)-1)*99/100], in[len(in)-1]
+	o.InMean = float64(entries) / float64(len(in))
+	o.InP99 = in[(len(in)-1)*99/100]
+	o.InMax = in[len(in)-1]
 }
 
 // reach floods the active links from evenly spaced origins, and records coverage and path lengths.
@@ -142,8 +147,10 @@ func (o *Overlay) reach(active graph) {
 	origins := min(floods, len(active))
 	reached, hops := 0, 0
 	for k := range origins {
-		r, h, deepest := active.flood(k * len(active) / origins)
-		reached, hops, o.MaxHops = reached+r, hops+h, max(o.MaxHops, deepest)
+		floodReached, floodHops, deepest := active.flood(k * len(active) / origins)
+		reached += floodReached
+		hops += floodHops
+		o.MaxHops = max(o.MaxHops, deepest)
 	}
 	o.Reach = float64(reached) / float64(origins*len(active))
 	o.Hops = float64(hops) / float64(max(1, reached-origins))

@@ -303,7 +303,10 @@ func (p *parser) share() float64 {
 
 func (p *parser) region() {
 	if !p.regions {
-		p.regions, p.plan.Regions, p.plan.RTT = true, nil, nil
+		// The first region of a scenario replaces the default ones.
+		p.regions = true
+		p.plan.Regions = nil
+		p.plan.RTT = nil
 	}
 	s := &p.plan
 	w := p.take("a name")

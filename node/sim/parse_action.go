@@ -61,7 +61,8 @@ func (p *parser) timing(a *Action) {
 		a.For = p.span(time.Millisecond, time.Hour)
 	}
 	if p.has("every") {
-		if a.Every = p.span(time.Millisecond, time.Hour); a.For == 0 || a.Every <= a.For {
+		a.Every = p.span(time.Millisecond, time.Hour)
+		if a.For == 0 || a.Every <= a.For {
 			p.fail(p.last, "\"every\" must follow a \"for\" with a shorter duration")
 		}
 	}

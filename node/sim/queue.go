@@ -30,7 +30,10 @@ type queue struct {
 }
 
 func (e *event) before(other *event) bool {
-	return e.at < other.at || e.at == other.at && e.order < other.order
+	if e.at != other.at {
+		return e.at < other.at
+	}
+	return e.order < other.order
 }
 
 func (q *queue) put(e event) {

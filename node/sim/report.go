@@ -136,13 +136,17 @@ func (e *episode) detection() Detection {
 		if h.active {
 			dropped = append(dropped, h.dropped)
 		}
-		late, dead = append(late, h.late), append(dead, h.dead)
+		late = append(late, h.late)
+		dead = append(dead, h.dead)
 		if at, ok := first[h.subject]; !ok || h.dead < at {
 			first[h.subject] = h.dead
 		}
 	}
 	firsts := slices.Collect(maps.Values(first)) // sorted below
-	d.First, d.Dropped, d.Late, d.Dead = e.spread(firsts), e.spread(dropped), e.spread(late), e.spread(dead)
+	d.First = e.spread(firsts)
+	d.Dropped = e.spread(dropped)
+	d.Late = e.spread(late)
+	d.Dead = e.spread(dead)
 	return d
 }
 
@@ -160,6 +164,8 @@ func (e *episode) spread(at []int64) Spread {
 		}
 		return new(time.Duration(t - e.at).Seconds())
 	}
-	s.Median, s.P99, s.Max = part(1, 2), part(99, 100), part(1, 1)
+	s.Median = part(1, 2)
+	s.P99 = part(99, 100)
+	s.Max = part(1, 1)
 	return s
 }

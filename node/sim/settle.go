@@ -108,8 +108,10 @@ func (w *world) inspect() {
 		return
 	}
 	row := &s.rows[len(s.rows)-1]
-	if row.Still = w.unconverged(); row.Still == "" {
-		row.TookS, s.waiting = new(time.Duration(w.now-s.since).Seconds()), false
+	row.Still = w.unconverged()
+	if row.Still == "" {
+		row.TookS = new(time.Duration(w.now - s.since).Seconds())
+		s.waiting = false
 	}
 }
 
