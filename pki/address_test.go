@@ -19,7 +19,7 @@ func TestAddressesAccepted(t *testing.T) {
 		w.address(s)
 		r := reader{b: w}
 		if got := r.address(); got != s || r.done() != nil {
-			t.Errorf("%q encodes as %x, which reads as %q, %v", s, w, got, r.err)
+			t.Errorf("%q encodes as %x and decodes as %q, %v; want the same address", s, w, got, r.err)
 		}
 	}
 }
@@ -34,7 +34,7 @@ func TestCleanAddress(t *testing.T) {
 		"[::1:80": "[::1:80", "::1:80": "::1:80", "[192.0.2.1]:80": "192.0.2.1:80", "[192.0.2.1:80": "[192.0.2.1:80",
 	} {
 		if got := CleanAddress(given); got != want || CleanAddress(got) != want {
-			t.Errorf("%q: %q, want %q", given, got, want)
+			t.Errorf("CleanAddress(%q) = %q, want %q, which cleaning again must not change", given, got, want)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestAddressesRefused(t *testing.T) {
 	}
 }
 
-// An address has one binary form only, or two tokens could say the same.
+// An address has exactly one binary encoding. Otherwise two different token strings could have the same meaning.
 func TestAddressBytesRefused(t *testing.T) {
 	const malformed = "malformed address"
 	for _, c := range []struct {

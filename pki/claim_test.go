@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// claim is a good one, with the token and the joiner that made it.
+// claim returns a valid claim, and the token and joiner that signed it.
 func (nw testNetwork) claim(t testing.TB) (Claim, Token, *Identity) {
 	t.Helper()
 	joiner := namedIdentity(t, "joiner")
@@ -31,18 +31,18 @@ const (
 	noIdentity = "the identity's seal does not fit this connection"
 )
 
-// refusal wants a Refusal with this reason.
-func refusal(t *testing.T, err error, reason string, proven bool) {
+// expectRefusal fails the test unless err is a *Refusal with the given Reason and Proven fields.
+func expectRefusal(t *testing.T, err error, reason string, proven bool) {
 	t.Helper()
 	expectRejected(t, nil, err, reason)
 	var r *Refusal
 	if !errors.As(err, &r) || r.Proven != proven || r.Reason != reason {
-		t.Errorf("%#v, want proven %t", err, proven)
+		t.Errorf("got %#v, want a *Refusal with Reason %q and Proven %t", err, reason, proven)
 	}
 }
 
-// changes lists a binding with each of its fields changed in turn: every byte of it, or the whole.
-func changes(b Binding) map[string]Binding {
+// mutatedBindings returns copies of b that each differ from it in one byte of an array field, or in the mode.
+func mutatedBindings(b Binding) map[string]Binding {
 	out := map[string]Binding{}
 	for i := range reflect.TypeFor[Binding]().NumField() {
 		name := reflect.TypeFor[Binding]().Field(i).Name
@@ -62,27 +62,29 @@ func changes(b Binding) map[string]Binding {
 	return out
 }
 
+// Both signatures of a claim cover every byte of its binding.
 func TestClaimBindsEverything(t *testing.T) {
 	nw := newNetwork(t, "home")
 	good, token, joiner := nw.claim(t)
 	noError(t, good.Verify())
-	all := changes(good.Binding)
+	all := mutatedBindings(good.Binding)
+	// Binding has six fields of 32 bytes, a token ID of 8 bytes and a mode.
 	if len(all) != 6*32+8+1 {
-		t.Fatalf("%d changes: a field is missing", len(all))
+		t.Fatalf("got %d mutated bindings, want one for each byte of Binding", len(all))
 	}
 	for what, b := range all {
 		t.Run(what, func(t *testing.T) {
 			c := good
 			c.Binding = b
-			refusal(t, c.Verify(), noToken, false)
-			// With one of the two keys the thief can seal anew, and the other seal must still not fit.
+			expectRefusal(t, c.Verify(), noToken, false)
+			// An attacker with one of the two keys can redo that signature, but the other one must still fail.
 			tokenSignature, identitySignature, err := token.Claim(joiner, b)
 			noError(t, err)
 			c.IdentitySeal = identitySignature
-			refusal(t, c.Verify(), noToken, false)
+			expectRefusal(t, c.Verify(), noToken, false)
 			c.TokenSeal, c.IdentitySeal = tokenSignature, good.IdentitySeal
 			if b.Token == good.Binding.Token {
-				refusal(t, c.Verify(), noIdentity, true)
+				expectRefusal(t, c.Verify(), noIdentity, true)
 			}
 		})
 	}
@@ -100,25 +102,26 @@ func TestClaimRefusals(t *testing.T) {
 	noError(t, err)
 	with := func(change func(*Claim)) error { c := good; change(&c); return c.Verify() }
 
-	refusal(t, with(func(c *Claim) { c.TokenKey = other.Key() }), noToken, false)
-	refusal(t, with(func(c *Claim) { c.Nominator = thief.ID().Pin() }), noToken, false)                 // another nominator under this one's ID
-	refusal(t, with(func(c *Claim) { c.TokenKey, c.TokenSeal = other.Key(), byOther }), noToken, false) // another token under this one's ID
-	refusal(t, with(func(c *Claim) { c.TokenSeal = byOther }), noToken, false)
-	refusal(t, with(func(c *Claim) { c.TokenSeal = nil }), noToken, false)
-	refusal(t, with(func(c *Claim) { c.TokenSeal = c.IdentitySeal }), noToken, false)
-	refusal(t, with(func(c *Claim) { c.TokenSeal = malleateSignature(c.TokenSeal) }), noToken, false)
-	refusal(t, with(func(c *Claim) { c.JoinerKey = thief.Key() }), noIdentity, true)
-	refusal(t, with(func(c *Claim) { c.JoinerKey, c.IdentitySeal = thief.Key(), byThief }), noIdentity, true) // another joiner under this one's ID
-	refusal(t, with(func(c *Claim) { c.IdentitySeal = byThief }), noIdentity, true)
-	refusal(t, with(func(c *Claim) { c.IdentitySeal = nil }), noIdentity, true)
-	refusal(t, with(func(c *Claim) { c.IdentitySeal = c.TokenSeal }), noIdentity, true)
-	refusal(t, with(func(c *Claim) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }), noToken, false)
-	if refusal := (&Refusal{Reason: "why"}); refusal.Error() != "why" {
-		t.Errorf("it says %q", refusal)
+	expectRefusal(t, with(func(c *Claim) { c.TokenKey = other.Key() }), noToken, false)
+	expectRefusal(t, with(func(c *Claim) { c.Nominator = thief.ID().Pin() }), noToken, false)                 // another nominator under this one's ID
+	expectRefusal(t, with(func(c *Claim) { c.TokenKey, c.TokenSeal = other.Key(), byOther }), noToken, false) // another token under this one's ID
+	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = byOther }), noToken, false)
+	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = nil }), noToken, false)
+	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = c.IdentitySeal }), noToken, false)
+	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = malleateSignature(c.TokenSeal) }), noToken, false)
+	expectRefusal(t, with(func(c *Claim) { c.JoinerKey = thief.Key() }), noIdentity, true)
+	expectRefusal(t, with(func(c *Claim) { c.JoinerKey, c.IdentitySeal = thief.Key(), byThief }), noIdentity, true) // another joiner under this one's ID
+	expectRefusal(t, with(func(c *Claim) { c.IdentitySeal = byThief }), noIdentity, true)
+	expectRefusal(t, with(func(c *Claim) { c.IdentitySeal = nil }), noIdentity, true)
+	expectRefusal(t, with(func(c *Claim) { c.IdentitySeal = c.TokenSeal }), noIdentity, true)
+	expectRefusal(t, with(func(c *Claim) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }), noToken, false)
+	if r := (&Refusal{Reason: "why"}); r.Error() != "why" {
+		t.Errorf("Refusal.Error() = %q, want the reason", r)
 	}
 }
 
-// Whatever an acceptor may come to seal with the same keys in another role, in another network or with the names changed over is no claim.
+// A signature by the right key must not verify as a claim if it was made for another role, for another network, or with the
+// acceptor and joiner swapped.
 func TestClaimIsNotReflected(t *testing.T) {
 	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
 	good, token, joiner := nw.claim(t)
@@ -134,25 +137,25 @@ func TestClaimIsNotReflected(t *testing.T) {
 		network NetworkID
 		payload []byte
 	}{
-		"as acceptor":             {network, asAcceptor[:]},
-		"names changed over":      {network, swapped.transcript()},
-		"in another network":      {away.genesis.Network(), transcript},
-		"in no network":           {NetworkID{}, transcript},
-		"the fields, not hashed":  {network, good.Binding.fields()},
-		"the hash of another one": {network, make([]byte, 32)},
+		"as acceptor":            {network, asAcceptor[:]},
+		"IDs swapped":            {network, swapped.transcript()},
+		"in another network":     {away.genesis.Network(), transcript},
+		"in no network":          {NetworkID{}, transcript},
+		"the fields, not hashed": {network, good.Binding.fields()},
+		"another hash":           {network, make([]byte, 32)},
 	} {
 		c := good
 		var err error
 		c.TokenSeal, err = signWith(token.identity().signer, DomainRegisterToken, m.network, m.payload)
 		noError(t, err)
 		if err := c.Verify(); err == nil || err.Error() != noToken {
-			t.Errorf("%s, token: %v", what, err)
+			t.Errorf("%s: token signature: got error %v, want %q", what, err, noToken)
 		}
 		c = good
 		c.IdentitySeal, err = signWith(joiner.signer, DomainRegisterIdentity, m.network, m.payload)
 		noError(t, err)
 		if err := c.Verify(); err == nil || err.Error() != noIdentity {
-			t.Errorf("%s, identity: %v", what, err)
+			t.Errorf("%s: identity signature: got error %v, want %q", what, err, noIdentity)
 		}
 	}
 	if !bytes.Equal(transcript, good.Binding.transcript()) {
@@ -160,7 +163,9 @@ func TestClaimIsNotReflected(t *testing.T) {
 	}
 }
 
-func TestJudge(t *testing.T) {
+// A nomination accepts a claim only if the token, network, mode and joiner match, and the token is valid at that time, not
+// revoked and not used up.
+func TestNominationChecksClaim(t *testing.T) {
 	nw := newNetwork(t, "home")
 	c, token, joiner := nw.claim(t)
 	good := Nomination{
@@ -194,9 +199,9 @@ func TestJudge(t *testing.T) {
 		k.change(&n)
 		err := n.Judge(testTime.Add(k.at), c)
 		if k.want != "" {
-			refusal(t, err, k.want, true)
+			expectRefusal(t, err, k.want, true)
 		} else if err != nil {
-			t.Errorf("at %s: %v", k.at, err)
+			t.Errorf("Judge at offset %s: got error %v, want none", k.at, err)
 		}
 	}
 }

@@ -8,11 +8,11 @@ import (
 	"unicode/utf8"
 )
 
-// nothing wants the zero value beside an error.
-func nothing(t *testing.T, value any, err error) bool {
+// rejected reports whether err is not nil. In that case it fails the test unless value is zero.
+func rejected(t *testing.T, value any, err error) bool {
 	t.Helper()
 	if err != nil && !reflect.ValueOf(value).IsZero() {
-		t.Errorf("%v came with %v", err, value)
+		t.Errorf("got error %v with value %v, want the zero value", err, value)
 	}
 	return err != nil
 }
@@ -23,13 +23,13 @@ func FuzzID(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if id, err := ParseID(s); !nothing(t, id, err) && id.String() != s {
+		if id, err := ParseID(s); !rejected(t, id, err) && id.String() != s {
 			t.Errorf("%q prints as %s", s, id)
 		}
-		if network, err := ParseNetworkID(s); !nothing(t, network, err) && network.String() != s {
+		if network, err := ParseNetworkID(s); !rejected(t, network, err) && network.String() != s {
 			t.Errorf("%q prints as %s", s, network)
 		}
-		if mode, err := ParseMode(s); !nothing(t, mode, err) && mode.String() != s {
+		if mode, err := ParseMode(s); !rejected(t, mode, err) && mode.String() != s {
 			t.Errorf("%q prints as %s", s, mode)
 		}
 		if CheckAddress(s) == nil {
@@ -52,14 +52,14 @@ func FuzzToken(f *testing.F) {
 		// The second argument gets past the checksum.
 		for _, s := range []string{s, minted("g2gs1_", body), minted("g2gc1_", body), minted("g2gs2_", body), minted("g2gc2_", body)} {
 			token, err := ParseToken(s)
-			if nothing(t, token, err) {
+			if rejected(t, token, err) {
 				continue
 			}
 			if token.Reveal() != s {
 				t.Errorf("%q prints as %q", s, token.Reveal())
 			}
 			if _, err := NewToken(seededRandom(""), token.Mode, testTime, NetworkID{}, ID{}, token.Addresses); err != nil {
-				t.Errorf("%q holds what no token may: %v", s, err)
+				t.Errorf("ParseToken accepted %q, but NewToken rejects its fields: %v", s, err)
 			}
 		}
 	})
@@ -72,7 +72,7 @@ func FuzzEnvelope(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := ParseEnvelope(b)
-		if nothing(t, e, err) {
+		if rejected(t, e, err) {
 			return
 		}
 		if !bytes.Equal(e.AppendBinary(nil), b) {
@@ -88,13 +88,13 @@ func FuzzGenesis(f *testing.F) {
 	f.Add([]byte{}, []byte{1})
 	f.Fuzz(func(t *testing.T, b, payload []byte) {
 		inputs := [][]byte{b}
-		// The second argument gets past the seal.
+		// The second argument is signed, so that the fuzzer gets past the signature check.
 		if e, err := nw.founder.Seal(DomainGenesis, NetworkID{}, payload); err == nil {
 			inputs = append(inputs, e.AppendBinary(nil))
 		}
 		for _, b := range inputs {
 			g, err := ParseGenesis(b)
-			if nothing(t, g, err) {
+			if rejected(t, g, err) {
 				continue
 			}
 			if !bytes.Equal(g.Bytes(), b) || g.IsZero() || CheckName(g.Name) != nil {
@@ -116,11 +116,11 @@ func FuzzChain(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		links, err := parseLinks(b)
-		if !nothing(t, links, err) && !bytes.Equal(encodeChain(links...), b) {
+		if !rejected(t, links, err) && !bytes.Equal(encodeChain(links...), b) {
 			t.Errorf("%x encodes as %x", b, encodeChain(links...))
 		}
 		chain, err := VerifyChain(b, nw.genesis)
-		if !nothing(t, chain, err) && !bytes.Equal(chain.Bytes(), b) {
+		if !rejected(t, chain, err) && !bytes.Equal(chain.Bytes(), b) {
 			t.Errorf("%x verifies as %x", b, chain.Bytes())
 		}
 	})
@@ -137,7 +137,7 @@ func FuzzNomination(f *testing.F) {
 			return
 		}
 		n, err := OpenNomination(e, network)
-		if nothing(t, n, err) {
+		if rejected(t, n, err) {
 			return
 		}
 		if !bytes.Equal(n.payload(), payload) || n.Check() != nil {
@@ -157,7 +157,7 @@ func FuzzRuling(f *testing.F) {
 			return
 		}
 		r, err := OpenRuling(e, network)
-		if nothing(t, r, err) {
+		if rejected(t, r, err) {
 			return
 		}
 		if !bytes.Equal(r.Payload(), payload) || r.Check() != nil || r.Sealer != nw.root.Key() || !utf8.ValidString(r.Name) || !utf8.ValidString(r.Reason) {
@@ -183,7 +183,7 @@ func FuzzBroadcast(f *testing.F) {
 			return
 		}
 		b, err := OpenBroadcast(e, network)
-		if nothing(t, b, err) {
+		if rejected(t, b, err) {
 			return
 		}
 		again, err := b.Seal(nw.root, network)
@@ -193,26 +193,27 @@ func FuzzBroadcast(f *testing.F) {
 	})
 }
 
-// The extension is put into a certificate of a fixed key, so that what stands behind the certificate's own signature is reached.
+// The fuzzed extensions are put into a correctly self-signed certificate, so that the fuzzer gets past the certificate's own
+// signature check.
 func FuzzLeaf(f *testing.F) {
 	nw := newNetwork(f, "home")
 	leaf := nw.leaf(f, "leaf")
 	stolen := draftOf(f, leaf)
 	f.Add(leaf.Certificate.Certificate[0], stolen.extensions[0].Value, stolen.extensions[1].Value)
 	f.Add([]byte{}, []byte{1}, []byte{})
-	f.Fuzz(func(t *testing.T, der, vouch, chain []byte) {
+	f.Fuzz(func(t *testing.T, der, identityExt, chain []byte) {
 		claims, err := VerifyLeaf(testTime, [][]byte{der})
-		if !nothing(t, claims, err) && (claims.Hash != leaf.Claims.Hash || !reflect.DeepEqual(claims, leaf.Claims)) {
-			t.Errorf("%x says %+v", der, claims)
+		if !rejected(t, claims, err) && (claims.Hash != leaf.Claims.Hash || !reflect.DeepEqual(claims, leaf.Claims)) {
+			t.Errorf("modified certificate %x was accepted with claims %+v", der, claims)
 		}
-		if len(vouch)+len(chain) > MaxLeaf {
+		if len(identityExt)+len(chain) > MaxLeaf {
 			return
 		}
 		d := stolen
-		d.extensions = []pkix.Extension{{Id: oidIdentity, Value: vouch}, {Id: oidChain, Value: chain}}
+		d.extensions = []pkix.Extension{{Id: oidIdentity, Value: identityExt}, {Id: oidChain, Value: chain}}
 		claims, err = VerifyLeaf(testTime, [][]byte{d.der(t)})
-		if !nothing(t, claims, err) && (!bytes.Equal(vouch, stolen.extensions[0].Value) || !bytes.Equal(chain, stolen.extensions[1].Value)) {
-			t.Errorf("identity %x and chain %x say %+v", vouch, chain, claims)
+		if !rejected(t, claims, err) && (!bytes.Equal(identityExt, stolen.extensions[0].Value) || !bytes.Equal(chain, stolen.extensions[1].Value)) {
+			t.Errorf("modified identity extension %x and chain %x were accepted with claims %+v", identityExt, chain, claims)
 		}
 	})
 }

@@ -12,22 +12,22 @@ func TestGenesisParses(t *testing.T) {
 	got, err := ParseGenesis(nw.genesis.Bytes())
 	noError(t, err)
 	if got.Network() != nw.genesis.Network() || got.Founder != nw.founder.Key() || got.Name != "home" || got.CreatedAt != testTime.Unix() || got.IsZero() {
-		t.Errorf("parsed as %v of %v", got, nw.genesis)
+		t.Errorf("ParseGenesis returned %v, want %v", got, nw.genesis)
 	}
 	if !bytes.Equal(got.Bytes(), nw.genesis.Bytes()) {
-		t.Error("it does not encode back")
+		t.Error("the parsed genesis encodes to different bytes")
 	}
 	if !(Genesis{}).IsZero() {
-		t.Error("the zero genesis is of a network")
+		t.Error("IsZero = false for the zero Genesis")
 	}
 }
 
-// Everything in the statement makes the network what it is.
-func TestGenesisNamesOneNetwork(t *testing.T) {
+// The network ID depends on every field of the genesis.
+func TestNetworkIDCoversEveryGenesisField(t *testing.T) {
 	founder := namedIdentity(t, "founder")
 	seen := map[NetworkID]string{}
 	for what, g := range map[string]func() (Genesis, error){
-		"it":              func() (Genesis, error) { return Found(seededRandom("a"), founder, "name", testTime) },
+		"baseline":        func() (Genesis, error) { return Found(seededRandom("a"), founder, "name", testTime) },
 		"another nonce":   func() (Genesis, error) { return Found(seededRandom("b"), founder, "name", testTime) },
 		"another founder": func() (Genesis, error) { return Found(seededRandom("a"), namedIdentity(t, "other"), "name", testTime) },
 		"another name":    func() (Genesis, error) { return Found(seededRandom("a"), founder, "name2", testTime) },
@@ -36,7 +36,7 @@ func TestGenesisNamesOneNetwork(t *testing.T) {
 		genesis, err := g()
 		noError(t, err)
 		if other, ok := seen[genesis.Network()]; ok {
-			t.Errorf("%s and %s are one network", what, other)
+			t.Errorf("%s and %s have the same network ID", what, other)
 		}
 		seen[genesis.Network()] = what
 	}
@@ -92,9 +92,9 @@ func TestParseGenesisRefuses(t *testing.T) {
 	}
 }
 
-// The key of zeros is of small order: without the check on weak keys anybody could seal a genesis in its name, which
-// would then be taken for no genesis at all.
-func TestGenesisOfNobodyIsRefused(t *testing.T) {
+// The all-zero key has small order. Without the weak-key check, anyone could forge a genesis for it, which IsZero would then
+// mistake for a missing genesis.
+func TestGenesisWithZeroKeyIsRefused(t *testing.T) {
 	for n := range 100 {
 		payload := writer{genesisVersion}
 		payload.raw(make([]byte, 32))
@@ -109,7 +109,7 @@ func TestGenesisOfNobodyIsRefused(t *testing.T) {
 		expectRejected(t, got, err, "parse genesis: invalid signature")
 		return
 	}
-	t.Error("no forgery was made, so nothing was shown")
+	t.Error("test setup: could not forge a signature for any of the payloads")
 }
 
 func TestNames(t *testing.T) {

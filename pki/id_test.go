@@ -24,16 +24,16 @@ func TestIDOfAKey(t *testing.T) {
 	a, b := namedIdentity(t, "a").Key(), namedIdentity(t, "b").Key()
 	pin, other := a.ID().Pin(), b.ID().Pin()
 	if a.ID() == b.ID() || a.TokenID(pin) == b.TokenID(pin) || a.TokenID(pin) == a.TokenID(other) {
-		t.Error("two keys have one ID")
+		t.Error("different keys or nominators produced the same node ID or token ID")
 	}
 	if a.IsZero() || !(Key{}).IsZero() || a.ID().IsZero() || !(ID{}).IsZero() || !(NetworkID{}).IsZero() || NetworkID(a.ID()).IsZero() {
-		t.Error("IsZero is wrong")
+		t.Error("IsZero is wrong for a Key, ID or NetworkID")
 	}
 	if a.TokenID(pin).IsZero() || !(TokenID{}).IsZero() {
-		t.Error("IsZero of a token's ID is wrong")
+		t.Error("IsZero is wrong for a TokenID")
 	}
 	if id, token := a.ID(), a.TokenID(pin); string(id[:8]) == string(token[:]) {
-		t.Error("a node ID begins as the token ID of the same key does")
+		t.Error("the token ID is a prefix of the same key's node ID")
 	}
 }
 
@@ -41,24 +41,24 @@ func TestIDShortForms(t *testing.T) {
 	id := namedIdentity(t, "a").ID()
 	s := id.String()
 	if got := id.Short(); got != s[:14] || len(s) != 64 {
-		t.Errorf("Short is %q of %q", got, s)
+		t.Errorf("Short() = %q for %q, want the first 14 of 64 characters", got, s)
 	}
 	if got := id.Pin(); string(got[:]) != string(id[:16]) {
-		t.Errorf("Pin is %x of %x", got, id)
+		t.Errorf("ID.Pin() = %x, want the first 16 bytes of %x", got, id)
 	}
 	if got := NetworkID(id).Pin(); string(got[:]) != string(id[:16]) {
-		t.Errorf("Pin is %x of %x", got, id)
+		t.Errorf("NetworkID.Pin() = %x, want the first 16 bytes of %x", got, id)
 	}
 	for text, want := range map[string]bool{
 		"": false, "g2gn1_": false, s[:7]: true, s[:20]: true, s: true, s + "a": false, s[6:]: false, strings.ToUpper(s[:9]): false, "g2gw1_" + s[6:9]: false,
 	} {
 		if id.HasPrefix(text) != want {
-			t.Errorf("HasPrefix(%q) is %t", text, !want)
+			t.Errorf("HasPrefix(%q) = %t, want %t", text, !want, want)
 		}
 	}
 	low, high := ID{1}, ID{1, 0, 1}
 	if low.Compare(high) != -1 || high.Compare(low) != 1 || low.Compare(ID{1}) != 0 {
-		t.Error("Compare does not order as bytes")
+		t.Error("Compare does not order IDs bytewise")
 	}
 }
 
@@ -67,7 +67,7 @@ func TestParseIDRefuses(t *testing.T) {
 	const malformed = "parse node ID: a character is wrong or missing"
 	id := namedIdentity(t, "a").ID()
 	s := id.String()
-	// The last character carries two bits that belong to no byte.
+	// The last base32 character has two padding bits, which must be zero.
 	spare := s[:63] + string("abcdefghijklmnopqrstuvwxyz234567"[strings.IndexByte("abcdefghijklmnopqrstuvwxyz234567", s[63])|1])
 	for _, c := range []struct{ text, want string }{
 		{"", `parse node ID: must start with "g2gn1_"`},
@@ -102,11 +102,11 @@ func TestParseIDRefusesEveryWrongCharacter(t *testing.T) {
 		for _, c := range "a7z_" {
 			changed := s[:i] + string(c) + s[i+1:]
 			if got, err := ParseID(changed); changed != s && (err == nil || !got.IsZero()) {
-				t.Errorf("character %d changed to %c: %v, %v", i, c, got, err)
+				t.Errorf("ParseID with character %d changed to %c = %v, %v; want an error", i, c, got, err)
 			}
 		}
 		if got, err := ParseID(s[:i]); err == nil || !got.IsZero() {
-			t.Errorf("cut to %d characters: %v, %v", i, got, err)
+			t.Errorf("ParseID of the first %d characters = %v, %v; want an error", i, got, err)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestParseIDRefusesEveryWrongCharacter(t *testing.T) {
 func TestKeyFromRefuses(t *testing.T) {
 	want := namedIdentity(t, "a").Key()
 	if got, err := KeyFrom(want[:]); err != nil || got != want {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("KeyFrom = %v, %v; want %v", got, err, want)
 	}
 	for _, c := range []struct {
 		b    []byte
@@ -137,7 +137,7 @@ func TestModesPrintAndParse(t *testing.T) {
 	}
 	for _, m := range []Mode{0, 3, 255} {
 		if m.Valid() {
-			t.Errorf("%s is valid", m)
+			t.Errorf("%s.Valid() = true, want false", m)
 		}
 	}
 	if got := Mode(3).String(); got != "mode(3)" {

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-func TestIdentityInPEM(t *testing.T) {
+func TestIdentityPEMRoundTrip(t *testing.T) {
 	i := namedIdentity(t, "a")
 	data, err := i.MarshalPEM()
 	noError(t, err)
@@ -24,7 +24,7 @@ func TestIdentityInPEM(t *testing.T) {
 	}
 	again, err := got.MarshalPEM()
 	if err != nil || !bytes.Equal(again, data) {
-		t.Errorf("marshals as %q, %v", again, err)
+		t.Errorf("MarshalPEM after parsing = %q, %v; want the original PEM", again, err)
 	}
 }
 
@@ -49,12 +49,12 @@ func TestParseIdentityRefuses(t *testing.T) {
 	}
 }
 
-// public is a signer that shows whatever public key it was given.
-type public struct{ key crypto.PublicKey }
+// stubSigner is a crypto.Signer that returns an arbitrary public key and cannot sign.
+type stubSigner struct{ key crypto.PublicKey }
 
-func (p public) Public() crypto.PublicKey { return p.key }
+func (p stubSigner) Public() crypto.PublicKey { return p.key }
 
-func (public) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) { return nil, nil }
+func (stubSigner) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) { return nil, nil }
 
 func TestIdentityFromRefuses(t *testing.T) {
 	for _, c := range []struct {
@@ -66,15 +66,16 @@ func TestIdentityFromRefuses(t *testing.T) {
 		{ed25519.PublicKey(make([]byte, 31)), "identity: public key is 31 bytes long, expected 32"},
 		{ed25519.PublicKey(nil), "identity: public key is 0 bytes long, expected 32"},
 	} {
-		got, err := IdentityFrom(public{c.key})
+		got, err := IdentityFrom(stubSigner{c.key})
 		expectRejected(t, got, err, c.want)
 	}
 	got, err := NewIdentity(strings.NewReader("short"))
 	expectRejected(t, got, err, "generate identity key: unexpected EOF")
 }
 
-// A key in hardware seals as one in memory does, does not leave its place, and its failures leave nothing half made.
-func TestIdentityElsewhere(t *testing.T) {
+// An identity backed by an external signer, such as a hardware key, can sign but cannot be exported. If the signer fails, no
+// operation returns a partial result.
+func TestIdentityWithExternalSigner(t *testing.T) {
 	i := namedIdentity(t, "a")
 	elsewhere, err := IdentityFrom(struct{ crypto.Signer }{i.signer})
 	noError(t, err)
@@ -100,7 +101,7 @@ func TestIdentityElsewhere(t *testing.T) {
 	expectRejected(t, identitySignature, err, "sign g2g/register-identity/v1: no answer")
 }
 
-func TestIdentitySealsWithinItsBound(t *testing.T) {
+func TestSigningEnforcesMaxPayload(t *testing.T) {
 	i := namedIdentity(t, "a")
 	e, err := i.Seal(DomainContact, NetworkID{1}, make([]byte, MaxPayload))
 	noError(t, err)

@@ -18,6 +18,7 @@ import (
 	"time"
 )
 
+// leaf returns a certificate of the root with epoch 7, valid for 24 hours. Its key derives from label.
 func (nw testNetwork) leaf(t testing.TB, label string) *Leaf {
 	t.Helper()
 	leaf, err := MintLeaf(seededRandom(label), nw.root, nw.genesis.Network(), nw.rootChain, 7, testTime, 24*time.Hour)
@@ -25,7 +26,7 @@ func (nw testNetwork) leaf(t testing.TB, label string) *Leaf {
 	return leaf
 }
 
-// A draft is a certificate as an attacker would make it: every part at will.
+// A draft holds the parts of a certificate, so that a test can change any of them as an attacker would.
 type draft struct {
 	notBefore, notAfter time.Time
 	extensions          []pkix.Extension
@@ -33,7 +34,7 @@ type draft struct {
 	signer              crypto.Signer
 }
 
-// draftOf takes a leaf apart, with its private key, as if that had been stolen.
+// draftOf splits a certificate into its parts, including the private key, as if an attacker had stolen it.
 func draftOf(t testing.TB, leaf *Leaf) draft {
 	t.Helper()
 	cert, err := x509.ParseCertificate(leaf.Certificate.Certificate[0])
@@ -47,6 +48,7 @@ func draftOf(t testing.TB, leaf *Leaf) draft {
 	return d
 }
 
+// der signs the draft and returns the encoded certificate.
 func (d draft) der(t testing.TB) []byte {
 	t.Helper()
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: d.notBefore, NotAfter: d.notAfter, ExtraExtensions: d.extensions}
@@ -55,33 +57,34 @@ func (d draft) der(t testing.TB) []byte {
 	return der
 }
 
-// set replaces the value of one of the two extensions.
+// set returns a copy of d with a new value for extension n: 0 is the identity, and 1 is the chain.
 func (d draft) set(n int, value []byte) draft {
 	d.extensions = append([]pkix.Extension(nil), d.extensions...)
 	d.extensions[n].Value = value
 	return d
 }
 
-func TestLeafVerifies(t *testing.T) {
+func TestCertificateVerifies(t *testing.T) {
 	nw := newNetwork(t, "home")
 	leaf := nw.leaf(t, "leaf")
 	got, err := VerifyLeaf(testTime, leaf.Certificate.Certificate)
 	noError(t, err)
 	if got.Key != nw.root.Key() || got.ID != nw.root.ID() || got.Network != nw.genesis.Network() || got.Epoch != 7 || string(got.Chain) != string(nw.rootChain.Bytes()) ||
 		!got.NotBefore.Equal(testTime.Add(-time.Hour)) || !got.NotAfter.Equal(testTime.Add(24*time.Hour)) || got.Fingerprint() != hex.EncodeToString(got.Hash[:]) {
-		t.Errorf("claims %+v", got)
+		t.Errorf("got claims %+v, want those that the certificate was created with", got)
 	}
 	if got.Fingerprint() != leaf.Claims.Fingerprint() || got.Fingerprint() == nw.leaf(t, "another").Claims.Fingerprint() {
-		t.Error("the fingerprint does not name the leaf")
+		t.Error("the fingerprint changed in verification, or equals that of another certificate")
 	}
 	alone, err := MintLeaf(seededRandom("leaf"), nw.root, NetworkID{}, Chain{}, 0, testTime, time.Hour)
 	noError(t, err)
 	if got := alone.Claims; !got.Network.IsZero() || len(got.Chain) != 0 || got.Epoch != 0 {
-		t.Errorf("claims of a leaf without a network: %+v", got)
+		t.Errorf("certificate without a network: got claims %+v, want zero network, chain and epoch", got)
 	}
 }
 
-func TestLeafForItsWholeLife(t *testing.T) {
+// A certificate is accepted from NotBefore to NotAfter, with five minutes of tolerance for clock skew at both ends.
+func TestCertificateValidityPeriod(t *testing.T) {
 	nw := newNetwork(t, "home")
 	leaf := nw.leaf(t, "leaf").Certificate.Certificate
 	for _, c := range []struct {
@@ -105,21 +108,21 @@ func TestLeafForItsWholeLife(t *testing.T) {
 }
 
 func TestVerifyLeafRefuses(t *testing.T) {
-	const unsealed = "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed"
-	const unsigned = "invalid certificate: the certificate is not signed by its own key"
+	const badIdentitySignature = "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed"
+	const badSelfSignature = "invalid certificate: the certificate is not signed by its own key"
 	nw := newNetwork(t, "home")
 	leaf := nw.leaf(t, "leaf")
 	good := draftOf(t, leaf)
 	if _, err := VerifyLeaf(testTime, [][]byte{good.der(t)}); err != nil {
 		t.Fatal(err)
 	}
-	vouch, chain := good.extensions[0].Value, good.extensions[1].Value
+	identityExt, chain := good.extensions[0].Value, good.extensions[1].Value
 	longer, _ := nw.chainOfDepth(t, 2)
 	other := draftOf(t, nw.leaf(t, "another"))
-	stranger := namedIdentity(t, "stranger").Key()
-	onCurve, err := ecdsa.GenerateKey(elliptic.P256(), seededRandom("ecdsa"))
+	outsider := namedIdentity(t, "stranger").Key()
+	ecdsaKey, err := ecdsa.GenerateKey(elliptic.P256(), seededRandom("ecdsa"))
 	noError(t, err)
-	byRSA, err := rsa.GenerateKey(seededRandom("rsa"), 2048)
+	rsaKey, err := rsa.GenerateKey(seededRandom("rsa"), 2048)
 	noError(t, err)
 	with := func(change func(*draft)) []byte { d := good; change(&d); return d.der(t) }
 	der := leaf.Certificate.Certificate[0]
@@ -130,34 +133,34 @@ func TestVerifyLeafRefuses(t *testing.T) {
 		want string
 	}{
 		{"garbage", []byte("garbage"), "invalid certificate: " + garbage.Error()},
-		{"bytes behind it", append(der[:len(der):len(der)], 0), "invalid certificate: x509: trailing data"},
+		{"trailing bytes", append(der[:len(der):len(der)], 0), "invalid certificate: x509: trailing data"},
 		{"oversized", make([]byte, MaxLeaf+1), "certificate is too large: 8193 bytes (maximum 8192)"},
-		{"broken self-signature", flipBit(der, 8*len(der)-20), unsigned},
-		{"changed under the self-signature", flipBit(der, 8*20), unsigned},
-		{"signed by another key", with(func(d *draft) { d.signer = other.signer }), unsigned},
-		{"signed by a key of another kind", with(func(d *draft) { d.signer = onCurve }), unsigned},
-		{"an ECDSA key", with(func(d *draft) { d.signer, d.public = onCurve, onCurve.Public() }), "invalid certificate: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
-		{"an RSA key", with(func(d *draft) { d.signer, d.public = byRSA, byRSA.Public() }), "invalid certificate: unsupported key type *rsa.PublicKey, expected Ed25519"},
+		{"broken self-signature", flipBit(der, 8*len(der)-20), badSelfSignature},
+		{"changed after self-signing", flipBit(der, 8*20), badSelfSignature},
+		{"signed by another key", with(func(d *draft) { d.signer = other.signer }), badSelfSignature},
+		{"signed by a key of another kind", with(func(d *draft) { d.signer = ecdsaKey }), badSelfSignature},
+		{"an ECDSA key", with(func(d *draft) { d.signer, d.public = ecdsaKey, ecdsaKey.Public() }), "invalid certificate: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
+		{"an RSA key", with(func(d *draft) { d.signer, d.public = rsaKey, rsaKey.Public() }), "invalid certificate: unsupported key type *rsa.PublicKey, expected Ed25519"},
 		{"no extension", with(func(d *draft) { d.extensions = nil }), "invalid certificate: found 0 identity extensions, expected exactly one"},
 		{"no identity", with(func(d *draft) { d.extensions = d.extensions[1:] }), "invalid certificate: found 0 identity extensions, expected exactly one"},
 		{"no chain", with(func(d *draft) { d.extensions = d.extensions[:1] }), "invalid certificate: found 0 chain extensions, expected exactly one"},
 		{"two identities", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[0]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.1"`},
 		{"two chains", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[1]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.2"`},
-		{"unknown version", good.set(0, flipBit(vouch, 1)).der(t), "invalid certificate: identity extension: unsupported version 3, expected 1"},
+		{"unknown version", good.set(0, flipBit(identityExt, 1)).der(t), "invalid certificate: identity extension: unsupported version 3, expected 1"},
 		{"empty identity", good.set(0, nil).der(t), "invalid certificate: identity extension: truncated input: 0 bytes left, need 1"},
-		{"short identity", good.set(0, vouch[:len(vouch)-1]).der(t), "invalid certificate: identity extension: truncated input: 63 bytes left, need 64"},
-		{"bytes behind the identity", good.set(0, append(vouch[:len(vouch):len(vouch)], 0)).der(t), "invalid certificate: identity extension: unexpected trailing bytes"},
-		{"another identity's name", good.set(0, append(append([]byte{1}, stranger[:]...), vouch[33:]...)).der(t), unsealed},
-		{"another network", good.set(0, flipBit(vouch, 8*40)).der(t), unsealed},
-		{"another epoch", good.set(0, flipBit(vouch, 8*72)).der(t), unsealed},
-		{"broken identity seal", good.set(0, flipBit(vouch, 8*100)).der(t), unsealed},
-		{"S + L", good.set(0, append(vouch[:73:73], malleateSignature(vouch[73:])...)).der(t), unsealed},
-		{"another chain", good.set(1, longer.Bytes()).der(t), unsealed},
-		{"the chain taken out", good.set(1, nil).der(t), unsealed},
-		{"bytes behind the chain", good.set(1, append(chain[:len(chain):len(chain)], 0)).der(t), unsealed},
-		{"re-dated with the stolen leaf key", with(func(d *draft) { d.notAfter = testTime.AddDate(50, 0, 0) }), unsealed},
-		{"back-dated with the stolen leaf key", with(func(d *draft) { d.notBefore = testTime.AddDate(-1, 0, 0) }), unsealed},
-		{"the extensions on a key of the thief's", with(func(d *draft) { d.public, d.signer = other.public, other.signer }), unsealed},
+		{"short identity", good.set(0, identityExt[:len(identityExt)-1]).der(t), "invalid certificate: identity extension: truncated input: 63 bytes left, need 64"},
+		{"trailing bytes in the identity", good.set(0, append(identityExt[:len(identityExt):len(identityExt)], 0)).der(t), "invalid certificate: identity extension: unexpected trailing bytes"},
+		{"another identity's key", good.set(0, append(append([]byte{1}, outsider[:]...), identityExt[33:]...)).der(t), badIdentitySignature},
+		{"another network", good.set(0, flipBit(identityExt, 8*40)).der(t), badIdentitySignature},
+		{"another epoch", good.set(0, flipBit(identityExt, 8*72)).der(t), badIdentitySignature},
+		{"broken identity signature", good.set(0, flipBit(identityExt, 8*100)).der(t), badIdentitySignature},
+		{"malleated signature (S + L)", good.set(0, append(identityExt[:73:73], malleateSignature(identityExt[73:])...)).der(t), badIdentitySignature},
+		{"another chain", good.set(1, longer.Bytes()).der(t), badIdentitySignature},
+		{"empty chain", good.set(1, nil).der(t), badIdentitySignature},
+		{"trailing bytes in the chain", good.set(1, append(chain[:len(chain):len(chain)], 0)).der(t), badIdentitySignature},
+		{"extended with the stolen certificate key", with(func(d *draft) { d.notAfter = testTime.AddDate(50, 0, 0) }), badIdentitySignature},
+		{"backdated with the stolen certificate key", with(func(d *draft) { d.notBefore = testTime.AddDate(-1, 0, 0) }), badIdentitySignature},
+		{"extensions copied to the attacker's key", with(func(d *draft) { d.public, d.signer = other.public, other.signer }), badIdentitySignature},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := VerifyLeaf(testTime, [][]byte{c.der})
@@ -173,8 +176,9 @@ func TestVerifyLeafRefuses(t *testing.T) {
 	expectRejected(t, got, err, "peer presented 2 certificates, expected exactly one")
 }
 
-// An expired leaf is refused, and so is the same key dated anew: what libp2p's format lets pass.
-func TestStolenLeafKeyOutlivesNothing(t *testing.T) {
+// An expired certificate is refused, even if an attacker reissues it with its stolen key and new dates. libp2p's certificate
+// format would accept the reissued one.
+func TestStolenCertificateKeyCannotExtendValidity(t *testing.T) {
 	nw := newNetwork(t, "home")
 	leaf := nw.leaf(t, "leaf")
 	later := testTime.AddDate(0, 1, 0)
@@ -186,8 +190,8 @@ func TestStolenLeafKeyOutlivesNothing(t *testing.T) {
 	expectRejected(t, got, err, "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed")
 }
 
-// A weak identity vouches for nobody: anybody could seal a leaf of it.
-func TestLeafOfAWeakKeyIsRefused(t *testing.T) {
+// Anyone can forge signatures for a weak identity key, so its certificates must not verify.
+func TestCertificateOfWeakKeyIsRefused(t *testing.T) {
 	nw := newNetwork(t, "home")
 	d := draftOf(t, nw.leaf(t, "leaf"))
 	key := Key{1}
@@ -195,24 +199,24 @@ func TestLeafOfAWeakKeyIsRefused(t *testing.T) {
 	noError(t, err)
 	signature := forgeSignature(key, signedMessage(DomainLeaf, nw.genesis.Network(), leafPayload(spki, d.notBefore, d.notAfter, 7, d.extensions[1].Value)))
 	if signature == nil {
-		t.Fatal("the forgery failed, so nothing is shown")
+		t.Fatal("test setup: could not forge a signature for the weak key")
 	}
-	vouch := writer{leafVersion}
-	vouch.raw(key[:])
+	identityExt := writer{leafVersion}
+	identityExt.raw(key[:])
 	network := nw.genesis.Network()
-	vouch.raw(network[:])
-	vouch.u64(7)
-	vouch.raw(signature)
-	got, err := VerifyLeaf(testTime, [][]byte{d.set(0, vouch).der(t)})
+	identityExt.raw(network[:])
+	identityExt.u64(7)
+	identityExt.raw(signature)
+	got, err := VerifyLeaf(testTime, [][]byte{d.set(0, identityExt).der(t)})
 	expectRejected(t, got, err, "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed")
 }
 
-func TestLeafRefusesEveryChange(t *testing.T) {
+func TestCertificateRefusesBitFlips(t *testing.T) {
 	nw := newNetwork(t, "home")
 	der := nw.leaf(t, "leaf").Certificate.Certificate[0]
 	for bit := 0; bit < len(der)*8; bit++ {
 		if got, err := VerifyLeaf(testTime, [][]byte{flipBit(der, bit)}); err == nil || got.Key != (Key{}) {
-			t.Errorf("bit %d changed: accepted", bit)
+			t.Errorf("VerifyLeaf accepted the certificate with bit %d flipped", bit)
 		}
 	}
 }
@@ -230,23 +234,23 @@ func TestMintLeafRefuses(t *testing.T) {
 	expectRejected(t, leaf, err, "create certificate: certificate is too large: 8387 bytes (maximum 8192)")
 	leaf, err = mintLeaf(nw.root, public, private, network, nil, 1, testTime, testTime.AddDate(9000, 0, 0))
 	if err == nil || leaf != nil || !strings.HasPrefix(err.Error(), "create certificate: ") {
-		t.Errorf("a leaf until the year 11026: %v", err)
+		t.Errorf("certificate valid until the year 11026: got error %v, want a creation error and no certificate", err)
 	}
 }
 
-// The deepest chain fits into a leaf.
-func TestDeepestLeafFits(t *testing.T) {
+// A certificate with the longest possible chain uses at most half of MaxLeaf.
+func TestLongestChainFitsInCertificate(t *testing.T) {
 	nw := newNetwork(t, "home")
 	chain, last := nw.chainOfDepth(t, MaxDepth)
 	leaf, err := MintLeaf(seededRandom("leaf"), last, nw.genesis.Network(), chain, 1<<63+5, testTime, time.Hour)
 	noError(t, err)
 	if n := len(leaf.Certificate.Certificate[0]); n > MaxLeaf/2 || leaf.Claims.Epoch != 1<<63+5 {
-		t.Errorf("%d bytes, epoch %d", n, leaf.Claims.Epoch)
+		t.Errorf("got %d bytes and epoch %d, want at most %d bytes and epoch 1<<63+5", n, leaf.Claims.Epoch, MaxLeaf/2)
 	}
 }
 
-// The TLS stack takes the leaf, and its key by way of the signer that does not print.
-func TestLeafShakesHands(t *testing.T) {
+// crypto/tls accepts the certificate and its private key, which is wrapped in a signer that cannot be printed.
+func TestCertificateWorksInTLSHandshake(t *testing.T) {
 	nw := newNetwork(t, "home")
 	leaf := nw.leaf(t, "leaf")
 	here, there := net.Pipe()
@@ -264,7 +268,7 @@ func TestLeafShakesHands(t *testing.T) {
 	for _, c := range []*tls.Conn{server, client} {
 		got, err := VerifyLeaf(testTime, [][]byte{c.ConnectionState().PeerCertificates[0].Raw})
 		if err != nil || got.ID != nw.root.ID() {
-			t.Errorf("shook hands with %s, %v", got.ID, err)
+			t.Errorf("peer certificate: got ID %s, %v; want %s", got.ID, err, nw.root.ID())
 		}
 	}
 }

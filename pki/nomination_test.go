@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// nomination is one with every field set, by the test network's root.
+// nomination returns a nomination by the root with every field set.
 func (nw testNetwork) nomination(t testing.TB) Nomination {
 	t.Helper()
 	return Nomination{
@@ -20,7 +20,7 @@ func (nw testNetwork) nomination(t testing.TB) Nomination {
 	}
 }
 
-func TestNominationSealsAndOpens(t *testing.T) {
+func TestNominationRoundTrip(t *testing.T) {
 	nw := newNetwork(t, "home")
 	for _, n := range []Nomination{
 		nw.nomination(t),
@@ -40,6 +40,7 @@ func TestNominationSealsAndOpens(t *testing.T) {
 	}
 }
 
+// Check, Seal and OpenNomination all reject each invalid field.
 func TestNominationFields(t *testing.T) {
 	nw := newNetwork(t, "home")
 	const month = 30 * 24 * 3600
@@ -77,7 +78,7 @@ func TestNominationFields(t *testing.T) {
 		e, err := n.Seal(nw.root)
 		expectRejected(t, e, err, "sign nomination: "+c.want)
 		if len(n.Users) > MaxUsers || !n.Mode.Valid() {
-			continue // the parser has its own words for these
+			continue // the parser reports these with different messages
 		}
 		e, err = nw.root.Seal(DomainNomination, n.Network, n.payload())
 		noError(t, err)
@@ -89,7 +90,8 @@ func TestNominationFields(t *testing.T) {
 	noError(t, longest.Check())
 }
 
-func TestNominationIsItsNominatorsOnly(t *testing.T) {
+// Only the nominator can sign a nomination, and OpenNomination rejects wrong signatures and malformed payloads.
+func TestNominationRefusesWrongSignerAndMalformedPayload(t *testing.T) {
 	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
 	n, other := nw.nomination(t), namedIdentity(t, "other")
 	network := n.Network
@@ -108,8 +110,8 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 		b[i] = v
 		return b
 	}
-	names := 1 + 3*32 + 2 + 8 + 8 + 4 + 32 // where the label begins
-	count := len(payload) - 2*40 - 1
+	names := 1 + 3*32 + 2 + 8 + 8 + 4 + 32 // offset of the label
+	count := len(payload) - 2*40 - 1       // offset of the number of recorded uses, which take 40 bytes each
 	for _, c := range []struct {
 		e    Envelope
 		want string
@@ -137,7 +139,8 @@ func TestNominationIsItsNominatorsOnly(t *testing.T) {
 	}
 }
 
-func TestNominationChanges(t *testing.T) {
+// WithUse and Revoked increase the version and leave the original unchanged. Only the latest MaxUsers uses are listed.
+func TestNominationWithUseAndRevoked(t *testing.T) {
 	n := newNetwork(t, "home").nomination(t)
 	n.Uses, n.RevokedAt = 100, 0
 	before := n.payload()
@@ -147,15 +150,16 @@ func TestNominationChanges(t *testing.T) {
 		noError(t, used.Check())
 	}
 	if used.Used != 22 || used.Version != 25 || len(used.Users) != MaxUsers || used.Users[MaxUsers-1] != (TokenUse{ID{19}, testTime.Unix() + 19}) || used.Users[0].Joiner != (ID{4}) {
-		t.Errorf("after 20 uses: %v", used)
+		t.Errorf("after 20 more uses: got %v, want 22 uses, version 25 and the latest MaxUsers joiners", used)
 	}
 	revoked := n.Revoked(testTime)
 	if revoked.RevokedAt != testTime.Unix() || revoked.Version != 6 || revoked.Check() != nil {
-		t.Errorf("after its revocation: %v", revoked)
+		t.Errorf("after Revoked: got %v, want a valid nomination with version 6 and the revocation time", revoked)
 	}
+	// With spare capacity in Users, an append without a copy would share the backing array.
 	n.Users = append(make([]TokenUse, 0, 8), n.Users...)
 	a, b := n.WithUse(ID{1}, testTime), n.WithUse(ID{2}, testTime)
 	if a.Users[2].Joiner != (ID{1}) || b.Users[2].Joiner != (ID{2}) || !bytes.Equal(n.payload(), before) {
-		t.Error("one nomination wrote over another")
+		t.Error("WithUse modified the original nomination or another copy")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// traces are the ways in which a print-out could show a secret: any of them in part is too much.
+// traces returns the start of secret in each encoding in which it could leak into output.
 func traces(secret []byte) []string {
 	part := secret[:8]
 	return []string{
@@ -28,7 +28,7 @@ func traces(secret []byte) []string {
 	}
 }
 
-// prints are all the ways that a value finds its way to a screen or a log.
+// prints returns v as rendered by the fmt verbs, slog and encoding/json.
 func prints(v any) []string {
 	var out []string
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%x", "%X", "% x", "%q", "%d", "%o", "%b", "%t", "%U", "%c", "%20v", "%p"} {
@@ -91,8 +91,8 @@ func TestSecretsNeverPrint(t *testing.T) {
 	}
 }
 
-// The search above must be able to find something.
-func TestSecretsWouldBeFound(t *testing.T) {
+// This is the positive control for TestSecretsNeverPrint: its search finds a secret that is not redacted.
+func TestSecretSearchFindsUnredactedSecrets(t *testing.T) {
 	secret := seededRandom("seed")
 	var seed [seedSize]byte
 	_, _ = secret.Read(seed[:])
@@ -104,12 +104,12 @@ func TestSecretsWouldBeFound(t *testing.T) {
 			}
 		}
 		if !hit {
-			t.Errorf("%T prints its bytes, and nothing was found", v)
+			t.Errorf("the search missed the unredacted secret in %T", v)
 		}
 	}
 }
 
-func TestWhatPrintsInstead(t *testing.T) {
+func TestSecretsPrintAsPublicIDs(t *testing.T) {
 	nw := newNetwork(t, "redaction")
 	token, err := NewToken(seededRandom("seed"), Client, testTime, nw.genesis.Network(), nw.root.ID(), nil)
 	noError(t, err)

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// evict is the ruling that the subject of a chain is out, but not what stands in the chains to keep.
+// evict returns a revocation record that evicts the subject of c and exempts the kept chains.
 func evict(by Key, c Chain, kept ...Chain) Ruling {
 	r := Ruling{Sealer: by, Node: c.Subject().ID(), Out: true, Version: 1}
 	for _, k := range kept {
@@ -23,15 +23,15 @@ func evict(by Key, c Chain, kept ...Chain) Ruling {
 	return r
 }
 
-// evictToken is the ruling that a token is out.
+// evictToken returns a revocation record that evicts a token and exempts the kept chains.
 func evictToken(by Key, id TokenID, kept ...Chain) Ruling {
 	r := evict(by, Chain{}, kept...)
 	r.Node, r.Token = ID{}, id
 	return r
 }
 
-// below admits a node by a token of its own.
-func below(t testing.TB, above Chain, nominator *Identity, name string) (Chain, *Identity) {
+// admitChild admits a new node with its own token, and returns the node's chain and identity.
+func admitChild(t testing.TB, above Chain, nominator *Identity, name string) (Chain, *Identity) {
 	t.Helper()
 	i := namedIdentity(t, name)
 	c, err := above.Admit(nominator, i.Key(), Nomination{Mode: Server, MayNominate: true, TokenKey: namedIdentity(t, name+" token").Key()}, testTime)
@@ -39,42 +39,43 @@ func below(t testing.TB, above Chain, nominator *Identity, name string) (Chain, 
 	return c, i
 }
 
-// The founder key admitted a, a admitted b and its sister, b admitted c. Whoever is not above what it names changes nothing.
-func TestOnlyWhoStandsAboveEvicts(t *testing.T) {
+// A revocation record takes effect only if an ancestor of its subject signed it. The founder key admitted a, a admitted b
+// and sister, b admitted c, and sister admitted niece.
+func TestOnlyAncestorsCanEvict(t *testing.T) {
 	nw := newNetwork(t, "home")
 	f, a := nw.founder.Key(), nw.rootChain
-	b, bKey := below(t, a, nw.root, "b")
-	sister, sisterKey := below(t, a, nw.root, "sister")
-	c, _ := below(t, b, bKey, "c")
-	niece, _ := below(t, sister, sisterKey, "niece")
+	b, bKey := admitChild(t, a, nw.root, "b")
+	sister, sisterKey := admitChild(t, a, nw.root, "sister")
+	c, _ := admitChild(t, b, bKey, "c")
+	niece, _ := admitChild(t, sister, sisterKey, "niece")
 	short := func(c Chain) string { return c.Subject().ID().Short() }
 	above := func(c Chain) string { return "its ancestor " + short(c) + " was evicted by " }
 	token := c.last().Token
 	for _, x := range []struct {
 		what    string
 		rulings []Ruling
-		a, b, c string // why each is out; empty for a member
+		a, b, c string // the expected error for each node; empty if it remains a member
 	}{
-		{"nobody ruled", nil, "", "", ""},
+		{"no records", nil, "", "", ""},
 		{"the founder key evicts a", []Ruling{evict(f, a)}, "evicted by the founder key", above(a) + "the founder key", above(a) + "the founder key"},
 		{"a evicts b", []Ruling{evict(a.Subject(), b)}, "", "evicted by " + short(a), above(b) + short(a)},
-		{"a evicts c over the head of b", []Ruling{evict(a.Subject(), c)}, "", "", "evicted by " + short(a)},
+		{"a evicts its grandchild c", []Ruling{evict(a.Subject(), c)}, "", "", "evicted by " + short(a)},
 		{"b evicts c", []Ruling{evict(b.Subject(), c)}, "", "", "evicted by " + short(b)},
-		{"a withdrew it", []Ruling{{Sealer: a.Subject(), Node: b.Subject().ID(), Version: 2}}, "", "", ""},
-		{"upwards", []Ruling{evict(c.Subject(), b), evict(c.Subject(), a), evict(b.Subject(), a)}, "", "", ""},
-		{"the founder key", []Ruling{{Sealer: a.Subject(), Node: f.ID(), Out: true, Version: 1}}, "", "", ""},
-		{"sideways", []Ruling{evict(sister.Subject(), b), evict(sister.Subject(), c), evict(niece.Subject(), c)}, "", "", ""},
-		{"itself", []Ruling{evict(a.Subject(), a), evict(b.Subject(), b), evict(c.Subject(), c)}, "", "", ""},
-		{"a stranger", []Ruling{evict(namedIdentity(t, "stranger").Key(), a), evict(Key{}, b)}, "", "", ""},
-		{"a and b each other", []Ruling{evict(a.Subject(), b), evict(b.Subject(), a)}, "", "evicted by " + short(a), above(b) + short(a)},
-		{"b, which is out, evicts c", []Ruling{evict(a.Subject(), b, c), evict(b.Subject(), c)}, "", "evicted by " + short(a), ""},
+		{"a withdrew its eviction of b", []Ruling{{Sealer: a.Subject(), Node: b.Subject().ID(), Version: 2}}, "", "", ""},
+		{"descendants evict ancestors", []Ruling{evict(c.Subject(), b), evict(c.Subject(), a), evict(b.Subject(), a)}, "", "", ""},
+		{"a evicts the founder key", []Ruling{{Sealer: a.Subject(), Node: f.ID(), Out: true, Version: 1}}, "", "", ""},
+		{"evictions from another branch", []Ruling{evict(sister.Subject(), b), evict(sister.Subject(), c), evict(niece.Subject(), c)}, "", "", ""},
+		{"nodes evict themselves", []Ruling{evict(a.Subject(), a), evict(b.Subject(), b), evict(c.Subject(), c)}, "", "", ""},
+		{"evictions by non-members", []Ruling{evict(namedIdentity(t, "stranger").Key(), a), evict(Key{}, b)}, "", "", ""},
+		{"a and b evict each other", []Ruling{evict(a.Subject(), b), evict(b.Subject(), a)}, "", "evicted by " + short(a), above(b) + short(a)},
+		{"the evicted b evicts c", []Ruling{evict(a.Subject(), b, c), evict(b.Subject(), c)}, "", "evicted by " + short(a), ""},
 		{"the founder key lets b stay, which a evicted", []Ruling{evict(a.Subject(), b), evict(f, b, b)}, "", "", ""},
 		{"a lets b stay, which the founder key evicted", []Ruling{evict(f, b), evict(a.Subject(), b, b)},
 			"", "evicted by the founder key", above(b) + "the founder key"},
-		{"c's token, by its maker", []Ruling{evictToken(b.Subject(), token)}, "", "", fmt.Sprintf("its token %s was evicted by %s", token, short(b))},
-		{"c's token, from above", []Ruling{evictToken(f, token)}, "", "", fmt.Sprintf("its token %s was evicted by the founder key", token)},
+		{"c's token, by its issuer", []Ruling{evictToken(b.Subject(), token)}, "", "", fmt.Sprintf("its token %s was evicted by %s", token, short(b))},
+		{"c's token, by the founder key", []Ruling{evictToken(f, token)}, "", "", fmt.Sprintf("its token %s was evicted by the founder key", token)},
 		{"c's token, by others", []Ruling{evictToken(c.Subject(), token), evictToken(sister.Subject(), token)}, "", "", ""},
-		{"b's token, by its maker", []Ruling{evictToken(a.Subject(), b.last().Token)},
+		{"b's token, by its issuer", []Ruling{evictToken(a.Subject(), b.last().Token)},
 			"", fmt.Sprintf("its token %s was evicted by %s", b.last().Token, short(a)),
 			fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by %s", short(b), b.last().Token, short(a))},
 		{"c is kept, its token is not", []Ruling{evict(f, c, c), evictToken(f, token)},
@@ -86,16 +87,16 @@ func TestOnlyWhoStandsAboveEvicts(t *testing.T) {
 			for i, want := range []string{x.a, x.b, x.c} {
 				ends, err := rulings.Judge([]Chain{a, b, c}[i])
 				if got := fmt.Sprint(err); got != want && (err != nil || want != "") || ends != 0 {
-					t.Errorf("%c is judged %q, ends at %d; want %q", 'a'+i, got, ends, want)
+					t.Errorf("node %c: got error %q and expiry %d, want error %q and no expiry", 'a'+i, got, ends, want)
 				}
 			}
 		})
 	}
 }
 
-func TestEvictionSaysWhy(t *testing.T) {
+func TestEvictionErrorStatesReason(t *testing.T) {
 	nw := newNetwork(t, "home")
-	b, _ := below(t, nw.rootChain, nw.root, "b")
+	b, _ := admitChild(t, nw.rootChain, nw.root, "b")
 	r := evict(nw.founder.Key(), nw.rootChain)
 	r.Name, r.Reason = "node-a", "laptop stolen"
 	leaf, err := MintLeaf(seededRandom("leaf"), namedIdentity(t, "b"), nw.genesis.Network(), b, 1, testTime, time.Hour)
@@ -104,23 +105,25 @@ func TestEvictionSaysWhy(t *testing.T) {
 	expectRejected(t, member, err, "not a member of this network: its ancestor node-a was evicted by the founder key: laptop stolen")
 	var e *Eviction
 	if !errors.Is(err, ErrStranger) || !errors.As(err, &e) || !e.Founder || e.Ruling.Node != nw.root.ID() {
-		t.Errorf("it says %+v", e)
+		t.Errorf("got error %v with eviction %+v, want ErrStranger and the founder key's eviction of the root", err, e)
 	}
 	r.Node, r.Token, r.Name = ID{}, b.last().Token, "a label"
-	c, _ := below(t, b, namedIdentity(t, "b"), "c")
+	c, _ := admitChild(t, b, namedIdentity(t, "b"), "c")
 	_, err = NewRulings([]Ruling{r}).Judge(c)
 	expectRejected(t, nil, err, fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by the founder key: laptop stolen",
 		b.Subject().ID().Short(), r.Token))
 }
 
-// The founder key evicts b from a, b, c, d and keeps a chain.
+// In the chain a, b, c, d, the founder key evicts b and exempts (keeps) various chains. Each case lists the remaining
+// members, where + stands for c with a backdated admission.
 func TestKeptChains(t *testing.T) {
 	nw := newNetwork(t, "home")
-	b, bKey := below(t, nw.rootChain, nw.root, "b")
-	c, cKey := below(t, b, bKey, "c")
-	d, _ := below(t, c, cKey, "d")
-	// Whoever has b's key dates another link for c back. It is as good as the first, but for the ruling.
-	dated, err := b.Admit(bKey, c.Subject(), Nomination{Mode: Server, MayNominate: true}, testTime.Add(-time.Hour))
+	b, bKey := admitChild(t, nw.rootChain, nw.root, "b")
+	c, cKey := admitChild(t, b, bKey, "c")
+	d, _ := admitChild(t, c, cKey, "d")
+	// An attacker with b's key backdates a second admission of c. Only the list of kept chains distinguishes it from the
+	// first.
+	backdated, err := b.Admit(bKey, c.Subject(), Nomination{Mode: Server, MayNominate: true}, testTime.Add(-time.Hour))
 	noError(t, err)
 	f := nw.founder.Key()
 	for _, x := range []struct {
@@ -128,21 +131,21 @@ func TestKeptChains(t *testing.T) {
 		rulings []Ruling
 		members string
 	}{
-		{"none", []Ruling{evict(f, b)}, "a"},
-		{"its own", []Ruling{evict(f, b, b)}, "abcd+"},
-		{"its own, and it speaks", []Ruling{evict(f, b, b), evict(b.Subject(), c)}, "ab"},
-		{"that of c", []Ruling{evict(f, b, c)}, "acd"},
-		{"that of c, and b speaks no more", []Ruling{evict(f, b, c), evict(b.Subject(), c), evict(b.Subject(), d)}, "acd"},
-		{"that of c, which speaks", []Ruling{evict(f, b, c), evict(c.Subject(), d)}, "ac"},
-		{"that of d", []Ruling{evict(f, b, d)}, "ad"},
-		{"that of d, and c, which is out, too, speaks no more", []Ruling{evict(f, b, d), evict(c.Subject(), d)}, "ad"},
-		{"those of c and d, and c speaks", []Ruling{evict(f, b, d, c), evict(c.Subject(), d)}, "ac"},
-		{"the dated one of c", []Ruling{evict(f, b, dated)}, "a+"},
-		{"that of a, which says nothing of b", []Ruling{evict(f, b, nw.rootChain)}, "a"},
+		{"keeps nothing", []Ruling{evict(f, b)}, "a"},
+		{"keeps b", []Ruling{evict(f, b, b)}, "abcd+"},
+		{"keeps b, which evicts c", []Ruling{evict(f, b, b), evict(b.Subject(), c)}, "ab"},
+		{"keeps c", []Ruling{evict(f, b, c)}, "acd"},
+		{"keeps c, and b's records are ignored", []Ruling{evict(f, b, c), evict(b.Subject(), c), evict(b.Subject(), d)}, "acd"},
+		{"keeps c, which evicts d", []Ruling{evict(f, b, c), evict(c.Subject(), d)}, "ac"},
+		{"keeps d", []Ruling{evict(f, b, d)}, "ad"},
+		{"keeps d, and the evicted c's record is ignored", []Ruling{evict(f, b, d), evict(c.Subject(), d)}, "ad"},
+		{"keeps c and d, and c evicts d", []Ruling{evict(f, b, d, c), evict(c.Subject(), d)}, "ac"},
+		{"keeps the backdated chain of c", []Ruling{evict(f, b, backdated)}, "a+"},
+		{"keeps a, which does not exempt b", []Ruling{evict(f, b, nw.rootChain)}, "a"},
 	} {
 		t.Run(x.what, func(t *testing.T) {
 			rulings, members := NewRulings(x.rulings), ""
-			for i, chain := range []Chain{nw.rootChain, b, c, d, dated} {
+			for i, chain := range []Chain{nw.rootChain, b, c, d, backdated} {
 				if _, err := rulings.Judge(chain); err == nil {
 					members += "abcd+"[i : i+1]
 				}
@@ -154,27 +157,29 @@ func TestKeptChains(t *testing.T) {
 	}
 }
 
-// A said is a ruling on a chain in the words of a model: its links count from 1, speaker 0 is the founder key.
-type said struct {
-	by, on int
-	token  bool  // it names the token of the link, not its subject
-	keeps  []int // links down to which the chain stays
+// A modelRecord is a revocation record in the reference model. Links are numbered from 1, and 0 is the founder key.
+type modelRecord struct {
+	by, on int   // the signer and the subject
+	token  bool  // the record names the link's token instead of its node
+	keeps  []int // the last links of the chains that the record exempts
 }
 
-// A told is a chain with all that was said on it.
-type told struct {
+// A modelChain is a chain and all revocation records about it.
+type modelChain struct {
 	chain Chain
-	by    int // the link of a standing token, 0 for none: it does not speak, and the link below is by the same token
-	all   []said
+	by    int // the link of a standing token, or 0; it cannot sign records, and the next link has the same token
+	all   []modelRecord
 }
 
-func (m told) names(s said, link int) bool {
+// names reports whether s applies to the given link.
+func (m modelChain) names(s modelRecord, link int) bool {
 	return s.on == link || s.token && m.by > 0 && s.on == m.by && link == m.by+1
 }
 
-// out is the rule of Rulings said again: the subject of link n is out if, of those who rule on a link down to n, the uppermost keeps no link from
-// there to n. Only members rule.
-func (m told) out(n int) bool {
+// out is the reference implementation of Rulings. The subject of link n is evicted if, for some link up to n, the highest
+// ancestor with a record about that link exempts no chain that ends between it and n. Records of evicted signers are
+// ignored.
+func (m modelChain) out(n int) bool {
 	for link := 1; link <= n; link++ {
 		for by := range link {
 			if by > 0 && (by == m.by || m.out(by)) {
@@ -198,17 +203,17 @@ func (m told) out(n int) bool {
 	return false
 }
 
-// rulings are what was said, as Judge takes it.
-func (m told) rulings() *Rulings {
+// rulings converts the model's records to a Rulings.
+func (m modelChain) rulings() *Rulings {
 	list := make([]Ruling, len(m.all))
 	for i, s := range m.all {
-		speaker := m.chain.links[0].Nominator
+		signer := m.chain.links[0].Nominator
 		if s.by > 0 {
-			speaker = m.chain.Member(s.by - 1)
+			signer = m.chain.Member(s.by - 1)
 		}
-		list[i] = evict(speaker, m.chain.Until(s.on-1))
+		list[i] = evict(signer, m.chain.Until(s.on-1))
 		if s.token {
-			list[i] = evictToken(speaker, m.chain.links[s.on-1].token())
+			list[i] = evictToken(signer, m.chain.links[s.on-1].token())
 		}
 		for _, k := range s.keeps {
 			list[i].Kept = append(list[i].Kept, m.chain.Until(k-1).Pin())
@@ -217,14 +222,14 @@ func (m told) rulings() *Rulings {
 	return NewRulings(list)
 }
 
-// agrees compares Judge with the model for every subject of the chain.
-func (m told) agrees(t *testing.T) (members int) {
+// agrees compares Judge with the model for every link, and returns the number of links that are still members.
+func (m modelChain) agrees(t *testing.T) (members int) {
 	t.Helper()
 	rulings := m.rulings()
 	for n := 1; n <= m.chain.Depth(); n++ {
 		_, err := rulings.Judge(m.chain.Until(n - 1))
 		if out := m.out(n); (err != nil) != out {
-			t.Fatalf("of %+v link %d is out: %t; judged: %v", m.all, n, out, err)
+			t.Fatalf("records %+v, link %d: the model has evicted = %t, but Judge returned %v", m.all, n, out, err)
 		}
 		if err == nil {
 			members++
@@ -233,15 +238,17 @@ func (m told) agrees(t *testing.T) (members int) {
 	return members
 }
 
-// babble is what everybody may say on everything.
-func babble(r *rand.Rand, depth, standing int) (all []said) {
+// randomRecords returns random records by any signer about any link, whether or not the signer has authority.
+func randomRecords(r *rand.Rand, depth, standing int) (all []modelRecord) {
 	for by := range depth + 1 {
 		for on := 1; on <= depth; on++ {
 			for _, token := range []bool{false, true} {
-				if r.IntN(4) > 0 || token && (on == 1 && standing != 1 || on == standing+1) { // the founder's own have no token; one is named once
+				// Roots have no token, and the link after a standing token shares that token, so neither gets a token
+				// record.
+				if r.IntN(4) > 0 || token && (on == 1 && standing != 1 || on == standing+1) {
 					continue
 				}
-				s := said{by: by, on: on, token: token}
+				s := modelRecord{by: by, on: on, token: token}
 				for k := 1; k <= depth; k++ {
 					if r.IntN(3) == 0 {
 						s.keeps = append(s.keeps, k)
@@ -254,84 +261,85 @@ func babble(r *rand.Rand, depth, standing int) (all []said) {
 	return all
 }
 
-func TestRulingsAgreeWithTheirRule(t *testing.T) {
+func TestRevocationsMatchReferenceModel(t *testing.T) {
 	testenv.Long(t)
 	nw := newNetwork(t, "home")
-	var chains []told
+	var chains []modelChain
 	for depth := 1; depth <= 5; depth++ {
 		line, _ := nw.chainOfDepth(t, depth)
-		chains = append(chains, told{chain: line}, told{chain: nw.pod(t, depth-1, Server), by: depth})
+		chains = append(chains, modelChain{chain: line}, modelChain{chain: nw.pod(t, depth-1, Server), by: depth})
 	}
 	members, outs := 0, 0
 	for seed := range uint64(4000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		m := chains[r.IntN(len(chains))]
-		m.all = babble(r, m.chain.Depth(), m.by)
+		m.all = randomRecords(r, m.chain.Depth(), m.by)
 		n := m.agrees(t)
 		members, outs = members+n, outs+m.chain.Depth()-n
 	}
 	if members < 1000 || outs < 1000 {
-		t.Errorf("%d members, %d out: too few of a kind to show anything", members, outs)
+		t.Errorf("got %d members and %d evicted nodes, want at least 1000 of each for a meaningful test", members, outs)
 	}
 }
 
-// In the chain of the founder key, a, b, c and d, b is a rogue.
-func TestOneRulingRepairs(t *testing.T) {
+// In the chain a, b, c, d, node b is compromised. One record by an ancestor of b undoes whatever evictions b has signed.
+func TestOneRevocationRecordUndoesRogueEvictions(t *testing.T) {
 	testenv.Long(t)
 	nw := newNetwork(t, "home")
 	const a, b, c, d = 1, 2, 3, 4
 	chain, _ := nw.chainOfDepth(t, d)
 
-	// c may be with the rogue: each of them says nothing on each of the chain, that it is out, or that it is and d stays.
-	t.Run("whatever those below it say", func(t *testing.T) {
+	// c may collude with b. For each of the four links, each of the two signs nothing, an eviction, or an eviction that
+	// exempts d.
+	t.Run("any records by b and c", func(t *testing.T) {
 		hurt := 0
 		for set := range 6561 { // 3 to the 8th
-			var all []said
+			var all []modelRecord
 			for _, by := range []int{b, c} {
 				for on := a; on <= d; on++ {
-					if word := set % 3; word > 0 {
-						all = append(all, said{by: by, on: on, keeps: []int{d}[:word-1]})
+					if choice := set % 3; choice > 0 {
+						all = append(all, modelRecord{by: by, on: on, keeps: []int{d}[:choice-1]})
 					}
 					set /= 3
 				}
 			}
-			if _, err := (told{chain: chain, all: all}).rulings().Judge(chain); err != nil {
+			if _, err := (modelChain{chain: chain, all: all}).rulings().Judge(chain); err != nil {
 				hurt++
 			}
 			for _, by := range []int{0, a} {
 				for _, victim := range []int{c, d} {
-					repaired := told{chain: chain, all: append(all[:len(all):len(all)], said{by: by, on: b, keeps: []int{victim}})}
+					repaired := modelChain{chain: chain, all: append(all[:len(all):len(all)], modelRecord{by: by, on: b, keeps: []int{victim}})}
 					if _, err := repaired.rulings().Judge(chain.Until(victim - 1)); err != nil {
-						t.Fatalf("%+v: link %d: %v", repaired.all, victim, err)
+						t.Fatalf("records %+v: link %d: got error %v, want a member", repaired.all, victim, err)
 					}
 				}
 			}
 		}
 		if hurt < 3000 {
-			t.Errorf("d was out %d times: too few to show anything", hurt)
+			t.Errorf("d was evicted in %d cases before the repair, want at least 3000 for a meaningful test", hurt)
 		}
 	})
 
-	// Evicted with all others kept, the rogue has said nothing.
-	t.Run("whatever else is said", func(t *testing.T) {
+	// Once b is evicted and its descendants are exempted, the result is as if b had signed nothing.
+	t.Run("random records by all signers", func(t *testing.T) {
 		for seed := range uint64(3000) {
-			all := babble(rand.New(rand.NewPCG(seed, 0)), d, 0)
-			others := slices.DeleteFunc(slices.Clone(all), func(s said) bool { return s.by == b || s.on == b })
-			repaired := slices.DeleteFunc(slices.Clone(all), func(s said) bool { return s.by == 0 && s.on == b })
-			repaired = append(repaired, said{by: 0, on: b, keeps: []int{c}})
-			without, with := told{chain: chain, all: others}.rulings(), told{chain: chain, all: repaired}.rulings()
+			all := randomRecords(rand.New(rand.NewPCG(seed, 0)), d, 0)
+			others := slices.DeleteFunc(slices.Clone(all), func(s modelRecord) bool { return s.by == b || s.on == b })
+			repaired := slices.DeleteFunc(slices.Clone(all), func(s modelRecord) bool { return s.by == 0 && s.on == b })
+			repaired = append(repaired, modelRecord{by: 0, on: b, keeps: []int{c}})
+			without, with := modelChain{chain: chain, all: others}.rulings(), modelChain{chain: chain, all: repaired}.rulings()
 			for _, n := range []int{c, d} {
 				_, want := without.Judge(chain.Until(n - 1))
 				_, got := with.Judge(chain.Until(n - 1))
 				if (got == nil) != (want == nil) {
-					t.Fatalf("%+v: link %d: %v; had b said nothing: %v", all, n, got, want)
+					t.Fatalf("records %+v: link %d: got error %v, but %v without b's records", all, n, got, want)
 				}
 			}
 		}
 	})
 }
 
-// fullRuling has every field.
+// fullRuling returns a revocation record for a token, with the optional fields set.
 func (nw testNetwork) fullRuling() Ruling {
 	return Ruling{
 		Sealer: nw.root.Key(), Token: TokenID{1, 2, 3}, Out: true, Version: 7, Mode: Client, Joins: testTime.Unix(),
@@ -339,7 +347,7 @@ func (nw testNetwork) fullRuling() Ruling {
 	}
 }
 
-func TestRulingsSealAndOpen(t *testing.T) {
+func TestRevocationRecordRoundTrip(t *testing.T) {
 	nw := newNetwork(t, "home")
 	network := nw.genesis.Network()
 	largest := nw.fullRuling()
@@ -355,7 +363,7 @@ func TestRulingsSealAndOpen(t *testing.T) {
 	}
 }
 
-func TestRulingRefusesEveryChange(t *testing.T) {
+func TestRevocationRecordRefusesTampering(t *testing.T) {
 	nw := newNetwork(t, "home")
 	network := nw.genesis.Network()
 	e, err := nw.fullRuling().Seal(nw.root, network)
@@ -366,7 +374,7 @@ func TestRulingRefusesEveryChange(t *testing.T) {
 	}
 	for n := range e.Payload {
 		if got, err := ParseRuling(e.Payload[:n]); err == nil || !reflect.ValueOf(got).IsZero() {
-			t.Errorf("cut to %d bytes: %+v, %v", n, got, err)
+			t.Errorf("ParseRuling of the first %d bytes = %+v, %v; want an error", n, got, err)
 		}
 	}
 	got, err := ParseRuling(append(e.Payload[:len(e.Payload):len(e.Payload)], 0))
@@ -379,7 +387,7 @@ func TestRulingRefusesEveryChange(t *testing.T) {
 	expectRejected(t, got, err, "parse revocation record: invalid signature")
 }
 
-func TestRulingRefuses(t *testing.T) {
+func TestRevocationRecordRefusesInvalidFields(t *testing.T) {
 	nw := newNetwork(t, "home")
 	unprinted := func(name, reason string) string {
 		return fmt.Sprintf("name %q or reason %q contains non-printable characters", name, reason)
@@ -417,7 +425,7 @@ func TestRulingRefuses(t *testing.T) {
 	r.Kept, r.Node = nil, ID{1}
 	expectRejected(t, nil, r.Check(), "the subject must be exactly one node or one token")
 
-	good := nw.fullRuling().Payload() // version, 8 bytes, length, 8 bytes of token, out
+	good := nw.fullRuling().Payload() // format version, 8 bytes of Version, subject length, 8 bytes of token ID, Out flag
 	for _, c := range []struct {
 		payload []byte
 		want    string
@@ -433,31 +441,31 @@ func TestRulingRefuses(t *testing.T) {
 	}
 }
 
-// A ruling keeps nothing of the buffer that it came in.
-func TestRulingKeepsNothingOfItsInput(t *testing.T) {
+// A parsed record must not change when the caller reuses the input buffer.
+func TestRevocationRecordDoesNotAliasInput(t *testing.T) {
 	nw := newNetwork(t, "home")
 	payload := nw.fullRuling().Payload()
 	got, err := ParseRuling(payload)
 	noError(t, err)
 	clear(payload)
 	if !bytes.Equal(got.Payload(), nw.fullRuling().Payload()) {
-		t.Error("the ruling changed with its input")
+		t.Error("the parsed record changed with its input buffer")
 	}
 }
 
-// A sealer's next ruling has a higher version, even if its clock went back.
-func TestNextRuling(t *testing.T) {
+// A signer's next record has a higher version, even if its clock went back.
+func TestNextRevocationVersionIncreases(t *testing.T) {
 	r := Ruling{Version: uint64(testTime.UnixMilli())}
 	for _, c := range []struct {
 		now  time.Time
 		want uint64
 	}{{testTime, r.Version + 1}, {testTime.Add(-time.Hour), r.Version + 1}, {time.Time{}, r.Version + 1}, {testTime.Add(time.Second), r.Version + 1000}} {
 		if got := r.Next(c.now); got != c.want {
-			t.Errorf("at %s version %d follows, want %d", c.now, got, c.want)
+			t.Errorf("Next(%s) = %d, want %d", c.now, got, c.want)
 		}
 	}
 	if got := (Ruling{}).Next(time.Unix(-1, 0)); got != 1 {
-		t.Errorf("the first version is %d before 1970", got)
+		t.Errorf("first version with a clock before 1970 = %d, want 1", got)
 	}
 }
 
@@ -467,9 +475,10 @@ func TestKeepsExpiryEncoding(t *testing.T) {
 	plain := Ruling{Token: r.Token, Out: true, Version: 1, Kept: append(make([]ChainPin, MaxKept-1), ChainPin([]byte("g2g/keeps-expiry")))}
 	got, err := ParseRuling(r.Payload())
 	if err != nil || !reflect.DeepEqual(got, r) || !reflect.DeepEqual(r.Payload(), plain.Payload()) {
-		t.Errorf("%v, %+v", err, got)
+		t.Errorf("ParseRuling: got error %v and %+v, want the original record, with KeepsExpiry encoded as a kept entry",
+			err, got)
 	}
 	if r.Kept = plain.Kept; r.Check() == nil {
-		t.Error("no room for the marker")
+		t.Error("Check accepted MaxKept entries, which leaves no space for the KeepsExpiry marker")
 	}
 }

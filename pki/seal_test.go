@@ -11,20 +11,21 @@ var domains = []Domain{
 	DomainGenesis, DomainAdmission, DomainLeaf, DomainNomination, DomainContact, DomainRegisterToken, DomainRegisterIdentity,
 }
 
-func TestSealFitsOneDomainOnly(t *testing.T) {
+func TestSignatureVerifiesInOneDomainOnly(t *testing.T) {
 	i := namedIdentity(t, "a")
 	for _, made := range domains {
 		e, err := i.Seal(made, NetworkID{1}, []byte("payload"))
 		noError(t, err)
 		for _, used := range domains {
 			if err := e.Verify(used, NetworkID{1}); (err == nil) != (made == used) || err != nil && !errors.Is(err, ErrSeal) {
-				t.Errorf("made for %s, verified for %s: %v", made, used, err)
+				t.Errorf("signed for %s, verified for %s: got error %v, want ErrSeal exactly if the domains differ",
+					made, used, err)
 			}
 		}
 	}
 }
 
-func TestSealFitsNothingElse(t *testing.T) {
+func TestSignatureRefusesTampering(t *testing.T) {
 	i := namedIdentity(t, "a")
 	payload, network := []byte("payload"), NetworkID{1}
 	good, err := i.Seal(DomainContact, network, payload)
@@ -33,44 +34,44 @@ func TestSealFitsNothingElse(t *testing.T) {
 	key := i.Key()
 	with := func(signature []byte) Envelope { return Envelope{Key: key, Payload: payload, Seal: signature} }
 	for name, e := range map[string]Envelope{
-		"another key":     {Key: namedIdentity(t, "b").Key(), Payload: payload, Seal: good.Seal},
-		"no key":          {Payload: payload, Seal: good.Seal},
-		"longer payload":  {Key: key, Payload: append(payload[:7:7], 0), Seal: good.Seal},
-		"shorter payload": {Key: key, Payload: payload[:6], Seal: good.Seal},
-		"no payload":      {Key: key, Seal: good.Seal},
-		"no seal":         with(nil),
-		"short seal":      with(good.Seal[:63]),
-		"long seal":       with(append(good.Seal[:64:64], 0)),
-		"zero seal":       with(make([]byte, 64)),
-		"S + L":           with(malleateSignature(good.Seal)),
+		"another key":       {Key: namedIdentity(t, "b").Key(), Payload: payload, Seal: good.Seal},
+		"no key":            {Payload: payload, Seal: good.Seal},
+		"longer payload":    {Key: key, Payload: append(payload[:7:7], 0), Seal: good.Seal},
+		"shorter payload":   {Key: key, Payload: payload[:6], Seal: good.Seal},
+		"no payload":        {Key: key, Seal: good.Seal},
+		"no signature":      with(nil),
+		"short signature":   with(good.Seal[:63]),
+		"long signature":    with(append(good.Seal[:64:64], 0)),
+		"zero signature":    with(make([]byte, 64)),
+		"malleated (S + L)": with(malleateSignature(good.Seal)),
 	} {
 		if err := e.Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want ErrSeal", name, err)
 		}
 	}
 	for bit := range SealSize * 8 {
 		if err := with(flipBit(good.Seal, bit)).Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
-			t.Errorf("bit %d of the seal changed: %v", bit, err)
+			t.Errorf("signature bit %d flipped: got error %v, want ErrSeal", bit, err)
 		}
 	}
 	for _, other := range []NetworkID{{}, {2}, {0: 1, 31: 1}} {
 		if err := good.Verify(DomainContact, other); !errors.Is(err, ErrSeal) {
-			t.Errorf("in network %s: %v", other, err)
+			t.Errorf("in network %s: got error %v, want ErrSeal", other, err)
 		}
 	}
 	over := Envelope{Key: key, Payload: make([]byte, MaxPayload+1), Seal: good.Seal}
 	expectRejected(t, nil, over.Verify(DomainContact, network), "payload is too large: 6145 bytes (maximum 6144)")
 }
 
-// Lengths stand in front of the fields, so that no byte can pass from one to the next.
-func TestSealedMessageIsUnambiguous(t *testing.T) {
+// Fields are length-prefixed, so different inputs never produce the same signed message.
+func TestSignedMessageIsUnambiguous(t *testing.T) {
 	seen := map[string]string{}
 	for _, d := range []Domain{"", "a", "ab", "b", "a\x00"} {
 		for _, payload := range []string{"", "a", "b", "ab", "\x00", "\x00\x00"} {
 			for _, network := range []NetworkID{{}, {'a'}, {'b'}, {31: 'a'}} {
 				message, what := string(signedMessage(d, network, []byte(payload))), string(d)+"|"+payload+"|"+network.String()
 				if other, ok := seen[message]; ok {
-					t.Errorf("%q and %q are one message", what, other)
+					t.Errorf("%q and %q produce the same signed message", what, other)
 				}
 				seen[message] = what
 			}
@@ -78,8 +79,9 @@ func TestSealedMessageIsUnambiguous(t *testing.T) {
 	}
 }
 
-// For a key of small order anybody can make a seal: that the standard library takes one is shown first.
-func TestSealOfAWeakKeyNeverFits(t *testing.T) {
+// Anyone can forge a signature for a small-order key. The test finds forgeries that crypto/ed25519 accepts, and checks that
+// Verify rejects them.
+func TestSignatureOfWeakKeyIsRefused(t *testing.T) {
 	message := signedMessage(DomainContact, NetworkID{1}, []byte("payload"))
 	forgeries := 0
 	for _, y := range smallOrder {
@@ -95,10 +97,10 @@ func TestSealOfAWeakKeyNeverFits(t *testing.T) {
 		}
 	}
 	if forgeries < 8 {
-		t.Errorf("%d forgeries were made, which is too few to show anything", forgeries)
+		t.Errorf("test setup: forged %d signatures, want at least 8", forgeries)
 	}
 	if namedIdentity(t, "a").Key().weak() {
-		t.Error("an honest key is called weak")
+		t.Error("weak() = true for a normally generated key")
 	}
 }
 
@@ -111,13 +113,13 @@ func TestEnvelopeParses(t *testing.T) {
 		noError(t, err)
 		noError(t, got.Verify(DomainContact, NetworkID{1}))
 		if !bytes.Equal(got.AppendBinary(nil), b) {
-			t.Errorf("a payload of %d bytes does not encode back", n)
+			t.Errorf("an envelope with a payload of %d bytes changed in a round trip", n)
 		}
 	}
 }
 
-// What was verified cannot change with the buffer that it came in.
-func TestEnvelopeKeepsNothingOfItsInput(t *testing.T) {
+// A parsed envelope must not change when the caller reuses the input buffer.
+func TestEnvelopeDoesNotAliasInput(t *testing.T) {
 	e, err := namedIdentity(t, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
 	noError(t, err)
 	b := e.AppendBinary(nil)

@@ -9,7 +9,7 @@ func TestServiceNames(t *testing.T) {
 	longest := strings.Repeat("a", MaxServiceName)
 	for _, good := range []string{"Echo", "grpc.health.v1.Health", "a.b_2.C", "_a", "g2gs.Echo", longest} {
 		if err := CheckServiceName(good); err != nil {
-			t.Errorf("%q: %v", good, err)
+			t.Errorf("CheckServiceName(%q) = %v, want nil", good, err)
 		}
 	}
 	for bad, want := range map[string]string{
@@ -34,7 +34,7 @@ func TestHyphensInSelectors(t *testing.T) {
 	longest := "a-" + strings.Repeat("b", maxHyphenated-2)
 	for _, name := range []string{"redis-cache", "db-1.eu--west", "g2g-db", longest} {
 		if s, err := ParseSelector(name + "?zone=eu"); err != nil || s.Service != name || s.Tags["zone"] != "eu" {
-			t.Errorf("%q: %+v, %v", name, s, err)
+			t.Errorf("ParseSelector of %q with a tag = %+v, %v; want that service and zone=eu", name, s, err)
 		}
 		if CheckServiceName(name) == nil {
 			t.Errorf("%q is accepted as a gRPC service name", name)

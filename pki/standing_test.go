@@ -11,19 +11,20 @@ import (
 
 const day = 24 * time.Hour
 
-// standing is a token that admits for 90 days, made by the member at a depth of the line, or at 0 by the founder key.
+// standing returns a standing token that is valid for 90 days. Its issuer is the member at the given depth, or the founder
+// key if depth is 0.
 func (nw testNetwork) standing(t testing.TB, depth int, mode Mode, addresses ...string) Token {
 	t.Helper()
-	maker, above := nw.founder, Chain{}
+	issuer, above := nw.founder, Chain{}
 	if depth > 0 {
-		above, maker = nw.chainOfDepth(t, depth)
+		above, issuer = nw.chainOfDepth(t, depth)
 	}
-	token, _, err := NewStanding(seededRandom("standing"), maker, above, nw.genesis.Network(), mode, testTime, 90*day, "web", addresses)
+	token, _, err := NewStanding(seededRandom("standing"), issuer, above, nw.genesis.Network(), mode, testTime, 90*day, "web", addresses)
 	noError(t, err)
 	return token
 }
 
-// pod is the chain of a node that joined by such a token.
+// pod returns the chain of a node that joined with the token that standing returns.
 func (nw testNetwork) pod(t testing.TB, depth int, mode Mode) Chain {
 	t.Helper()
 	c, err := nw.standing(t, depth, mode).Admit(nw.genesis, namedIdentity(t, "pod").Key(), testTime)
@@ -31,6 +32,7 @@ func (nw testNetwork) pod(t testing.TB, depth int, mode Mode) Chain {
 	return c
 }
 
+// A standing token admits a node without its issuer's help. The membership outlasts the token by a third of its TTL.
 func TestStandingToken(t *testing.T) {
 	nw := newNetwork(t, "home")
 	token, ruling, err := NewStanding(seededRandom("standing"), nw.root, nw.rootChain, nw.genesis.Network(), Client, testTime, 90*day, "web", []string{"192.0.2.1:7402"})
@@ -41,7 +43,7 @@ func TestStandingToken(t *testing.T) {
 		Mode: Client, Joins: testTime.Add(90 * day).Unix(), Name: "web",
 	}
 	if fmt.Sprint(ruling) != fmt.Sprint(want) || !token.Standing() || token.Ends() != ends || token.NotAfter != want.Joins {
-		t.Errorf("%s, which ends at %d, is made known by %+v, want %+v", token, token.Ends(), ruling, want)
+		t.Errorf("token %s ends at %d and has record %+v, want %d and %+v", token, token.Ends(), ruling, ends, want)
 	}
 	pod := namedIdentity(t, "pod").Key()
 	token, err = ParseToken(token.Reveal())
@@ -53,21 +55,22 @@ func TestStandingToken(t *testing.T) {
 	id, ok := c.StandingToken()
 	if last := c.last(); last.Subject != pod || last.Mode != Client || last.MayNominate || last.Depth != 3 || last.IssuedAt != testTime.Unix()+3600 ||
 		last.Token != token.ID() || !ok || id != token.ID() {
-		t.Errorf("admitted by %v as %v", id, c.last())
+		t.Errorf("got standing token %v and last link %v, want the pod as a client at depth 3 with token %v",
+			id, c.last(), token.ID())
 	}
 	if c.Nominator() != nw.root.ID() || c.IssuedAt() != testTime.Unix()+3600 {
-		t.Errorf("admitted by %s at %d", c.Nominator(), c.IssuedAt())
+		t.Errorf("got nominator %s and issue time %d, want the root and the time of Admit", c.Nominator(), c.IssuedAt())
 	}
 	member, isMember := c.Place(pod.ID())
 	by, isToken := c.PlaceOfToken(token.ID())
 	if member != 2 || !isMember || by != 1 || !isToken {
-		t.Errorf("the member stands at %d, its token at %d", member, by)
+		t.Errorf("got the member at position %d and its token at %d, want 2 and 1", member, by)
 	}
 	if _, ok := c.Place(nw.founder.ID()); ok {
-		t.Error("the founder key stands in the chain as a member")
+		t.Error("Place found the founder key in the chain")
 	}
 	if id, ok := nw.rootChain.StandingToken(); ok {
-		t.Errorf("the first member joined by standing token %s", id)
+		t.Errorf("StandingToken of the root's chain = %s, want none", id)
 	}
 	leaf, err := MintLeaf(seededRandom("leaf"), namedIdentity(t, "pod"), nw.genesis.Network(), c, 1, testTime, time.Hour)
 	noError(t, err)
@@ -76,34 +79,35 @@ func TestStandingToken(t *testing.T) {
 	}
 }
 
-// released is the rule for chains of commit 43d13df, which knows no standing tokens. Each link is sealed by the subject of the link above, which is
-// in server mode and may nominate. The founder key seals the first. Depths count from 1 to at most 16. No subject stands in a chain twice.
-func released(links []Admission, g Genesis) bool {
+// verifiesWithoutStanding verifies a chain as a version without standing tokens does. The founder key signs the first link.
+// Each later link is signed by the previous link's subject, which must be in server mode and allowed to nominate. Depths run
+// from 1 to at most 16, and no subject appears twice.
+func verifiesWithoutStanding(links []Admission, g Genesis) bool {
 	above, may := g.Founder, true
-	var met []Key
+	var seen []Key
 	for i, a := range links {
-		if !may || a.Network != g.Network() || int(a.Depth) != i+1 || a.Nominator != above || slices.Contains(met, a.Subject) ||
+		if !may || a.Network != g.Network() || int(a.Depth) != i+1 || a.Nominator != above || slices.Contains(seen, a.Subject) ||
 			verifySignature(above, DomainAdmission, a.Network, a.payload(), a.signature) != nil {
 			return false
 		}
-		above, may, met = a.Subject, a.Mode == Server && a.MayNominate, append(met, a.Subject)
+		above, may, seen = a.Subject, a.Mode == Server && a.MayNominate, append(seen, a.Subject)
 	}
 	return len(links) > 0 && len(links) <= 16
 }
 
-func TestReleasedMembersTakeStandingOnes(t *testing.T) {
+func TestOlderVersionsAcceptStandingTokenChains(t *testing.T) {
 	nw := newNetwork(t, "home")
 	for _, depth := range []int{0, 1, 2, MaxDepth - 2} {
 		for _, mode := range []Mode{Server, Client} {
-			if c := nw.pod(t, depth, mode); c.Depth() != depth+2 || !released(c.Links(), nw.genesis) {
-				t.Errorf("a %s below a token at depth %d is refused", mode, depth+1)
+			if c := nw.pod(t, depth, mode); c.Depth() != depth+2 || !verifiesWithoutStanding(c.Links(), nw.genesis) {
+				t.Errorf("the older rules refuse a %s admitted by a standing token at depth %d", mode, depth+1)
 			}
 		}
 	}
 }
 
-// Whoever holds the token's key seals any link he likes below it; members hold him to what its maker allowed.
-func TestStandingTokenHoldsItsBounds(t *testing.T) {
+// The holder of a standing token can sign any link with its key, so verifiers must enforce the limits that the issuer set.
+func TestStandingTokenLimitsAreEnforced(t *testing.T) {
 	nw := newNetwork(t, "home")
 	token := nw.standing(t, 1, Server)
 	key, pod, x := token.identity(), namedIdentity(t, "pod"), namedIdentity(t, "x")
@@ -123,10 +127,10 @@ func TestStandingTokenHoldsItsBounds(t *testing.T) {
 		links []Admission
 		want  string
 	}{
-		{"within them", []Admission{above[0], above[1], signAdmission(t, key, good)}, ""},
+		{"within the limits", []Admission{above[0], above[1], signAdmission(t, key, good)}, ""},
 		{"another mode", []Admission{above[0], above[1], with(func(a *Admission) { a.Mode = Client })},
 			"link 3: claims client mode, but its standing token grants server mode"},
-		{"a mode of its own that is unknown", []Admission{above[0], signAdmission(t, nw.root, unknown), signAdmission(t, key, good)},
+		{"token with an unknown mode", []Admission{above[0], signAdmission(t, nw.root, unknown), signAdmission(t, key, good)},
 			"link 3: claims server mode, but its standing token grants mode(3) mode"},
 		{"it may nominate", []Admission{above[0], above[1], with(func(a *Admission) { a.MayNominate = true })},
 			"link 3: a member admitted by a standing token must not be allowed to nominate"},
@@ -137,8 +141,8 @@ func TestStandingTokenHoldsItsBounds(t *testing.T) {
 		{"a standing token below it", []Admission{above[0], above[1], with(func(a *Admission) { a.Token = above[1].Token })},
 			"link 3: token ID does not match the standing token in the previous link"},
 		{"a second link", []Admission{above[0], above[1], signAdmission(t, key, good), second}, "link 4: " + pod.ID().Short() + " may not nominate"},
-		{"a later end", []Admission{above[0], later, signAdmission(t, key, good)}, "link 2: invalid signature"},
-		{"a later end under its own seal", []Admission{above[0], signAdmission(t, key, later), signAdmission(t, key, good)}, "link 2: invalid signature"},
+		{"later expiry", []Admission{above[0], later, signAdmission(t, key, good)}, "link 2: invalid signature"},
+		{"later expiry signed by the token itself", []Admission{above[0], signAdmission(t, key, later), signAdmission(t, key, good)}, "link 2: invalid signature"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := VerifyChain(encodeChain(c.links...), nw.genesis)
@@ -149,7 +153,7 @@ func TestStandingTokenHoldsItsBounds(t *testing.T) {
 			expectRejected(t, got, err, "verify chain: "+c.want)
 		})
 	}
-	t.Run("after its end", func(t *testing.T) {
+	t.Run("after the membership ends", func(t *testing.T) {
 		ends, err := (*Rulings)(nil).Judge(nw.pod(t, 1, Server))
 		noError(t, err)
 		end := testTime.Add(120 * day)
@@ -160,12 +164,12 @@ func TestStandingTokenHoldsItsBounds(t *testing.T) {
 		expectRejected(t, nil, err, "its membership ended at 2027-01-19 14:13:20 UTC, with its standing token")
 		var e *Eviction
 		if !errors.As(err, &e) || e.Ended != ends {
-			t.Errorf("it says %+v", e)
+			t.Errorf("got eviction %+v, want Ended = %d", e, ends)
 		}
 	})
 }
 
-// A revoked token keeps the members that its ruling names, and those for ever.
+// The members that a token's revocation record exempts stay, and their membership no longer expires.
 func TestRevokedStandingToken(t *testing.T) {
 	nw := newNetwork(t, "home")
 	token, known := nw.standing(t, 1, Server), nw.pod(t, 1, Server)
@@ -173,18 +177,19 @@ func TestRevokedStandingToken(t *testing.T) {
 	noError(t, err)
 	rulings := NewRulings([]Ruling{evictToken(nw.root.Key(), token.ID(), known)})
 	if ends, err := rulings.Judge(known); err != nil || ends != 0 {
-		t.Errorf("the member that it keeps ends at %d: %v", ends, err)
+		t.Errorf("exempted member: got expiry %d, %v; want no expiry and no error", ends, err)
 	}
 	_, err = rulings.Judge(late)
 	expectRejected(t, nil, err, fmt.Sprintf("its token %s was evicted by %s", token.ID(), nw.root.ID().Short()))
-	// To evict one member by it, or to keep one, changes nothing of the end.
+	// Records about individual members do not change the expiry, even if they exempt the member.
 	ends, err := NewRulings([]Ruling{evict(nw.root.Key(), late), evict(nw.root.Key(), known, known)}).Judge(known)
 	if err != nil || ends != token.Ends() {
-		t.Errorf("the member ends at %d: %v", ends, err)
+		t.Errorf("got expiry %d, %v; want %d", ends, err, token.Ends())
 	}
 }
 
-func TestTokenIsNoMember(t *testing.T) {
+// The key of a standing token has a link in the chain, but cannot act as a member.
+func TestStandingTokenIsNotAMember(t *testing.T) {
 	nw := newNetwork(t, "home")
 	token, pod := nw.standing(t, 1, Server), nw.pod(t, 1, Server)
 	key := token.identity()
@@ -203,16 +208,16 @@ func TestTokenIsNoMember(t *testing.T) {
 		m, err := (&Trust{Genesis: nw.genesis}).Judge(leaf.Claims)
 		expectRejected(t, m, err, "not a member of this network: "+noNode)
 	})
-	t.Run("but a member whose token ID ends alike", func(t *testing.T) {
+	t.Run("a node whose token ID ends in a mode byte is a member", func(t *testing.T) {
 		a := nw.rootChain.Links()[0]
 		a.Token = TokenID{7: uint8(Server)}
 		_, err := VerifyChain(encodeChain(signAdmission(t, nw.founder, a)), nw.genesis)
 		noError(t, err)
 	})
-	t.Run("as the sealer of a ruling", func(t *testing.T) {
+	t.Run("as the signer of a revocation record", func(t *testing.T) {
 		rulings := NewRulings([]Ruling{evict(key.Key(), pod), evictToken(key.Key(), token.ID()), evict(key.Key(), nw.rootChain)})
 		if ends, err := rulings.Judge(pod); err != nil || ends != token.Ends() {
-			t.Errorf("the pod ends at %d: %v", ends, err)
+			t.Errorf("got expiry %d, %v; want %d and the token's records ignored", ends, err, token.Ends())
 		}
 	})
 	t.Run("as the nominator of one that may nominate", func(t *testing.T) {
@@ -229,12 +234,12 @@ func TestNewStandingRefuses(t *testing.T) {
 	noError(t, err)
 	deep, deepKey := nw.chainOfDepth(t, MaxDepth-1)
 	for _, c := range []struct {
-		maker *Identity
-		above Chain
-		mode  Mode
-		life  time.Duration
-		label string
-		want  string
+		issuer *Identity
+		above  Chain
+		mode   Mode
+		life   time.Duration
+		label  string
+		want   string
 	}{
 		{nw.root, nw.rootChain, Server, time.Minute - 1, "", "create standing token: invalid TTL 59.999999999s: must be between 1 minute and 366 days"},
 		{nw.root, nw.rootChain, Server, 366*day + 1, "", "create standing token: invalid TTL 8784h0m0.000000001s: must be between 1 minute and 366 days"},
@@ -245,7 +250,7 @@ func TestNewStandingRefuses(t *testing.T) {
 		{withFailingSigner(nw.root), nw.rootChain, Server, day, "", "create standing token: sign g2g/admission/v1: no answer"},
 		{nw.root, nw.rootChain, Server, day, strings.Repeat("n", 64), "create standing token: name (64 bytes) or reason (0 bytes) is too long (maximum 63 bytes each)"},
 	} {
-		token, r, err := NewStanding(seededRandom("standing"), c.maker, c.above, nw.genesis.Network(), c.mode, testTime, c.life, c.label, nil)
+		token, r, err := NewStanding(seededRandom("standing"), c.issuer, c.above, nw.genesis.Network(), c.mode, testTime, c.life, c.label, nil)
 		expectRejected(t, token, err, c.want)
 		expectRejected(t, r, err, c.want)
 	}
@@ -257,7 +262,7 @@ func TestAdmitByStandingTokenRefuses(t *testing.T) {
 	stolen, foreign := nw.standing(t, 1, Server), away.standing(t, 1, Server)
 	stolen.seed = newSecret([]byte("another's seed  "))
 	foreign.Network = nw.genesis.Network().Pin()
-	// The maker of this one broke its own bound.
+	// The issuer of this token ignored the depth limit.
 	deep, deepKey := nw.chainOfDepth(t, MaxDepth-1)
 	last := token
 	var err error
@@ -278,7 +283,7 @@ func TestAdmitByStandingTokenRefuses(t *testing.T) {
 		{"another network's", foreign, pod, testTime,
 			fmt.Sprintf("verify chain: link 1: belongs to network %s, expected %s", away.genesis.Network(), nw.genesis.Network())},
 		{"another token's chain", stolen, pod, testTime, "verify chain: link 3: signed by " + stolen.Key().ID().Short() + ", not by the founder key or the previous link's subject"},
-		{"its own maker", token, nw.root.Key(), testTime, "verify chain: link 3: " + nw.root.ID().Short() + " appears twice in the chain"},
+		{"its own issuer", token, nw.root.Key(), testTime, "verify chain: link 3: " + nw.root.ID().Short() + " appears twice in the chain"},
 		{"too deep", last, pod, testTime, "parse chain: chain has 17 links, expected 1 to 16"},
 	} {
 		t.Run(c.what, func(t *testing.T) {

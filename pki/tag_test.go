@@ -2,7 +2,8 @@ package pki
 
 import "testing"
 
-// All nodes draw the same line, whatever Go they were built by: a character that it does not know yet is no reason to refuse a contact.
+// All nodes must accept the same tags, whichever Unicode version their Go release has. An unassigned character is therefore
+// no reason to refuse a member record.
 func TestCharactersOfTags(t *testing.T) {
 	for value, good := range map[string]bool{
 		"": true, "eu west": true, "Zürich": true, "東京": true, "\U0001fae9": true, "\U0001fbfa": true,
@@ -10,7 +11,7 @@ func TestCharactersOfTags(t *testing.T) {
 		"\U000e0041": false,
 	} {
 		if err := CheckTag("key=" + value); (err == nil) != good {
-			t.Errorf("%q: %v", value, err)
+			t.Errorf("CheckTag with value %q = %v, want valid = %t", value, err, good)
 		}
 	}
 }

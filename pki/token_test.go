@@ -7,6 +7,7 @@ import (
 	"time"
 )
 
+// token returns a token issued by the root that is valid for 30 minutes. Its seed is always the same.
 func (nw testNetwork) token(t testing.TB, mode Mode, addresses ...string) Token {
 	t.Helper()
 	token, err := NewToken(seededRandom("seed"), mode, testTime.Add(30*time.Minute), nw.genesis.Network(), nw.root.ID(), addresses)
@@ -14,12 +15,12 @@ func (nw testNetwork) token(t testing.TB, mode Mode, addresses ...string) Token 
 	return token
 }
 
-// minted is the text of a token with any body, under a good checksum.
+// minted encodes an arbitrary body as a token string with a valid checksum.
 func minted(prefix string, body []byte) string {
 	return prefix + text.EncodeToString(append(body[:len(body):len(body)], checksum(prefix, body)...))
 }
 
-// body is what stands in a token's text before the checksum.
+// body returns the decoded bytes of a token without the checksum.
 func body(t testing.TB, token Token) []byte {
 	t.Helper()
 	b, err := text.DecodeString(token.Reveal()[len(serverTokenPrefix):])
@@ -34,37 +35,37 @@ func TestTokensPrintAndParse(t *testing.T) {
 		nw.token(t, Server), nw.token(t, Client), nw.token(t, Server, "192.0.2.1:7402"), nw.token(t, Client, "[2001:db8::1]:1", "a.example:65535"),
 		nw.token(t, Server, name, name, name, name, name, name, name, name),
 		nw.standing(t, 0, Server), nw.standing(t, 1, Client, "192.0.2.1:7402"),
-		nw.standing(t, MaxDepth-2, Server, name, name, name, name, name, name, name, name), // the longest there is
+		nw.standing(t, MaxDepth-2, Server, name, name, name, name, name, name, name, name), // the longest possible token
 	} {
 		s := token.Reveal()
 		got, err := ParseToken(s)
 		noError(t, err)
 		if !reflect.DeepEqual(got, token) || got.Reveal() != s || got.Key() != token.Key() || got.ID() != token.ID() {
-			t.Errorf("%d characters parse as %v with %v", len(s), got, got.Addresses)
+			t.Errorf("a token of %d characters changed in a round trip: got %v with addresses %v", len(s), got, got.Addresses)
 		}
 		if len(s) > MaxToken {
-			t.Errorf("%d characters are over the bound", len(s))
+			t.Errorf("the token has %d characters, want at most %d", len(s), MaxToken)
 		}
 	}
 	if got := nw.token(t, Server, "192.0.2.1:7402").NotAfter; got != testTime.Unix()+1800 {
-		t.Errorf("not after %d", got)
+		t.Errorf("NotAfter = %d, want %d", got, testTime.Unix()+1800)
 	}
 }
 
-func TestTokenKeys(t *testing.T) {
+func TestTokenKeyDependsOnSeedAndNetworkOnly(t *testing.T) {
 	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
 	token := nw.token(t, Server)
 	if token.Key() != nw.token(t, Client).Key() {
-		t.Error("the key comes from more than seed and network") // the nomination decides on the mode
+		t.Error("the token key depends on the mode") // the nomination determines the mode
 	}
 	if token.Key() == away.token(t, Server).Key() {
-		t.Error("one seed has one key in two networks")
+		t.Error("the same seed produces the same key in two networks")
 	}
 	if other, err := NewToken(seededRandom("other"), Server, testTime, nw.genesis.Network(), nw.root.ID(), nil); err != nil || other.Key() == token.Key() {
-		t.Errorf("two seeds have one key, %v", err)
+		t.Errorf("NewToken with another seed: got error %v, want none and a different key", err)
 	}
 	if (Token{}).Key().IsZero() {
-		t.Error("the zero token has no key")
+		t.Error("Key of the zero Token is zero, want a derived key")
 	}
 }
 
@@ -163,11 +164,11 @@ func TestParseTokenRefusesEveryChange(t *testing.T) {
 					t.Errorf("character %d changed to %q: the error quotes the token", i, c)
 				}
 				if longer, err := ParseToken(s[:i] + string(c) + s[i:]); err == nil {
-					t.Errorf("%q put in at character %d: %v", c, i, longer)
+					t.Errorf("ParseToken accepted %q inserted at position %d: got %v", c, i, longer)
 				}
 			}
 			if got, err := ParseToken(s[:i]); err == nil || !reflect.ValueOf(got).IsZero() {
-				t.Errorf("cut to %d characters: accepted", i)
+				t.Errorf("ParseToken accepted the first %d characters", i)
 			}
 		}
 	}

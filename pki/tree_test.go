@@ -9,68 +9,69 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A sworn is an admission of a random forest, with who really sealed it.
-type sworn struct {
+// A signedLink is an admission and the key that actually signed it.
+type signedLink struct {
 	Admission
-	sealer Key
+	signer Key
 }
 
-// forest admits at random: some links are by those who may not, too deep, forged or another network's. Every one is well formed.
-func forest(t *testing.T, r *rand.Rand, home, away testNetwork) []sworn {
+// forest returns random well-formed admissions. Some are forged, belong to another network, or have an unauthorized
+// nominator or a wrong depth. The first 8 name the founder key as their nominator.
+func forest(t *testing.T, r *rand.Rand, home, away testNetwork) []signedLink {
 	people := make([]*Identity, 12)
 	for i := range people {
 		people[i] = namedIdentity(t, fmt.Sprint("person ", i))
 	}
 	pick := func() *Identity { return people[r.IntN(len(people))] }
-	var all []sworn
-	swear := func(nominator *Identity, depth uint8) {
-		nw, sealer := home, nominator
+	var all []signedLink
+	addLink := func(nominator *Identity, depth uint8) {
+		nw, signer := home, nominator
 		if r.IntN(12) == 0 {
 			nw = away
 		}
 		if r.IntN(12) == 0 {
-			sealer = pick()
+			signer = pick()
 		}
 		a := Admission{
 			Network: nw.genesis.Network(), Subject: pick().Key(), Nominator: nominator.Key(), Mode: Mode(1 + r.IntN(6)/5), MayNominate: r.IntN(6) > 0, Depth: depth,
 		}
-		all = append(all, sworn{signAdmission(t, sealer, a), sealer.Key()})
+		all = append(all, signedLink{signAdmission(t, signer, a), signer.Key()})
 	}
 	for range 8 {
-		swear(home.founder, 1)
+		addLink(home.founder, 1)
 	}
 	for range 300 {
-		swear(pick(), uint8(2+r.IntN(4)))
+		addLink(pick(), uint8(2+r.IntN(4)))
 	}
 	return all
 }
 
-// truePath is the rule of Chain said again, in the words of the forest.
-func truePath(path []sworn, home testNetwork) bool {
+// isValidPath is the reference implementation of the invariants of Chain.
+func isValidPath(path []signedLink, home testNetwork) bool {
 	if len(path) == 0 || len(path) > MaxDepth {
 		return false
 	}
 	above := home.founder.Key()
-	var met []Key
+	var seen []Key
 	for i, a := range path {
-		good := a.Network == home.genesis.Network() && a.sealer == a.Nominator && a.Nominator == above && int(a.Depth) == i+1 && !slices.Contains(met, a.Subject)
+		good := a.Network == home.genesis.Network() && a.signer == a.Nominator && a.Nominator == above && int(a.Depth) == i+1 && !slices.Contains(seen, a.Subject)
 		if i > 0 {
 			good = good && path[i-1].Mode == Server && path[i-1].MayNominate
 		}
 		if !good {
 			return false
 		}
-		above, met = a.Subject, append(met, a.Subject)
+		above, seen = a.Subject, append(seen, a.Subject)
 	}
 	return true
 }
 
-// walk goes down the forest from a first link, mostly along links that fit; what it finds is often a true path, or nearly.
-func walk(r *rand.Rand, all []sworn) []sworn {
-	path := []sworn{all[r.IntN(8)]}
+// walk follows matching links from a random first link. The resulting path is often valid, or nearly so.
+func walk(r *rand.Rand, all []signedLink) []signedLink {
+	path := []signedLink{all[r.IntN(8)]}
 	for range r.IntN(5) {
 		last := path[len(path)-1]
-		var next []sworn
+		var next []signedLink
 		for _, a := range all {
 			if a.Nominator == last.Subject && int(a.Depth) == len(path)+1 {
 				next = append(next, a)
@@ -84,8 +85,8 @@ func walk(r *rand.Rand, all []sworn) []sworn {
 	return path
 }
 
-// disturb changes a path as an attacker would who has all the links of the network but no key.
-func disturb(r *rand.Rand, path, all []sworn) []sworn {
+// disturb modifies a path as an attacker could who has all links of the network but no private key.
+func disturb(r *rand.Rand, path, all []signedLink) []signedLink {
 	i := r.IntN(len(path))
 	switch r.IntN(5) {
 	case 0:
@@ -103,7 +104,7 @@ func disturb(r *rand.Rand, path, all []sworn) []sworn {
 	return path
 }
 
-func TestOnlyTruePathsVerify(t *testing.T) {
+func TestVerifyChainMatchesReferenceModel(t *testing.T) {
 	testenv.Long(t)
 	home, away := newNetwork(t, "home"), newNetwork(t, "away")
 	accepted, refused := 0, 0
@@ -118,8 +119,8 @@ func TestOnlyTruePathsVerify(t *testing.T) {
 			}
 			b := encodeChain(links...)
 			got, err := VerifyChain(b, home.genesis)
-			if want := truePath(path, home); (err == nil) != want {
-				t.Fatalf("seed %d: %v is a true path: %t; verified: %v", seed, links, want, err)
+			if want := isValidPath(path, home); (err == nil) != want {
+				t.Fatalf("seed %d: links %v: the model has valid = %t, but VerifyChain returned %v", seed, links, want, err)
 			}
 			if err != nil {
 				refused++
@@ -132,6 +133,6 @@ func TestOnlyTruePathsVerify(t *testing.T) {
 		}
 	}
 	if accepted < 300 || refused < 300 {
-		t.Errorf("%d accepted, %d refused: too few of a kind to show anything", accepted, refused)
+		t.Errorf("%d chains accepted and %d refused, want at least 300 of each for a meaningful test", accepted, refused)
 	}
 }

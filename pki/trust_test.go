@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestTrustKnowsMembers(t *testing.T) {
+func TestTrustAcceptsMembers(t *testing.T) {
 	nw := newNetwork(t, "home")
 	claims := nw.leaf(t, "leaf").Claims
 	for _, lowest := range []map[ID]uint64{nil, {}, {nw.root.ID(): 7}, {nw.founder.ID(): 99}} {
@@ -15,12 +15,12 @@ func TestTrustKnowsMembers(t *testing.T) {
 		got, err := trust.Judge(claims)
 		noError(t, err)
 		if got.ID != nw.root.ID() || got.Mode() != Server || got.Chain.Subject() != nw.root.Key() || got.Leaf.Hash != claims.Hash {
-			t.Errorf("judged %+v", got)
+			t.Errorf("Judge = %+v, want the root in server mode with its chain and certificate", got)
 		}
 	}
 }
 
-func TestTrustKnowsStrangers(t *testing.T) {
+func TestTrustRefusesNonMembers(t *testing.T) {
 	home, away := newNetwork(t, "home"), newNetwork(t, "away")
 	trust := &Trust{Genesis: home.genesis, MinEpoch: map[ID]uint64{home.root.ID(): 8}}
 	mint := func(i *Identity, network NetworkID, chain Chain, epoch uint64) LeafClaims {
@@ -28,7 +28,7 @@ func TestTrustKnowsStrangers(t *testing.T) {
 		noError(t, err)
 		return leaf.Claims
 	}
-	a, stranger := namedIdentity(t, "a"), namedIdentity(t, "stranger")
+	a, outsider := namedIdentity(t, "a"), namedIdentity(t, "stranger")
 	client, err := home.rootChain.Admit(home.root, a.Key(), Nomination{Mode: Client}, testTime)
 	noError(t, err)
 	inside, outside := home.genesis.Network(), away.genesis.Network()
@@ -41,12 +41,12 @@ func TestTrustKnowsStrangers(t *testing.T) {
 		{"nothing is trusted", nil, mint(home.root, inside, home.rootChain, 9), "this node has no network"},
 		{"no network", &Trust{}, mint(home.root, NetworkID{}, Chain{}, 9), "this node has no network"},
 		{"another network", trust, mint(away.root, outside, away.rootChain, 9), "its leaf is for another network"},
-		{"another network's leaf with this one's chain", trust, mint(home.root, outside, home.rootChain, 9), "its leaf is for another network"},
-		{"no network yet", trust, mint(stranger, NetworkID{}, Chain{}, 9), "its leaf is for another network"},
-		{"no chain", trust, mint(stranger, inside, Chain{}, 9), "parse chain: truncated input: 0 bytes left, need 1"},
+		{"another network's certificate with this network's chain", trust, mint(home.root, outside, home.rootChain, 9), "its leaf is for another network"},
+		{"no network yet", trust, mint(outsider, NetworkID{}, Chain{}, 9), "its leaf is for another network"},
+		{"no chain", trust, mint(outsider, inside, Chain{}, 9), "parse chain: truncated input: 0 bytes left, need 1"},
 		{"another network's chain", trust, mint(away.root, inside, away.rootChain, 9),
 			fmt.Sprintf("verify chain: link 1: belongs to network %s, expected %s", outside, inside)},
-		{"another member's chain", trust, mint(stranger, inside, home.rootChain, 9), "the chain is " + home.root.ID().Short() + "'s"},
+		{"another member's chain", trust, mint(outsider, inside, home.rootChain, 9), "the chain is " + home.root.ID().Short() + "'s"},
 		{"the nominator's chain", trust, mint(a, inside, home.rootChain, 9), "the chain is " + home.root.ID().Short() + "'s"},
 		{"the client's chain", trust, mint(home.root, inside, client, 9), "the chain is " + a.ID().Short() + "'s"},
 		{"revoked epoch", trust, mint(home.root, inside, home.rootChain, 7), "leaf epoch 7 is revoked, 8 is the lowest accepted"},
@@ -55,16 +55,16 @@ func TestTrustKnowsStrangers(t *testing.T) {
 			got, err := c.trust.Judge(c.claims)
 			expectRejected(t, got, err, "not a member of this network: "+c.want)
 			if !errors.Is(err, ErrStranger) {
-				t.Error("it is not ErrStranger")
+				t.Errorf("got error %v, want ErrStranger", err)
 			}
 		})
 	}
 	got, err := trust.Judge(mint(home.root, inside, home.rootChain, 8))
 	if err != nil || got.ID != home.root.ID() {
-		t.Errorf("the lowest epoch accepted: %v", err)
+		t.Errorf("certificate with the minimum epoch: got ID %s, %v; want the root", got.ID, err)
 	}
 	got, err = trust.Judge(mint(a, inside, client, 0))
 	if err != nil || got.Mode() != Client {
-		t.Errorf("a client: %v, %v", got.Mode(), err)
+		t.Errorf("client certificate: got mode %v, %v; want client mode", got.Mode(), err)
 	}
 }

@@ -14,27 +14,29 @@ import (
 
 func sortedKeys(f fields) []string { return slices.Sorted(maps.Keys(f)) }
 
-// with is a copy of the fields with one changed.
+// with returns a copy of f with one field changed.
 func (f fields) with(name, value string) fields {
 	out := maps.Clone(f)
 	out[name] = value
 	return out
 }
 
-// makeVectors makes them all, the same ones each time: the private keys are 32 times the same byte, 01 for the founder, 02 for
-// the root node, 03 for a member, 04 for a client, 05 for a leaf, 06 for a stranger.
+// makeVectors generates all test vectors deterministically. Each private key is one byte repeated 32 times: 01 for the
+// founder, 02 for the root node, 03 for a member, 04 for a client, 05 for a certificate and 06 for a non-member. The names
+// of the vectors are part of testdata/vectors.json.
 func makeVectors(t testing.TB) []vector {
 	t.Helper()
-	v := vectorWorld{founder: numbered(t, 1), root: numbered(t, 2), member: numbered(t, 3), client: numbered(t, 4), stranger: numbered(t, 6)}
+	v := vectorWorld{founder: numbered(t, 1), root: numbered(t, 2), member: numbered(t, 3), client: numbered(t, 4), outsider: numbered(t, 6)}
 	var err error
 	v.genesis, err = Found(bytes.NewReader(bytes.Repeat([]byte{0xa0}, 16)), v.founder, "example", testTime)
 	noError(t, err)
 	v.token, err = NewToken(bytes.NewReader(bytes.Repeat([]byte{0xb0}, 16)), Server, testTime.Add(30*time.Minute), v.genesis.Network(), v.root.ID(),
 		[]string{"192.0.2.1:7402", "[2001:db8::1]:7402", "g2g.example:7402"})
 	noError(t, err)
-	return slices.Concat(v.ids(t), v.addresses(), v.seals(t), v.founding(t), v.chains(t), v.tokens(t), v.nominations(t), v.claims(t), v.leaves(t), v.standing(t), v.rulings(t))
+	return slices.Concat(v.ids(t), v.addresses(), v.signatures(t), v.founding(t), v.chains(t), v.tokens(t), v.nominations(t), v.claims(t), v.certificates(t), v.standing(t), v.rulings(t))
 }
 
+// numbered returns the identity whose private key is the byte n repeated 32 times.
 func numbered(t testing.TB, n byte) *Identity {
 	t.Helper()
 	i, err := NewIdentity(bytes.NewReader(bytes.Repeat([]byte{n}, 32)))
@@ -42,8 +44,9 @@ func numbered(t testing.TB, n byte) *Identity {
 	return i
 }
 
+// vectorWorld holds the keys and the network from which the vectors are generated.
 type vectorWorld struct {
-	founder, root, member, client, stranger *Identity
+	founder, root, member, client, outsider *Identity
 	genesis                                 Genesis
 	token                                   Token
 }
@@ -79,7 +82,7 @@ func (w vectorWorld) addresses() []vector {
 	return out
 }
 
-func (w vectorWorld) seals(t testing.TB) []vector {
+func (w vectorWorld) signatures(t testing.TB) []vector {
 	e, err := w.root.Seal(DomainContact, w.genesis.Network(), []byte("payload"))
 	noError(t, err)
 	good := e.AppendBinary(nil)
@@ -114,7 +117,7 @@ func (w vectorWorld) founding(t testing.TB) []vector {
 	named := slices.Concat(payload[:57], []byte("\x07Example"))
 	return []vector{
 		{Kind: "genesis", Name: "one", In: fields{"genesis": hex.EncodeToString(w.genesis.Bytes())}},
-		{Kind: "genesis", Name: "bad: sealed by a stranger", In: fields{"genesis": sign(w.stranger, DomainGenesis, NetworkID{}, payload)}},
+		{Kind: "genesis", Name: "bad: sealed by a stranger", In: fields{"genesis": sign(w.outsider, DomainGenesis, NetworkID{}, payload)}},
 		{Kind: "genesis", Name: "bad: sealed in another domain", In: fields{"genesis": sign(w.founder, DomainContact, NetworkID{}, payload)}},
 		{Kind: "genesis", Name: "bad: sealed in a network", In: fields{"genesis": sign(w.founder, DomainGenesis, w.genesis.Network(), payload)}},
 		{Kind: "genesis", Name: "bad: name", In: fields{"genesis": sign(w.founder, DomainGenesis, NetworkID{}, named)}},
@@ -131,12 +134,12 @@ func (w vectorWorld) chains(t testing.TB) []vector {
 	client, err := member.Admit(w.member, w.client.Key(), Nomination{Mode: Client, TokenKey: w.token.Key()}, testTime.Add(2*time.Minute))
 	noError(t, err)
 	network := w.genesis.Network()
-	below := Admission{Network: network, Subject: w.stranger.Key(), Nominator: w.client.Key(), Mode: Client, Depth: 4}
-	circle := Admission{Network: network, Subject: w.root.Key(), Nominator: w.member.Key(), Mode: Server, Depth: 3}
-	quiet := signAdmission(t, w.root, Admission{Network: network, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 2})
+	below := Admission{Network: network, Subject: w.outsider.Key(), Nominator: w.client.Key(), Mode: Client, Depth: 4}
+	cycle := Admission{Network: network, Subject: w.root.Key(), Nominator: w.member.Key(), Mode: Server, Depth: 3}
+	nonNominator := signAdmission(t, w.root, Admission{Network: network, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 2})
 	late := Admission{Network: network, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 3}
 	foreign := Admission{Network: NetworkID{0xff}, Subject: w.member.Key(), Nominator: w.root.Key(), Mode: Server, Depth: 2}
-	orphan := Admission{Network: network, Subject: w.member.Key(), Nominator: w.stranger.Key(), Mode: Server, Depth: 1}
+	orphan := Admission{Network: network, Subject: w.member.Key(), Nominator: w.outsider.Key(), Mode: Server, Depth: 1}
 	one := func(name string, b []byte) vector {
 		return vector{Kind: "chain", Name: name, In: fields{"genesis": hex.EncodeToString(w.genesis.Bytes()), "chain": hex.EncodeToString(b)}}
 	}
@@ -146,13 +149,13 @@ func (w vectorWorld) chains(t testing.TB) []vector {
 		one("a client", client.Bytes()),
 		one("bad: no links", []byte{0}),
 		one("bad: 17 links", []byte{17}),
-		one("bad: not from the founder", encodeChain(signAdmission(t, w.stranger, orphan))),
+		one("bad: not from the founder", encodeChain(signAdmission(t, w.outsider, orphan))),
 		one("bad: the middle cut out", encodeChain(root.links[0], client.links[2])),
 		one("bad: another network", encodeChain(root.links[0], signAdmission(t, w.root, foreign))),
 		one("bad: depth", encodeChain(root.links[0], signAdmission(t, w.root, late))),
 		one("bad: nominated by a client", encodeChain(append(client.Links(), signAdmission(t, w.client, below))...)),
-		one("bad: nominated without leave", encodeChain(root.links[0], quiet, client.links[2])),
-		one("bad: a circle", encodeChain(append(member.Links(), signAdmission(t, w.member, circle))...)),
+		one("bad: nominated without leave", encodeChain(root.links[0], nonNominator, client.links[2])),
+		one("bad: a circle", encodeChain(append(member.Links(), signAdmission(t, w.member, cycle))...)),
 		one("bad: sealed by another", encodeChain(root.links[0], signAdmission(t, w.member, member.links[1]))),
 		one("bad: a mode unknown", setByte(root.Bytes(), 2+97, 3)),
 		one("bad: a flag that is no flag", setByte(root.Bytes(), 2+98, 2)),
@@ -201,7 +204,7 @@ func (w vectorWorld) nominations(t testing.TB) []vector {
 	return []vector{
 		one("one", w.root, func(*Nomination) {}),
 		one("revoked", w.root, func(n *Nomination) { n.Version, n.RevokedAt = 3, testTime.Unix()+120 }),
-		one("bad: sealed by another", w.stranger, func(*Nomination) {}),
+		one("bad: sealed by another", w.outsider, func(*Nomination) {}),
 		one("bad: another network's", w.root, func(n *Nomination) { n.Network[0] ^= 1 }),
 		one("bad: a client that may nominate", w.root, func(n *Nomination) { n.Mode = Client }),
 		one("bad: no uses", w.root, func(n *Nomination) { n.Uses = 0 }),
@@ -230,7 +233,7 @@ func (w vectorWorld) claims(t testing.TB) []vector {
 	return append(out, vector{Kind: "claim", Name: "bad: another mode", In: claim.with("mode", "2")})
 }
 
-func (w vectorWorld) leaves(t testing.TB) []vector {
+func (w vectorWorld) certificates(t testing.TB) []vector {
 	chain, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), testTime)
 	noError(t, err)
 	leaf, err := MintLeaf(bytes.NewReader(bytes.Repeat([]byte{5}, 32)), w.root, w.genesis.Network(), chain, 7, testTime, 24*time.Hour)
@@ -245,7 +248,7 @@ func (w vectorWorld) leaves(t testing.TB) []vector {
 	redated.notAfter = testTime.AddDate(1, 0, 0)
 	alone := d
 	alone.extensions = d.extensions[:1]
-	vouch := d.extensions[0].Value
+	identityExt := d.extensions[0].Value
 	der := leaf.Certificate.Certificate[0]
 	return []vector{
 		{Kind: "leaf-payload", Name: "one", In: fields{
@@ -256,14 +259,14 @@ func (w vectorWorld) leaves(t testing.TB) []vector {
 		one("bad: not yet valid", testTime.AddDate(0, -1, 0), der),
 		one("bad: re-dated with the leaf's key", testTime.AddDate(0, 1, 0), redated.der(t)),
 		one("bad: broken self-signature", testTime, flipBit(der, 8*len(der)-20)),
-		one("bad: another epoch", testTime, d.set(0, flipBit(vouch, 8*72)).der(t)),
+		one("bad: another epoch", testTime, d.set(0, flipBit(identityExt, 8*72)).der(t)),
 		one("bad: another chain", testTime, d.set(1, []byte{0}).der(t)),
 		one("bad: no chain", testTime, alone.der(t)),
-		one("bad: a byte behind the identity", testTime, d.set(0, append(vouch[:len(vouch):len(vouch)], 0)).der(t)),
+		one("bad: a byte behind the identity", testTime, d.set(0, append(identityExt[:len(identityExt):len(identityExt)], 0)).der(t)),
 	}
 }
 
-// pod is the chain of the member that joins by the root node's standing token.
+// pod returns the root's chain, the chain of a member that joined with the root's standing token, and that token.
 func (w vectorWorld) pod(t testing.TB) (root, pod Chain, token Token) {
 	root, err := AdmitRoot(w.founder, w.genesis, w.root.Key(), testTime)
 	noError(t, err)

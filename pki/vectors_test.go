@@ -17,8 +17,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the test vectors")
 
-// A vector is one case for whoever implements the protocol anew: what goes in, and what comes out or why nothing does.
-// Bytes are in hex, times in Unix seconds.
+// A vector is a test case for other implementations of the protocol: an input, and either its output or an error. Bytes are
+// in hex, and times in Unix seconds.
 type vector struct {
 	Kind  string `json:"kind"`
 	Name  string `json:"name"`
@@ -57,7 +57,7 @@ func (f fields) genesis() Genesis {
 	return g
 }
 
-// kinds are what can be done with a vector.
+// kinds maps each kind of vector to the operation that it tests.
 var kinds = map[string]func(fields) (fields, error){
 	"id": func(in fields) (fields, error) {
 		k := in.key("key")
@@ -206,7 +206,7 @@ func (f fields) binding() Binding {
 	}
 }
 
-// run gives the vector with what comes out of it.
+// run returns a copy of v with the output or error that its input produces.
 func (v vector) run() vector {
 	out, err := kinds[v.Kind](v.In)
 	v.Out, v.Error = out, ""
@@ -221,7 +221,7 @@ func (v vector) run() vector {
 
 func vectorFile() string { return filepath.Join("testdata", "vectors.json") }
 
-// The published vectors hold, and they are the ones that this package makes.
+// The published vectors produce their recorded results, and equal those that makeVectors generates.
 func TestVectors(t *testing.T) {
 	made := makeVectors(t)
 	for i, v := range made {
@@ -237,7 +237,8 @@ func TestVectors(t *testing.T) {
 	var published []vector
 	noError(t, json.Unmarshal(b, &published))
 	if len(published) != len(made) {
-		t.Fatalf("%d vectors are published, %d are made: run with -update, and read the difference", len(published), len(made))
+		t.Fatalf("%d vectors are published, but %d are generated: run with -update and review the diff",
+			len(published), len(made))
 	}
 	count := map[bool]int{}
 	for i, v := range published {
@@ -245,15 +246,15 @@ func TestVectors(t *testing.T) {
 			t.Errorf("%s: %s: got %v %q, want %v %q", v.Kind, v.Name, got.Out, got.Error, v.Out, v.Error)
 		}
 		if !reflect.DeepEqual(made[i], v) {
-			t.Errorf("%s: %s: the published vector is not the one that is made", v.Kind, v.Name)
+			t.Errorf("%s: %s: the published vector differs from the generated one", v.Kind, v.Name)
 		}
 		count[v.Error == ""]++
 		if strings.HasPrefix(v.Name, "bad: ") != (v.Error != "") {
-			t.Errorf("%s: %s: error %q", v.Kind, v.Name, v.Error)
+			t.Errorf("%s: %s: got error %q, want an error exactly if the name starts with \"bad: \"", v.Kind, v.Name, v.Error)
 		}
 	}
 	if count[true] < 10 || count[false] < 30 {
-		t.Errorf("%d good vectors and %d bad ones: too few", count[true], count[false])
+		t.Errorf("got %d valid and %d invalid vectors, want at least 10 and 30", count[true], count[false])
 	}
 }
 
@@ -262,7 +263,7 @@ const vectorsBegin, vectorsEnd = "<!-- vectors -->\n", "<!-- /vectors -->\n"
 // shown are the vectors that docs/internals/protocol.md prints.
 var shown = []string{"id: one", "seal: one", "genesis: one", "token: server", "binding: one", "leaf-payload: one"}
 
-// section is the page's part about vectors.
+// section renders the test vector section of the protocol page.
 func section(t *testing.T) string {
 	t.Helper()
 	var b strings.Builder
@@ -293,12 +294,12 @@ func section(t *testing.T) string {
 	return b.String()
 }
 
-// The page shows the vectors as they are, between its two markers.
+// The text between the two markers in the protocol page matches the current vectors.
 func TestProtocolPageShowsTheVectors(t *testing.T) {
 	page := filepath.Join("..", "docs", "internals", "protocol.md")
 	b, err := os.ReadFile(page)
 	if err != nil {
-		t.Fatalf("there is no page yet: %v", err)
+		t.Fatalf("read the protocol page: %v", err)
 	}
 	before, rest, found := strings.Cut(string(b), vectorsBegin)
 	_, after, ended := strings.Cut(rest, vectorsEnd)
@@ -310,7 +311,7 @@ func TestProtocolPageShowsTheVectors(t *testing.T) {
 		return
 	}
 	if !*update {
-		t.Fatal("docs/internals/protocol.md shows other vectors: run with -update")
+		t.Fatal("the vectors in docs/internals/protocol.md are out of date: run with -update")
 	}
 	noError(t, os.WriteFile(page, []byte(want), 0o644))
 }
