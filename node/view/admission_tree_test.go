@@ -9,11 +9,11 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TestVictimIsThatOfTheRule holds the tree of admissions, which goes along with all comings and goings, to the rule as it is told: looked
-// up among all entries anew.
-func TestVictimIsThatOfTheRule(t *testing.T) {
+// The view updates its admission tree incrementally as members come and go. The entry that it chooses to drop must match a
+// reference implementation that recomputes the choice from all entries.
+func TestVictimMatchesReferenceModel(t *testing.T) {
 	testenv.Long(t)
-	g, random := newGrove(), seeded(1)
+	g, random := newNetwork(), seeded(1)
 	ids, chains := []*pki.Identity{g.root}, []pki.Chain{g.chain}
 	for i := range 40 {
 		by := random.IntN(len(chains))
@@ -28,10 +28,10 @@ func TestVictimIsThatOfTheRule(t *testing.T) {
 	for n := range 4000 {
 		now = now.Add(10 * time.Millisecond)
 		c := invented(n, chains[int(float64(len(chains))*random.Float64()*random.Float64())], now)
-		squeezes(t, v, c, 1+n%16)
+		checkNearest(t, v, c, 1+n%16)
 		if v.Full() {
-			if got, want := v.victimFor(c), obviousVictim(v, c); got != want {
-				t.Fatalf("contact %d takes the place of %v, want %v", n, got, want)
+			if got, want := v.victimFor(c), referenceVictim(v, c); got != want {
+				t.Fatalf("record %d: victimFor = %v, want %v", n, got, want)
 			} else if got != nil {
 				found++
 			}
@@ -55,60 +55,62 @@ func TestVictimIsThatOfTheRule(t *testing.T) {
 		}
 	}
 	if found < 100 {
-		t.Errorf("only %d found a place in a full view", found)
+		t.Errorf("only %d records displaced an entry of the full view, want at least 100 for a meaningful test", found)
 	}
 }
 
-// squeezes holds the choice of who makes place for a contact, while one in so many peers is active, to that in a tree made anew.
-func squeezes(t *testing.T, v *View, c *Contact, every int) {
+// checkNearest marks one in every so many entries as active, and compares the entry that nearest would drop for c with the
+// reference implementation.
+func checkNearest(t *testing.T, v *View, c *Contact, every int) {
 	t.Helper()
 	for i, e := range v.entries {
 		e.Active = i%every == every/2
 	}
-	if got, want := v.nearest(c), obviousNearest(v, c); got != want {
-		t.Fatalf("%s is squeezed in for %v, want %v", c.Name, got, want)
+	if got, want := v.nearest(c), referenceNearest(v, c); got != want {
+		t.Fatalf("nearest(%s) = %v, want %v", c.Name, got, want)
 	}
 	for _, e := range v.entries {
 		e.Active = false
 	}
 }
 
-// obviousNearest builds the tree anew, without the active ones.
-func obviousNearest(v *View, c *Contact) *Entry {
+// referenceNearest computes nearest from a newly built tree of the entries that are not active.
+func referenceNearest(v *View, c *Contact) *Entry {
 	var t branch
 	for _, e := range v.entries {
 		if e.book.admission.branch != nil && !e.Active {
-			like := *e // which has a place in one tree only
-			t.insert(pathOf(e.Contact), &like)
+			entry := *e // copied, because an entry can be in only one tree
+			t.insert(pathOf(e.Contact), &entry)
 		}
 	}
 	own, p := &t, pathOf(c)
 	for depth := 0; depth < p.depth && own.child(p.keys[depth]) != nil; depth++ {
 		own = own.child(p.keys[depth])
 	}
-	if like := own.deepest().firstToDrop(nil); like != nil {
-		return v.Get(like.ID)
+	if entry := own.deepest().firstToDrop(nil); entry != nil {
+		return v.Get(entry.ID)
 	}
 	return nil
 }
 
-func obviousVictim(v *View, c *Contact) *Entry {
+// referenceVictim computes victimFor by scanning all entries.
+func referenceVictim(v *View, c *Contact) *Entry {
 	group := slices.DeleteFunc(slices.Clone(v.entries), func(e *Entry) bool { return e.State.Fallen() })
 	p := pathOf(c)
 	for depth, own := range p.keys[:p.depth] {
-		key, size := obviousLargest(group, depth, own)
-		if key != own && size <= len(obviousBranch(group, depth, own))+1 {
+		key, size := referenceLargest(group, depth, own)
+		if key != own && size <= len(referenceBranch(group, depth, own))+1 {
 			return nil
 		}
-		group = obviousBranch(group, depth, key)
+		group = referenceBranch(group, depth, key)
 		if key == own {
 			continue
 		}
 		for depth++; len(group) > 1; depth++ {
-			if key, size = obviousLargest(group, depth, 0); size <= 1 {
+			if key, size = referenceLargest(group, depth, 0); size <= 1 {
 				break
 			}
-			group = obviousBranch(group, depth, key)
+			group = referenceBranch(group, depth, key)
 		}
 		return slices.MinFunc(group, func(a, b *Entry) int {
 			if (a.State == Unheard) != (b.State == Unheard) {
@@ -120,7 +122,8 @@ func obviousVictim(v *View, c *Contact) *Entry {
 	return nil
 }
 
-func obviousBranch(group []*Entry, depth int, key uint64) (below []*Entry) {
+// referenceBranch returns the entries of group whose admission path has key at the given depth.
+func referenceBranch(group []*Entry, depth int, key uint64) (below []*Entry) {
 	for _, e := range group {
 		if p := pathOf(e.Contact); depth < p.depth && p.keys[depth] == key {
 			below = append(below, e)
@@ -129,7 +132,8 @@ func obviousBranch(group []*Entry, depth int, key uint64) (below []*Entry) {
 	return below
 }
 
-func obviousLargest(group []*Entry, depth int, preferred uint64) (key uint64, size int) {
+// referenceLargest returns the largest branch at the given depth. Ties go to preferred, then to the lowest key.
+func referenceLargest(group []*Entry, depth int, preferred uint64) (key uint64, size int) {
 	sizes := map[uint64]int{}
 	for _, e := range group {
 		if p := pathOf(e.Contact); depth < p.depth {

@@ -7,39 +7,40 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TestAge: the age is the time since the beat was seen here and the claim that came with it; a later claim lowers the claim only.
+// A heartbeat's age is the time since it arrived plus the age that the sender claimed. Receiving the same heartbeat again
+// can only lower the claimed part.
 func TestAge(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+	w := newNetwork().writer(1, pki.Server)
 	v := New(pki.ID{})
 	c := w.contact(1)
 	e := put(t, v, start, c)
-	say := func(at time.Duration, sequence uint64, claim time.Duration, want time.Duration) {
+	receive := func(at time.Duration, sequence uint64, claim time.Duration, want time.Duration) {
 		t.Helper()
 		b := w.beat(sequence)
 		b.Age = claim
 		v.Advance(start.Add(at), c.ID, 1, b)
 		if got := e.Age(start.Add(at)); got != want {
-			t.Errorf("beat %d claimed %s old, told after %s: age %s, want %s", sequence, claim, at, got, want)
+			t.Errorf("heartbeat %d with claimed age %s, received at %s: got age %s, want %s", sequence, claim, at, got, want)
 		}
 	}
 	const s = time.Second
-	say(0, 1, 3*s, 3*s)
-	say(2*s, 1, 4*s, 5*s)  // a higher claim counts nothing
-	say(4*s, 1, 1*s, 5*s)  // a lower one lowers its part: 4 s since it was seen, 1 s claimed
-	say(6*s, 1, 0, 6*s)    // at the least the time since it was seen here
-	say(8*s, 1, -5*s, 8*s) // never less
-	say(9*s, 2, -5*s, 0)   // no beat is from the future
-	say(10*s, 1, 0, 1*s)   // an older beat says nothing
-	say(11*s, 3, 9*s, 2*s) // a new beat was made after the one before it
+	receive(0, 1, 3*s, 3*s)
+	receive(2*s, 1, 4*s, 5*s)  // a higher claim is ignored
+	receive(4*s, 1, 1*s, 5*s)  // a lower claim counts: 4 s since arrival plus 1 s claimed
+	receive(6*s, 1, 0, 6*s)    // the minimum is the time since arrival
+	receive(8*s, 1, -5*s, 8*s) // a negative claim counts as zero
+	receive(9*s, 2, -5*s, 0)   // also for a new heartbeat
+	receive(10*s, 1, 0, 1*s)   // an older heartbeat is ignored
+	receive(11*s, 3, 9*s, 2*s) // a new heartbeat cannot be older than the previous one
 	if b := e.Beat(start.Add(13 * s)); b.Age != 4*s || b.Sequence != 3 || b.Link != w.ladder.Link(3) {
-		t.Errorf("passed on as %+v", b)
+		t.Errorf("forwarded heartbeat = %+v, want sequence 3 with its link and age 4s", b)
 	}
 }
 
-// TestRelays sends beats along random paths of honest nodes. A node's age of a beat is never above the true one, and below it by
-// no more than what the messages on the longest path to it were under way: that time nobody can know without a common clock.
-func TestRelays(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+// Heartbeats travel along random paths of honest nodes. A node never overestimates a heartbeat's age, and underestimates it
+// by at most the transit time of the slowest path, which cannot be measured without a common clock.
+func TestRelayedHeartbeatAgeIsBounded(t *testing.T) {
+	w := newNetwork().writer(1, pki.Server)
 	c := w.contact(1)
 	for seed := range uint64(50) {
 		r := seeded(seed)
@@ -57,23 +58,24 @@ func TestRelays(t *testing.T) {
 			}
 			now = now.Add(time.Duration(r.IntN(1000)) * time.Millisecond)
 			from, to := r.IntN(len(views)), r.IntN(len(views))
-			told, held := views[from].Get(c.ID), views[to].Get(c.ID)
-			if told.BeatSequence > 0 && told.BeatSequence >= held.BeatSequence {
-				b, way := told.Beat(now), time.Duration(r.IntN(100))*time.Millisecond
-				if to > 0 { // the owner hears nothing new about itself
-					if told.BeatSequence > held.BeatSequence {
+			source, held := views[from].Get(c.ID), views[to].Get(c.ID)
+			if source.BeatSequence > 0 && source.BeatSequence >= held.BeatSequence {
+				b, transit := source.Beat(now), time.Duration(r.IntN(100))*time.Millisecond
+				if to > 0 { // node 0 is the origin, so it has no lag
+					if source.BeatSequence > held.BeatSequence {
 						lag[to] = 0
 					}
-					lag[to] = max(lag[to], lag[from]+way)
+					lag[to] = max(lag[to], lag[from]+transit)
 				}
-				now = now.Add(way)
+				now = now.Add(transit)
 				views[to].Advance(now, c.ID, 1, b)
 			}
 			for i, v := range views {
 				e := v.Get(c.ID)
 				truth := now.Sub(published[e.BeatSequence])
 				if age := e.Age(now); e.BeatSequence > 0 && (age > truth || age < truth-lag[i]) {
-					t.Fatalf("seed %d: node %d gives beat %d the age %s, it is %s less at most %s", seed, i, e.BeatSequence, age, truth, lag[i])
+					t.Fatalf("seed %d: node %d, heartbeat %d: got age %s, want between %s and %s less than that",
+						seed, i, e.BeatSequence, age, truth, lag[i])
 				}
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// checkBounds holds a view to its bounds and to its invariants.
+// checkBounds fails the test if v exceeds a size limit or breaks an invariant.
 func checkBounds(t *testing.T, v *View) {
 	t.Helper()
 	servers, clients, fallen := 0, 0, 0
@@ -28,20 +28,21 @@ func checkBounds(t *testing.T, v *View) {
 		}
 	}
 	if servers > MaxServers || clients > MaxClients || fallen > MaxFallen || len(v.tombstones) > MaxTombstones || len(v.shortLived)+len(v.longLived) != len(v.tombstones) || len(v.longLived) > maxLongLived {
-		t.Fatalf("%d servers, %d clients, %d fallen, %d tombstones in an order of %d", servers, clients, fallen, len(v.tombstones), len(v.shortLived)+len(v.longLived))
+		t.Fatalf("a limit or invariant is broken: %d servers, %d clients, %d dead or left, %d tombstones, %d queued tombstones",
+			servers, clients, fallen, len(v.tombstones), len(v.shortLived)+len(v.longLived))
 	}
 	for _, id := range slices.Concat(v.shortLived, v.longLived) {
 		if _, ok := v.tombstones[id]; !ok {
-			t.Fatal("the order of the tombstones names one that is not there")
+			t.Fatal("a tombstone queue lists an ID that has no tombstone")
 		}
 	}
 	if digest, held, _ := v.Digest(0, &Contact{}, 0, MaxDigest, nil, nil); len(digest) > MaxDigest || len(digest) != len(held) {
-		t.Fatalf("a digest of %d versions, %d IDs", len(digest), len(held))
+		t.Fatalf("the digest has %d versions and %d entries, want equal numbers of at most MaxDigest", len(digest), len(held))
 	}
 }
 
-// chains are those of many members below one nominator.
-func (g grove) chains(by *pki.Identity, chain pki.Chain, first, n int, mode pki.Mode) []pki.Chain {
+// chains returns the chains of n members admitted by one nominator.
+func (g testNetwork) chains(by *pki.Identity, chain pki.Chain, first, n int, mode pki.Mode) []pki.Chain {
 	out := make([]pki.Chain, n)
 	for i := range out {
 		out[i] = g.admit(by, chain, pki.Key(invented(first+i, chain, start).ID), mode)
@@ -49,10 +50,11 @@ func (g grove) chains(by *pki.Identity, chain pki.Chain, first, n int, mode pki.
 	return out
 }
 
-// TestFlood lets one member send 100,000 invented records: servers, clients, goodbyes, half of them heard, in waves that die.
-func TestFlood(t *testing.T) {
+// The view stays within its limits while it receives 100,000 fabricated records of servers, clients and members that left.
+// Half of them count as heard from, and entries expire in waves.
+func TestViewStaysBoundedUnderFlood(t *testing.T) {
 	testenv.Long(t)
-	g := newGrove()
+	g := newNetwork()
 	servers := g.chains(g.root, g.chain, 0, 100, pki.Server)
 	clients := g.chains(g.root, g.chain, 1000, 20, pki.Client)
 	v := New(pki.ID{})
@@ -82,9 +84,9 @@ func TestFlood(t *testing.T) {
 	checkBounds(t, v)
 }
 
-// TestReturnOfTheFallen: a full view whose fallen all come back at once stays within its bounds.
-func TestReturnOfTheFallen(t *testing.T) {
-	g := newGrove()
+// A full view stays within its limits when all its dead and departed members return at once.
+func TestReturningMembersKeepViewBounded(t *testing.T) {
+	g := newNetwork()
 	v := New(pki.ID{})
 	chains := g.chains(g.root, g.chain, 0, 2*MaxServers, pki.Server)
 	now := start
@@ -115,19 +117,19 @@ func TestReturnOfTheFallen(t *testing.T) {
 		checkBounds(t, v)
 	}
 	if n := v.servers; n != MaxServers {
-		t.Errorf("%d live ones", n)
+		t.Errorf("got %d live servers, want %d", n, MaxServers)
 	}
 }
 
-// TestOtherModeNeedsAPlace: members that were admitted in both modes say in their next contact, or in another one of the same sequence,
-// that they are of the other mode or that they did not leave. In a full view there is no place for them, or another makes it.
-func TestOtherModeNeedsAPlace(t *testing.T) {
-	g := newGrove()
+// Members that were admitted in both modes switch modes, or retract a leave, with a newer or a conflicting record. A full
+// view must refuse the record or drop another entry, so that it stays within its limits.
+func TestModeChangeKeepsViewBounded(t *testing.T) {
+	g := newNetwork()
 	count := MaxServers + 40
 	servers, clients := g.chains(g.root, g.chain, 0, count, pki.Server), g.chains(g.root, g.chain, 0, count, pki.Client)
 	for what, sequence := range map[string]uint64{"newer": 2, "conflicting": 1} {
 		v := New(pki.ID{})
-		for i := range count { // the last forty are of client mode, or say goodbye
+		for i := range count { // the last 40 are in client mode or have left
 			c := invented(i, servers[i], start)
 			if i >= MaxServers && i%2 == 0 {
 				c = invented(i, clients[i], start)
@@ -148,11 +150,11 @@ func TestOtherModeNeedsAPlace(t *testing.T) {
 				v.Settle(start, &c)
 			case Full:
 			default:
-				t.Errorf("%s: judged %s", what, v.Judge(start, &c))
+				t.Errorf("%s: Judge = %s, want Newer, Conflict or Full", what, v.Judge(start, &c))
 			}
 			checkBounds(t, v)
 		}
-		for i := range count { // and the other way
+		for i := range count { // now switch from server to client mode
 			c := *invented(i, clients[i], start)
 			c.Sequence, c.Sealed.Payload = sequence+1, []byte{1}
 			if v.Judge(start, &c) == Newer {
@@ -163,10 +165,10 @@ func TestOtherModeNeedsAPlace(t *testing.T) {
 	}
 }
 
-// The attack: a member has thousands that it admitted come and go, so that a peer which was here for long is forgotten for good, and an
-// old contact of it counts again. Its tombstone stands, as long as no thousands stay for long.
-func TestPassersByLeaveTombstones(t *testing.T) {
-	g := newGrove()
+// An attacker has thousands of members join and leave, to push out the tombstone of a long-lived peer and then replay an old
+// record of it. The tombstone survives, unless the attacker's members are long-lived too.
+func TestChurnDoesNotDisplaceLongLivedTombstone(t *testing.T) {
+	g := newNetwork()
 	honest := g.writer(1, pki.Server)
 	v := New(pki.ID{})
 	e := put(t, v, start, honest.contact(5))
@@ -174,7 +176,7 @@ func TestPassersByLeaveTombstones(t *testing.T) {
 	e.Seen = start.Add(longLivedAfter)
 	v.Drop(e.ID)
 	chains := g.chains(g.root, g.chain, 0, 100, pki.Server)
-	pass := func(from, to int, life time.Duration) {
+	churn := func(from, to int, life time.Duration) {
 		for i := from; i < to; i++ {
 			e := put(t, v, start, invented(i, chains[i%len(chains)], start))
 			e.Seen = start.Add(life)
@@ -182,38 +184,38 @@ func TestPassersByLeaveTombstones(t *testing.T) {
 		}
 		checkBounds(t, v)
 	}
-	pass(0, 3*MaxTombstones, longLivedAfter-1)
+	churn(0, 3*MaxTombstones, longLivedAfter-1)
 	if n := len(v.tombstones); n != MaxTombstones {
-		t.Errorf("%d tombstones", n)
+		t.Errorf("got %d tombstones, want %d", n, MaxTombstones)
 	}
 	if verdict := v.Judge(start, honest.contact(4)); verdict != Old {
-		t.Errorf("an old contact of one that was here for long is %s", verdict)
+		t.Errorf("old record of the long-lived peer after short-lived churn: Judge = %s, want Old", verdict)
 	}
-	pass(0, 1, 0) // one that comes again
-	pass(3*MaxTombstones, 3*MaxTombstones+maxLongLived, longLivedAfter)
+	churn(0, 1, 0) // one of them joins again
+	churn(3*MaxTombstones, 3*MaxTombstones+maxLongLived, longLivedAfter)
 	if verdict := v.Judge(start, honest.contact(4)); verdict != Newer {
-		t.Errorf("after as many that were, too, it is %s", verdict)
+		t.Errorf("old record of the long-lived peer after long-lived churn: Judge = %s, want Newer", verdict)
 	}
 }
 
-// TestOneMemberCannotCrowdOut fills a view with a hundred honest members; another then admits thousands in the shapes that a tree
-// allows. No honest member goes, and a new honest one finds place.
+// The view holds 100 honest members when an attacker admits thousands more, in trees of several shapes. No honest member is
+// dropped, and a new honest member still gets in.
 func TestOneMemberCannotCrowdOut(t *testing.T) {
-	g := newGrove()
-	evil := identity(7)
-	evilChain := g.admit(g.root, g.chain, evil.Key(), pki.Server)
+	g := newNetwork()
+	attacker := identity(7)
+	attackerChain := g.admit(g.root, g.chain, attacker.Key(), pki.Server)
 	shapes := map[string]func() []pki.Chain{
-		"a brood": func() []pki.Chain { return g.chains(evil, evilChain, 5000, 1000, pki.Server) },
-		"a brood's broods": func() (out []pki.Chain) {
+		"many children": func() []pki.Chain { return g.chains(attacker, attackerChain, 5000, 1000, pki.Server) },
+		"many grandchildren": func() (out []pki.Chain) {
 			for i := range 100 {
 				child := identity(100 + i)
-				chain := g.admit(evil, evilChain, child.Key(), pki.Server)
+				chain := g.admit(attacker, attackerChain, child.Key(), pki.Server)
 				out = append(append(out, chain), g.chains(child, chain, 5000+10*i, 10, pki.Server)...)
 			}
 			return out
 		},
-		"a long line": func() (out []pki.Chain) {
-			by, chain := evil, evilChain
+		"a deep chain": func() (out []pki.Chain) {
+			by, chain := attacker, attackerChain
 			for i := range 12 {
 				child := identity(300 + i)
 				chain = g.admit(by, chain, child.Key(), pki.Server)
@@ -231,10 +233,10 @@ func TestOneMemberCannotCrowdOut(t *testing.T) {
 			e.heartbeats.heard = i > 0
 			v.setState(e, min(State(i), Alive))
 		}
-		brood := shape()
+		descendants := shape()
 		for i := range 5000 {
 			now := start.Add(time.Duration(i) * time.Millisecond)
-			c := invented(10_000+i, brood[i%len(brood)], now)
+			c := invented(10_000+i, descendants[i%len(descendants)], now)
 			if v.Judge(now, c) == Newer {
 				e, _ := v.Put(now, c)
 				v.setState(e, State(i%3))
@@ -248,15 +250,15 @@ func TestOneMemberCannotCrowdOut(t *testing.T) {
 		}
 		_, dropped := v.Put(start, invented(100, honest[100], start))
 		if e := v.Get(invented(100, g.chain, start).ID); e == nil || dropped.IsZero() {
-			t.Errorf("%s: a new honest member found no place", name)
+			t.Errorf("%s: a new honest member did not displace another entry", name)
 		}
 	}
 }
 
-// TestVictim: of the largest branch those that were not heard go first, then the one that was heard of longest ago; where
-// no branch is larger by two than the newcomer's, nobody goes.
-func TestVictim(t *testing.T) {
-	g := newGrove()
+// A full view drops an entry of the largest branch: first one that was never heard from, then the one heard from longest
+// ago. It drops nothing unless that branch has at least two more entries than the newcomer's.
+func TestFullViewDropsFromLargestBranch(t *testing.T) {
+	g := newNetwork()
 	a, b := identity(1), identity(2)
 	chainA, chainB := g.admit(g.root, g.chain, a.Key(), pki.Server), g.admit(g.root, g.chain, b.Key(), pki.Server)
 	ofA, ofB := g.chains(a, chainA, 0, 200, pki.Server), g.chains(b, chainB, 200, 200, pki.Server)
@@ -277,7 +279,7 @@ func TestVictim(t *testing.T) {
 	for i, want := range []string{"50", "60"} {
 		c := invented(1000+i, ofB[150+i], now)
 		if verdict := v.Judge(now, c); verdict != Newer {
-			t.Fatalf("newcomer %d is judged %s", i, verdict)
+			t.Fatalf("newcomer %d: Judge = %s, want Newer", i, verdict)
 		}
 		_, dropped := v.Put(now, c)
 		v.setState(v.Get(c.ID), Alive)
@@ -286,7 +288,7 @@ func TestVictim(t *testing.T) {
 		}
 	}
 	if got := v.Judge(now, invented(1002, ofB[160], now)); got != Full { // 128 of each
-		t.Errorf("with branches alike, a newcomer is judged %s", got)
+		t.Errorf("with branches of equal size: Judge = %s, want Full", got)
 	}
 	v.Drop(id(201))
 	v.Drop(id(202))
@@ -294,10 +296,11 @@ func TestVictim(t *testing.T) {
 	put(t, v, now, invented(1004, ofA[198], now)) // 130 and 126
 	_, dropped := v.Put(now, invented(1005, ofB[161], now))
 	if got := nameOf(dropped, id, 1005); got != "1003" && got != "1004" {
-		t.Errorf("an unheard one should go before %s", got)
+		t.Errorf("dropped entry %s, want one of the unheard entries 1003 and 1004", got)
 	}
 }
 
+// nameOf returns the index below n whose ID is dropped, or "nobody".
 func nameOf(dropped pki.ID, id func(int) pki.ID, n int) string {
 	for i := range n {
 		if id(i) == dropped {
@@ -307,11 +310,11 @@ func nameOf(dropped pki.ID, id func(int) pki.ID, n int) string {
 	return "nobody"
 }
 
-// TestSqueeze: a member that finds no place in a full view can have one of its own branch, of whom is not active.
+// Squeeze frees a slot in a full view by dropping an inactive entry of the newcomer's own branch.
 func TestSqueeze(t *testing.T) {
-	g, v := newGrove(), New(pki.ID{1})
+	g, v := newNetwork(), New(pki.ID{1})
 	if _, ok := v.Squeeze(invented(0, g.chain, start)); ok {
-		t.Error("an empty view drops somebody")
+		t.Error("Squeeze dropped an entry of an empty view")
 	}
 	left, right := identity(1), identity(2)
 	chains := []pki.Chain{g.admit(g.root, g.chain, left.Key(), pki.Server), g.admit(g.root, g.chain, right.Key(), pki.Server)}
@@ -323,13 +326,13 @@ func TestSqueeze(t *testing.T) {
 	}
 	late := invented(MaxServers, chains[0], start)
 	if verdict := v.Judge(start, late); verdict != Full {
-		t.Fatalf("the verdict is %s", verdict)
+		t.Fatalf("Judge = %s, want Full", verdict)
 	}
 	for _, e := range v.Entries() {
 		e.Active = true
 	}
 	if _, ok := v.Squeeze(late); ok {
-		t.Error("an active one is dropped")
+		t.Error("Squeeze dropped an active peer")
 	}
 	for _, e := range v.Entries()[1:] {
 		e.Active = false
@@ -337,34 +340,34 @@ func TestSqueeze(t *testing.T) {
 	protected := v.Entries()[0].ID
 	dropped, ok := v.Squeeze(late)
 	if !ok || dropped == protected || byBranch[dropped] != 0 || v.Get(dropped) != nil {
-		t.Errorf("dropped one of branch %d, done: %t", byBranch[dropped], ok)
+		t.Errorf("Squeeze dropped an entry of branch %d (ok = %t), want an inactive entry of branch 0", byBranch[dropped], ok)
 	}
 	put(t, v, start, late)
 }
 
-// TestActiveMakePlaceForNobody: in a full view it is the others of the largest branch that make place, as long as there are any.
-func TestActiveMakePlaceForNobody(t *testing.T) {
-	g, v := newGrove(), New(pki.ID{1})
+// A full view drops only inactive entries of the largest branch, and refuses the newcomer if there are none.
+func TestFullViewNeverDropsActivePeers(t *testing.T) {
+	g, v := newNetwork(), New(pki.ID{1})
 	large, small, branch := identity(1), identity(2), identity(3)
 	ofLarge, ofSmall := g.admit(g.root, g.chain, large.Key(), pki.Server), g.admit(g.root, g.chain, small.Key(), pki.Server)
-	ofTwig := g.admit(large, ofLarge, branch.Key(), pki.Server)
+	ofSubBranch := g.admit(large, ofLarge, branch.Key(), pki.Server)
 	for i := range MaxServers {
 		chain := ofLarge
 		if i < 8 {
-			chain = ofTwig // the largest branch of the large one
+			chain = ofSubBranch // the largest sub-branch of the large branch
 		}
 		put(t, v, start, invented(i, chain, start)).Active = i > 0
 	}
-	if _, dropped := v.Put(start, invented(1000, ofSmall, start)); dropped != invented(0, ofTwig, start).ID {
-		t.Error("another one makes place than the only one of its branch that is not active")
+	if _, dropped := v.Put(start, invented(1000, ofSmall, start)); dropped != invented(0, ofSubBranch, start).ID {
+		t.Errorf("Put dropped %v, want the only inactive entry, in the sub-branch", dropped)
 	}
 	newcomer := invented(1001, ofSmall, start)
 	if verdict := v.Judge(start, newcomer); verdict != Full {
-		t.Errorf("where all of the branch are active, the newcomer is judged %s", verdict)
+		t.Errorf("with all entries of the branch active: Judge = %s, want Full", verdict)
 	}
 	last := v.Get(invented(100, ofLarge, start).ID)
 	last.Active = false
 	if _, dropped := v.Put(start, newcomer); dropped != last.ID {
-		t.Error("the only one that is not active does not make place")
+		t.Errorf("Put dropped %v, want the only inactive entry %v", dropped, last.ID)
 	}
 }

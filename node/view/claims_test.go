@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestUsualIsTheMedian: what a beat usually took to come is the median of the latest claims that are relied on, whatever they are.
-func TestUsualIsTheMedian(t *testing.T) {
+// An entry's usual heartbeat delay is the median of the latest claimsKept claimed ages that were relied on.
+func TestUsualDelayIsMedianOfClaimedAges(t *testing.T) {
 	for seed := range uint64(20) {
 		r := seeded(seed)
 		var e Entry
@@ -18,7 +18,7 @@ func TestUsualIsTheMedian(t *testing.T) {
 			all = append(all, e.heartbeats.claimed)
 			latest := slices.Sorted(slices.Values(all[max(0, len(all)-claimsKept):]))
 			if want := latest[len(latest)/2]; e.heartbeats.solicited.median != want {
-				t.Fatalf("seed %d: %d of %v, want %d", seed, e.heartbeats.solicited.median, latest, want)
+				t.Fatalf("seed %d: got median %d of %v, want %d", seed, e.heartbeats.solicited.median, latest, want)
 			}
 		}
 	}

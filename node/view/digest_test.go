@@ -12,79 +12,81 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TestSalt: the same ID has another hash under another salt, and two IDs that meet under one salt part under the next.
-func TestSalt(t *testing.T) {
+// An ID's hash depends on the salt, and two IDs that collide under one salt do not collide under another.
+func TestSaltedHashCollisionsDependOnSalt(t *testing.T) {
 	r := seeded(1)
 	ids := make([]pki.ID, 20_000)
 	for i := range ids {
-		ids[i] = identityless(r)
+		ids[i] = randomID(r)
 	}
-	var met [][2]pki.ID
+	var collisions [][2]pki.ID
 	for salt := range uint64(4) {
 		seen := map[uint32]pki.ID{}
 		for _, id := range ids {
 			h := SaltedHash(salt, id)
 			if other, ok := seen[h]; ok {
-				met = append(met, [2]pki.ID{id, other})
+				collisions = append(collisions, [2]pki.ID{id, other})
 			}
 			seen[h] = id
 		}
 	}
-	if len(met) > 4 { // 20,000^2 / 2 / 2^32 = 0.05 are expected in each round
-		t.Errorf("%d of %d IDs met", len(met), len(ids))
+	if len(collisions) > 4 { // 20,000^2 / 2 / 2^32 = 0.05 are expected in each round
+		t.Errorf("got %d collisions among %d IDs, want at most 4", len(collisions), len(ids))
 	}
-	for _, pair := range met {
+	for _, pair := range collisions {
 		if SaltedHash(77, pair[0]) == SaltedHash(77, pair[1]) {
-			t.Error("two IDs meet under two salts")
+			t.Error("two IDs collide under two salts")
 		}
 	}
 	if SaltedHash(1, ids[0]) == SaltedHash(2, ids[0]) {
-		t.Error("the salt changes nothing")
+		t.Error("an ID has the same hash under two salts")
 	}
 }
 
-func identityless(r *rand.Rand) (id pki.ID) {
+func randomID(r *rand.Rand) (id pki.ID) {
 	for i := range id {
 		id[i] = byte(r.Uint32())
 	}
 	return id
 }
 
-// A cell is one peer in two views: what the teller has and what the asker has.
+// A cell describes one peer in two views: that of the responder, which builds the delta, and that of the caller, which sends
+// the digest.
 type cell struct {
-	told, asked uint64 // contact sequence; 0 for none
-	beat, known uint64
+	sent, asked uint64 // record sequence at the responder and at the caller; 0 for none
+	beat, known uint64 // heartbeat sequence at the responder and at the caller
 	state       State
 	client      bool
 }
 
-// lacks says by the obvious rule what the teller tells of the cell: "contact", "beat" or nothing.
+// lacks is the reference rule for what the responder sends about the peer: "contact" (its member record), "beat" (its
+// heartbeat) or nothing.
 func (c cell) lacks() string {
 	switch {
-	case c.told == 0 || c.client || c.state == Dead || c.state == Unheard:
+	case c.sent == 0 || c.client || c.state == Dead || c.state == Unheard:
 		return ""
 	case c.asked == 0 && c.state == Left:
 		return ""
-	case c.asked < c.told:
+	case c.asked < c.sent:
 		return "contact"
-	case c.asked == c.told && c.beat > c.known && c.state != Left:
+	case c.asked == c.sent && c.beat > c.known && c.state != Left:
 		return "beat"
 	}
 	return ""
 }
 
-// TestDelta holds Delta, with bounds that do not bind, against the obvious rule, cell by cell and in random crowds.
+// With limits too high to matter, Delta matches the reference rule for random sets of peers.
 func TestDelta(t *testing.T) {
-	g := newGrove()
+	g := newNetwork()
 	var cells []cell
-	for _, told := range []uint64{0, 5, math.MaxUint32, math.MaxUint32 + 2} {
+	for _, sent := range []uint64{0, 5, math.MaxUint32, math.MaxUint32 + 2} {
 		for _, asked := range []uint64{0, 4, 5, 6, math.MaxUint32, math.MaxUint32 + 1, math.MaxUint32 + 2} {
-			if told != 0 && asked != 0 && max(told, asked)-min(told, asked) > math.MaxInt32 {
-				continue // more apart than serial arithmetic can tell
+			if sent != 0 && asked != 0 && max(sent, asked)-min(sent, asked) > math.MaxInt32 {
+				continue // too far apart for serial number arithmetic
 			}
 			for state := Unheard; state <= Left; state++ {
 				for _, beats := range [][2]uint64{{0, 0}, {1, 0}, {2, 2}, {2, 3}} {
-					cells = append(cells, cell{told, asked, beats[0], beats[1], state, len(cells)%5 == 0})
+					cells = append(cells, cell{sent, asked, beats[0], beats[1], state, len(cells)%5 == 0})
 				}
 			}
 		}
@@ -95,27 +97,27 @@ func TestDelta(t *testing.T) {
 	}
 	r := seeded(2)
 	for range 100 {
-		crowd := map[pki.ID]cell{}
-		teller, asker := New(pki.ID{1}), New(pki.ID{2})
+		peers := map[pki.ID]cell{}
+		responder, caller := New(pki.ID{1}), New(pki.ID{2})
 		for _, w := range writers {
 			c := cells[r.IntN(len(cells))]
-			crowd[w.id.ID()] = c
-			c.fill(w, teller, asker)
+			peers[w.id.ID()] = c
+			c.fill(w, responder, caller)
 		}
 		salt := r.Uint64()
 		own := &Contact{ID: pki.ID{2}, Sequence: 9}
-		digest, held, _ := asker.Digest(salt, own, 3, MaxDigest, nil, nil)
-		got := tell(teller.Read(salt, digest).Delta(start, nil, 1000, 1000, 1<<20, r.IntN(60)), held)
-		for id, c := range crowd {
+		digest, held, _ := caller.Digest(salt, own, 3, MaxDigest, nil, nil)
+		got := summarizeDelta(responder.Read(salt, digest).Delta(start, nil, 1000, 1000, 1<<20, r.IntN(60)), held)
+		for id, c := range peers {
 			if want := c.lacks(); got[id] != want {
-				t.Errorf("%+v: told %q, lacks %q", c, got[id], want)
+				t.Errorf("%+v: the delta has %q, want %q", c, got[id], want)
 			}
 		}
 	}
 }
 
-// fill puts what the cell says into both views, past the judge.
-func (c cell) fill(w *writer, teller, asker *View) {
+// fill adds the peer to both views, bypassing Judge.
+func (c cell) fill(w *writer, responder, caller *View) {
 	mode := pki.Server
 	if c.client {
 		mode = pki.Client
@@ -125,73 +127,73 @@ func (c cell) fill(w *writer, teller, asker *View) {
 		e.BeatSequence = beat
 		v.setState(e, state)
 	}
-	if c.told > 0 {
-		add(teller, c.told, c.beat, c.state)
+	if c.sent > 0 {
+		add(responder, c.sent, c.beat, c.state)
 	}
 	if c.asked > 0 {
-		add(asker, c.asked, c.known, Alive)
+		add(caller, c.asked, c.known, Alive)
 	}
 }
 
-// tell lists what a delta says of whom.
-func tell(d Delta, held []*Entry) map[pki.ID]string {
-	said := map[pki.ID]string{}
+// summarizeDelta returns what d contains for each peer, in the terms of cell.lacks.
+func summarizeDelta(d Delta, held []*Entry) map[pki.ID]string {
+	contents := map[pki.ID]string{}
 	for i, b := range d.Beats {
 		if place := d.Places[i]; place < len(held) {
-			said[held[place].ID] = "beat"
+			contents[held[place].ID] = "beat"
 		} else if c := d.Contacts[place-len(held)]; b.Sequence == 0 || uint64(d.Low[i]) != c.Sequence&0xffff {
-			said[c.ID] = fmt.Sprintf("beat %d of low %d with contact %d", b.Sequence, d.Low[i], c.Sequence)
+			contents[c.ID] = fmt.Sprintf("beat %d of low %d with contact %d", b.Sequence, d.Low[i], c.Sequence)
 		}
 	}
 	for _, c := range d.Contacts {
-		said[c.ID] += "contact"
+		contents[c.ID] += "contact"
 	}
-	return said
+	return contents
 }
 
-// TestDeltaIsBounded: no more than asked for, each in its turn, those that advanced last first.
+// A delta respects its limits, rotates through the missing records, and lists the freshest heartbeats first.
 func TestDeltaIsBounded(t *testing.T) {
-	g := newGrove()
-	teller, asker := New(pki.ID{1}), New(pki.ID{2})
+	g := newNetwork()
+	responder, caller := New(pki.ID{1}), New(pki.ID{2})
 	for i := range 40 {
 		w := g.writer(i, pki.Server)
-		for _, v := range []*View{teller, asker}[:1+i%2] {
+		for _, v := range []*View{responder, caller}[:1+i%2] {
 			put(t, v, start, w.contact(1))
 		}
-		hear(t, teller, start.Add(time.Duration(i)*time.Second), w.contact(1), w.beat(1), Revived)
+		hear(t, responder, start.Add(time.Duration(i)*time.Second), w.contact(1), w.beat(1), Revived)
 	}
-	digest, held, _ := asker.Digest(7, &Contact{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
-	told := map[pki.ID]bool{}
+	digest, held, _ := caller.Digest(7, &Contact{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
+	sent := map[pki.ID]bool{}
 	for at := range 40 {
-		d := teller.Read(7, digest).Delta(start.Add(time.Minute), nil, 10, 3, 1<<20, at)
+		d := responder.Read(7, digest).Delta(start.Add(time.Minute), nil, 10, 3, 1<<20, at)
 		if len(d.Contacts) != 3 || len(d.Beats) != 10 || len(d.Places) != 10 || len(d.Low) != 10 {
-			t.Fatalf("%d contacts, %d beats", len(d.Contacts), len(d.Beats))
+			t.Fatalf("got %d records and %d heartbeats, want 3 and 10", len(d.Contacts), len(d.Beats))
 		}
 		for _, c := range d.Contacts {
-			told[c.ID] = true
+			sent[c.ID] = true
 		}
 		for i := 3; i < 9; i++ {
-			if a, b := teller.Get(held[d.Places[i]].ID), teller.Get(held[d.Places[i+1]].ID); a.Seen.Before(b.Seen) {
-				t.Error("an older beat stands before a fresher one")
+			if a, b := responder.Get(held[d.Places[i]].ID), responder.Get(held[d.Places[i+1]].ID); a.Seen.Before(b.Seen) {
+				t.Error("an older heartbeat precedes a fresher one")
 			}
 		}
 	}
-	if len(told) != 20 {
-		t.Errorf("in 40 turns %d of 20 contacts were told", len(told))
+	if len(sent) != 20 {
+		t.Errorf("40 deltas contained %d distinct records, want 20", len(sent))
 	}
-	if d := teller.Read(7, digest).Delta(start, nil, 0, 3, 1<<20, 0); len(d.Beats)+len(d.Contacts) > 0 {
-		t.Error("a delta without room for a beat has some")
+	if d := responder.Read(7, digest).Delta(start, nil, 0, 3, 1<<20, 0); len(d.Beats)+len(d.Contacts) > 0 {
+		t.Error("a delta with a limit of 0 heartbeats is not empty")
 	}
 }
 
-// TestDeltaOfOwn: the owner's record is told like any other, its goodbye too; contacts past their life are not; a sender whose own
-// record is older than what is held of it is told, dead or not.
-func TestDeltaOfOwn(t *testing.T) {
-	g := newGrove()
-	w, asker := g.writer(1, pki.Server), g.writer(2, pki.Server)
+// A delta includes the responder's own record like any other, even after it left, but no expired record. A caller that
+// reports an older version of its own record receives the stored one, even if it is considered dead.
+func TestDeltaIncludesOwnRecords(t *testing.T) {
+	g := newNetwork()
+	w, caller := g.writer(1, pki.Server), g.writer(2, pki.Server)
 	v := New(w.id.ID())
-	put(t, v, start, asker.contact(5))
-	v.setState(v.Get(asker.id.ID()), Dead)
+	put(t, v, start, caller.contact(5))
+	v.setState(v.Get(caller.id.ID()), Dead)
 	for _, c := range []struct {
 		now    time.Time
 		own    *Contact
@@ -201,18 +203,18 @@ func TestDeltaOfOwn(t *testing.T) {
 		{start, w.contact(9), nil, "own"},
 		{start, w.contact(9, left), nil, "own"},
 		{start.Add(73 * time.Hour), w.contact(9), nil, ""},
-		{start, w.contact(9), []Version{{SaltedHash(0, asker.id.ID()), 5, 0}}, "own"},
-		{start, w.contact(9), []Version{{SaltedHash(0, asker.id.ID()), 4, 0}}, "own asker"},
-		{start, w.contact(9), []Version{{SaltedHash(0, w.id.ID()), 9, 1}, {SaltedHash(0, asker.id.ID()), 4, 0}}, ""},
+		{start, w.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 5, 0}}, "own"},
+		{start, w.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 4, 0}}, "own asker"},
+		{start, w.contact(9), []Version{{SaltedHash(0, w.id.ID()), 9, 1}, {SaltedHash(0, caller.id.ID()), 4, 0}}, ""},
 	} {
 		own := OwnEntry(c.own, w.beat(1), start)
 		d := v.Read(0, c.digest).Delta(c.now, &own, 9, 9, 1<<20, 0)
 		var got []string
-		for _, told := range d.Contacts {
-			got = append(got, map[pki.ID]string{w.id.ID(): "own", asker.id.ID(): "asker"}[told.ID])
+		for _, sent := range d.Contacts {
+			got = append(got, map[pki.ID]string{w.id.ID(): "own", caller.id.ID(): "asker"}[sent.ID])
 		}
 		if slices.Sort(got); strings.Join(got, " ") != c.want && strings.Join(got, " ") != strings.Join(reversed(c.want), " ") {
-			t.Errorf("told %q, want %q", got, c.want)
+			t.Errorf("the delta has the records %q, want %q", got, c.want)
 		}
 	}
 }
@@ -223,9 +225,9 @@ func reversed(s string) []string {
 	return words
 }
 
-// TestLacks: asking back is worth a call only where the digest holds something newer, or something unknown that there is room for.
+// Lacks is true only if the digest lists a newer record, or an unknown peer while the view has capacity for it.
 func TestLacks(t *testing.T) {
-	g := newGrove()
+	g := newNetwork()
 	w, self, other := g.writer(1, pki.Server), g.writer(2, pki.Server), g.writer(3, pki.Server)
 	v := New(self.id.ID())
 	put(t, v, start, w.contact(math.MaxUint32))
@@ -237,28 +239,28 @@ func TestLacks(t *testing.T) {
 		{nil, false},
 		{[]Version{at(w, math.MaxUint32)}, false},
 		{[]Version{at(w, math.MaxUint32-1)}, false},
-		{[]Version{at(w, 0)}, true},        // one later, past the wrap
-		{[]Version{at(w, 1<<31-2)}, true},  // as far ahead as can be told
-		{[]Version{at(w, 1<<31-1)}, false}, // one more is behind
+		{[]Version{at(w, 0)}, true},        // one ahead, after wrapping around
+		{[]Version{at(w, 1<<31-2)}, true},  // the furthest ahead that serial number arithmetic allows
+		{[]Version{at(w, 1<<31-1)}, false}, // one further counts as behind
 		{[]Version{at(w, math.MaxUint32), at(self, 1)}, false},
 		{[]Version{at(other, 1)}, true},
 		{[]Version{at(w, math.MaxUint32), at(w, math.MaxUint32)}, false},
 	} {
 		if got := v.Read(3, c.digest).Lacks(); got != c.want {
-			t.Errorf("%v: %t", c.digest, got)
+			t.Errorf("Lacks for digest %v = %t, want %t", c.digest, got, c.want)
 		}
 	}
 	for i := range MaxServers {
 		v.Put(start, invented(i, g.chain, start))
 	}
 	if v.Read(3, []Version{at(other, 1)}).Lacks() {
-		t.Error("a full view asks for more")
+		t.Error("Lacks = true for an unknown peer although the view is full")
 	}
 }
 
-// What has no place in the bytes of an answer waits, and the answer says that there is more.
+// Records that exceed the byte limit are left out, and the delta sets More.
 func TestDeltaIsBoundedInBytes(t *testing.T) {
-	g := newGrove()
+	g := newNetwork()
 	v := New(pki.ID{1})
 	size := 0
 	for i := range 5 {
@@ -267,24 +269,24 @@ func TestDeltaIsBoundedInBytes(t *testing.T) {
 		c.Sealed.Payload = make([]byte, 1000)
 		v.Put(start, c)
 		if size = c.Size(); size < 1000 {
-			t.Fatalf("a contact of %d bytes", size)
+			t.Fatalf("Size = %d, want at least the 1000 bytes of the payload", size)
 		}
 		v.Advance(start, c.ID, uint16(c.Sequence), w.beat(1))
 		if _, _, ok := v.Revive(start, c.ID); !ok {
-			t.Fatal("not alive")
+			t.Fatal("Revive failed after a heartbeat")
 		}
 	}
 	for want := range 6 {
 		d := v.Read(1, []Version{{Hash: 1}}).Delta(start, nil, 10, 10, want*size+size-1, 2)
 		if len(d.Contacts) != want || d.More != (want < 5) {
-			t.Errorf("%d contacts where %d fit, more: %t", len(d.Contacts), want, d.More)
+			t.Errorf("got %d records, want %d; More = %t, want true only if some were left out", len(d.Contacts), want, d.More)
 		}
 	}
 }
 
-// TestStrangers: a digest whose sender has little place is told what is newer of those in it, and of as few others as it is said.
-func TestStrangers(t *testing.T) {
-	g, v := newGrove(), New(pki.ID{1})
+// LimitUnknown caps the records of peers that the digest does not list. Updates to listed peers are still sent.
+func TestDeltaLimitsUnknownPeers(t *testing.T) {
+	g, v := newNetwork(), New(pki.ID{1})
 	known := g.writer(0, pki.Server)
 	newer := known.contact(2)
 	put(t, v, start, newer)
@@ -296,28 +298,31 @@ func TestStrangers(t *testing.T) {
 	}
 	r := v.Read(7, []Version{{Hash: SaltedHash(7, newer.ID), Contact: 1}})
 	if d := r.Delta(start, nil, 9, 9, 1<<20, 0); len(d.Contacts) != 4 {
-		t.Errorf("%d contacts, want all", len(d.Contacts))
+		t.Errorf("without a limit: got %d records, want 4", len(d.Contacts))
 	}
 	for n := range 3 {
 		r.LimitUnknown(n)
 		d := r.Delta(start, nil, 9, 9, 1<<20, 0)
 		if len(d.Contacts) != 1+n || !slices.Contains(d.Contacts, newer) || d.More {
-			t.Errorf("%d strangers allowed: %d contacts, more: %t", n, len(d.Contacts), d.More)
+			t.Errorf("LimitUnknown(%d): got %d records and More = %t, want the updated record, that many unknown ones and false",
+				n, len(d.Contacts), d.More)
 		}
 	}
 }
 
-// The attack: a member sends a digest whose hashes all fall together. To read it takes no longer than maxProbes steps for each, so most are not found.
-func TestHashesThatFallTogether(t *testing.T) {
+// An attacker sends a digest whose hashes all collide in the index. Each insertion stops after maxProbes steps, so most of
+// them are not indexed. Well-spread hashes are all indexed.
+func TestCollidingDigestHashesHaveBoundedCost(t *testing.T) {
 	v := New(pki.ID{})
 	for _, apart := range []uint32{2654435761, 1 << 13} {
 		digest := make([]Version, MaxLongDigest)
 		for i := range digest {
 			digest[i].Hash = uint32(i) * apart
 		}
-		chosen := apart == 1<<13
-		if keys := v.Read(1, digest).index.keys; chosen && keys > 2*maxProbes || !chosen && keys != len(digest) {
-			t.Errorf("%d apart: %d of %d are found", apart, keys, len(digest))
+		colliding := apart == 1<<13
+		if keys := v.Read(1, digest).index.keys; colliding && keys > 2*maxProbes || !colliding && keys != len(digest) {
+			t.Errorf("hashes %d apart: %d of %d were indexed, want all if they are spread and at most 2*maxProbes if they collide",
+				apart, keys, len(digest))
 		}
 	}
 }

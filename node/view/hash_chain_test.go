@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TestEveryLinkLeadsToTheAnchor holds the ladder against the obvious one, which keeps every link.
+// Ladder.Link matches a reference hash chain that is computed link by link.
 func TestEveryLinkLeadsToTheAnchor(t *testing.T) {
 	id := identity(1).ID()
 	top := bytes.Repeat([]byte{7}, 16)
@@ -17,7 +17,7 @@ func TestEveryLinkLeadsToTheAnchor(t *testing.T) {
 	link := Link(top)
 	for k := uint64(LadderLength); k > 0; k-- {
 		if got := l.Link(k); got != link {
-			t.Fatalf("link %d is not the one before link %d hashed once", k, k+1)
+			t.Fatalf("link %d is not the hash of link %d", k, k+1)
 		}
 		link = link.next(id, 3)
 	}
@@ -30,16 +30,16 @@ func TestEveryLinkLeadsToTheAnchor(t *testing.T) {
 		}
 	}
 	if _, err := NewLadder(bytes.NewReader(top[:15]), id, 3); err == nil || err.Error() != "generate heartbeat hash chain: unexpected EOF" {
-		t.Errorf("too little chance: %v", err)
+		t.Errorf("NewLadder with too few random bytes: got error %v, want an unexpected EOF", err)
 	}
 }
 
-// TestBeats has one case for each way that a beat can meet its peer's entry, which holds beat 5 of contact 1.
-func TestBeats(t *testing.T) {
-	g := newGrove()
+// Each case passes one heartbeat to an entry that holds heartbeat 5 of record 1.
+func TestHeartbeatVerdicts(t *testing.T) {
+	g := newNetwork()
 	w, other := g.writer(1, pki.Server), g.writer(2, pki.Server)
 	next := g.writer(1, pki.Server)
-	next.climb()
+	next.nextIncarnation()
 	wrong := w.beat(6)
 	wrong.Link[0] ^= 1
 	long := w.beat(LadderLength)
@@ -53,11 +53,11 @@ func TestBeats(t *testing.T) {
 		want BeatVerdict
 	}{
 		{"next", w.id.ID(), 1, w.beat(6), Advanced},
-		{"last of the ladder", w.id.ID(), 1, w.beat(LadderLength), Advanced},
+		{"last of the hash chain", w.id.ID(), 1, w.beat(LadderLength), Advanced},
 		{"same", w.id.ID(), 1, w.beat(5), Known},
 		{"older", w.id.ID(), 1, w.beat(4), Known},
 		{"none", w.id.ID(), 1, Beat{}, Known},
-		{"past the ladder", w.id.ID(), 1, long, Known},
+		{"past the end of the hash chain", w.id.ID(), 1, long, Known},
 		{"wrong link", w.id.ID(), 1, wrong, FalseLink},
 		{"link of another sequence", w.id.ID(), 1, shifted, FalseLink},
 		{"of another peer", w.id.ID(), 1, other.beat(6), FalseLink},
@@ -73,18 +73,19 @@ func TestBeats(t *testing.T) {
 		hear(t, v, start, contact, w.beat(5), Revived)
 		now := start.Add(time.Second)
 		if got := v.Advance(now, c.id, c.low, c.beat); got != c.want {
-			t.Errorf("%s: %d, want %d", c.name, got, c.want)
+			t.Errorf("%s: Advance = %d, want %d", c.name, got, c.want)
 		}
 		e := v.Get(w.id.ID())
 		if advanced := e.Seen.Equal(now); advanced != (c.want == Advanced) || e.BeatSequence < 5 {
-			t.Errorf("%s: the entry is at beat %d, seen %s", c.name, e.BeatSequence, e.Seen.Sub(start))
+			t.Errorf("%s: the entry is at heartbeat %d, seen at %s; want it updated only if the verdict is Advanced",
+				c.name, e.BeatSequence, e.Seen.Sub(start))
 		}
 	}
 }
 
-// TestReplayRevivesNobody drops a dead peer and brings everything back that was ever heard of it.
-func TestReplayRevivesNobody(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+// Replaying the record and all heartbeats of a dropped peer does not make it alive. Only a new heartbeat does.
+func TestReplayedHeartbeatsDoNotRevivePeer(t *testing.T) {
+	w := newNetwork().writer(1, pki.Server)
 	v := New(pki.ID{})
 	c := w.contact(1)
 	put(t, v, start, c)
@@ -99,15 +100,15 @@ func TestReplayRevivesNobody(t *testing.T) {
 	}
 	v.Expire(now)
 	if e := v.Get(c.ID); e.State != Unheard {
-		t.Errorf("replayed, the peer is %s", e.State)
+		t.Errorf("state after the replay = %s, want Unheard", e.State)
 	}
 	hear(t, v, now, c, w.beat(10), Revived)
 }
 
-// TestLadderFollowsTheAnchor: an owner that gives one incarnation two anchors fools nobody into calling those liars who pass
-// its beats on.
-func TestLadderFollowsTheAnchor(t *testing.T) {
-	g := newGrove()
+// Heartbeats are verified against the anchor of the current record. A peer that publishes two anchors for one incarnation
+// therefore cannot make the members that relay its heartbeats look like forgers.
+func TestHeartbeatsVerifyAgainstCurrentAnchor(t *testing.T) {
+	g := newNetwork()
 	w, twin := g.writer(1, pki.Server), g.writer(1, pki.Server)
 	twin.ladder = testutil.Must(NewLadder(bytes.NewReader(make([]byte, 16)), twin.id.ID(), twin.inc))
 	v := New(pki.ID{})

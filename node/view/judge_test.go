@@ -7,11 +7,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TestVerdicts has one case for each way that a contact can meet the view. Judge must change nothing.
-func TestVerdicts(t *testing.T) {
-	g := newGrove()
+// There is one case for each way in which a member record can relate to the view. Judge is called twice, because it must not
+// modify the view.
+func TestMemberRecordVerdicts(t *testing.T) {
+	g := newNetwork()
 	w, self := g.writer(1, pki.Server), g.writer(2, pki.Server)
-	second := func(c *Contact) { c.NotAfter++ } // another content under one sequence
+	second := func(c *Contact) { c.NotAfter++ } // different content with the same sequence
 	later := func(c *Contact) { c.Incarnation++ }
 	epoch := func(n uint64) func(*Contact) { return func(c *Contact) { c.MinEpoch = n } }
 	held := func(v *View) { put(t, v, start, w.contact(10, later, epoch(5))) }
@@ -31,15 +32,15 @@ func TestVerdicts(t *testing.T) {
 	}{
 		{"first of a peer", nil, 0, w.contact(1), Newer},
 		{"own", nil, 0, self.contact(99), Own},
-		{"at the end of its life, with tolerance", nil, 0, w.contact(1, ends(start.Add(-pki.Tolerance))), Newer},
-		{"past its life", nil, 0, w.contact(1, ends(start.Add(-pki.Tolerance-time.Second))), Old},
+		{"expired, within the tolerance", nil, 0, w.contact(1, ends(start.Add(-pki.Tolerance))), Newer},
+		{"expired", nil, 0, w.contact(1, ends(start.Add(-pki.Tolerance-time.Second))), Old},
 		{"held: same", held, 0, w.contact(10, later, epoch(5)), Same},
 		{"held: higher sequence", held, 0, w.contact(11, later, epoch(5)), Newer},
 		{"held: lower sequence", held, 0, w.contact(9, later, epoch(5)), Old},
 		{"held: higher sequence, earlier incarnation", held, 0, w.contact(11, epoch(5)), Old},
 		{"held: higher sequence, lower epoch", held, 0, w.contact(11, later, epoch(4)), Newer},
 		{"held: equal sequence, other bytes", held, 0, w.contact(10, later, epoch(5), second), Conflict},
-		{"held: past its life, though same", held, 80 * time.Hour, w.contact(10, later, epoch(5)), Old},
+		{"held: same, but expired", held, 80 * time.Hour, w.contact(10, later, epoch(5)), Old},
 		{"dropped: the same may come back", dropped, 0, w.contact(10, later, epoch(5)), Newer},
 		{"dropped: lower sequence", dropped, 0, w.contact(9, later, epoch(5)), Old},
 		{"dropped: earlier incarnation", dropped, 0, w.contact(11, epoch(5)), Old},
@@ -55,7 +56,7 @@ func TestVerdicts(t *testing.T) {
 		}
 		for range 2 {
 			if got := v.Judge(start.Add(c.after), c.contact); got != c.want {
-				t.Errorf("%s: %s, want %s", c.name, got, c.want)
+				t.Errorf("%s: Judge = %s, want %s", c.name, got, c.want)
 			}
 		}
 	}
@@ -63,15 +64,15 @@ func TestVerdicts(t *testing.T) {
 
 // TestStates walks one peer through every state.
 func TestStates(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+	w := newNetwork().writer(1, pki.Server)
 	v := New(pki.ID{})
 	c := w.contact(1)
 	now := start
-	is := func(want State, reason string) {
+	expectState := func(want State, reason string) {
 		t.Helper()
 		e := v.Get(c.ID)
 		if e == nil || e.State != want || e.Reason != reason {
-			t.Fatalf("%+v, want %s %q", e, want, reason)
+			t.Fatalf("got entry %+v, want state %s and reason %q", e, want, reason)
 		}
 	}
 	wait := func(d time.Duration) []pki.ID {
@@ -79,59 +80,60 @@ func TestStates(t *testing.T) {
 		return v.Expire(now)
 	}
 	put(t, v, now, c)
-	is(Unheard, "")
+	expectState(Unheard, "")
 	if gone := wait(UnheardLife); len(gone) > 0 {
-		t.Errorf("an unheard peer is gone too soon: %v", gone)
+		t.Errorf("Expire dropped an unheard peer too early: %v", gone)
 	}
 	hear(t, v, now, c, w.beat(1), Revived)
-	is(Alive, "")
+	expectState(Alive, "")
 	wait(time.Hour)
-	is(Alive, "") // its age is judged elsewhere
+	expectState(Alive, "") // the view does not detect staleness itself
 	v.SetLate(now, c.ID, true)
-	is(Late, "")
+	expectState(Late, "")
 	hear(t, v, now, c, w.beat(2), Advanced)
-	is(Late, "")
+	expectState(Late, "")
 	v.SetLate(now, c.ID, false)
-	is(Alive, "")
+	expectState(Alive, "")
 	v.Convict(now, c.ID, "stalled")
-	is(Dead, "stalled")
+	expectState(Dead, "stalled")
 	hear(t, v, now, c, w.beat(2), Known)
-	is(Dead, "stalled")
+	expectState(Dead, "stalled")
 	hear(t, v, now, c, w.beat(3), Revived)
-	is(Alive, "")
+	expectState(Alive, "")
 	v.Convict(now, c.ID, "silent")
-	is(Dead, "silent")
+	expectState(Dead, "silent")
 	c = w.contact(2, left)
 	put(t, v, now, c)
-	is(Left, "")
+	expectState(Left, "")
 	hear(t, v, now, c, w.beat(4), Known)
-	is(Left, "")
-	w.climb()
+	expectState(Left, "")
+	w.nextIncarnation()
 	c = w.contact(3)
 	put(t, v, now, c)
-	is(Unheard, "")
+	expectState(Unheard, "")
 	hear(t, v, now, c, w.beat(1), Revived)
-	is(Alive, "")
+	expectState(Alive, "")
 	put(t, v, now, w.contact(4, left))
 	wait(Forget)
-	is(Left, "")
+	expectState(Left, "")
 	wait(1)
 	if v.Get(c.ID) != nil {
-		t.Error("a peer that left is kept for ever")
+		t.Error("a peer that left is still listed after Forget")
 	}
 	put(t, v, now, w.contact(5))
 	wait(UnheardLife + 1)
 	if v.Get(c.ID) != nil {
-		t.Error("a peer that was never heard is kept for ever")
+		t.Error("an unheard peer is still listed after UnheardLife")
 	}
 }
 
-// TestSettle shows that two views that met the contacts of two holders of one identity in either order keep the same one.
-func TestSettle(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+// Two nodes with the same identity publish conflicting records. Views keep the same one, in whichever order they receive
+// them.
+func TestConflictingRecordsSettleInAnyOrder(t *testing.T) {
+	w := newNetwork().writer(1, pki.Server)
 	a := w.contact(7)
 	b := w.contact(7, func(c *Contact) { c.NotAfter++ })
-	w.climb()
+	w.nextIncarnation()
 	later := w.contact(7)
 	for _, pair := range [][2]*Contact{{a, b}, {a, later}, {b, later}} {
 		var kept [2]*Contact
@@ -153,27 +155,28 @@ func TestSettle(t *testing.T) {
 	put(t, v, start, a)
 	hear(t, v, start, a, Beat{}, Known)
 	v.Settle(start, later)
-	hear(t, v, start, later, w.beat(1), Revived) // the ladder is the kept contact's
+	hear(t, v, start, later, w.beat(1), Revived) // heartbeats verify against the kept record
 }
 
-// TestMinEpochs shows that no leaf that a peer revoked is believed again when the peer was dropped.
+// The view remembers a peer's minimum epoch after dropping the peer, so its revoked certificates stay revoked.
 func TestMinEpochs(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+	w := newNetwork().writer(1, pki.Server)
 	v := New(pki.ID{})
 	put(t, v, start, w.contact(1, func(c *Contact) { c.MinEpoch = 8 }))
 	v.Drop(w.id.ID())
 	if got := v.MinEpochs(); len(got) != 1 || got[w.id.ID()] != 8 {
-		t.Errorf("after the drop: %v", got)
+		t.Errorf("MinEpochs after the drop = %v, want only the peer's epoch 8", got)
 	}
 	put(t, v, start, w.contact(2, func(c *Contact) { c.MinEpoch = 9 }))
 	if got := v.MinEpochs(); len(got) != 1 || got[w.id.ID()] != 9 {
-		t.Errorf("after its return: %v", got)
+		t.Errorf("MinEpochs after the peer returned = %v, want only the peer's epoch 9", got)
 	}
 }
 
-// Peers that keep the dead for less long would ask for those that they forgot, if a digest named them.
-func TestKeptDeadAreInNoDigest(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+// A dead peer that is kept for longer than Forget is left out of digests. Otherwise, members that have already forgotten it
+// would request its record.
+func TestDigestOmitsDeadPeersKeptPastForget(t *testing.T) {
+	w := newNetwork().writer(1, pki.Server)
 	v := New(pki.ID{})
 	v.Keep(time.Hour)
 	c := w.contact(1)
@@ -181,16 +184,17 @@ func TestKeptDeadAreInNoDigest(t *testing.T) {
 	hear(t, v, start, c, w.beat(1), Revived)
 	v.Convict(start, c.ID, "silent")
 	for _, after := range []struct {
-		time         time.Duration
-		listed, told bool
+		time             time.Duration
+		listed, inDigest bool
 	}{{Forget, true, true}, {Forget + time.Second, true, false}, {time.Hour, true, false}, {time.Hour + time.Second, false, false}} {
 		v.Expire(start.Add(after.time))
 		digest, _, _ := v.Digest(1, invented(0, w.chain, start), 0, MaxDigest, nil, nil)
-		if listed, told := v.Get(c.ID) != nil, len(digest) == 2; listed != after.listed || told != after.told {
-			t.Errorf("after %s: listed %t, in the digest %t", after.time, listed, told)
+		if listed, inDigest := v.Get(c.ID) != nil, len(digest) == 2; listed != after.listed || inDigest != after.inDigest {
+			t.Errorf("after %s: got listed %t and in the digest %t, want %t and %t",
+				after.time, listed, inDigest, after.listed, after.inDigest)
 		}
 	}
 	if lost := v.Lost(); len(lost) != 1 || lost[0].ID != c.ID || len(v.Lost()) > 0 {
-		t.Errorf("lost: %v", lost)
+		t.Errorf("Lost = %v, want the expired peer, reported only once", lost)
 	}
 }

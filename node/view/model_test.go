@@ -7,17 +7,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A memory is the obvious view: it keeps the highest that was ever taken of each peer and forgets nothing.
-type memory struct {
+// A peerModel is the reference model of one peer. It keeps the highest versions ever accepted and forgets nothing.
+type peerModel struct {
 	known                           bool
 	sequence, incarnation, minEpoch uint64
 	beat                            map[uint64]uint64 // by incarnation
 }
 
-// TestVersionsNeverGoBack plays random contacts, beats, drops and looks with a few peers, in any order and often again. Whatever
-// the view takes must be at or above all that it took before, and what is above must be taken.
+// The test applies random records, heartbeats, drops and expirations to a few peers, with repeats and in any order. The view
+// must accept every newer version and no older one.
 func TestVersionsNeverGoBack(t *testing.T) {
-	g := newGrove()
+	g := newNetwork()
 	writers := make([]*writer, 5)
 	contacts, incarnations := make([][]*Contact, len(writers)), make([][]*Ladder, len(writers))
 	for i := range writers {
@@ -28,7 +28,7 @@ func TestVersionsNeverGoBack(t *testing.T) {
 		for s := range uint64(12) {
 			if s%4 == 0 {
 				if s > 0 {
-					w.climb()
+					w.nextIncarnation()
 				}
 				incarnations[i] = append(incarnations[i], w.ladder)
 			}
@@ -39,7 +39,7 @@ func TestVersionsNeverGoBack(t *testing.T) {
 	taken := 0
 	for seed := range uint64(200) {
 		r := seeded(seed)
-		v, model, now := New(pki.ID{}), make([]memory, len(writers)), start
+		v, model, now := New(pki.ID{}), make([]peerModel, len(writers)), start
 		for i := range model {
 			model[i].beat = map[uint64]uint64{}
 		}
@@ -58,7 +58,8 @@ func TestVersionsNeverGoBack(t *testing.T) {
 				before := e.BeatSequence
 				verdict := v.Advance(now, id, uint16(e.Sequence), beat)
 				if advanced := verdict == Advanced || verdict == Revived || e.BeatSequence > before; advanced != (b > m.beat[e.Incarnation]) {
-					t.Fatalf("seed %d: beat %d of incarnation %d is judged %d after beat %d", seed, b, e.Incarnation, verdict, m.beat[e.Incarnation])
+					t.Fatalf("seed %d: heartbeat %d of incarnation %d: got verdict %d, which is wrong after heartbeat %d",
+						seed, b, e.Incarnation, verdict, m.beat[e.Incarnation])
 				}
 				m.beat[e.Incarnation] = max(b, m.beat[e.Incarnation])
 				if verdict == Revived {
@@ -68,7 +69,8 @@ func TestVersionsNeverGoBack(t *testing.T) {
 				c := contacts[i][r.IntN(len(contacts[i]))]
 				verdict := v.Judge(now, c)
 				if verdict != Hasty && (verdict == Newer) != m.takes(v.Get(id), c) {
-					t.Fatalf("seed %d: contact %d of incarnation %d, epoch %d is judged %s after %+v", seed, c.Sequence, c.Incarnation, c.MinEpoch, verdict, *m)
+					t.Fatalf("seed %d: record %d of incarnation %d, epoch %d: got verdict %s, which disagrees with model %+v",
+						seed, c.Sequence, c.Incarnation, c.MinEpoch, verdict, *m)
 				}
 				if verdict == Newer {
 					taken++
@@ -81,21 +83,23 @@ func TestVersionsNeverGoBack(t *testing.T) {
 				v.Expire(now)
 			}
 			if m.known && v.MinEpochs()[id] != m.minEpoch {
-				t.Fatalf("seed %d: the lowest epoch is %d, the model %+v", seed, v.MinEpochs()[id], *m)
+				t.Fatalf("seed %d: got minimum epoch %d, want that of model %+v", seed, v.MinEpochs()[id], *m)
 			}
 			if e := v.Get(id); e != nil && (e.Sequence != m.sequence || e.BeatSequence != m.beat[e.Incarnation] || e.State == Alive && len(m.beat) == 0) {
-				t.Fatalf("seed %d: the view holds contact %d, beat %d, %s; the model %+v", seed, e.Sequence, e.BeatSequence, e.State, *m)
+				t.Fatalf("seed %d: got record %d, heartbeat %d and state %s, which disagree with model %+v",
+					seed, e.Sequence, e.BeatSequence, e.State, *m)
 			}
 		}
 		checkBounds(t, v)
 	}
 	if taken < 1000 {
-		t.Errorf("%d contacts taken: too few to show anything", taken)
+		t.Errorf("%d records were accepted, want at least 1000 for a meaningful test", taken)
 	}
 }
 
-// takes says by the obvious rule whether a contact is newer than all before it, or the last one again for a peer that is not held.
-func (m *memory) takes(held *Entry, c *Contact) bool {
+// takes reports whether the view should accept c: it is newer than all earlier records, or it repeats the latest record of a
+// peer that was dropped.
+func (m *peerModel) takes(held *Entry, c *Contact) bool {
 	if !m.known {
 		return true
 	}

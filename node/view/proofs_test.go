@@ -6,13 +6,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TestSharedProofs: where a contact's holders share what was proved, they take just what they would have taken alone.
+// Views that share a record's cache of verified heartbeats reach the same verdicts as views that do not.
 func TestSharedProofs(t *testing.T) {
-	w := newGrove().writer(1, pki.Server)
+	w := newNetwork().writer(1, pki.Server)
 	alone, shared := w.contact(1), w.contact(1)
 	shared.Share()
 	random := seeded(1)
-	shared.Proved(w.beat(7)) // as its owner made it
+	shared.Proved(w.beat(7)) // a genuine heartbeat
 	alone.Proved(w.beat(7))
 	for range 50 {
 		one, other := New(pki.ID{}), New(pki.ID{})
@@ -21,14 +21,14 @@ func TestSharedProofs(t *testing.T) {
 		for sequence := uint64(1); sequence < 40; sequence += 1 + random.Uint64N(3) {
 			b := w.beat(sequence)
 			if random.IntN(3) == 0 {
-				b.Link[random.IntN(len(b.Link))]++ // a lie
+				b.Link[random.IntN(len(b.Link))]++ // a forged link
 			}
 			if random.IntN(5) == 0 {
-				b = Beat{Sequence: sequence, Link: w.beat(1 + random.Uint64N(40)).Link} // a link of the same ladder, elsewhere
+				b = Beat{Sequence: sequence, Link: w.beat(1 + random.Uint64N(40)).Link} // a link from a random position in the same hash chain
 			}
 			want, got := one.Advance(start, alone.ID, uint16(alone.Sequence), b), other.Advance(start, shared.ID, uint16(shared.Sequence), b)
 			if got != want {
-				t.Fatalf("beat %d is judged %d, %d where nothing is shared", sequence, got, want)
+				t.Fatalf("heartbeat %d: got verdict %d with the shared cache, want %d as without it", sequence, got, want)
 			}
 			if want == Revived {
 				one.Revive(start, alone.ID)

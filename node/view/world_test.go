@@ -15,31 +15,31 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-// identity is the same for the same number.
+// identity derives an identity from n.
 func identity(n int) *pki.Identity {
 	return testutil.Identity(fmt.Sprintf("identity %d", n))
 }
 
-// A grove is one network's tree of admissions.
-type grove struct {
+// A testNetwork holds a network's genesis and its first member.
+type testNetwork struct {
 	genesis pki.Genesis
 	root    *pki.Identity
 	chain   pki.Chain // of root
 }
 
-func newGrove() grove {
+func newNetwork() testNetwork {
 	founder, root := identity(-1), identity(-2)
 	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
-	return grove{genesis, root, testutil.Must(pki.AdmitRoot(founder, genesis, root.Key(), start))}
+	return testNetwork{genesis, root, testutil.Must(pki.AdmitRoot(founder, genesis, root.Key(), start))}
 }
 
-// admit makes the chain of a key below a nominator.
-func (g grove) admit(by *pki.Identity, chain pki.Chain, key pki.Key, mode pki.Mode) pki.Chain {
+// admit returns the chain of key, admitted by the owner of chain.
+func (g testNetwork) admit(by *pki.Identity, chain pki.Chain, key pki.Key, mode pki.Mode) pki.Chain {
 	n := pki.Nomination{Network: g.genesis.Network(), Nominator: by.Key(), Mode: mode, MayNominate: mode == pki.Server}
 	return testutil.Must(chain.Admit(by, key, n, start))
 }
 
-// A writer makes the contacts of one member, and the ladder behind their beats.
+// A writer produces the member records and heartbeats of one member.
 type writer struct {
 	id     *pki.Identity
 	chain  pki.Chain
@@ -48,20 +48,22 @@ type writer struct {
 	ladder *Ladder
 }
 
-func (g grove) writer(n int, mode pki.Mode) *writer {
+func (g testNetwork) writer(n int, mode pki.Mode) *writer {
 	id := identity(n)
 	w := &writer{id: id, chain: g.admit(g.root, g.chain, id.Key(), mode), mode: mode}
-	w.climb()
+	w.nextIncarnation()
 	return w
 }
 
-func (w *writer) climb() {
+// nextIncarnation starts a new incarnation with a new hash chain.
+func (w *writer) nextIncarnation() {
 	w.inc++
 	seed := fmt.Appendf(nil, "%16x", w.inc)
 	w.ladder = testutil.Must(NewLadder(bytes.NewReader(seed), w.id.ID(), w.inc))
 }
 
-// contact is the one of a sequence; changes are made to it before it is given a payload that tells it from others.
+// contact returns a member record with the given sequence and changes. Its payload is derived from the changed fields, so
+// that different records have different payloads.
 func (w *writer) contact(sequence uint64, changes ...func(*Contact)) *Contact {
 	c := &Contact{
 		ID: w.id.ID(), Key: w.id.Key(), Name: "n", Mode: w.mode, Sequence: sequence, NotAfter: start.Add(72 * time.Hour).Unix(),
@@ -80,30 +82,30 @@ func (w *writer) beat(sequence uint64) Beat {
 
 func left(c *Contact) { c.Left = true }
 
-// put has the view take a contact that it must find newer.
+// put adds c to the view, and stops the test unless Judge returns Newer.
 func put(t *testing.T, v *View, now time.Time, c *Contact) *Entry {
 	t.Helper()
 	if verdict := v.Judge(now, c); verdict != Newer {
-		t.Fatalf("contact %d is judged %s", c.Sequence, verdict)
+		t.Fatalf("record %d: Judge = %s, want Newer", c.Sequence, verdict)
 	}
 	e, _ := v.Put(now, c)
 	return e
 }
 
-// hear has the view take a beat, and revives where it says so.
+// hear passes a heartbeat to the view and checks the verdict. If that is Revived, it revives the peer.
 func hear(t *testing.T, v *View, now time.Time, c *Contact, b Beat, want BeatVerdict) {
 	t.Helper()
 	got := v.Advance(now, c.ID, uint16(c.Sequence), b)
 	if got != want {
-		t.Fatalf("beat %d is judged %d, want %d", b.Sequence, got, want)
+		t.Fatalf("heartbeat %d: Advance = %d, want %d", b.Sequence, got, want)
 	}
 	if got == Revived {
 		v.Revive(now, c.ID)
 	}
 }
 
-// invented is a contact of nobody: an ID that no key has, with the chain of another member of the same nominator, so that
-// a hundred thousand of them cost no seals. View checks neither.
+// invented returns a fabricated member record, whose ID has no key and whose chain belongs to another member. View checks
+// neither, so tests can create 100,000 records without signing them.
 func invented(n int, chain pki.Chain, now time.Time) *Contact {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], uint64(n))

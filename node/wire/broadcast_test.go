@@ -11,13 +11,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// sent seals a broadcast, with the chain that its sender shows.
+// sent signs a broadcast and attaches the given chain as the sender's.
 func (nw *testNetwork) sent(by *pki.Identity, chain pki.Chain, b pki.Broadcast) broadcasts.Sealed {
 	b.Sender = by.Key()
 	return broadcasts.Sealed{Broadcast: b, Statement: testutil.Must(b.Seal(by, nw.genesis.Network())), Chain: chain}
 }
 
-// broadcasts are one of each mode, with something in every field and with the least.
+// broadcasts returns a maximal broadcast from the server and a minimal one from the client.
 func (nw *testNetwork) broadcasts() []broadcasts.Sealed {
 	return []broadcasts.Sealed{
 		nw.sent(nw.server, nw.serverChain, pki.Broadcast{Number: 1<<64 - 1, Name: "deploy", Payload: bytes.Repeat([]byte{0xff}, pki.MaxBroadcast)}),
@@ -25,16 +25,16 @@ func (nw *testNetwork) broadcasts() []broadcasts.Sealed {
 	}
 }
 
-// The attack: broadcasts in the name of others, or by those who are no members. The message that brings one is refused.
+// A push is refused as a whole if one of its broadcasts is forged or comes from a non-member.
 func TestForgedBroadcasts(t *testing.T) {
 	nw := newNetwork()
 	b := pki.Broadcast{Number: 7, Name: "deploy", Payload: []byte("v2")}
 	good := nw.sent(nw.server, nw.serverChain, b)
 	elsewhere := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), nw.founder, "other", now))
-	foreign, bent := good, good
+	foreign, modified := good, good
 	foreign.Statement = testutil.Must(b.Seal(nw.server, elsewhere.Network()))
-	bent.Statement.Payload = slices.Clone(good.Statement.Payload)
-	bent.Statement.Payload[len(bent.Statement.Payload)-1] ^= 1
+	modified.Statement.Payload = slices.Clone(good.Statement.Payload)
+	modified.Statement.Payload[len(modified.Statement.Payload)-1] ^= 1
 	named := good
 	named.Statement = testutil.Must(nw.server.Seal(pki.DomainBroadcast, nw.genesis.Network(), bytes.Replace(good.Statement.Payload, []byte("deploy"), []byte("$(ls) "), 1)))
 	for what, c := range map[string]struct {
@@ -45,14 +45,14 @@ func TestForgedBroadcasts(t *testing.T) {
 		"another's chain":            {nw.sent(nw.joiner, nw.serverChain, b), "broadcast: the admission chain belongs to " + nw.server.ID().Short() + ", not to the sender"},
 		"a chain of another network": {nw.sent(nw.server, testutil.Must(pki.AdmitRoot(nw.founder, elsewhere, nw.server.Key(), now)), b), "broadcast: verify chain: link 1: belongs to network " + elsewhere.Network().String() + ", expected " + nw.genesis.Network().String()},
 		"of another network":         {foreign, "open broadcast: invalid signature"},
-		"bent":                       {bent, "open broadcast: invalid signature"},
-		"a name that no node gives":  {named, `open broadcast: broadcast: name "$(ls) ": must contain only lowercase letters, digits, hyphens and dots`},
+		"modified payload":           {modified, "open broadcast: invalid signature"},
+		"invalid name":               {named, `open broadcast: broadcast: name "$(ls) ": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
 		t.Log(what)
 		_, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: []broadcasts.Sealed{good, c.sent}}})))
 		expectError(t, err, "read push: "+c.why)
 	}
 	if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Broadcasts: slices.Repeat([]broadcasts.Sealed{good}, maxBroadcasts+1)}})); err == nil {
-		t.Error("too many in one message")
+		t.Error("a push with more than maxBroadcasts broadcasts was accepted")
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// FuzzContact mutates the payload and seals it anew, as a member who attacks would.
+// FuzzContact signs the mutated payload, as a malicious member could.
 func FuzzContact(f *testing.F) {
 	nw := newNetwork()
 	f.Add(nw.signedServerRecord().Sealed.Payload, false)
@@ -24,7 +24,7 @@ func FuzzContact(f *testing.F) {
 		if len(payload) > pki.MaxPayload {
 			t.Skip()
 		}
-		gate := NewGate(nw.genesis) // what one input leaves behind must not change the path of the next
+		gate := NewGate(nw.genesis) // a new gate, so that one input's cached state cannot affect the next
 		read, owner := gate.Contact, nw.server
 		if joiner {
 			read, owner = gate.JoinerContact, nw.joiner
@@ -32,13 +32,13 @@ func FuzzContact(f *testing.F) {
 		c, err := read(now, nw.signPayload(owner, payload))
 		if err != nil {
 			if c != nil {
-				t.Fatalf("the error comes with %+v", c)
+				t.Fatalf("got %+v with error %v, want nil", c, err)
 			}
 			return
 		}
 		again, err := SealContact(owner, nw.genesis.Network(), *c)
 		if err != nil {
-			t.Fatalf("the gate took what SealContact refuses: %v", err)
+			t.Fatalf("the gate accepted a record that SealContact refuses: %v", err)
 		}
 		again.Sealed = c.Sealed
 		normal := *c
@@ -50,7 +50,7 @@ func FuzzContact(f *testing.F) {
 	})
 }
 
-// fuzzMessage mutates the bytes of a whole message. What is accepted encodes to a message that is accepted as the same.
+// fuzzMessage fuzzes the bytes of a whole message. Every accepted message must survive a round trip unchanged.
 func fuzzMessage(f *testing.F, empty func() proto.Message, read func(proto.Message) (gossip.Message, error), seeds ...gossip.Message) {
 	for _, m := range seeds {
 		f.Add(testutil.Must(proto.Marshal(Encode(m))))
@@ -63,7 +63,7 @@ func fuzzMessage(f *testing.F, empty func() proto.Message, read func(proto.Messa
 		m, err := read(pb)
 		if err != nil {
 			if m != nil {
-				t.Fatalf("the error comes with %+v", m)
+				t.Fatalf("got %+v with error %v, want nil", m, err)
 			}
 			return
 		}
@@ -136,7 +136,7 @@ func FuzzBeats(f *testing.F) {
 		beats, err := parseHeartbeats(b, limit)
 		if err != nil {
 			if beats != nil {
-				t.Fatalf("the error comes with %v", beats)
+				t.Fatalf("got %v with error %v, want nil", beats, err)
 			}
 			return
 		}
@@ -145,7 +145,7 @@ func FuzzBeats(f *testing.F) {
 		}
 		for _, beat := range beats {
 			if beat.Index < 0 || beat.Index >= limit {
-				t.Fatalf("place %d of %d", beat.Index, limit)
+				t.Fatalf("got heartbeat index %d, want it in [0, %d)", beat.Index, limit)
 			}
 		}
 	})
@@ -163,7 +163,7 @@ func FuzzClaim(f *testing.F) {
 		got, c, err := NewGate(nw.genesis).Claim(now, &pb, nw.server.ID(), nw.token.Nominator)
 		if err != nil {
 			if c != nil || !reflect.DeepEqual(got, pki.Claim{}) {
-				t.Fatalf("the error comes with %+v, %+v", got, c)
+				t.Fatalf("got %+v and %+v with error %v, want zero values", got, c, err)
 			}
 			return
 		}
@@ -184,12 +184,12 @@ func FuzzWelcome(f *testing.F) {
 		}
 		got, err := ParseWelcome(now, &pb, nw.token.Network)
 		if err != nil && !reflect.DeepEqual(got, Welcome{}) {
-			t.Fatalf("the error comes with %+v", got)
+			t.Fatalf("got %+v with error %v, want the zero value", got, err)
 		}
 	})
 }
 
-// FuzzSummary mutates the payload and seals it anew, as a member who lies about its data would.
+// FuzzSummary signs the mutated payload, as a member that lies about its data could.
 func FuzzSummary(f *testing.F) {
 	nw := newNetwork()
 	f.Add(nw.summary(200).Sealed.Payload, true)
@@ -202,10 +202,10 @@ func FuzzSummary(f *testing.F) {
 		if short {
 			read, most = signature.ParseShort, signature.MaxShortStatement
 		}
-		s, err := nw.gate.summary(nw.sealSignature(payload), read)
+		s, err := nw.gate.summary(nw.signAsSummary(payload), read)
 		if err != nil {
 			if s != nil {
-				t.Fatalf("the error comes with %+v", s)
+				t.Fatalf("got %+v with error %v, want nil", s, err)
 			}
 			return
 		}

@@ -14,6 +14,7 @@ import (
 
 var web = testutil.Must(pki.NewRoles("web"))
 
+// granted signs payload as a grant and attaches the given chain as the signer's.
 func (nw *testNetwork) granted(signer *pki.Identity, chain pki.Chain, payload []byte) roles.Signed {
 	network := nw.genesis.Network()
 	return testutil.Must(roles.Open(testutil.Must(signer.Seal(pki.DomainGrant, network, payload)), chain, network))
@@ -28,7 +29,7 @@ func (nw *testNetwork) grants() []roles.Signed {
 	}
 }
 
-func TestGrantOfAStranger(t *testing.T) {
+func TestUnauthorizedAndMalformedGrantsAreRefused(t *testing.T) {
 	nw := newNetwork()
 	payload := pki.Grant{Token: pki.TokenID{1}, Version: 1, Roles: web}.Payload()
 	changed, otherDomain, malformed := nw.grants()[0], nw.grants()[0], nw.grants()[0]
@@ -56,15 +57,15 @@ func TestCallerGrants(t *testing.T) {
 	set := roles.New(pki.Key{}, rulings.New(pki.Key{}, nil), grant).Set()
 	presented := EncodeOwnGrants(set, chain)
 	if got, err := nw.gate.CallerGrants(presented, chain, nil); err != nil || !reflect.DeepEqual(got, grant) {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("CallerGrants = %+v, %v; want %+v", got, err, grant)
 	}
 	if got, err := nw.gate.CallerGrants(presented, chain, set); err != nil || len(got) > 0 {
-		t.Errorf("a stored grant is new: %+v, %v", got, err)
+		t.Errorf("CallerGrants for a grant that is already stored = %+v, %v; want none", got, err)
 	}
 	for name, b := range map[string][]byte{
 		"changed":  bytes.Replace(presented, []byte("web"), []byte("dba"), 1),
 		"too many": bytes.Repeat(presented, 2*chain.Depth()+1),
-		"stranger": appendEnvelope(nil, nw.granted(seededIdentity(9), pki.Chain{}, grant[0].Statement.Payload).Statement),
+		"outsider": appendEnvelope(nil, nw.granted(seededIdentity(9), pki.Chain{}, grant[0].Statement.Payload).Statement),
 	} {
 		if got, err := nw.gate.CallerGrants(b, chain, nil); err == nil {
 			t.Errorf("%s: accepted %+v", name, got)

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// verify reads an envelope as a member record through the network's gate.
 func (nw *testNetwork) verify(e pki.Envelope) (*view.Contact, error) {
 	return nw.gate.Contact(now, Envelope(e))
 }
@@ -28,7 +29,7 @@ func TestLookupRoundTrip(t *testing.T) {
 	for _, l := range []Lookup{{}, {Peer: "oak", Signed: true, Known: known}, {Service: "pkg.Search", Tags: []string{"a=b"}}, {Admissions: true, Subjects: make([]uint64, MaxSubjects)}} {
 		payload := testutil.Must(EncodeLookup(l))
 		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.ShortQuestion {
-			t.Errorf("%d bytes, %v: got %+v, want %+v", len(payload), err, got, l)
+			t.Errorf("round trip of %d bytes (maximum ShortQuestion): error %v, got %+v, want %+v", len(payload), err, got, l)
 		}
 	}
 	for _, l := range []Lookup{{Peer: strings.Repeat("a", 129)}, {Service: "a b"}, {Tags: []string{"b=1", "a=1"}}, {Known: append(known, Version{})},
@@ -50,7 +51,7 @@ func TestLookupRecordsAreVerified(t *testing.T) {
 		}
 		got, err := ParseRecord(oak.ID, "oak", EncodeRecord(oak, signed), verify)
 		if err != nil || got.Name != "oak" || !slices.Equal(got.Serves, oak.Serves) || got.State != view.Dead || !got.Stalled || got.Age != time.Second {
-			t.Errorf("signed %t: %v, %+v", signed, err, got)
+			t.Errorf("signed %t: ParseRecord returned error %v and %+v, want %+v", signed, err, got, oak)
 		}
 	}
 	forged := *oak.Contact
@@ -80,10 +81,10 @@ func TestRevocationsAreVerified(t *testing.T) {
 	}
 	good := Envelope(nw.signedServerRecord().Sealed)
 	if n, err := read(now.Add(20*24*time.Hour), good); n != 1 || err != nil {
-		t.Errorf("an expired record: %d, %v", n, err)
+		t.Errorf("expired record: got %d revocations, %v; want 1", n, err)
 	}
 	if n, err := read(now.Add(-MaxContactLife), good); n != 0 || err != nil {
-		t.Errorf("a record from the far future: %d, %v", n, err)
+		t.Errorf("record from the far future: got %d revocations, %v; want 0 and no error", n, err)
 	}
 	forged := Envelope(nw.signedServerRecord().Sealed)
 	forged.Seal = make([]byte, pki.SealSize)
@@ -124,7 +125,7 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 		body := EncodeAdmission(Admission{Record: want, Since: 3})
 		got, err := NewGate(nw.genesis).Admission(body, admissions.Record{})
 		if err != nil || !reflect.DeepEqual(got, Admission{want, 3}) {
-			t.Errorf("%v, %+v", err, got)
+			t.Errorf("Admission returned error %v and %+v, want %+v", err, got, Admission{want, 3})
 		}
 		forged := bytes.Replace(body, []byte("oak"), []byte("elm"), 1)
 		if want.Name == "" {
@@ -140,6 +141,6 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 	pb.Key, pb.Name = keyBytes(other.Key()), "laptop"
 	signed.Signed = testutil.Must(ParseEnvelope(nw.signPayload(other, testutil.Must(proto.Marshal(&pb)))))
 	if got, err := NewGate(nw.genesis).Admission(EncodeAdmission(Admission{Record: signed}), admissions.Record{}); err == nil {
-		t.Errorf("another key named the chain %q", got.Name)
+		t.Errorf("accepted the name %q, which another key signed for the chain", got.Name)
 	}
 }

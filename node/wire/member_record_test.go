@@ -18,7 +18,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func TestContactRoundTrip(t *testing.T) {
+func TestMemberRecordRoundTrip(t *testing.T) {
 	nw := newNetwork()
 	left := nw.serverRecord
 	left.Left = true
@@ -52,20 +52,20 @@ func TestContactRoundTrip(t *testing.T) {
 	c := nw.sign(nw.joiner, nw.joinerRecord)
 	got, err := nw.gate.JoinerContact(now, Envelope(c.Sealed))
 	if err != nil || !reflect.DeepEqual(got, c) {
-		t.Errorf("joiner: %+v, %v", got, err)
+		t.Errorf("JoinerContact = %+v, %v; want %+v", got, err, c)
 	}
 }
 
-func TestContactIgnoresUnknownFields(t *testing.T) {
+func TestMemberRecordIgnoresUnknownFields(t *testing.T) {
 	nw := newNetwork()
 	payload := slices.Concat(nw.signedServerRecord().Sealed.Payload, []byte{0xa2, 0x06, 3, 'n', 'e', 'w'}) // field 100
 	c, err := nw.gate.Contact(now, nw.signPayload(nw.server, payload))
 	if err != nil || c.Name != "oak" || len(c.Sealed.Payload) != len(payload) {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("Contact = %+v, %v; want oak's record with its payload intact", c, err)
 	}
 }
 
-func TestContactSpeaksWithNeighbours(t *testing.T) {
+func TestMemberRecordAcceptsWiderProtocolRange(t *testing.T) {
 	nw := newNetwork()
 	pb := nw.editedServerRecord(func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 0, 9 })
 	if _, err := nw.gate.Contact(now, pb); err != nil {
@@ -73,7 +73,7 @@ func TestContactSpeaksWithNeighbours(t *testing.T) {
 	}
 }
 
-func TestContactRefusals(t *testing.T) {
+func TestMemberRecordRefusals(t *testing.T) {
 	nw := newNetwork()
 	id := nw.server.ID().Short()
 	other := newOther()
@@ -82,35 +82,35 @@ func TestContactRefusals(t *testing.T) {
 		change func(*gossippb.Contact)
 		want   string
 	}{
-		"network":          {func(c *gossippb.Contact) { c.Network[0]++ }, "read member record: the record belongs to another network"},
-		"network length":   {func(c *gossippb.Contact) { c.Network = nil }, "read member record: the record belongs to another network"},
-		"key":              {func(c *gossippb.Contact) { c.Key = keyBytes(nw.client.Key()) }, "read member record: the key in the record does not match the signing key"},
-		"no name":          {func(c *gossippb.Contact) { c.Name = "" }, `read member record: name "": must be 1 to 63 characters long`},
-		"long name":        {func(c *gossippb.Contact) { c.Name = long }, `read member record: name "` + long + `": must be 1 to 63 characters long`},
-		"name":             {func(c *gossippb.Contact) { c.Name = "Oak\n" }, `read member record: name "Oak\n": must contain only lowercase letters, digits, hyphens and dots`},
-		"no mode":          {func(c *gossippb.Contact) { c.Mode = 0 }, "read member record: unknown mode 0"},
-		"mode":             {func(c *gossippb.Contact) { c.Mode = 3 }, "read member record: unknown mode 3"},
-		"chain's mode":     {func(c *gossippb.Contact) { c.Mode, c.Addresses, c.Serves = gossippb.Mode_MODE_CLIENT, nil, nil }, "read member record of " + id + ": the record specifies client mode, but its admission chain grants server mode"},
-		"sequence":         {func(c *gossippb.Contact) { c.Sequence = 0 }, "read member record: sequence must be at least 1"},
-		"incarnation":      {func(c *gossippb.Contact) { c.Incarnation = 0 }, "read member record: incarnation must be at least 1"},
-		"epoch":            {func(c *gossippb.Contact) { c.Epoch = 4 }, "read member record: certificate epoch 4 is below the record's minimum epoch 5"},
-		"no anchor":        {func(c *gossippb.Contact) { c.Anchor = nil }, "read member record: hash chain anchor is 0 bytes long, expected 16"},
-		"anchor":           {func(c *gossippb.Contact) { c.Anchor = make([]byte, 17) }, "read member record: hash chain anchor is 17 bytes long, expected 16"},
-		"short period":     {func(c *gossippb.Contact) { c.PeriodMs = 9 }, "read member record: heartbeat interval 9ms is out of range (10ms to 24h0m0s)"},
-		"long period":      {func(c *gossippb.Contact) { c.PeriodMs = 1<<32 - 1 }, "read member record: heartbeat interval 1193h2m47.295s is out of range (10ms to 24h0m0s)"},
-		"addresses":        {func(c *gossippb.Contact) { c.Addresses = make([]string, 17) }, "read member record: 17 addresses exceed the limit of 16"},
-		"address":          {func(c *gossippb.Contact) { c.Addresses[0] = "10.0.0.1" }, `read member record: addresses: address "10.0.0.1": missing port`},
-		"address twice":    {func(c *gossippb.Contact) { c.Addresses[1] = c.Addresses[0] }, `read member record: addresses: duplicate address "10.0.0.1:7401"`},
-		"relays":           {func(c *gossippb.Contact) { c.Relays = make([]string, 5) }, "read member record: 5 relay addresses exceed the limit of 4"},
-		"relay":            {func(c *gossippb.Contact) { c.Relays = []string{"a"} }, `read member record: relay addresses: address "a": missing port`},
-		"services":         {func(c *gossippb.Contact) { c.Services = make([]string, 65) }, "read member record: 65 seed addresses exceed the limit of 64"},
-		"service":          {func(c *gossippb.Contact) { c.Services = []string{"A:1"} }, `read member record: seed addresses: address "A:1": host "A" is not a valid lowercase DNS name`},
-		"service twice":    {func(c *gossippb.Contact) { c.Services = []string{"a:1", "a:1"} }, `read member record: seed addresses: duplicate address "a:1"`},
-		"serves":           {func(c *gossippb.Contact) { c.Serves = make([]string, 65) }, "read member record: too many gRPC services: 65 (maximum 64)"},
-		"serves this":      {func(c *gossippb.Contact) { c.Serves = []string{"a/b"} }, `read member record: service name "a/b": each part must contain only letters, digits and underscores, and must not start with a digit`},
-		"serves twice":     {func(c *gossippb.Contact) { c.Serves = []string{"a.B", "a.B"} }, `read member record: service name "a.B": names must be unique and sorted`},
-		"serves unordered": {func(c *gossippb.Contact) { c.Serves = []string{"b.A", "a.B"} }, `read member record: service name "a.B": names must be unique and sorted`},
-		"too few flags":    {func(c *gossippb.Contact) { c.ServiceFlags = []byte{1} }, "read member record: 1 service flags for 2 services (maximum 64)"},
+		"network":              {func(c *gossippb.Contact) { c.Network[0]++ }, "read member record: the record belongs to another network"},
+		"network length":       {func(c *gossippb.Contact) { c.Network = nil }, "read member record: the record belongs to another network"},
+		"key":                  {func(c *gossippb.Contact) { c.Key = keyBytes(nw.client.Key()) }, "read member record: the key in the record does not match the signing key"},
+		"no name":              {func(c *gossippb.Contact) { c.Name = "" }, `read member record: name "": must be 1 to 63 characters long`},
+		"long name":            {func(c *gossippb.Contact) { c.Name = long }, `read member record: name "` + long + `": must be 1 to 63 characters long`},
+		"name":                 {func(c *gossippb.Contact) { c.Name = "Oak\n" }, `read member record: name "Oak\n": must contain only lowercase letters, digits, hyphens and dots`},
+		"no mode":              {func(c *gossippb.Contact) { c.Mode = 0 }, "read member record: unknown mode 0"},
+		"mode":                 {func(c *gossippb.Contact) { c.Mode = 3 }, "read member record: unknown mode 3"},
+		"chain's mode":         {func(c *gossippb.Contact) { c.Mode, c.Addresses, c.Serves = gossippb.Mode_MODE_CLIENT, nil, nil }, "read member record of " + id + ": the record specifies client mode, but its admission chain grants server mode"},
+		"sequence":             {func(c *gossippb.Contact) { c.Sequence = 0 }, "read member record: sequence must be at least 1"},
+		"incarnation":          {func(c *gossippb.Contact) { c.Incarnation = 0 }, "read member record: incarnation must be at least 1"},
+		"epoch":                {func(c *gossippb.Contact) { c.Epoch = 4 }, "read member record: certificate epoch 4 is below the record's minimum epoch 5"},
+		"no anchor":            {func(c *gossippb.Contact) { c.Anchor = nil }, "read member record: hash chain anchor is 0 bytes long, expected 16"},
+		"anchor":               {func(c *gossippb.Contact) { c.Anchor = make([]byte, 17) }, "read member record: hash chain anchor is 17 bytes long, expected 16"},
+		"short period":         {func(c *gossippb.Contact) { c.PeriodMs = 9 }, "read member record: heartbeat interval 9ms is out of range (10ms to 24h0m0s)"},
+		"long period":          {func(c *gossippb.Contact) { c.PeriodMs = 1<<32 - 1 }, "read member record: heartbeat interval 1193h2m47.295s is out of range (10ms to 24h0m0s)"},
+		"addresses":            {func(c *gossippb.Contact) { c.Addresses = make([]string, 17) }, "read member record: 17 addresses exceed the limit of 16"},
+		"address":              {func(c *gossippb.Contact) { c.Addresses[0] = "10.0.0.1" }, `read member record: addresses: address "10.0.0.1": missing port`},
+		"address twice":        {func(c *gossippb.Contact) { c.Addresses[1] = c.Addresses[0] }, `read member record: addresses: duplicate address "10.0.0.1:7401"`},
+		"relays":               {func(c *gossippb.Contact) { c.Relays = make([]string, 5) }, "read member record: 5 relay addresses exceed the limit of 4"},
+		"relay":                {func(c *gossippb.Contact) { c.Relays = []string{"a"} }, `read member record: relay addresses: address "a": missing port`},
+		"services":             {func(c *gossippb.Contact) { c.Services = make([]string, 65) }, "read member record: 65 seed addresses exceed the limit of 64"},
+		"service":              {func(c *gossippb.Contact) { c.Services = []string{"A:1"} }, `read member record: seed addresses: address "A:1": host "A" is not a valid lowercase DNS name`},
+		"service twice":        {func(c *gossippb.Contact) { c.Services = []string{"a:1", "a:1"} }, `read member record: seed addresses: duplicate address "a:1"`},
+		"serves":               {func(c *gossippb.Contact) { c.Serves = make([]string, 65) }, "read member record: too many gRPC services: 65 (maximum 64)"},
+		"invalid service name": {func(c *gossippb.Contact) { c.Serves = []string{"a/b"} }, `read member record: service name "a/b": each part must contain only letters, digits and underscores, and must not start with a digit`},
+		"serves twice":         {func(c *gossippb.Contact) { c.Serves = []string{"a.B", "a.B"} }, `read member record: service name "a.B": names must be unique and sorted`},
+		"serves unordered":     {func(c *gossippb.Contact) { c.Serves = []string{"b.A", "a.B"} }, `read member record: service name "a.B": names must be unique and sorted`},
+		"too few flags":        {func(c *gossippb.Contact) { c.ServiceFlags = []byte{1} }, "read member record: 1 service flags for 2 services (maximum 64)"},
 		"unhealthy and served": {
 			func(c *gossippb.Contact) { c.Unhealthy, c.ServiceFlags = c.Serves[1:], make([]byte, 3) },
 			`read member record: service name "pkg.Search": names must be unique and sorted`,
@@ -130,24 +130,24 @@ func TestContactRefusals(t *testing.T) {
 			func(c *gossippb.Contact) { c.Chain = other.serverChain.Bytes() },
 			"read member record: verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + nw.genesis.Network().String(),
 		},
-		"expired":          {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read member record of " + id + ": the record expired 5m1s ago"},
-		"long ago expired": {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read member record of " + id + ": the record expired 500000h ago"},
-		"lives too long":   {func(c *gossippb.Contact) { c.NotAfter = now.Unix() + 90*86400 + 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
-		"lives for ever":   {func(c *gossippb.Contact) { c.NotAfter = 1<<63 - 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
+		"expired":              {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read member record of " + id + ": the record expired 5m1s ago"},
+		"long ago expired":     {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read member record of " + id + ": the record expired 500000h ago"},
+		"expiry too far ahead": {func(c *gossippb.Contact) { c.NotAfter = now.Unix() + 90*86400 + 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
+		"maximum expiry":       {func(c *gossippb.Contact) { c.NotAfter = 1<<63 - 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for range 2 { // what was refused is not remembered as good
+			for range 2 { // the second read checks that a refused record is not cached as valid
 				got, err := nw.gate.Contact(now, nw.editedServerRecord(c.change))
 				expectError(t, err, c.want)
 				if got != nil {
-					t.Errorf("the error comes with %+v", got)
+					t.Errorf("got %+v along with the error, want the zero value", got)
 				}
 			}
 		})
 	}
 }
 
-// newOther is a second network with the same members.
+// newOther returns a second network with the same keys.
 func newOther() *testNetwork {
 	nw := newNetwork()
 	nw.genesis = testutil.Must(pki.Found(strings.NewReader(strings.Repeat("x", 16)), nw.founder, "away", now))
@@ -165,22 +165,22 @@ func TestEnvelopeRefusals(t *testing.T) {
 		pb   *gossippb.Envelope
 		want string
 	}{
-		"none":          {nil, "read member record: missing envelope"},
-		"empty":         {&gossippb.Envelope{}, "read member record: envelope: public key is 0 bytes long, expected 32"},
-		"payload":       {&gossippb.Envelope{Key: good.Key[:], Payload: make([]byte, pki.MaxPayload+1), Seal: good.Seal}, "read member record: envelope: payload is too large: 6145 bytes (maximum 6144)"},
-		"short seal":    {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: good.Seal[1:]}, "read member record: envelope: signature is 63 bytes long, expected 64"},
-		"seal":          {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Seal[:63:63], good.Seal[63]^1)}, "read member record: invalid signature"},
-		"other's key":   {&gossippb.Envelope{Key: keyBytes(nw.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read member record: invalid signature"},
-		"other network": {Envelope(other.signedServerRecord().Sealed), "read member record: invalid signature"},
-		"other domain":  {Envelope(testutil.Must(nw.server.Seal(pki.DomainNomination, nw.genesis.Network(), good.Payload))), "read member record: invalid signature"},
-		"no protobuf":   {nw.signPayload(nw.server, []byte{0xff}), "read member record: malformed protobuf payload"},
-		"no UTF-8":      {nw.signPayload(nw.server, []byte{0x1a, 1, 0xff}), "read member record: malformed protobuf payload"},
+		"none":            {nil, "read member record: missing envelope"},
+		"empty":           {&gossippb.Envelope{}, "read member record: envelope: public key is 0 bytes long, expected 32"},
+		"payload":         {&gossippb.Envelope{Key: good.Key[:], Payload: make([]byte, pki.MaxPayload+1), Seal: good.Seal}, "read member record: envelope: payload is too large: 6145 bytes (maximum 6144)"},
+		"short signature": {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: good.Seal[1:]}, "read member record: envelope: signature is 63 bytes long, expected 64"},
+		"wrong signature": {&gossippb.Envelope{Key: good.Key[:], Payload: good.Payload, Seal: append(good.Seal[:63:63], good.Seal[63]^1)}, "read member record: invalid signature"},
+		"other's key":     {&gossippb.Envelope{Key: keyBytes(nw.client.Key()), Payload: good.Payload, Seal: good.Seal}, "read member record: invalid signature"},
+		"other network":   {Envelope(other.signedServerRecord().Sealed), "read member record: invalid signature"},
+		"other domain":    {Envelope(testutil.Must(nw.server.Seal(pki.DomainNomination, nw.genesis.Network(), good.Payload))), "read member record: invalid signature"},
+		"no protobuf":     {nw.signPayload(nw.server, []byte{0xff}), "read member record: malformed protobuf payload"},
+		"no UTF-8":        {nw.signPayload(nw.server, []byte{0x1a, 1, 0xff}), "read member record: malformed protobuf payload"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := nw.gate.Contact(now, c.pb)
 			expectError(t, err, c.want)
 			if got != nil {
-				t.Errorf("the error comes with %+v", got)
+				t.Errorf("got %+v along with the error, want the zero value", got)
 			}
 		})
 	}
@@ -200,10 +200,11 @@ func TestClientHasNoAddresses(t *testing.T) {
 	expectError(t, err, "read member record: a client-mode member cannot use or offer a relay")
 }
 
-func TestStandingIsJudgedAnew(t *testing.T) {
+// The gate caches verified records, but checks membership and expiry again on every read.
+func TestCachedRecordIsRecheckedForMembershipAndExpiry(t *testing.T) {
 	nw := newNetwork()
 	member, joiner := Envelope(nw.signedServerRecord().Sealed), Envelope(nw.sign(nw.joiner, nw.joinerRecord).Sealed)
-	for range 2 { // the second time from memory
+	for range 2 { // the second round hits the cache
 		if _, err := nw.gate.Contact(now, member); err != nil {
 			t.Fatal(err)
 		}
@@ -219,19 +220,20 @@ func TestStandingIsJudgedAnew(t *testing.T) {
 	}
 }
 
-func TestLifeIsTolerant(t *testing.T) {
+// A record is accepted at both limits: expired by exactly the tolerance, and expiring in exactly MaxContactLife.
+func TestMemberRecordExpiryBoundaries(t *testing.T) {
 	nw := newNetwork()
 	for _, at := range []time.Time{now.Add(72*time.Hour + pki.Tolerance), now.Add(72*time.Hour - MaxContactLife)} {
 		c, err := nw.gate.Contact(at, Envelope(nw.signedServerRecord().Sealed))
 		if err != nil {
 			t.Error(err)
 		} else if c.Expired(at) {
-			t.Errorf("the gate and the contact disagree about its life at %s", at)
+			t.Errorf("the gate accepted the record at %s, but Expired = true", at)
 		}
 	}
 }
 
-func TestSealContactRefusals(t *testing.T) {
+func TestSignMemberRecordRefusals(t *testing.T) {
 	nw := newNetwork()
 	many := func(list *[]string, n int) {
 		for i := range n {
@@ -268,40 +270,40 @@ func TestSealContactRefusals(t *testing.T) {
 			got, err := SealContact(nw.server, nw.genesis.Network(), contact)
 			expectError(t, err, c.want)
 			if got != nil {
-				t.Errorf("the error comes with %+v", got)
+				t.Errorf("got %+v along with the error, want the zero value", got)
 			}
 		})
 	}
 }
 
-func TestMemoryIsBounded(t *testing.T) {
+func TestCacheIsBounded(t *testing.T) {
 	var m cache[int]
 	key := func(i int) [32]byte { return [32]byte{byte(i), byte(i >> 8), byte(i >> 16)} }
 	for i := range 3*maxCached + 7 {
 		m.put(key(i), -1)
 		m.put(key(i), i)
 		if len(m.values) > maxCached {
-			t.Fatalf("%d values", len(m.values))
+			t.Fatalf("the cache holds %d values, want at most %d", len(m.values), maxCached)
 		}
 	}
 	for i := range 3*maxCached + 7 {
 		v, ok := m.get(key(i))
 		if want := i >= 2*maxCached+7; ok != want || ok && v != i {
-			t.Fatalf("%d: %d, %v", i, v, ok)
+			t.Fatalf("get(key %d) = %d, %v; want its value, and present = %t", i, v, ok, want)
 		}
 	}
 }
 
-func TestRememberedContactCostsNoSecondVerification(t *testing.T) {
+func TestCachedMemberRecordIsNotVerifiedAgain(t *testing.T) {
 	nw := newNetwork()
 	first := testutil.Must(nw.gate.Contact(now, Envelope(nw.signedServerRecord().Sealed)))
 	if again := testutil.Must(nw.gate.Contact(now, Envelope(nw.signedServerRecord().Sealed))); again != first {
-		t.Error("the same bytes gave another contact")
+		t.Error("reading the same bytes again returned a new record, want the cached one")
 	}
 }
 
-// A node makes a new contact at each restart, and may make others as fast as it likes: they take the place of one.
-func TestNewerContactTakesThePlaceOfTheOlder(t *testing.T) {
+// A node signs a new record at every restart, and can sign more at any rate. The cache keeps only its newest one.
+func TestNewerMemberRecordReplacesOlderInCache(t *testing.T) {
 	nw := newNetwork()
 	old := Envelope(nw.signedServerRecord().Sealed)
 	testutil.Must(nw.gate.Contact(now, old))
@@ -310,17 +312,18 @@ func TestNewerContactTakesThePlaceOfTheOlder(t *testing.T) {
 		nw.serverRecord.Sequence++
 		newest = testutil.Must(nw.gate.Contact(now, Envelope(nw.sign(nw.server, nw.serverRecord).Sealed)))
 	}
-	testutil.Must(nw.gate.Contact(now, old)) // from one who has not heard of the newer ones
+	testutil.Must(nw.gate.Contact(now, old)) // from a member that has not seen the newer records
 	if got, _ := nw.gate.contacts.get(newest.Key); got != newest || len(nw.gate.contacts.values) != 1 || len(nw.gate.chains.values) != 1 {
-		t.Errorf("%d contacts, %d chains; the newest: %v", len(nw.gate.contacts.values), len(nw.gate.chains.values), got == newest)
+		t.Errorf("got %d cached records, %d cached chains, newest cached = %v; want 1, 1, true",
+			len(nw.gate.contacts.values), len(nw.gate.chains.values), got == newest)
 	}
 }
 
-func TestRememberedChainCostsNoSecondVerification(t *testing.T) {
+func TestCachedChainIsNotVerifiedAgain(t *testing.T) {
 	nw := newNetwork()
 	nw.gate.chains.put(sha256.Sum256([]byte("no chain")), nw.clientChain)
 	if c, err := nw.gate.chain([]byte("no chain")); err != nil || c.Subject() != nw.client.Key() {
-		t.Errorf("%v, %v: it was verified again", c, err)
+		t.Errorf("chain = %v, %v; want the cached chain, without verification", c, err)
 	}
 }
 
@@ -351,12 +354,13 @@ func BenchmarkContact(b *testing.B) {
 	})
 }
 
-// A chain that was verified in an earlier run costs no verification, and one that differs from it in any byte is judged as ever.
-func TestRecall(t *testing.T) {
+// Recall spares the verification of a chain that an earlier run verified. A chain that differs from it in any byte is still
+// verified, and rejected.
+func TestRecalledChainSkipsVerification(t *testing.T) {
 	nw := newNetwork()
 	good := nw.clientChain.Bytes()
 	if nw.clientChain.Hash() == nw.serverChain.Hash() || testutil.Must(nw.gate.chain(good)).Hash() != nw.clientChain.Hash() {
-		t.Fatal("the hash does not stand for the chain")
+		t.Fatal("Hash is equal for different chains, or differs for the same chain")
 	}
 	again := NewGate(nw.genesis)
 	again.Recall(nw.serverChain.Hash())
@@ -366,14 +370,14 @@ func TestRecall(t *testing.T) {
 		changed := bytes.Clone(good)
 		changed[i]++
 		if _, err := again.chain(changed); err == nil {
-			t.Fatalf("byte %d does not count", i)
+			t.Fatalf("the chain was accepted with byte %d changed", i)
 		}
 	}
 	refused := again.Counts().Chains
 	if _, err := again.chain(good); err != nil || again.Counts().Chains != refused {
-		t.Errorf("it was verified again (%v)", err)
+		t.Errorf("the recalled chain was rejected or verified again (error %v)", err)
 	}
 	if len(again.links.values) != 2 {
-		t.Errorf("%d beginnings are remembered", len(again.links.values))
+		t.Errorf("got %d cached chain prefixes, want 2", len(again.links.values))
 	}
 }

@@ -21,11 +21,12 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// beat returns a heartbeat for the entry at index. contact is the low 16 bits of the member record's sequence.
 func beat(index int, contact uint16) gossip.IndexedBeat {
 	return gossip.IndexedBeat{Index: index, Contact: contact, Beat: view.Beat{Sequence: 17, Age: 250 * time.Millisecond, Link: view.Link{1, 2, 3}}}
 }
 
-// requests are valid ones with something in every field.
+// requests returns valid requests of every kind, with most fields set.
 func (nw *testNetwork) requests() []gossip.Message {
 	oak := nw.signedServerRecord()
 	return []gossip.Message{
@@ -48,7 +49,7 @@ func (nw *testNetwork) requests() []gossip.Message {
 	}
 }
 
-// hints are so many, of both kinds.
+// hints returns n hints that alternate between exited and stalled.
 func hints(n int) (list []gossip.Hint) {
 	for i := range n {
 		list = append(list, gossip.Hint{
@@ -59,7 +60,7 @@ func hints(n int) (list []gossip.Hint) {
 	return list
 }
 
-// responses are the valid answers to them.
+// responses returns a valid response for each element of requests, in the same order.
 func (nw *testNetwork) responses() []gossip.Message {
 	oak := nw.signedServerRecord()
 	return []gossip.Message{
@@ -125,36 +126,37 @@ func TestEmptyMessages(t *testing.T) {
 	nw := newNetwork()
 	for _, m := range []proto.Message{&gossippb.ExchangeRequest{}, &gossippb.PushRequest{}, &gossippb.NominationsRequest{}} {
 		if _, err := nw.gate.Request(now, m); err != nil {
-			t.Errorf("%T: %v", m, err)
+			t.Errorf("empty %T: got error %v, want none", m, err)
 		}
 	}
 	quiet := nw.requests()[0].(gossip.JoinRequest)
 	quiet.Beat = view.Beat{}
 	got, err := nw.gate.Request(now, Encode(quiet))
 	if err != nil || !reflect.DeepEqual(got, quiet) {
-		t.Errorf("a join without a beat: %+v, %v", got, err)
+		t.Errorf("join without a heartbeat: got %+v, %v; want %+v", got, err, quiet)
 	}
 	var none *gossippb.JoinRequest
 	got, err = nw.gate.Request(now, none)
 	expectError(t, err, "read join: read member record: missing envelope")
 	if got != nil {
-		t.Errorf("the error comes with %+v", got)
+		t.Errorf("got %+v along with the error, want the zero value", got)
 	}
 }
 
-func TestObservedDoesNotTravel(t *testing.T) {
+// The receiver takes a request's Observed address from the connection, so the sender's value must not be encoded.
+func TestObservedAddressIsNotEncodedInRequests(t *testing.T) {
 	nw := newNetwork()
 	reach := Encode(gossip.ReachRequest{Address: "10.0.0.1:1", Observed: "10.0.0.1"})
 	if got := testutil.Must(nw.gate.Request(now, reach)).(gossip.ReachRequest); got.Observed != "" {
-		t.Errorf("observed %q", got.Observed)
+		t.Errorf("reach request: got Observed %q, want it empty", got.Observed)
 	}
 	if got := testutil.Must(nw.gate.Response(now, Encode(gossip.ReachResponse{}), gossip.ReachRequest{})); got != (gossip.ReachResponse{}) {
-		t.Errorf("%+v", got)
+		t.Errorf("empty reach response: got %+v, want the zero value", got)
 	}
 	m := nw.requests()[0].(gossip.JoinRequest)
 	m.Observed = "10.0.0.1"
 	if got := testutil.Must(nw.gate.Request(now, Encode(m))).(gossip.JoinRequest); got.Observed != "" {
-		t.Errorf("observed %q", got.Observed)
+		t.Errorf("join request: got Observed %q, want it empty", got.Observed)
 	}
 }
 
@@ -165,43 +167,43 @@ func TestRequestRefusals(t *testing.T) {
 		pb   proto.Message
 		want string
 	}{
-		"kind":                {&gossippb.ClaimRequest{}, "read request: unsupported request type *gossippb.ClaimRequest"},
-		"answer":              {&gossippb.JoinResponse{}, "read request: unsupported request type *gossippb.JoinResponse"},
-		"nothing":             {nil, "read request: unsupported request type <nil>"},
-		"join contact":        {&gossippb.JoinRequest{}, "read join: read member record: missing envelope"},
-		"join beats":          {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 2), beat(0, 2)})}, "read join: duplicate heartbeat at index 0"},
-		"join place":          {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(1, 2)})}, "read join: heartbeat index 1 is out of range (1 entries)"},
-		"join other's beat":   {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 3)})}, "read join: heartbeat at index 0 does not match its member record"},
-		"digest":              {&gossippb.ExchangeRequest{Digest: make([]byte, 13)}, "read exchange: digest entry is truncated"},
-		"digest's contact":    {&gossippb.ExchangeRequest{Digest: binary.AppendVarint(make([]byte, 6), 1<<31)}, "read exchange: sequence delta in digest entry is not a valid 32-bit varint"},
-		"long digest":         {&gossippb.ExchangeRequest{Digest: make([]byte, minDigestEntry*(gossip.MaxDigest+1))}, fmt.Sprintf("read exchange: digest has too many entries (maximum %d)", gossip.MaxDigest)},
-		"exchange beat place": {&gossippb.ExchangeRequest{Digest: make([]byte, 2*minDigestEntry), Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 0)})}, "read exchange: heartbeat index 2 is out of range (2 entries)"},
-		"push contacts":       {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 65)}, "read push: too many member records: 65 (maximum 64)"},
-		"push absences":       {&gossippb.PushRequest{Absences: make([]*gossippb.Absence, 257)}, "read push: too many absences: 257 (maximum 256)"},
-		"push absence ID":     {&gossippb.PushRequest{Absences: []*gossippb.Absence{{Node: []byte{1}, SinceMs: 1}}}, "read push: absence: invalid node ID or timestamp"},
-		"push absence time":   {&gossippb.PushRequest{Absences: []*gossippb.Absence{{Node: make([]byte, len(pki.ID{}))}}}, "read push: absence: invalid node ID or timestamp"},
-		"push contact":        {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 1)}, "read push: read member record: missing envelope"},
-		"push place":          {&gossippb.PushRequest{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: heartbeat index 0 is out of range (0 entries)"},
-		"push other's beat":   {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},
-		"versions":            {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, tokens.MaxNominations+1)}, "read nominations: too many nomination versions: 2049 (maximum 2048)"},
-		"token ID":            {&gossippb.NominationsRequest{Versions: []*gossippb.NominationVersion{{TokenId: make([]byte, 9)}}}, "read nominations: token ID is 9 bytes long, expected 8"},
-		"reach":               {&gossippb.ReachRequest{}, `read reach: address "": missing port`},
-		"reach address":       {&gossippb.ReachRequest{Address: "10.0.0.1:0"}, `read reach: address "10.0.0.1:0": port "0" must be a number from 1 to 65535 without leading zeros`},
-		"probe":               {&gossippb.ProbeRequest{Contact: 1 << 16}, "read probe: member record sequence 65536 does not fit in 16 bits"},
-		"probe beats":         {&gossippb.ProbeRequest{Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1), beat(0, 1)})}, "read probe: duplicate heartbeat at index 0"},
-		"probe beat place":    {&gossippb.ProbeRequest{Beat: heartbeatBytes([]gossip.IndexedBeat{beat(1, 1)})}, "read probe: heartbeat index 1 is out of range (1 entries)"},
-		"hint size":           {&gossippb.HintRequest{Hints: make([]byte, 44)}, "read hint: hints: length 44 is not a multiple of 43 bytes"},
-		"hint kind":           {&gossippb.HintRequest{Hints: make([]byte, 43)}, "read hint: unknown hint type 0, expected 1 or 2"},
-		"hint sequence":       {&gossippb.HintRequest{Hints: append(append(make([]byte, 40), 0x10, 1), 1)}, "read hint: hint sequence 4097 is out of range (0 to 4096)"},
-		"hints":               {&gossippb.HintRequest{Hints: make([]byte, 43*65)}, "read hint: 65 hints exceed the limit of 64"},
-		"exchange hints":      {&gossippb.ExchangeRequest{Hints: make([]byte, 42)}, "read exchange: hints: length 42 is not a multiple of 43 bytes"},
-		"no version":          {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, 1)}, "read nominations: token ID is 0 bytes long, expected 8"},
+		"kind":                      {&gossippb.ClaimRequest{}, "read request: unsupported request type *gossippb.ClaimRequest"},
+		"answer":                    {&gossippb.JoinResponse{}, "read request: unsupported request type *gossippb.JoinResponse"},
+		"nothing":                   {nil, "read request: unsupported request type <nil>"},
+		"join without a record":     {&gossippb.JoinRequest{}, "read join: read member record: missing envelope"},
+		"join duplicate heartbeat":  {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 2), beat(0, 2)})}, "read join: duplicate heartbeat at index 0"},
+		"join heartbeat index":      {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(1, 2)})}, "read join: heartbeat index 1 is out of range (1 entries)"},
+		"join mismatched heartbeat": {&gossippb.JoinRequest{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 3)})}, "read join: heartbeat at index 0 does not match its member record"},
+		"digest":                    {&gossippb.ExchangeRequest{Digest: make([]byte, 13)}, "read exchange: digest entry is truncated"},
+		"digest sequence":           {&gossippb.ExchangeRequest{Digest: binary.AppendVarint(make([]byte, 6), 1<<31)}, "read exchange: sequence delta in digest entry is not a valid 32-bit varint"},
+		"long digest":               {&gossippb.ExchangeRequest{Digest: make([]byte, minDigestEntry*(gossip.MaxDigest+1))}, fmt.Sprintf("read exchange: digest has too many entries (maximum %d)", gossip.MaxDigest)},
+		"exchange heartbeat index":  {&gossippb.ExchangeRequest{Digest: make([]byte, 2*minDigestEntry), Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 0)})}, "read exchange: heartbeat index 2 is out of range (2 entries)"},
+		"push too many records":     {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 65)}, "read push: too many member records: 65 (maximum 64)"},
+		"push absences":             {&gossippb.PushRequest{Absences: make([]*gossippb.Absence, 257)}, "read push: too many absences: 257 (maximum 256)"},
+		"push absence ID":           {&gossippb.PushRequest{Absences: []*gossippb.Absence{{Node: []byte{1}, SinceMs: 1}}}, "read push: absence: invalid node ID or timestamp"},
+		"push absence time":         {&gossippb.PushRequest{Absences: []*gossippb.Absence{{Node: make([]byte, len(pki.ID{}))}}}, "read push: absence: invalid node ID or timestamp"},
+		"push missing record":       {&gossippb.PushRequest{Contacts: make([]*gossippb.Envelope, 1)}, "read push: read member record: missing envelope"},
+		"push heartbeat index":      {&gossippb.PushRequest{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 0)})}, "read push: heartbeat index 0 is out of range (0 entries)"},
+		"push mismatched heartbeat": {&gossippb.PushRequest{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1)})}, "read push: heartbeat at index 0 does not match its member record"},
+		"versions":                  {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, tokens.MaxNominations+1)}, "read nominations: too many nomination versions: 2049 (maximum 2048)"},
+		"token ID":                  {&gossippb.NominationsRequest{Versions: []*gossippb.NominationVersion{{TokenId: make([]byte, 9)}}}, "read nominations: token ID is 9 bytes long, expected 8"},
+		"reach":                     {&gossippb.ReachRequest{}, `read reach: address "": missing port`},
+		"reach address":             {&gossippb.ReachRequest{Address: "10.0.0.1:0"}, `read reach: address "10.0.0.1:0": port "0" must be a number from 1 to 65535 without leading zeros`},
+		"probe":                     {&gossippb.ProbeRequest{Contact: 1 << 16}, "read probe: member record sequence 65536 does not fit in 16 bits"},
+		"probe duplicate heartbeat": {&gossippb.ProbeRequest{Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 1), beat(0, 1)})}, "read probe: duplicate heartbeat at index 0"},
+		"probe heartbeat index":     {&gossippb.ProbeRequest{Beat: heartbeatBytes([]gossip.IndexedBeat{beat(1, 1)})}, "read probe: heartbeat index 1 is out of range (1 entries)"},
+		"hint size":                 {&gossippb.HintRequest{Hints: make([]byte, 44)}, "read hint: hints: length 44 is not a multiple of 43 bytes"},
+		"hint kind":                 {&gossippb.HintRequest{Hints: make([]byte, 43)}, "read hint: unknown hint type 0, expected 1 or 2"},
+		"hint sequence":             {&gossippb.HintRequest{Hints: append(append(make([]byte, 40), 0x10, 1), 1)}, "read hint: hint sequence 4097 is out of range (0 to 4096)"},
+		"hints":                     {&gossippb.HintRequest{Hints: make([]byte, 43*65)}, "read hint: 65 hints exceed the limit of 64"},
+		"exchange hints":            {&gossippb.ExchangeRequest{Hints: make([]byte, 42)}, "read exchange: hints: length 42 is not a multiple of 43 bytes"},
+		"no version":                {&gossippb.NominationsRequest{Versions: make([]*gossippb.NominationVersion, 1)}, "read nominations: token ID is 0 bytes long, expected 8"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := nw.gate.Request(now, c.pb)
 			expectError(t, err, c.want)
 			if got != nil {
-				t.Errorf("the error comes with %+v", got)
+				t.Errorf("got %+v along with the error, want the zero value", got)
 			}
 		})
 	}
@@ -212,56 +214,56 @@ func TestResponseRefusals(t *testing.T) {
 	oak := Envelope(nw.signedServerRecord().Sealed)
 	requests := nw.requests()
 	join, exchange, push, nominations := requests[0], requests[1], requests[2], requests[3]
-	badSeal := Envelope(testutil.Must(nw.nomination.Seal(nw.server)))
-	badSeal.Seal[0]++
+	badSignature := Envelope(testutil.Must(nw.nomination.Seal(nw.server)))
+	badSignature.Seal[0]++
 	for name, c := range map[string]struct {
 		pb   proto.Message
 		sent gossip.Message
 		want string
 	}{
-		"other answer":        {&gossippb.JoinResponse{}, exchange, "read response: *gossippb.JoinResponse is not a valid response to gossip.ExchangeRequest"},
-		"exchange for push":   {&gossippb.ExchangeResponse{}, push, "read response: *gossippb.ExchangeResponse is not a valid response to gossip.PushRequest"},
-		"push for nothing":    {&gossippb.PushResponse{}, nil, "read response: *gossippb.PushResponse is not a valid response to <nil>"},
-		"nominations":         {&gossippb.NominationsResponse{}, join, "read response: *gossippb.NominationsResponse is not a valid response to gossip.JoinRequest"},
-		"a request":           {&gossippb.JoinRequest{}, join, "read response: *gossippb.JoinRequest is not a valid response to gossip.JoinRequest"},
-		"join contact":        {&gossippb.JoinResponse{}, join, "read join response: read member record: missing envelope"},
-		"join beat":           {&gossippb.JoinResponse{Contact: oak, Beat: make([]byte, 23)}, join, "read join response: heartbeats: length 23 is not a multiple of 24 bytes"},
-		"introduced":          {&gossippb.JoinResponse{Contact: oak, Contacts: make([]*gossippb.Envelope, 9)}, join, "read join response: too many member records: 9 (maximum 8)"},
-		"observed":            {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "host.example.org"}, join, `read join response: observed address "host.example.org" is not a canonical IP address`},
-		"observed port":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "10.0.0.1:80"}, join, `read join response: observed address "10.0.0.1:80" is not a canonical IP address`},
-		"observed zone":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "fe80::1%eth0"}, join, `read join response: observed address "fe80::1%eth0" is not a canonical IP address`},
-		"observed mapped":     {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "::ffff:10.0.0.1"}, join, `read join response: observed address "::ffff:10.0.0.1" is not a canonical IP address`},
-		"observed long":       {&gossippb.JoinResponse{Contact: oak, ObservedAddress: strings.Repeat("1", 9999)}, join, `read join response: observed address "` + strings.Repeat("1", 64) + `" is not a canonical IP address`},
-		"place":               {&gossippb.ExchangeResponse{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 2)})}, exchange, "read exchange response: heartbeat index 2 is out of range (2 entries)"},
-		"place of contact":    {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(3, 2)})}, exchange, "read exchange response: heartbeat index 3 is out of range (3 entries)"},
-		"other's beat":        {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 3)})}, exchange, "read exchange response: heartbeat at index 2 does not match its member record"},
-		"contacts":            {&gossippb.ExchangeResponse{Contacts: make([]*gossippb.Envelope, 65)}, exchange, "read exchange response: too many member records: 65 (maximum 64)"},
-		"beats":               {&gossippb.ExchangeResponse{Beats: make([]byte, 65*24)}, exchange, "read exchange response: 65 heartbeats exceed the limit of 64"},
-		"batch":               {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 65)}, nominations, "read nominations response: too many nominations: 65 (maximum 64)"},
-		"reach for push":      {&gossippb.ReachResponse{}, push, "read response: *gossippb.ReachResponse is not a valid response to gossip.PushRequest"},
-		"reach reason":        {&gossippb.ReachResponse{Error: "a\x1b[2J"}, gossip.ReachRequest{}, `read reachability response: reason "a\x1b[2J" contains non-printable characters`},
-		"long reason":         {&gossippb.ReachResponse{Error: strings.Repeat("x", 513)}, gossip.ReachRequest{}, "read reachability response: reason is 513 bytes long, expected 1 to 512"},
-		"probe beat":          {&gossippb.ProbeResponse{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 3)})}, gossip.ProbeRequest{}, "read probe response: heartbeat at index 0 does not match its member record"},
-		"probe contact":       {&gossippb.ProbeResponse{Contact: &gossippb.Envelope{}}, gossip.ProbeRequest{}, "read probe response: read member record: envelope: public key is 0 bytes long, expected 32"},
-		"hint place":          {&gossippb.HintResponse{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(1, 2)})}, gossip.HintRequest{Hints: hints(1)}, "read hint response: heartbeat index 1 is out of range (1 entries)"},
-		"hint's hints":        {&gossippb.HintResponse{Hints: make([]byte, 44)}, gossip.HintRequest{}, "read hint response: hints: length 44 is not a multiple of 43 bytes"},
-		"exchange's hints":    {&gossippb.ExchangeResponse{Hints: make([]byte, 43*65)}, exchange, "read exchange response: 65 hints exceed the limit of 64"},
-		"hint's contacts":     {&gossippb.HintResponse{Contacts: make([]*gossippb.Envelope, 65)}, gossip.HintRequest{}, "read hint response: too many member records: 65 (maximum 64)"},
-		"no nomination":       {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 1)}, nominations, "read nominations response: missing envelope"},
-		"contact in disguise": {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{oak}}, nominations, "read nominations response: parse nomination: invalid signature"},
-		"nomination's seal":   {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{badSeal}}, nominations, "read nominations response: parse nomination: invalid signature"},
+		"other answer":                {&gossippb.JoinResponse{}, exchange, "read response: *gossippb.JoinResponse is not a valid response to gossip.ExchangeRequest"},
+		"exchange for push":           {&gossippb.ExchangeResponse{}, push, "read response: *gossippb.ExchangeResponse is not a valid response to gossip.PushRequest"},
+		"push for nothing":            {&gossippb.PushResponse{}, nil, "read response: *gossippb.PushResponse is not a valid response to <nil>"},
+		"nominations":                 {&gossippb.NominationsResponse{}, join, "read response: *gossippb.NominationsResponse is not a valid response to gossip.JoinRequest"},
+		"a request":                   {&gossippb.JoinRequest{}, join, "read response: *gossippb.JoinRequest is not a valid response to gossip.JoinRequest"},
+		"join without a record":       {&gossippb.JoinResponse{}, join, "read join response: read member record: missing envelope"},
+		"join heartbeat":              {&gossippb.JoinResponse{Contact: oak, Beat: make([]byte, 23)}, join, "read join response: heartbeats: length 23 is not a multiple of 24 bytes"},
+		"introduced":                  {&gossippb.JoinResponse{Contact: oak, Contacts: make([]*gossippb.Envelope, 9)}, join, "read join response: too many member records: 9 (maximum 8)"},
+		"observed":                    {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "host.example.org"}, join, `read join response: observed address "host.example.org" is not a canonical IP address`},
+		"observed port":               {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "10.0.0.1:80"}, join, `read join response: observed address "10.0.0.1:80" is not a canonical IP address`},
+		"observed zone":               {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "fe80::1%eth0"}, join, `read join response: observed address "fe80::1%eth0" is not a canonical IP address`},
+		"observed mapped":             {&gossippb.JoinResponse{Contact: oak, ObservedAddress: "::ffff:10.0.0.1"}, join, `read join response: observed address "::ffff:10.0.0.1" is not a canonical IP address`},
+		"observed long":               {&gossippb.JoinResponse{Contact: oak, ObservedAddress: strings.Repeat("1", 9999)}, join, `read join response: observed address "` + strings.Repeat("1", 64) + `" is not a canonical IP address`},
+		"heartbeat index":             {&gossippb.ExchangeResponse{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 2)})}, exchange, "read exchange response: heartbeat index 2 is out of range (2 entries)"},
+		"heartbeat index of record":   {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(3, 2)})}, exchange, "read exchange response: heartbeat index 3 is out of range (3 entries)"},
+		"mismatched heartbeat":        {&gossippb.ExchangeResponse{Contacts: []*gossippb.Envelope{oak}, Beats: heartbeatBytes([]gossip.IndexedBeat{beat(2, 3)})}, exchange, "read exchange response: heartbeat at index 2 does not match its member record"},
+		"too many records":            {&gossippb.ExchangeResponse{Contacts: make([]*gossippb.Envelope, 65)}, exchange, "read exchange response: too many member records: 65 (maximum 64)"},
+		"too many heartbeats":         {&gossippb.ExchangeResponse{Beats: make([]byte, 65*24)}, exchange, "read exchange response: 65 heartbeats exceed the limit of 64"},
+		"batch":                       {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 65)}, nominations, "read nominations response: too many nominations: 65 (maximum 64)"},
+		"reach for push":              {&gossippb.ReachResponse{}, push, "read response: *gossippb.ReachResponse is not a valid response to gossip.PushRequest"},
+		"reach reason":                {&gossippb.ReachResponse{Error: "a\x1b[2J"}, gossip.ReachRequest{}, `read reachability response: reason "a\x1b[2J" contains non-printable characters`},
+		"long reason":                 {&gossippb.ReachResponse{Error: strings.Repeat("x", 513)}, gossip.ReachRequest{}, "read reachability response: reason is 513 bytes long, expected 1 to 512"},
+		"probe heartbeat":             {&gossippb.ProbeResponse{Contact: oak, Beat: heartbeatBytes([]gossip.IndexedBeat{beat(0, 3)})}, gossip.ProbeRequest{}, "read probe response: heartbeat at index 0 does not match its member record"},
+		"probe record":                {&gossippb.ProbeResponse{Contact: &gossippb.Envelope{}}, gossip.ProbeRequest{}, "read probe response: read member record: envelope: public key is 0 bytes long, expected 32"},
+		"hint heartbeat index":        {&gossippb.HintResponse{Beats: heartbeatBytes([]gossip.IndexedBeat{beat(1, 2)})}, gossip.HintRequest{Hints: hints(1)}, "read hint response: heartbeat index 1 is out of range (1 entries)"},
+		"hint's hints":                {&gossippb.HintResponse{Hints: make([]byte, 44)}, gossip.HintRequest{}, "read hint response: hints: length 44 is not a multiple of 43 bytes"},
+		"exchange's hints":            {&gossippb.ExchangeResponse{Hints: make([]byte, 43*65)}, exchange, "read exchange response: 65 hints exceed the limit of 64"},
+		"hint's records":              {&gossippb.HintResponse{Contacts: make([]*gossippb.Envelope, 65)}, gossip.HintRequest{}, "read hint response: too many member records: 65 (maximum 64)"},
+		"no nomination":               {&gossippb.NominationsResponse{Nominations: make([]*gossippb.Envelope, 1)}, nominations, "read nominations response: missing envelope"},
+		"member record as nomination": {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{oak}}, nominations, "read nominations response: parse nomination: invalid signature"},
+		"nomination's signature":      {&gossippb.NominationsResponse{Nominations: []*gossippb.Envelope{badSignature}}, nominations, "read nominations response: parse nomination: invalid signature"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := nw.gate.Response(now, c.pb, c.sent)
 			expectError(t, err, c.want)
 			if got != nil {
-				t.Errorf("the error comes with %+v", got)
+				t.Errorf("got %+v along with the error, want the zero value", got)
 			}
 		})
 	}
 }
 
-func TestBeatRefusals(t *testing.T) {
+func TestHeartbeatRefusals(t *testing.T) {
 	raw := func(index, contact, sequence, age uint16) []byte {
 		b := make([]byte, heartbeatSize)
 		for i, v := range []uint16{index, contact, sequence, age} {
@@ -273,25 +275,25 @@ func TestBeatRefusals(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		"cut":       {raw(0, 0, 1, 0)[:23], "heartbeats: length 23 is not a multiple of 24 bytes"},
-		"too many":  {make([]byte, 65*heartbeatSize), "65 heartbeats exceed the limit of 64"},
-		"place":     {raw(3, 0, 1, 0), "heartbeat index 3 is out of range (3 entries)"},
-		"far place": {raw(65535, 0, 1, 0), "heartbeat index 65535 is out of range (3 entries)"},
-		"twice":     {slices.Concat(raw(1, 0, 1, 0), raw(0, 0, 1, 0), raw(1, 0, 2, 0)), "duplicate heartbeat at index 1"},
-		"zero":      {raw(0, 0, 0, 0), "heartbeat sequence 0 is out of range (1 to 4096)"},
-		"too high":  {raw(0, 0, 4097, 0), "heartbeat sequence 4097 is out of range (1 to 4096)"},
+		"cut":           {raw(0, 0, 1, 0)[:23], "heartbeats: length 23 is not a multiple of 24 bytes"},
+		"too many":      {make([]byte, 65*heartbeatSize), "65 heartbeats exceed the limit of 64"},
+		"index":         {raw(3, 0, 1, 0), "heartbeat index 3 is out of range (3 entries)"},
+		"maximum index": {raw(65535, 0, 1, 0), "heartbeat index 65535 is out of range (3 entries)"},
+		"twice":         {slices.Concat(raw(1, 0, 1, 0), raw(0, 0, 1, 0), raw(1, 0, 2, 0)), "duplicate heartbeat at index 1"},
+		"zero":          {raw(0, 0, 0, 0), "heartbeat sequence 0 is out of range (1 to 4096)"},
+		"too high":      {raw(0, 0, 4097, 0), "heartbeat sequence 4097 is out of range (1 to 4096)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := parseHeartbeats(c.b, 3)
 			expectError(t, err, c.want)
 			if got != nil {
-				t.Errorf("the error comes with %v", got)
+				t.Errorf("got %v along with the error, want the zero value", got)
 			}
 		})
 	}
 	got, err := parseHeartbeats(slices.Concat(raw(2, 65535, 4096, 65535), raw(0, 1, 1, 1)), 3)
 	if err != nil || got[0].Sequence != 4096 || got[0].Age != 655350*time.Millisecond || got[0].Contact != 65535 || got[1].Age != 10*time.Millisecond {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("parseHeartbeats = %+v, %v; want the maximum values in the first heartbeat and age 10ms in the second", got, err)
 	}
 }
 
@@ -301,12 +303,12 @@ func TestAgesRoundUpAndSaturate(t *testing.T) {
 		655350 * time.Millisecond: 65535, 655350*time.Millisecond + 1: 65535, time.Hour: 65535, math.MaxInt64: 65535,
 	} {
 		if got := ageUnits(age); got != want {
-			t.Errorf("%s: %d, want %d", age, got, want)
+			t.Errorf("ageUnits(%s) = %d, want %d", age, got, want)
 		}
 	}
 }
 
-// TestLargestMessagesFit is the promise behind MaxMessage: everything at its bound stays below it.
+// Every message stays below MaxMessage when its fields are at their limits.
 func TestLargestMessagesFit(t *testing.T) {
 	nw := newNetwork()
 	var contacts []*view.Contact
@@ -350,22 +352,23 @@ func TestLargestMessagesFit(t *testing.T) {
 		n := proto.Size(pb)
 		t.Logf("%s: %d bytes", name, n)
 		if n >= MaxMessage {
-			t.Errorf("%s: %d bytes are over the bound of %d", name, n, MaxMessage)
+			t.Errorf("%s: got %d bytes, want fewer than %d", name, n, MaxMessage)
 		}
 	}
 }
 
-func TestEncodeKnowsTheMachinesMessagesOnly(t *testing.T) {
+func TestEncodePanicsOnUnknownType(t *testing.T) {
 	defer func() {
 		if got := recover(); got != "wire: cannot encode message type *gossip.PushResponse" {
-			t.Errorf("%v", got)
+			t.Errorf("got panic %v, want one that names the unknown type", got)
 		}
 	}()
 	Encode(&gossip.PushResponse{})
 }
 
-// Contacts that are good but for the clock are left out of a list, with their beats, and the rest counts; one's own must be good.
-func TestUntimelyContactsAreLeftOut(t *testing.T) {
+// A record that is valid except for its expiry is dropped from a list, with its heartbeat, and the rest of the message is
+// accepted. The sender's own record must be valid.
+func TestRecordsWithBadExpiryAreDropped(t *testing.T) {
 	nw := newNetwork()
 	oak := nw.signedServerRecord()
 	for what, notAfter := range map[string]int64{"lives too long": now.Unix() + 90*86400 + 1, "expired": now.Unix() - 301} {
@@ -390,18 +393,18 @@ func TestUntimelyContactsAreLeftOut(t *testing.T) {
 			t.Errorf("%s, introduced: %v\ngot  %+v\nwant %+v", what, err, got, want)
 		}
 		if got, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.JoinRequest{Contact: late}))); err == nil {
-			t.Errorf("%s: it introduces itself: %+v", what, got)
+			t.Errorf("%s: a join with that record was accepted: %+v", what, got)
 		}
-		// Where something else is wrong, too, the message is refused as ever.
+		// If the record has another defect too, the whole message is refused.
 		wrong := roundTrip(t, Encode(push)).(*gossippb.PushRequest)
 		wrong.Contacts[0].Seal[0]++
 		if got, err := nw.gate.Request(now, wrong); err == nil {
-			t.Errorf("%s, with a false seal: %+v", what, got)
+			t.Errorf("%s: a push with an invalid signature was accepted: %+v", what, got)
 		}
 	}
 }
 
-// farApart is the longest digest of n versions: each contact is as far from the one before as can be.
+// farApart returns the digest of n versions with the longest encoding: consecutive sequences differ as much as possible.
 func farApart(n int) []view.Version {
 	digest := make([]view.Version, n)
 	for i := range digest {

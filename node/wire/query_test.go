@@ -18,13 +18,14 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func question() fanout.Request {
+// queryRequest returns a valid query.
+func queryRequest() fanout.Request {
 	return fanout.Request{
 		Query: fanout.Query{Name: "inventory", Question: []byte("apples"), Fanout: 3, Budget: 1500 * time.Millisecond, Links: true}, ID: fanout.ID{7}, Hops: 2, Room: fanout.MaxRoom,
 	}
 }
 
-// encoded is the only message of a response.
+// encoded returns the encoding of a response that fits in one message.
 func encoded(r fanout.Response) (pb *gossippb.QueryAnswers) {
 	for one := range EncodeQueryAnswers(r) {
 		if pb != nil {
@@ -35,7 +36,7 @@ func encoded(r fanout.Response) (pb *gossippb.QueryAnswers) {
 	return pb
 }
 
-// read takes the messages of a response.
+// read assembles a response from its messages.
 func read(to fanout.Request, messages iter.Seq[*gossippb.QueryAnswers]) (fanout.Response, error) {
 	into := to.Gather()
 	for pb := range messages {
@@ -58,11 +59,11 @@ func response() fanout.Response {
 }
 
 func TestQueriesRoundTrip(t *testing.T) {
-	r, err := Query(EncodeQuery(question()))
-	if err != nil || !reflect.DeepEqual(r, question()) {
-		t.Errorf("%v, %+v", err, r)
+	r, err := Query(EncodeQuery(queryRequest()))
+	if err != nil || !reflect.DeepEqual(r, queryRequest()) {
+		t.Errorf("Query returned error %v and %+v, want the original request", err, r)
 	}
-	a, err := read(question(), EncodeQueryAnswers(response()))
+	a, err := read(queryRequest(), EncodeQueryAnswers(response()))
 	if err != nil || !reflect.DeepEqual(a, response()) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, a, response())
 	}
@@ -75,7 +76,7 @@ func TestQueryRefusals(t *testing.T) {
 		"read query: timeout 2562047h47m16.854775s is out of range (must be positive and at most 30s)": func(q *gossippb.QueryRequest) { q.BudgetUs = math.MaxUint64 },
 		"read query: payload is too large: 65537 bytes (limit 65536)":                                  func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
 	} {
-		pb := EncodeQuery(question())
+		pb := EncodeQuery(queryRequest())
 		change(pb)
 		_, err := Query(pb)
 		expectError(t, err, want)
@@ -96,16 +97,16 @@ func TestQueryRefusals(t *testing.T) {
 	} {
 		pb := encoded(response())
 		change(pb)
-		got, err := read(question(), only(pb))
+		got, err := read(queryRequest(), only(pb))
 		expectError(t, err, want)
 		if got.Answers != nil {
-			t.Errorf("the error comes with %+v", got)
+			t.Errorf("got %+v along with the error, want the zero value", got)
 		}
 	}
 }
 
-// Whatever answers the bounds of package fanout allow for an asker that gives no room, they fit into one message; others into several, and come
-// together again.
+// If the caller does not set Room, every response within the limits of package fanout fits in one message. Larger responses
+// are split into several and reassembled.
 func TestLargestAnswersFit(t *testing.T) {
 	for name, a := range map[string]fanout.Answer{
 		"small": {ID: pki.ID{1}, Name: "a", Hops: 16, Elapsed: 30 * time.Second},
@@ -134,10 +135,12 @@ func TestLargestAnswersFit(t *testing.T) {
 		}
 		t.Logf("%s: %d answers in %d messages, of at most %d bytes", name, len(r.Answers), messages, largest)
 		if largest >= MaxMessage || len(r.Answers) < 3 || to.Room == 0 && messages != 1 {
-			t.Errorf("%s: %d answers in %d messages, of at most %d bytes", name, len(r.Answers), messages, largest)
+			t.Errorf("%s: got %d answers in %d messages of at most %d bytes, want 3 or more, below MaxMessage, split only with Room",
+				name, len(r.Answers), messages, largest)
 		}
 		if got, err := read(to, EncodeQueryAnswers(r)); err != nil || !reflect.DeepEqual(got, r) {
-			t.Errorf("%s: %v, %d of %d answers", name, err, len(got.Answers), len(r.Answers))
+			t.Errorf("%s: reassembly failed or changed the response: error %v, %d of %d answers",
+				name, err, len(got.Answers), len(r.Answers))
 		}
 	}
 }
@@ -149,11 +152,11 @@ func FuzzQueryAnswers(f *testing.F) {
 		if proto.Unmarshal(b, &pb) != nil {
 			return
 		}
-		r, err := read(question(), only(&pb))
+		r, err := read(queryRequest(), only(&pb))
 		if err != nil {
 			return
 		}
-		again, err := read(question(), EncodeQueryAnswers(r))
+		again, err := read(queryRequest(), EncodeQueryAnswers(r))
 		if err != nil || len(again.Answers) != len(r.Answers) || again.LeftOut != r.LeftOut {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, r)
 		}

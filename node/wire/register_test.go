@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func TestClaimTravels(t *testing.T) {
+func TestClaimRoundTrip(t *testing.T) {
 	nw := newNetwork()
 	claim, contact := nw.validClaim()
 	r, err := nw.gate.RegisterClaim(now, roundTrip(t, EncodeRegisterClaim(claim, contact, nw.token)), nw.exporter, nw.nonce, nw.server.ID())
@@ -37,8 +37,8 @@ func TestClaimTravels(t *testing.T) {
 	}
 }
 
-// TestClaimIsBound opens with the attack: each field that somebody on the way could change breaks one of the two seals.
-func TestClaimIsBound(t *testing.T) {
+// Changing any field of a claim in transit invalidates one of its two signatures.
+func TestTamperedClaimFailsVerification(t *testing.T) {
 	nw := newNetwork()
 	claim, contact := nw.validClaim()
 	otherContact := nw.joinerRecord
@@ -52,16 +52,16 @@ func TestClaimIsBound(t *testing.T) {
 		change   func(*gossippb.ClaimRequest)
 		acceptor pki.ID
 	}{
-		"exporter": {func(c *gossippb.ClaimRequest) { c.Exporter[0]++ }, nw.server.ID()},
-		"nonce":    {func(c *gossippb.ClaimRequest) { c.Nonce[0]++ }, nw.server.ID()},
-		"acceptor": {func(*gossippb.ClaimRequest) {}, nw.client.ID()},
-		"token":    {func(c *gossippb.ClaimRequest) { c.TokenKey = keyBytes(nw.client.Key()) }, nw.server.ID()},
-		"contact":  {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(other.Sealed) }, nw.server.ID()},
-		"joiner":   {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(impostor.Sealed) }, nw.server.ID()},
+		"exporter":      {func(c *gossippb.ClaimRequest) { c.Exporter[0]++ }, nw.server.ID()},
+		"nonce":         {func(c *gossippb.ClaimRequest) { c.Nonce[0]++ }, nw.server.ID()},
+		"acceptor":      {func(*gossippb.ClaimRequest) {}, nw.client.ID()},
+		"token":         {func(c *gossippb.ClaimRequest) { c.TokenKey = keyBytes(nw.client.Key()) }, nw.server.ID()},
+		"member record": {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(other.Sealed) }, nw.server.ID()},
+		"joiner":        {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(impostor.Sealed) }, nw.server.ID()},
 		"mode": {func(c *gossippb.ClaimRequest) {
 			c.Contact, c.Mode = Envelope(asServer.Sealed), gossippb.Mode_MODE_SERVER
 		}, nw.server.ID()},
-		"seals": {func(c *gossippb.ClaimRequest) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }, nw.server.ID()},
+		"swapped signatures": {func(c *gossippb.ClaimRequest) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }, nw.server.ID()},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pb := roundTrip(t, EncodeClaim(claim, contact))
@@ -72,7 +72,7 @@ func TestClaimIsBound(t *testing.T) {
 			}
 			var refusal *pki.Refusal
 			if err := got.Verify(); !errors.As(err, &refusal) {
-				t.Error("the seals still fit")
+				t.Errorf("Verify = %v, want a *pki.Refusal", err)
 			}
 		})
 	}
@@ -85,15 +85,15 @@ func TestClaimRefusals(t *testing.T) {
 		change func(*gossippb.ClaimRequest)
 		want   string
 	}{
-		"exporter":  {func(c *gossippb.ClaimRequest) { c.Exporter = nil }, "read claim: TLS exporter value is 0 bytes long, expected 32"},
-		"nonce":     {func(c *gossippb.ClaimRequest) { c.Nonce = make([]byte, 33) }, "read claim: nonce is 33 bytes long, expected 32"},
-		"token":     {func(c *gossippb.ClaimRequest) { c.TokenKey = nil }, "read claim: token: public key is 0 bytes long, expected 32"},
-		"seal":      {func(c *gossippb.ClaimRequest) { c.TokenSeal = nil }, "read claim: signatures are 0 and 64 bytes long, expected 64 each"},
-		"identity":  {func(c *gossippb.ClaimRequest) { c.IdentitySeal = make([]byte, 65) }, "read claim: signatures are 64 and 65 bytes long, expected 64 each"},
-		"mode":      {func(c *gossippb.ClaimRequest) { c.Mode = 0 }, "read claim: unknown mode 0"},
-		"two modes": {func(c *gossippb.ClaimRequest) { c.Mode = gossippb.Mode_MODE_SERVER }, "read claim: the node requested server mode, but its member record specifies client mode"},
-		"contact":   {func(c *gossippb.ClaimRequest) { c.Contact = nil }, "read claim: read member record: missing envelope"},
-		"member":    {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(nw.signedServerRecord().Sealed) }, "read claim: read member record of " + nw.server.ID().Short() + ": a joining node must not already have an admission chain"},
+		"exporter":        {func(c *gossippb.ClaimRequest) { c.Exporter = nil }, "read claim: TLS exporter value is 0 bytes long, expected 32"},
+		"nonce":           {func(c *gossippb.ClaimRequest) { c.Nonce = make([]byte, 33) }, "read claim: nonce is 33 bytes long, expected 32"},
+		"token":           {func(c *gossippb.ClaimRequest) { c.TokenKey = nil }, "read claim: token: public key is 0 bytes long, expected 32"},
+		"token signature": {func(c *gossippb.ClaimRequest) { c.TokenSeal = nil }, "read claim: signatures are 0 and 64 bytes long, expected 64 each"},
+		"identity":        {func(c *gossippb.ClaimRequest) { c.IdentitySeal = make([]byte, 65) }, "read claim: signatures are 64 and 65 bytes long, expected 64 each"},
+		"mode":            {func(c *gossippb.ClaimRequest) { c.Mode = 0 }, "read claim: unknown mode 0"},
+		"two modes":       {func(c *gossippb.ClaimRequest) { c.Mode = gossippb.Mode_MODE_SERVER }, "read claim: the node requested server mode, but its member record specifies client mode"},
+		"member record":   {func(c *gossippb.ClaimRequest) { c.Contact = nil }, "read claim: read member record: missing envelope"},
+		"member":          {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(nw.signedServerRecord().Sealed) }, "read claim: read member record of " + nw.server.ID().Short() + ": a joining node must not already have an admission chain"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pb := roundTrip(t, EncodeClaim(claim, contact))
@@ -101,7 +101,7 @@ func TestClaimRefusals(t *testing.T) {
 			got, joiner, err := nw.gate.Claim(now, pb, nw.server.ID(), nw.token.Nominator)
 			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, pki.Claim{}) || joiner != nil {
-				t.Errorf("the error comes with %+v, %+v", got, joiner)
+				t.Errorf("got %+v, %+v along with the error, want zero values", got, joiner)
 			}
 		})
 	}
@@ -125,7 +125,7 @@ func TestRegisterClaimRefusals(t *testing.T) {
 			got, err := nw.gate.RegisterClaim(now, pb, nw.exporter, nw.nonce, nw.server.ID())
 			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, Registration{}) {
-				t.Errorf("the error comes with %+v", got)
+				t.Errorf("got %+v along with the error, want the zero value", got)
 			}
 		})
 	}
@@ -158,7 +158,7 @@ func TestWelcomeRefusals(t *testing.T) {
 		"network": {func(m *gossippb.RegisterWelcome) {
 			m.Genesis, m.Contact = other.genesis.Bytes(), Envelope(other.signedServerRecord().Sealed)
 		}, "read welcome: the remote node and the token belong to different networks"},
-		"contact": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.signedServerRecord().Sealed) }, "read welcome: read member record: invalid signature"},
+		"member record": {func(m *gossippb.RegisterWelcome) { m.Contact = Envelope(other.signedServerRecord().Sealed) }, "read welcome: read member record: invalid signature"},
 		"client": {func(m *gossippb.RegisterWelcome) {
 			m.Contact = Envelope(nw.sign(nw.client, nw.clientRecord).Sealed)
 		}, "read welcome: the remote node is in client mode and cannot admit nodes"},
@@ -169,7 +169,7 @@ func TestWelcomeRefusals(t *testing.T) {
 			got, err := ParseWelcome(now, pb, nw.token.Network)
 			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, Welcome{}) {
-				t.Errorf("the error comes with %+v", got)
+				t.Errorf("got %+v along with the error, want the zero value", got)
 			}
 		})
 	}
@@ -190,7 +190,7 @@ func TestAdmitted(t *testing.T) {
 	good := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: "2001:db8::9", Contacts: []*gossippb.Envelope{Envelope(nw.signedServerRecord().Sealed)}}
 	got, err := nw.gate.Admitted(now, roundTrip(t, good), nw.joiner.Key(), pki.Client, nw.token.Nominator)
 	if err != nil || got.Chain.Subject() != nw.joiner.Key() || got.Observed != "2001:db8::9" || len(got.Contacts) != 1 {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("Admitted = %+v, %v; want the joiner's chain, the observed address and one record", got, err)
 	}
 	for name, c := range map[string]struct {
 		change func(*gossippb.RegisterAdmitted)
@@ -209,7 +209,7 @@ func TestAdmitted(t *testing.T) {
 			got, err := nw.gate.Admitted(now, pb, nw.joiner.Key(), pki.Client, nw.token.Nominator)
 			expectError(t, err, c.want)
 			if !reflect.DeepEqual(got, Admitted{}) {
-				t.Errorf("the error comes with %+v", got)
+				t.Errorf("got %+v along with the error, want the zero value", got)
 			}
 		})
 	}
@@ -223,11 +223,11 @@ func TestDecision(t *testing.T) {
 	chain := testutil.Must(nw.serverChain.Admit(nw.server, nw.joiner.Key(), nw.nomination, now))
 	got, refusal, err := nw.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, nw.server.ID())
 	if err != nil || refusal != nil || got.Subject() != nw.joiner.Key() {
-		t.Errorf("%v, %v, %v", got, refusal, err)
+		t.Errorf("Decision = %v, %v, %v; want the joiner's chain", got, refusal, err)
 	}
 	got, refusal, err = nw.gate.Decision(&gossippb.ClaimResponse{Refusal: "the token expired 3m ago", Proven: true}, claim, nw.server.ID())
 	if err != nil || !got.IsZero() || *refusal != (pki.Refusal{Reason: "the token expired 3m ago", Proven: true}) {
-		t.Errorf("%v, %v, %v", got, refusal, err)
+		t.Errorf("Decision = %v, %v, %v; want only the proven refusal", got, refusal, err)
 	}
 	for name, c := range map[string]struct {
 		pb   *gossippb.ClaimResponse
@@ -244,7 +244,7 @@ func TestDecision(t *testing.T) {
 			got, refusal, err := nw.gate.Decision(c.pb, claim, nw.server.ID())
 			expectError(t, err, c.want)
 			if !got.IsZero() || refusal != nil {
-				t.Errorf("the error comes with %v, %v", got, refusal)
+				t.Errorf("got %v, %v along with the error, want zero values", got, refusal)
 			}
 		})
 	}
@@ -255,20 +255,20 @@ func TestDecision(t *testing.T) {
 func TestDone(t *testing.T) {
 	for in, want := range map[string]string{"": "", "dial 10.0.0.1:7401: refused": "dial 10.0.0.1:7401: refused"} {
 		if got, err := ParseDone(&gossippb.RegisterDone{DialBackError: in}); got != want || err != nil {
-			t.Errorf("%q: %q, %v", in, got, err)
+			t.Errorf("ParseDone(%q) = %q, %v; want %q", in, got, err, want)
 		}
 	}
 	got, err := ParseDone(&gossippb.RegisterDone{DialBackError: "a\nb"})
 	expectError(t, err, `read registration result: dial-back error "a\nb" contains non-printable characters`)
 	if got != "" {
-		t.Errorf("the error comes with %q", got)
+		t.Errorf("got %q along with the error, want the zero value", got)
 	}
 }
 
-func TestClaimsInterfaceIsBothMessages(t *testing.T) {
+func TestBothClaimMessagesImplementClaimer(t *testing.T) {
 	for _, m := range []claimer{(*gossippb.ClaimRequest)(nil), (*gossippb.RegisterClaim)(nil)} {
 		if m.GetContact() != nil || proto.Size(m.(proto.Message)) != 0 {
-			t.Errorf("%T", m)
+			t.Errorf("a nil %T is not empty", m)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// offer signs the server's record with the given services.
 func (nw *testNetwork) offer(offers ...view.Offer) (*view.Contact, error) {
 	c := nw.serverRecord
 	c.Offers, c.Serves = offers, view.Available(offers)
@@ -43,7 +44,7 @@ func TestHyphenatedServicesInRecords(t *testing.T) {
 		"summary":    testutil.Must(ParseRecord(own.ID, own.Name, summary, nil)).Contact,
 	} {
 		if !slices.Equal(c.Offers, offers) || !slices.Equal(c.Serves, view.Available(offers)) {
-			t.Errorf("%s: %v, serves %q", what, c.Offers, c.Serves)
+			t.Errorf("%s: got offers %v and served names %q, want the original ones", what, c.Offers, c.Serves)
 		}
 	}
 }
@@ -74,7 +75,7 @@ func TestOnlyCanonicalEscapesAreDecoded(t *testing.T) {
 		{"g2g_x.g2g.Gossip", 17}, {"g2g_x.g2g.a__b", 17}, {"g2g_x.__a", 17}, {"g2g_x.a__" + strings.Repeat("b", 59), 17},
 	} {
 		if got, err := read(c.name, c.flags); err != nil || !slices.Equal(got.Serves, []string{c.name}) {
-			t.Errorf("%v: got %+v, %v", c, got, err)
+			t.Errorf("%v: got %+v, %v; want the name unchanged", c, got, err)
 		}
 	}
 	if _, err := read("a-b", 1); err == nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// statement is one of a dimension, with numbers in every place.
+// statement returns a data signature statement of the given dimension with every field set.
 func statement(dimension int) signature.Statement {
 	s := signature.Signature{Dimension: dimension, Mean: make([]float32, dimension), Histogram: make([]float32, signature.MaxBins), Count: 77}
 	for i := range s.Mean {
@@ -25,44 +25,47 @@ func statement(dimension int) signature.Statement {
 	return signature.Statement{Incarnation: 5, Version: 6, Signature: s}
 }
 
+// full returns the server's signed data signature in its full form.
 func (nw *testNetwork) full(dimension int) *view.Summary {
 	return testutil.Must(SealSummary(nw.server, nw.genesis.Network(), statement(dimension)))
 }
 
+// summary returns the server's signed data signature in its short form.
 func (nw *testNetwork) summary(dimension int) *view.Summary {
 	s := statement(dimension)
 	s.Signature = s.Short()
 	return testutil.Must(SealSummary(nw.server, nw.genesis.Network(), s))
 }
 
-// sealSignature seals any payload as a statement of the server's.
-func (nw *testNetwork) sealSignature(payload []byte) *gossippb.Envelope {
+// signAsSummary signs arbitrary bytes as the server's data signature.
+func (nw *testNetwork) signAsSummary(payload []byte) *gossippb.Envelope {
 	return Envelope(testutil.Must(nw.server.Seal(pki.DomainSignature, nw.genesis.Network(), payload)))
 }
 
-// TestSignatureRefusals: every one in a request, an answer and a full answer, which are refused as a whole.
+// An invalid data signature causes the whole message to be refused: an exchange request, an exchange response or a signature
+// response.
 func TestSignatureRefusals(t *testing.T) {
 	nw := newNetwork()
-	lie := func(change func(*signature.Statement)) *gossippb.Envelope {
+	invalid := func(change func(*signature.Statement)) *gossippb.Envelope {
 		s := statement(3)
 		change(&s)
-		return nw.sealSignature(s.AppendBinary(nil))
+		return nw.signAsSummary(s.AppendBinary(nil))
 	}
 	broken := Envelope(nw.summary(3).Sealed)
 	broken.Payload[9]++
 	other := testutil.Must(nw.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
 	for want, e := range map[string]*gossippb.Envelope{
 		"invalid signature":                                           broken,
-		"mean[1] is NaN":                                              lie(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
-		"mean[0] is +Inf":                                             lie(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
-		"10000 dimensions exceed the limit of 4096":                   lie(func(s *signature.Statement) { s.Dimension = 10_000 }),
-		"histogram[2] is -1":                                          lie(func(s *signature.Statement) { s.Histogram[2] = -1 }),
-		"mean has 2 coordinates, expected 3":                          lie(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
-		"incarnation and version must be at least 1":                  lie(func(s *signature.Statement) { s.Version = 0 }),
-		"mean and histogram must be empty when the sample count is 0": lie(func(s *signature.Statement) { s.Count = 0 }),
+		"mean[1] is NaN":                                              invalid(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
+		"mean[0] is +Inf":                                             invalid(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
+		"10000 dimensions exceed the limit of 4096":                   invalid(func(s *signature.Statement) { s.Dimension = 10_000 }),
+		"histogram[2] is -1":                                          invalid(func(s *signature.Statement) { s.Histogram[2] = -1 }),
+		"mean has 2 coordinates, expected 3":                          invalid(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
+		"incarnation and version must be at least 1":                  invalid(func(s *signature.Statement) { s.Version = 0 }),
+		"mean and histogram must be empty when the sample count is 0": invalid(func(s *signature.Statement) { s.Count = 0 }),
 		"signature is 0 bytes long":                                   {Key: keyBytes(nw.server.Key())},
 		"payload is too large: 6145 bytes":                            {Key: keyBytes(nw.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
-		"truncated input":                                             nw.sealSignature(nil),
+		"truncated input":                                             nw.signAsSummary(nil),
 	} {
 		check := func(m gossip.Message, err error) {
 			t.Helper()
@@ -75,20 +78,20 @@ func TestSignatureRefusals(t *testing.T) {
 		check(nw.gate.Response(now, &gossippb.SignatureResponse{Signature: e}, gossip.SignatureRequest{}))
 	}
 	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(other)}); err == nil {
-		t.Error("another network's signature was taken")
+		t.Error("a data signature of another network was accepted")
 	}
 	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.full(129).Sealed)}); err == nil {
-		t.Error("a full mean was taken where the short form is due")
+		t.Error("a full data signature was accepted where the short form is required")
 	}
 	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.signedServerRecord().Sealed)}); err == nil {
-		t.Error("a contact was taken for a signature")
+		t.Error("a member record was accepted as a data signature")
 	}
 	if m, err := nw.gate.Response(now, &gossippb.SignatureResponse{}, gossip.SignatureRequest{}); err != nil || m != (gossip.SignatureResponse{}) {
-		t.Errorf("none yet: %+v, %v", m, err)
+		t.Errorf("response without a data signature: got %+v, %v; want an empty response", m, err)
 	}
 	bad := statement(3)
 	bad.Mean[0] = float32(math.NaN())
 	if s, err := SealSummary(nw.server, nw.genesis.Network(), bad); err == nil || s != nil {
-		t.Error("what every gate refuses was sealed")
+		t.Error("SealSummary signed a statement with a NaN, which every receiver refuses")
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// anyMessage draws one of those that a simulator sends most, of any fill.
+// anyMessage returns a random message of one of the kinds that the simulator sends most often.
 func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 	zero := func(v uint64) uint64 { return v * uint64(r.IntN(2)) }
 	beats := make([]gossip.IndexedBeat, r.IntN(gossip.MaxBeats+1))
@@ -44,7 +44,7 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 	return gossip.PushRequest{Beats: beats, Contacts: some, Parted: r.IntN(2) > 0}
 }
 
-func TestSizeIsThatOfTheEncoding(t *testing.T) {
+func TestSizeMatchesEncoding(t *testing.T) {
 	nw, r := newNetwork(), rand.New(rand.NewPCG(1, 2))
 	messages := slices.Concat(nw.requests(), nw.responses())
 	count := testenv.ByTier(20, 200, 200)
@@ -53,13 +53,13 @@ func TestSizeIsThatOfTheEncoding(t *testing.T) {
 	}
 	for _, m := range messages {
 		if got, want := Size(m), len(testutil.Must(proto.Marshal(Encode(m)))); got != want {
-			t.Errorf("%T: %d bytes, %d on the wire", m, got, want)
+			t.Errorf("%T: Size = %d, want the %d bytes of its encoding", m, got, want)
 		}
 	}
 }
 
-// An unsealed contact is the sealed one but for the seal, of the same size, and no gate takes it.
-func TestUnsealedContactIsAsLarge(t *testing.T) {
+// An unsigned record has the same payload and encoded size as the signed one, but the gate refuses it.
+func TestUnsignedRecordHasSameSize(t *testing.T) {
 	nw := newNetwork()
 	sealed := nw.signedServerRecord()
 	c := testutil.Must(UnsealedContact(nw.server, nw.genesis.Network(), nw.serverRecord))
@@ -68,10 +68,10 @@ func TestUnsealedContactIsAsLarge(t *testing.T) {
 	}
 	push := func(c *view.Contact) gossip.Message { return gossip.PushRequest{Contacts: []*view.Contact{c}} }
 	if got, want := Size(push(c)), Size(push(sealed)); got != want {
-		t.Errorf("%d bytes, sealed %d", got, want)
+		t.Errorf("Size of the unsigned record's push = %d, want %d", got, want)
 	}
 	if _, err := nw.gate.Contact(now, Envelope(c.Sealed)); err == nil {
-		t.Error("the gate takes it")
+		t.Error("the gate accepted an unsigned record")
 	}
 	wrong := nw.serverRecord
 	wrong.Name = "no name"
