@@ -19,14 +19,14 @@ func TestAdmissionsLog(t *testing.T) {
 	genesis, chain, _, err := d.Membership()
 	testutil.NoError(t, err)
 	if got := testutil.Must(d.Admissions(genesis)); !got.Rewrite {
-		t.Error("a missing file counts as complete")
+		t.Error("Rewrite = false for a missing file, want true")
 	}
 	want := admissions.Log{Since: 5, Records: []admissions.Record{{Chain: chain, Seen: 1}, {Chain: chain, Seen: 2, Witnessed: true}}}
 	for _, l := range []admissions.Log{{Since: 5, Records: want.Records[:1], Rewrite: true}, {Records: want.Records[1:]}} {
 		testutil.NoError(t, d.Save(gossip.Save{Admissions: l}))
 	}
 	if got := testutil.Must(d.Admissions(genesis)); !reflect.DeepEqual(got, want) {
-		t.Fatalf("got %+v", got)
+		t.Fatalf("Admissions = %+v, want %+v", got, want)
 	}
 	file := filepath.Join(d.Path(), AdmissionsFile)
 	whole := testutil.Must(os.ReadFile(file))
@@ -36,7 +36,7 @@ func TestAdmissionsLog(t *testing.T) {
 		testutil.NoError(t, os.WriteFile(file, damaged, 0o600))
 		got, err := d.Admissions(genesis)
 		if err == nil || !got.Rewrite || len(got.Records) > 0 && !reflect.DeepEqual(got.Records, want.Records[:1]) {
-			t.Fatalf("with byte %d changed: %v, %+v", i, err, got)
+			t.Fatalf("with byte %d changed: got error %v and %+v, want an error, Rewrite and only intact records", i, err, got)
 		}
 	}
 }

@@ -76,12 +76,12 @@ func TestBackupReportsWhatItLeavesOut(t *testing.T) {
 
 func TestBackupRefusesWhatCannotBeRestored(t *testing.T) {
 	if err := openDir(t, t.TempDir()).Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, ErrNoNetwork) {
-		t.Errorf("a directory without a network: %v", err)
+		t.Errorf("backup of a directory without a network: got %v, want ErrNoNetwork", err)
 	}
 	d := backupSource(t, 5)
 	damageSample(t, d)
 	if err := d.Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("a damaged sample: %v", err)
+		t.Errorf("backup with a damaged sample: got %v, want ErrDamaged", err)
 	}
 	backupOf(t, d, BackupOptions{SkipSamples: true})
 }
@@ -151,8 +151,8 @@ func TestStalledBackupBlocksNoWriter(t *testing.T) {
 
 func TestFullDiskFailsTheBackupButNotTheWrite(t *testing.T) {
 	d := backupSource(t, 4000)
-	defer InjectFaults(d.Path(), func(folder, step string) error {
-		if folder == d.Path() && step == "copy "+SamplesFile {
+	defer InjectFaults(d.Path(), func(dir, step string) error {
+		if dir == d.Path() && step == "copy "+SamplesFile {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -169,7 +169,7 @@ func TestWritePrivateFileKeepsTheOldFileOnFailure(t *testing.T) {
 	testutil.NoError(t, WritePrivateFile(path, false, contents([]byte("old"))))
 	before := treeOf(t, dir)
 	if err := WritePrivateFile(path, false, contents([]byte("new"))); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("without replace: %v", err)
+		t.Errorf("existing file without replace: got %v, want fs.ErrExist", err)
 	}
 	err := WritePrivateFile(path, true, func(f *os.File) error { return errors.Join(contents([]byte("new"))(f), errFault) })
 	if after := treeOf(t, dir); !errors.Is(err, errFault) || !maps.Equal(before, after) {
@@ -306,7 +306,8 @@ func TestTruncatedOrCorruptBackupChangesNothing(t *testing.T) {
 				continue // deflate has several encodings of the same data
 			}
 			if err == nil || i == 0 && !errors.Is(err, ErrBadBackup) {
-				t.Fatalf("damage %d at offset %d of %d: %v", i, offset, len(archive), err)
+				t.Fatalf("damage %d at offset %d of %d: VerifyBackup = %v, want an error (ErrBadBackup if truncated)",
+					i, offset, len(archive), err)
 			}
 			if atEdge && offset%4 == 3 || offset%(7*30) == 0 {
 				if _, err := restoreTo(path, damaged, true); err == nil || !maps.Equal(before, treeOf(t, parent)) {

@@ -11,7 +11,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func TestDamagedBroadcastsHeal(t *testing.T) {
+// A damaged broadcasts file keeps its valid records and is rewritten, so only the first start warns.
+func TestDamagedBroadcastsFileIsRepaired(t *testing.T) {
 	d := foundedDir(t)
 	genesis, chain, _, err := d.Membership()
 	testutil.NoError(t, err)
@@ -39,7 +40,7 @@ func TestDamagedBroadcastsHeal(t *testing.T) {
 		for range 2 {
 			got := d.Tables(genesis, func(error) { warnings++ }).Broadcasts
 			if len(got) != c.kept || c.kept > 0 && !reflect.DeepEqual(got, s.Broadcasts[:c.kept]) {
-				t.Errorf("%s: loaded %+v", name, got)
+				t.Errorf("%s: loaded %+v, want the first %d broadcasts", name, got, c.kept)
 			}
 		}
 		if warnings != c.warnings {

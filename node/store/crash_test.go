@@ -21,25 +21,25 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The test binary is its own child: with this variable set it works in a folder, as its value says, until it is killed.
+// If childVariable is set, the test binary runs as a child process and performs the command in its value.
 const childVariable = "G2G_STORE_TEST_CHILD"
 
-// exitKilled is the child's status when it ended itself at the step that it was told.
+// exitKilled is the exit status of a child that simulated a crash at the requested step.
 const exitKilled = 42
 
 func TestMain(m *testing.M) {
-	if order := os.Getenv(childVariable); order != "" {
-		child(order) // never returns, and keeps its syncs, since it is killed between and during them
+	if command := os.Getenv(childVariable); command != "" {
+		child(command) // never returns, and does not skip syncs, because it is killed between and during them
 	}
 	SkipSync()
 	os.Exit(m.Run())
 }
 
-// child obeys "write PATH", or "OPERATION STEP PATH".
-func child(order string) {
-	words := strings.SplitN(order, " ", 3)
+// child runs the command "write PATH", which saves until it is killed, or "OPERATION STEP PATH", which exits at that step.
+func child(command string) {
+	words := strings.SplitN(command, " ", 3)
 	if words[0] == "write" {
-		writeForEver(strings.TrimPrefix(order, "write "))
+		writeForever(strings.TrimPrefix(command, "write "))
 	}
 	last := testutil.Must(strconv.Atoi(words[1]))
 	n := 0
@@ -55,15 +55,16 @@ func child(order string) {
 	os.Exit(0)
 }
 
-func runChild(t *testing.T, order string) *exec.Cmd {
+// runChild returns the command for a child process. It does not start it.
+func runChild(t *testing.T, command string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), testutil.Must(os.Executable()), "-test.run=^$")
-	cmd.Env = append(os.Environ(), childVariable+"="+order)
+	cmd.Env = append(os.Environ(), childVariable+"="+command)
 	cmd.Stderr = os.Stderr
 	return cmd
 }
 
-// operations are the changes that must be whole or not at all, in a folder that is a member's, but for the first.
+// operations are the changes that must be atomic. All but "create" run in a member's data directory.
 var operations = map[string]func(*Dir) error{
 	"create": func(*Dir) error { return nil },
 	"finish": func(*Dir) error { return nil },
@@ -91,7 +92,7 @@ var operations = map[string]func(*Dir) error{
 		return err
 	},
 	"receive": receive,
-	"replace": func(d *Dir) error { // one of its own, the one of the peer, and a new one
+	"replace": func(d *Dir) error { // one own sample, the peer's sample and a new one
 		l, err := d.Samples().Begin(sampleTime, LoadOptions{Replace: true})
 		for _, x := range []float32{1, 100, 200} {
 			if err == nil {
@@ -109,7 +110,7 @@ var operations = map[string]func(*Dir) error{
 	},
 }
 
-// receive takes new samples of a peer, and the deletion of an older one.
+// receive accepts new samples from a peer, and the deletion of an older one.
 func receive(d *Dir) error {
 	key := sha256.Sum256(itemFor(1, 100)[3:])
 	items := [][]byte{entry{key: key[:], version: 2, day: 0xffff}.encode()}
@@ -120,7 +121,7 @@ func receive(d *Dir) error {
 	return err
 }
 
-// withData gives a folder samples of its own and one of a peer.
+// withData adds five own samples and one from a peer.
 func withData(t *testing.T, d *Dir) {
 	t.Helper()
 	_, _, err := loadSamples(d.Samples(), series(1, 5, 1))
@@ -129,26 +130,27 @@ func withData(t *testing.T, d *Dir) {
 	testutil.NoError(t, err)
 }
 
-// prepare leaves a folder as a process that was killed left it: an archive whose last steps are to be done by the next Open, and
-// a file under a temporary name.
-func prepare(t *testing.T, operation, folder string) {
+// prepare sets up the "finish" operation. It leaves what a crash would: a partial archive that the next Open must complete,
+// and a temporary file.
+func prepare(t *testing.T, operation, dir string) {
 	t.Helper()
 	if operation != "finish" {
 		return
 	}
-	undo := InjectFaults(folder, func(_, step string) error {
+	undo := InjectFaults(dir, func(_, step string) error {
 		if step == "remove "+FounderFile {
 			return errFault
 		}
 		return nil
 	})
-	if err := operate("archive", folder); !errors.Is(err, errFault) {
+	if err := operate("archive", dir); !errors.Is(err, errFault) {
 		t.Fatal(err)
 	}
 	undo()
-	testutil.NoError(t, os.WriteFile(filepath.Join(folder, IdentityFile+"."+rand.Text()+temporarySuffix), []byte("half a key"), 0o600))
+	testutil.NoError(t, os.WriteFile(filepath.Join(dir, IdentityFile+"."+rand.Text()+temporarySuffix), []byte("half a key"), 0o600))
 }
 
+// operate opens a data directory, runs an operation and closes the directory.
 func operate(operation, path string) error {
 	d, err := Open(path)
 	if err != nil {
@@ -157,19 +159,19 @@ func operate(operation, path string) error {
 	return errors.Join(operations[operation](d), d.Close())
 }
 
-// base prepares the folder that an operation works on, and says what it must be before and after.
-func base(t *testing.T, operation string) (folder, before, after string) {
+// baseline creates the data directory for an operation, and describes its state before and after the operation.
+func baseline(t *testing.T, operation string) (dir, before, after string) {
 	t.Helper()
-	folder = t.TempDir()
+	dir = t.TempDir()
 	if operation != "create" {
 		d := foundedDir(t)
-		folder = d.Path()
+		dir = d.Path()
 		withData(t, d)
 		before = describeState(d)
 		testutil.NoError(t, d.Close())
 	}
-	prepare(t, operation, folder)
-	done := copyDataDir(t, folder)
+	prepare(t, operation, dir)
+	done := copyDataDir(t, dir)
 	testutil.NoError(t, operate(operation, done))
 	d := openDir(t, done)
 	after = describeState(d)
@@ -177,16 +179,16 @@ func base(t *testing.T, operation string) (folder, before, after string) {
 	if operation == "create" || operation == "finish" { // Open itself does the work
 		before = after
 	}
-	return folder, before, after
+	return dir, before, after
 }
 
-// TestKilledAtEveryStep opens with the attack: the process ends at each step in turn. The folder is as before or as after.
+// The process exits at each disk operation in turn. The data directory must then be in the old or the new state.
 func TestKilledAtEveryStep(t *testing.T) {
 	testenv.Long(t)
 	for operation := range operations {
 		t.Run(operation, func(t *testing.T) {
-			everyStep(t, operation, func(n int, folder string) (done bool) {
-				err := runChild(t, fmt.Sprintf("%s %d %s", operation, n, folder)).Run()
+			everyStep(t, operation, func(n int, dir string) (done bool) {
+				err := runChild(t, fmt.Sprintf("%s %d %s", operation, n, dir)).Run()
 				var exit *exec.ExitError
 				if err != nil && (!errors.As(err, &exit) || exit.ExitCode() != exitKilled) {
 					t.Fatal(err)
@@ -197,22 +199,22 @@ func TestKilledAtEveryStep(t *testing.T) {
 	}
 }
 
-// forgiven are the steps whose failure needs no report: what is left is swept away.
-var forgiven = []string{"unlink " + StateFile}
+// ignorableSteps may fail without an error, because their leftovers are cleaned up later.
+var ignorableSteps = []string{"unlink " + StateFile}
 
-// TestFaultAtEveryStep is the same with a disk that fails once while the process lives. It must be told.
+// This is like TestKilledAtEveryStep, but one disk operation fails and the process continues. The failure must be reported.
 func TestFaultAtEveryStep(t *testing.T) {
 	for operation := range operations {
 		t.Run(operation, func(t *testing.T) {
-			everyStep(t, operation, func(n int, folder string) (done bool) {
-				steps, undo := failAtStep(folder, n)
-				err := operate(operation, folder)
+			everyStep(t, operation, func(n int, dir string) (done bool) {
+				steps, undo := failAtStep(dir, n)
+				err := operate(operation, dir)
 				undo()
 				if err != nil && !errors.Is(err, errFault) {
 					t.Fatal(err)
 				}
-				if err == nil && len(*steps) >= n && !slices.Contains(forgiven, (*steps)[n-1]) {
-					t.Errorf("step %d, %s: the fault was kept quiet", n, (*steps)[n-1])
+				if err == nil && len(*steps) >= n && !slices.Contains(ignorableSteps, (*steps)[n-1]) {
+					t.Errorf("step %d, %s: the injected failure was not reported", n, (*steps)[n-1])
 				}
 				return len(*steps) < n
 			})
@@ -220,16 +222,18 @@ func TestFaultAtEveryStep(t *testing.T) {
 	}
 }
 
-func everyStep(t *testing.T, operation string, attempt func(n int, folder string) (done bool)) {
-	folder, before, after := base(t, operation)
+// everyStep calls attempt with a fresh copy of the data directory for n = 1, 2, ... until it reports that the operation
+// completed. Each attempt must leave the old or the new state, and no temporary file.
+func everyStep(t *testing.T, operation string, attempt func(n int, dir string) (done bool)) {
+	dir, before, after := baseline(t, operation)
 	seen := map[string]bool{}
 	for n := 1; ; n++ {
 		if n > 100 {
-			t.Fatal("it never ends")
+			t.Fatal("the operation did not complete within 100 steps")
 		}
-		hurt := copyDataDir(t, folder)
-		done := attempt(n, hurt)
-		d, err := Open(hurt)
+		damagedDir := copyDataDir(t, dir)
+		done := attempt(n, damagedDir)
+		d, err := Open(damagedDir)
 		if err != nil {
 			t.Fatalf("step %d: %v", n, err)
 		}
@@ -239,24 +243,26 @@ func everyStep(t *testing.T, operation string, attempt func(n int, folder string
 		case got != before && got != after:
 			t.Fatalf("step %d: neither old nor new:\n%s\nold:\n%s\nnew:\n%s", n, got, before, after)
 		case done && got != after:
-			t.Fatalf("step %d: it said that it was done, but is not:\n%s", n, got)
+			t.Fatalf("step %d: the operation completed, but the state is not the new one:\n%s", n, got)
 		}
 		seen[got] = true
-		for _, name := range listFiles(t, hurt) {
+		for _, name := range listFiles(t, damagedDir) {
 			if isTemporary(name) {
-				t.Errorf("step %d: %s is left", n, name)
+				t.Errorf("step %d: temporary file %s was left behind", n, name)
 			}
 		}
 		if done {
 			if n == 1 || before != after && len(seen) != 2 {
-				t.Errorf("after %d steps: old and new were not both seen", n)
+				t.Errorf("after %d steps: no step was interrupted, or the attempts did not produce both the old and the new state",
+					n)
 			}
 			return
 		}
 	}
 }
 
-// TestInitKilledAtEveryStep: until the last transaction there is no network, and the next Init goes on with the same keys.
+// Init fails at each step in turn. The network exists only after the last transaction, and a second Init reuses the keys of
+// the first.
 func TestInitKilledAtEveryStep(t *testing.T) {
 	for n := 1; ; n++ {
 		path := t.TempDir()
@@ -270,8 +276,8 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 		if err != nil && !errors.Is(err, errFault) {
 			t.Fatal(err)
 		}
-		if err == nil && len(*steps) >= n && !slices.Contains(forgiven, (*steps)[n-1]) {
-			t.Errorf("step %d, %s: the fault was kept quiet", n, (*steps)[n-1])
+		if err == nil && len(*steps) >= n && !slices.Contains(ignorableSteps, (*steps)[n-1]) {
+			t.Errorf("step %d, %s: the injected failure was not reported", n, (*steps)[n-1])
 		}
 		keys := map[string]string{}
 		for _, name := range []string{IdentityFile, FounderFile} {
@@ -288,25 +294,25 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 			testutil.NoError(t, d.Init(rand.Reader, []byte("# config"), newFounding))
 		}
 		if len(testutil.Must(d.Load()).Nominations) != 1 {
-			t.Errorf("step %d: the network came without its nomination", n)
+			t.Errorf("step %d: the network was stored without its nomination", n)
 		}
 		for name, data := range keys {
 			if got := testutil.Must(os.ReadFile(filepath.Join(path, name))); string(got) != data {
-				t.Errorf("step %d: another %s", n, name)
+				t.Errorf("step %d: %s was replaced", n, name)
 			}
 		}
 		testutil.NoError(t, d.Close())
 		if len(*steps) < n {
 			if err != nil || n < 10 {
-				t.Errorf("after %d steps: %v", n, err)
+				t.Errorf("Init ended after %d steps with error %v, want success after at least 10", n, err)
 			}
 			return
 		}
 	}
 }
 
-// writeForEver saves higher and higher numbers, each with as many claims, and prints each number once it is saved.
-func writeForEver(path string) {
+// writeForever saves increasing sequence numbers, each with one more claim, and prints each number once it is saved.
+func writeForever(path string) {
 	d := testutil.Must(Open(path))
 	own := testutil.Must(d.Load()).Own
 	token := testutil.Must(d.Load()).Nominations[0].TokenID()
@@ -326,7 +332,7 @@ func writeForEver(path string) {
 	}
 }
 
-// TestKilledWhileWriting opens with the attack: kill -9, 20 times, of a process that does nothing but save.
+// A process that saves in a loop is killed 20 times. Every reported save must be durable, and none may be partial.
 func TestKilledWhileWriting(t *testing.T) {
 	testenv.Long(t)
 	d := foundedDir(t)
@@ -351,12 +357,13 @@ func TestKilledWhileWriting(t *testing.T) {
 		saved := testutil.Must(d.Load())
 		testutil.NoError(t, d.Close())
 		if saved.Own.Sequence < last || saved.Own.Sequence > last+1 {
-			t.Fatalf("round %d: sequence %d was told, %d is there", round, last, saved.Own.Sequence)
+			t.Fatalf("round %d: the child reported sequence %d, but %d is stored", round, last, saved.Own.Sequence)
 		}
-		rose := saved.Own.Sequence - start.Sequence
+		increase := saved.Own.Sequence - start.Sequence
 		joiner := pki.ID([]byte(fmt.Sprintf("%032d", saved.Own.Sequence)))
-		if saved.Own.Incarnation-start.Incarnation != rose || uint64(len(saved.Claims)) != rose || len(saved.Reserve) != 1 || saved.Reserve[0].ID != joiner {
-			t.Fatalf("round %d: half of a save: %+v, %d claims, reserve %+v", round, saved.Own, len(saved.Claims), saved.Reserve)
+		if saved.Own.Incarnation-start.Incarnation != increase || uint64(len(saved.Claims)) != increase || len(saved.Reserve) != 1 || saved.Reserve[0].ID != joiner {
+			t.Fatalf("round %d: partial save: %+v, %d claims, address cache %+v",
+				round, saved.Own, len(saved.Claims), saved.Reserve)
 		}
 		last = saved.Own.Sequence
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// read opens a folder and reads all of it.
+// read opens a data directory and reads all of its state.
 func read(path string) (string, error) {
 	d, err := Open(path)
 	if err != nil {
@@ -31,7 +31,7 @@ func read(path string) (string, error) {
 	return s, errors.Join(failure, err, ports)
 }
 
-// rewrite replaces one value, with a checksum that fits.
+// rewrite returns a transaction that replaces one value and gives it a valid checksum.
 func rewrite(bucket, key string, body []byte) func(*bbolt.Tx) error {
 	return func(tx *bbolt.Tx) error { return put(tx, bucket, key, body) }
 }
@@ -40,14 +40,14 @@ func remove(bucket, key string) func(*bbolt.Tx) error {
 	return func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Delete([]byte(key)) }
 }
 
-// TestFlippedBytes opens with the attack: every byte of every value is changed in turn.
+// The checksum detects a flipped bit in any byte of any value, and a value stored under another key.
 func TestFlippedBytes(t *testing.T) {
 	d := populatedDir(t)
 	path := d.Path()
 	testutil.NoError(t, d.view(func(tx *bbolt.Tx) error {
 		for bucket := range keys {
 			if k, _ := tx.Bucket([]byte(bucket)).Cursor().First(); k == nil {
-				t.Errorf("%s is empty", bucket)
+				t.Errorf("test setup: bucket %s is empty", bucket)
 			}
 		}
 		return nil
@@ -71,27 +71,27 @@ func TestFlippedBytes(t *testing.T) {
 		}
 		for _, other := range keys["meta"] {
 			if _, err := body(bucket, key+other, []byte(raw)); err == nil {
-				t.Errorf("the value of %s fits another key", named(bucket, key))
+				t.Errorf("the value of %s passes the checksum under another key", named(bucket, key))
 			}
 		}
 	}
-	// And once through the file for each value.
+	// Also damage each value once in the file itself.
 	testutil.NoError(t, d.Close())
 	for _, v := range values {
-		hurt := copyDataDir(t, path)
-		editStateFile(t, hurt, func(tx *bbolt.Tx) error {
+		damagedDir := copyDataDir(t, path)
+		editStateFile(t, damagedDir, func(tx *bbolt.Tx) error {
 			b := []byte(v[2])
 			b[len(b)/2] ^= 0x10
 			return tx.Bucket([]byte(v[0])).Put([]byte(v[1]), b)
 		})
-		_, err := read(hurt)
+		_, err := read(damagedDir)
 		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), named(v[0], v[1])+": checksum mismatch") {
-			t.Errorf("%s: %v", named(v[0], v[1]), err)
+			t.Errorf("%s: got %v, want ErrDamaged with a checksum mismatch", named(v[0], v[1]), err)
 		}
 	}
 }
 
-// TestWrongValues are values with a checksum that fits but a content that nobody wrote.
+// Values with a valid checksum but invalid content are rejected.
 func TestWrongValues(t *testing.T) {
 	d := populatedDir(t)
 	path := d.Path()
@@ -110,39 +110,39 @@ func TestWrongValues(t *testing.T) {
 	claim, address := named(bucketClaims, token+joiner), named(bucketAddressCache, string(saved.Reserve[0].ID[:]))
 	for name, c := range map[string]struct {
 		change func(*bbolt.Tx) error
-		want   string // after the folder's name, or one of the readers'
+		want   string // without the prefix that names the operation
 	}{
-		"newer schema":    {rewrite(bucketMeta, keySchema, []byte{0, 0, 0, 3}), "state.db has unsupported schema version 3 (expected 2); use the g2g version that wrote the file, or a newer one"},
-		"schema 0":        {rewrite(bucketMeta, keySchema, make([]byte, 4)), "state.db has unsupported schema version 0 (expected 2); use the g2g version that wrote the file, or a newer one"},
-		"short schema":    {rewrite(bucketMeta, keySchema, []byte{1}), "state.db is damaged: meta/schema: value is 1 bytes long, expected 4"},
-		"no schema":       {remove(bucketMeta, keySchema), "state.db is damaged: meta/schema: value is 0 bytes long, expected 4"},
-		"unknown key":     {rewrite(bucketOwn, "colour", nil), `state.db is damaged: unknown key "colour" in bucket own`},
-		"unknown bucket":  {func(tx *bbolt.Tx) error { return errorOf(tx.CreateBucket([]byte("x"))) }, `state.db is damaged: unknown bucket "x"`},
-		"no bucket":       {func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketClaims)) }, "state.db is damaged: bucket claims is missing"},
-		"no meta":         {func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketMeta)) }, "state.db is damaged: bucket meta is missing"},
-		"bucket for key":  {func(tx *bbolt.Tx) error { return errorOf(tx.Bucket([]byte(bucketOwn)).CreateBucket([]byte("x"))) }, `state.db is damaged: unknown key "x" in bucket own`},
-		"no genesis":      {remove(bucketNetwork, keyGenesis), "state.db is damaged: the genesis record is missing"},
-		"no chain":        {remove(bucketNetwork, keyChain), "state.db is damaged: the admission chain is missing"},
-		"no network":      {func(tx *bbolt.Tx) error { return clearBucket(tx, bucketNetwork) }, "state.db is damaged: the genesis record is missing"},
-		"no member":       {remove(bucketMeta, keyMember), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
-		"other member":    {rewrite(bucketMeta, keyMember, make([]byte, 32)), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
-		"genesis":         {rewrite(bucketNetwork, keyGenesis, []byte("x")), "state.db is damaged: network/genesis: parse genesis: parse envelope: truncated input: 1 bytes left, need 32"},
-		"chain":           {rewrite(bucketNetwork, keyChain, broken), "state.db is damaged: network/chain: verify chain: link 1: invalid signature"},
-		"numbers":         {rewrite(bucketOwn, keyNumbers, make([]byte, 31)), "state.db is damaged: own/numbers: value is 31 bytes long, expected 32"},
-		"ports":           {rewrite(bucketOwn, keyPorts, make([]byte, 5)), "state.db is damaged: own/ports: value is 5 bytes long, expected 4"},
-		"nomination":      {rewrite(bucketNominations, string(first[:]), nil), "state.db is damaged: nominations/" + first.String() + ": parse envelope: truncated input: 0 bytes left, need 32"},
-		"foreign one":     {rewrite(bucketNominations, string(first[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + first.String() + ": parse nomination: invalid signature"},
-		"misplaced":       {rewrite(bucketNominations, "12345678", n.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + first.String() + ")"},
-		"short key":       {rewrite(bucketNominations, "\x00", nil), "state.db is damaged: nominations/00: key is 1 bytes long, expected 8"},
-		"claim":           {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claim + ": value is 8 bytes long, expected 9 to 4104"},
-		"long claim":      {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claim + ": value is 4105 bytes long, expected 9 to 4104"},
-		"old claim":       {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claim + ": timestamp is before 1970"},
-		"short reserve":   {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": truncated record"},
-		"cut reserve":     {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": truncated record"},
-		"cut address":     {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": truncated record"},
-		"address":         {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
-		"more in reserve": {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": admission chain hash has an invalid length (1 bytes)"},
-		"record":          {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: record is too short (2 bytes)"},
+		"newer schema":                   {rewrite(bucketMeta, keySchema, []byte{0, 0, 0, 3}), "state.db has unsupported schema version 3 (expected 2); use the g2g version that wrote the file, or a newer one"},
+		"schema 0":                       {rewrite(bucketMeta, keySchema, make([]byte, 4)), "state.db has unsupported schema version 0 (expected 2); use the g2g version that wrote the file, or a newer one"},
+		"short schema":                   {rewrite(bucketMeta, keySchema, []byte{1}), "state.db is damaged: meta/schema: value is 1 bytes long, expected 4"},
+		"no schema":                      {remove(bucketMeta, keySchema), "state.db is damaged: meta/schema: value is 0 bytes long, expected 4"},
+		"unknown key":                    {rewrite(bucketOwn, "colour", nil), `state.db is damaged: unknown key "colour" in bucket own`},
+		"unknown bucket":                 {func(tx *bbolt.Tx) error { return errorOf(tx.CreateBucket([]byte("x"))) }, `state.db is damaged: unknown bucket "x"`},
+		"no bucket":                      {func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketClaims)) }, "state.db is damaged: bucket claims is missing"},
+		"no meta":                        {func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketMeta)) }, "state.db is damaged: bucket meta is missing"},
+		"bucket for key":                 {func(tx *bbolt.Tx) error { return errorOf(tx.Bucket([]byte(bucketOwn)).CreateBucket([]byte("x"))) }, `state.db is damaged: unknown key "x" in bucket own`},
+		"no genesis":                     {remove(bucketNetwork, keyGenesis), "state.db is damaged: the genesis record is missing"},
+		"no chain":                       {remove(bucketNetwork, keyChain), "state.db is damaged: the admission chain is missing"},
+		"no network":                     {func(tx *bbolt.Tx) error { return clearBucket(tx, bucketNetwork) }, "state.db is damaged: the genesis record is missing"},
+		"no member":                      {remove(bucketMeta, keyMember), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
+		"other member":                   {rewrite(bucketMeta, keyMember, make([]byte, 32)), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
+		"genesis":                        {rewrite(bucketNetwork, keyGenesis, []byte("x")), "state.db is damaged: network/genesis: parse genesis: parse envelope: truncated input: 1 bytes left, need 32"},
+		"chain":                          {rewrite(bucketNetwork, keyChain, broken), "state.db is damaged: network/chain: verify chain: link 1: invalid signature"},
+		"numbers":                        {rewrite(bucketOwn, keyNumbers, make([]byte, 31)), "state.db is damaged: own/numbers: value is 31 bytes long, expected 32"},
+		"ports":                          {rewrite(bucketOwn, keyPorts, make([]byte, 5)), "state.db is damaged: own/ports: value is 5 bytes long, expected 4"},
+		"nomination":                     {rewrite(bucketNominations, string(first[:]), nil), "state.db is damaged: nominations/" + first.String() + ": parse envelope: truncated input: 0 bytes left, need 32"},
+		"foreign nomination":             {rewrite(bucketNominations, string(first[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + first.String() + ": parse nomination: invalid signature"},
+		"misplaced":                      {rewrite(bucketNominations, "12345678", n.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + first.String() + ")"},
+		"short key":                      {rewrite(bucketNominations, "\x00", nil), "state.db is damaged: nominations/00: key is 1 bytes long, expected 8"},
+		"claim":                          {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claim + ": value is 8 bytes long, expected 9 to 4104"},
+		"long claim":                     {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claim + ": value is 4105 bytes long, expected 9 to 4104"},
+		"old claim":                      {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claim + ": timestamp is before 1970"},
+		"short address cache entry":      {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": truncated record"},
+		"truncated address cache entry":  {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": truncated record"},
+		"cut address":                    {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": truncated record"},
+		"address":                        {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
+		"trailing byte in address cache": {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": admission chain hash has an invalid length (1 bytes)"},
+		"record":                         {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: record is too short (2 bytes)"},
 		"record version": {func(tx *bbolt.Tx) error {
 			b := []byte{2, 0, 0, 0, 0}
 			sum := recordSum(bucketOwn, keyPorts, b)
@@ -150,7 +150,7 @@ func TestWrongValues(t *testing.T) {
 		}, "state.db: own/ports: unsupported record version 2 (expected 1); use the g2g version that wrote the file, or a newer one"},
 		"service":       {rewrite(bucketOwn, keyServices, []byte("a:1\nb")), `state.db is damaged: own/services: address "b": missing port`},
 		"many services": {rewrite(bucketOwn, keyServices, []byte(strings.Repeat("a:1\n", 64)+"a:1")), "state.db is damaged: own/services: too many addresses: 65 (maximum 64)"},
-		"crowd": {func(tx *bbolt.Tx) error {
+		"oversized address cache": {func(tx *bbolt.Tx) error {
 			for i := range MaxReserve {
 				if err := put(tx, bucketAddressCache, fmt.Sprintf("%032d", i), make([]byte, 17)); err != nil {
 					return err
@@ -160,14 +160,14 @@ func TestWrongValues(t *testing.T) {
 		}, "state.db is damaged: more than 1000 entries in bucket reserve"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			hurt := copyDataDir(t, path)
-			editStateFile(t, hurt, c.change)
-			_, err := read(hurt)
+			damagedDir := copyDataDir(t, path)
+			editStateFile(t, damagedDir, c.change)
+			_, err := read(damagedDir)
 			if err == nil {
 				t.Fatalf("no error, want %q", c.want)
 			}
 			got, _, _ := strings.Cut(err.Error(), "\n")
-			for _, reader := range []string{"open data directory " + hurt, "read membership", "load state", "read ports"} {
+			for _, reader := range []string{"open data directory " + damagedDir, "read membership", "load state", "read ports"} {
 				got = strings.TrimPrefix(got, reader+": ")
 			}
 			if got != c.want {
@@ -196,7 +196,7 @@ func TestNominationWithoutNetwork(t *testing.T) {
 	expectError(t, err, "load state: state.db is damaged: nominations/"+n.String()+": found a nomination, but no network is stored")
 }
 
-func TestNoState(t *testing.T) {
+func TestInvalidStateFileIsRefused(t *testing.T) {
 	d := populatedDir(t)
 	testutil.NoError(t, d.Close())
 	for content, want := range map[string]string{
@@ -210,9 +210,9 @@ func TestNoState(t *testing.T) {
 	}
 }
 
-// TestBrokenPages opens with the attack: random bytes of the file change, or its end is lost. Whatever happens, what can be
-// read is a state that was saved once, and nothing panics. bbolt seals only its two meta pages: where it falls back from
-// one to the other, that is the state before the last transaction.
+// Random bits of the state file flip, or the file is truncated. Reading must fail or return the saved state, and must never
+// panic. bbolt checksums only its two meta pages. If it falls back to the other one, it returns the state before the last
+// transaction.
 func TestBrokenPages(t *testing.T) {
 	testenv.Long(t)
 	if testenv.Race {
@@ -224,15 +224,15 @@ func TestBrokenPages(t *testing.T) {
 	testutil.NoError(t, d.SavePorts(7401, 7402)) // so that the state before the last transaction is the same
 	testutil.NoError(t, d.Close())
 	whole := testutil.Must(os.ReadFile(filepath.Join(path, StateFile)))
-	chance := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(1, 2))
 	outcomes := map[string]int{}
 	for i := range 400 {
 		b := append([]byte(nil), whole...)
 		if i%4 == 0 {
-			b = b[:1+chance.IntN(len(b)-1)]
+			b = b[:1+random.IntN(len(b)-1)]
 		} else {
-			for range 1 + chance.IntN(3) {
-				b[chance.IntN(len(b))] ^= 1 << chance.IntN(8)
+			for range 1 + random.IntN(3) {
+				b[random.IntN(len(b))] ^= 1 << random.IntN(8)
 			}
 		}
 		testutil.NoError(t, os.WriteFile(filepath.Join(path, StateFile), b, 0o600))
@@ -241,33 +241,33 @@ func TestBrokenPages(t *testing.T) {
 		case err != nil:
 			outcomes["refused"]++
 		case got == want:
-			outcomes["as it was"]++
+			outcomes["unchanged"]++
 		default:
-			t.Errorf("change %d was not seen:\n%s", i, got)
+			t.Errorf("damage %d went undetected and changed the state:\n%s", i, got)
 		}
 	}
 	t.Log(outcomes)
 }
 
-// TestDamageIsNotOverwritten: what cannot be read is no licence to write a new one.
+// Operations fail on a damaged value instead of replacing it.
 func TestDamageIsNotOverwritten(t *testing.T) {
 	d := populatedDir(t)
 	genesis, chain, _, err := d.Membership()
 	testutil.NoError(t, err)
-	spoil := func(bucket, key string) {
+	corrupt := func(bucket, key string) {
 		testutil.NoError(t, d.update("test", func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte("spoilt")) }))
 	}
-	spoil(bucketOwn, keyNumbers)
+	corrupt(bucketOwn, keyNumbers)
 	expectError(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 99, Incarnation: 99, Epoch: 99, MinEpoch: 99}}), "save state: state.db is damaged: own/numbers: checksum mismatch")
-	spoil(bucketNetwork, keyChain)
+	corrupt(bucketNetwork, keyChain)
 	expectError(t, d.SaveMembership(genesis, chain), "save membership: state.db is damaged: network/chain: checksum mismatch")
 	if err := d.Init(strings.NewReader(""), nil, newFounding); !errors.Is(err, ErrDamaged) {
-		t.Error(err)
+		t.Errorf("Init: got %v, want ErrDamaged", err)
 	}
 	if _, err := d.Archive(now); !errors.Is(err, ErrDamaged) {
-		t.Error(err)
+		t.Errorf("Archive: got %v, want ErrDamaged", err)
 	}
 	if _, err := d.Load(); !errors.Is(err, ErrDamaged) {
-		t.Error(err)
+		t.Errorf("Load: got %v, want ErrDamaged", err)
 	}
 }

@@ -17,19 +17,20 @@ import (
 )
 
 // pull runs one round of requests and returns how many samples changed.
-func pull(t *testing.T, asker, giver *Samples) (fresh int) {
+func pull(t *testing.T, caller, responder *Samples) (fresh int) {
 	t.Helper()
-	return pullWith(t, &Pull{}, asker, giver).Fresh
+	return pullWith(t, &Pull{}, caller, responder).Fresh
 }
 
-func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Accepted) {
+// pullWith runs one round of requests with p and returns the combined result.
+func pullWith(t *testing.T, p *Pull, caller, responder *Samples) (all Accepted) {
 	t.Helper()
 	for more := true; more; {
-		request, err := asker.Request(sampleTime, p, 56<<10)
+		request, err := caller.Request(sampleTime, p, 56<<10)
 		testutil.NoError(t, err)
-		items, err := giver.Answer(sampleTime, request, 56<<10)
+		items, err := responder.Answer(sampleTime, request, 56<<10)
 		testutil.NoError(t, err)
-		took, err := asker.Accept(sampleTime, p, items)
+		took, err := caller.Accept(sampleTime, p, items)
 		testutil.NoError(t, err)
 		all.Fresh, all.Overrode, all.NoRoom = all.Fresh+took.Fresh, all.Overrode || took.Overrode, all.NoRoom || took.NoRoom
 		all.Dropped, all.Merged = all.Dropped+took.Dropped, all.Merged || took.Merged
@@ -38,6 +39,7 @@ func pullWith(t *testing.T, p *Pull, asker, giver *Samples) (all Accepted) {
 	return all
 }
 
+// loaded returns a new store with n random samples derived from seed.
 func loaded(t *testing.T, seed uint64, n int) *Samples {
 	t.Helper()
 	s := openDir(t, t.TempDir()).Samples()
@@ -53,50 +55,51 @@ func stat(t *testing.T, s *Samples) Stat {
 	return st
 }
 
-// Two nodes that ask each other have the same samples, and say so by the same sums.
-func TestTwoFoldersGrowAlike(t *testing.T) {
+// Two nodes that pull from each other end up with the same samples, sums and hash, also after a deletion.
+func TestTwoNodesConverge(t *testing.T) {
 	testenv.Medium(t)
 	a, b := loaded(t, 1, 2500), loaded(t, 2, 300)
 	if n := pull(t, b, a); n != 2500 {
-		t.Errorf("b took %d", n)
+		t.Errorf("b received %d samples, want 2500", n)
 	}
 	if n := pull(t, a, b); n != 300 {
-		t.Errorf("a took %d", n)
+		t.Errorf("a received %d samples, want 300", n)
 	}
 	if n := pull(t, a, b) + pull(t, b, a); n != 0 {
-		t.Errorf("%d more were new", n)
+		t.Errorf("repeated pulls changed %d samples, want 0", n)
 	}
 	if sa, sb := stat(t, a), stat(t, b); !sa.Sum.SameSamples(sb.Sum) || sa.Received != 300 || sb.Received != 2500 {
-		t.Errorf("%d of %d, %d of %d", sa.Received, sa.Count, sb.Received, sb.Count)
+		t.Errorf("a received %d of %d samples and b %d of %d, want 300 and 2500 of 2800 with equal sums",
+			sa.Received, sa.Count, sb.Received, sb.Count)
 	}
-	sameHash := func() { // a walk over all also holds them to their sum
+	sameHash := func() { // a full scan also checks the samples against their sum
 		t.Helper()
 		testutil.NoError(t, errors.Join(scanSamples(a), scanSamples(b)))
 		if a.Hash() != b.Hash() || a.Hash() == 0 {
-			t.Errorf("hashes %x and %x", a.Hash(), b.Hash())
+			t.Errorf("got hashes %x and %x, want them equal and non-zero", a.Hash(), b.Hash())
 		}
 	}
 	sameHash()
 	n, err := a.Clear(sampleTime, false)
 	testutil.NoError(t, err)
 	if n != 2500 {
-		t.Errorf("cleared %d", n)
+		t.Errorf("Clear removed %d samples, want 2500", n)
 	}
 	_, err = a.Pass()
 	testutil.NoError(t, err)
 	if a.Hash() == b.Hash() {
-		t.Error("other samples have the same hash")
+		t.Error("different sample sets have the same hash")
 	}
 	if n := pull(t, b, a); n != 2500 {
-		t.Errorf("b heard of %d deletions", n)
+		t.Errorf("b received %d deletions, want 2500", n)
 	}
 	sameHash()
 	if sa, sb := stat(t, a), stat(t, b); sa.Count != 300 || sb.Count != 300 {
-		t.Errorf("%d and %d are left", sa.Count, sb.Count)
+		t.Errorf("%d and %d samples are left, want 300 each", sa.Count, sb.Count)
 	}
 }
 
-// around has all nodes ask each other in a ring, often enough for a change and its response to go around.
+// around makes each node pull from the next in a ring, often enough for a change and its response to reach all.
 func around(t *testing.T, nodes ...*Samples) {
 	t.Helper()
 	for range 3 * len(nodes) {
@@ -106,7 +109,8 @@ func around(t *testing.T, nodes ...*Samples) {
 	}
 }
 
-// A sample that is deleted where it was loaded disappears everywhere, and stays away. The last node was cleared to the last sample.
+// A sample that its origin deletes disappears everywhere, and old copies do not bring it back. The second Clear deletes the
+// last samples in the network.
 func TestDeletionReachesAll(t *testing.T) {
 	nodes := []*Samples{loaded(t, 1, 0), loaded(t, 2, 40), loaded(t, 3, 0), loaded(t, 4, 60)}
 	around(t, nodes...)
@@ -118,16 +122,16 @@ func TestDeletionReachesAll(t *testing.T) {
 		expectSampleCount(t, c.left, nodes...)
 	}
 	if n := offer(t, nodes[0], randomSamples(2, 40)); n != 0 {
-		t.Errorf("%d old copies were taken", n)
+		t.Errorf("%d old copies of deleted samples were accepted, want 0", n)
 	}
-	_, _, err := loadSamples(nodes[0], randomSamples(4, 60)) // who loads them again has them again
+	_, _, err := loadSamples(nodes[0], randomSamples(4, 60)) // loading them again does bring them back
 	testutil.NoError(t, err)
 	around(t, nodes...)
 	expectSampleCount(t, 60, nodes...)
 }
 
-// A node that has loaded a sample itself keeps it, whoever deletes it, and others get it back from there.
-func TestOwnersAnswerDeletions(t *testing.T) {
+// A node keeps a sample that it loaded itself when another node deletes it, and the others get it back from there.
+func TestOwnSamplesSurviveOthersDeletions(t *testing.T) {
 	a, b, c := loaded(t, 1, 30), loaded(t, 1, 30), loaded(t, 2, 0)
 	around(t, a, b, c)
 	for range 3 {
@@ -137,9 +141,9 @@ func TestOwnersAnswerDeletions(t *testing.T) {
 		around(t, a, b, c)
 		expectSampleCount(t, 30, a, b, c)
 		if st := stat(t, a); st.Received != 30 {
-			t.Errorf("%d of them came from peers", st.Received)
+			t.Errorf("got %d samples from peers, want 30", st.Received)
 		}
-		_, _, err = loadSamples(a, randomSamples(1, 30)) // its own again
+		_, _, err = loadSamples(a, randomSamples(1, 30)) // they become its own again
 		testutil.NoError(t, err)
 	}
 	_, err := a.Clear(sampleTime, false)
@@ -155,7 +159,8 @@ func TestOwnersAnswerDeletions(t *testing.T) {
 	expectSampleCount(t, 0, a, b, c)
 }
 
-// What a node drops of its peers' samples is no deletion: they come back while peers have them, also those that were deleted and loaded again.
+// Dropping the samples received from peers does not delete them. They come back as long as peers have them, even if they
+// were once deleted and loaded again.
 func TestCopiesComeBack(t *testing.T) {
 	a, b := loaded(t, 1, 30), loaded(t, 2, 10)
 	for range 2 {
@@ -163,7 +168,7 @@ func TestCopiesComeBack(t *testing.T) {
 		n, err := b.Clear(sampleTime, true)
 		testutil.NoError(t, err)
 		if n != 30 {
-			t.Errorf("dropped %d", n)
+			t.Errorf("Clear dropped %d received samples, want 30", n)
 		}
 		expectSampleCount(t, 10, b)
 		around(t, a, b)
@@ -180,6 +185,7 @@ func editSamples(s *Samples, f func(*sampleTx) error) error {
 	return s.change("edit", sampleTime, func() error { return s.write("edit", sampleTime, f) })
 }
 
+// offer passes samples to s as if a peer had sent them, and returns how many were new.
 func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	t.Helper()
 	items := make([][]byte, len(all))
@@ -191,6 +197,7 @@ func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	return took.Fresh
 }
 
+// itemFor encodes a sample as a replication item.
 func itemFor(version uint16, sample ...float32) []byte {
 	b := binary.BigEndian.AppendUint16([]byte{itemSample}, version)
 	for _, x := range sample {
@@ -199,7 +206,7 @@ func itemFor(version uint16, sample ...float32) []byte {
 	return b
 }
 
-// held lists the samples, by their first value.
+// held returns the set of stored samples, identified by their first value.
 func held(t *testing.T, s *Samples) map[int]bool {
 	t.Helper()
 	all := map[int]bool{}
@@ -209,21 +216,22 @@ func held(t *testing.T, s *Samples) map[int]bool {
 	return all
 }
 
-// A full set is drawn uniformly from all that came, however often and in which order, differently at each node. What was loaded stays.
+// A full store holds a uniform random subset of the samples it was offered, regardless of order and repeats. Each node picks
+// a different subset, and keeps its own samples.
 func TestFullSetIsUniform(t *testing.T) {
-	const places, own, offered = 400, 100, 3000
+	const slots, own, offered = 400, 100, 3000
 	seen := map[int]int{}
 	for range 2 {
 		s := openDir(t, t.TempDir()).Samples()
 		_, _, err := loadSamples(s, series(10_000, own, 1))
 		testutil.NoError(t, err)
-		s.limits.samples = own + places
-		for range 5 { // the first third comes five times, and before the others
+		s.limits.samples = own + slots
+		for range 5 { // the first third is offered five times, before the rest
 			offer(t, s, series(1, offered/3, 1))
 		}
 		offer(t, s, series(1+offered/3, 2*offered/3, 1))
 		if n := offer(t, s, series(1, offered, 1)); n != 0 {
-			t.Errorf("%d that made place came back", n)
+			t.Errorf("%d displaced samples were accepted again, want 0", n)
 		}
 		thirds := [3]int{}
 		all := held(t, s)
@@ -234,37 +242,37 @@ func TestFullSetIsUniform(t *testing.T) {
 			}
 		}
 		for _, n := range thirds {
-			if n < places/3-50 || n > places/3+50 {
-				t.Errorf("of each third of the samples it has %v", thirds)
+			if n < slots/3-50 || n > slots/3+50 {
+				t.Errorf("got %v samples from each third, want %d each, give or take 50", thirds, slots/3)
 			}
 		}
 		for i := range own {
 			if !all[10_000+i] {
-				t.Fatal("a sample that was loaded made place")
+				t.Fatal("a sample that the node loaded itself was displaced")
 			}
 		}
-		if n := len(all); n != own+places {
-			t.Errorf("%d samples", n)
+		if n := len(all); n != own+slots {
+			t.Errorf("got %d samples, want %d", n, own+slots)
 		}
-		giver := openDir(t, t.TempDir()).Samples()
-		_, _, err = loadSamples(giver, series(1, offered, 1))
+		responder := openDir(t, t.TempDir()).Samples()
+		_, _, err = loadSamples(responder, series(1, offered, 1))
 		testutil.NoError(t, err)
-		items, err := giver.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{Legacy: true}, 4096)), 1<<20)
+		items, err := responder.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{Legacy: true}, 4096)), 1<<20)
 		if err != nil || len(items) != 1 {
-			t.Errorf("a peer sends %d items for which there is no place: %v", len(items)-1, err)
+			t.Errorf("a peer sent %d samples that the full store would not keep (error %v), want 0", len(items)-1, err)
 		}
 	}
 	both := 0
 	for _, n := range seen {
 		both += n - 1
 	}
-	if both > places/3 {
-		t.Errorf("two nodes have %d of %d samples in common", both, places)
+	if both > slots/3 {
+		t.Errorf("two nodes have %d of %d samples in common, want at most a third", both, slots)
 	}
 }
 
-// A load takes the places of what came from peers, never of its own samples, and nothing where it is given up.
-func TestLoadTakesPlacesOfReceived(t *testing.T) {
+// A load into a full store displaces samples from peers, but never the node's own. An aborted load displaces nothing.
+func TestLoadDisplacesReceivedSamples(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	_, _, err := loadSamples(s, series(10_000, 10, 1))
 	testutil.NoError(t, err)
@@ -272,55 +280,57 @@ func TestLoadTakesPlacesOfReceived(t *testing.T) {
 	s.limits.samples = 60
 	l, err := s.Begin(sampleTime, LoadOptions{})
 	testutil.NoError(t, err)
-	for _, sample := range append(series(20_000, 45, 1), series(1, 6, 1)...) { // 45 make place, of which six may be wanted after all
+	for _, sample := range append(series(20_000, 45, 1), series(1, 6, 1)...) { // 45 new samples and 6 of the 50 received ones
 		testutil.NoError(t, l.Add(sample))
 	}
 	if err := l.flush(); !errors.Is(err, ErrFull) {
-		t.Errorf("51 samples for 50 places: %v", err)
+		t.Errorf("51 samples for 50 slots: got %v, want ErrFull", err)
 	}
 	testutil.NoError(t, l.Abort())
 	if n := len(held(t, s)); n != 60 {
-		t.Errorf("after a load that was given up there are %d", n)
+		t.Errorf("got %d samples after the aborted load, want 60", n)
 	}
 	_, l, err = loadSamples(s, append(series(20_000, 44, 1), series(1, 6, 1)...))
 	testutil.NoError(t, err)
 	all, st := held(t, s), stat(t, s)
 	if l.Added != 44 || l.Duplicate != 6 || len(all) != 60 || st.Count != 60 || st.Received != 0 {
-		t.Errorf("%d added, %d there; %d held, %+v", l.Added, l.Duplicate, len(all), st.Received)
+		t.Errorf("got %d added, %d duplicates, %d stored and %d from peers; want 44, 6, 60 and 0",
+			l.Added, l.Duplicate, len(all), st.Received)
 	}
 	for _, own := range append(append(series(10_000, 10, 1), series(1, 6, 1)...), series(20_000, 44, 1)...) {
 		if !all[int(own[0])] {
-			t.Errorf("%g is gone", own[0])
+			t.Errorf("own sample %g is missing", own[0])
 		}
 	}
 }
 
-// The walk over the data goes on while a load drops what came from peers, and finds no damage.
-func TestWalkDuringLoad(t *testing.T) {
+// The scan continues while a load drops the samples from peers, and reports no damage.
+func TestScanDuringLoad(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	offer(t, s, series(0, 2500, 1))
 	_, err := s.Pass()
 	testutil.NoError(t, err)
 	l, err := s.Begin(sampleTime, LoadOptions{})
 	testutil.NoError(t, err)
-	testutil.NoError(t, l.Add([]float32{1, 2})) // of another dimension: all others go
+	testutil.NoError(t, l.Add([]float32{1, 2})) // another dimension, so all received samples are dropped
 	testutil.NoError(t, l.flush())
 	testutil.NoError(t, scanSamples(s))
 	if _, err := s.Accept(sampleTime, &Pull{}, [][]byte{itemFor(1, 5)}); !errors.Is(err, ErrLoading) {
-		t.Errorf("data of peers during a load: %v", err)
+		t.Errorf("Accept during a load: got %v, want ErrLoading", err)
 	}
 	st, err := l.Commit()
 	testutil.NoError(t, err)
 	testutil.NoError(t, scanSamples(s))
 	if st.Count != 1 || st.Dimension != 2 || st.Received != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("Commit = %+v, want one own sample of dimension 2", st)
 	}
 	if _, _, err := loadSamples(s, series(0, 5, 1)); err == nil {
-		t.Error("a load of another dimension beside samples that were loaded")
+		t.Error("a load was accepted although its dimension differs from that of the node's own samples")
 	}
 }
 
-// The sign of life does not wait for a change of many samples, as long as that goes on. Where it hangs, so does the next Pass.
+// Heartbeats depend on Pass, so it must not wait for a long change that is making progress. If the change has made no
+// progress since the last Pass, the next one blocks.
 func TestPassDuringLongChange(t *testing.T) { testutil.Bubble(t, testPassDuringLongChange) }
 
 func testPassDuringLongChange(t *testing.T) {
@@ -335,7 +345,7 @@ func testPassDuringLongChange(t *testing.T) {
 			key, _ := tx.bucket(bucketSamples).Cursor().First()
 			testutil.NoError(t, tx.remove(bytes.Clone(key)))
 			if n := testutil.Must(s.Pass()).Count(); n != 5 {
-				t.Errorf("half of a change is told: %d", n)
+				t.Errorf("Pass during the change counted %d samples, want the previous 5", n)
 			}
 		}
 		go func() { after <- testutil.Must(s.Pass()) }()
@@ -343,13 +353,13 @@ func testPassDuringLongChange(t *testing.T) {
 		return nil
 	}))
 	if n := (<-after).Count(); n != 3 {
-		t.Errorf("a Pass with nothing done since the last tells of %d samples", n)
+		t.Errorf("Pass without progress counted %d samples, want 3 because it waits for the change", n)
 	}
 	testutil.NoError(t, scanSamples(s))
 }
 
-// The attack: a peer gives items that are none. Nothing is taken, also not what is good among them.
-func TestItemsAreRefused(t *testing.T) {
+// One malformed item from a peer causes the whole batch to be refused.
+func TestMalformedItemsAreRefused(t *testing.T) {
 	s := loaded(t, 1, 5)
 	good := itemFor(1, make([]float32, 20)...)
 	deletion := make([]byte, 39)
@@ -372,68 +382,69 @@ func TestItemsAreRefused(t *testing.T) {
 	} {
 		took, err := s.Accept(sampleTime, &Pull{}, [][]byte{good, item})
 		if !errors.Is(err, ErrItems) || !strings.Contains(err.Error(), what) || took.Fresh != 0 {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("Accept: want ErrItems with %q and nothing accepted, got %v", what, err)
 		}
 	}
 	empty := openDir(t, t.TempDir()).Samples()
 	if _, err := empty.Accept(sampleTime, &Pull{}, [][]byte{itemFor(1, 1), itemFor(1, 1, 2)}); !errors.Is(err, ErrItems) {
-		t.Errorf("two dimensions at once: %v", err)
+		t.Errorf("batch with two dimensions: got %v, want ErrItems", err)
 	}
 	expectSampleCount(t, 5, s)
 	expectSampleCount(t, 0, empty)
 	testutil.NoError(t, scanSamples(s))
 }
 
-// The attack: a question that is none, or whose range and names are false. What it gets has a bound, and fits into the room.
-func TestQuestionsAreRefused(t *testing.T) {
+// A malformed request is refused. The response to a request with any range fits in the given size limit.
+func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 	s := loaded(t, 1, 3000)
 	good, err := s.Request(sampleTime, &Pull{Legacy: true}, 4096)
 	testutil.NoError(t, err)
 	for _, bad := range [][]byte{nil, append(good[:requestHead:requestHead], make([]byte, 4*(maxNamed+1))...), good[:10], good[:len(good)-1], append(append([]byte{}, good...), 1, 2, 3, 4), append([]byte{4}, good[1:]...)} {
 		if _, err := s.Answer(sampleTime, bad, 1000); !errors.Is(err, ErrItems) {
-			t.Errorf("%d bytes: %v", len(bad), err)
+			t.Errorf("malformed request of %d bytes: got %v, want ErrItems", len(bad), err)
 		}
 	}
 	backwards := make([]byte, requestHead)
 	backwards[0] = requestLegacy
 	copy(backwards[5:], "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x01")
-	for _, room := range []int{-5, 0, 20, 1000, 56 << 10} {
+	for _, limit := range []int{-5, 0, 20, 1000, 56 << 10} {
 		for _, asked := range [][]byte{backwards, append([]byte{requestLegacy}, make([]byte, requestHead-1)...)} {
-			items, err := s.Answer(sampleTime, asked, room)
+			items, err := s.Answer(sampleTime, asked, limit)
 			testutil.NoError(t, err)
 			size := 0
 			for _, item := range items {
 				size += len(item) + ItemFrame
 			}
-			if size > max(room, 9+ItemFrame) {
-				t.Errorf("%d bytes where there is room for %d", size, room)
+			if size > max(limit, 9+ItemFrame) {
+				t.Errorf("the response has %d bytes, but the limit is %d", size, limit)
 			}
 		}
 	}
 }
 
-// What is looked at for one question has a bound, and the next goes on from there. A peer with samples of another length gets none.
+// A request scans a limited number of samples, and the next one resumes at its cursor. A peer whose samples have another
+// dimension receives none.
 func TestAnswersAreBounded(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	_, _, err := loadSamples(s, series(0, maxWalk+2000, 1))
 	testutil.NoError(t, err)
 	asked := make([]byte, requestHead)
-	asked[0], asked[5+2*8+7] = requestLegacy, 1 // its set is full of samples of rank 0
+	asked[0], asked[5+2*8+7] = requestLegacy, 1 // the caller is full of samples of rank 0, so it wants none
 	parts := 0
 	for end := uint64(1); end != 0; parts++ {
 		items, err := s.Answer(sampleTime, asked, 56<<10)
 		testutil.NoError(t, err)
 		if len(items) != 1 {
-			t.Fatalf("%d items", len(items))
+			t.Fatalf("got %d items, want only the end marker", len(items))
 		}
 		end = binary.BigEndian.Uint64(items[0][1:])
 		binary.BigEndian.PutUint64(asked[5:], end)
 	}
 	if parts != 2 {
-		t.Errorf("it looked at all in %d parts", parts)
+		t.Errorf("the scan took %d requests, want 2", parts)
 	}
 	if items, err := s.Answer(sampleTime, testutil.Must(loaded(t, 1, 1).Request(sampleTime, &Pull{Legacy: true}, 4096)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemLegacyEnd {
-		t.Errorf("%d items of another dimension, %v", len(items), err)
+		t.Errorf("caller with another dimension: got %d items, %v; want only the end marker", len(items), err)
 	}
 }
 
@@ -450,7 +461,7 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 			items = append(items, entry{key: key[:], version: 2, day: math.MaxUint32}.encode())
 		}
 		if took := testutil.Must(s.Accept(sampleTime, &Pull{Legacy: true}, items)); took.Fresh != 0 {
-			t.Errorf("%d samples changed", took.Fresh)
+			t.Errorf("fabricated tombstones changed %d samples, want 0", took.Fresh)
 		}
 	}
 	flood(0)
@@ -459,12 +470,12 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
 		tx.walk(0, func(e entry) bool {
 			if e.day != dayOf(sampleTime) {
-				t.Errorf("a tombstone has day %d", e.day)
+				t.Errorf("a tombstone has day %d, want the local day %d", e.day, dayOf(sampleTime))
 			}
 			return true
 		})
 		if n := tx.bucket(bucketVersions).Stats().KeyN; n != 150 || tx.deletions != 150 {
-			t.Errorf("%d tombstones are stored, and %d counted", n, tx.deletions)
+			t.Errorf("%d tombstones are stored and %d counted, want 150", n, tx.deletions)
 		}
 		return nil
 	}))
@@ -472,16 +483,17 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 	expectSampleCount(t, 0, s, old)
 }
 
-// A load that replaces others deletes their samples everywhere, and leaves those of peers, of which it may bring some itself.
+// A replacing load deletes the node's previous samples everywhere. It keeps the samples from peers, and may include some of
+// them.
 func TestReplaceReachesAll(t *testing.T) {
 	a, b := loaded(t, 1, 30), loaded(t, 2, 10)
 	around(t, a, b)
 	for _, c := range []struct {
 		all                             [][]float32
-		removed, count, received, later int // at a; later at both
+		removed, count, received, later int // at a after the load; later is the count at both after replication
 	}{
 		{append(randomSamples(1, 20), randomSamples(2, 4)...), 10, 30, 6, 30},
-		{randomSamples(3, 7), 24, 13, 6, 17}, // four that b has loaded, too, come back
+		{randomSamples(3, 7), 24, 13, 6, 17}, // four samples that b also loaded come back
 	} {
 		l, err := a.Begin(sampleTime, LoadOptions{Replace: true})
 		testutil.NoError(t, err)
@@ -493,7 +505,8 @@ func TestReplaceReachesAll(t *testing.T) {
 		around(t, a, b)
 		testutil.NoError(t, scanSamples(a))
 		if st.Count != c.count || st.Received != c.received || l.Removed != c.removed {
-			t.Errorf("%d samples, %d of peers, %d removed", st.Count, st.Received, l.Removed)
+			t.Errorf("got %d samples, %d from peers and %d removed; want %d, %d and %d",
+				st.Count, st.Received, l.Removed, c.count, c.received, c.removed)
 		}
 		expectSampleCount(t, c.later, a, b)
 	}

@@ -32,13 +32,13 @@ func TestGrantsInBackups(t *testing.T) {
 	with := backupOf(t, d, BackupOptions{})
 	skipped := testutil.Must(VerifyBackup(bytes.NewReader(backupOf(t, d, BackupOptions{SkipGrants: true}))))
 	if skipped.Format != 1 || !slices.Contains(skipped.LeftOut, GrantsFile) {
-		t.Errorf("without the grants, the manifest is %+v", skipped)
+		t.Errorf("manifest without grants = %+v, want format 1 and the grants file left out", skipped)
 	}
 	saveGrants(t, d, 2)
 	testutil.NoError(t, d.Close())
 	for i, archive := range [][]byte{without, with} {
 		if format := testutil.Must(VerifyBackup(bytes.NewReader(archive))).Format; format != 1+i {
-			t.Errorf("backup %d has format %d", i, format)
+			t.Errorf("backup %d has format %d, want %d", i, format, 1+i)
 		}
 	}
 	for _, c := range []struct {
@@ -65,6 +65,6 @@ func TestDamagedGrantsAreNotUsedInPart(t *testing.T) {
 	testutil.NoError(t, errors.Join(d.root.WriteFile(GrantsFile, b, 0o600), d.root.WriteFile(grantsFile.secondCopy().name, b, 0o600)))
 	var warning error
 	if got := d.Tables(genesis, func(err error) { warning = err }).Grants; len(got) > 0 || warning == nil {
-		t.Errorf("read %d grants, with the warning %v", len(got), warning)
+		t.Errorf("read %d grants with the warning %v, want none and a warning", len(got), warning)
 	}
 }

@@ -90,7 +90,7 @@ func populatedDir(t testing.TB) *Dir {
 	return d
 }
 
-// exampleSave returns a typical update: a second nomination, claims, reserve addresses and seeds.
+// exampleSave returns a typical update: a second nomination, claims, cached addresses and seeds.
 func exampleSave(d *Dir) gossip.Save {
 	genesis, _, _, err := d.Membership()
 	if err != nil {
@@ -128,7 +128,7 @@ func newRevocations(d *Dir, n int) (list []rulings.Sealed) {
 	return list
 }
 
-// reserveAddress returns a reserve entry for a member that has never been heard from.
+// reserveAddress returns an address cache entry for a member that has never been heard from.
 func reserveAddress(id pki.ID, addresses ...string) gossip.Address {
 	return gossip.Address{Located: &view.Located{ID: id, Addresses: addresses}}
 }

@@ -19,11 +19,11 @@ func TestKeyFiles(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	identity := testutil.Must(d.EnsureIdentity(rand.Reader))
 	if again := testutil.Must(d.EnsureIdentity(rand.Reader)); again.ID() != identity.ID() {
-		t.Error("a second identity was made")
+		t.Error("the second EnsureIdentity created a new identity")
 	}
 	path := filepath.Join(d.Path(), IdentityFile)
 	if read := testutil.Must(ReadKey(path)); read.ID() != identity.ID() {
-		t.Error("another identity was read")
+		t.Error("ReadKey returned a different identity")
 	}
 	if runtime.GOOS != "windows" {
 		for _, mode := range []fs.FileMode{0o604, 0o666, 0o601} {
@@ -54,8 +54,8 @@ func TestKeyFiles(t *testing.T) {
 	expectError(t, err, "read key identity.key: not a regular file")
 }
 
-// TestKeysOfAGroup opens with the accident: Kubernetes mounts the volume again, and gives all files in it to a group.
-func TestKeysOfAGroup(t *testing.T) {
+// Kubernetes gives a group access to all files when it remounts a volume. Open removes that access from the keys.
+func TestGroupAccessToKeysIsRemoved(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("files have no group")
 	}
@@ -69,13 +69,13 @@ func TestKeysOfAGroup(t *testing.T) {
 	testutil.Must(d.Founder())
 	for i, name := range []string{IdentityFile, FounderFile} {
 		if mode := testutil.Must(os.Stat(filepath.Join(d.Path(), name))).Mode().Perm(); mode != 0o600 {
-			t.Errorf("%s has mode %04o", name, mode)
+			t.Errorf("%s has mode %04o, want 0600", name, mode)
 		}
 		if want := "removed group access from " + name + ": changed permissions from 0660 to 0600"; d.Notes()[i] != want {
-			t.Errorf("%q, want %q", d.Notes()[i], want)
+			t.Errorf("got note %q, want %q", d.Notes()[i], want)
 		}
 	}
-	// Where the mode cannot be changed the group may be one of this process's, and no other.
+	// Where the mode cannot be changed, group access is allowed only for a group that this process belongs to.
 	path := filepath.Join(d.Path(), IdentityFile)
 	testutil.NoError(t, os.Chmod(path, 0o640))
 	testutil.Must(ReadKey(path))
@@ -88,14 +88,14 @@ func TestKeysOfAGroup(t *testing.T) {
 	expectError(t, err, fmt.Sprintf("read key %s: permissions 0640 allow access by other users; run chmod 600 %s", path, path))
 }
 
-// TestKeyVolumeNotMounted opens with the accident: the key is a link to a place that is not there today.
+// The key is a symbolic link into a volume that is not mounted. It must not be replaced with a new identity.
 func TestKeyVolumeNotMounted(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	if err := os.Symlink("volume/identity.key", filepath.Join(d.Path(), IdentityFile)); err != nil {
 		testenv.Missing(t, "cannot create a symbolic link: %v", err)
 	}
 	if _, err := d.EnsureIdentity(rand.Reader); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("%v: a new identity would have taken the place of the old one", err)
+		t.Errorf("EnsureIdentity: got %v, want fs.ErrExist", err)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestLostIdentityIsNotReplaced(t *testing.T) {
 	_, err := d.EnsureIdentity(rand.Reader)
 	expectError(t, err, "identity.key is missing, but state.db belongs to an existing node; restore the key from a backup or use a new data directory")
 	if _, _, ok, err := d.Membership(); ok || !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("%v, %v", ok, err)
+		t.Errorf("Membership: got ok = %v, %v; want false and fs.ErrNotExist", ok, err)
 	}
 }
 
@@ -117,11 +117,11 @@ func TestForeignIdentity(t *testing.T) {
 	_, _, ok, err := d.Membership()
 	expectError(t, err, fmt.Sprintf("read membership: identity.key belongs to node %s, but the admission chain in state.db belongs to node %s", other.ID(), old.ID()))
 	if ok {
-		t.Error("the error comes with a membership")
+		t.Error("Membership returned ok = true with an error")
 	}
 }
 
-// TestUnreadableFounderKey: what cannot be read is not taken for what is not there.
+// An unreadable founder key is an error, and is not treated as a missing one.
 func TestUnreadableFounderKey(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	path := filepath.Join(d.Path(), FounderFile)
@@ -133,9 +133,9 @@ func TestUnreadableFounderKey(t *testing.T) {
 	testutil.NoError(t, os.Mkdir(path, 0o700))
 	before := describeState(d)
 	if _, err := d.Archive(now); err == nil {
-		t.Error("the founder key was left behind without a word")
+		t.Error("Archive succeeded although it could not read the founder key")
 	}
 	if describeState(d) != before {
-		t.Error("a refusal changed something")
+		t.Error("the failed Archive changed the state")
 	}
 }

@@ -28,7 +28,8 @@ func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
 		warnings := 0
 		got := d.Tables(genesis, func(error) { warnings++ })
 		if len(got.Rulings) != want || warnings != 1 || !bytes.Equal(testutil.Must(d.root.ReadFile(RulingsFile)), whole) {
-			t.Errorf("cut at %d: %d of %d records, %d warnings", size, len(got.Rulings), want, warnings)
+			t.Errorf("cut at %d: got %d of %d records and %d warnings, want all, one warning and a repaired file",
+				size, len(got.Rulings), want, warnings)
 		}
 	}
 	// A release without copies leaves a stale one, which must not replace the file.
@@ -59,7 +60,7 @@ func TestLostQueryMarksCoverEverythingBeforeTheStart(t *testing.T) {
 	} {
 		testutil.NoError(t, damage())
 		if got := floor(); got != start.UnixMilli() {
-			t.Errorf("%s: queries are refused until %d", name, got)
+			t.Errorf("%s: queries are refused until %d, want the start time %d", name, got, start.UnixMilli())
 		}
 	}
 }
@@ -70,6 +71,6 @@ func TestDamagedRestoreTimeIsTheFilesTime(t *testing.T) {
 	testutil.NoError(t, os.WriteFile(path, []byte("1800"), 0o600))
 	testutil.NoError(t, os.Chtimes(path, at, at))
 	if got := openDir(t, dir).RestoredAt(); !got.Equal(at) {
-		t.Errorf("restored at %v", got)
+		t.Errorf("RestoredAt = %v, want the file's modification time %v", got, at)
 	}
 }

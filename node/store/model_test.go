@@ -154,8 +154,8 @@ var errCrash = errors.New("crashed")
 func (m *sampleModel) change(n *modelNode, after map[int]bool, op func() error) {
 	m.t.Helper()
 	steps, path := m.random.IntN(120), n.dir.Path()
-	undo := InjectFaults(path, func(folder, _ string) error {
-		if folder == path {
+	undo := InjectFaults(path, func(dir, _ string) error {
+		if dir == path {
 			if steps--; steps < 0 {
 				return errCrash
 			}
@@ -208,15 +208,15 @@ func (m *sampleModel) loadedAt(n *modelNode) map[int]bool {
 	return own
 }
 
-func (m *sampleModel) transfer(n, peer *modelNode, room int) (Accepted, error) {
+func (m *sampleModel) transfer(n, peer *modelNode, limit int) (Accepted, error) {
 	if n.pulls[peer] == nil {
 		n.pulls[peer] = &Pull{}
 	}
-	request, err := n.dir.Samples().Request(m.now, n.pulls[peer], room)
+	request, err := n.dir.Samples().Request(m.now, n.pulls[peer], limit)
 	if err != nil {
 		return Accepted{}, err
 	}
-	return n.dir.Samples().Accept(m.now, n.pulls[peer], testutil.Must(peer.dir.Samples().Answer(m.now, request, room)))
+	return n.dir.Samples().Accept(m.now, n.pulls[peer], testutil.Must(peer.dir.Samples().Answer(m.now, request, limit)))
 }
 
 // settle replicates around a ring, so that most changes must be relayed.

@@ -91,7 +91,7 @@ func TestUpgradedFilesGetOrigins(t *testing.T) {
 	around(t, a, b)
 	wantOrigins(t, b, Origin{idOf(a), 50}, Origin{idOf(b), 20}, Origin{Count: 7})
 	if n := testutil.Must(b.Purge(sampleTime, pki.ID{})); n != 7 {
-		t.Errorf("purged %d samples of unknown origin", n)
+		t.Errorf("purged %d samples of unknown origin, want 7", n)
 	}
 	around(t, a, b)
 	expectSampleCount(t, 70, a, b)
@@ -128,7 +128,7 @@ func TestRestoreLosesNothing(t *testing.T) {
 			around(t, restored, b)
 			expectSampleCount(t, c.want, restored, b)
 			if n := testutil.Must(restored.Clear(sampleTime.Add(3*time.Hour), false)); n != c.want {
-				t.Errorf("cleared %d samples", n)
+				t.Errorf("cleared %d samples, want %d", n, c.want)
 			}
 			around(t, restored, b)
 			expectSampleCount(t, 0, restored, b)
@@ -146,7 +146,7 @@ func TestOriginOverridesPurges(t *testing.T) {
 	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{entry{key: key[:], version: 2}.encode()}))
 	expectSampleCount(t, 10, b)
 	if n := testutil.Must(b.Purge(sampleTime.Add(time.Hour), idOf(a))); n != 10 {
-		t.Errorf("purged %d samples", n)
+		t.Errorf("purged %d samples, want 10", n)
 	}
 	if !pullWith(t, &Pull{}, a, b).Overrode {
 		t.Error("the origin did not report the purge")
@@ -178,7 +178,7 @@ func TestManifestsAreBounded(t *testing.T) {
 	}
 	testutil.NoError(t, s.inspect("check", sampleTime, func(tx *sampleTx) error {
 		if n := tx.bucket(bucketManifests).Stats().KeyN; n > 13 {
-			t.Errorf("%d manifests are stored", n)
+			t.Errorf("%d manifests are stored, want at most 13", n)
 		}
 		return nil
 	}))

@@ -10,10 +10,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// pullKnowing pulls as a node that holds every origin to have been evicted at the given time.
-func pullKnowing(t *testing.T, evicted time.Time, asker, giver *Samples) {
+// pullKnowing pulls as a node that believes every origin was evicted at the given time.
+func pullKnowing(t *testing.T, evicted time.Time, caller, responder *Samples) {
 	t.Helper()
-	pullWith(t, &Pull{EvictedAt: func(pki.ID) (time.Time, error) { return evicted, nil }}, asker, giver)
+	pullWith(t, &Pull{EvictedAt: func(pki.ID) (time.Time, error) { return evicted, nil }}, caller, responder)
 }
 
 // An evicted origin loads through a member that is cut off. The purge wins in any order of transfers,

@@ -42,7 +42,7 @@ func TestRestoreReproducesTheNode(t *testing.T) {
 	}
 	for name, entry := range treeOf(t, path) {
 		if mode, _, _ := strings.Cut(entry, " "); mode != "-rw-------" && mode != "drwx------" {
-			t.Errorf("%s has mode %s", name, mode)
+			t.Errorf("%s has mode %s, want access for the owner only", name, mode)
 		}
 	}
 	if got, want := listFiles(t, path), append(listFiles(t, d.Path()), "lost+found", QueriesFile, restoredFile); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
@@ -65,18 +65,18 @@ func TestRestoreProtectsAnExistingNode(t *testing.T) {
 	before := treeOf(t, path)
 	running := openDir(t, path)
 	if _, err := restoreTo(path, archive, true); !errors.Is(err, ErrBusy) {
-		t.Errorf("a running node: %v", err)
+		t.Errorf("restore over a running node: got %v, want ErrBusy", err)
 	}
 	testutil.NoError(t, running.Close())
 	for _, name := range []string{IdentityFile, FounderFile, SamplesFile} {
 		alone := t.TempDir()
 		testutil.NoError(t, os.Link(filepath.Join(path, name), filepath.Join(alone, name)))
 		if _, err := restoreTo(alone, archive, false); !errors.Is(err, ErrOccupied) || len(listFiles(t, alone)) != 1 {
-			t.Errorf("a directory with %s: %v", name, err)
+			t.Errorf("restore into a directory with %s: got %v, want ErrOccupied and no new files", name, err)
 		}
 	}
 	if _, err := restoreTo(path, archive, false); !errors.Is(err, ErrOccupied) || !maps.Equal(before, treeOf(t, path)) {
-		t.Errorf("a stopped node: %v", err)
+		t.Errorf("restore over a stopped node: got %v, want ErrOccupied and no change", err)
 	}
 
 	undo := InjectFaults(path, func(_, step string) error { // some file systems have no hard links
@@ -144,8 +144,8 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 		oldFiles := treeOf(t, path)
 		oldState := testutil.Must(stateAt(copyTree(t, path)))
 		var crashes []string
-		undo := InjectFaults(path, func(folder, step string) error {
-			if folder == path || step == "name "+IdentityFile {
+		undo := InjectFaults(path, func(dir, step string) error {
+			if dir == path || step == "name "+IdentityFile {
 				crashes = append(crashes, copyTree(t, path))
 			}
 			return nil
@@ -215,7 +215,7 @@ func TestRestoreRefusesEarlierQueries(t *testing.T) {
 	d := openDir(t, path)
 	guard := replay.New(testutil.Must(d.QueryMarks()), d.SaveQueryMarks)
 	if err := guard.Accept(now, pki.ID{1}, [16]byte{1}, now.UnixMilli()-1); !errors.Is(err, replay.ErrReplayed) {
-		t.Errorf("a query from before the restore: %v", err)
+		t.Errorf("query from before the restore: got %v, want ErrReplayed", err)
 	}
 	testutil.NoError(t, guard.Accept(now, pki.ID{1}, [16]byte{2}, now.UnixMilli()+1))
 }

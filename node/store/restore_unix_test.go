@@ -25,7 +25,7 @@ func TestRootRestoresForTheDirectoryOwner(t *testing.T) {
 	}
 	for name := range treeOf(t, home) {
 		if stat := testutil.Must(os.Lstat(filepath.Join(home, name))).Sys().(*syscall.Stat_t); stat.Uid != uid || stat.Gid != gid {
-			t.Errorf("%s belongs to %d:%d", name, stat.Uid, stat.Gid)
+			t.Errorf("%s belongs to %d:%d, want %d:%d", name, stat.Uid, stat.Gid, uid, gid)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestRestoreKeepsTheModeOfASharedDirectory(t *testing.T) {
 	testutil.NoError(t, errors.Join(os.Chmod(path, 0o755), os.WriteFile(filepath.Join(path, "notes"), nil, 0o644)))
 	r := testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), false))
 	if mode := testutil.Must(os.Stat(path)).Mode().Perm(); mode != 0o755 || len(r.Warnings) != 1 {
-		t.Errorf("the directory has mode %04o, with the warnings %q", mode, r.Warnings)
+		t.Errorf("the directory has mode %04o with the warnings %q, want 0755 and one warning", mode, r.Warnings)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestRootFollowsOnlyTrustedLinks(t *testing.T) {
 	} {
 		testutil.NoError(t, errors.Join(os.Lchown(link, c.link, 0), os.Lchown(middle, c.middle, 0), os.Lchown(target, c.target, 0)))
 		if err := d.Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, c.want) {
-			t.Errorf("%+v: got %v", c, err)
+			t.Errorf("owners %+v: Backup = %v, want %v", c, err, c.want)
 		}
 	}
 
@@ -65,9 +65,9 @@ func TestRootFollowsOnlyTrustedLinks(t *testing.T) {
 	testutil.NoError(t, errors.Join(os.Symlink(key, keyLink), os.Lchown(keyLink, user, 0),
 		os.Symlink(t.TempDir(), dirLink), os.Lchown(dirLink, user, 0)))
 	if _, err := ReadFounderKey(dir); !errors.Is(err, errUntrustedLink) {
-		t.Errorf("a linked founder key: %v", err)
+		t.Errorf("linked founder key: got %v, want errUntrustedLink", err)
 	}
 	if _, err := restoreTo(dirLink, nil, true); !errors.Is(err, errUntrustedLink) {
-		t.Errorf("a linked data directory: %v", err)
+		t.Errorf("linked data directory: got %v, want errUntrustedLink", err)
 	}
 }

@@ -26,8 +26,9 @@ func TestEveryRecordKindIsStored(t *testing.T) {
 	}
 }
 
-// The fault: the file of rulings is cut at any place. What stands before that is read, and no more; an empty one is damaged, too.
-func TestCutRulings(t *testing.T) {
+// The revocation file is truncated at every length. Exactly the complete records are read, and a cut anywhere but between
+// records is reported as damage. An empty file is damaged too.
+func TestTruncatedRevocationFile(t *testing.T) {
 	testenv.Long(t)
 	d := foundedDir(t)
 	genesis, _, _, err := d.Membership()
@@ -41,22 +42,21 @@ func TestCutRulings(t *testing.T) {
 		testutil.NoError(t, os.WriteFile(file, whole[:n], 0o600))
 		got, err := d.Rulings(genesis)
 		if len(got) > 0 && !reflect.DeepEqual(got, want[:len(got)]) || n == len(whole) && len(got) != len(want) {
-			t.Fatalf("of %d bytes it reads %+v", n, got)
+			t.Fatalf("truncated to %d bytes: got %+v, want a prefix of the saved records", n, got)
 		}
 		atEnd := n >= len(rulingsFile.header) && (n-len(rulingsFile.header))%((len(whole)-len(rulingsFile.header))/len(want)) == 0
 		if atEnd != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "rulings.db is damaged after ") {
-			t.Fatalf("of %d bytes it says %v", n, err)
+			t.Fatalf("truncated to %d bytes: got error %v, want a damage error unless the cut is between records", n, err)
 		}
 	}
 }
 
-// A full table comes back whole.
-func TestFullTableOfRulings(t *testing.T) {
+func TestFullRevocationTableRoundTrip(t *testing.T) {
 	d := foundedDir(t)
 	genesis, _, _, err := d.Membership()
 	testutil.NoError(t, err)
 	testutil.NoError(t, d.Save(revocationSave(newRevocations(d, rulings.Max))))
 	if got, err := d.Rulings(genesis); err != nil || len(got) != rulings.Max {
-		t.Errorf("%d rulings, %v", len(got), err)
+		t.Errorf("got %d records, %v; want %d", len(got), err, rulings.Max)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func TestOwnNumbersNeverGoBack(t *testing.T) {
+func TestOwnCountersNeverDecrease(t *testing.T) {
 	d := foundedDir(t)
 	before := describeState(d)
 	for want, own := range map[string]gossip.Own{
@@ -21,7 +21,7 @@ func TestOwnNumbersNeverGoBack(t *testing.T) {
 	} {
 		expectError(t, d.Save(gossip.Save{Own: &own, ReserveChanged: true}), want)
 		if describeState(d) != before {
-			t.Error("a refusal changed something")
+			t.Error("the refused Save changed the state")
 		}
 	}
 	testutil.NoError(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 10, Incarnation: 1, Epoch: 20, MinEpoch: 5}}))
@@ -34,12 +34,12 @@ func TestDropNomination(t *testing.T) {
 	testutil.NoError(t, d.Save(gossip.Save{DropNominations: []pki.TokenID{claimed, {1, 2, 3}}}))
 	after := testutil.Must(d.Load())
 	if len(after.Nominations) != 1 || after.Nominations[0].TokenID() == claimed || len(after.Claims) != 0 || len(after.Reserve) != 2 {
-		t.Errorf("%+v", after)
+		t.Errorf("got %+v, want the nomination and its claims dropped, and the rest unchanged", after)
 	}
-	// What is put and dropped at once is gone.
+	// A nomination that is saved and dropped in the same update is gone.
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: saved.Nominations, Claims: saved.Claims, DropNominations: []pki.TokenID{claimed}}))
 	if again := testutil.Must(d.Load()); !reflect.DeepEqual(again, after) {
-		t.Errorf("%+v", again)
+		t.Errorf("after saving and dropping at once: got %+v, want %+v", again, after)
 	}
 }
 
@@ -49,23 +49,23 @@ func TestSaveAllLeavesNothingElse(t *testing.T) {
 	saved.Nominations, saved.Claims, saved.Reserve, saved.Services = saved.Nominations[:1], nil, saved.Reserve[:1], nil
 	testutil.NoError(t, d.SaveAll(saved))
 	if got := testutil.Must(d.Load()); len(got.Nominations) != 1 || got.Claims != nil || len(got.Reserve) != 1 || got.Services != nil || got.Own != saved.Own {
-		t.Errorf("%+v", got)
+		t.Errorf("Load = %+v, want only %+v", got, saved)
 	}
 }
 
-func TestReserveIsReplaced(t *testing.T) {
+func TestAddressCacheIsReplaced(t *testing.T) {
 	d := populatedDir(t)
 	testutil.NoError(t, d.Save(gossip.Save{Reserve: nil, Own: ownOf(d)}))
 	if n := len(testutil.Must(d.Load()).Reserve); n != 2 {
-		t.Errorf("%d in reserve after a save that did not name it", n)
+		t.Errorf("got %d cached addresses after a save without ReserveChanged, want 2", n)
 	}
 	testutil.NoError(t, d.Save(gossip.Save{Reserve: []gossip.Address{reserveAddress(pki.ID{9}, "[::1]:1")}, ReserveChanged: true}))
 	if got := testutil.Must(d.Load()).Reserve; len(got) != 1 || got[0].ID != (pki.ID{9}) {
-		t.Errorf("%+v", got)
+		t.Errorf("got address cache %+v, want only the new entry", got)
 	}
 	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))
 	if n := len(testutil.Must(d.Load()).Reserve); n != 0 {
-		t.Errorf("%d in reserve", n)
+		t.Errorf("got %d cached addresses after saving an empty cache, want 0", n)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestSaveRefusals(t *testing.T) {
 	} {
 		expectError(t, d.Save(s), want)
 		if describeState(d) != before {
-			t.Fatalf("%s, but something changed", want)
+			t.Fatalf("the save that failed with %q changed the state", want)
 		}
 	}
 }
@@ -99,27 +99,27 @@ func TestNominationsAreBounded(t *testing.T) {
 	d := populatedDir(t)
 	n := testutil.Must(d.Load()).Nominations[0]
 	var many []tokens.Sealed
-	for i := range MaxNominations - 1 { // two are there
+	for i := range MaxNominations - 1 { // two are already stored
 		n.TokenKey = pki.Key{1, byte(i), byte(i >> 8)}
 		many = append(many, n)
 	}
 	expectError(t, d.Save(gossip.Save{Nominations: many}), "save state: too many nominations (maximum 2048)")
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[1:]}))
-	// At the bound one may come for one that goes.
+	// At the limit, an update can still add one nomination if it drops another.
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[:1], DropNominations: []pki.TokenID{many[1].TokenID()}}))
 }
 
-func TestServicesAreReplaced(t *testing.T) {
+func TestSeedAddressesAreReplaced(t *testing.T) {
 	d := populatedDir(t)
 	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))
 	if n := len(testutil.Must(d.Load()).Services); n != 2 {
-		t.Errorf("%d services after a save that did not name them", n)
+		t.Errorf("got %d seed addresses after a save without ServicesChanged, want 2", n)
 	}
 	expectError(t, d.Save(gossip.Save{Services: []string{"a:1", "a\n:1"}, ServicesChanged: true}), `save state: seed addresses: address "a\n:1": host "a\n" is not a valid lowercase DNS name`)
 	expectError(t, d.Save(gossip.Save{Services: make([]string, 65), ServicesChanged: true}), "save state: seed addresses: too many addresses: 65 (maximum 64)")
 	testutil.NoError(t, d.Save(gossip.Save{ServicesChanged: true}))
 	if got := testutil.Must(d.Load()).Services; got != nil {
-		t.Errorf("%q", got)
+		t.Errorf("got seed addresses %q after saving an empty list, want none", got)
 	}
 }
 

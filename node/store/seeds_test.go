@@ -12,22 +12,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// What leads back to a network is read as it was written, for that network alone. Whatever else stands in the file, the node starts without it.
+// Saved seeds are read back only for the same network. Invalid content is ignored, so that the node can still start.
 func TestSeeds(t *testing.T) {
 	d, ours, other := openDir(t, t.TempDir()), pki.NetworkID{1}, pki.NetworkID{2}
 	file := filepath.Join(d.Path(), SeedsFile)
 	if got := d.Seeds(ours); got != nil {
-		t.Errorf("a new folder has %v", got)
+		t.Errorf("Seeds of a new directory = %v, want none", got)
 	}
 	seeds := []gossip.Seed{{Address: "mesh.example:7401"}, {Address: "[fd00::1]:7402", Register: true}}
-	for range 2 { // it is replaced
+	for range 2 { // the second save replaces the first
 		testutil.NoError(t, d.SaveSeeds(ours, seeds))
 	}
 	if got := d.Seeds(ours); !reflect.DeepEqual(got, seeds) {
-		t.Errorf("got %v", got)
+		t.Errorf("Seeds = %v, want %v", got, seeds)
 	}
 	if got := d.Seeds(other); got != nil {
-		t.Errorf("another network has %v", got)
+		t.Errorf("Seeds of another network = %v, want none", got)
 	}
 	whole := string(testutil.Must(os.ReadFile(file)))
 	for name, text := range map[string]string{
@@ -36,21 +36,21 @@ func TestSeeds(t *testing.T) {
 	} {
 		testutil.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		if got := d.Seeds(ours); len(got) != 0 {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: Seeds = %v, want none", name, got)
 		}
 	}
 	testutil.NoError(t, os.WriteFile(file, []byte("network "+ours.String()+"\n"+strings.Repeat("service a.example:1\n", 1000)), 0o600))
 	if got := d.Seeds(ours); len(got) != gossip.MaxSeeds {
-		t.Errorf("%d of 1000 are read", len(got))
+		t.Errorf("read %d of 1000 seeds, want %d", len(got), gossip.MaxSeeds)
 	}
 	testutil.NoError(t, os.Remove(file))
 	testutil.NoError(t, os.Mkdir(file, 0o700))
 	if got := d.Seeds(ours); got != nil || d.SaveSeeds(ours, seeds) == nil {
-		t.Errorf("a folder in its place: %v", got)
+		t.Errorf("seeds file is a directory: Seeds = %v, want none and an error from SaveSeeds", got)
 	}
 }
 
-// Who leaves a network puts the ways back aside with the rest.
+// Archive moves the seeds aside with the rest of the network's state.
 func TestArchivedSeeds(t *testing.T) {
 	d := populatedDir(t)
 	genesis, _, _, err := d.Membership()
@@ -59,9 +59,9 @@ func TestArchivedSeeds(t *testing.T) {
 	made := testutil.Must(d.Archive(now))
 	aside := filepath.Join(d.Path(), "seeds-1800000000")
 	if len(made) != 3 || made[2] != aside || !strings.Contains(string(testutil.Must(os.ReadFile(aside))), "mesh.example:7401") {
-		t.Errorf("%v", made)
+		t.Errorf("Archive = %v, want three files, with the seeds last in %s", made, aside)
 	}
 	if got := d.Seeds(genesis.Network()); got != nil {
-		t.Errorf("%v is left", got)
+		t.Errorf("Seeds after Archive = %v, want none", got)
 	}
 }

@@ -20,18 +20,18 @@ import (
 func TestCreate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
 	if _, err := Open(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("open of a folder that is not there: %v", err)
+		t.Fatalf("Open of a missing directory: got %v, want fs.ErrNotExist", err)
 	}
 	testutil.NoError(t, Create(path))
 	testutil.NoError(t, Create(path))
 	info, err := os.Stat(path)
 	testutil.NoError(t, err)
 	if runtime.GOOS != "windows" && info.Mode().Perm() != 0o700 {
-		t.Errorf("mode %o", info.Mode().Perm())
+		t.Errorf("the directory has mode %o, want 700", info.Mode().Perm())
 	}
 	openDir(t, path)
 	if got := listFiles(t, path); !slices.Equal(got, []string{StateFile}) {
-		t.Errorf("%q", got)
+		t.Errorf("got files %q, want only %s", got, StateFile)
 	}
 }
 
@@ -39,15 +39,15 @@ func TestSecondOpenIsBusy(t *testing.T) {
 	d := foundedDir(t)
 	_, err := Open(d.Path())
 	if !errors.Is(err, ErrBusy) {
-		t.Fatal(err)
+		t.Fatalf("second Open: got %v, want ErrBusy", err)
 	}
 	expectError(t, err, "open data directory "+d.Path()+": the data directory is in use by another process")
 	testutil.NoError(t, d.Close())
 	openDir(t, d.Path())
 }
 
-// TestRaceForNewFolder opens with the attack: many make the same new folder's state at once, and each would like to win.
-func TestRaceForNewFolder(t *testing.T) {
+// When several callers open the same new directory at once, exactly one succeeds, and its state file is the one that stays.
+func TestConcurrentOpenOfNewDirectory(t *testing.T) {
 	path := t.TempDir()
 	won := make(chan *Dir, 8)
 	for range cap(won) {
@@ -66,36 +66,36 @@ func TestRaceForNewFolder(t *testing.T) {
 		}
 	}
 	if len(winners) != 1 {
-		t.Fatalf("%d opened the folder", len(winners))
+		t.Fatalf("%d callers opened the directory, want 1", len(winners))
 	}
 	testutil.NoError(t, winners[0].SavePorts(1, 2))
 	testutil.NoError(t, winners[0].Close())
 	if a, b, err := openDir(t, path).Ports(); a != 1 || b != 2 || err != nil {
-		t.Errorf("%d, %d, %v: the winner wrote to another file", a, b, err)
+		t.Errorf("Ports = %d, %d, %v; want 1, 2 as the winner saved them", a, b, err)
 	}
 }
 
-func TestNewFolderIsEmpty(t *testing.T) {
+func TestNewDirectoryIsEmpty(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	genesis, chain, ok, err := d.Membership()
 	if !genesis.IsZero() || !chain.IsZero() || ok || err != nil {
-		t.Errorf("%v %v %v %v", genesis, chain, ok, err)
+		t.Errorf("Membership = %v, %v, %v, %v; want zero values", genesis, chain, ok, err)
 	}
 	saved, err := d.Load()
 	if !reflect.DeepEqual(saved, gossip.Saved{}) || err != nil {
-		t.Errorf("%+v, %v", saved, err)
+		t.Errorf("Load = %+v, %v; want zero values", saved, err)
 	}
 	if a, b, err := d.Ports(); a != 0 || b != 0 || err != nil {
-		t.Errorf("%d, %d, %v", a, b, err)
+		t.Errorf("Ports = %d, %d, %v; want zero values", a, b, err)
 	}
 	if _, err := d.Identity(); !errors.Is(err, fs.ErrNotExist) {
-		t.Error(err)
+		t.Errorf("Identity: got %v, want fs.ErrNotExist", err)
 	}
 	if _, err := d.Founder(); !errors.Is(err, fs.ErrNotExist) {
-		t.Error(err)
+		t.Errorf("Founder: got %v, want fs.ErrNotExist", err)
 	}
 	if _, err := d.Archive(now); !errors.Is(err, ErrNoNetwork) {
-		t.Error(err)
+		t.Errorf("Archive: got %v, want ErrNoNetwork", err)
 	}
 }
 
@@ -113,13 +113,13 @@ func TestInitAndReopen(t *testing.T) {
 		t.Errorf("\ngot  %+v\nwant %+v", saved, want)
 	}
 	if a, b, err := d.Ports(); a != 7401 || b != 7402 || err != nil {
-		t.Errorf("%d, %d, %v", a, b, err)
+		t.Errorf("Ports = %d, %d, %v; want 7401, 7402", a, b, err)
 	}
 	for _, name := range []string{IdentityFile, FounderFile, ConfigFile, StateFile} {
 		info, err := os.Stat(filepath.Join(d.Path(), name))
 		testutil.NoError(t, err)
 		if runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
-			t.Errorf("%s has mode %o", name, info.Mode().Perm())
+			t.Errorf("%s has mode %o, want 600", name, info.Mode().Perm())
 		}
 	}
 }
@@ -129,11 +129,11 @@ func TestSecondInitRefuses(t *testing.T) {
 	before := describeState(d)
 	err := d.Init(rand.Reader, nil, newFounding)
 	if !errors.Is(err, ErrHasNetwork) {
-		t.Error(err)
+		t.Errorf("second Init: got %v, want ErrHasNetwork", err)
 	}
 	expectError(t, err, "create network: the data directory already belongs to a network")
 	if describeState(d) != before {
-		t.Error("it changed something")
+		t.Error("the refused Init changed the state")
 	}
 }
 
@@ -142,7 +142,7 @@ func TestInitKeepsConfig(t *testing.T) {
 	testutil.NoError(t, d.root.WriteFile(ConfigFile, []byte("# mine"), 0o600))
 	testutil.NoError(t, d.Init(rand.Reader, []byte("# other"), newFounding))
 	if got := testutil.Must(os.ReadFile(filepath.Join(d.Path(), ConfigFile))); string(got) != "# mine" {
-		t.Errorf("%q", got)
+		t.Errorf("got config %q, want the existing one unchanged", got)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestSaveMembership(t *testing.T) {
 	testutil.NoError(t, d.SaveMembership(f.Genesis, f.Chain))
 	genesis, chain, ok, err := d.Membership()
 	if err != nil || !ok || genesis.Network() != f.Genesis.Network() || !bytes.Equal(chain.Bytes(), f.Chain.Bytes()) {
-		t.Errorf("%v %v %v %v", genesis, chain, ok, err)
+		t.Errorf("Membership = %v, %v, %v, %v; want the saved genesis and chain", genesis, chain, ok, err)
 	}
 	renewed := testutil.Must(pki.AdmitRoot(founder, f.Genesis, identity.Key(), now.Add(1e9)))
 	testutil.NoError(t, d.SaveMembership(f.Genesis, renewed))
@@ -165,33 +165,33 @@ func TestSaveMembership(t *testing.T) {
 	away := testutil.Must(newFounding(identity, testutil.RandomIdentity()))
 	err = d.SaveMembership(away.Genesis, away.Chain)
 	if !errors.Is(err, ErrHasNetwork) {
-		t.Error(err)
+		t.Errorf("SaveMembership for another network: got %v, want ErrHasNetwork", err)
 	}
 	expectError(t, err, "save membership: the data directory already belongs to a network: "+f.Genesis.Network().String())
 	expectError(t, d.SaveMembership(f.Genesis, away.Chain), "save membership: verify chain: link 1: belongs to network "+away.Genesis.Network().String()+", expected "+f.Genesis.Network().String())
 	expectError(t, d.SaveMembership(pki.Genesis{}, pki.Chain{}), "save membership: a genesis record and an admission chain are required")
 	if describeState(d) != before {
-		t.Error("a refusal changed something")
+		t.Error("a refused SaveMembership changed the state")
 	}
 }
 
-func TestClosedFolder(t *testing.T) {
+func TestClosedDirectory(t *testing.T) {
 	d := foundedDir(t)
 	testutil.NoError(t, d.Close())
 	if _, err := d.Load(); !errors.Is(err, fs.ErrClosed) {
-		t.Error(err)
+		t.Errorf("Load: got %v, want fs.ErrClosed", err)
 	}
 	if err := d.SavePorts(1, 2); !errors.Is(err, fs.ErrClosed) {
-		t.Error(err)
+		t.Errorf("SavePorts: got %v, want fs.ErrClosed", err)
 	}
 	testutil.NoError(t, d.Close())
 }
 
-func TestInitPassesRefusalsOn(t *testing.T) {
+func TestInitFailsOnBadFoundingCallback(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	refuse := func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, errFault }
 	if err := d.Init(rand.Reader, nil, refuse); !errors.Is(err, errFault) {
-		t.Error(err)
+		t.Errorf("Init: got %v, want the callback's error", err)
 	}
 	expectError(t, d.Init(rand.Reader, nil, func(i, f *pki.Identity) (Founding, error) {
 		out, err := newFounding(f, i)
@@ -199,7 +199,7 @@ func TestInitPassesRefusalsOn(t *testing.T) {
 	}), "create network: identity.key belongs to node "+testutil.Must(d.Identity()).ID().String()+", but the admission chain in state.db belongs to node "+testutil.Must(d.Founder()).ID().String()+"")
 	expectError(t, d.Init(rand.Reader, nil, func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, nil }), "create network: a genesis record and an admission chain are required")
 	if _, _, ok, err := d.Membership(); ok || err != nil {
-		t.Errorf("%v, %v", ok, err)
+		t.Errorf("Membership after the failed Inits: got ok = %v, %v; want false, nil", ok, err)
 	}
 }
 
@@ -207,9 +207,9 @@ func TestCreateRefuses(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	testutil.NoError(t, os.WriteFile(path, nil, 0o600))
 	if err := Create(path); err == nil {
-		t.Error("a file was taken for a folder")
+		t.Error("Create accepted a regular file as a directory")
 	}
 	if _, err := Open(path); err == nil {
-		t.Error("a file was opened as a folder")
+		t.Error("Open accepted a regular file as a directory")
 	}
 }
