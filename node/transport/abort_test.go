@@ -9,8 +9,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-// What a socket still holds for a peer that has lost access must not reach it after an outage.
-func TestRevokingAPatientConnectionDiscardsUnsentData(t *testing.T) {
+// Data that a socket has buffered for a revoked peer must not be delivered once an outage ends.
+func TestRevokingChannelConnectionDiscardsUnsentData(t *testing.T) {
 	l := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
 	r := NewRegistry()
@@ -23,6 +23,6 @@ func TestRevokingAPatientConnectionDiscardsUnsentData(t *testing.T) {
 		t.Error("the connection was closed normally, which delivers its queue; want a reset")
 	}
 	if _, err := r.traffic.count(c, &r.traffic.dialled).Read(make([]byte, 1)); !errors.Is(err, errRemoved) {
-		t.Errorf("its calls fail with %v, want %v", err, errRemoved)
+		t.Errorf("Read after the revocation: got %v, want %v", err, errRemoved)
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-// The host of a suspended process acknowledges data until its buffer is full. That must not excuse its timeouts.
+// The host of a suspended process acknowledges data until its buffer is full. That must not count as progress that extends a
+// timeout.
 func TestUnreadDataIsNoProgress(t *testing.T) {
 	l := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()

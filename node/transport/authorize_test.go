@@ -22,7 +22,7 @@ import (
 
 var update = flag.Bool("update", false, "write the table into docs/internals/threats.md")
 
-// extra is a service of a program.
+// extra describes an application's service.
 var extra = grpc.ServiceDesc{
 	ServiceName: "test.Extra", HandlerType: (*any)(nil),
 	Methods: []grpc.MethodDesc{{MethodName: "Unary", Handler: func(_ any, ctx context.Context, _ func(any) error, wrap grpc.UnaryServerInterceptor) (any, error) {
@@ -32,7 +32,8 @@ var extra = grpc.ServiceDesc{
 	Streams: []grpc.StreamDesc{{StreamName: "Stream", ServerStreams: true, Handler: func(any, grpc.ServerStream) error { return nil }}},
 }
 
-func TestOnlyWhatTheTableAllows(t *testing.T) {
+// Each kind of caller may call only the methods that the authorization table allows. A refused call closes its connection.
+func TestAuthorizationTableIsEnforced(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		server := NewGossipServer(ServerConfig{Source: nw.root, Registry: nw.root.registry})
@@ -68,12 +69,12 @@ func TestOnlyWhatTheTableAllows(t *testing.T) {
 			{"client", nw.newMember("10.0.0.3", pki.Client), "/g2g.gossip.v1.Registration/Register", "not allowed in client mode"},
 			{"client", nw.newMember("10.0.0.3", pki.Client), "/test.Extra/Unary", ""},
 			{"client", nw.newMember("10.0.0.3", pki.Client), "/g2g.other.Extra/Unary", "not allowed in client mode"},
-			{"stranger", nw.newNonMember("10.0.0.4"), g + "Join", notMember},
-			{"stranger", nw.newNonMember("10.0.0.4"), "/g2g.gossip.v1.Registration/Register", notMember},
-			{"stranger", nw.newNonMember("10.0.0.4"), "/test.Extra/Unary", notMember},
-			{"stranger", nw.newNonMember("10.0.0.4"), "/test.Extra/Stream", notMember},
-			{"stranger", nw.newNonMember("10.0.0.4"), "/test.Other/Unary", notMember},
-			{"stranger", nw.newNonMember("10.0.0.4"), "/g2g.other.Extra/Unary", notMember},
+			{"non-member", nw.newNonMember("10.0.0.4"), g + "Join", notMember},
+			{"non-member", nw.newNonMember("10.0.0.4"), "/g2g.gossip.v1.Registration/Register", notMember},
+			{"non-member", nw.newNonMember("10.0.0.4"), "/test.Extra/Unary", notMember},
+			{"non-member", nw.newNonMember("10.0.0.4"), "/test.Extra/Stream", notMember},
+			{"non-member", nw.newNonMember("10.0.0.4"), "/test.Other/Unary", notMember},
+			{"non-member", nw.newNonMember("10.0.0.4"), "/g2g.other.Extra/Unary", notMember},
 			{"foreign", nw.foreignNetwork().newMember("10.0.0.5", pki.Server), g + "Join", notMember},
 			{"foreign", nw.foreignNetwork().newMember("10.0.0.5", pki.Server), "/test.Extra/Unary", notMember},
 			{"revoked", revoked, "/test.Extra/Unary", "not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
@@ -92,12 +93,12 @@ func TestOnlyWhatTheTableAllows(t *testing.T) {
 			expectStatus(t, callMethod(conn, c.method), code, want)
 			settle()
 			if open := conn.GetState() == connectivity.Ready; open != (want == "") {
-				t.Errorf("a second later the connection is %s", conn.GetState())
+				t.Errorf("a second later the connection is %s, want it open only if the call was allowed", conn.GetState())
 			}
 			_ = conn.Close()
 		}
 		if counts := nw.root.registry.Counts(); counts.Refused != 19 {
-			t.Errorf("%d refusals counted", counts.Refused)
+			t.Errorf("got %d refusals, want 19", counts.Refused)
 		}
 	})
 }
@@ -118,16 +119,17 @@ func TestHandlersKnowTheirCaller(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !known || caller.ID != n.ID() || caller.Mode() != pki.Client || host != "10.0.0.2" {
-			t.Errorf("%t, %s in %s mode from %q", known, caller.ID, caller.Mode(), host)
+			t.Errorf("got known = %t and caller %s in %s mode from %q, want the client at 10.0.0.2",
+				known, caller.ID, caller.Mode(), host)
 		}
 		if _, ok := MemberFrom(t.Context()); ok || ObservedHost(t.Context()) != "" {
-			t.Error("a context of no call has a caller")
+			t.Error("a context without a call has a caller or an observed host")
 		}
 	})
 }
 
-// What became of a caller since its handshake counts at its next call.
-func TestOpenConnectionsAreJudgedAtEveryCall(t *testing.T) {
+// A revocation after the handshake takes effect at the caller's next call.
+func TestCallerIsVerifiedAtEveryCall(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -148,7 +150,7 @@ func TestOpenConnectionsAreJudgedAtEveryCall(t *testing.T) {
 	})
 }
 
-func TestLeafExpiresOnAnOpenConnection(t *testing.T) {
+func TestCertificateExpiresOnOpenConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -169,10 +171,10 @@ func TestLeafExpiresOnAnOpenConnection(t *testing.T) {
 	})
 }
 
-// markers stand around the table in docs/internals/threats.md.
+// These markers enclose the authorization table in docs/internals/threats.md.
 const markersBegin, markersEnd = "<!-- authorisation -->\n", "<!-- end of authorisation -->\n"
 
-func TestTableIsTheDocumented(t *testing.T) {
+func TestAuthorizationTableMatchesDocs(t *testing.T) {
 	file := filepath.Join("..", "..", "docs", "internals", "threats.md")
 	doc, err := os.ReadFile(file)
 	if err != nil {
@@ -195,6 +197,7 @@ func TestTableIsTheDocumented(t *testing.T) {
 	}
 }
 
+// documented renders the authorization table as Markdown.
 func documented() string {
 	yes := map[bool]string{true: "yes", false: "no"}
 	var b strings.Builder
@@ -206,7 +209,7 @@ func documented() string {
 	return b.String()
 }
 
-// Every method that exists has a rule, and every rule a method.
+// Every method has a rule, and every rule has a method.
 func TestTableIsComplete(t *testing.T) {
 	rules := make(map[string]bool)
 	for _, r := range Table() {

@@ -19,47 +19,49 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// goesOn takes the answer that lies there, and asks for another.
-func goesOn(t *testing.T, s grpc.ClientStream) {
+// expectStreamAlive receives the pending response of an echo stream, and checks that another round trip works.
+func expectStreamAlive(t *testing.T, s grpc.ClientStream) {
 	t.Helper()
 	for range 2 {
 		if err := s.RecvMsg(new(wrapperspb.BytesValue)); err != nil {
-			t.Fatalf("the stream: %v", err)
+			t.Fatalf("receive on the stream: %v", err)
 		}
 		_ = s.SendMsg(&wrapperspb.BytesValue{})
 	}
 }
 
-// Programs have a connection of their own to a peer: one that is full of their calls delays no call of gossip.
-func TestProgramsDoNotDelayGossip(t *testing.T) {
+// Application calls use their own connection to a peer, so saturating it does not delay gossip.
+func TestApplicationCallsDoNotDelayGossip(t *testing.T) {
 	testenv.Medium(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{before: func(ctx context.Context) error {
+		nw.root.serveEcho(&echo{before: func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
 		}})
 		n := nw.newMember("10.0.0.2", pki.Server)
 		channel := n.channel(nw.root)
 		for range programStreams {
-			go func() { _ = shout(channel, 1) }()
+			go func() { _ = callEcho(channel, 1) }()
 		}
 		settle()
 		start := time.Now()
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		if took := time.Since(start); took > 20*time.Millisecond {
-			t.Errorf("gossip waited for %s", took)
+			t.Errorf("the gossip call took %s, want at most 20ms", took)
 		}
 		if got := nw.root.registry.Counts(); got.Inbound != 2 || got.Peers != 1 || n.pool.Len() != 1 {
-			t.Errorf("%+v, %d in the pool", got, n.pool.Len())
+			t.Errorf("got server counts %+v and %d peers in the pool, want 2 inbound connections and 1 peer on each side",
+				got, n.pool.Len())
 		}
 	})
 }
 
+// Pool.Clients reports each peer's calls, failures, connection state and last error.
 func TestClientsAreCounted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{before: func(ctx context.Context) error {
+		nw.root.serveEcho(&echo{before: func(ctx context.Context) error {
 			switch _, deadline := ctx.Deadline(); {
 			case deadline:
 				return status.Error(codes.NotFound, "nothing here")
@@ -70,22 +72,22 @@ func TestClientsAreCounted(t *testing.T) {
 		n, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
 		other.address = "10.0.0.3:1"
 		if got := n.pool.Clients(); len(got) != 0 {
-			t.Errorf("%v", got)
+			t.Errorf("Clients of a new pool = %v, want none", got)
 		}
 		channel := n.channel(nw.root)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
-		expectStatus(t, shout(channel, 1), codes.OK, "")
+		expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_ = channel.Invoke(ctx, echoUnary, &wrapperspb.BytesValue{}, &wrapperspb.BytesValue{})
 		ctx, giveUp := context.WithCancel(t.Context())
-		s, err := talk(ctx, channel, 1)
+		s, err := openEchoStream(ctx, channel, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_ = s.RecvMsg(new(wrapperspb.BytesValue))
-		if err := shout(n.channel(other), 1); status.Code(err) != codes.Unavailable {
-			t.Errorf("unreachable: %v", err)
+		if err := callEcho(n.channel(other), 1); status.Code(err) != codes.Unavailable {
+			t.Errorf("call to an unreachable peer: got %v, want Unavailable", err)
 		}
 		clients := make(map[pki.ID]Client)
 		for _, c := range n.pool.Clients() {
@@ -94,25 +96,26 @@ func TestClientsAreCounted(t *testing.T) {
 		got := clients[nw.root.ID()]
 		if got.Calls != 4 || got.Failures != 1 || got.Running != 1 || got.State != connectivity.Ready || got.Addresses[0] != nw.root.address ||
 			got.LastError != "rpc error: code = NotFound desc = nothing here" || time.Since(got.LastUsed) > 100*time.Millisecond {
-			t.Errorf("%+v", got)
+			t.Errorf("reachable peer: got %+v, want a ready client with 4 calls, 1 running and 1 that failed with NotFound", got)
 		}
 		gone := clients[other.ID()]
 		if gone.Calls != 1 || gone.Failures != 1 || gone.State != connectivity.TransientFailure || !strings.Contains(gone.LastError, "refused") {
-			t.Errorf("%+v", gone)
+			t.Errorf("unreachable peer: got %+v, want TransientFailure and 1 refused call", gone)
 		}
 		giveUp()
 		settle()
 		if got := n.pool.Clients(); len(got) != 2 || got[0].ID.Compare(got[1].ID) > 0 || got[0].Running+got[1].Running != 0 || got[0].Failures+got[1].Failures != 2 {
-			t.Errorf("%+v", got)
+			t.Errorf("after canceling the stream: got %+v, want 2 clients sorted by ID, no running calls and still 2 failures",
+				got)
 		}
 	})
 }
 
-// A channel outlives the connection behind it, which is closed once nobody has used it for a while, and no earlier.
+// A channel stays usable after its connection closes. The connection closes only after it has been idle long enough.
 func TestChannelOutlivesItsConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		n := nw.newMember("10.0.0.2", pki.Client)
 		channel := n.channel(nw.root)
 		wanted := func(pki.ID) bool { return true }
@@ -122,46 +125,46 @@ func TestChannelOutlivesItsConnection(t *testing.T) {
 			synctest.Wait()
 			settle()
 			if got := nw.root.registry.Counts().Inbound; got != want {
-				t.Errorf("%d connections are open, not %d", got, want)
+				t.Errorf("got %d open connections, want %d", got, want)
 			}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		s, err := talk(ctx, channel, 1)
+		s, err := openEchoStream(ctx, channel, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		advance(time.Hour)
-		open(2) // a stream is under way
-		goesOn(t, s)
+		open(2) // a stream is still open
+		expectStreamAlive(t, s)
 		cancel()
 		settle()
 		advance(55 * time.Second)
-		open(2) // it was a moment ago
+		open(2) // the stream ended less than a minute ago
 		advance(10 * time.Second)
-		open(1) // gossip's stays, to a peer that is wanted
-		expectStatus(t, shout(channel, 1), codes.OK, "")
+		open(1) // the gossip connection to a wanted peer stays
+		expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		open(2)
 		wanted = func(pki.ID) bool { return false }
 		advance(time.Minute)
 		open(0)
 		if got := n.pool.Clients(); len(got) != 0 || n.pool.Len() != 0 {
-			t.Errorf("%+v", got)
+			t.Errorf("Clients after the sweep = %+v, want none", got)
 		}
-		expectStatus(t, shout(channel, 1), codes.OK, "")
+		expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		n.pool.Close()
-		expectStatus(t, shout(channel, 1), codes.Unavailable, "connect to node "+nw.root.ID().String()+": the connection pool is closed")
-		if _, err := talk(t.Context(), channel, 1); status.Code(err) != codes.Unavailable {
-			t.Error(err)
+		expectStatus(t, callEcho(channel, 1), codes.Unavailable, "connect to node "+nw.root.ID().String()+": the connection pool is closed")
+		if _, err := openEchoStream(t.Context(), channel, 1); status.Code(err) != codes.Unavailable {
+			t.Errorf("stream on a closed pool: got %v, want Unavailable", err)
 		}
 	})
 }
 
-// A channel goes where the peer's newest contact says, and asks for that only while it has no connection.
+// A channel follows the peer's latest addresses, and looks them up only while it has no connection.
 func TestChannelFollowsThePeer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		n := nw.newMember("10.0.0.2", pki.Server)
 		var asked atomic.Int32
 		var at atomic.Pointer[[]string]
@@ -170,43 +173,43 @@ func TestChannelFollowsThePeer(t *testing.T) {
 			asked.Add(1)
 			return *at.Load()
 		})
-		expectStatus(t, shout(channel, 1), codes.Unavailable, "connect to node "+nw.root.ID().String()+": the peer has no known address")
+		expectStatus(t, callEcho(channel, 1), codes.Unavailable, "connect to node "+nw.root.ID().String()+": the peer has no known address")
 		at.Store(&[]string{"10.0.0.1:1"})
 		for range 30 { // until the backoff is long
-			if err := shout(channel, 1); status.Code(err) != codes.Unavailable {
-				t.Error(err)
+			if err := callEcho(channel, 1); status.Code(err) != codes.Unavailable {
+				t.Errorf("call to a wrong address: got %v, want Unavailable", err)
 			}
 			settle()
 		}
 		at.Store(&[]string{nw.root.address})
 		start, before := time.Now(), asked.Load()
-		for shout(channel, 1) != nil {
+		for callEcho(channel, 1) != nil {
 			advance(time.Millisecond)
 		}
 		if took := time.Since(start); took > 100*time.Millisecond || asked.Load() != before+1 {
-			t.Errorf("reached after %s, asked for addresses %d times", took, asked.Load()-before)
+			t.Errorf("reached the new address after %s and %d lookups, want at most 100ms and 1", took, asked.Load()-before)
 		}
 		for range 1000 {
-			expectStatus(t, shout(channel, 1), codes.OK, "")
+			expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		}
 		if asked.Load() != before+1 {
-			t.Errorf("asked for addresses %d times", asked.Load()-before)
+			t.Errorf("got %d address lookups, want 1", asked.Load()-before)
 		}
-		at.Store(new([]string)) // forgotten meanwhile: the pool's stand
+		at.Store(new([]string)) // the lookup now finds nothing, so the pool's last addresses are used
 		nw.root.registry.Close(n.ID())
 		settle()
-		expectStatus(t, shout(channel, 1), codes.OK, "")
+		expectStatus(t, callEcho(channel, 1), codes.OK, "")
 	})
 }
 
-// A full pool gives nobody's place away whose calls are under way.
+// A full pool does not evict a peer that has calls in progress.
 func TestFullPoolKeepsWhatIsInUse(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		n := nw.newMember("10.0.0.2", pki.Server)
 		ctx, cancel := context.WithCancel(t.Context())
-		s, err := talk(ctx, n.channel(nw.root), 1)
+		s, err := openEchoStream(ctx, n.channel(nw.root), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,17 +220,17 @@ func TestFullPoolKeepsWhatIsInUse(t *testing.T) {
 			}
 			advance(minIdleToEvict / (MaxPool / 2))
 		}
-		goesOn(t, s)
+		expectStreamAlive(t, s)
 		cancel()
 		settle()
 	})
 }
 
-// A new handshake shows the leaves of now on both of a peer's connections; calls under way end on the old ones.
+// After Redial, both connections to a peer present the current certificate. Calls in progress finish on the old ones.
 func TestRedialRenewsBothConnections(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{before: func(context.Context) error {
+		nw.root.serveEcho(&echo{before: func(context.Context) error {
 			advance(10 * time.Second)
 			return nil
 		}})
@@ -235,16 +238,16 @@ func TestRedialRenewsBothConnections(t *testing.T) {
 		channel := n.channel(nw.root)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		slow := make(chan error, 1)
-		go func() { slow <- shout(channel, 1) }()
+		go func() { slow <- callEcho(channel, 1) }()
 		settle()
 		n.issueCertificate(2, time.Hour)
 		n.pool.Redial(nw.root.ID())
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		quick := make(chan error, 1)
-		go func() { quick <- shout(channel, 1) }()
+		go func() { quick <- callEcho(channel, 1) }()
 		settle()
-		if got := nw.root.registry.Counts().Inbound; got != 3 { // the old one of the slow call
-			t.Errorf("%d connections", got)
+		if got := nw.root.registry.Counts().Inbound; got != 3 { // two new connections, and the old one of the slow call
+			t.Errorf("got %d connections, want 3", got)
 		}
 		expectStatus(t, <-slow, codes.OK, "")
 		settle()
@@ -255,7 +258,7 @@ func TestRedialRenewsBothConnections(t *testing.T) {
 		}
 		nw.root.registry.mu.Unlock()
 		if len(epochs) != 1 || epochs[2] != 2 {
-			t.Errorf("connections by epoch: %v", epochs)
+			t.Errorf("connections by epoch = %v, want only two with epoch 2", epochs)
 		}
 		expectStatus(t, <-quick, codes.OK, "")
 	})

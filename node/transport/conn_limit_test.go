@@ -22,40 +22,41 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// sham is a connection from an address that does nothing.
-type sham struct {
+// fakeConn is a connection that has a remote address and records whether it was closed. Reads always succeed.
+type fakeConn struct {
 	net.Conn
 	from   string
 	closed atomic.Bool
 }
 
-func (s *sham) RemoteAddr() net.Addr {
+func (s *fakeConn) RemoteAddr() net.Addr {
 	if s.from == "" {
 		return &net.UnixAddr{}
 	}
 	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s.from))
 }
 
-func (s *sham) Close() error {
+func (s *fakeConn) Close() error {
 	s.closed.Store(true)
 	return nil
 }
 
-func (*sham) Read(b []byte) (int, error) { return len(b), nil }
+func (*fakeConn) Read(b []byte) (int, error) { return len(b), nil }
 
-// come lets connections from addresses into the gate.
-func come(g *Gate, from ...string) (shams []*sham, gates []*gated) {
+// arrive passes one fake connection from each address through the gate.
+func arrive(g *Gate, from ...string) (fakes []*fakeConn, gates []*gated) {
 	for _, f := range from {
-		s := &sham{from: f}
-		shams = append(shams, s)
+		s := &fakeConn{from: f}
+		fakes = append(fakes, s)
 		gates = append(gates, g.enterFrom(s, hostOf(s.RemoteAddr())))
 	}
-	return shams, gates
+	return fakes, gates
 }
 
-func closed(shams []*sham) int {
+// closed returns how many of the connections are closed.
+func closed(fakes []*fakeConn) int {
 	n := 0
-	for _, s := range shams {
+	for _, s := range fakes {
 		if s.closed.Load() {
 			n++
 		}
@@ -63,14 +64,15 @@ func closed(shams []*sham) int {
 	return n
 }
 
-// many makes n addresses that differ in their network.
-func many(n int) (from []string) {
+// distinctAddresses returns n addresses in different /24 networks.
+func distinctAddresses(n int) (from []string) {
 	for i := range n {
 		from = append(from, fmt.Sprintf("10.%d.%d.1:1", i>>8, i&255))
 	}
 	return from
 }
 
+// newGate returns a gate that treats the given IP addresses as those of members.
 func newGate(known ...string) *Gate {
 	return NewGate(GateConfig{
 		Known: func(a netip.Addr) bool { return slices.Contains(known, a.String()) },
@@ -78,7 +80,8 @@ func newGate(known ...string) *Gate {
 	})
 }
 
-func TestGateBoundsAnAddress(t *testing.T) {
+// The gate limits unauthenticated connections per IPv4 address or IPv6 /64, and keeps the newest.
+func TestGateLimitsConnectionsPerAddress(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		for _, c := range []struct {
 			name string
@@ -93,9 +96,10 @@ func TestGateBoundsAnAddress(t *testing.T) {
 			{"no address", slices.Repeat([]string{""}, 9), 4},
 		} {
 			g := newGate()
-			shams, _ := come(g, c.from...)
-			if got := g.Counts(); got.Unknown != c.open || closed(shams) != len(c.from)-c.open || shams[len(shams)-1].closed.Load() {
-				t.Errorf("%s: %+v, %d closed, the last: %t", c.name, got, closed(shams), shams[len(shams)-1].closed.Load())
+			fakes, _ := arrive(g, c.from...)
+			if got := g.Counts(); got.Unknown != c.open || closed(fakes) != len(c.from)-c.open || fakes[len(fakes)-1].closed.Load() {
+				t.Errorf("%s: got %+v, %d closed, newest closed = %t; want %d open, including the newest",
+					c.name, got, closed(fakes), fakes[len(fakes)-1].closed.Load(), c.open)
 			}
 		}
 	})
@@ -104,108 +108,112 @@ func TestGateBoundsAnAddress(t *testing.T) {
 func TestFullGateDropsAtRandom(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		shams, _ := come(g, many(MaxUnproven+1)...)
-		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Dropped: 1}) || closed(shams) != 1 {
-			t.Errorf("%+v, %d closed", got, closed(shams))
+		fakes, _ := arrive(g, distinctAddresses(MaxUnproven+1)...)
+		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Dropped: 1}) || closed(fakes) != 1 {
+			t.Errorf("got %+v and %d closed, want a full gate and 1 dropped", got, closed(fakes))
 		}
-		more, _ := come(g, many(1000)...)
-		if got := g.Counts().Unknown; got != MaxUnproven || closed(shams)+closed(more) != 1001 {
-			t.Errorf("%d strangers, %d closed", got, closed(shams)+closed(more))
+		more, _ := arrive(g, distinctAddresses(1000)...)
+		if got := g.Counts().Unknown; got != MaxUnproven || closed(fakes)+closed(more) != 1001 {
+			t.Errorf("got %d unknown connections and %d closed, want MaxUnproven and 1001", got, closed(fakes)+closed(more))
 		}
-		// Neither the oldest nor the newest are always the ones to go.
+		// The gate does not always drop the oldest, or always the newest.
 		if last := closed(more[900:]); last == 0 || last > 80 {
-			t.Errorf("%d of the last 100 were closed", last)
+			t.Errorf("%d of the last 100 were closed, want 1 to 80", last)
 		}
 	})
 }
 
-func TestMembersHavePlacesOfTheirOwn(t *testing.T) {
+// Connections from members' addresses have their own limit, so they do not compete with unknown addresses.
+func TestKnownAddressesHaveTheirOwnLimit(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7")
-		shams, _ := come(g, many(MaxUnproven)...)
-		known, gates := come(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
+		fakes, _ := arrive(g, distinctAddresses(MaxUnproven)...)
+		known, gates := arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
 		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Known: MaxUnproven}) {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want MaxUnproven connections of each kind", got)
 		}
-		come(g, "192.0.2.7:1")
-		if got := g.Counts(); got.Known != MaxUnproven || closed(known) != 1 || closed(shams) != 0 {
-			t.Errorf("%+v, %d and %d closed", got, closed(known), closed(shams))
+		arrive(g, "192.0.2.7:1")
+		if got := g.Counts(); got.Known != MaxUnproven || closed(known) != 1 || closed(fakes) != 0 {
+			t.Errorf("got %+v with %d known and %d unknown connections closed, want 1 and 0", got, closed(known), closed(fakes))
 		}
 		for _, c := range gates {
 			_ = c.prove(false)
 		}
 		if got := g.Counts(); got.Known != 1 || got.Proven != MaxUnproven-1 {
-			t.Errorf("%+v", got)
+			t.Errorf("after authentication: got %+v, want 1 known and MaxUnproven-1 proven", got)
 		}
 	})
 }
 
-// Where one member came from, others may: two nodes on one host, a program in client mode, all behind one address translation.
-// The attack: from an address at which a member is known somebody opens connections as fast as he can. They push out each other, and no
-// connection of another member.
+// Several members can share an address: two nodes on one host, a client-mode program, or nodes behind a NAT. A flood from
+// such an address displaces only its own connections, and none from another member's address.
 func TestFloodFromAKnownAddress(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7", "192.0.2.8")
-		defer func() { advance(UnprovenLife) }() // virtual: the timers end
-		come(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven-2)...)
-		others, _ := come(g, "192.0.2.8:1", "192.0.2.8:2")
-		come(g, slices.Repeat([]string{"192.0.2.7:1"}, 100*MaxUnproven)...)
+		defer func() { advance(UnprovenLife) }() // let the timers expire in virtual time
+		arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven-2)...)
+		others, _ := arrive(g, "192.0.2.8:1", "192.0.2.8:2")
+		arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, 100*MaxUnproven)...)
 		if n := closed(others); n > 0 || g.Counts().Known != MaxUnproven {
-			t.Errorf("%d of another's connections are closed; %+v", n, g.Counts())
+			t.Errorf("%d connections of the other member were closed with counts %+v, want 0 and MaxUnproven known",
+				n, g.Counts())
 		}
 	})
 }
 
-func TestAddressThatProvedItselfIsKnown(t *testing.T) {
+// An address counts as known once a connection from it has authenticated, until maxRecent others displace it.
+func TestAuthenticatedAddressBecomesKnown(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		_, gates := come(g, "192.0.2.7:1", "")
+		_, gates := arrive(g, "192.0.2.7:1", "")
 		for _, c := range gates {
 			if err := c.prove(false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		shams, _ := come(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
-		others, _ := come(g, slices.Repeat([]string{"192.0.2.8:1", ""}, 9)...)
-		if got := g.Counts(); got.Known != MaxUnproven || closed(shams) != 0 || got.Unknown != 2*MaxUnprovenPerAddress || closed(others) != 18-2*MaxUnprovenPerAddress {
-			t.Errorf("%+v, %d and %d closed", got, closed(shams), closed(others))
+		fakes, _ := arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
+		others, _ := arrive(g, slices.Repeat([]string{"192.0.2.8:1", ""}, 9)...)
+		if got := g.Counts(); got.Known != MaxUnproven || closed(fakes) != 0 || got.Unknown != 2*MaxUnprovenPerAddress || closed(others) != 18-2*MaxUnprovenPerAddress {
+			t.Errorf("got %+v with %d known and %d unknown connections closed, want only the unknown addresses limited",
+				got, closed(fakes), closed(others))
 		}
 		_ = gates[0].Close()
-		for i, from := range many(maxRecent) {
-			_, gates := come(g, from)
+		for i, from := range distinctAddresses(maxRecent) {
+			_, gates := arrive(g, from)
 			_ = gates[0].prove(false)
 			_ = gates[0].Close()
 			if i == maxRecent-2 {
-				come(g, "192.0.2.7:1") // still known: it costs one of its own
+				arrive(g, "192.0.2.7:1") // still known, so it displaces one of its own connections
 			}
 		}
 		before := g.Counts()
-		come(g, "192.0.2.7:1")
+		arrive(g, "192.0.2.7:1")
 		if got := g.Counts(); len(g.recent) != maxRecent || before.Known != MaxUnproven || got.Unknown != before.Unknown+1 {
-			t.Errorf("%d remembered, %+v, then %+v", len(g.recent), before, got)
+			t.Errorf("%d addresses are remembered and the counts went from %+v to %+v, want maxRecent and one more unknown",
+				len(g.recent), before, got)
 		}
 	})
 }
 
-func TestUnprovenConnectionsRunOutOfTime(t *testing.T) {
+func TestUnauthenticatedConnectionsTimeOut(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7")
-		shams, gates := come(g, "192.0.2.1:1", "192.0.2.7:1", "192.0.2.2:1")
+		fakes, gates := arrive(g, "192.0.2.1:1", "192.0.2.7:1", "192.0.2.2:1")
 		advance(UnprovenLife - time.Second)
-		if err := gates[2].prove(false); err != nil || closed(shams) != 0 {
-			t.Errorf("%v, %d closed", err, closed(shams))
+		if err := gates[2].prove(false); err != nil || closed(fakes) != 0 {
+			t.Errorf("before the timeout: prove = %v with %d closed, want nil and 0", err, closed(fakes))
 		}
 		advance(time.Second)
 		settle()
-		if got := g.Counts(); got != (GateCounts{Proven: 1, Dropped: 2}) || closed(shams) != 2 {
-			t.Errorf("%+v, %d closed", got, closed(shams))
+		if got := g.Counts(); got != (GateCounts{Proven: 1, Dropped: 2}) || closed(fakes) != 2 {
+			t.Errorf("after the timeout: got %+v and %d closed, want 1 proven and 2 dropped", got, closed(fakes))
 		}
 		if err := gates[0].prove(false); !errors.Is(err, errDropped) {
-			t.Errorf("a dropped one: %v", err)
+			t.Errorf("prove on a dropped connection = %v, want errDropped", err)
 		}
 		_, _ = gates[2].Close(), gates[2].Close()
 		if got := g.Counts(); got.Proven != 0 {
-			t.Errorf("%+v", got)
+			t.Errorf("after closing twice: got %+v, want 0 proven", got)
 		}
 	})
 }
@@ -214,75 +222,76 @@ func TestProvenConnectionsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
 		var gates []*gated
-		for _, from := range many(MaxProven) {
-			_, one := come(g, from)
+		for _, from := range distinctAddresses(MaxProven) {
+			_, one := arrive(g, from)
 			if err := one[0].prove(false); err != nil {
 				t.Fatal(err)
 			}
 			gates = append(gates, one...)
 		}
-		_, one := come(g, "192.0.2.1:1")
+		_, one := arrive(g, "192.0.2.1:1")
 		if err := one[0].prove(false); !errors.Is(err, errTooMany) || err.Error() != "the node has too many open connections" {
-			t.Errorf("one more: %v", err)
+			t.Errorf("prove beyond the limit = %v, want errTooMany", err)
 		}
 		_ = gates[5].Close()
 		if err := one[0].prove(false); err != nil {
-			t.Errorf("after one was closed: %v", err)
+			t.Errorf("prove after another connection closed = %v, want nil", err)
 		}
 	})
 }
 
-// The attack: who holds a token that has ended begins registrations from many addresses, each of which proves itself, and holds them. No
-// place of a member is taken.
-func TestJoinersTakeNoPlacesOfMembers(t *testing.T) {
+// An attacker with an expired token starts registrations from many addresses, authenticates each and holds them open.
+// Joiners have their own limit, so members can still connect.
+func TestJoinersCannotExhaustMemberConnections(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		defer func() { advance(UnprovenLife) }() // virtual: the timers end
+		defer func() { advance(UnprovenLife) }() // let the timers expire in virtual time
 		var joiners []*gated
-		for _, from := range many(MaxProven) {
-			_, one := come(g, from)
+		for _, from := range distinctAddresses(MaxProven) {
+			_, one := arrive(g, from)
 			if err := one[0].prove(true); err == nil {
 				joiners = append(joiners, one...)
 			}
 		}
-		_, one := come(g, "192.0.2.1:1", "192.0.2.2:1", "192.0.2.3:1")
+		_, one := arrive(g, "192.0.2.1:1", "192.0.2.2:1", "192.0.2.3:1")
 		if err := one[0].prove(false); err != nil || len(joiners) != MaxJoiners {
-			t.Errorf("%d joiners; a member: %v", len(joiners), err)
+			t.Errorf("got %d joiners and error %v for a member, want MaxJoiners and nil", len(joiners), err)
 		}
 		_ = one[0].Close()
 		if err := one[1].prove(true); !errors.Is(err, errTooMany) {
-			t.Errorf("another joiner: %v", err)
+			t.Errorf("joiner beyond the limit: got %v, want errTooMany", err)
 		}
 		_ = joiners[0].Close()
 		if err := one[2].prove(true); err != nil {
-			t.Errorf("after one has gone: %v", err)
+			t.Errorf("joiner after another one closed: got %v, want nil", err)
 		}
 	})
 }
 
-func TestUnprovenConnectionsHaveABudget(t *testing.T) {
+func TestUnauthenticatedConnectionsHaveByteLimit(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		shams, gates := come(g, "192.0.2.1:1", "192.0.2.2:1")
+		fakes, gates := arrive(g, "192.0.2.1:1", "192.0.2.2:1")
 		if err := gates[1].prove(false); err != nil {
 			t.Fatal(err)
 		}
 		for i, c := range gates {
 			if n, err := c.Read(make([]byte, MaxUnprovenBytes)); n != MaxUnprovenBytes || err != nil {
-				t.Errorf("%d within the budget: %d, %v", i, n, err)
+				t.Errorf("connection %d: Read within the limit = %d, %v; want MaxUnprovenBytes", i, n, err)
 			}
 		}
-		if _, err := gates[0].Read(make([]byte, 1)); !errors.Is(err, errBudget) || !shams[0].closed.Load() {
-			t.Errorf("beyond it: %v, closed %t", err, shams[0].closed.Load())
+		if _, err := gates[0].Read(make([]byte, 1)); !errors.Is(err, errBudget) || !fakes[0].closed.Load() {
+			t.Errorf("Read beyond the limit: got %v and closed = %t, want errBudget and true", err, fakes[0].closed.Load())
 		}
-		if _, err := gates[1].Read(make([]byte, 1)); err != nil || shams[1].closed.Load() {
-			t.Errorf("the proven one beyond it: %v, closed %t", err, shams[1].closed.Load())
+		if _, err := gates[1].Read(make([]byte, 1)); err != nil || fakes[1].closed.Load() {
+			t.Errorf("authenticated Read beyond the limit: got %v and closed = %t, want nil and false",
+				err, fakes[1].closed.Load())
 		}
 	})
 }
 
-// Strangers flood a server: it stays small, and a member still connects.
-func TestFloodKeepsNobodyOut(t *testing.T) {
+// Under a flood of unauthenticated connections, the server's memory stays bounded and a member can still connect.
+func TestFloodDoesNotLockOutMembers(t *testing.T) {
 	testenv.Medium(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -296,23 +305,23 @@ func TestFloodKeepsNobodyOut(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _ = c.Write([]byte{22, 3, 1, 2, 0}) // the head of a handshake that never comes
+			_, _ = c.Write([]byte{22, 3, 1, 2, 0}) // the header of a TLS handshake record whose body never follows
 			conns = append(conns, c)
 		}
 		synctest.Wait()
 		if got := nw.root.gate.Counts(); got.Unknown != MaxUnproven || got.Dropped != 5000-MaxUnproven {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want MaxUnproven unknown connections and the rest dropped", got)
 		}
 		expectStatus(t, callJoin(nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)), codes.OK, "")
 		grown := heap() - before
 		t.Logf("the heap grew by %d KiB, both ends of all connections", grown>>10)
 		if grown > 16<<20 {
-			t.Errorf("the heap grew by %d MiB", grown>>20)
+			t.Errorf("the heap grew by %d MiB, want at most 16", grown>>20)
 		}
 		advance(UnprovenLife)
 		settle()
 		if got := nw.root.gate.Counts(); got.Unknown != 0 || got.Known != 0 || got.Proven != 1 {
-			t.Errorf("after a while: %+v", got)
+			t.Errorf("after the timeout: got %+v, want only the member's connection", got)
 		}
 		for _, c := range conns {
 			_ = c.Close()
@@ -320,7 +329,7 @@ func TestFloodKeepsNobodyOut(t *testing.T) {
 	})
 }
 
-// Half-open connections hold their places for ten seconds at most, whoever they pretend to be.
+// Non-members that complete the TLS handshake and then stay silent are closed after UnprovenLife.
 func TestHalfOpenConnectionsEnd(t *testing.T) {
 	testenv.Medium(t)
 	testutil.Bubble(t, func(t *testing.T) {
@@ -336,19 +345,19 @@ func TestHalfOpenConnectionsEnd(t *testing.T) {
 			_ = plainClient(insecureTLSConfig(n.Leaf().Certificate))(&tlsEnd{raw})
 		}
 		if got := nw.root.gate.Counts(); got.Unknown > MaxUnproven || got.Proven != 0 {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want at most MaxUnproven unknown connections and none proven", got)
 		}
 		expectStatus(t, callJoin(nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)), codes.OK, "")
 		advance(UnprovenLife)
 		settle()
 		if got, open := nw.root.gate.Counts(), nw.root.registry.Counts(); got.Unknown != 0 || open.Inbound != 1 {
-			t.Errorf("%+v, %+v", got, open)
+			t.Errorf("after the timeout: got gate %+v and registry %+v, want only the member's connection", got, open)
 		}
 	})
 }
 
-// Strangers that call at once, many times over one connection, run into the budget.
-func TestStrangersBudgetHoldsOnTheWire(t *testing.T) {
+// An unauthenticated client that keeps sending over one connection is cut off at the byte limit.
+func TestByteLimitCutsOffUnauthenticatedStream(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
@@ -363,7 +372,7 @@ func TestStrangersBudgetHoldsOnTheWire(t *testing.T) {
 			}
 		}
 		if sent < 1 || sent > 3 {
-			t.Errorf("%d messages of 10 KiB passed", sent)
+			t.Errorf("%d messages of 10 KiB were accepted, want 1 to 3", sent)
 		}
 	})
 }
@@ -375,7 +384,7 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-func TestGateStandsBeforeSeveralListeners(t *testing.T) {
+func TestGateIsSharedByListeners(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := memnet.New(nil)
 		g := newGate()
@@ -393,7 +402,7 @@ func TestGateStandsBeforeSeveralListeners(t *testing.T) {
 			}
 		}
 		if got := g.Counts().Unknown; got != 2 {
-			t.Errorf("%d strangers", got)
+			t.Errorf("got %d unknown connections, want 2", got)
 		}
 	})
 }
@@ -402,10 +411,10 @@ func TestRelayAdmitsMoreHandshakesOfMembers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := NewGate(GateConfig{Known: func(a netip.Addr) bool { return a.String() == "192.0.2.7" }})
 		g.relays.Store(true)
-		come(g, many(2*MaxUnproven)...)
-		come(g, slices.Repeat([]string{"192.0.2.7:1"}, maxRelayKnown+1)...)
+		arrive(g, distinctAddresses(2*MaxUnproven)...)
+		arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, maxRelayKnown+1)...)
 		if got := g.Counts(); got.Known != maxRelayKnown || got.Unknown != MaxUnproven {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v, want maxRelayKnown known and MaxUnproven unknown connections", got)
 		}
 	})
 }

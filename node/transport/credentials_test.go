@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// plainCertificate is a self-signed certificate as others make them.
+// plainCertificate returns an ordinary self-signed ECDSA certificate without g2g's extensions.
 func plainCertificate(t *testing.T) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -32,14 +32,14 @@ func plainCertificate(t *testing.T) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// defaced is the leaf with its last byte, which is of the certificate's own signature, changed.
-func defaced(leaf *pki.Leaf) tls.Certificate {
+// withBrokenSignature returns the certificate with a bit of its self-signature flipped.
+func withBrokenSignature(leaf *pki.Leaf) tls.Certificate {
 	der := slices.Clone(leaf.Certificate.Certificate[0])
 	der[len(der)-1] ^= 1
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: leaf.Certificate.PrivateKey}
 }
 
-// faulty are the configurations that either end must refuse, made for a member, each with the reason.
+// faulty returns TLS configurations for n that both ends must refuse, keyed by the expected error.
 func faulty(t *testing.T, n *testNode) map[string]*tls.Config {
 	t.Helper()
 	shown := n.Leaf().Certificate
@@ -55,13 +55,13 @@ func faulty(t *testing.T, n *testNode) map[string]*tls.Config {
 		"peer presented 2 certificates, expected exactly one":     insecureTLSConfig(two),
 		"invalid certificate: expired at ":                        insecureTLSConfig(expired),
 		"unsupported key type *ecdsa.PublicKey, expected Ed25519": insecureTLSConfig(plainCertificate(t)),
-		"the certificate is not signed by its own key":            insecureTLSConfig(defaced(n.Leaf())),
+		"the certificate is not signed by its own key":            insecureTLSConfig(withBrokenSignature(n.Leaf())),
 		"version": old,
 		`negotiated application protocol "", expected "h2"`: silent,
 	}
 }
 
-// refuses runs a handshake and gives both ends' errors.
+// runHandshake runs both ends of a handshake over a new connection and returns their errors.
 func (nw *testNetwork) runHandshake(server, client func(conn *tlsEnd) error) (serverErr, clientErr error) {
 	c, s := nw.connPair()
 	done := make(chan error, 1)
@@ -73,7 +73,7 @@ func (nw *testNetwork) runHandshake(server, client func(conn *tlsEnd) error) (se
 	return <-done, clientErr
 }
 
-func TestServerRefusesWhatNoMemberShows(t *testing.T) {
+func TestServerRefusesInvalidHandshakes(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -91,12 +91,12 @@ func TestServerRefusesWhatNoMemberShows(t *testing.T) {
 			}
 		}
 		if counts := nw.root.registry.Counts(); counts.Inbound != 0 || counts.Peers != 0 {
-			t.Errorf("refused connections stay: %+v", counts)
+			t.Errorf("got %+v after the refused handshakes, want no connections", counts)
 		}
 	})
 }
 
-func TestClientRefusesWhatNoMemberShows(t *testing.T) {
+func TestClientRefusesInvalidHandshakes(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -114,11 +114,12 @@ func TestClientRefusesWhatNoMemberShows(t *testing.T) {
 	})
 }
 
-func TestClientRefusesAnybodyElse(t *testing.T) {
+// The client accepts only the expected server-mode member, and shows its own certificate to nobody else.
+func TestClientAcceptsOnlyExpectedMember(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		member, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
-		client, stranger := nw.newMember("10.0.0.4", pki.Client), nw.newNonMember("10.0.0.5")
+		client, nonMember := nw.newMember("10.0.0.4", pki.Client), nw.newNonMember("10.0.0.5")
 		foreign := nw.foreignNetwork().newMember("10.0.0.6", pki.Server)
 		revoked := nw.newMember("10.0.0.7", pki.Server)
 		nw.root.revokeCertificates(revoked.ID(), 2)
@@ -130,7 +131,7 @@ func TestClientRefusesAnybodyElse(t *testing.T) {
 			{member.ID(), member, ""},
 			{member.ID(), other, "expected node " + member.ID().String() + ", found " + other.ID().String()},
 			{client.ID(), client, "node " + client.ID().String() + ": the peer is in client mode, but only server-mode members accept connections"},
-			{stranger.ID(), stranger, "node " + stranger.ID().String() + ": not a member of this network: its leaf is for another network"},
+			{nonMember.ID(), nonMember, "node " + nonMember.ID().String() + ": not a member of this network: its leaf is for another network"},
 			{foreign.ID(), foreign, "node " + foreign.ID().String() + ": not a member of this network: its leaf is for another network"},
 			{revoked.ID(), revoked, "node " + revoked.ID().String() + ": not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
 		} {
@@ -145,14 +146,14 @@ func TestClientRefusesAnybodyElse(t *testing.T) {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
 			if shown != (c.want == "") {
-				t.Errorf("the leaf was shown: %t, after %v", shown, err)
+				t.Errorf("the client sent its certificate = %t with error %v, want it sent only on success", shown, err)
 			}
 		}
 	})
 }
 
-// A Trust that is published while a handshake runs counts.
-func TestClientJudgesOnceMoreAfterTheHandshake(t *testing.T) {
+// A revocation that is published during a handshake still makes it fail.
+func TestClientVerifiesAgainAfterHandshake(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -172,7 +173,7 @@ func TestClientJudgesOnceMoreAfterTheHandshake(t *testing.T) {
 		}
 		err := creds.runHandshake(context.Background(), tls.Client(open.raw, verify), open)
 		if err == nil || !strings.Contains(err.Error(), "leaf epoch 1 is revoked") {
-			t.Errorf("error %v", err)
+			t.Errorf("got error %v, want a revoked epoch", err)
 		}
 	})
 }
@@ -196,15 +197,16 @@ func TestSessionsAreNotResumed(t *testing.T) {
 				return nil
 			})
 			if serverErr != nil || clientErr != nil || cache.tickets != 0 {
-				t.Errorf("door %d gave %d tickets, %v, %v", d, cache.tickets, serverErr, clientErr)
+				t.Errorf("port %d issued %d session tickets (server error %v, client error %v), want 0",
+					d, cache.tickets, serverErr, clientErr)
 			}
 		}
 		if tlsConfig().ClientSessionCache != nil {
-			t.Error("a client keeps sessions")
+			t.Error("the client configuration has a session cache")
 		}
 		err := checkState(tls.ConnectionState{DidResume: true, Version: tls.VersionTLS13, NegotiatedProtocol: "h2"})
 		if err == nil || err.Error() != "TLS session resumption is not allowed" {
-			t.Errorf("a resumed session: %v", err)
+			t.Errorf("checkState of a resumed session = %v, want a refusal", err)
 		}
 	})
 }
@@ -214,21 +216,21 @@ type ticketCounter struct{ tickets int }
 func (*ticketCounter) Get(string) (*tls.ClientSessionState, bool) { return nil, false }
 func (c *ticketCounter) Put(_ string, s *tls.ClientSessionState)  { c.tickets++ }
 
-func TestNoLeafNoHandshake(t *testing.T) {
+func TestHandshakeFailsWithoutCertificate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		nw.root.certificate.Store(nil)
 		if err, _ := nw.runHandshake(nw.root.server(portGossip), plainClient(insecureTLSConfig(n.Leaf().Certificate))); err == nil || err.Error() != "this node has no certificate" {
-			t.Errorf("server: %v", err)
+			t.Errorf("server handshake: got %v, want a missing certificate error", err)
 		}
 		if _, err := nw.runHandshake(plainServer(insecureTLSConfig(n.Leaf().Certificate)), nw.root.client(n.ID())); err == nil || err.Error() != "this node has no certificate" {
-			t.Errorf("client: %v", err)
+			t.Errorf("client handshake: got %v, want a missing certificate error", err)
 		}
 	})
 }
 
-func TestRegistrationDoorAsksForNoCertificate(t *testing.T) {
+func TestRegistrationPortRequestsNoCertificate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -240,7 +242,8 @@ func TestRegistrationDoorAsksForNoCertificate(t *testing.T) {
 		}
 		serverErr, clientErr := nw.runHandshake(nw.root.server(portRegistration), plainClient(config))
 		if serverErr != nil || clientErr != nil || asked {
-			t.Errorf("asked %t, %v, %v", asked, serverErr, clientErr)
+			t.Errorf("got certificate requested = %t, server error %v, client error %v; want false and no errors",
+				asked, serverErr, clientErr)
 		}
 	})
 }

@@ -10,10 +10,10 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// echo is a program's service: what is sent comes back, as often as it was asked for.
+// echo is an application service that returns each message that it receives.
 type echo struct {
-	before func(context.Context) error // is done first; nil for nothing
-	times  int                         // of one answer, for one on a stream; 0 for 1
+	before func(context.Context) error // if set, runs before each unary response
+	times  int                         // responses per stream message; 0 means 1
 }
 
 type echoServer interface {
@@ -46,6 +46,7 @@ func (e *echo) stream(s grpc.ServerStream) error {
 
 const echoUnary, echoStream = "/test.Echo/Unary", "/test.Echo/Stream"
 
+// echoDesc describes the echo service under the given name, as generated code would.
 func echoDesc(name string) *grpc.ServiceDesc {
 	return &grpc.ServiceDesc{
 		ServiceName: name, HandlerType: (*echoServer)(nil),
@@ -64,8 +65,8 @@ func echoDesc(name string) *grpc.ServiceDesc {
 	}
 }
 
-// serves starts a Gossip server with the node's own service and an echo.
-func (n *testNode) serves(e *echo, change ...func(*ServerConfig)) *testNode {
+// serveEcho starts a Gossip server that also offers the echo service.
+func (n *testNode) serveEcho(e *echo, change ...func(*ServerConfig)) *testNode {
 	n.nw.t.Helper()
 	services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), e) }})
 	if err != nil {
@@ -81,25 +82,25 @@ func (n *testNode) serves(e *echo, change ...func(*ServerConfig)) *testNode {
 	return n
 }
 
-// channel is a program's way from one node to another.
+// channel returns the channel for application calls from n to other.
 func (n *testNode) channel(other *testNode) *Channel {
 	return n.pool.Channel(other.ID(), []string{other.address}, func(context.Context) []string { return nil })
 }
 
-// shout makes one unary call with so many bytes.
-func shout(conn grpc.ClientConnInterface, size int) error {
+// callEcho makes one unary call with size bytes and checks the size of the response.
+func callEcho(conn grpc.ClientConnInterface, size int) error {
 	in, out := &wrapperspb.BytesValue{Value: make([]byte, size)}, new(wrapperspb.BytesValue)
 	if err := conn.Invoke(context.Background(), echoUnary, in, out); err != nil {
 		return err
 	}
 	if len(out.GetValue()) != size {
-		return errors.New("another answer came")
+		return errors.New("the response has a different size")
 	}
 	return nil
 }
 
-// talk begins a stream and sends one message.
-func talk(ctx context.Context, conn grpc.ClientConnInterface, size int) (grpc.ClientStream, error) {
+// openEchoStream opens a stream and sends one message of size bytes.
+func openEchoStream(ctx context.Context, conn grpc.ClientConnInterface, size int) (grpc.ClientStream, error) {
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, echoStream)
 	if err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// tlsEnd is one end of a raw connection, of which a handshake is made.
+// tlsEnd is one end of a raw connection on which a test runs a TLS handshake.
 type tlsEnd struct{ net.Conn }
 
 func plainServer(config *tls.Config) func(*tlsEnd) error {
@@ -25,7 +25,7 @@ func (end *tlsEnd) handshake(conn *tls.Conn) error {
 	return conn.Handshake()
 }
 
-// server makes the handshake of one of the node's doors.
+// server returns the node's server handshake for the given port.
 func (n *testNode) server(d portKind) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
 		_, _, err := serverCredentials{source: n, registry: n.registry, port: d}.ServerHandshake(end.Conn)
@@ -37,7 +37,7 @@ func (n *testNode) credentialsTo(expected pki.ID) peerCredentials {
 	return peerCredentials{source: n, registry: n.registry, expected: expected}
 }
 
-// client makes the handshake of the node's connection to another.
+// client returns the node's client handshake with the expected peer.
 func (n *testNode) client(expected pki.ID) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
 		_, _, err := n.credentialsTo(expected).ClientHandshake(context.Background(), "", end.Conn)
@@ -45,7 +45,7 @@ func (n *testNode) client(expected pki.ID) func(*tlsEnd) error {
 	}
 }
 
-// joiner makes the handshake of a registration.
+// joiner returns the client handshake of a registration.
 func joiner(network pki.Pin) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
 		_, _, err := registrationHandshake(context.Background(), end.Conn, tlsConfig(), network)

@@ -19,8 +19,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// alone is the echo service by a description that ignores the interceptor, and that says of its stream that it is none.
-func alone(name string) *grpc.ServiceDesc {
+// descWithoutInterceptor describes the echo service with handlers that ignore the interceptor, and with a stream that is
+// declared as streaming in neither direction.
+func descWithoutInterceptor(name string) *grpc.ServiceDesc {
 	desc := echoDesc(name)
 	desc.Methods[0].Handler = func(impl any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		in := new(wrapperspb.BytesValue)
@@ -44,7 +45,7 @@ func alone(name string) *grpc.ServiceDesc {
 	return desc
 }
 
-// wrapped is a registrar that puts something of its own in the place of the interceptor.
+// wrapped is a registrar that replaces the interceptor with its own.
 type wrapped struct{ grpc.ServiceRegistrar }
 
 func (w wrapped) RegisterService(desc *grpc.ServiceDesc, impl any) {
@@ -58,11 +59,11 @@ func (w wrapped) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	w.ServiceRegistrar.RegisterService(desc, impl)
 }
 
-// A way turns a function that registers services into a program's options.
-type way func(register func(grpc.ServiceRegistrar)) Program
+// A registerFunc turns a function that registers services into a Program.
+type registerFunc func(register func(grpc.ServiceRegistrar)) Program
 
 // eachWay runs a test with Program.Register and with Program.Server.
-func eachWay(t *testing.T, name string, test func(*testing.T, way)) {
+func eachWay(t *testing.T, name string, test func(*testing.T, registerFunc)) {
 	t.Run(name+" with a registrar", func(t *testing.T) {
 		test(t, func(register func(grpc.ServiceRegistrar)) Program { return Program{Register: register} })
 	})
@@ -73,15 +74,15 @@ func eachWay(t *testing.T, name string, test func(*testing.T, way)) {
 	})
 }
 
-// Whatever a program's description does with the interceptor that it is given, no method of it begins for a stranger, and none is without
-// its caller for a member.
-func TestDescriptorsLetNoStrangerIn(t *testing.T) {
+// Whatever a service descriptor does with its interceptor, no handler runs for a non-member, and every handler knows its
+// caller.
+func TestDescriptorsCannotBypassAuthorization(t *testing.T) {
 	for name, register := range map[string]func(grpc.ServiceRegistrar, any){
 		"as generated":        func(r grpc.ServiceRegistrar, e any) { r.RegisterService(echoDesc("test.Echo"), e) },
-		"no interceptor":      func(r grpc.ServiceRegistrar, e any) { r.RegisterService(alone("test.Echo"), e) },
+		"no interceptor":      func(r grpc.ServiceRegistrar, e any) { r.RegisterService(descWithoutInterceptor("test.Echo"), e) },
 		"a wrapped registrar": func(r grpc.ServiceRegistrar, e any) { wrapped{r}.RegisterService(echoDesc("test.Echo"), e) },
 	} {
-		eachWay(t, name, func(t *testing.T, program way) {
+		eachWay(t, name, func(t *testing.T, program registerFunc) {
 			testutil.Bubble(t, func(t *testing.T) {
 				nw := newNetwork(t)
 				var callers []pki.ID
@@ -95,24 +96,24 @@ func TestDescriptorsLetNoStrangerIn(t *testing.T) {
 					t.Fatal(err)
 				}
 				nw.root.serveGossip(stubGossipServer{}, func(c *ServerConfig) { c.Services = services })
-				stranger, member := nw.newNonMember("10.0.2.1"), nw.newMember("10.0.0.2", pki.Client)
+				nonMember, member := nw.newNonMember("10.0.2.1"), nw.newMember("10.0.0.2", pki.Client)
 				for _, method := range []string{echoUnary, echoStream} {
-					expectStatus(t, callMethod(stranger.dialUnverified(nw.root), method), codes.PermissionDenied,
+					expectStatus(t, callMethod(nonMember.dialUnverified(nw.root), method), codes.PermissionDenied,
 						"refused "+method+": not a member of this network: its leaf is for another network")
 					expectStatus(t, callMethod(member.dialUnverified(nw.root), method), codes.OK, "")
 				}
 				if len(callers) == 0 || slices.ContainsFunc(callers, func(id pki.ID) bool { return id != member.ID() }) {
-					t.Errorf("called by %v", callers)
+					t.Errorf("handlers were called by %v, want only the member", callers)
 				}
 			})
 		})
 	}
 }
 
-// A program's interceptors run once the caller was judged, in order, and before its own services only.
-func TestInterceptorsOfPrograms(t *testing.T) { eachWay(t, "echo", testInterceptors) }
+// An application's interceptors run after authorization, in order, and only for the application's own services.
+func TestApplicationInterceptors(t *testing.T) { eachWay(t, "echo", testInterceptors) }
 
-func testInterceptors(t *testing.T, program way) {
+func testInterceptors(t *testing.T, program registerFunc) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		var seen []string
@@ -134,7 +135,7 @@ func testInterceptors(t *testing.T, program way) {
 				return handle(impl, s)
 			})
 		}
-		nw.root.serves(&echo{}, func(c *ServerConfig) {
+		nw.root.serveEcho(&echo{}, func(c *ServerConfig) {
 			p := program(c.Services.Register)
 			p.Unary, p.Streams = unary, streams
 			var err error
@@ -153,41 +154,49 @@ func testInterceptors(t *testing.T, program way) {
 		}
 	})
 	if _, err := CollectServices(Program{Unary: []grpc.UnaryServerInterceptor{nil}}); err == nil {
-		t.Error("an interceptor that is nil was taken")
+		t.Error("a nil unary interceptor was accepted")
 	}
 	if _, err := CollectServices(Program{Streams: []grpc.StreamServerInterceptor{nil}}); err == nil {
-		t.Error("an interceptor of streams that is nil was taken")
+		t.Error("a nil stream interceptor was accepted")
 	}
 }
 
-// brittle is a message that panics when it is looked at for the nth time.
-type brittle struct {
+// panickingMessage is a message whose ProtoReflect panics after a given number of calls.
+type panickingMessage struct {
 	*wrapperspb.BytesValue
-	looks *int
+	callsLeft *int
 }
 
-func (b brittle) ProtoReflect() protoreflect.Message {
-	if *b.looks--; *b.looks < 0 {
+func (b panickingMessage) ProtoReflect() protoreflect.Message {
+	if *b.callsLeft--; *b.callsLeft < 0 {
 		panic("a brittle message")
 	}
 	return b.BytesValue.ProtoReflect()
 }
 
+// noText is an error whose Error method panics on a nil pointer.
 type noText struct{ text string }
 
 func (e *noText) Error() string { return e.text }
 
-// What a program's method does wrong costs the call: also where gRPC would meet it only after the method has returned.
-func TestPanicsOfProgramsEndTheCallOnly(t *testing.T) { eachWay(t, "panics", testPanics) }
+// A panic in an application's handler fails only that call. This includes a panic in the returned error or response, which
+// gRPC would hit after the handler has returned.
+func TestApplicationPanicsFailOnlyTheCall(t *testing.T) { eachWay(t, "panics", testPanics) }
 
-func testPanics(t *testing.T, program way) {
+func testPanics(t *testing.T, program registerFunc) {
 	var none *noText
-	looks := 0
+	callsLeft := 0
 	bad := map[string]func() (any, error){
-		"panic":          func() (any, error) { panic("no such luck") },
-		"nil in error":   func() (any, error) { return nil, none },
-		"answer counts":  func() (any, error) { looks = 0; return brittle{new(wrapperspb.BytesValue), &looks}, nil },
-		"answer encodes": func() (any, error) { looks = 1; return brittle{new(wrapperspb.BytesValue), &looks}, nil },
+		"panic":        func() (any, error) { panic("no such luck") },
+		"nil in error": func() (any, error) { return nil, none },
+		"answer counts": func() (any, error) {
+			callsLeft = 0
+			return panickingMessage{new(wrapperspb.BytesValue), &callsLeft}, nil
+		},
+		"answer encodes": func() (any, error) {
+			callsLeft = 1
+			return panickingMessage{new(wrapperspb.BytesValue), &callsLeft}, nil
+		},
 	}
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -216,7 +225,7 @@ func testPanics(t *testing.T, program way) {
 				method := fmt.Sprintf("/test.Bad/%s%s", strings.ReplaceAll(name, " ", ""), kind)
 				expectStatus(t, callMethod(conn, method), codes.Internal, method+": internal error")
 				if !strings.Contains(log.String(), "in="+method) {
-					t.Errorf("%s: the log has nothing of it", method)
+					t.Errorf("the log does not mention the panic in %s", method)
 				}
 			}
 		}

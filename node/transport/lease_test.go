@@ -11,14 +11,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A place that is lent counts against the bound, stays while it is lent, and is seen and told like any other connection.
-func TestLentPlaces(t *testing.T) {
+// A lease counts toward the pool's limit and survives sweeps. It appears in Clients and is notified by Redial like any other
+// connection.
+func TestLeasedPoolSlots(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		told := 0
+		notified := 0
 		lend := func(i int) (*Loan, error) {
-			return n.pool.Lend(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}, func() { told++ })
+			return n.pool.Lend(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}, func() { notified++ })
 		}
 		var leases []*Loan
 		for i := range MaxPool {
@@ -30,37 +31,37 @@ func TestLentPlaces(t *testing.T) {
 		}
 		advance(2 * minIdleToEvict)
 		if _, err := lend(MaxPool); !errors.Is(err, ErrPoolFull) {
-			t.Errorf("a full pool lends: %v", err)
+			t.Errorf("Lend on a full pool: got %v, want ErrPoolFull", err)
 		}
 		n.pool.Sweep(time.Second, func(pki.ID) bool { return false })
 		if n.pool.Len() != MaxPool || n.pool.Lent() != MaxPool {
-			t.Errorf("%d peers, %d places lent after a sweep", n.pool.Len(), n.pool.Lent())
+			t.Errorf("after a sweep: got %d peers and %d leases, want MaxPool of each", n.pool.Len(), n.pool.Lent())
 		}
 		first := leases[0]
 		first.Note(connectivity.Ready)
 		first.Begin()
 		first.Begin()
-		first.End(nil, false) // it found another connection
+		first.End(nil, false) // the call used another connection
 		first.Begin()
 		first.End(errors.New("refused"), true)
 		c := n.pool.Clients()[0]
 		if c.State != connectivity.Ready || c.Running != 1 || c.Calls != 2 || c.Failures != 1 || c.LastError != "refused" {
-			t.Errorf("%+v", c)
+			t.Errorf("got %+v, want a ready client with 2 calls, 1 running and 1 refused", c)
 		}
 		n.pool.Redial(pki.ID{1})
-		if told != 1 {
-			t.Errorf("%d were told to connect anew", told)
+		if notified != 1 {
+			t.Errorf("Redial notified %d leases, want 1", notified)
 		}
 		for _, l := range leases {
 			l.Return()
 		}
 		first.End(nil, true)
 		if n.pool.Len() != 0 {
-			t.Errorf("%d peers are left", n.pool.Len())
+			t.Errorf("%d peers are left after all leases were returned, want 0", n.pool.Len())
 		}
 		n.pool.Close()
 		if _, err := lend(0); !errors.Is(err, ErrPoolClosed) {
-			t.Errorf("a closed pool lends: %v", err)
+			t.Errorf("Lend on a closed pool: got %v, want ErrPoolClosed", err)
 		}
 	})
 }
@@ -68,6 +69,6 @@ func TestLentPlaces(t *testing.T) {
 func TestCountingACallAllocatesNothing(t *testing.T) {
 	l := &Loan{peer: newPooled(nil)}
 	if n := testing.AllocsPerRun(100, func() { l.Begin(); l.End(nil, true) }); n != 0 {
-		t.Errorf("%v allocations a call", n)
+		t.Errorf("got %v allocations per call, want 0", n)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-func TestCallsAtOnceAreBounded(t *testing.T) {
+func TestConcurrentCallsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -35,7 +35,7 @@ func TestCallsAtOnceAreBounded(t *testing.T) {
 		}
 		settle()
 		if got := running.Load(); got != MaxStreams {
-			t.Errorf("%d run at once", got)
+			t.Errorf("%d calls run concurrently, want %d", got, MaxStreams)
 		}
 	})
 }
@@ -46,22 +46,22 @@ func TestHeadersAreBounded(t *testing.T) {
 		n := nw.newMember("10.0.0.2", pki.Server)
 		nw.root.serveGossip(stubGossipServer{})
 		client := gossippb.NewGossipClient(n.dialUnverified(nw.root))
-		expectStatus(t, callJoin(client), codes.OK, "") // the server has told its bound
+		expectStatus(t, callJoin(client), codes.OK, "") // the first call delivers the server's header limit
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "x", strings.Repeat("x", maxHeaders))
 		if _, err := client.Join(ctx, &gossippb.JoinRequest{}); status.Code(err) != codes.Internal || !strings.Contains(err.Error(), "8192 bytes") {
-			t.Errorf("large headers: %v", err)
+			t.Errorf("call with oversized headers: got %v, want Internal with the limit of 8192 bytes", err)
 		}
 	})
 }
 
-// deaf reads nothing more from a moment on, as a host that lost its power.
-type deaf struct {
+// stalledConn blocks in Read once off is set, like a host that lost power.
+type stalledConn struct {
 	net.Conn
 	off    *atomic.Bool
 	closed chan struct{}
 }
 
-func (d deaf) Read(b []byte) (int, error) {
+func (d stalledConn) Read(b []byte) (int, error) {
 	n, err := d.Conn.Read(b)
 	if d.off.Load() {
 		<-d.closed
@@ -78,26 +78,26 @@ func TestSilentConnectionsAreClosed(t *testing.T) {
 		closed := make(chan struct{})
 		n.pool.config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			c, err := n.host.Dial(ctx, address)
-			return deaf{c, &off, closed}, err
+			return stalledConn{c, &off, closed}, err
 		}
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		advance(time.Hour)
 		synctest.Wait()
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
-			t.Errorf("%d are open after an idle hour", got)
+			t.Errorf("%d connections are open after an idle hour, want 1", got)
 		}
 		off.Store(true)
 		advance(keepaliveTime + keepaliveTimeout + 5*time.Second)
 		synctest.Wait()
 		if got := nw.root.registry.Counts().Inbound; got != 0 {
-			t.Errorf("%d are open", got)
+			t.Errorf("%d connections are open after the keepalive timeout, want 0", got)
 		}
 		close(closed)
 	})
 }
 
-// What is left of a registration is closed, whether its caller went idle or holds its stream open.
-func TestLeftRegistrationsAreClosed(t *testing.T) {
+// An abandoned registration is closed, whether its caller goes idle or holds the stream open.
+func TestAbandonedRegistrationsAreClosed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
@@ -111,18 +111,18 @@ func TestLeftRegistrationsAreClosed(t *testing.T) {
 		advance(registrationIdle + 5*time.Second)
 		synctest.Wait()
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
-			t.Errorf("%d are open after %s", got, registrationIdle)
+			t.Errorf("%d connections are open after %s, want 1", got, registrationIdle)
 		}
 		advance(2*registrationAge + registrationAgeGrace)
 		synctest.Wait()
 		if got := nw.root.registry.Counts().Inbound; got != 0 {
-			t.Errorf("%d are open after %s", got, registrationAge+registrationAgeGrace)
+			t.Errorf("%d connections are open after %s, want 0", got, registrationAge+registrationAgeGrace)
 		}
 	})
 }
 
-// The label and the length stand in docs/internals/protocol.md: another implementation must find the same.
-func TestExporterIsTheDocumented(t *testing.T) {
+// The exporter's label and length are specified in docs/internals/protocol.md, and other implementations depend on them.
+func TestExporterMatchesSpecification(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		raw, accepted := nw.connPair()
@@ -144,7 +144,7 @@ func TestExporterIsTheDocumented(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := export(<-shown); err != nil || string(got[:]) != string(want) {
-			t.Errorf("%x, %v, want %x", got, err, want)
+			t.Errorf("export = %x, %v; want %x", got, err, want)
 		}
 	})
 }

@@ -15,20 +15,20 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A tape is a connection that records what is written to it.
-type tape struct {
+// A recordingConn records what is written to it.
+type recordingConn struct {
 	net.Conn
 	written *bytes.Buffer
 }
 
-func (t tape) Write(b []byte) (int, error) { return t.written.Write(b) }
+func (t recordingConn) Write(b []byte) (int, error) { return t.written.Write(b) }
 
 func appendFrame(b []byte, kind, flags byte, payload []byte) []byte {
 	b = append(b, binary.BigEndian.AppendUint32(nil, uint32(len(payload)))[1:]...)
 	return append(append(b, kind, flags, 0, 0, 0, 1), payload...)
 }
 
-// However gRPC splits its writes, a receipt goes only between frames, and not into a header block.
+// However gRPC splits its writes, a receipt is inserted only between frames, and never inside a header block.
 func TestReceiptsKeepFramesIntact(t *testing.T) {
 	for seed := range uint64(50) {
 		random, client := rand.New(rand.NewPCG(seed, 0)), seed%2 == 0
@@ -51,7 +51,7 @@ func TestReceiptsKeepFramesIntact(t *testing.T) {
 			gaps[len(stream)] = true
 		}
 		var out bytes.Buffer
-		conn := pace(tape{written: &out}, client, true, nil)
+		conn := pace(recordingConn{written: &out}, client, true, nil)
 		for at := 0; at < len(stream); {
 			n, _ := conn.Write(stream[at:min(len(stream), at+1+random.IntN(30))])
 			at += n
@@ -68,7 +68,7 @@ func TestReceiptsKeepFramesIntact(t *testing.T) {
 		}
 		for at := 0; len(parts) > 1; parts = parts[1:] {
 			if at += len(parts[0]); !gaps[at] {
-				t.Fatalf("seed %d: a receipt is at offset %d", seed, at)
+				t.Fatalf("seed %d: the receipt at offset %d is inside a frame or header block", seed, at)
 			}
 		}
 	}
@@ -150,8 +150,8 @@ func (p *pacedPath) read(end int) {
 	})
 }
 
-// pour writes as gRPC does, in blocks that do not end with a frame.
-func (p *pacedPath) pour(end int) {
+// flood writes from one end until the test stops. Like gRPC, it writes blocks that do not end at frame boundaries.
+func (p *pacedPath) flood(end int) {
 	frames := bytes.Repeat(appendFrame(nil, 0, 0, make([]byte, 16<<10)), 64)
 	p.running.Go(func() {
 		for buffer := make([]byte, programBuffer); !p.stopped.Load(); {
@@ -180,11 +180,11 @@ func TestPacingFillsThePathButNotItsBuffer(t *testing.T) {
 			<-time.After(time.Second)
 			senders, warmUp, period := []int{1}, 15*c.rtt, 500*time.Millisecond+5*c.rtt
 			if c.both {
-				p.pour(0)
+				p.flood(0)
 				senders, warmUp, period = []int{0, 1}, 5*time.Second, 10*time.Second
 				<-time.After(3 * time.Second)
 			}
-			p.pour(1)
+			p.flood(1)
 			<-time.After(warmUp)
 			before, worst := [2]int64{p.received[0].Load(), p.received[1].Load()}, time.Duration(0)
 			for range 50 {
@@ -211,10 +211,10 @@ func TestPacingBesideOtherTraffic(t *testing.T) {
 		p.read(0)
 		p.read(1)
 		<-time.After(time.Second)
-		p.pour(1)
+		p.flood(1)
 		<-time.After(period)
 		if window := p.received[1].Load() / int64(period/rtt); window < 2*minSendWindow {
-			t.Errorf("the average window is %d bytes", window)
+			t.Errorf("the average window is %d bytes, want at least %d", window, 2*minSendWindow)
 		}
 	})
 }
@@ -225,10 +225,10 @@ func TestPacedWriterDoesNotWaitForAStoppedReader(t *testing.T) {
 		p := newPacedPath(t, time.Millisecond, [2]float64{1e6, 1e6})
 		p.ends[1].window.deliver(time.Now(), receipt{})
 		p.read(0)
-		p.pour(1)
+		p.flood(1)
 		<-time.After(time.Second)
 		if got := p.received[1].Load(); got < 4*minSendWindow {
-			t.Errorf("only %d bytes arrived", got)
+			t.Errorf("%d bytes arrived, want at least %d", got, 4*minSendWindow)
 		}
 	})
 }
@@ -243,6 +243,6 @@ func TestSendWindowIgnoresImpossibleReceipts(t *testing.T) {
 	w.deliver(now, receipt{offset: w.sent + 1})
 	w.deliver(now, receipt{offset: 1<<32 - 5})
 	if !w.full(now) || w.inTransit() != 2*minSendWindow-10 {
-		t.Errorf("the window is %+v", w)
+		t.Errorf("got window %+v, want it full, with only the first 10 bytes acknowledged", w)
 	}
 }

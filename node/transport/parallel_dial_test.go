@@ -11,8 +11,9 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-// Silent addresses cost dialStagger each, those that refuse nothing; and what a slower one brings after the first is dropped.
-func TestFirst(t *testing.T) {
+// First moves to the next address after dialStagger, or at once after a refusal. A connection that completes after the
+// winner is discarded.
+func TestFirstStaggersDials(t *testing.T) {
 	refused := errors.New("refused")
 	for _, c := range []struct {
 		addresses []string
@@ -39,22 +40,22 @@ func TestFirst(t *testing.T) {
 				case "silent":
 					<-ctx.Done()
 					return "", ctx.Err()
-				case "slow": // and does not look at its context
+				case "slow": // ignores its context
 					advance(time.Second)
 				}
 				advance(10 * time.Millisecond)
 				return address, nil
 			}, func(made string) { dropped = append(dropped, made) })
 			if took := time.Since(began); made != c.made || took != c.took || made != "" && err != nil {
-				t.Errorf("%v: %q after %s, %v", c.addresses, made, took, err)
+				t.Errorf("First(%v) = %q after %s, %v; want %q after %s", c.addresses, made, took, err, c.made, c.took)
 			}
 			if c.made == "" && len(c.addresses) > 0 && err == nil {
-				t.Errorf("%v: no error", c.addresses)
+				t.Errorf("First(%v) returned no error although every dial failed", c.addresses)
 			}
 			advance(2 * time.Second)
 			synctest.Wait()
 			if !slices.Equal(dropped, c.dropped) {
-				t.Errorf("%v: dropped %v", c.addresses, dropped)
+				t.Errorf("%v: discarded %v, want %v", c.addresses, dropped, c.dropped)
 			}
 		})
 	}

@@ -40,22 +40,23 @@ func TestPoolKeepsOneConnectionAPeer(t *testing.T) {
 		first, _ := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
 		second, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
 		if first != second || err != nil || n.pool.Len() != 1 {
-			t.Errorf("%p, %p, %v, %d", first, second, err, n.pool.Len())
+			t.Errorf("got connections %p and %p, error %v and %d peers; want one shared connection",
+				first, second, err, n.pool.Len())
 		}
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		n.pool.Keep(func(id pki.ID) bool { return id == nw.root.ID() })
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
-			t.Errorf("%d connections", got)
+			t.Errorf("got %d connections, want 1", got)
 		}
 		n.pool.Drop(nw.root.ID())
 		settle()
 		if got, open := n.pool.Len(), nw.root.registry.Counts(); got != 0 || open != (Counts{}) {
-			t.Errorf("dropped: %d, %+v", got, open)
+			t.Errorf("after Drop: got %d peers and server counts %+v, want none", got, open)
 		}
 		n.pool.Close()
 		if _, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address}); !errors.Is(err, ErrPoolClosed) {
-			t.Errorf("closed: %v", err)
+			t.Errorf("Conn on a closed pool: got %v, want ErrPoolClosed", err)
 		}
 		n.pool.Redial(nw.root.ID())
 	})
@@ -75,16 +76,16 @@ func TestPoolIsBounded(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 		if _, err := n.pool.Conn(pki.ID{1, 0, 1}, []string{"10.0.0.9:2"}); err != nil {
-			t.Errorf("one that is there: %v", err)
+			t.Errorf("Conn for a peer already in the full pool: %v", err)
 		}
 		if _, err := n.pool.Conn(pki.ID{3}, nil); !errors.Is(err, ErrNoAddress) {
-			t.Errorf("no address: %v", err)
+			t.Errorf("Conn without addresses: got %v, want ErrNoAddress", err)
 		}
 	})
 }
 
-// A full pool gives the place of the peer that was not asked for longest, if that is long ago.
-func TestFullPoolMakesRoom(t *testing.T) {
+// A full pool evicts the least recently used peer, once that has been idle for minIdleToEvict.
+func TestFullPoolEvictsLeastRecentlyUsed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -103,15 +104,15 @@ func TestFullPoolMakesRoom(t *testing.T) {
 			t.Error(err)
 		}
 		if err := open(pki.ID{1, 0, 0}); !errors.Is(err, ErrPoolFull) {
-			t.Errorf("the first, which made room: %v", err)
+			t.Errorf("reopening the evicted first peer: got %v, want ErrPoolFull", err)
 		}
 		if err := open(pki.ID{1, 0, 1}); err != nil {
-			t.Errorf("the second: %v", err)
+			t.Errorf("the second peer should still be in the pool: %v", err)
 		}
 	})
 }
 
-func TestPeersThatNobodyAsksForAreDropped(t *testing.T) {
+func TestSweepDropsUnusedPeers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -126,13 +127,13 @@ func TestPeersThatNobodyAsksForAreDropped(t *testing.T) {
 		advance(time.Minute)
 		open(2)
 		n.pool.Sweep(time.Minute, func(id pki.ID) bool { return id == pki.ID{3} })
-		if got := n.pool.Len(); got != 2 { // 2 was asked for, 3 is wanted
-			t.Errorf("%d are left", got)
+		if got := n.pool.Len(); got != 2 { // peer 2 was just used, and peer 3 is wanted
+			t.Errorf("%d peers are left, want 2", got)
 		}
 	})
 }
 
-// gRPC dials a peer that is gone again and again, for as long as there is a connection to it.
+// gRPC keeps redialing an unreachable peer for as long as its connection exists, so the pool drops it after failedIdle.
 func TestConnectionsThatFailedAreDroppedSoon(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -146,11 +147,11 @@ func TestConnectionsThatFailedAreDroppedSoon(t *testing.T) {
 			return n.pool.Len()
 		}
 		if left() != 1 {
-			t.Error("it went at once")
+			t.Error("the failed connection was dropped before failedIdle")
 		}
 		advance(failedIdle)
 		if left() != 0 {
-			t.Error("it is still there")
+			t.Error("the failed connection is still in the pool after failedIdle")
 		}
 	})
 }
@@ -162,12 +163,12 @@ func TestUnreachablePeersFailFast(t *testing.T) {
 		nw.root.address = "10.0.0.1:1"
 		start := time.Now()
 		if err := callJoin(n.gossipClient(nw.root)); status.Code(err) != codes.Unavailable || time.Since(start) > 100*time.Millisecond {
-			t.Errorf("%v after %s", err, time.Since(start))
+			t.Errorf("got %v after %s, want Unavailable within 100ms", err, time.Since(start))
 		}
 	})
 }
 
-// A host that never answers costs a second, and not what the backoff has grown to.
+// A dial to a host that never answers ends after connectTimeout, however long the backoff has grown.
 func TestConnectsAreBoundedInTime(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -185,12 +186,12 @@ func TestConnectsAreBoundedInTime(t *testing.T) {
 			settle()
 		}
 		if got := time.Duration(waited.Load()); got != connectTimeout {
-			t.Errorf("a connect took %s", got)
+			t.Errorf("the longest dial took %s, want %s", got, connectTimeout)
 		}
 	})
 }
 
-// However long a peer was away, it is back within the longest backoff and a connect.
+// However long a peer was down, it is reached again within the maximum backoff plus one dial.
 func TestBackoffIsBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -214,7 +215,7 @@ func TestBackoffIsBounded(t *testing.T) {
 			advance(100 * time.Millisecond)
 		}
 		if took := time.Since(back); took > 7*time.Second {
-			t.Errorf("back after %s", took)
+			t.Errorf("reconnected after %s, want at most 7s", took)
 		}
 	})
 }
@@ -239,15 +240,16 @@ func TestNewAddressesAreTriedAtOnce(t *testing.T) {
 			advance(10 * time.Millisecond)
 		}
 		if took := time.Since(start); took > 100*time.Millisecond {
-			t.Errorf("reached after %s", took)
+			t.Errorf("reached the new address after %s, want at most 100ms", took)
 		}
-		// And given up with the contact that names it no more, without failing a call.
+		// Removing the old address does not fail a call.
 		nw.root.address = at
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 	})
 }
 
-func TestRedialShowsTheLeavesOfNow(t *testing.T) {
+// After Redial, both ends see the other's current certificate, and a call in progress still completes.
+func TestRedialPresentsCurrentCertificates(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -267,23 +269,23 @@ func TestRedialShowsTheLeavesOfNow(t *testing.T) {
 		nw.root.issueCertificate(3, time.Hour)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		if claims, _ := nw.root.registry.Leaf(n.ID()); claims.Epoch != 1 {
-			t.Errorf("epoch %d before", claims.Epoch)
+			t.Errorf("the caller's epoch before Redial is %d, want 1", claims.Epoch)
 		}
 		n.pool.Redial(nw.root.ID())
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		if claims, _ := nw.root.registry.Leaf(n.ID()); claims.Epoch != 2 {
-			t.Errorf("the caller's epoch is %d", claims.Epoch)
+			t.Errorf("the caller's epoch is %d, want 2", claims.Epoch)
 		}
 		if claims, _ := n.registry.Leaf(nw.root.ID()); claims.Epoch != 3 {
-			t.Errorf("the server's epoch is %d", claims.Epoch)
+			t.Errorf("the server's epoch is %d, want 3", claims.Epoch)
 		}
 		close(slow)
 		if err := <-pushed; err != nil {
-			t.Errorf("the call under way: %v", err)
+			t.Errorf("the call that was in progress failed: %v", err)
 		}
 		settle()
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
-			t.Errorf("%d connections", got)
+			t.Errorf("got %d connections, want 1", got)
 		}
 	})
 }
@@ -301,13 +303,13 @@ func TestObservedHosts(t *testing.T) {
 		}
 		for _, a := range []net.Addr{tcp, textAddr(address)} {
 			if got := hostOf(a).String(); got != want {
-				t.Errorf("%T %s: %s", a, address, got)
+				t.Errorf("hostOf(%T %s) = %s, want %s", a, address, got, want)
 			}
 		}
 	}
 	for _, a := range []net.Addr{nil, textAddr("pipe"), &net.UnixAddr{Name: "/x"}} {
 		if got := hostOf(a); got.IsValid() {
-			t.Errorf("%v: %s", a, got)
+			t.Errorf("hostOf(%v) = %s, want an invalid address", a, got)
 		}
 	}
 }
@@ -317,8 +319,8 @@ type textAddr string
 func (textAddr) Network() string  { return "test" }
 func (a textAddr) String() string { return string(a) }
 
-// After a failed try gRPC fails every call by it, until another try has ended. Freshen forgets what failed, so that the next call
-// makes a connection and is answered on it; and it makes a new one where one stands, at most every connectTimeout.
+// After a failed dial, gRPC fails every call with that error until another dial has ended. Freshen discards the failure, so
+// that the next call connects and succeeds. Repeating it on a working connection fails no call and leaks no connection.
 func TestFreshenMakesAConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -339,13 +341,13 @@ func TestFreshenMakesAConnection(t *testing.T) {
 			}
 			return callJoin(gossippb.NewGossipClient(conn))
 		}
-		pool.Freshen(nw.root.ID()) // nothing is there
+		pool.Freshen(nw.root.ID()) // no connection exists yet
 		if err := ask(); status.Code(err) != codes.Unavailable {
-			t.Fatalf("while the network is down: %v", err)
+			t.Fatalf("while the network is down: got %v, want Unavailable", err)
 		}
 		up.Store(true)
 		if err := ask(); status.Code(err) != codes.Unavailable {
-			t.Errorf("by what failed before: %v", err)
+			t.Errorf("before Freshen: got %v, want Unavailable from the earlier dial", err)
 		}
 		synctest.Wait() // gRPC fails calls a moment before it reports the failure in its state
 		pool.Freshen(nw.root.ID())
@@ -356,15 +358,15 @@ func TestFreshenMakesAConnection(t *testing.T) {
 		}
 		settle()
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
-			t.Errorf("%d connections are left", got)
+			t.Errorf("%d connections are left, want 1", got)
 		}
 		pool.Close()
 		pool.Freshen(nw.root.ID())
 	})
 }
 
-// A dial into a cut hangs until its time is over. Once the cut has healed, the next fresh call is answered, rather than after that time;
-// a dial that has only just begun is left alone.
+// A dial into a partition hangs until it times out. Once the partition has healed, Freshen replaces that dial, so the next
+// call need not wait. A dial that is younger than hangTimeout is left alone.
 func TestFreshenEndsADialThatHangs(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -391,12 +393,12 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 			return err
 		}
 		if err := ask(hangTimeout - time.Millisecond); status.Code(err) != codes.DeadlineExceeded {
-			t.Fatalf("into the cut: %v", err)
+			t.Fatalf("call during the partition: got %v, want DeadlineExceeded", err)
 		}
 		pool.Freshen(nw.root.ID())
 		synctest.Wait()
 		if dials.Load() != 1 {
-			t.Errorf("%d dials within %s", dials.Load(), hangTimeout)
+			t.Errorf("got %d dials within %s, want 1", dials.Load(), hangTimeout)
 		}
 		healed.Store(true)
 		advance(time.Millisecond)
@@ -404,14 +406,14 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 		pool.Freshen(nw.root.ID())
 		expectStatus(t, ask(connectTimeout), codes.OK, "")
 		if took := time.Since(began); took > 100*time.Millisecond {
-			t.Errorf("it was answered after %s, %d dials", took, dials.Load())
+			t.Errorf("the call took %s with %d dials, want at most 100ms", took, dials.Load())
 		}
 	})
 }
 
-// Whoever hears of a connection that broke holds nobody up: neither the reader that saw it, nor the pool, which waits for that
-// reader when it gives the connection up at the same moment.
-func TestBrokenConnectionHoldsNobodyUp(t *testing.T) {
+// A blocked Broken callback must not block the reader that detected the failure. The pool waits for that reader when it
+// closes the connection, so it would block too.
+func TestBrokenCallbackDoesNotBlockPool(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveGossip(stubGossipServer{})
@@ -438,7 +440,7 @@ func TestBrokenConnectionHoldsNobodyUp(t *testing.T) {
 		select {
 		case <-done:
 		default:
-			t.Error("the pool waits for who heard of it")
+			t.Error("Redial or Freshen waits for the Broken callback")
 		}
 		close(release)
 		<-done

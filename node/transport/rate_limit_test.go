@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-func TestRegistrationsAreLimited(t *testing.T) {
+func TestRegistrationsAreRateLimited(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
@@ -28,7 +28,7 @@ func TestRegistrationsAreLimited(t *testing.T) {
 		}
 		for i := range RegistrationBurst {
 			if code := try(); code != codes.OK {
-				t.Fatalf("registration %d: %s", i, code)
+				t.Fatalf("registration %d within the burst: got %s, want OK", i, code)
 			}
 		}
 		passed := 0
@@ -38,11 +38,11 @@ func TestRegistrationsAreLimited(t *testing.T) {
 			}
 		}
 		if passed > 2 {
-			t.Errorf("%d more passed", passed)
+			t.Errorf("%d registrations beyond the burst were accepted, want at most 2", passed)
 		}
 		settle()
 		if code := try(); code != codes.OK {
-			t.Errorf("a second later: %s", code)
+			t.Errorf("registration a second later: got %s, want OK", code)
 		}
 	})
 }
@@ -57,19 +57,19 @@ func TestLimiterIsBounded(t *testing.T) {
 				passed++
 			}
 			if n := len(l.young) + len(l.old); n > 2*maxBuckets {
-				t.Fatalf("%d addresses are remembered", n)
+				t.Fatalf("%d addresses are remembered, want at most %d", n, 2*maxBuckets)
 			}
 		}
 		if passed != RegistrationRateInAll {
-			t.Errorf("%d passed at once", passed)
+			t.Errorf("%d simultaneous registrations were allowed, want %d", passed, RegistrationRateInAll)
 		}
 		advance(10 * time.Second)
-		// One that keeps coming is not forgotten while others pass by.
+		// The bucket of a busy address is not forgotten while many other addresses come and go.
 		for i := range 3 * maxBuckets {
 			l.bucket(sourceOf(hostOf(mustTCP(source(i)))))
 			busy := l.bucket(sourceOf(hostOf(mustTCP("192.0.2.1"))))
 			if i < RegistrationBurst != busy.Allow() {
-				t.Fatalf("registration %d", i)
+				t.Fatalf("registration %d of the busy address: want only the first %d allowed", i, RegistrationBurst)
 			}
 		}
 	})
@@ -77,7 +77,7 @@ func TestLimiterIsBounded(t *testing.T) {
 
 func mustTCP(host string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(host), Port: 1} }
 
-func TestRegistrationsAtOnceAreBounded(t *testing.T) {
+func TestConcurrentRegistrationsAreBounded(t *testing.T) {
 	wrap := atMost(2)
 	info := &grpc.StreamServerInfo{FullMethod: "/m"}
 	free := make(chan struct{})
@@ -104,7 +104,7 @@ func TestRegistrationsAtOnceAreBounded(t *testing.T) {
 	expectStatus(t, wrap(nil, nil, info, nothing), codes.OK, "")
 }
 
-func TestRegistrationsAtOnceAreBoundedOnTheWire(t *testing.T) {
+func TestServerBoundsConcurrentRegistrations(t *testing.T) {
 	testenv.Medium(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -116,7 +116,7 @@ func TestRegistrationsAtOnceAreBoundedOnTheWire(t *testing.T) {
 			} else {
 				expectStatus(t, err, codes.ResourceExhausted, "refused /g2g.gossip.v1.Registration/Register: too many run at once, try again in a second")
 			}
-			advance(50 * time.Millisecond) // below the rate of all
+			advance(50 * time.Millisecond) // stay below the overall rate limit
 		}
 	})
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// A call that failed by the error of an earlier dial says nothing of now. Made anew, it finds whoever listens again at once, or that
-// nobody does.
-func TestAnewTellsOfNow(t *testing.T) {
+// A call that fails with the error of an earlier dial says nothing about the peer's current state. Reconnect dials again at
+// once, and finds out that nobody listens.
+func TestReconnectReplacesStaleDialError(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -38,22 +38,22 @@ func TestAnewTellsOfNow(t *testing.T) {
 		}
 		want(ask(t.Context()), codes.Unavailable)
 		if _, _, ok := n.pool.Reconnect(t.Context(), nw.root.ID(), time.Now().Add(-time.Second), false); ok {
-			t.Error("what was dialled since tells of now")
+			t.Error("Reconnect dialed again although a dial has failed since the given time")
 		}
 		advance(10 * time.Millisecond)
 		begun := time.Now()
 		want(ask(t.Context()), codes.Unavailable)
 		if n.pool.Absent(nw.root.ID(), begun) {
-			t.Fatal("nothing was dialled, and yet all addresses refused")
+			t.Fatal("Absent = true although nothing was dialed since the call began")
 		}
 		ctx, end, ok := n.pool.Reconnect(t.Context(), nw.root.ID(), begun, false)
 		if !ok {
-			t.Fatal("the error of an earlier dial tells of now")
+			t.Fatal("Reconnect did not dial again although the last dial predates the call")
 		}
 		want(ask(ctx, grpc.WaitForReady(true)), codes.Canceled)
 		end()
 		if took := time.Since(begun); took > 100*time.Millisecond || !n.pool.Absent(nw.root.ID(), begun) {
-			t.Errorf("it took %s to see that nobody listens", took)
+			t.Errorf("Reconnect took %s, want it to find the peer absent within 100ms", took)
 		}
 	})
 }

@@ -26,18 +26,18 @@ func TestEvictionIsRecognisedByDetailOrByMessage(t *testing.T) {
 		server.learnEviction(evicted)
 		sent := status.Convert(callJoin(evicted.gossipClient(server)))
 		if sent.Code() != codes.PermissionDenied || !strings.Contains(sent.Message(), "not a member of this network: evicted by") {
-			t.Errorf("a released node would not recognise %v", sent)
+			t.Errorf("older nodes would not recognize %v as an eviction", sent)
 		}
 		reworded := sent.Proto()
 		reworded.Message = "reworded"
 		for _, err := range []error{status.ErrorProto(reworded), status.Error(sent.Code(), sent.Message())} {
 			if why, rejected := Rejected(err); !rejected || why != "evicted by the founder key" {
-				t.Errorf("Rejected(%v) = %q, %v", err, why, rejected)
+				t.Errorf("Rejected(%v) = %q, %v; want the founder key's eviction and true", err, why, rejected)
 			}
 		}
 		err := callJoin(nw.newNonMember("10.0.0.3").gossipClient(server))
 		if _, rejected := Rejected(err); err == nil || rejected {
-			t.Errorf("a node that never joined got %v; rejected: %v", err, rejected)
+			t.Errorf("a node that never joined got %v with Rejected = %v, want an error that is not an eviction", err, rejected)
 		}
 	})
 }

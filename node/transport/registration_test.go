@@ -19,7 +19,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// registrar answers each message of a registration with the exporter, takes a claim for the proof, and cannot stand a ready.
+// registrar is a stub Registration server. It answers each message with the TLS exporter value, marks the connection as
+// authenticated on a claim, and panics on a ready message.
 type registrar struct {
 	gossippb.UnimplementedRegistrationServer
 	mu     sync.Mutex
@@ -53,7 +54,7 @@ func (r *registrar) Register(s grpc.BidiStreamingServer[gossippb.RegisterRequest
 
 type registrationStream = grpc.BidiStreamingClient[gossippb.RegisterRequest, gossippb.RegisterResponse]
 
-// dial opens the connection of a registration.
+// dial opens a registration connection to acceptor.
 func (n *testNode) dial(acceptor *testNode) *grpc.ClientConn {
 	n.nw.t.Helper()
 	conn, claims, err := DialRegistration(n.nw.t.Context(), n.host.Dial, acceptor.address, n.nw.genesis.Network().Pin())
@@ -61,7 +62,7 @@ func (n *testNode) dial(acceptor *testNode) *grpc.ClientConn {
 		n.nw.t.Fatal(err)
 	}
 	if claims.ID != acceptor.ID() {
-		n.nw.t.Errorf("found %s", claims.ID)
+		n.nw.t.Errorf("connected to %s, want %s", claims.ID, acceptor.ID())
 	}
 	n.nw.t.Cleanup(func() { _ = conn.Close() })
 	return conn
@@ -87,7 +88,7 @@ var (
 	aClaim = &gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: &gossippb.RegisterClaim{}}}
 )
 
-// ask sends a message and gives the exporter of the other end.
+// ask sends a message and returns the server's TLS exporter value.
 func ask(s registrationStream, request *gossippb.RegisterRequest) (string, error) {
 	if err := s.Send(request); err != nil && !errors.Is(err, io.EOF) {
 		return "", err
@@ -96,7 +97,7 @@ func ask(s registrationStream, request *gossippb.RegisterRequest) (string, error
 	return string(answer.GetWelcome().GetNonce()), err
 }
 
-func TestBothEndsExportTheSame(t *testing.T) {
+func TestBothEndsHaveSameExporterValue(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
@@ -110,18 +111,18 @@ func TestBothEndsExportTheSame(t *testing.T) {
 			}
 			theirs, err := ask(stream, aHello)
 			if err != nil || theirs != string(ours[:]) {
-				t.Errorf("ours %x, theirs %x, %v", ours, theirs, err)
+				t.Errorf("got exporter values %x and %x, error %v; want them equal", ours, theirs, err)
 			}
 			seen[theirs] = true
 		}
 		if len(seen) != 2 {
-			t.Error("two connections export the same")
+			t.Error("two connections have the same exporter value")
 		}
 		if _, err := Exporter(t.Context()); err == nil || err.Error() != "export keying material: no connection in the context" {
-			t.Errorf("no connection: %v", err)
+			t.Errorf("Exporter without a connection: got %v, want an error that says so", err)
 		}
 		if _, err := export(nil); err == nil || err.Error() != "export keying material: expected a TLS connection, got <nil>" {
-			t.Errorf("no TLS: %v", err)
+			t.Errorf("export without TLS: got %v, want an error that says so", err)
 		}
 	})
 }
@@ -164,14 +165,14 @@ func TestDialRegistrationFails(t *testing.T) {
 				_ = c.Close()
 			}()
 			if err := dial(l.Addr().String()); !errors.Is(err, ErrUnreachable) {
-				t.Errorf("a server that hangs up (after the handshake: %t): %v", shake, err)
+				t.Errorf("server that hangs up (after the handshake: %t): got %v, want ErrUnreachable", shake, err)
 			}
 			_ = l.Close()
 		}
 	})
 }
 
-// What was said of the connection must stay true of all that is sent over it.
+// The verified certificate and exporter value belong to one connection, so a registration must not move to another.
 func TestRegistrationNeverReconnects(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -200,26 +201,26 @@ func TestProvenConnectionsLeaveTheGate(t *testing.T) {
 			}
 		}
 		if counts := nw.root.gate.Counts(); counts != (GateCounts{Unknown: 1, Proven: 1}) {
-			t.Errorf("%+v", counts)
+			t.Errorf("got %+v, want 1 unknown and 1 proven connection", counts)
 		}
 		advance(UnprovenLife)
 		if _, err := ask(proven, aClaim); err != nil {
-			t.Errorf("the proven one: %v", err)
+			t.Errorf("the authenticated connection failed after the timeout: %v", err)
 		}
 		if _, err := ask(unproven, aHello); status.Code(err) != codes.Unavailable {
-			t.Errorf("the unproven one: %v", err)
+			t.Errorf("unauthenticated connection after the timeout: got %v, want Unavailable", err)
 		}
 		if len(r.proven) != 2 || r.proven[0] != nil || r.proven[1] != nil {
-			t.Errorf("proofs: %v", r.proven)
+			t.Errorf("Proven returned %v, want nil twice", r.proven)
 		}
 		if err := Proven(t.Context()); err == nil || err.Error() != "prove connection: no connection in the context" {
-			t.Errorf("no connection: %v", err)
+			t.Errorf("Proven without a connection: got %v, want an error that says so", err)
 		}
 	})
 }
 
-// The relay has a handshake of its own with each side, and so another exporter.
-func TestRelayDoesNotFit(t *testing.T) {
+// A man in the middle has a separate TLS session with each side, so the two ends get different exporter values.
+func TestManInTheMiddleChangesExporterValue(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
@@ -248,14 +249,14 @@ func TestRelayDoesNotFit(t *testing.T) {
 		}
 		theirs, err := ask(stream, aHello)
 		if err != nil || theirs == "" || theirs == string(ours[:]) {
-			t.Errorf("ours %x, theirs %x, %v", ours, theirs, err)
+			t.Errorf("got exporter values %x and %x, error %v; want them to differ", ours, theirs, err)
 		}
 		nw.root.registry.CloseAll()
 		settle() // for the relay to notice
 	})
 }
 
-// splice carries everything between two connections.
+// splice copies data in both directions between two connections.
 func splice(a, b net.Conn) {
 	go func() {
 		_, _ = io.Copy(a, b)
@@ -300,6 +301,6 @@ func TestWinsockErrors(t *testing.T) {
 		t.Error("a connection that the server closed does not count as a full gate")
 	}
 	if !isRefused(refused) || isRefused(reset) {
-		t.Error("a refused connection is not told apart from a reset")
+		t.Error("isRefused does not distinguish a refused connection from a reset")
 	}
 }

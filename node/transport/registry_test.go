@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// hang answers when the call's context ends.
+// hang is a Join handler that blocks until the call is canceled.
 func hang(ctx context.Context) (*gossippb.JoinResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
@@ -34,28 +34,29 @@ func TestCloseEndsTheCallsOfANode(t *testing.T) {
 			settle() // one after the other: the map has no lock
 		}
 		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 2, Peers: 2}) {
-			t.Errorf("%+v", counts)
+			t.Errorf("got %+v, want 2 inbound connections from 2 peers", counts)
 		}
 		if n := nw.root.registry.Close(guest.ID()); n != 1 {
-			t.Errorf("closed %d", n)
+			t.Errorf("Close closed %d connections, want 1", n)
 		}
 		settle()
 		if status.Code(ended[guest]) != codes.Unavailable || ended[other] != nil {
-			t.Errorf("the guest's call: %v, the other's: %v", ended[guest], ended[other])
+			t.Errorf("the closed peer's call ended with %v and the other's with %v, want Unavailable and nil",
+				ended[guest], ended[other])
 		}
 		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 1, Peers: 1}) {
-			t.Errorf("%+v", counts)
+			t.Errorf("after Close: got %+v, want 1 inbound connection from 1 peer", counts)
 		}
-		// The other way: what a node closes itself was dialled by it.
+		// Close also ends outbound connections.
 		if n := other.registry.Close(nw.root.ID()); n != 1 {
-			t.Errorf("closed %d", n)
+			t.Errorf("Close closed %d outbound connections, want 1", n)
 		}
 		settle()
 		if status.Code(ended[other]) != codes.Unavailable {
-			t.Errorf("the other's call: %v", ended[other])
+			t.Errorf("call on the closed outbound connection: got %v, want Unavailable", ended[other])
 		}
 		if a, b := nw.root.registry.Counts(), other.registry.Counts(); a != (Counts{}) || b != (Counts{}) {
-			t.Errorf("%+v and %+v", a, b)
+			t.Errorf("got counts %+v and %+v, want no connections", a, b)
 		}
 	})
 }
@@ -68,10 +69,10 @@ func TestCloseBelowEndsOldEpochsOnly(t *testing.T) {
 		n.issueCertificate(7, time.Hour)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		if k := nw.root.registry.CloseBelow(n.ID(), 7); k != 0 {
-			t.Errorf("closed %d of epoch 7", k)
+			t.Errorf("CloseBelow(7) closed %d connections of epoch 7, want 0", k)
 		}
 		if k := nw.root.registry.CloseBelow(n.ID(), 8); k != 1 {
-			t.Errorf("closed %d below epoch 8", k)
+			t.Errorf("CloseBelow(8) closed %d connections of epoch 7, want 1", k)
 		}
 	})
 }
@@ -80,43 +81,46 @@ func TestCloseAllEndsRegistrationsToo(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
-		stranger := nw.newNonMember("10.0.0.2")
-		stream := stranger.register(nw.root)
+		nonMember := nw.newNonMember("10.0.0.2")
+		stream := nonMember.register(nw.root)
 		settle()
 		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 1}) {
-			t.Errorf("%+v", counts)
+			t.Errorf("got %+v, want 1 inbound connection and no peers", counts)
 		}
 		if n := nw.root.registry.CloseAll(); n != 1 {
-			t.Errorf("closed %d", n)
+			t.Errorf("CloseAll closed %d connections, want 1", n)
 		}
 		if _, err := stream.Recv(); status.Code(err) != codes.Unavailable {
-			t.Errorf("the stream: %v", err)
+			t.Errorf("Recv after CloseAll: got %v, want Unavailable", err)
 		}
 	})
 }
 
-func TestLeavesAreRemembered(t *testing.T) {
+// The registry remembers members' certificates after their connections close, but not those of non-members.
+func TestMemberCertificatesAreRemembered(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		n, stranger := nw.newMember("10.0.0.2", pki.Server), nw.newNonMember("10.0.0.3")
+		n, nonMember := nw.newMember("10.0.0.2", pki.Server), nw.newNonMember("10.0.0.3")
 		nw.root.serveGossip(stubGossipServer{})
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
-		_ = callMethod(stranger.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join")
+		_ = callMethod(nonMember.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join")
 		n.pool.Drop(nw.root.ID())
 		settle()
 		if got, ok := nw.root.registry.Leaf(n.ID()); !ok || got.Hash != n.Leaf().Claims.Hash {
-			t.Errorf("the caller's invalid certificate: %t, %s", ok, got.Fingerprint())
+			t.Errorf("the caller's certificate: got found = %t and fingerprint %s, want the one that it presented",
+				ok, got.Fingerprint())
 		}
 		if got, ok := n.registry.Leaf(nw.root.ID()); !ok || got.Hash != nw.root.Leaf().Claims.Hash {
-			t.Errorf("the server's invalid certificate: %t, %s", ok, got.Fingerprint())
+			t.Errorf("the server's certificate: got found = %t and fingerprint %s, want the one that it presented",
+				ok, got.Fingerprint())
 		}
-		if _, ok := nw.root.registry.Leaf(stranger.ID()); ok {
-			t.Error("a stranger's leaf is remembered")
+		if _, ok := nw.root.registry.Leaf(nonMember.ID()); ok {
+			t.Error("a non-member's certificate is remembered")
 		}
 	})
 }
 
-func TestLeavesAreBounded(t *testing.T) {
+func TestRememberedCertificatesAreBounded(t *testing.T) {
 	r := NewRegistry()
 	claims := func(i int) pki.LeafClaims { return pki.LeafClaims{ID: pki.ID{1, byte(i >> 8), byte(i)}} }
 	for i := range MaxLeaves {
@@ -126,15 +130,15 @@ func TestLeavesAreBounded(t *testing.T) {
 	r.remember(claims(MaxLeaves))
 	for i, want := range map[int]bool{0: true, 1: false, 2: true, MaxLeaves: true} {
 		if _, ok := r.Leaf(claims(i).ID); ok != want {
-			t.Errorf("leaf %d: %t", i, ok)
+			t.Errorf("certificate %d: remembered = %t, want %t", i, ok, want)
 		}
 	}
 	if len(r.certs) != MaxLeaves || len(r.order) != MaxLeaves {
-		t.Errorf("%d leaves, %d in order", len(r.certs), len(r.order))
+		t.Errorf("got %d certificates and %d in the eviction order, want MaxLeaves of each", len(r.certs), len(r.order))
 	}
 }
 
-func TestOldestConnectionOfAPeerMakesWay(t *testing.T) {
+func TestPeerAtLimitLosesOldestConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
@@ -149,7 +153,7 @@ func TestOldestConnectionOfAPeerMakesWay(t *testing.T) {
 		}
 		select {
 		case err := <-results:
-			t.Fatalf("the first ended too soon: %v", err)
+			t.Fatalf("the oldest connection's call ended within the limit: %v", err)
 		default:
 		}
 		go func() { _ = callMethod(n.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join") }()
@@ -157,19 +161,19 @@ func TestOldestConnectionOfAPeerMakesWay(t *testing.T) {
 		select {
 		case err := <-results:
 			if status.Code(err) != codes.Unavailable {
-				t.Errorf("the first: %v", err)
+				t.Errorf("the oldest connection's call: got %v, want Unavailable", err)
 			}
 		default:
-			t.Error("the first goes on")
+			t.Error("the oldest connection is still open beyond the limit")
 		}
 		if counts := nw.root.registry.Counts(); counts.Inbound != MaxInboundPerPeer+1 || counts.Peers != 2 {
-			t.Errorf("%+v", counts)
+			t.Errorf("got %+v, want MaxInboundPerPeer+1 inbound connections from 2 peers", counts)
 		}
 	})
 }
 
 // A connection that breaks between TLS and HTTP/2 leaves nothing behind, whichever end breaks it.
-func TestBrokenStartsLeaveNothing(t *testing.T) {
+func TestFailedHTTP2SetupLeaksNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -191,12 +195,12 @@ func TestBrokenStartsLeaveNothing(t *testing.T) {
 		}
 		settle()
 		if counts := nw.root.registry.Counts(); counts != (Counts{}) {
-			t.Errorf("server: %+v", counts)
+			t.Errorf("server registry: got %+v, want no connections", counts)
 		}
 		if counts := nw.root.gate.Counts(); counts.Unknown+counts.Known+counts.Proven != 0 {
-			t.Errorf("gate: %+v", counts)
+			t.Errorf("gate: got %+v, want no connections", counts)
 		}
-		// A server that shakes hands and hangs up.
+		// Now the server hangs up after the TLS handshake.
 		l, err := n.host.Listen(":0")
 		if err != nil {
 			t.Fatal(err)
@@ -214,17 +218,17 @@ func TestBrokenStartsLeaveNothing(t *testing.T) {
 			}
 		}()
 		if err := callJoin(nw.root.gossipClient(n)); status.Code(err) != codes.Unavailable {
-			t.Errorf("a server that hangs up: %v", err)
+			t.Errorf("server that hangs up: got %v, want Unavailable", err)
 		}
 		nw.root.pool.Drop(n.ID())
 		settle()
 		if counts := nw.root.registry.Counts(); counts != (Counts{}) {
-			t.Errorf("client: %+v", counts)
+			t.Errorf("client registry: got %+v, want no connections", counts)
 		}
 	})
 }
 
-// Two connections that show the very same certificate are told apart.
+// Two connections that present the same certificate are tracked separately.
 func TestEqualCertificatesAreTwoConnections(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -238,7 +242,7 @@ func TestEqualCertificatesAreTwoConnections(t *testing.T) {
 		settle()
 		expectStatus(t, callMethod(second, method), codes.OK, "")
 		if counts := nw.root.registry.Counts(); counts.Inbound != 1 {
-			t.Errorf("%+v", counts)
+			t.Errorf("after closing one of two: got %+v, want 1 inbound connection", counts)
 		}
 		keys := make(map[any]bool)
 		for range 2 {
@@ -255,15 +259,15 @@ func TestEqualCertificatesAreTwoConnections(t *testing.T) {
 			keys[key] = true
 		}
 		if len(keys) != 2 {
-			t.Error("two connections have one key")
+			t.Error("two connections have the same registry key")
 		}
 	})
 }
 
-// A call that was already under way when its connection was closed here finds no connection.
+// A call that is still in progress when the node closes its connection fails authorization.
 func TestClosedConnectionsCarryNoCalls(t *testing.T) {
 	if _, err := NewRegistry().find(t.Context()); err == nil || !strings.Contains(err.Error(), "no connection in the context") {
-		t.Errorf("no peer: %v", err)
+		t.Errorf("find without a peer: got %v, want an error that says so", err)
 	}
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -281,21 +285,21 @@ func TestClosedConnectionsCarryNoCalls(t *testing.T) {
 	})
 }
 
-func TestHookTellsOnce(t *testing.T) {
+func TestCloseHookRunsOnce(t *testing.T) {
 	a, b := net.Pipe()
 	defer b.Close()
 	h := hook(a)
 	if hook(h) != h {
 		t.Error("a hooked connection is hooked again")
 	}
-	told := 0
-	h.whenClosed(func() { told++ })
+	calls := 0
+	h.whenClosed(func() { calls++ })
 	_, _ = h.Close(), h.Close()
-	if told != 1 {
-		t.Errorf("told %d times", told)
+	if calls != 1 {
+		t.Errorf("the hook ran %d times, want 1", calls)
 	}
-	h.whenClosed(func() { told += 10 })
-	if told != 11 {
-		t.Error("a closed connection does not tell at once")
+	h.whenClosed(func() { calls += 10 })
+	if calls != 11 {
+		t.Error("a hook added to a closed connection did not run at once")
 	}
 }

@@ -36,12 +36,12 @@ func TestPanicEndsTheCallOnly(t *testing.T) {
 			t.Errorf("after the panics: %v", err)
 		}
 		if out := log.String(); strings.Count(out, "no such luck") != 1 || !strings.Contains(out, "server_test.go") || !strings.Contains(out, "in=/g2g.gossip.v1.Gossip/Join") {
-			t.Errorf("logged %s", out)
+			t.Errorf("got log %s, want the panic once, with its stack and method", out)
 		}
 		advance(2 * time.Minute)
 		_ = callJoin(n.gossipClient(nw.root))
 		if got := strings.Count(log.String(), "no such luck"); got != 2 {
-			t.Errorf("logged %d times", got)
+			t.Errorf("the panic was logged %d times after two minutes, want 2", got)
 		}
 	})
 }
@@ -73,24 +73,24 @@ func TestMessagesAreBounded(t *testing.T) {
 			return err
 		}
 		if err := request(MaxMessage - 100); err != nil {
-			t.Errorf("a large one: %v", err)
+			t.Errorf("request just below the limit: %v", err)
 		}
 		expectStatus(t, request(MaxMessage), codes.ResourceExhausted, "grpc: received message larger than max (65540 vs. 65536)")
 		_, err := gossippb.NewGossipClient(n.dialUnverified(nw.root)).Push(t.Context(), &gossippb.PushRequest{})
 		expectStatus(t, err, codes.ResourceExhausted, "trying to send message larger than max (65537 vs. 65536)")
 		if _, err := n.gossipClient(nw.root).Join(t.Context(), &gossippb.JoinRequest{Beat: make([]byte, MaxMessage)}); err == nil || !strings.Contains(err.Error(), "larger than max") {
-			t.Errorf("a large request: %v", err)
+			t.Errorf("oversized request through the pool: got %v, want a size error", err)
 		}
 	})
 }
 
-// unknown is a field that nobody knows, size bytes in all.
+// unknown returns an unknown protobuf field of size bytes in total.
 func unknown(size int) []byte {
 	b := append([]byte{0xfa, 0x7f}, byte((size-5)&127|128), byte((size-5)>>7&127|128), byte((size-5)>>14))
 	return append(b, make([]byte, size-len(b))...)
 }
 
-// Third-party services look for what gRPC's own credentials give.
+// Third-party services expect the credentials.TLSInfo that gRPC's own TLS credentials provide.
 func TestAuthInfoIsPlain(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -104,13 +104,13 @@ func TestAuthInfoIsPlain(t *testing.T) {
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		info, ok := got.(credentials.TLSInfo)
 		if !ok || info.SecurityLevel != credentials.PrivacyAndIntegrity || len(info.State.PeerCertificates) != 1 {
-			t.Errorf("%T %+v", got, info.CommonAuthInfo)
+			t.Errorf("got %T with %+v, want TLSInfo with PrivacyAndIntegrity and one certificate", got, info.CommonAuthInfo)
 		}
 	})
 }
 
-// Both ends rotate each second while calls run without a pause, old epochs are revoked: no call fails.
-func TestRotationCostsNoCall(t *testing.T) {
+// No call fails while both ends rotate their certificates every second and revoke old epochs.
+func TestCertificateRotationFailsNoCall(t *testing.T) {
 	testenv.Long(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -157,14 +157,15 @@ func TestRotationCostsNoCall(t *testing.T) {
 		}
 		close(stop)
 		callers.Wait()
-		t.Logf("%d calls, %d leaves shown", calls.Load(), len(shown))
+		t.Logf("%d calls, %d certificates seen", calls.Load(), len(shown))
 		if failures.Load() != 0 || calls.Load() < 1000 || len(shown) < 16 {
-			t.Errorf("%d calls, %d failed, %d leaves were shown", calls.Load(), failures.Load(), len(shown))
+			t.Errorf("got %d calls, %d failures and %d certificates; want at least 1000, none and at least 16",
+				calls.Load(), failures.Load(), len(shown))
 		}
 	})
 }
 
-// A node whose Gossip port serves before it has a network refuses, and does not fall over.
+// A node that serves its gossip port before it has joined a network refuses calls instead of panicking.
 func TestServerWithoutNetworkRefuses(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -180,16 +181,16 @@ func TestServerWithoutNetworkRefuses(t *testing.T) {
 func TestCredentialsHaveOneDirection(t *testing.T) {
 	for _, c := range []credentials.TransportCredentials{serverCredentials{}, peerCredentials{}, handshakeDone{}} {
 		if !reflect.DeepEqual(c.Clone(), c) || c.Info().SecurityProtocol != "tls" {
-			t.Errorf("%T", c)
+			t.Errorf("%T: Clone differs from the original, or the security protocol is not tls", c)
 		}
 	}
 	if _, _, err := (serverCredentials{}).ClientHandshake(t.Context(), "", nil); err == nil || err.Error() != "server credentials cannot be used for a client handshake" {
-		t.Error(err)
+		t.Errorf("ClientHandshake with server credentials: got %v, want a refusal", err)
 	}
 	if _, _, err := (peerCredentials{}).ServerHandshake(nil); err == nil || err.Error() != "client credentials cannot be used for a server handshake" {
-		t.Error(err)
+		t.Errorf("ServerHandshake with client credentials: got %v, want a refusal", err)
 	}
-	if _, _, err := (handshakeDone{}).ClientHandshake(t.Context(), "", new(sham)); err == nil || err.Error() != "the connection has not completed a TLS handshake" {
-		t.Error(err)
+	if _, _, err := (handshakeDone{}).ClientHandshake(t.Context(), "", new(fakeConn)); err == nil || err.Error() != "the connection has not completed a TLS handshake" {
+		t.Errorf("ClientHandshake on a connection without TLS: got %v, want a refusal", err)
 	}
 }

@@ -40,7 +40,7 @@ func TestServicesAreChecked(t *testing.T) {
 		case err != nil && err.Error() != c.want:
 			t.Errorf("%q: got %s, want %s", c.name, err, c.want)
 		case err == nil && (c.want != "" || services.None()):
-			t.Errorf("%q: accepted", c.name)
+			t.Errorf("%q: got no error, want error %q or a registered service", c.name, c.want)
 		}
 	}
 	_, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) {
@@ -52,7 +52,7 @@ func TestServicesAreChecked(t *testing.T) {
 		t.Errorf("got %v, want %s", err, want)
 	}
 	if services, err := CollectServices(Program{}); err != nil || !services.None() {
-		t.Errorf("without services: %v", err)
+		t.Errorf("empty Program: got error %v, want none and no services", err)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestServicesOfAServerAreChecked(t *testing.T) {
 			s.RegisterService(echoDesc("g2g.gossip.v1.Gossip"), &echo{})
 			s.RegisterService(echoDesc("test.Echo"), &echo{})
 			if err := s.Serve(new(net.TCPListener)); !errors.Is(err, grpc.ErrServerStopped) {
-				t.Errorf("Serve returned %v", err)
+				t.Errorf("Serve = %v, want ErrServerStopped", err)
 			}
 		},
 		Register: func(r grpc.ServiceRegistrar) { r.RegisterService(echoDesc("test.Echo"), &echo{}) },
@@ -72,7 +72,7 @@ func TestServicesOfAServerAreChecked(t *testing.T) {
 		t.Errorf("got %v, want %s", err, want)
 	}
 	if list, err := adopt(nil); err == nil || !strings.Contains(err.Error(), "does not support grpc-go") {
-		t.Errorf("a server whose fields cannot be read: %v, %v", list, err)
+		t.Errorf("adopt of an unreadable server = %v, %v; want an unsupported grpc-go error", list, err)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestServiceWithoutHandlerType(t *testing.T) {
 			t.Fatal(err)
 		}
 		nw.root.serveGossip(stubGossipServer{}, func(c *ServerConfig) { c.Services = services })
-		expectStatus(t, shout(nw.newMember("10.0.0.2", pki.Client).channel(nw.root), 1), codes.OK, "")
+		expectStatus(t, callEcho(nw.newMember("10.0.0.2", pki.Client).channel(nw.root), 1), codes.OK, "")
 	})
 }
 
@@ -96,50 +96,51 @@ func TestLateServiceIsRefused(t *testing.T) {
 	}
 	defer func() {
 		if got := recover(); got != `service "test.Echo": registered after the node was opened` {
-			t.Errorf("got %v", got)
+			t.Errorf("got panic %v, want one about the late registration", got)
 		}
 	}()
 	kept.RegisterService(echoDesc("test.Echo"), &echo{})
 }
 
-// Services of programs answer members in either mode, who are told what is not there too. Strangers learn nothing.
+// Members in both modes can call application services, and get Unimplemented for unknown methods. Non-members cannot tell
+// which methods exist.
 func TestServicesAreForMembers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		var caller pki.Member
-		nw.root.serves(&echo{before: func(ctx context.Context) error {
+		nw.root.serveEcho(&echo{before: func(ctx context.Context) error {
 			caller, _ = MemberFrom(ctx)
 			return nil
 		}})
 		for i, mode := range []pki.Mode{pki.Server, pki.Client} {
 			n := nw.newMember("10.0.1."+string(rune('1'+i)), mode)
 			conn := n.dialUnverified(nw.root)
-			if err := shout(conn, 1); err != nil || caller.ID != n.ID() || caller.Mode() != mode {
-				t.Errorf("%s: %v, by %s in %s mode", mode, err, caller.ID, caller.Mode())
+			if err := callEcho(conn, 1); err != nil || caller.ID != n.ID() || caller.Mode() != mode {
+				t.Errorf("%s: got error %v and caller %s in %s mode, want that member", mode, err, caller.ID, caller.Mode())
 			}
 			for _, method := range []string{"/test.Echo/Other", "/test.Other/Unary", "/other"} {
 				err := callMethod(conn, method)
 				if status.Code(err) != codes.Unimplemented || method != "/other" && status.Convert(err).Message() != "no method "+method+" here" {
-					t.Errorf("%s: %v", method, err)
+					t.Errorf("%s: got %v, want Unimplemented", method, err)
 				}
 			}
 			settle()
 			if conn.GetState() != connectivity.Ready {
-				t.Errorf("after calls of what is not there the connection is %s", conn.GetState())
+				t.Errorf("the connection is %s after calls to unknown methods, want READY", conn.GetState())
 			}
 		}
-		stranger := nw.newNonMember("10.0.2.1")
+		nonMember := nw.newNonMember("10.0.2.1")
 		for _, method := range []string{echoUnary, echoStream, "/test.Echo/Other", "/test.Other/Unary"} {
-			expectStatus(t, callMethod(stranger.dialUnverified(nw.root), method), codes.PermissionDenied, "refused "+method+": not a member of this network: its leaf is for another network")
+			expectStatus(t, callMethod(nonMember.dialUnverified(nw.root), method), codes.PermissionDenied, "refused "+method+": not a member of this network: its leaf is for another network")
 		}
 	})
 }
 
-// The node's own methods keep their bound beside services that take much more.
+// g2g's own methods keep their message size limit on a server whose application services allow larger messages.
 func TestEachServiceHasItsOwnBound(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		n := nw.newMember("10.0.0.2", pki.Server)
 		conn := n.dialUnverified(nw.root)
 		join := func(size int) error {
@@ -152,15 +153,15 @@ func TestEachServiceHasItsOwnBound(t *testing.T) {
 		expectStatus(t, join(MaxMessage), codes.ResourceExhausted, "grpc: received message larger than max (65540 vs. 65536)")
 		expectStatus(t, join(programMessage-100), codes.ResourceExhausted, "grpc: received message larger than max (4194209 vs. 65536)")
 		expectStatus(t, join(programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
-		if err := shout(conn, programMessage-100); err != nil {
-			t.Errorf("the program's: %v", err)
+		if err := callEcho(conn, programMessage-100); err != nil {
+			t.Errorf("application message just below the limit: %v", err)
 		}
-		expectStatus(t, shout(conn, programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
+		expectStatus(t, callEcho(conn, programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
 		channel := n.channel(nw.root)
-		if err := shout(channel, programMessage-100); err != nil {
-			t.Errorf("by a channel: %v", err)
+		if err := callEcho(channel, programMessage-100); err != nil {
+			t.Errorf("application message just below the limit, through a channel: %v", err)
 		}
-		expectStatus(t, shout(channel, programMessage), codes.ResourceExhausted, "trying to send message larger than max (4194309 vs. 4194304)")
+		expectStatus(t, callEcho(channel, programMessage), codes.ResourceExhausted, "trying to send message larger than max (4194309 vs. 4194304)")
 	})
 }
 
@@ -180,58 +181,59 @@ func TestOwnAnswersAreBounded(t *testing.T) {
 func TestOwnMessagesAreProtobuf(t *testing.T) {
 	m := &gossippb.JoinRequest{}
 	if err := decodeBounded(func(v any) error { return nil }, m, MaxMessage); err != nil || m.GetContact() != nil {
-		t.Errorf("%v, %v", m, err)
+		t.Errorf("decodeBounded of an empty message: got %v, %v; want an empty request", m, err)
 	}
 	broken := errors.New("broken")
 	if err := decodeBounded(func(any) error { return broken }, m, MaxMessage); !errors.Is(err, broken) {
-		t.Error(err)
+		t.Errorf("decodeBounded = %v, want the decoder's error", err)
 	}
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		conn := nw.newMember("10.0.0.2", pki.Server).dialUnverified(nw.root)
 		in := &wrapperspb.BytesValue{Value: []byte{0xff}} // field 1 of a join is a message
 		err := conn.Invoke(t.Context(), gossippb.Gossip_Join_FullMethodName, in, &gossippb.JoinResponse{})
 		if status.Code(err) != codes.Internal || !strings.Contains(err.Error(), "failed to unmarshal the received message") {
-			t.Error(err)
+			t.Errorf("malformed request: got %v, want Internal with an unmarshal error", err)
 		}
 	})
 }
 
-// A stranger is cut off at the gate's budget, however large the messages are that members may send.
-func TestStrangersAreBoundedBesideServices(t *testing.T) {
+// A non-member is cut off at the gate's byte limit, however large the messages that members may send.
+func TestNonMembersAreByteLimitedDespiteServices(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
-		stranger := nw.newNonMember("10.0.0.2")
-		conn := stranger.dialUnverified(nw.root)
-		// The call is refused by its headers, and that answer may get out before the cut.
-		if err := shout(conn, programMessage-100); status.Code(err) != codes.Unavailable && status.Code(err) != codes.PermissionDenied {
-			t.Errorf("got %v", err)
+		nw.root.serveEcho(&echo{})
+		nonMember := nw.newNonMember("10.0.0.2")
+		conn := nonMember.dialUnverified(nw.root)
+		// The call is refused at its headers, and that response may arrive before the connection is cut.
+		if err := callEcho(conn, programMessage-100); status.Code(err) != codes.Unavailable && status.Code(err) != codes.PermissionDenied {
+			t.Errorf("got %v, want Unavailable or PermissionDenied", err)
 		}
 		settle()
 		if dropped := nw.root.gate.Counts().Dropped; dropped != 1 {
-			t.Errorf("the gate dropped %d", dropped)
+			t.Errorf("the gate dropped %d connections, want 1", dropped)
 		}
 	})
 }
 
-// Headers of a program's call have the bound that all have.
-func TestProgramsHeadersAreBounded(t *testing.T) {
+// The headers of application calls are limited too.
+func TestApplicationHeadersAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		channel := nw.newMember("10.0.0.2", pki.Server).channel(nw.root)
-		expectStatus(t, shout(channel, 1), codes.OK, "")
+		expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "x", strings.Repeat("x", programHeaders))
 		if err := channel.Invoke(ctx, echoUnary, &wrapperspb.BytesValue{}, &wrapperspb.BytesValue{}); status.Code(err) != codes.Internal {
-			t.Errorf("got %v", err)
+			t.Errorf("call with oversized headers: got %v, want Internal", err)
 		}
 	})
 }
 
-// What a stream of a program carries either way is not held to gossip's windows: at 80 ms these would let 0.8 MB/s through.
-func TestProgramsHaveWideWindows(t *testing.T) {
+// Application streams have larger flow-control windows than gossip, whose windows would allow only 0.8 MB/s at an RTT of 80
+// ms.
+func TestApplicationStreamsHaveLargeWindows(t *testing.T) {
 	testenv.Medium(t)
 	const size, messages = 64 << 10, 256 // 16 MiB
 	for _, c := range []struct {
@@ -241,13 +243,13 @@ func TestProgramsHaveWideWindows(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				nw := newNetworkWithLatency(t, 40*time.Millisecond)
-				nw.root.serves(&echo{times: c.down})
+				nw.root.serveEcho(&echo{times: c.down})
 				channel := nw.newMember("10.0.0.2", pki.Server).channel(nw.root)
-				expectStatus(t, shout(channel, 1), codes.OK, "")
+				expectStatus(t, callEcho(channel, 1), codes.OK, "")
 				began := time.Now()
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				s, err := talk(ctx, channel, size)
+				s, err := openEchoStream(ctx, channel, size)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -267,7 +269,7 @@ func TestProgramsHaveWideWindows(t *testing.T) {
 					got++
 				}
 				if took := time.Since(began); got != messages || took > 2500*time.Millisecond {
-					t.Errorf("%d messages in %s", got, took)
+					t.Errorf("got %d messages in %s, want %d within 2.5s", got, took, messages)
 				} else {
 					t.Logf("%.1f MB/s", float64(size*messages)/1e6/took.Seconds())
 				}
@@ -276,19 +278,19 @@ func TestProgramsHaveWideWindows(t *testing.T) {
 	}
 }
 
-// The windows of gossip's own connections stay small: a static one costs a peer as much memory as it lets others send.
+// Gossip connections keep small flow-control windows, because a node must buffer as much as its window lets a peer send.
 func TestGossipKeepsSmallWindows(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetworkWithLatency(t, 40*time.Millisecond)
-		nw.root.serves(&echo{times: 64})
+		nw.root.serveEcho(&echo{times: 64})
 		n := nw.newMember("10.0.0.2", pki.Server)
 		conn, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
 		if err != nil {
 			t.Fatal(err)
 		}
-		expectStatus(t, shout(conn, 1), codes.OK, "")
+		expectStatus(t, callEcho(conn, 1), codes.OK, "")
 		began := time.Now()
-		s, err := talk(t.Context(), conn, window-100)
+		s, err := openEchoStream(t.Context(), conn, window-100)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -298,7 +300,7 @@ func TestGossipKeepsSmallWindows(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took < 2500*time.Millisecond {
-			t.Errorf("4 MiB took %s", took)
+			t.Errorf("4 MiB took %s, want at least 2.5s with a small window", took)
 		}
 	})
 }
@@ -309,11 +311,11 @@ const programMessage = 4 << 20
 func TestStreamsOutliveTheConnectionAge(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{}, func(c *ServerConfig) { c.MaxConnectionAge = 10 * time.Second })
+		nw.root.serveEcho(&echo{}, func(c *ServerConfig) { c.MaxConnectionAge = 10 * time.Second })
 		channel := nw.newMember("10.0.0.2", pki.Client).channel(nw.root)
 		var streams []grpc.ClientStream
 		for range 2 * MaxInboundPerPeer {
-			s, err := talk(t.Context(), channel, 1)
+			s, err := openEchoStream(t.Context(), channel, 1)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -322,7 +324,7 @@ func TestStreamsOutliveTheConnectionAge(t *testing.T) {
 		}
 		advance(time.Hour)
 		if got := nw.root.registry.Counts().Inbound; got != len(streams) {
-			t.Errorf("%d connections carry %d streams", got, len(streams))
+			t.Errorf("got %d connections, want one for each of the %d streams", got, len(streams))
 		}
 		for i, s := range streams {
 			if err := errors.Join(s.SendMsg(wrapperspb.Bytes([]byte("x"))), s.RecvMsg(new(wrapperspb.BytesValue))); err != nil {
@@ -333,23 +335,23 @@ func TestStreamsOutliveTheConnectionAge(t *testing.T) {
 }
 
 // At the limit, a peer's idle connections are closed before one that carries a stream.
-func TestIdleConnectionsMakeWayFirst(t *testing.T) {
+func TestIdleConnectionsAreClosedFirst(t *testing.T) {
 	testenv.Medium(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		n := nw.newMember("10.0.0.2", pki.Client)
-		s, err := talk(t.Context(), n.channel(nw.root), 1)
+		s, err := openEchoStream(t.Context(), n.channel(nw.root), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range MaxServingPerPeer + 4 {
 			pool := NewPool(PoolConfig{Source: n, Registry: NewRegistry(), Dial: n.pool.config.Dial})
 			t.Cleanup(pool.Close)
-			expectStatus(t, shout(pool.Channel(nw.root.ID(), []string{nw.root.address}, func(context.Context) []string { return nil }), 1), codes.OK, "")
+			expectStatus(t, callEcho(pool.Channel(nw.root.ID(), []string{nw.root.address}, func(context.Context) []string { return nil }), 1), codes.OK, "")
 		}
 		if got := nw.root.registry.Counts().Inbound; got != MaxServingPerPeer {
-			t.Errorf("%d connections are open", got)
+			t.Errorf("got %d open connections, want %d", got, MaxServingPerPeer)
 		}
 		if err := errors.Join(s.SendMsg(wrapperspb.Bytes([]byte("x"))), s.RecvMsg(new(wrapperspb.BytesValue))); err != nil {
 			t.Errorf("the stream on the oldest connection: %v", err)
@@ -361,14 +363,14 @@ func TestIdleConnectionsMakeWayFirst(t *testing.T) {
 func TestOwnMethodsRefuseCompression(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		nw.root.serves(&echo{})
+		nw.root.serveEcho(&echo{})
 		conn := nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)
 		_, err := conn.Join(t.Context(), &gossippb.JoinRequest{}, grpc.UseCompressor(gzip.Name))
 		expectStatus(t, err, codes.Unimplemented, `g2g's own methods do not accept "gzip" compression`)
 	})
 }
 
-// A stranger must not make a node decompress anything.
+// An unauthenticated client must not be able to make a node decompress anything.
 func TestRegistrationRefusesCompression(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)

@@ -35,14 +35,14 @@ func TestTrafficIsCounted(t *testing.T) {
 		method := gossippb.Gossip_Join_FullMethodName
 		if asked, answered := here.of(method).Asked, there.of(method).Answered; asked.Count != 3 || answered.Count != 3 ||
 			asked.Sent != answered.Received || asked.Received != answered.Sent {
-			t.Errorf("asked %+v, answered %+v", asked, answered)
+			t.Errorf("got %+v at the caller and %+v at the responder, want 3 calls each and matching bytes", asked, answered)
 		}
 		if here.Dialled != 1 || there.Accepted != 1 || here.Accepted+there.Dialled+here.Failed+there.Failed != 0 {
-			t.Errorf("%+v and %+v", here, there)
+			t.Errorf("got caller %+v and responder %+v, want one dialed and one accepted connection", here, there)
 		}
 		for what, pair := range map[string][2]Flow{"handshake": {here.Handshake, there.Handshake}, "socket": {here.Socket, there.Socket}} {
 			if a, b := pair[0], pair[1]; a.Written == 0 || a.Read == 0 || a.Reads == 0 || a.Writes == 0 || b.Read == 0 {
-				t.Errorf("%s: %+v and %+v", what, a, b)
+				t.Errorf("%s traffic: got %+v and %+v, want non-zero counters", what, a, b)
 			}
 		}
 		if sent, received := here.Handshake.Written+here.Socket.Written, there.Handshake.Read+there.Socket.Read; sent != received {
@@ -51,7 +51,7 @@ func TestTrafficIsCounted(t *testing.T) {
 		conn, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
 		expectStatus(t, err, codes.OK, "")
 		if _ = callMethod(conn, "/other.Service/Method"); n.registry.Traffic().of(Programs).Asked.Count != 1 {
-			t.Error("a program's call is not counted")
+			t.Error("an application call was not counted")
 		}
 	})
 }
@@ -64,13 +64,14 @@ func TestFailedHandshakesAreCounted(t *testing.T) {
 		other.address = nw.root.address
 		_ = callJoin(n.gossipClient(other))
 		if got := n.registry.Traffic(); got.Failed == 0 || got.Failed != got.Dialled {
-			t.Errorf("%d of %d failed", got.Failed, got.Dialled)
+			t.Errorf("%d of %d dials failed, want all and at least one", got.Failed, got.Dialled)
 		}
 	})
 }
 
-// A leaf that was verified is not verified again, but its life is; another leaf is.
-func TestVerifiedLeavesAreRemembered(t *testing.T) {
+// For a remembered certificate, only the validity period and the TLS state are checked again. Any other certificate is
+// verified in full.
+func TestVerifiedCertificatesAreCached(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
@@ -81,27 +82,27 @@ func TestVerifiedLeavesAreRemembered(t *testing.T) {
 		}
 		raw := n.Leaf().Certificate.Certificate[0]
 		if claims, err := r.verifyCert(shown(raw)); err != nil || claims.ID != n.ID() {
-			t.Errorf("%v, %v", claims.ID, err)
+			t.Errorf("remembered certificate: got %v, %v; want %v", claims.ID, err, n.ID())
 		}
 		changed := append([]byte(nil), raw...)
 		changed[len(changed)-1]++
 		if claims, err := r.verifyCert(shown(changed)); err == nil {
-			t.Errorf("a changed invalid certificate: %v", claims.ID)
+			t.Errorf("a modified certificate was accepted as %v", claims.ID)
 		}
 		resumed := shown(raw)
 		resumed.DidResume = true
 		if _, err := r.verifyCert(resumed); err == nil {
-			t.Error("a resumed session")
+			t.Error("a resumed session was accepted")
 		}
 		advance(time.Until(n.Leaf().Claims.NotAfter.Add(2 * pki.Tolerance)))
 		if claims, err := r.verifyCert(shown(raw)); err == nil || claims.ID == n.ID() {
-			t.Errorf("past its life: %v, %v", claims.ID, err)
+			t.Errorf("expired certificate: got %v, %v; want an error and no claims", claims.ID, err)
 		}
 		old := n.Leaf().Claims
 		n.issueCertificate(9, time.Hour)
 		r.remember(n.Leaf().Claims)
 		if _, ok := r.owners[old.Hash]; ok || len(r.owners) != len(r.certs) {
-			t.Errorf("%d hashes of %d leaves", len(r.owners), len(r.certs))
+			t.Errorf("after rotation: got %d hashes for %d certificates, want the old hash removed", len(r.owners), len(r.certs))
 		}
 	})
 }

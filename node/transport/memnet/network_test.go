@@ -46,34 +46,35 @@ func TestLatencyIsExact(t *testing.T) {
 		start := time.Now()
 		client, server := connect(t, n)
 		if got := time.Since(start); got != 40*time.Millisecond {
-			t.Errorf("the dial took %s", got)
+			t.Errorf("the dial took %s, want 40ms", got)
 		}
 		start = time.Now()
 		_, _ = client.Write([]byte("ping"))
 		b := make([]byte, 10)
 		if k, err := server.Read(b); string(b[:k]) != "ping" || err != nil || time.Since(start) != 10*time.Millisecond {
-			t.Errorf("read %q, %v after %s", b[:k], err, time.Since(start))
+			t.Errorf("read %q, %v after %s; want ping after 10ms", b[:k], err, time.Since(start))
 		}
 		_, _ = server.Write([]byte("pong"))
 		_ = server.Close()
 		all, err := io.ReadAll(client)
 		if string(all) != "pong" || err != nil || time.Since(start) != 40*time.Millisecond {
-			t.Errorf("read %q, %v after %s", all, err, time.Since(start))
+			t.Errorf("read %q, %v after %s; want pong after 40ms", all, err, time.Since(start))
 		}
 		if _, err := client.Write([]byte("late")); !errors.Is(err, syscall.EPIPE) {
-			t.Errorf("a write to a closed end: %v", err)
+			t.Errorf("write to a closed peer: got %v, want EPIPE", err)
 		}
 		_ = client.Close()
 	})
 }
 
-func TestAddressesAreTheHosts(t *testing.T) {
+func TestConnectionsHaveHostAddresses(t *testing.T) {
 	client, server := connect(t, New(nil))
 	if client.LocalAddr().String() != server.RemoteAddr().String() || client.RemoteAddr().String() != server.LocalAddr().String() {
-		t.Errorf("%s-%s and %s-%s", client.LocalAddr(), client.RemoteAddr(), server.LocalAddr(), server.RemoteAddr())
+		t.Errorf("the addresses of the ends do not mirror each other: client %s-%s, server %s-%s",
+			client.LocalAddr(), client.RemoteAddr(), server.LocalAddr(), server.RemoteAddr())
 	}
 	if a, ok := server.RemoteAddr().(*net.TCPAddr); !ok || a.IP.String() != "10.0.0.1" || a.Port == 0 {
-		t.Errorf("remote address %v", server.RemoteAddr())
+		t.Errorf("got remote address %v, want a TCP address of 10.0.0.1 with a port", server.RemoteAddr())
 	}
 }
 
@@ -83,10 +84,10 @@ func TestDeadlines(t *testing.T) {
 		start := time.Now()
 		_ = client.SetDeadline(start.Add(time.Second))
 		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) != time.Second {
-			t.Errorf("read: %v after %s", err, time.Since(start))
+			t.Errorf("Read: got %v after %s, want a timeout after 1s", err, time.Since(start))
 		}
 		if _, err := client.Write([]byte("x")); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("write: %v", err)
+			t.Errorf("Write after the deadline: got %v, want a timeout", err)
 		}
 		_ = client.SetDeadline(time.Time{})
 		go func() { _, _ = server.Write([]byte("x")) }()
@@ -134,14 +135,14 @@ func TestDialFails(t *testing.T) {
 		}
 		at := l.Addr().String()
 		if _, err := n.Host("10.0.0.2").Listen(at); !errors.Is(err, syscall.EADDRINUSE) {
-			t.Errorf("listen twice: %v", err)
+			t.Errorf("second Listen on an address: got %v, want EADDRINUSE", err)
 		}
 		if _, err := h.Listen(at); !errors.Is(err, syscall.EADDRNOTAVAIL) {
-			t.Errorf("listen on another host's address: %v", err)
+			t.Errorf("Listen on another host's address: got %v, want EADDRNOTAVAIL", err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		if _, err := h.Dial(ctx, at); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a dial that takes too long: %v", err)
+			t.Errorf("Dial past its deadline: got %v, want DeadlineExceeded", err)
 		}
 		cancel()
 		waiting, err := h.Dial(t.Context(), at)
@@ -150,16 +151,16 @@ func TestDialFails(t *testing.T) {
 		}
 		_ = l.Close()
 		if _, err := waiting.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-			t.Errorf("a connection that was never accepted: %v", err)
+			t.Errorf("Read on a connection that was never accepted: got %v, want EOF", err)
 		}
 		if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accept on a closed listener: %v", err)
+			t.Errorf("Accept on a closed listener: got %v, want ErrClosed", err)
 		}
 		if _, err := h.Dial(t.Context(), at); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("a dial to nobody: %v", err)
+			t.Errorf("Dial without a listener: got %v, want ECONNREFUSED", err)
 		}
 		if _, err := h.Dial(t.Context(), "nowhere:1"); err == nil || err.Error() != `dial tcp: "nowhere:1": no such host` {
-			t.Errorf("a dial to no address: %v", err)
+			t.Errorf("Dial of an unknown name: got %v, want no such host", err)
 		}
 	})
 }

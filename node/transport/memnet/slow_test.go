@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-// TestJitterKeepsTheOrder: what is sent later never arrives earlier, however the latency scatters.
+// Bytes arrive in order, however much the latency varies.
 func TestJitterKeepsTheOrder(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 1))
@@ -26,11 +26,11 @@ func TestJitterKeepsTheOrder(t *testing.T) {
 		}()
 		got, err := io.ReadAll(b)
 		if err != nil || len(got) != 100 {
-			t.Fatalf("%d bytes, %v", len(got), err)
+			t.Fatalf("read %d bytes, %v; want 100", len(got), err)
 		}
 		for i, x := range got {
 			if int(x) != i {
-				t.Fatalf("byte %d stands at place %d", x, i)
+				t.Fatalf("byte %d arrived at position %d", x, i)
 			}
 		}
 		b.Close()
@@ -54,12 +54,13 @@ func connected(t *testing.T, n *Network) (dialled, accepted net.Conn) {
 	return dialled, accepted
 }
 
+// Slow adds a delay in each direction, which may change while the connection is open.
 func TestSlow(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		near, end := connected(t, New(nil))
-		var there time.Duration
+		var outbound time.Duration
 		back := 50 * time.Millisecond
-		far := Slow(near, func() time.Duration { return there }, func() time.Duration { return back })
+		far := Slow(near, func() time.Duration { return outbound }, func() time.Duration { return back })
 		go func() { // the other end answers at once
 			b := make([]byte, 16)
 			for {
@@ -73,15 +74,15 @@ func TestSlow(t *testing.T) {
 			}
 		}()
 		b := make([]byte, 16)
-		for _, way := range []time.Duration{30 * time.Millisecond, 30 * time.Millisecond, 70 * time.Millisecond} { // it grows
-			there = way
-			want := there + back
+		for _, delay := range []time.Duration{30 * time.Millisecond, 30 * time.Millisecond, 70 * time.Millisecond} { // the outbound delay grows
+			outbound = delay
+			want := outbound + back
 			began := time.Now()
 			if _, err := far.Write([]byte("x")); err != nil {
 				t.Fatal(err)
 			}
 			if n, err := far.Read(b); err != nil || string(b[:n]) != "x" {
-				t.Fatalf("%q, %v", b[:n], err)
+				t.Fatalf("Read = %q, %v; want x", b[:n], err)
 			}
 			if got := time.Since(began); got != want {
 				t.Errorf("a round trip of %s, want %s", got, want)
