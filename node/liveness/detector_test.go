@@ -7,129 +7,129 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// The kinds of failures.
+// stops makes the peer fail completely, stalls stops only its heartbeats, and recovers undoes both.
 func (p *peer) stops()  { p.works, p.calls, p.answers = false, false, false }
 func (p *peer) stalls() { p.works = false }
 
 func (p *peer) recovers() { p.works, p.calls, p.answers, p.refuses = true, true, true, false }
 
-// TestStates has a story for each row of the table of states that Detector shows.
+// There is a scenario for each row of the state table in the documentation of Detector.
 func TestStates(t *testing.T) {
-	for name, story := range map[string]func(w *world, p, other *peer){
+	for name, scenario := range map[string]func(w *world, p, other *peer){
 		"a call to it fails": func(w *world, p, _ *peer) {
 			p.stops()
 			w.call(p)
 			w.run(timeout + roundTrip)
-			w.wants(p, "suspect")
+			w.expectState(p, "suspect")
 			if !w.did("probe p0") {
-				w.t.Error("it is not asked")
+				w.t.Error("the suspect was not probed")
 			}
 		},
-		"its newest beat is past its limit": func(w *world, p, _ *peer) {
+		"its latest heartbeat is overdue": func(w *world, p, _ *peer) {
 			p.stops()
 			for range 100 {
 				if w.run(100 * time.Millisecond); w.state(p) != "alive" {
 					break
 				}
 			}
-			w.wants(p, "suspect")
+			w.expectState(p, "suspect")
 			if !w.did("probe p0") {
-				w.t.Error("it is not asked")
+				w.t.Error("the suspect was not probed")
 			}
 		},
 		"a member suspects it": func(w *world, p, other *peer) {
 			p.stops()
-			w.run(2 * time.Second) // it has called just before
-			w.tells(other, p, false)
-			w.wants(p, "suspect")
+			w.run(2 * time.Second) // a hint is ignored right after a call from the peer
+			w.reportSuspect(other, p, false)
+			w.expectState(p, "suspect")
 			w.run(50 * time.Millisecond)
 			if !w.did("probe p0") || !w.did("suspect p0") || w.did("suspect p0 to p1") {
-				w.t.Errorf("it is to be asked, and all others to be told: %v", w.reported)
+				w.t.Errorf("got actions %v, want a probe and a report to all but the member that suspected it", w.reported)
 			}
 		},
 		"two calls failed": func(w *world, p, _ *peer) {
 			p.stops()
 			w.call(p)
 			w.run(2*timeout - 400*time.Millisecond)
-			w.wants(p, "suspect")
+			w.expectState(p, "suspect")
 			if !w.did("suspect p0") {
-				w.t.Error("nobody is told")
+				w.t.Error("the suspicion was not reported")
 			}
 		},
 		"it answers within its limit": func(w *world, p, other *peer) {
 			w.run(time.Second)
 			p.calls = false
 			w.run(2 * time.Second)
-			w.tells(other, p, false)
-			w.wants(p, "suspect")
+			w.reportSuspect(other, p, false)
+			w.expectState(p, "suspect")
 			w.run(500 * time.Millisecond)
-			w.wants(p, "alive")
+			w.expectState(p, "alive")
 			if !w.did("refute p0 to p1") {
-				w.t.Error("whoever suspected it is not told")
+				w.t.Error("no refutation was sent to the member that suspected it")
 			}
 		},
-		"it made a beat since": func(w *world, p, _ *peer) {
+		"it produces a new heartbeat": func(w *world, p, _ *peer) {
 			p.answers, p.calls = false, false
 			w.call(p)
 			w.run(timeout + roundTrip)
-			w.wants(p, "suspect")
+			w.expectState(p, "suspect")
 			p.answers = true // or it would be suspected again
 			w.run(time.Second)
-			w.wants(p, "alive")
+			w.expectState(p, "alive")
 		},
 		"it called this node": func(w *world, p, _ *peer) {
 			p.stops()
 			w.call(p)
 			w.run(2*timeout - 400*time.Millisecond)
-			if failures, _ := w.judge.Against(p.id); failures < enough {
-				w.t.Fatalf("%d failures", failures)
+			if failures, _ := w.detector.Against(p.id); failures < enough {
+				w.t.Fatalf("got %d failed calls, want at least %d", failures, enough)
 			}
-			w.judge.Heard(w.now, p.id)
-			if failures, _ := w.judge.Against(p.id); failures > 0 {
-				w.t.Errorf("%d of its failures still count", failures)
+			w.detector.Heard(w.now, p.id)
+			if failures, _ := w.detector.Against(p.id); failures > 0 {
+				w.t.Errorf("%d failed calls still count after its call, want 0", failures)
 			}
-			w.wants(p, "suspect")
+			w.expectState(p, "suspect")
 			w.run(time.Second)
 			if !w.did("refute p0") {
-				w.t.Error("others are not told")
+				w.t.Error("no refutation was sent")
 			}
 		},
 		"two calls failed, and nothing of it was heard": func(w *world, p, _ *peer) {
 			p.stops()
 			w.call(p)
 			w.run(1500 * time.Millisecond)
-			w.wants(p, "suspect")
+			w.expectState(p, "suspect")
 			w.run(3 * time.Second)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		},
 		"its host refuses connections, and its process has exited": func(w *world, p, _ *peer) {
 			w.kill(p)
 			w.call(p)
 			w.run(500 * time.Millisecond)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		},
 		"its host closes a connection after it has refused one": func(w *world, p, _ *peer) {
 			p.stops()
 			p.refuses = true
 			w.call(p)
 			w.run(500 * time.Millisecond)
-			w.wants(p, "suspect")
-			w.judge.Closed(w.now, p.id)
+			w.expectState(p, "suspect")
+			w.detector.Closed(w.now, p.id)
 			w.run(100 * time.Millisecond)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		},
 		"a member saw it exit right after it called": func(w *world, p, other *peer) {
-			w.judge.Heard(w.now, p.id)
+			w.detector.Heard(w.now, p.id)
 			p.stops()
 			p.refuses = true
-			w.tellsExit(other, p)
+			w.reportExit(other, p)
 			w.run(500 * time.Millisecond)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		},
 		"a member falsely reports its exit": func(w *world, p, other *peer) {
-			w.tellsExit(other, p)
+			w.reportExit(other, p)
 			w.run(5 * time.Second)
-			w.nobody()
+			w.expectNoVerdict()
 		},
 		"a firewall rejects calls to it": func(w *world, p, _ *peer) {
 			p.closed = w.now.Add(-10 * time.Second) // it has made progress since
@@ -145,51 +145,51 @@ func TestStates(t *testing.T) {
 		"two answers without progress": func(w *world, p, _ *peer) {
 			p.stalls()
 			w.run(8 * time.Second)
-			w.wants(p, "dead stalled")
+			w.expectState(p, "dead stalled")
 			if !w.did("late p0") || !w.did("suspect p0") {
-				w.t.Errorf("it was not late before, or others are not told: %v", w.reported)
+				w.t.Errorf("got actions %v, want it marked late and reported first", w.reported)
 			}
 		},
-		"it made a beat since its death": func(w *world, p, _ *peer) {
+		"it produces a new heartbeat after its death": func(w *world, p, _ *peer) {
 			for _, fails := range []func(){p.stops, p.stalls} {
 				fails()
 				w.run(10 * time.Second)
 				if w.state(p) == "alive" {
-					w.t.Fatal("it was not found")
+					w.t.Fatal("the failure was not detected")
 				}
 				p.recovers()
 				w.run(3 * time.Second)
-				w.wants(p, "alive")
+				w.expectState(p, "alive")
 			}
 		},
-		"a beat of before its death": func(w *world, p, _ *peer) {
-			w.beat(p, time.Second) // on its way for so long
+		"a delayed heartbeat from before its death": func(w *world, p, _ *peer) {
+			w.beat(p, time.Second) // arrives a second later
 			w.kill(p)
 			w.call(p)
 			w.run(500 * time.Millisecond)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 			w.run(time.Second)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		},
-		"a beat of long ago": func(w *world, p, _ *peer) {
+		"a heartbeat that is already too old": func(w *world, p, _ *peer) {
 			w.kill(p)
 			w.run(10 * time.Second)
-			w.beat(p, 9*time.Second) // it was back for a moment, and others tell of it now
+			w.beat(p, 9*time.Second) // it was back briefly, and gossip delivers that late
 			w.run(9*time.Second + roundTrip)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 6)
-			story(w, w.peers[0], w.peers[1])
+			scenario(w, w.peers[0], w.peers[1])
 			for _, p := range w.peers[1:] {
-				w.wants(p, "alive")
+				w.expectState(p, "alive")
 			}
 		})
 	}
 }
 
-// A peer that is stopped and goes on in turns is not shown as well in between, once it has done so too often.
+// A peer that fails and recovers repeatedly stays dead for longer the third time.
 func TestFlappingPeerReturnsLater(t *testing.T) {
 	w := newWorld(t, 6)
 	p := w.peers[0]
@@ -207,7 +207,7 @@ func TestFlappingPeerReturnsLater(t *testing.T) {
 	}
 	first, _, third := returns(), returns(), returns()
 	if first > 2*time.Second || third < 10*time.Second || third > time.Minute {
-		t.Errorf("it was back after %s the first time, and after %s the third", first, third)
+		t.Errorf("the peer returned after %s the first time and %s the third, want at most 2s and 10s to 1m", first, third)
 	}
 }
 
@@ -228,12 +228,12 @@ func TestIndirectPeerSurvivesALateHeartbeat(t *testing.T) {
 				w.run(100 * time.Millisecond)
 			}
 			w.run(time.Second)
-			w.wants(p, "suspect")
+			w.expectState(p, "suspect")
 			w.beat(p, 0)
 			w.run(100 * time.Millisecond)
-			w.wants(p, "alive")
+			w.expectState(p, "alive")
 			w.run(10 * time.Second)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		})
 	}
 }
@@ -254,12 +254,12 @@ func TestManyRelayedSuspectsWaitForGossip(t *testing.T) {
 		}
 	}
 	if probed > fewSuspects {
-		t.Errorf("%d were probed at once", probed)
+		t.Errorf("%d relayed suspects were probed at once, want at most %d", probed, fewSuspects)
 	}
 	w.run(relayRecovery)
 	for _, p := range relayed {
 		if state := w.view.Get(p.id).State; state != view.Dead {
-			t.Errorf("%s is %s", p.name, state)
+			t.Errorf("%s is %s, want dead", p.name, state)
 		}
 	}
 }

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// TestNoVerdictWhileUnwell has a story for each thing that may be wrong with the node itself: it judges nobody for that, and finds a peer that stops
-// afterwards as soon as ever.
-func TestNoVerdictWhileUnwell(t *testing.T) {
-	for name, story := range map[string]func(w *world){
-		"it slept": func(w *world) {
+// There is a scenario for each problem that the node itself can have. It must not blame its peers for any of them, and must
+// still detect a later failure as quickly as usual.
+func TestNoVerdictDuringLocalProblems(t *testing.T) {
+	for name, scenario := range map[string]func(w *world){
+		"it was suspended": func(w *world) {
 			for range 3 {
 				for _, p := range w.peers {
 					w.call(p)
@@ -24,11 +24,11 @@ func TestNoVerdictWhileUnwell(t *testing.T) {
 			w.cut = false
 		},
 		"its machine had no network": func(w *world) {
-			w.cut, w.noWay = true, true
+			w.cut, w.noNetwork = true, true
 			w.run(time.Minute)
-			w.cut, w.noWay = false, false
+			w.cut, w.noNetwork = false, false
 		},
-		"it was cut off but for moments": func(w *world) {
+		"it was cut off except for brief moments": func(w *world) {
 			for range 20 {
 				w.cut = true
 				w.run(2 * time.Second)
@@ -36,16 +36,16 @@ func TestNoVerdictWhileUnwell(t *testing.T) {
 				w.run(30 * time.Millisecond)
 			}
 		},
-		"it is late with its own work": func(w *world) {
+		"its timers run late": func(w *world) {
 			p := w.peers[0]
 			p.stops()
 			w.call(p)
 			for range 11 {
-				w.judge.Strains(w.now, 80*time.Millisecond)
+				w.detector.Strains(w.now, 80*time.Millisecond)
 				w.run(timeout / 10)
 			}
-			if failures, _ := w.judge.Against(p.id); failures > 0 {
-				w.t.Error("it blames a peer")
+			if failures, _ := w.detector.Against(p.id); failures > 0 {
+				w.t.Error("the failed call counts against the peer")
 			}
 			p.recovers()
 		},
@@ -53,19 +53,19 @@ func TestNoVerdictWhileUnwell(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 6)
 			w.ring(w.peers[5])
-			story(w)
-			w.nobody()
+			scenario(w)
+			w.expectNoVerdict()
 			w.run(20 * time.Second)
-			w.nobody()
+			w.expectNoVerdict()
 			for _, reported := range w.reported {
 				if reported[:4] == "dead" {
-					t.Errorf("%s", reported)
+					t.Errorf("got the verdict %q, want none", reported)
 				}
 			}
 			p := w.peers[0]
 			p.stops()
 			w.run(8 * time.Second)
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		})
 	}
 }
@@ -85,11 +85,11 @@ func TestQuietNetworkIsNoOutage(t *testing.T) {
 		w.begin(p, true, timeout)
 		w.run(timeout - controlDelay/2)
 		if suspected { // too late for its control probe to be answered in time
-			w.judge.Failed(w.now, Call{To: p.id, Begun: w.now.Add(-timeout)})
+			w.detector.Failed(w.now, Call{To: p.id, Begun: w.now.Add(-timeout)})
 		}
 		w.run(timeout / 2)
-		w.wants(p, "suspect")
-		if !w.judge.Sees(w.now) {
+		w.expectState(p, "suspect")
+		if !w.detector.Sees(w.now) {
 			t.Errorf("already suspected (%t): the node assumes that it was cut off", suspected)
 		}
 	}
@@ -99,41 +99,42 @@ func TestQuietNetworkIsNoOutage(t *testing.T) {
 func TestSilenceWithSuspectsIsAnOutage(t *testing.T) {
 	w := newWorld(t, 6)
 	earlier, later := w.peers[0], w.now.Add(timeout)
-	w.judge.suspect(w.now, w.view.Get(earlier.id))
-	w.judge.Failed(later, Call{To: w.peers[1].id, Begun: w.now, Probe: true})
-	w.judge.Heard(later, w.peers[2].id)
-	w.wants(earlier, "alive")
+	w.detector.suspect(w.now, w.view.Get(earlier.id))
+	w.detector.Failed(later, Call{To: w.peers[1].id, Begun: w.now, Probe: true})
+	w.detector.Heard(later, w.peers[2].id)
+	w.expectState(earlier, "alive")
 }
 
-// A node that starts judges nobody yet: what fails may be its own start, or that of a whole network.
+// A node that has just started declares nobody dead, because failures may be due to its own startup or that of the whole
+// network.
 func TestNoVerdictAtTheStart(t *testing.T) {
 	w := startWorld(t, 6)
 	w.run(time.Second)
 	p := w.peers[0]
 	w.kill(p)
 	w.call(p)
-	w.tells(w.peers[1], p, true)
+	w.reportSuspect(w.peers[1], p, true)
 	w.run(settleIn - 1100*time.Millisecond)
-	w.wants(p, "alive")
+	w.expectState(p, "alive")
 	w.run(5 * time.Second)
-	w.wants(p, "dead silent")
+	w.expectState(p, "dead silent")
 
 	w = startWorld(t, 6)
 	p = w.peers[0]
 	w.run(time.Second)
 	p.stops()
 	w.peers[1].stalls()
-	for range 10 { // peers go on coming
-		w.judge.Came(w.now)
+	for range 10 { // new peers keep appearing
+		w.detector.Came(w.now)
 		w.run(time.Second)
-		w.nobody()
+		w.expectNoVerdict()
 	}
 	w.run(8 * time.Second)
-	w.wants(p, "dead silent")
-	w.wants(w.peers[1], "dead stalled")
+	w.expectState(p, "dead silent")
+	w.expectState(w.peers[1], "dead stalled")
 }
 
-// A node that cannot be called cannot be told that a peer lives. It waits until that is past its limit.
+// A node that receives no calls cannot receive refutations either, so it waits until the suspect exceeds its threshold.
 func TestUncallableNodeWaits(t *testing.T) {
 	for _, callable := range []bool{true, false} {
 		w := startWorld(t, 6)
@@ -147,41 +148,41 @@ func TestUncallableNodeWaits(t *testing.T) {
 		p.stops()
 		w.call(p)
 		w.run(2*timeout + refuteTime) // two calls, then the time to refute
-		bound, _ := w.judge.Judgement()
+		bound, _ := w.detector.Judgement()
 		if age := w.view.Get(p.id).Age(w.now); age > bound.Limit {
-			t.Fatalf("its age is %s, the limit %s: this shows nothing", age, bound.Limit)
+			t.Fatalf("test setup: the age %s already exceeds the threshold %s", age, bound.Limit)
 		}
 		if dead := w.state(p) == "dead silent"; dead != callable {
-			t.Errorf("a node that can be called (%t) finds a peer %s", callable, w.state(p))
+			t.Errorf("callable = %t: the peer is %s, want it dead only if the node is callable", callable, w.state(p))
 		}
 		w.run(bound.Limit + 2*time.Second) // and two more calls
-		w.wants(p, "dead silent")
+		w.expectState(p, "dead silent")
 	}
 }
 
-// A process that is halted again and again is not well. One long halt is none of that.
-func TestHaltedAgainAndAgain(t *testing.T) {
+// A process that is paused repeatedly counts as unhealthy. A single long pause does not.
+func TestRepeatedPausesCountAsHalted(t *testing.T) {
 	w := newWorld(t, 2)
 	for i, want := range []bool{false, true, true} {
 		w.sleeps(3 * time.Second)
-		if got := w.judge.Halted(w.now); got != want {
-			t.Errorf("after halt %d: %t", i+1, got)
+		if got := w.detector.Halted(w.now); got != want {
+			t.Errorf("after pause %d: Halted = %t, want %t", i+1, got, want)
 		}
 		w.run(time.Second)
 	}
-	if w.run(10 * time.Second); w.judge.Halted(w.now) {
-		t.Error("it has run for a while, and is not well")
+	if w.run(10 * time.Second); w.detector.Halted(w.now) {
+		t.Error("Halted = true after 10s without a pause")
 	}
-	if w.sleeps(time.Hour); w.judge.Halted(w.now) {
-		t.Error("one halt is an illness")
+	if w.sleeps(time.Hour); w.detector.Halted(w.now) {
+		t.Error("Halted = true after a single pause")
 	}
 }
 
-// Where calls fail at once, as on a machine without a network, a peer is not asked again and again without a pause.
+// If calls fail instantly, as on a host without a network, the node does not probe in a tight loop.
 func TestCallsThatFailAtOnce(t *testing.T) {
 	for _, callable := range []bool{true, false} {
 		w := newWorld(t, 6)
-		w.noWay = true
+		w.noNetwork = true
 		for _, p := range w.peers {
 			p.calls, p.works = callable, callable
 		}
@@ -189,9 +190,9 @@ func TestCallsThatFailAtOnce(t *testing.T) {
 			w.call(w.peers[0])
 			w.run(100 * time.Millisecond)
 			if w.probes > 300 {
-				t.Fatalf("%d probes after %s", w.probes, w.now.Sub(start.Add(time.Minute)))
+				t.Fatalf("%d probes after %s, want at most 300", w.probes, w.now.Sub(start.Add(time.Minute)))
 			}
 		}
-		w.nobody()
+		w.expectNoVerdict()
 	}
 }

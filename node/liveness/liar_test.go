@@ -11,56 +11,56 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A liar's hints change no state, and cost at most their budget.
-func TestHintsOfALiar(t *testing.T) {
+// False hints get no peer marked late or dead, and the probes that they cause are rate limited.
+func TestFalseHintsAreRateLimited(t *testing.T) {
 	w := newWorld(t, 40)
 	liar := w.peers[39]
 	for i := range 300 {
 		for _, p := range w.peers[:39] {
-			w.tells(liar, p, i%2 > 0)
+			w.reportSuspect(liar, p, i%2 > 0)
 		}
 		w.run(200 * time.Millisecond)
-		w.nobody()
+		w.expectNoVerdict()
 	}
-	// For each peer that is asked another is at most.
+	// Each probe of a suspect causes at most one control probe.
 	if most := 2 * (hintBurst + 60*hintRate); w.probes > most || w.probes == 0 {
-		t.Errorf("%d probes, at most %d are allowed and some are wanted", w.probes, most)
+		t.Errorf("got %d probes, want 1 to %d", w.probes, most)
 	}
 }
 
-// Nor do they where a peer is slow once: what the node sees itself decides.
+// A false hint does not get a briefly slow peer declared dead. The node's own observations decide.
 func TestHintsAboutASlowPeer(t *testing.T) {
 	w := newWorld(t, 6)
 	p, liar := w.peers[0], w.peers[1]
 	p.stalls()
-	for !w.judge.overdue(w.now, w.view.Get(p.id)) {
+	for !w.detector.overdue(w.now, w.view.Get(p.id)) {
 		w.run(10 * time.Millisecond)
 	}
-	w.tells(liar, p, true)
+	w.reportSuspect(liar, p, true)
 	w.run(100 * time.Millisecond)
 	p.recovers()
 	w.beat(p, 0)
 	w.run(2 * time.Second)
-	w.wants(p, "alive")
+	w.expectState(p, "alive")
 	if w.did("dead p0") {
-		t.Error("one answer without progress was enough")
+		t.Error("the peer was declared dead after one answer without progress")
 	}
 }
 
-// A member that says to reach a dead peer keeps it alive until its limit, and no longer.
-func TestTheDeadAreNotVouchedFor(t *testing.T) {
+// A member that claims to reach a dead peer can keep it alive only until its failure threshold.
+func TestFalseSignsOfLifeExpireAtThreshold(t *testing.T) {
 	w := newWorld(t, 6)
 	p := w.peers[0]
-	bound, _ := w.judge.Judgement()
+	bound, _ := w.detector.Judgement()
 	p.stops()
 	died := w.now
 	w.run(1100 * time.Millisecond)
-	w.tells(w.peers[1], p, false)
+	w.reportSuspect(w.peers[1], p, false)
 	for w.state(p) != "dead silent" {
-		w.judge.SignOfLife(w.now, w.view.Get(p.id), false)
+		w.detector.SignOfLife(w.now, w.view.Get(p.id), false)
 		w.run(100 * time.Millisecond)
 		if w.now.Sub(died) > bound.Limit+3*timeout {
-			t.Fatalf("%s after %s, with a limit of %s", w.state(p), w.now.Sub(died), bound.Limit)
+			t.Fatalf("the peer is still %s after %s, with a threshold of %s", w.state(p), w.now.Sub(died), bound.Limit)
 		}
 	}
 	reportedAlive := 0
@@ -70,30 +70,31 @@ func TestTheDeadAreNotVouchedFor(t *testing.T) {
 		}
 	}
 	if reportedAlive == 0 || reportedAlive > 4*aliveFanOut {
-		t.Errorf("others are told %d times that it lives", reportedAlive)
+		t.Errorf("the peer was reported alive %d times, want 1 to %d", reportedAlive, 4*aliveFanOut)
 	}
 }
 
-// What peers can make grow has a bound, whatever they tell, and is forgotten with them.
-func TestWhatPeersMakeGrowIsBounded(t *testing.T) {
+// All state that peers' reports create is bounded, and is discarded with the peer.
+func TestStateFromReportsIsBounded(t *testing.T) {
 	testenv.Long(t)
 	w := startWorld(t, view.MaxServers)
 	w.run(20 * time.Second)
-	j := w.judge
+	j := w.detector
 	for range 20 {
 		for i, p := range w.peers {
 			for _, from := range w.peers[:20] {
-				w.tells(from, p, i%2 > 0)
+				w.reportSuspect(from, p, i%2 > 0)
 			}
 			j.SignOfLife(w.now, w.view.Get(p.id), false)
 		}
-		hints, refutations, there, named := len(j.outbox.hints), len(j.outbox.refutations), len(j.outbox.sightings), len(j.Named(w.now))
-		if hints > MaxHints || refutations > maxRefutations || there > maxRefutations || named > maxNamed {
-			t.Fatalf("%d hints, %d refutals and %d more wait, %d are named", hints, refutations, there, named)
+		hints, refutations, sightings, named := len(j.outbox.hints), len(j.outbox.refutations), len(j.outbox.sightings), len(j.Named(w.now))
+		if hints > MaxHints || refutations > maxRefutations || sightings > maxRefutations || named > maxNamed {
+			t.Fatalf("a limit is exceeded: %d hints, %d refutations and %d sightings are queued, and %d peers are named",
+				hints, refutations, sightings, named)
 		}
 		for _, s := range j.suspects {
 			if len(s.members) > maxInformed {
-				t.Fatalf("%d members are remembered", len(s.members))
+				t.Fatalf("a suspicion remembers %d members, want at most %d", len(s.members), maxInformed)
 			}
 		}
 		w.run(100 * time.Millisecond)
@@ -102,45 +103,46 @@ func TestWhatPeersMakeGrowIsBounded(t *testing.T) {
 		w.Drop(w.now, w.view.Get(p.id))
 	}
 	if len(j.suspects)+len(j.histories) > 0 || j.detector.Knows(w.peers[0].id) {
-		t.Errorf("%d suspicions and %d falls are left of peers that the view forgot", len(j.suspects), len(j.histories))
+		t.Errorf("%d suspicions and %d histories are left of dropped peers, want no state", len(j.suspects), len(j.histories))
 	}
 }
 
-// Most of a large network falls silent at once. What is asked and told then goes in portions (Suspect looks at the size of a message).
-func TestManyFallAtOnce(t *testing.T) {
+// Most of a large network goes silent at once. Probes and reports go out in bounded batches; world.Suspect checks the size
+// of each message.
+func TestManyPeersFailAtOnce(t *testing.T) {
 	testenv.Long(t)
 	w := startWorld(t, view.MaxServers)
 	w.run(20 * time.Second)
-	fell := w.peers[10:]
-	for _, p := range fell {
+	failed := w.peers[10:]
+	for _, p := range failed {
 		p.stops()
 		w.call(p)
 	}
 	w.probes = 0
 	if w.run(timeout + 10*time.Millisecond); w.probes > maxProbing+2 || w.probes == 0 {
-		t.Errorf("%d are asked at once", w.probes)
+		t.Errorf("got %d concurrent probes, want 1 to %d", w.probes, maxProbing+2)
 	}
-	for _, p := range fell {
+	for _, p := range failed {
 		w.call(p)
 	}
 	w.run(20 * time.Second)
-	for _, p := range fell {
-		w.wants(p, "dead silent")
+	for _, p := range failed {
+		w.expectState(p, "dead silent")
 	}
 	for _, p := range w.peers[:10] {
-		w.wants(p, "alive")
+		w.expectState(p, "alive")
 	}
-	for i := range view.MaxServers { // others take their places, and fall as well
+	for i := range view.MaxServers { // new peers replace them and fail too
 		e := w.add(fmt.Sprint("n", i), pki.Server)
-		w.judge.declareDead(w.now, &suspicion{id: e.ID, entry: e, since: w.now}, stale.Silent)
+		w.detector.declareDead(w.now, &suspicion{id: e.ID, entry: e, since: w.now}, stale.Silent)
 	}
-	if n := len(w.judge.outbox.verdicts); n > view.MaxServers {
-		t.Errorf("%d verdicts are remembered", n)
+	if n := len(w.detector.outbox.verdicts); n > view.MaxServers {
+		t.Errorf("%d verdicts are remembered, want at most %d", n, view.MaxServers)
 	}
 }
 
-// Hundreds of members in client mode fall silent at once, more than a view keeps of the dead. Others are not told of them.
-func TestManyClientsFallAtOnce(t *testing.T) {
+// More client-mode members go silent at once than the view keeps dead entries for. Their deaths are not gossiped.
+func TestManyClientsFailAtOnce(t *testing.T) {
 	testenv.Long(t)
 	w := newWorld(t, 6)
 	for i := range 2 * view.MaxFallen {
@@ -152,12 +154,12 @@ func TestManyClientsFallAtOnce(t *testing.T) {
 	}
 	w.run(clientDead + 5*time.Second)
 	if n := len(w.view.Entries()); n != 6+view.MaxFallen {
-		t.Errorf("%d are held", n)
+		t.Errorf("the view has %d entries, want %d", n, 6+view.MaxFallen)
 	}
-	if n := len(w.judge.Named(w.now)); n > 0 {
-		t.Errorf("others are told of %d", n)
+	if n := len(w.detector.Named(w.now)); n > 0 {
+		t.Errorf("exchanges name %d dead clients, want 0", n)
 	}
-	if w.judge.Prune(); len(w.judge.histories) > view.MaxFallen {
-		t.Errorf("%d falls are remembered", len(w.judge.histories))
+	if w.detector.Prune(); len(w.detector.histories) > view.MaxFallen {
+		t.Errorf("%d histories are remembered, want at most %d", len(w.detector.histories), view.MaxFallen)
 	}
 }

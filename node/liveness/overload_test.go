@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// runLate plays some seconds in which the driver is late once a second.
+// runLate simulates some seconds in which the driver is late once a second.
 func (w *world) runLate(seconds int, by time.Duration) {
 	for range seconds {
 		w.run(time.Second)
-		if w.judge.Strains(w.now, by); Overslept(by) {
+		if w.detector.Strains(w.now, by); Overslept(by) {
 			for range 3 { // once for each request that has waited
-				w.judge.Slept(w.now.Add(-overslept-time.Millisecond), w.now)
+				w.detector.Slept(w.now.Add(-overslept-time.Millisecond), w.now)
 			}
 		}
-		w.judge.Advance(w.now)
+		w.detector.Advance(w.now)
 	}
 }
 
@@ -24,13 +24,13 @@ func TestOverloadBeginsAndEnds(t *testing.T) {
 	answers := func(w *world, seconds, slowOneIn int) {
 		for i := range seconds {
 			w.run(time.Second)
-			w.judge.Timed(w.now, i%slowOneIn == 0)
+			w.detector.Timed(w.now, i%slowOneIn == 0)
 		}
 	}
 	for name, c := range map[string]struct {
-		peers int
-		story func(*world)
-		want  bool
+		peers    int
+		scenario func(*world)
+		want     bool
 	}{
 		"tolerated delays and one pause": {20, func(w *world) { w.runLate(30, strainAllowed); w.runLate(1, time.Hour) }, false},
 		"a few slow answers":             {20, func(w *world) { answers(w, 30, 5) }, false},
@@ -40,21 +40,20 @@ func TestOverloadBeginsAndEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := startWorld(t, c.peers)
-			if c.story(w); w.judge.Overloaded() != c.want {
-				t.Fatalf("overloaded: %t", !c.want)
+			if c.scenario(w); w.detector.Overloaded() != c.want {
+				t.Fatalf("Overloaded = %t, want %t", !c.want, c.want)
 			}
-			if w.runLate(5, 0); w.judge.Overloaded() != c.want {
+			if w.runLate(5, 0); w.detector.Overloaded() != c.want {
 				t.Error("the overload ended before queued work could drain")
 			}
-			if w.runLate(26, 0); w.judge.Overloaded() {
+			if w.runLate(26, 0); w.detector.Overloaded() {
 				t.Error("the overload outlasts its cause")
 			}
 		})
 	}
 }
 
-// However many peers an overloaded node suspects or is told about, its calls stay few, and every
-// suspect gets its turn.
+// However many suspects an overloaded node has or hears about, it sends few probes, and every suspect gets its turn.
 func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
 	const stopped, seconds = 20, 90
 	w := newWorld(t, 2*stopped+1)
@@ -66,7 +65,7 @@ func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
 	for range seconds {
 		for _, p := range w.peers[1:] {
 			p.calls = false // which would refute the hint at once
-			w.tells(w.peers[0], p, false)
+			w.reportSuspect(w.peers[0], p, false)
 		}
 		w.runLate(1, overslept)
 	}
@@ -80,7 +79,7 @@ func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
 	}
 	for _, what := range w.reported {
 		if strings.HasPrefix(what, "suspect") {
-			t.Fatalf("the node did %q", what)
+			t.Fatalf("got action %q, want no suspicion reported", what)
 		}
 	}
 
@@ -90,9 +89,9 @@ func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
 	w.runLate(40, 0)
 	for i, p := range w.peers {
 		if i < stopped {
-			w.wants(p, "dead silent")
+			w.expectState(p, "dead silent")
 		} else {
-			w.wants(p, "alive")
+			w.expectState(p, "alive")
 		}
 	}
 }
@@ -104,9 +103,9 @@ func TestOverloadedNodeDetectsAnExitAtOnce(t *testing.T) {
 	}
 	w.runLate(15, overslept)
 	w.kill(w.peers[0])
-	w.tellsExit(w.peers[1], w.peers[0])
+	w.reportExit(w.peers[1], w.peers[0])
 	w.runLate(1, overslept)
-	w.wants(w.peers[0], "dead silent")
+	w.expectState(w.peers[0], "dead silent")
 }
 
 // When a whole machine was halted, every node's heartbeats resume some seconds after the last pause.
@@ -119,7 +118,7 @@ func TestHaltedNodeWaitsForHaltedPeers(t *testing.T) {
 		w.sleeps(4 * time.Second)
 		w.run(150 * time.Millisecond)
 	}
-	for w.judge.Halted(w.now) {
+	for w.detector.Halted(w.now) {
 		w.run(100 * time.Millisecond)
 	}
 	for _, p := range w.peers {
@@ -127,6 +126,6 @@ func TestHaltedNodeWaitsForHaltedPeers(t *testing.T) {
 	}
 	w.run(20 * time.Second)
 	if i := slices.IndexFunc(w.reported, func(what string) bool { return strings.HasPrefix(what, "dead") }); i >= 0 {
-		t.Errorf("the node did %q", w.reported[i])
+		t.Errorf("got the verdict %q, want none", w.reported[i])
 	}
 }

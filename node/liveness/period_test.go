@@ -19,11 +19,11 @@ func TestDelayedMessageProvesNoStall(t *testing.T) {
 	reported := view.Beat{Sequence: e.BeatSequence, Age: e.Period / 2}
 
 	arrived := sent.Add(time.Minute)
-	w.judge.Met(arrived, e, reported)
-	w.wants(p, "suspect")
-	w.judge.Answered(arrived, e, sent, reported)
-	w.wants(p, "alive")
-	w.nobody()
+	w.detector.Met(arrived, e, reported)
+	w.expectState(p, "suspect")
+	w.detector.Answered(arrived, e, sent, reported)
+	w.expectState(p, "alive")
+	w.expectNoVerdict()
 }
 
 // A peer cannot hide a stall by understating the age of its heartbeat.
@@ -36,11 +36,11 @@ func TestUnderstatedAgeHidesNoStall(t *testing.T) {
 	reported := view.Beat{Sequence: e.BeatSequence}
 
 	later := w.now.Add(time.Minute)
-	w.judge.Met(later, e, reported)
+	w.detector.Met(later, e, reported)
 	for range enough {
-		w.judge.Answered(later, e, later, reported)
+		w.detector.Answered(later, e, later, reported)
 	}
-	w.wants(p, "dead stalled")
+	w.expectState(p, "dead stalled")
 }
 
 // A full view neither suspects nor drops a distant peer whose period exceeds farLimit.
@@ -55,9 +55,9 @@ func TestFullViewKeepsPeerWithLongPeriod(t *testing.T) {
 	for _, other := range w.view.Entries()[1:] {
 		other.Seen = later
 	}
-	w.judge.Check(later, later)
-	if w.judge.overdue(later, e) {
+	w.detector.Check(later, later)
+	if w.detector.overdue(later, e) {
 		t.Error("the peer is overdue within its period")
 	}
-	w.wants(w.peers[0], "alive")
+	w.expectState(w.peers[0], "alive")
 }

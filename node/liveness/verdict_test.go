@@ -24,7 +24,7 @@ func TestVerdictKeepsEvidence(t *testing.T) {
 			e := w.view.Get(p.id)
 			fail(w, p)
 			w.run(time.Minute)
-			v := w.judge.Verdict(e)
+			v := w.detector.Verdict(e)
 			if v == nil {
 				t.Fatalf("no verdict; the peer is %s", w.state(p))
 			}
@@ -35,7 +35,7 @@ func TestVerdictKeepsEvidence(t *testing.T) {
 			}
 			p.recovers()
 			w.run(15 * time.Second)
-			if v := w.judge.Verdict(e); v != nil {
+			if v := w.detector.Verdict(e); v != nil {
 				t.Errorf("got %+v for a peer that is %s", v, w.state(p))
 			}
 		})
@@ -48,8 +48,8 @@ func TestVerdictOnClient(t *testing.T) {
 	w.run(5 * time.Second)
 	w.peers[3].stops()
 	w.run(time.Minute)
-	if v := w.judge.Verdict(e); v == nil || v.Cause != CauseNoCalls || v.Limit != clientDead || v.Age <= v.Limit {
-		t.Errorf("got %+v", v)
+	if v := w.detector.Verdict(e); v == nil || v.Cause != CauseNoCalls || v.Limit != clientDead || v.Age <= v.Limit {
+		t.Errorf("got verdict %+v, want CauseNoCalls with an age above clientDead", v)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestOnlyPeerRefuses(t *testing.T) {
 	p.refuses = true
 	w.call(p)
 	w.run(2 * time.Second)
-	w.wants(p, "suspect")
+	w.expectState(p, "suspect")
 	w.run(time.Second)
-	w.wants(p, "dead silent")
+	w.expectState(p, "dead silent")
 }

@@ -16,25 +16,25 @@ var start = time.Unix(1_800_000_000, 0)
 
 const (
 	roundTrip = 20 * time.Millisecond
-	timeout   = time.Second // of a call; half of it where the peer has been silent already
+	timeout   = time.Second // of a call; halved for a probe after a failed call
 )
 
-// A world is one judge with peers that a test plays. Nothing sleeps: time is a variable, and what is to happen later waits in a list.
+// A world is one Detector with simulated peers. Nothing sleeps: time is a variable, and future events wait in a list.
 type world struct {
-	t        *testing.T
-	now      time.Time
-	view     *view.View
-	judge    *Detector
-	peers    []*peer
-	later    []event
-	gossip   time.Duration // how much older one beat is than the next when it comes
-	cut      bool          // nothing comes to the node or leaves it
-	quiet    bool          // the node makes no exchanges
-	noWay    bool          // and every call fails at once, as without a network
-	reported []string      // what the judge wanted done, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
-	probes   int
-	turn     int // whose it is to be called
-	look     time.Time
+	t         *testing.T
+	now       time.Time
+	view      *view.View
+	detector  *Detector
+	peers     []*peer
+	later     []event
+	gossip    time.Duration // step by which the delays of gossiped heartbeats vary
+	cut       bool          // the node can neither send nor receive
+	quiet     bool          // the node makes no exchanges
+	noNetwork bool          // every call fails instantly, as on a host without a network
+	reported  []string      // the detector's actions, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
+	probes    int
+	turn      int // selects the next peer to exchange with
+	nextCheck time.Time
 }
 
 type event struct {
@@ -42,19 +42,19 @@ type event struct {
 	do func()
 }
 
-// A peer is what it does. One that is well does all three.
+// A peer is a simulated member. A healthy one works, calls and answers.
 type peer struct {
 	name             string
 	id               pki.ID
 	ladder           *view.Ladder
 	sequence         uint64
-	works            bool // it makes beats, of which the judge hears by others
-	calls            bool // it calls the judge's node once a second
+	works            bool // it produces heartbeats, which reach the node by gossip
+	calls            bool // it calls the node once a second
 	answers, refuses bool
 	closed           time.Time // when its host closed its connections
 }
 
-// newWorld is a node that knows so many peers, all well, and has seen them for a minute.
+// newWorld returns a node that has watched the given number of healthy peers for a minute.
 func newWorld(t *testing.T, peers int) *world {
 	t.Helper()
 	w := startWorld(t, peers)
@@ -63,11 +63,11 @@ func newWorld(t *testing.T, peers int) *world {
 	return w
 }
 
-// startWorld is one that starts now.
+// startWorld returns a node that has just started.
 func startWorld(t *testing.T, peers int) *world {
 	t.Helper()
-	w := &world{t: t, now: start, look: start, gossip: 150 * time.Millisecond, view: view.New(pki.ID{0xff})}
-	w.judge = New(Config{Self: pki.ID{0xff}, View: w.view, Node: w, Random: rand.New(rand.NewPCG(1, 1)), Period: time.Second}, start)
+	w := &world{t: t, now: start, nextCheck: start, gossip: 150 * time.Millisecond, view: view.New(pki.ID{0xff})}
+	w.detector = New(Config{Self: pki.ID{0xff}, View: w.view, Node: w, Random: rand.New(rand.NewPCG(1, 1)), Period: time.Second}, start)
 	for i := range peers {
 		w.add(fmt.Sprint("p", i), pki.Server).Active = true
 	}
@@ -75,9 +75,9 @@ func startWorld(t *testing.T, peers int) *world {
 	return w
 }
 
-// exchange has the node call one peer a second, as exchanges do.
+// exchange calls the next peer every half second, as gossip exchanges do.
 func (w *world) exchange() {
-	if p := w.peers[w.turn%len(w.peers)]; !w.judge.Suspects(p.id) && p.answers && !w.quiet {
+	if p := w.peers[w.turn%len(w.peers)]; !w.detector.Suspects(p.id) && p.answers && !w.quiet {
 		w.call(p)
 	}
 	w.turn++
@@ -86,7 +86,7 @@ func (w *world) exchange() {
 
 // ring probes a peer once a second while it is not suspected, as the ring probe does.
 func (w *world) ring(p *peer) {
-	if !w.judge.Suspects(p.id) {
+	if !w.detector.Suspects(p.id) {
 		w.begin(p, true, timeout)
 	}
 	w.after(time.Second, func() { w.ring(p) })
@@ -111,25 +111,25 @@ func (w *world) add(name string, mode pki.Mode) *view.Entry {
 
 func (w *world) after(d time.Duration, do func()) { w.later = append(w.later, event{w.now.Add(d), do}) }
 
-// lives is a second in a peer's life.
+// lives runs a peer's heartbeat and its call to the node, once a second.
 func (w *world) lives(p *peer) {
 	if p.works {
 		w.beat(p, time.Duration(p.sequence*7%10)*w.gossip)
 	}
 	if p.calls && !w.cut {
-		w.judge.Heard(w.now, p.id)
+		w.detector.Heard(w.now, p.id)
 	}
 	w.after(time.Second, func() { w.lives(p) })
 }
 
-// beat has a peer make its next beat, and the judge hear it when it is so old.
+// beat produces a peer's next heartbeat, which reaches the node after age.
 func (w *world) beat(p *peer, age time.Duration) {
 	p.sequence++
 	b := view.Beat{Sequence: p.sequence, Link: p.ladder.Link(p.sequence)}
 	w.after(age, func() { w.hear(p, b, age) })
 }
 
-// hear is what a node does with a beat.
+// hear handles a heartbeat as a node does.
 func (w *world) hear(p *peer, b view.Beat, age time.Duration) {
 	e := w.view.Get(p.id)
 	if e == nil || w.cut {
@@ -139,18 +139,18 @@ func (w *world) hear(p *peer, b view.Beat, age time.Duration) {
 	before, seen := e.Completed(w.now), e.Seen
 	switch e.Advance(w.now, 1, b) {
 	case view.Advanced:
-		w.judge.Progressed(w.now, e, before, seen)
+		w.detector.Progressed(w.now, e, before, seen)
 	case view.Revived:
-		if w.judge.Returns(w.now, e) {
+		if w.detector.Returns(w.now, e) {
 			w.view.Revive(w.now, p.id)
 		}
 	case view.FalseLink:
-		w.t.Fatalf("beat %d of %s is none of its own", b.Sequence, p.name)
+		w.t.Fatalf("heartbeat %d of %s has an invalid hash chain link", b.Sequence, p.name)
 	case view.Known, view.Unheld:
 	}
 }
 
-// run plays so much time.
+// run advances the simulation by d, in steps of 10 ms.
 func (w *world) run(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(10 * time.Millisecond)
@@ -163,30 +163,31 @@ func (w *world) run(d time.Duration) {
 			w.later = slices.Delete(w.later, i, i+1)
 			e.do()
 		}
-		if at := w.judge.Deadline(); !at.IsZero() && !w.now.Before(at) {
-			w.judge.Strains(w.now, 0)
-			w.judge.Advance(w.now)
+		if at := w.detector.Deadline(); !at.IsZero() && !w.now.Before(at) {
+			w.detector.Strains(w.now, 0)
+			w.detector.Advance(w.now)
 		}
-		if !w.now.Before(w.look) {
-			w.judge.Strains(w.now, 0)
-			w.look = w.now.Add(time.Second)
-			if soon := w.judge.Check(w.now, w.now); soon > 0 {
-				w.look = w.now.Add(soon)
+		if !w.now.Before(w.nextCheck) {
+			w.detector.Strains(w.now, 0)
+			w.nextCheck = w.now.Add(time.Second)
+			if soon := w.detector.Check(w.now, w.now); soon > 0 {
+				w.nextCheck = w.now.Add(soon)
 			}
 		}
 	}
 }
 
-// call is a call of the node's that is no probe.
+// call makes the node call p for a reason other than a probe.
 func (w *world) call(p *peer) { w.begin(p, false, timeout) }
 
+// begin starts a call to p, which times out after wait if p does not answer.
 func (w *world) begin(p *peer, probe bool, wait time.Duration) {
 	begun := w.now
 	fails := func() {
-		w.judge.Failed(w.now, Call{To: p.id, Begun: begun, Probe: probe, Refused: p.refuses && !w.cut, Closed: p.closed})
+		w.detector.Failed(w.now, Call{To: p.id, Begun: begun, Probe: probe, Refused: p.refuses && !w.cut, Closed: p.closed})
 	}
 	switch {
-	case w.noWay:
+	case w.noNetwork:
 		w.after(time.Millisecond, fails)
 	case w.cut || !p.answers && !p.refuses:
 		w.after(wait, fails)
@@ -203,27 +204,27 @@ func (w *world) begin(p *peer, probe bool, wait time.Duration) {
 	}
 }
 
-// sleeps has the node stand still, and find what waited when it wakes up.
+// sleeps suspends the node for d. Events that become due wait until it resumes.
 func (w *world) sleeps(d time.Duration) {
 	since := w.now
 	w.now = w.now.Add(d)
-	w.judge.Slept(since, w.now)
+	w.detector.Slept(since, w.now)
 }
 
-// answer is what a node does with one.
+// answer handles a peer's answer as a node does.
 func (w *world) answer(p *peer, begun time.Time) {
 	e := w.view.Get(p.id)
 	if e == nil {
 		return
 	}
-	w.judge.HeardAnswer(w.now, p.id, begun)
-	word := view.Beat{Sequence: p.sequence, Age: e.Age(w.now)}
-	if w.judge.Suspects(p.id) {
-		w.judge.Answered(w.now, e, begun, word)
+	w.detector.HeardAnswer(w.now, p.id, begun)
+	selfReport := view.Beat{Sequence: p.sequence, Age: e.Age(w.now)}
+	if w.detector.Suspects(p.id) {
+		w.detector.Answered(w.now, e, begun, selfReport)
 	} else {
-		w.judge.Met(w.now, e, word)
+		w.detector.Met(w.now, e, selfReport)
 	}
-	w.judge.Decide(w.now)
+	w.detector.Decide(w.now)
 }
 
 // kill ends a peer's process. Its host closes its connections and refuses new ones.
@@ -232,17 +233,17 @@ func (w *world) kill(p *peer) {
 	p.refuses, p.closed = true, w.now
 }
 
-// tellsExit has a member report that a peer's process has exited.
-func (w *world) tellsExit(from, of *peer) {
+// reportExit makes a member report that a peer's process has exited.
+func (w *world) reportExit(from, of *peer) {
 	e := w.view.Get(of.id)
 	h := HintOf(e, false)
 	h.Exited = true
-	w.judge.Reported(w.now, from.id, e, h, false)
+	w.detector.Reported(w.now, from.id, e, h, false)
 }
 
-// tells has a member suspect a peer.
-func (w *world) tells(from, of *peer, stalled bool) {
-	w.judge.Reported(w.now, from.id, w.view.Get(of.id), HintOf(w.view.Get(of.id), stalled), false)
+// reportSuspect makes a member report that it suspects a peer.
+func (w *world) reportSuspect(from, of *peer, stalled bool) {
+	w.detector.Reported(w.now, from.id, w.view.Get(of.id), HintOf(w.view.Get(of.id), stalled), false)
 }
 
 func (w *world) name(id pki.ID) string {
@@ -252,41 +253,42 @@ func (w *world) name(id pki.ID) string {
 	return "another"
 }
 
-// state is what the node holds of a peer: alive, suspect, late, dead silent or dead stalled.
+// state returns the node's assessment of a peer, such as alive, suspect, late, dead silent or dead stalled.
 func (w *world) state(p *peer) string {
 	switch e := w.view.Get(p.id); {
 	case e == nil:
 		return "forgotten"
 	case e.State == view.Dead:
 		return "dead " + e.Reason
-	case w.judge.Suspects(p.id):
+	case w.detector.Suspects(p.id):
 		return "suspect"
 	default:
 		return e.State.String()
 	}
 }
 
-func (w *world) wants(p *peer, state string) {
+// expectState fails the test unless p is in the given state.
+func (w *world) expectState(p *peer, state string) {
 	w.t.Helper()
 	if got := w.state(p); got != state {
 		w.t.Errorf("%s after the start %s is %s, want %s", w.now.Sub(start), p.name, got, state)
 	}
 }
 
-// did tells whether the judge had something done since the last time.
+// did reports whether the detector has taken the given action.
 func (w *world) did(what string) bool { return slices.Contains(w.reported, what) }
 
-// nobody fails if there was a verdict.
-func (w *world) nobody() {
+// expectNoVerdict fails the test if any peer is late or dead.
+func (w *world) expectNoVerdict() {
 	w.t.Helper()
 	for _, e := range w.view.Entries() {
 		if e.State == view.Dead || e.State == view.Late {
-			w.t.Errorf("%s is %s %s", e.Name, e.State, e.Reason)
+			w.t.Errorf("%s is %s %s, want no verdict", e.Name, e.State, e.Reason)
 		}
 	}
 }
 
-// What follows makes the world a Node.
+// The remaining methods implement Node.
 
 func (w *world) Active() (ids []pki.ID) {
 	for _, e := range w.view.Entries() {
@@ -313,7 +315,7 @@ func (w *world) Probe(_ time.Time, e *view.Entry, failed bool) {
 
 func (w *world) Suspect(_ time.Time, to pki.ID, hints []Hint) {
 	if len(hints) > MaxHints {
-		w.t.Errorf("%d hints in a message", len(hints))
+		w.t.Errorf("got %d hints in one message, want at most %d", len(hints), MaxHints)
 	}
 	for _, h := range hints {
 		w.reported = append(w.reported, "suspect "+w.name(h.ID), fmt.Sprintf("suspect %s to %s", w.name(h.ID), w.name(to)))
@@ -333,7 +335,7 @@ func (w *world) Refute(_ time.Time, to pki.ID, live []pki.ID) {
 
 func (w *world) Drop(_ time.Time, e *view.Entry) {
 	w.view.Drop(e.ID)
-	w.judge.Forget(e.ID)
+	w.detector.Forget(e.ID)
 }
 
 func (w *world) Judged(_ time.Time, e *view.Entry, _ string) {

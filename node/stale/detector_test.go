@@ -17,7 +17,7 @@ func id(i int) (id pki.ID) {
 	return id
 }
 
-// list makes ages of peers 1, 2, ... that declare a period of a second.
+// list returns the given ages for peers 1, 2, ..., which all declare a period of one second.
 func list(ages ...time.Duration) []Age {
 	var out []Age
 	for i, a := range ages {
@@ -26,7 +26,7 @@ func list(ages ...time.Duration) []Age {
 	return out
 }
 
-// teach gives a detector completed ages of peers 1 to n: rounds of each, drawn by draw.
+// teach records rounds samples for each of the peers 1 to n. draw returns each sample.
 func teach(d *Detector, n, rounds int, draw func(peer int) time.Duration) {
 	for range rounds {
 		for p := 1; p <= n; p++ {
@@ -35,7 +35,7 @@ func teach(d *Detector, n, rounds int, draw func(peer int) time.Duration) {
 	}
 }
 
-// jitter draws a second, a tenth more or less.
+// jitter returns a function that draws durations between 0.9 and 1.1 seconds.
 func jitter(random *rand.Rand) func(int) time.Duration {
 	return func(int) time.Duration {
 		return time.Second + time.Duration((random.Float64()-0.5)*0.2*float64(time.Second))
@@ -44,7 +44,8 @@ func jitter(random *rand.Rand) func(int) time.Duration {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-func TestPaceIsTheMedianOfTheLast(t *testing.T) {
+// A peer's pace, its typical heartbeat interval, is the median of its latest samples.
+func TestPaceIsMedianOfLatestSamples(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	for range 200 {
 		var p pace
@@ -59,14 +60,15 @@ func TestPaceIsTheMedianOfTheLast(t *testing.T) {
 			t.Fatalf("%v: pace %s, want %s", all, p.own, want)
 		}
 		if p.settled() != (len(all) >= minPaceSamples) {
-			t.Fatalf("%d ages: settled %v", len(all), p.settled())
+			t.Fatalf("%d samples: settled = %v, want true from minPaceSamples on", len(all), p.settled())
 		}
 		if want := max(0, len(all)-minPaceSamples); len(p.list) != want {
-			t.Fatalf("%d ages: %d shapes, want %d", len(all), len(p.list), want)
+			t.Fatalf("%d samples: got %d ratios, want %d", len(all), len(p.list), want)
 		}
 	}
 }
 
+// Own returns the declared or default interval until there are enough samples, and never less than minPace.
 func TestOwnPace(t *testing.T) {
 	d := NewDetector(Config{Period: 3 * time.Second})
 	check := func(declared, want time.Duration) {
@@ -89,7 +91,9 @@ func TestOwnPace(t *testing.T) {
 	check(time.Second, minPace)
 }
 
-func TestStretchIsTheLargestShapeAndAQuarter(t *testing.T) {
+// The tolerance factor (Stretch) is 1.25 times the largest ratio of an age to its peer's pace. The peer with the largest
+// ratio is ignored, and the result stays between 1.5 and 20.
+func TestToleranceFactorFollowsLargestRatio(t *testing.T) {
 	const n = 9
 	d := NewDetector(DefaultConfig())
 	even := func(int) time.Duration { return time.Second }
@@ -101,26 +105,26 @@ func TestStretchIsTheLargestShapeAndAQuarter(t *testing.T) {
 	}
 	stretch(5)
 	teach(d, n, minPaceSamples+7, even)
-	stretch(5) // 56 shapes without those of the peer that is left out
+	stretch(5) // only 56 ratios without the ignored peer, so still the initial value
 	teach(d, n, 1, even)
-	stretch(1.5) // 1.25 is below the least
+	stretch(1.5) // 1.25 is raised to the minimum
 	d.Completed(id(1), 10*time.Second)
-	stretch(1.5) // one peer is left out
+	stretch(1.5) // one peer is ignored
 	d.Completed(id(2), 2*time.Second)
 	stretch(2.5)
 	d.Completed(id(2), 4*time.Second)
 	stretch(5)
 	d.Completed(id(1), 100*time.Second)
-	stretch(5) // still the same one
+	stretch(5) // peer 1 is still the ignored one
 	d.Completed(id(3), 100*time.Second)
-	stretch(20) // the most
+	stretch(20) // the maximum
 	d.Forget(id(1))
 	stretch(5)
 	teach(d, n, maxRatios/7, even)
-	stretch(1.5) // all that was slow is forgotten
+	stretch(1.5) // the slow samples have been displaced
 }
 
-func TestTheOnlyPeerIsNotLeftOut(t *testing.T) {
+func TestOnlyPeerIsNotIgnored(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	teach(d, 1, minPaceSamples+minRatios, func(int) time.Duration { return time.Second })
 	d.Completed(id(1), 4*time.Second)
@@ -128,12 +132,12 @@ func TestTheOnlyPeerIsNotLeftOut(t *testing.T) {
 		t.Errorf("stretch %v, want 5", got)
 	}
 	if d.Completed(id(1), time.Second); d.peers[0].top != 4 {
-		t.Errorf("shape %v, want 4", d.peers[0].top)
+		t.Errorf("largest ratio = %v, want 4", d.peers[0].top)
 	}
 }
 
-// TestNoPeerDrivesOutTheShapesOfOthers lets one peer publish a thousand times as often.
-func TestNoPeerDrivesOutTheShapesOfOthers(t *testing.T) {
+// A peer with a thousand times as many heartbeats does not displace the ratios of the others.
+func TestFrequentPeerDoesNotDisplaceOthersRatios(t *testing.T) {
 	const n = 10
 	d := NewDetector(DefaultConfig())
 	random := rand.New(rand.NewPCG(1, 0))
@@ -147,11 +151,11 @@ func TestNoPeerDrivesOutTheShapesOfOthers(t *testing.T) {
 	total := 0
 	for i, p := range d.peers {
 		if total += len(p.list); len(p.list) < 90 {
-			t.Errorf("peer %d has %d shapes left", i+1, len(p.list))
+			t.Errorf("peer %d has %d ratios left, want at least 90", i+1, len(p.list))
 		}
 	}
 	if total > maxRatios {
-		t.Errorf("%d shapes are held, %d are allowed", total, maxRatios)
+		t.Errorf("%d ratios are stored, want at most %d", total, maxRatios)
 	}
 }
 
@@ -172,7 +176,7 @@ func TestForgetLeavesTheOthers(t *testing.T) {
 		}
 	}
 	if len(d.peers) != len(own) || len(d.index) != len(own) {
-		t.Fatalf("%d, %d peers are remembered, want %d", len(d.peers), len(d.index), len(own))
+		t.Fatalf("got %d peers and %d index entries, want %d", len(d.peers), len(d.index), len(own))
 	}
 	for p := 1; p <= 50; p++ {
 		want, known := own[p]
@@ -194,7 +198,7 @@ func TestNth(t *testing.T) {
 		}
 		k, sorted := random.IntN(len(s)), slices.Sorted(slices.Values(s))
 		if got := nth(slices.Clone(s), k); got != sorted[k] {
-			t.Fatalf("%v: %d is not the one at %d", s, got, k)
+			t.Fatalf("nth(%v) = %d for k = %d, want %d", s, got, k, sorted[k])
 		}
 	}
 }
@@ -216,7 +220,7 @@ func BenchmarkLimit(b *testing.B) {
 				}
 				b.ReportAllocs()
 				for b.Loop() {
-					for p := range n / 5 { // what completes between two looks
+					for p := range n / 5 { // the samples that arrive between two checks
 						d.Completed(id(p+1), draw(p))
 					}
 					d.Limit(ages)

@@ -7,68 +7,71 @@ import (
 	"time"
 )
 
-var dawn = time.Unix(1_800_000_000, 0)
+var epoch = time.Unix(1_800_000_000, 0)
 
-// beats tells a detector of beats of a peer, a gap apart, and after each the age at which the peer was met.
+// beats records n heartbeats of a peer, gap apart. After each, the peer reports the given age for it.
 func beats(d *Detector, peer, n int, gap, age time.Duration) {
 	at := d.peers[d.track(id(peer))].direct.last
 	for i := range n {
 		sequence := at.sequence + uint64(i) + 1
-		d.Beat(id(peer), 1, sequence, dawn.Add(time.Duration(sequence)*gap))
+		d.Beat(id(peer), 1, sequence, epoch.Add(time.Duration(sequence)*gap))
 		d.Met(id(peer), sequence, age, time.Second)
 	}
 }
 
-func TestTruePaceIsOfBeatsWhateverWasMissed(t *testing.T) {
+// The measured heartbeat interval is exact, however many heartbeats the observer misses.
+func TestMeasuredIntervalIgnoresMissedHeartbeats(t *testing.T) {
 	for _, step := range []uint64{1, 3, 40} {
 		d := NewDetector(DefaultConfig())
 		for s := uint64(5); s < 500; s += step {
-			d.Beat(id(1), 7, s, dawn.Add(time.Duration(s)*4*time.Second))
+			d.Beat(id(1), 7, s, epoch.Add(time.Duration(s)*4*time.Second))
 			at := &d.peers[0].direct
 			pace, known := at.pace()
 			if want := s-5 >= minSpan; known != want || known && pace != 4*time.Second {
-				t.Fatalf("every %d. beat, at %d: pace %s, known %v", step, s, pace, known)
+				t.Fatalf("step %d, heartbeat %d: got interval %s and known = %v, want 4s from minSpan heartbeats on",
+					step, s, pace, known)
 			}
 			if span := at.last.sequence - at.first.sequence; span >= 2*spanBeats+step {
-				t.Fatalf("every %d. beat: it stands on %d beats", step, span)
+				t.Fatalf("step %d: the interval is measured over %d heartbeats, want fewer than %d", step, span, 2*spanBeats+step)
 			}
 		}
 	}
 }
 
+// This follows the threshold for self-reported ages as the detector learns about peers.
 func TestDirectLimit(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	limit := func(peer int, want time.Duration) {
 		t.Helper()
 		if got := d.Direct(id(peer), time.Second); got.Round(time.Millisecond) != want {
-			t.Errorf("limit of %d: %s, want %s", peer, got, want)
+			t.Errorf("Direct for peer %d = %s, want %s", peer, got, want)
 		}
 	}
-	limit(1, 6*time.Second) // nothing is known of it but what it declares
+	limit(1, 6*time.Second) // only its declared interval is known
 	for p := 1; p <= 5; p++ {
 		beats(d, p, 5*spanBeats, 4*time.Second, 3*time.Second)
 	}
-	limit(1, 8*time.Second) // 2 x 0.75 is below the least
+	limit(1, 8*time.Second) // a factor of 2 x 0.75 is raised to the minimum
 	beats(d, 2, 2, 4*time.Second, 12*time.Second)
-	limit(1, 8*time.Second) // one peer is left out
+	limit(1, 8*time.Second) // one peer is ignored
 	beats(d, 3, 2, 4*time.Second, 12*time.Second)
 	limit(1, 24*time.Second)
-	limit(9, 6*time.Second) // it is not known to take its time
+	limit(9, 6*time.Second) // an unknown peer has only its declared interval
 	beats(d, 4, 2*spanBeats, 100*time.Millisecond, 0)
-	limit(4, 6*time.Second) // no less than what it declares, stretched
-	d.Beat(id(1), 2, 1, dawn.Add(time.Hour))
-	limit(1, 24*time.Second) // another incarnation, most likely as slow
+	limit(4, 6*time.Second) // at least the declared interval times the tolerance factor
+	d.Beat(id(1), 2, 1, epoch.Add(time.Hour))
+	limit(1, 24*time.Second) // a new incarnation keeps the measured interval
 	d.Fell(id(5))
 	limit(5, 24*time.Second)
 	d.Forget(id(5))
 	limit(5, 6*time.Second)
 	if got := NewDetector(Config{Strict: true, Period: time.Second}).Direct(id(1), time.Second); got != math.MaxInt64 {
-		t.Errorf("the plain rule has a limit of %s", got)
+		t.Errorf("Direct under the basic rule = %s, want no limit", got)
 	}
 }
 
-// The age that a peer is met at counts only once a beat shows that it was well then.
-func TestTheStalledStretchNothing(t *testing.T) {
+// A self-reported age becomes a sample only when a later heartbeat shows that the peer was healthy.
+func TestStalledPeersDoNotRaiseDirectLimit(t *testing.T) {
 	const n = 9
 	d := NewDetector(DefaultConfig())
 	for p := 1; p <= n; p++ {
@@ -81,15 +84,15 @@ func TestTheStalledStretchNothing(t *testing.T) {
 			d.Met(id(p), last, age, time.Second)
 		}
 		d.Fell(id(p))
-		d.Beat(id(p), 1, last+1, dawn.Add(2*time.Hour))
+		d.Beat(id(p), 1, last+1, epoch.Add(2*time.Hour))
 	}
 	if after := d.Direct(id(1), time.Second); after != before {
-		t.Errorf("limit %s, after the others have stalled %s", before, after)
+		t.Errorf("the threshold changed from %s to %s after the other peers stalled", before, after)
 	}
 }
 
-// A tenth of the peers, one at least, that say of themselves what they like move nobody else's limit by a tenth.
-func TestFalseOwnWordMovesNoLimit(t *testing.T) {
+// A tenth of the peers (at least one) cannot move another peer's threshold by over 10% with false self-reported ages.
+func TestFalseSelfReportsDoNotMoveDirectLimit(t *testing.T) {
 	for n := 4; n <= 256; n = n*4/3 + 1 {
 		limit := func(liars int) time.Duration {
 			random := rand.New(rand.NewPCG(3, uint64(n)))
@@ -107,59 +110,61 @@ func TestFalseOwnWordMovesNoLimit(t *testing.T) {
 		}
 		honest := limit(0)
 		if moved := limit(max(1, (n-1)/10)); moved > honest*11/10 || moved < honest*9/10 {
-			t.Errorf("%d nodes: limit %s, with liars %s", n, honest, moved)
+			t.Errorf("%d nodes: liars moved the threshold from %s to %s, want at most 10%%", n, honest, moved)
 		}
 	}
 }
 
-func TestForgetDropsDirectShapes(t *testing.T) {
+func TestForgetDropsDirectRatios(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	for p := 1; p <= 20; p++ {
 		beats(d, p, 40, time.Second, time.Second)
 	}
 	if d.direct.peers != 20 {
-		t.Errorf("%d peers have shapes, want 20", d.direct.peers)
+		t.Errorf("%d peers have ratios, want 20", d.direct.peers)
 	}
 	for p := 1; p <= 20; p++ {
 		d.Forget(id(p))
 	}
 	if d.direct.peers != 0 || d.Direct(id(1), time.Second) != 6*time.Second {
-		t.Errorf("%d peers have shapes, limit %s", d.direct.peers, d.Direct(id(1), time.Second))
+		t.Errorf("after Forget: %d peers have ratios and the threshold is %s, want 0 and 6s",
+			d.direct.peers, d.Direct(id(1), time.Second))
 	}
 }
 
-// asked is one that the observer meets, and asks again half a period after it seemed stuck, twice.
-type asked struct {
+// A directPeer is a simulated peer that reports its own heartbeat age. If it seems stalled, the observer asks it twice more,
+// half a period apart.
+type directPeer struct {
 	next, born     float64
 	sequence, held uint64
 	flights        []flight // of the sequences after held, in order
-	since          uint64   // the beat that seemed too old; 0 for none
+	since          uint64   // the heartbeat that seemed too old; 0 for none
 	again          float64
 	answers        int
 	fallen         bool
 }
 
-// An encounter is one observer and those that it meets.
-type encounter struct {
+// A directWorld simulates one observer and the peers that it calls.
+type directWorld struct {
 	d       *Detector
 	random  *rand.Rand
 	rhythm  rhythm
 	now     float64
-	peers   []asked
+	peers   []directPeer
 	falsely int
 }
 
-func (e *encounter) at(t float64) time.Time { return dawn.Add(seconds(t)) }
+func (e *directWorld) at(t float64) time.Time { return epoch.Add(seconds(t)) }
 
-func (e *encounter) hear(i int, sequence uint64, born float64) {
+func (e *directWorld) hear(i int, sequence uint64, born float64) {
 	if p := &e.peers[i]; sequence > p.held {
 		p.held, p.since, p.answers, p.fallen = sequence, 0, 0, false
 		e.d.Beat(id(i), 1, sequence, e.at(born))
 	}
 }
 
-// publish makes beats, and has gossip bring what is due.
-func (e *encounter) publish(i int) {
+// publish produces the peer's heartbeats, and delivers those whose gossip delay is over.
+func (e *directWorld) publish(i int) {
 	p := &e.peers[i]
 	for ; p.next <= e.now; p.next += e.rhythm.pace(i) * e.rhythm.gap(e.random) {
 		p.born = p.next
@@ -172,8 +177,8 @@ func (e *encounter) publish(i int) {
 	}
 }
 
-// meet takes the peer's own word: it tells its newest beat.
-func (e *encounter) meet(i int, answer bool) {
+// meet makes the peer report its latest heartbeat. answer is set if the call is a probe of a suspect.
+func (e *directWorld) meet(i int, answer bool) {
 	p := &e.peers[i]
 	if p.sequence == 0 || p.fallen {
 		return
@@ -199,22 +204,22 @@ func (e *encounter) meet(i int, answer bool) {
 	}
 }
 
-// falselyStuck gives the convictions of the living by their own word, in 1,000 node-periods.
+// falselyStuck returns how often self-reported ages get a healthy peer declared dead, per 1,000 node-periods.
 func falselyStuck(n, runs int, r rhythm) float64 {
 	wrong := 0
 	for seed := range uint64(runs) {
-		e := &encounter{d: NewDetector(DefaultConfig()), random: rand.New(rand.NewPCG(seed, uint64(n))), rhythm: r, peers: make([]asked, n)}
+		e := &directWorld{d: NewDetector(DefaultConfig()), random: rand.New(rand.NewPCG(seed, uint64(n))), rhythm: r, peers: make([]directPeer, n)}
 		for i := range e.peers {
 			e.peers[i].next = e.random.Float64() * r.pace(i)
 		}
-		for ; e.now < runPeriods; e.now += lookEvery {
+		for ; e.now < runPeriods; e.now += checkEvery {
 			for i := 1; i < n; i++ {
 				e.publish(i)
 				if p := &e.peers[i]; p.since > 0 && e.now >= p.again {
 					e.meet(i, true)
 				}
 			}
-			if e.random.Float64() < exchanges*lookEvery {
+			if e.random.Float64() < exchanges*checkEvery {
 				e.meet(1+e.random.IntN(n-1), false)
 			}
 		}

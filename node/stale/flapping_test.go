@@ -6,6 +6,7 @@ import (
 	"time"
 )
 
+// A silent peer is revived by one new heartbeat, and a stalled peer by two.
 func TestReturn(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	for _, c := range []struct {
@@ -16,16 +17,17 @@ func TestReturn(t *testing.T) {
 		p.Fell(start, start, c.reason, time.Second)
 		for beat := 1; beat <= c.beats; beat++ {
 			if got := p.Returns(start); got != (beat == c.beats) {
-				t.Errorf("%s: alive at beat %d: %v", c.reason, beat, got)
+				t.Errorf("%s: Returns at heartbeat %d = %v, want true only at heartbeat %d", c.reason, beat, got, c.beats)
 			}
 		}
 		if p.Held(start) || !p.Returns(start) {
-			t.Errorf("%s: it has to wait after one fall", c.reason)
+			t.Errorf("%s: the peer is held back after a single failure", c.reason)
 		}
 	}
 }
 
-func TestThirdFallWaits(t *testing.T) {
+// A peer that fails three times within the flap window stays dead until its penalty has decayed.
+func TestThirdFailureDelaysReturn(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	for _, c := range []struct {
 		own      time.Duration
@@ -34,7 +36,7 @@ func TestThirdFallWaits(t *testing.T) {
 	}{
 		{time.Second, []float64{0}, 0},
 		{time.Second, []float64{0, 1}, 0},
-		{time.Second, []float64{0, 0.1, 0.2}, 26}, // 3 has to halve 2.6 times
+		{time.Second, []float64{0, 0.1, 0.2}, 26}, // a penalty of 3 takes 2.6 half-lives to decay to 0.5
 		{time.Second, []float64{0, 30, 60}, 12},
 		{time.Second, []float64{0, 30, 61}, 0},
 		{time.Second, []float64{0, 30, 61, 70}, 17},
@@ -51,35 +53,35 @@ func TestThirdFallWaits(t *testing.T) {
 		}
 		wait := max(0, p.until.Sub(last))
 		if got := math.Ceil(wait.Seconds()); got != c.waiting {
-			t.Errorf("falls at %v: it waits %s, want %vs", c.failures, wait, c.waiting)
+			t.Errorf("failures at %v: the peer waits %s, want %vs", c.failures, wait, c.waiting)
 		}
 		if wait > 0 && (p.Returns(last.Add(wait-1)) || !p.Held(last.Add(wait-1))) {
-			t.Errorf("falls at %v: it is back before its wait is over", c.failures)
+			t.Errorf("failures at %v: the peer returned before its wait was over", c.failures)
 		}
 		if p.Held(last.Add(wait)) || !p.Returns(last.Add(wait)) {
-			t.Errorf("falls at %v: it is held longer than its wait", c.failures)
+			t.Errorf("failures at %v: the peer is held back after its wait", c.failures)
 		}
 	}
 }
 
-// TestStoppedInTurnsIsNotShownAsWell stops a peer for three seconds of every four.
-func TestStoppedInTurnsIsNotShownAsWell(t *testing.T) {
+// A peer that is suspended for three seconds out of every four stays dead from its third failure on.
+func TestRepeatedlySuspendedPeerStaysDead(t *testing.T) {
 	var p Past
 	now := time.Unix(1e9, 0)
 	for turn := range 100 {
 		p.Fell(now, now, Silent, time.Second)
 		now = now.Add(3 * time.Second)
 		if alive := p.Returns(now); alive != (turn < 2) {
-			t.Errorf("turn %d: alive %v", turn, alive)
+			t.Errorf("cycle %d: Returns = %v, want true only in the first two", turn, alive)
 		}
 		now = now.Add(time.Second)
 	}
 	if wait := p.until.Sub(now); wait > 4*minHalfLife {
-		t.Errorf("after it is well it waits another %s", wait)
+		t.Errorf("after recovering, the peer waits another %s, want at most %s", wait, 4*minHalfLife)
 	}
 }
 
-func TestWaitOfAnAbsurdPaceIsNoOverflow(t *testing.T) {
+func TestHugeIntervalDoesNotOverflowWait(t *testing.T) {
 	var p Past
 	now := time.Unix(1e9, 0)
 	for range 5 {
@@ -87,19 +89,20 @@ func TestWaitOfAnAbsurdPaceIsNoOverflow(t *testing.T) {
 		p.Fell(now, now, Stalled, math.MaxInt64)
 	}
 	if !p.Held(now.Add(time.Hour)) {
-		t.Error("it does not wait")
+		t.Error("Held = false an hour after flapping, want true")
 	}
 }
 
-// A peer that has made no beat since it fell has not fallen again, whatever beats of before came in between.
-func TestFallsWithoutProgressAreOne(t *testing.T) {
+// If a peer has produced no heartbeat since it failed, further verdicts count as the same failure, even if delayed
+// heartbeats revived it in between.
+func TestFailuresWithoutProgressCountOnce(t *testing.T) {
 	var p Past
 	made := time.Unix(1e9, 0)
 	for i := range 10 {
 		now := made.Add(time.Duration(i+1) * time.Second)
 		p.Fell(now, made, Silent, time.Second)
 		if p.Held(now) || !p.Returns(now) {
-			t.Fatalf("after %d convictions in one silence it is held back", i+1)
+			t.Fatalf("the peer is held back after %d verdicts for one outage", i+1)
 		}
 	}
 }

@@ -12,25 +12,26 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// One observer and its peers, in periods. Every peer publishes at gaps of one distribution, mean 1; what it publishes
-// reaches the observer after an exponential delay. The observer looks ten times a period, and begins three exchanges a
-// period with peers that it has not convicted, drawn at random, which fail if the peer is dead.
+// This file simulates one observer and its peers. Times are in heartbeat periods. Each peer produces heartbeats at random
+// intervals, which reach the observer after an exponential delay. In each period, the observer checks ages ten times and
+// starts three exchanges with random peers that it has not declared dead. An exchange with a dead peer fails.
 const (
 	runPeriods   = 220.0
 	crashAt      = 100.0
-	lookEvery    = 0.1
+	checkEvery   = 0.1
 	meanDelay    = 0.1
 	exchanges    = 3.0
 	witnessCount = 3
 )
 
-// A rhythm draws the gaps of a peer between what it publishes.
+// A rhythm is a distribution of the intervals between a peer's heartbeats.
 type rhythm struct {
 	name string
 	pace func(peer int) float64 // mean gap
 	gap  func(*rand.Rand) float64
 }
 
+// level gives every peer a mean interval of one period.
 func level(int) float64 { return 1 }
 
 var rhythms = []rhythm{
@@ -48,27 +49,27 @@ var rhythms = []rhythm{
 
 func fixedGap(r *rand.Rand) float64 { return 0.9 + 0.2*r.Float64() }
 
-// A watched peer, as the simulation and the observer know it.
+// watched holds the true state of a peer, and what the observer knows about it.
 type watched struct {
-	next    float64 // when it publishes
+	next    float64 // when it produces its next heartbeat
 	flights []flight
-	born    float64 // when what the observer holds was published
+	born    float64 // when the observer's latest heartbeat of it was produced
 	came    float64 // when that arrived
 	gaps    []float64
 	dead    bool
-	fallen  bool // convicted by the rule under test
+	fallen  bool // declared dead by the rule under test
 	suspect bool
-	other   map[int]bool // peers that brought news since it became suspect
+	other   map[int]bool // peers that the observer has exchanged with since it became suspect
 }
 
-// A flight is something published on its way to the observer.
+// A flight is a heartbeat on its way to the observer.
 type flight struct{ born, arrives float64 }
 
-// A rule looks at the peers and marks those that it suspects; witnesses says whether that is a conviction only once
-// others have brought news.
+// A rule is a failure detector that marks suspects. If witnesses is set, a suspect is declared dead only after the observer
+// has exchanged with other peers.
 type rule struct {
 	witnesses bool
-	judge     func(w *world)
+	check     func(w *world)
 	completed func(peer int, age float64)
 }
 
@@ -91,9 +92,9 @@ func newWorld(n int, seed uint64, r rhythm) *world {
 	return w
 }
 
-// step goes on to the next look.
+// step advances the simulation to the next check.
 func (w *world) step() {
-	w.now += lookEvery
+	w.now += checkEvery
 	for i := range w.peers {
 		w.publish(i)
 		if i > 0 {
@@ -101,7 +102,7 @@ func (w *world) step() {
 		}
 	}
 	w.exchange()
-	w.rule.judge(w)
+	w.rule.check(w)
 	for i := 1; i < len(w.peers); i++ {
 		w.convict(i)
 	}
@@ -118,7 +119,7 @@ func (w *world) publish(i int) {
 	}
 }
 
-// arrive takes what has come from a peer. What was overtaken is old news.
+// arrive delivers a peer's heartbeats that are due, and ignores those that a newer one has overtaken.
 func (w *world) arrive(i int) {
 	p := &w.peers[i]
 	slices.SortFunc(p.flights, func(a, b flight) int { return int(math.Copysign(1, a.arrives-b.arrives)) })
@@ -137,9 +138,9 @@ func (w *world) arrive(i int) {
 	}
 }
 
-// exchange lets a peer be a witness for all that are suspect.
+// exchange may call a random peer, which then counts as a witness against all suspects.
 func (w *world) exchange() {
-	if w.random.Float64() >= exchanges*lookEvery || len(w.peers) < 3 {
+	if w.random.Float64() >= exchanges*checkEvery || len(w.peers) < 3 {
 		return
 	}
 	with := 1 + w.random.IntN(len(w.peers)-1)
@@ -156,8 +157,8 @@ func (w *world) exchange() {
 	}
 }
 
-// convict gives the verdict on a suspect. Where nobody is left to be a witness, a node of two takes a refused dial for
-// one, and any other is isolated and convicts nobody.
+// convict declares a suspect dead once there are enough witnesses. In a network of two, a refused dial replaces them. In a
+// larger one, an observer without witnesses is isolated and declares nobody dead.
 func (w *world) convict(i int) {
 	p := &w.peers[i]
 	if p.fallen || !p.suspect {
@@ -182,7 +183,7 @@ func (w *world) convict(i int) {
 	}
 }
 
-// doubt marks whether a peer is suspect now.
+// doubt records whether a peer is suspect now.
 func (p *watched) doubt(suspect bool) {
 	if suspect && !p.suspect {
 		p.other = map[int]bool{}
@@ -190,7 +191,7 @@ func (p *watched) doubt(suspect bool) {
 	p.suspect = suspect
 }
 
-// ours is a detector, all of whose peers may stretch the limit if none is to be left out.
+// ours returns the rule of this package's Detector. If all is set, no peer is ignored for the tolerance factor.
 func ours(cfg Config, all bool) rule {
 	d := NewDetector(cfg)
 	return rule{!cfg.Strict, func(w *world) {
@@ -214,6 +215,7 @@ func ours(cfg Config, all bool) rule {
 	}, func(peer int, age float64) { d.Completed(id(peer), seconds(age)) }}
 }
 
+// stretchByAll recomputes the tolerance factor without ignoring any peer.
 func stretchByAll(d *Detector) {
 	d.ages.top, d.ages.samples, d.ages.changed = 0, 0, false
 	for _, p := range d.peers {
@@ -221,7 +223,7 @@ func stretchByAll(d *Detector) {
 	}
 }
 
-// each is a rule that judges every peer alone.
+// each returns a rule that assesses every peer independently.
 func each(suspect func(now float64, p *watched) bool) rule {
 	return rule{false, func(w *world) {
 		for i := range w.peers {
@@ -230,8 +232,8 @@ func each(suspect func(now float64, p *watched) bool) rule {
 	}, func(int, float64) {}}
 }
 
-// phi is the accrual detector (Hayashibara 2004) as it is used: a window of 100 gaps taken for normal, deviation at least
-// 0.1, suspect at phi 8.
+// phi is the phi accrual detector (Hayashibara 2004) with common settings: a normal distribution fitted to the latest 100
+// intervals, a standard deviation of at least 0.1, and a threshold of 8.
 func phi(now float64, p *watched) bool {
 	mean, sd := 1.0, 0.25
 	if n := float64(len(p.gaps)); n > 1 {
@@ -245,7 +247,7 @@ func phi(now float64, p *watched) bool {
 	return 0.5*math.Erfc((now-p.came-mean)/sd/math.Sqrt2) < 1e-8
 }
 
-// falsely gives the convictions of the living in 1,000 node-periods.
+// falsely returns how often a live peer is declared dead, per 1,000 node-periods.
 func falsely(n, runs int, r rhythm, make func() rule) float64 {
 	wrong := 0
 	for seed := range uint64(runs) {
@@ -258,8 +260,8 @@ func falsely(n, runs int, r rhythm, make func() rule) float64 {
 	return 1000 * float64(wrong) / (float64(runs*(n-1)) * runPeriods)
 }
 
-// detection gives the median time in periods from a crash of k peers to each one's conviction, and the part found within
-// a hundred. Those are the first peers, so that with a slow one among them it is among the dead.
+// detection crashes k peers. It returns the median number of periods until each is declared dead, and the fraction detected
+// within 100 periods. The first k peers crash, so a rhythm's slow peer is among them.
 func detection(n, k, runs int, r rhythm, make func() rule) (median, found float64) {
 	var times []float64
 	for seed := range uint64(runs) {
@@ -288,7 +290,7 @@ func detection(n, k, runs int, r rhythm, make func() rule) (median, found float6
 	return times[len(times)/2], float64(len(times)) / float64(k*runs)
 }
 
-// runsOf gives as many runs as make about as many node-periods of every size.
+// runsOf returns a number of runs that gives small networks about as many node-periods as larger ones.
 func runsOf(n int) int { return max(8, 200/n) }
 
 func plainRule() rule { return ours(Config{Strict: true, Period: time.Second}, false) }
@@ -299,9 +301,10 @@ func fixedRule() rule {
 }
 func phiRule() rule { return each(phi) }
 
-// crashes are sizes of a network and how many die at once.
+// crashes lists pairs of a network size and the number of peers that crash together.
 var crashes = [][2]int{{2, 1}, {3, 1}, {5, 1}, {5, 3}, {10, 5}, {10, 8}, {50, 1}, {50, 25}, {50, 45}}
 
+// falseTable renders the false positive rates, and checks that the detector's is below the phi accrual detector's.
 func falseTable(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString("Living peers convicted, in 1,000 node-periods:\n\n| gaps | plain, n = 10 / 50 | fixed 5, n = 50 | phi 8, n = 50 | g2g, n = 2 / 5 / 10 / 50 | g2g with all, n = 50 | own word, n = 2 / 5 / 10 / 50 |\n| --- | --- | --- | --- | --- | --- | --- |\n")
@@ -312,12 +315,13 @@ func falseTable(t *testing.T) string {
 		fmt.Fprintf(&b, "| %s | %s / %s | %s | %.2f | %s / %s / %s / %.2f | %s | %s / %s / %s / %s |\n", r.name, at(10, plainRule), at(50, plainRule), at(50, fixedRule),
 			phi, at(2, ourRule), at(5, ourRule), at(10, ourRule), ours, at(50, allRule), stuck(2), stuck(5), stuck(10), stuck(50))
 		if ours >= phi {
-			t.Errorf("%s: %.2f false verdicts, %.2f by the phi accrual detector", r.name, ours, phi)
+			t.Errorf("%s: %.2f false verdicts, want fewer than the %.2f of the phi accrual detector", r.name, ours, phi)
 		}
 	}
 	return b.String()
 }
 
+// detectionTable renders the detection times, and checks that the detector finds every crashed peer.
 func detectionTable(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString("Periods from a crash to the conviction, median (n, how many died at once), and the part found by the plain rule:\n\n| gaps |")
@@ -330,7 +334,7 @@ func detectionTable(t *testing.T) string {
 		for _, c := range crashes {
 			median, found := detection(c[0], c[1], max(4, 60/c[0]), r, ourRule)
 			if found < 1 {
-				t.Errorf("%s: %d of %d dead: found %v of them", r.name, c[1], c[0], found)
+				t.Errorf("%s: %d of %d crashed: detected a fraction of %v, want 1", r.name, c[1], c[0], found)
 			}
 			fmt.Fprintf(&b, " %.1f |", median)
 		}
@@ -343,8 +347,8 @@ func detectionTable(t *testing.T) string {
 	return b.String()
 }
 
-// TestOneObserver prints how many living peers are convicted, and how soon dead ones are, by the detector and by other rules. The detector finds
-// all that are dead, and convicts fewer of the living than the phi accrual detector of Hayashibara (2004) with a window of 100.
+// TestOneObserver prints the false positive rates and detection times of the detector and of other rules. The detector must
+// find all crashed peers, with fewer false positives than the phi accrual detector.
 func TestOneObserver(t *testing.T) {
 	testenv.Long(t)
 	t.Log("\n" + falseTable(t) + "\n" + detectionTable(t))

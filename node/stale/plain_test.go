@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// late counts what the plain rule finds among ages.
+// late returns how many of the ages are late under the basic rule (Config.Strict), which the tests call plain.
 func late(ages []Age) int {
 	NewDetector(Config{Strict: true, Period: time.Second}).Limit(ages)
 	n := 0
 	for _, a := range ages {
 		if a.Late != a.Suspect || !a.Trusted {
-			panic("the plain rule knows one list and one limit")
+			panic("the basic rule must trust every age and have a single threshold")
 		}
 		if a.Late {
 			n++
@@ -21,7 +21,7 @@ func late(ages []Age) int {
 	return n
 }
 
-// crowd is n ages, k of them old and the others young.
+// crowd returns n ages, of which k are old and the rest young.
 func crowd(n, k int, young, old time.Duration) []Age {
 	ages := make([]time.Duration, n)
 	for i := range ages {
@@ -32,8 +32,8 @@ func crowd(n, k int, young, old time.Duration) []Age {
 	return list(ages...)
 }
 
-// TestPlainOneOfFew holds the closed form: of n ages one can be at most sqrt(n-1) deviations above the mean. So up to five
-// nodes nobody is ever found, and from six on one is, however little older it is.
+// One of n ages is at most sqrt(n-1) standard deviations above the mean. The basic rule therefore never detects a failure
+// among five or fewer nodes, and with six or more it flags a single outlier, however small.
 func TestPlainOneOfFew(t *testing.T) {
 	for n := 1; n <= 300; n++ {
 		for _, old := range []time.Duration{time.Millisecond, time.Second, time.Hour, 10000 * time.Hour} {
@@ -48,6 +48,7 @@ func TestPlainOneOfFew(t *testing.T) {
 	}
 }
 
+// A single outlier among n ages is exactly sqrt(n-1) standard deviations above the mean.
 func TestPlainLargestDistance(t *testing.T) {
 	for n := 2; n <= 300; n++ {
 		ages := crowd(n, 1, time.Second, time.Hour)
@@ -59,8 +60,8 @@ func TestPlainLargestDistance(t *testing.T) {
 	}
 }
 
-// TestPlainManyAtOnce holds the closed form: k of n that died together are sqrt((n-k)/k) deviations above the mean, so a
-// fifth of all or more is never found, however long it has been dead.
+// If k of n peers fail together, they are sqrt((n-k)/k) standard deviations above the mean. The basic rule therefore never
+// detects the failure of a fifth or more, however long it lasts.
 func TestPlainManyAtOnce(t *testing.T) {
 	for n := 2; n <= 100; n++ {
 		for k := 1; k < n; k++ {
@@ -77,15 +78,15 @@ func TestPlainManyAtOnce(t *testing.T) {
 	}
 }
 
-// TestPlainConvictsTheHealthy: of evenly spread ages nobody is late, of those of a Poisson process about one in twenty.
-func TestPlainConvictsTheHealthy(t *testing.T) {
+// The basic rule flags none of a set of evenly spread ages, but about 5% of exponentially distributed ones.
+func TestPlainFlagsHealthyPeers(t *testing.T) {
 	even, poisson := make([]time.Duration, 100), make([]time.Duration, 100)
 	for i := range 100 {
 		even[i] = seconds((float64(i) + 0.5) / 100)
 		poisson[i] = seconds(-math.Log(1 - (float64(i)+0.5)/100))
 	}
 	if got := late(list(even...)); got != 0 {
-		t.Errorf("%d of evenly spread ages are late", got)
+		t.Errorf("%d of 100 evenly spread ages are late, want 0", got)
 	}
 	if got := late(list(poisson...)); got < 4 || got > 6 {
 		t.Errorf("%d of 100 exponential ages are late, want about 5", got)
@@ -104,7 +105,7 @@ func TestPlainNumbers(t *testing.T) {
 		{[]time.Duration{2 * s, 4 * s, 4 * s, 4 * s, 5 * s, 5 * s, 7 * s, 9 * s}, Bound{Limit: 9 * s, Mean: 5 * s, StdDev: 2 * s, N: 8}},
 	} {
 		if got := NewDetector(Config{Strict: true}).Limit(list(c.ages...)); got != c.want {
-			t.Errorf("%v: %+v, want %+v", c.ages, got, c.want)
+			t.Errorf("Limit(%v) = %+v, want %+v", c.ages, got, c.want)
 		}
 	}
 }

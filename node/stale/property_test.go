@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// learned is a detector that has seen every peer complete eighty times, drawn by draw, and the list with ages below a second.
+// learned returns a detector with 80 samples from draw for each peer, and a list of ages below one second.
 func learned(n int, random *rand.Rand, draw func(int) time.Duration) (*Detector, []Age) {
 	d := NewDetector(DefaultConfig())
 	teach(d, n-1, 80, draw)
@@ -21,8 +21,8 @@ func learned(n int, random *rand.Rand, draw func(int) time.Duration) (*Detector,
 	return d, ages
 }
 
-// TestAnyNumberOfDeadIsFound lets any number of the peers of any network from 2 to 40 nodes die at once. All are suspect as
-// soon as their age is past what the paces allow, and no living one ever is.
+// Any number of peers fail together, in networks of 2 to 40 nodes. Each becomes suspect once its age exceeds both
+// thresholds, and no live peer ever does.
 func TestAnyNumberOfDeadIsFound(t *testing.T) {
 	testenv.Long(t)
 	random := rand.New(rand.NewPCG(1, 0))
@@ -43,19 +43,20 @@ func TestAnyNumberOfDeadIsFound(t *testing.T) {
 				b := d.Limit(ages)
 				for i, a := range ages {
 					if dead := i >= n-k; !dead && a.Suspect || dead && !a.Suspect && a.Age > max(b.Limit, times(a.Own, b.Stretch)) {
-						t.Fatalf("%d of %d dead for %s: peer %d at %s: suspect %v, %+v", k, n, at, i, a.Age, a.Suspect, b)
+						t.Fatalf("%d of %d dead for %s: peer %d with age %s has the wrong Suspect = %v under %+v",
+							k, n, at, i, a.Age, a.Suspect, b)
 					}
 				}
-				// While their ages pass the floor, the dead can still pull each other along for a second or two.
+				// While their ages cross the floor, the dead peers can still raise the threshold for a second or two.
 				if at > 2*time.Second && b.Limit > 1800*time.Millisecond {
-					t.Fatalf("%d of %d dead for %s move the limit: %+v", k, n, at, b)
+					t.Fatalf("%d of %d peers dead for %s raised the threshold above 1.8s: %+v", k, n, at, b)
 				}
 			}
 		}
 	}
 }
 
-// TestOrderChangesNothing shuffles the list, and what the detector learned it from.
+// The results do not depend on the order of the ages or of the samples.
 func TestOrderChangesNothing(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	for range 50 {
@@ -84,17 +85,17 @@ func TestOrderChangesNothing(t *testing.T) {
 		d, ages = build()
 		got := d.Limit(ages)
 		if (got.Mean-want.Mean).Abs() > 1 || (got.StdDev-want.StdDev).Abs() > 1 || (got.Limit-want.Limit).Abs() > 4 || got.N != want.N || got.Stretch != want.Stretch {
-			t.Errorf("%+v, in another order %+v", want, got)
+			t.Errorf("the threshold changed with the order, from %+v to %+v", want, got)
 		}
 		for _, a := range ages {
 			if w := found[a.ID]; a != w {
-				t.Errorf("%+v, in another order %+v", w, a)
+				t.Errorf("a peer's result changed with the order, from %+v to %+v", w, a)
 			}
 		}
 	}
 }
 
-// TestScaleChangesNoVerdict lets everything run a thousand times as fast or slow.
+// Scaling all times by one factor scales the threshold and changes no verdict.
 func TestScaleChangesNoVerdict(t *testing.T) {
 	for _, by := range []float64{1.0 / 64, 0.5, 2, 1024} {
 		random := rand.New(rand.NewPCG(1, 0))
@@ -116,18 +117,18 @@ func TestScaleChangesNoVerdict(t *testing.T) {
 			}
 			b, c := d.Limit(ages), scaled.Limit(other)
 			if ratio := float64(c.Limit) / float64(b.Limit); ratio < by*0.9999 || ratio > by*1.0001 || b.N != c.N {
-				t.Fatalf("by %v: %+v becomes %+v", by, b, c)
+				t.Fatalf("scaled by %v: %+v became %+v, want a proportional threshold", by, b, c)
 			}
 			for i, a := range ages {
 				if o := other[i]; a.Trusted != o.Trusted || a.Late != o.Late || a.Suspect != o.Suspect {
-					t.Fatalf("by %v: %+v becomes %+v", by, a, o)
+					t.Fatalf("scaled by %v: %+v became %+v, want the same verdict", by, a, o)
 				}
 			}
 		}
 	}
 }
 
-// TestShiftChangesNoPlainVerdict lets all ages be longer by the same.
+// Adding a constant to all ages shifts the threshold of the basic rule by that constant.
 func TestShiftChangesNoPlainVerdict(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	d := NewDetector(Config{Strict: true})
@@ -143,14 +144,13 @@ func TestShiftChangesNoPlainVerdict(t *testing.T) {
 		}
 		b, c := d.Limit(ages), d.Limit(other)
 		if (c.Limit-b.Limit-shift).Abs() > 10*time.Microsecond || (c.StdDev-b.StdDev).Abs() > 10*time.Microsecond {
-			t.Fatalf("%d ages longer by %s: %+v becomes %+v", len(ages), shift, b, c)
+			t.Fatalf("%d ages shifted by %s: %+v became %+v, want the same shift and deviation", len(ages), shift, b, c)
 		}
 	}
 }
 
-// TestLimitFollowsTheBulk lets all nodes grow slow together: nobody is late, as long as about
-// seven are still within the floor.
-func TestLimitFollowsTheBulk(t *testing.T) {
+// When all nodes slow down together, none is late, as long as about seven ages are still below the floor.
+func TestLimitFollowsGeneralSlowdown(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	for n := 30; n <= 256; n += 10 {
 		d, ages := learned(n, random, jitter(random))
@@ -160,13 +160,13 @@ func TestLimitFollowsTheBulk(t *testing.T) {
 		b := d.Limit(ages)
 		for i, a := range ages {
 			if a.Late {
-				t.Fatalf("%d nodes: %d at %s is late: %+v", n, i, a.Age, b)
+				t.Fatalf("%d nodes: peer %d with age %s is late under %+v", n, i, a.Age, b)
 			}
 		}
 	}
 }
 
-// TestSlowOnPurposeMovesNoLimit lets up to a tenth of the peers, one at least, be silent in bursts.
+// A tenth of the peers (at least one) cannot move the threshold by over 10% by going silent in bursts.
 func TestSlowOnPurposeMovesNoLimit(t *testing.T) {
 	for n := 4; n <= 256; n = n*4/3 + 1 {
 		for seed := range uint64(5) {
@@ -190,7 +190,7 @@ func TestSlowOnPurposeMovesNoLimit(t *testing.T) {
 	}
 }
 
-// TestFalseAgeMovesNoLimit lets one member of any network from 5 nodes on have any age.
+// Among five or more nodes, no age of a single member moves the threshold by over 10%.
 func TestFalseAgeMovesNoLimit(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	for n := 5; n <= 256; n = n*4/3 + 1 {
@@ -205,7 +205,8 @@ func TestFalseAgeMovesNoLimit(t *testing.T) {
 	}
 }
 
-// TestSlowAmongQuick has three of ten peers that take ten seconds, in their ages or by what they declare.
+// Three of ten peers have an interval of ten seconds, either measured or only declared. They do not raise the threshold, and
+// become suspect only past their own interval times the tolerance factor.
 func TestSlowAmongQuick(t *testing.T) {
 	for _, rounds := range []int{0, 40} {
 		d := NewDetector(DefaultConfig())
@@ -224,7 +225,7 @@ func TestSlowAmongQuick(t *testing.T) {
 		edge := times(10*time.Second, stretch)
 		ages[0].Age, ages[1].Age, ages[9].Age = edge, edge+1, edge
 		if b := d.Limit(ages); b.Floor != times(time.Second, stretch) || b.Limit != b.Floor {
-			t.Errorf("%d rounds: %+v, want the quick ones' floor", rounds, b)
+			t.Errorf("%d rounds: got %+v, want the floor of the fast peers", rounds, b)
 		}
 		for i, want := range []bool{0: false, 1: true, 9: true} {
 			if a := ages[i]; a.Suspect != want || a.Late != (a.Age == edge || want) {
@@ -234,8 +235,8 @@ func TestSlowAmongQuick(t *testing.T) {
 	}
 }
 
-// TestFalseAgeAmongFew holds the closed form: one of n ages at the floor and the others at 0 have mean + 2 deviations at
-// (1 + 2 sqrt(n-1)) / n of the floor.
+// With one of n ages at the floor and the others at 0, the mean plus two standard deviations is (1 + 2 sqrt(n-1)) / n times
+// the floor. That bounds how far one member can raise the threshold.
 func TestFalseAgeAmongFew(t *testing.T) {
 	for _, c := range []struct {
 		n    int
@@ -258,10 +259,10 @@ func TestFalseAgeAmongFew(t *testing.T) {
 func TestEmptyAndAllOld(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	if b := d.Limit(nil); b.Limit != 500*time.Millisecond || b.N != 0 {
-		t.Errorf("of nobody: %+v", b)
+		t.Errorf("Limit without ages = %+v, want the minimum of 500ms", b)
 	}
 	ages := list(time.Hour, time.Hour, time.Hour)
 	if b := d.Limit(ages); b.Limit != 5*time.Second || b.N != 0 || b.Mean != 0 || !ages[0].Suspect || ages[0].Trusted {
-		t.Errorf("of the old: %+v, %+v", b, ages[0])
+		t.Errorf("only old ages: got %+v and %+v, want a threshold of 5s and an untrusted suspect", b, ages[0])
 	}
 }
