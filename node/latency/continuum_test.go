@@ -68,7 +68,7 @@ func TestNewDistanceGetsItsOwnGroup(t *testing.T) {
 			g := NewGrouping(nil)
 			g.Update(peers[:n])
 			if groups, _ := g.Update(peers); len(groups) != 2 {
-				t.Errorf("%d peers at 40 ms and one at %g ms: %d groups", n, rtt, len(groups))
+				t.Errorf("%d peers at 40 ms and one at %g ms: got %d groups, want 2", n, rtt, len(groups))
 			}
 		}
 	}
@@ -125,6 +125,6 @@ func TestBusyHostKeepsContinentsApart(t *testing.T) {
 		}
 	}
 	if single > 5 {
-		t.Errorf("%d of 100 views have one group", single)
+		t.Errorf("%d of 100 views have a single group, want at most 5", single)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// cells are what the number of groups is tried on: milliseconds of the true groups.
-var cells = []struct {
+// layouts lists the networks that the tests try, by the RTTs of their true groups in milliseconds.
+var layouts = []struct {
 	name   string
 	groups []float64
 }{
@@ -23,12 +23,13 @@ var cells = []struct {
 
 const (
 	draws  = 300
-	within = 0.10 // log deviation between the members of a group
+	within = 0.10 // standard deviation of the log RTT between the members of a group
 )
 
 func peerID(i int) pki.ID { return pki.ID{1, byte(i >> 8), byte(i)} }
 
-// drawn is n peers that are spread evenly over the groups, each measured Kept times; noise is the log deviation of a round trip.
+// drawn returns n peers that are spread evenly over the groups, each with Kept samples. noise is the standard deviation of a
+// sample's log RTT.
 func drawn(r *rand.Rand, n int, groups []float64, noise float64) []Peer {
 	peers := make([]Peer, n)
 	for i := range peers {
@@ -42,9 +43,10 @@ func drawn(r *rand.Rand, n int, groups []float64, noise float64) []Peer {
 	return peers
 }
 
+// The true number of groups is found in at least 93% of random networks.
 func TestNumberOfGroups(t *testing.T) {
 	testenv.Long(t)
-	for _, c := range cells {
+	for _, c := range layouts {
 		for _, n := range []int{8, 20, 60} {
 			for _, noise := range []float64{.10, .25} {
 				right := 0
@@ -56,16 +58,17 @@ func TestNumberOfGroups(t *testing.T) {
 				}
 				t.Logf("%-13s %2d peers, noise %2.0f %%: %5.1f %% of %d draws", c.name, n, 100*noise, 100*float64(right)/draws, draws)
 				if right*100 < 93*draws {
-					t.Errorf("%s: %d peers, noise %g: the right number in %d of %d draws", c.name, n, noise, right, draws)
+					t.Errorf("%s: %d peers, noise %g: the number of groups was right in %d of %d draws, want 93%%",
+						c.name, n, noise, right, draws)
 				}
 			}
 		}
 	}
 }
 
-// Two looks at the same peers must give the same groups, or the screen would flicker.
+// Measurement noise alone never changes the groups, or the dashboard would flicker.
 func TestNoiseRegroupsNobody(t *testing.T) {
-	for _, c := range cells {
+	for _, c := range layouts {
 		r := rand.New(rand.NewPCG(5, 1))
 		g := NewGrouping(nil)
 		path := drawn(r, 24, c.groups, 0)
@@ -84,11 +87,11 @@ func TestNoiseRegroupsNobody(t *testing.T) {
 				regrouped++
 			}
 			if len(groups) != len(c.groups) {
-				t.Fatalf("%s: %d groups", c.name, len(groups))
+				t.Fatalf("%s: got %d groups, want %d", c.name, len(groups), len(c.groups))
 			}
 		}
 		if regrouped > 0 {
-			t.Errorf("%s: regrouped in %d of 400 rounds", c.name, regrouped)
+			t.Errorf("%s: regrouped in %d of 400 rounds, want 0", c.name, regrouped)
 		}
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// at is a peer that was measured n times, always the same.
+// at returns a peer with n identical samples.
 func at(i, n int, distance time.Duration) Peer {
 	return Peer{peerID(i), Estimate{N: n, Distance: distance, Median: distance, P99: distance}}
 }
 
-// told is groups as text: letter, label, members.
-func told(groups []Group) string {
+// describe formats each group as its letter, label and members.
+func describe(groups []Group) string {
 	var lines []string
 	for place, g := range groups {
 		text := fmt.Sprintf("%s %g:", Letter(place, len(groups)), g.LabelMS())
@@ -48,11 +48,11 @@ func TestGroups(t *testing.T) {
 		{"label of two digits", []Peer{at(1, 20, 204*ms), at(2, 20, 208*ms), at(3, 20, 1337*us)}, "B 210: 1 2 | A 1.3: 3"},
 	} {
 		groups, change := NewGrouping(nil).Update(c.peers)
-		if got := told(groups); got != c.want {
+		if got := describe(groups); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 		if change.Regrouped {
-			t.Errorf("%s: the first groups are no change", c.name)
+			t.Errorf("%s: Regrouped = true for the first update", c.name)
 		}
 	}
 }
@@ -63,13 +63,13 @@ func TestGroupsDoNotDependOnTheOrderOfPeers(t *testing.T) {
 	first, _ := NewGrouping(nil).Update(peers)
 	for range 20 {
 		r.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
-		if again, _ := NewGrouping(nil).Update(peers); told(again) != told(first) {
-			t.Fatalf("%s, then %s", told(first), told(again))
+		if again, _ := NewGrouping(nil).Update(peers); describe(again) != describe(first) {
+			t.Fatalf("the groups changed with the order, from %s to %s", describe(first), describe(again))
 		}
 	}
 }
 
-// bands are four peers near and four far.
+// bands returns four near and four far peers.
 func bands() []Peer {
 	return []Peer{
 		at(1, 20, 10*ms), at(2, 20, 10*ms), at(3, 20, 11*ms), at(4, 20, 11*ms),
@@ -81,14 +81,14 @@ func TestHysteresis(t *testing.T) {
 	g := NewGrouping(nil)
 	g.Update(bands())
 
-	t.Run("a peer that joins or goes changes nothing for the others", func(t *testing.T) {
+	t.Run("a peer that joins or leaves changes nothing for the others", func(t *testing.T) {
 		groups, change := g.Update(append(bands(), at(9, 20, 105*ms)))
-		if got := told(groups); got != "B 100: 5 6 7 8 9 | A 11: 1 2 3 4" || change.Regrouped {
-			t.Errorf("%s %+v", got, change)
+		if got := describe(groups); got != "B 100: 5 6 7 8 9 | A 11: 1 2 3 4" || change.Regrouped {
+			t.Errorf("after the join: got %s with %+v, want peer 9 in B and no regrouping", got, change)
 		}
 		groups, change = g.Update(bands())
-		if got := told(groups); got != "B 100: 5 6 7 8 | A 11: 1 2 3 4" || change.Regrouped {
-			t.Errorf("%s %+v", got, change)
+		if got := describe(groups); got != "B 100: 5 6 7 8 | A 11: 1 2 3 4" || change.Regrouped {
+			t.Errorf("after the leave: got %s with %+v, want the original groups and no regrouping", got, change)
 		}
 	})
 	t.Run("a peer that moved far is regrouped at once", func(t *testing.T) {
@@ -96,22 +96,22 @@ func TestHysteresis(t *testing.T) {
 		peers[0].Distance, peers[0].Median = 100*ms, 100*ms
 		moved := idsOf(peers[:1])
 		groups, change := g.Update(peers)
-		if got := told(groups); got != "B 100: 1 5 6 7 8 | A 11: 2 3 4" || !change.Regrouped || !slices.Equal(change.Moved, moved) {
-			t.Errorf("%s %+v", got, change)
+		if got := describe(groups); got != "B 100: 1 5 6 7 8 | A 11: 2 3 4" || !change.Regrouped || !slices.Equal(change.Moved, moved) {
+			t.Errorf("got %s with %+v, want only peer 1 moved to B", got, change)
 		}
 		if _, change = g.Update(bands()); !change.Regrouped {
-			t.Error("it came home and nobody noticed")
+			t.Error("Regrouped = false after the peer moved back")
 		}
 	})
 }
 
-// A peer a little outside its group is not worth a new group by the criterion alone, yet brought to the other one after three rounds.
-func TestStrayComesHome(t *testing.T) {
+// A peer slightly outside its group does not improve the criterion by Strong, but is still moved after strayRounds rounds.
+func TestStrayPeerIsMovedAfterSeveralRounds(t *testing.T) {
 	g := NewGrouping(nil)
 	g.Update(bands())
 	peers := bands()
 	rounds := 0
-	for d := 12 * ms; d < 100*ms; d += ms { // the distance at which the criterion says less than strong
+	for d := 12 * ms; d < 100*ms; d += ms { // find a distance at which regrouping gains less than Strong
 		peers[0].Distance, peers[0].Median = d, d
 		list := slices.Clone(peers)
 		slices.SortFunc(list, nearer)
@@ -132,20 +132,20 @@ func TestStrayComesHome(t *testing.T) {
 	}
 }
 
-func TestGroupsThatCameTogetherAreOne(t *testing.T) {
+func TestConvergedGroupsMerge(t *testing.T) {
 	g := NewGrouping(nil)
 	near := []Peer{at(1, 20, ms), at(2, 20, ms), at(3, 20, 2*ms), at(4, 20, 2*ms)}
 	if groups, _ := g.Update(near); len(groups) != 2 {
-		t.Fatal(told(groups))
+		t.Fatalf("got %s, want 2 groups", describe(groups))
 	}
 	near[2].Distance, near[3].Distance = 1050*time.Microsecond, 1050*time.Microsecond
 	if groups, change := g.Update(near); len(groups) != 1 || !change.Regrouped || len(change.Moved) > 0 {
-		t.Errorf("%s %+v", told(groups), change)
+		t.Errorf("got %s with %+v, want one merged group and no moved peers", describe(groups), change)
 	}
 }
 
-// Peers on one busy machine, whose round trips are mostly waiting, are not told from each other; on a quiet one they are.
-func TestWaitingMakesNoGroups(t *testing.T) {
+// Two nearby peers share a group on a busy machine, where their RTTs are mostly scheduling delay, but not on a quiet one.
+func TestSchedulingDelayCreatesNoGroups(t *testing.T) {
 	const us = time.Microsecond
 	peers := func(median time.Duration) (out []Peer) {
 		for i, d := range []time.Duration{90 * us, 210 * us, 18 * ms, 18 * ms, 45 * ms, 45 * ms} {
@@ -154,19 +154,19 @@ func TestWaitingMakesNoGroups(t *testing.T) {
 		return out
 	}
 	if groups, _ := NewGrouping(nil).Update(peers(200 * us)); len(groups) != 3 {
-		t.Errorf("busy: %s", told(groups))
+		t.Errorf("busy: got %s, want 3 groups", describe(groups))
 	}
 	g := NewGrouping(nil)
 	if groups, _ := g.Update(peers(5 * us)); len(groups) != 4 {
-		t.Errorf("quiet: %s", told(groups))
+		t.Errorf("quiet: got %s, want 4 groups", describe(groups))
 	}
-	if groups, change := g.Update(peers(45 * us)); len(groups) != 4 || change.Regrouped { // 3 times the uncertainty, and less than that
-		t.Errorf("a little busier: %s", told(groups))
+	if groups, change := g.Update(peers(45 * us)); len(groups) != 4 || change.Regrouped { // the gap is now just under three times the uncertainty
+		t.Errorf("slightly busier: got %s, want the same 4 groups", describe(groups))
 	}
 }
 
-// Peers that are equally near, measured while something else took the processors. The round trips of a visit, which are few moments, have
-// all waited for as long, and seem certain; those of active peers show how long one waits. These were taken from real nodes.
+// Equally near peers are measured while the CPUs are busy. Samples taken in one short burst all have the same delay and look
+// precise, but those of active peers reveal how large the delay is. The figures come from real nodes.
 func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 	const us = time.Microsecond
 	peer := func(i, n int, distance, median, p80 time.Duration) Peer {
@@ -179,7 +179,7 @@ func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 		"much waiting":   {peer(1, 8, 402*us, 579*us, 1800*us), peer(2, 10, 1570*us, 2200*us, 3000*us), peer(3, 10, 2070*us, 2080*us, 3000*us)},
 	} {
 		if groups, _ := NewGrouping(nil).Update(append(near, far...)); len(groups) != 2 || len(groups[1].Members) != 3 {
-			t.Errorf("%s: %s", name, told(groups))
+			t.Errorf("%s: got %s, want 2 groups of 3", name, describe(groups))
 		}
 	}
 	apart := []Peer{
@@ -188,16 +188,17 @@ func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 		peer(7, 3, 192*ms, 202*ms, 211*ms), peer(8, 3, 201*ms, 203*ms, 224*ms), peer(9, 3, 190*ms, 210*ms, 236*ms),
 	}
 	if groups, _ := NewGrouping(nil).Update(apart); len(groups) != 3 {
-		t.Errorf("what near peers wait for makes none of far ones: %s", told(groups))
+		t.Errorf("delays at near peers must not merge far groups: got %s, want 3 groups", describe(groups))
 	}
 	quiet := []Peer{peer(1, 8, 402*us, 410*us, 420*us), peer(2, 10, 1570*us, 1600*us, 1630*us), peer(3, 10, 2070*us, 2080*us, 2090*us)}
 	if groups, _ := NewGrouping(nil).Update(append(quiet, far...)); len(groups) != 3 {
-		t.Errorf("where nobody waits: %s", told(groups))
+		t.Errorf("without delays: got %s, want 3 groups", describe(groups))
 	}
 }
 
-// Where a start on a busy machine made too few groups, they are mended while near peers still wait for much: by what real nodes measured.
-func TestBusyStartIsMended(t *testing.T) {
+// If a start on a busy machine produced too few groups, they are corrected even while near peers still see long delays. The
+// figures come from real nodes.
+func TestGroupsFromBusyStartAreCorrected(t *testing.T) {
 	peer := func(i, n int, distance, median, p80 time.Duration) Peer {
 		return Peer{peerID(i), Estimate{N: n, Distance: distance, Median: median, P99: p80 + ms, Spread: (p80 - distance) / 2}}
 	}
@@ -213,18 +214,18 @@ func TestBusyStartIsMended(t *testing.T) {
 		}
 	}
 	g.groups = 2
-	if groups, _ := g.Update(peers); told(groups) != "C 200: 7 3 | B 81: 2 6 | A 16: 4 1 5" {
-		t.Error(told(groups))
+	if groups, _ := g.Update(peers); describe(groups) != "C 200: 7 3 | B 81: 2 6 | A 16: 4 1 5" {
+		t.Errorf("got %s, want the far group split in two", describe(groups))
 	}
 }
 
-func TestMemoryIsOfThePeersOfTheLastRound(t *testing.T) {
+func TestGroupingForgetsDepartedPeers(t *testing.T) {
 	g := NewGrouping(nil)
 	for i := range 100 {
 		g.Update([]Peer{at(i, 20, ms), at(i+1, 20, 5*ms)})
 	}
 	if len(g.of) != 2 || len(g.strays) > 2 {
-		t.Errorf("%d peers and %d strays are remembered", len(g.of), len(g.strays))
+		t.Errorf("%d peers and %d strays are remembered, want 2 and at most 2", len(g.of), len(g.strays))
 	}
 }
 
@@ -251,6 +252,6 @@ func BenchmarkGroups(b *testing.B) {
 func TestGroupsSecondsApartKeepTheirOrder(t *testing.T) {
 	peers := []Peer{{Estimate: Estimate{Distance: time.Millisecond}}, {Estimate: Estimate{Distance: 3 * time.Second}}}
 	if got := (assignment{1, 0}).numbered(peers); got[0] != 0 || got[1] != 1 {
-		t.Errorf("the near and the far peer are in groups %v", got)
+		t.Errorf("the near and the far peer are in groups %v, want [0 1]", got)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// brute tries every partition of sorted values into k groups.
+// brute returns the lowest cost of any partition of the sorted values into k groups.
 func brute(x []float64, k int) float64 {
 	if k == 1 {
 		return spread(x)
@@ -19,7 +19,7 @@ func brute(x []float64, k int) float64 {
 	return best
 }
 
-// spread is the sum of squared distances to the mean, as it is defined.
+// spread returns the sum of squared distances to the mean, computed directly.
 func spread(x []float64) (cost float64) {
 	mean := 0.0
 	for _, v := range x {
@@ -40,7 +40,7 @@ func costOf(x []float64, ends []int) (cost float64) {
 	return cost
 }
 
-// draw makes values with ties, clusters and stretches.
+// draw returns sorted random values with ties, clusters and evenly spread ranges.
 func draw(r *rand.Rand, n int) []float64 {
 	x := make([]float64, n)
 	for i := range x {
@@ -67,21 +67,23 @@ func TestPartitionEqualsBruteForce(t *testing.T) {
 		for k := 1; k <= len(layers); k++ {
 			cut, want := ends(layers, k, n), brute(x, k)
 			if len(cut) != k || !slices.IsSorted(cut) || cut[k-1] != n || slices.Min(sizes(cut)) < 1 {
-				t.Fatalf("%v in %d: %v is no partition", x, k, cut)
+				t.Fatalf("%v in %d groups: %v is not a partition", x, k, cut)
 			}
 			if got := costOf(x, cut); math.Abs(got-want) > 1e-9 || math.Abs(layers[k-1].best[n]-want) > 1e-9 {
-				t.Fatalf("%v in %d: %v costs %g and is said to cost %g, the best %g", x, k, cut, got, layers[k-1].best[n], want)
+				t.Fatalf("%v in %d groups: %v costs %g and is reported to cost %g, want %g",
+					x, k, cut, got, layers[k-1].best[n], want)
 			}
 			if c := criterion(sizes(cut), want, floor); c < least-1e-9 {
 				least, right = c, float64(k)
 			}
 		}
 		if got := new(Scratch).partition(x, floor); float64(len(got)) != right {
-			t.Fatalf("%v: %d groups, the criterion is least for %g", x, len(got), right)
+			t.Fatalf("%v: got %d groups, want the %g that minimize the criterion", x, len(got), right)
 		}
 	}
 }
 
+// For an input too large for brute force, the result matches the simple quadratic dynamic program.
 func TestPartitionOfMany(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	x := draw(r, 400)
@@ -90,7 +92,7 @@ func TestPartitionOfMany(t *testing.T) {
 	for i := range x {
 		before[i+1] = spread(x[:i+1])
 	}
-	for k := 1; k < MaxGroups; k++ { // the obvious programme, n^2 steps a group
+	for k := 1; k < MaxGroups; k++ { // n^2 steps per group
 		now := make([]float64, len(x)+1)
 		for j := range now {
 			now[j] = math.Inf(1)
@@ -103,7 +105,7 @@ func TestPartitionOfMany(t *testing.T) {
 			t.Errorf("%d groups cost %g, want %g", k+1, got, now[len(x)])
 		}
 		if got := costOf(x, ends(layers, k+1, len(x))); math.Abs(got-now[len(x)]) > 1e-6 {
-			t.Errorf("%d groups: what is returned costs %g, want %g", k+1, got, now[len(x)])
+			t.Errorf("%d groups: the returned partition costs %g, want %g", k+1, got, now[len(x)])
 		}
 	}
 }

@@ -21,10 +21,10 @@ func pop(groups [][]string, i int) string {
 	return who
 }
 
-// naive executes the seed's sentence word by word: while groups have members, for i = 0 up to half of the n groups, pop one
-// from group i and one from its mirror group, append both.
+// naive is a literal implementation of the virtual query order. While any group has members, it goes through the first half
+// of the n groups, and pops one member from group i and one from its mirror group n-1-i.
 func naive(groups [][]string) (list []string) {
-	groups = slices.DeleteFunc(slices.Clone(groups), func(g []string) bool { return len(g) == 0 }) // a group has members
+	groups = slices.DeleteFunc(slices.Clone(groups), func(g []string) bool { return len(g) == 0 }) // empty groups do not count
 	n := len(groups)
 	members := func() bool {
 		return slices.ContainsFunc(groups, func(g []string) bool { return len(g) > 0 })
@@ -46,7 +46,7 @@ func naive(groups [][]string) (list []string) {
 	return list
 }
 
-// drawn makes groups of up to so many members, empty ones among them. A member is named after its group.
+// drawn returns random groups of up to most members, some of them empty. A member's name starts with its group's letter.
 func drawn(r *rand.Rand, most int) (groups [][]string) {
 	for g := range r.IntN(9) {
 		var members []string
@@ -65,17 +65,17 @@ func peersOf(places []Place[string]) (out []string) {
 	return out
 }
 
-func TestOrderIsTheSeedsSentence(t *testing.T) {
+func TestOrderMatchesReferenceImplementation(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 2000 {
 		groups := drawn(r, 6)
 		places := Of(groups)
 		if got, want := peersOf(places), naive(groups); !slices.Equal(got, want) {
-			t.Fatalf("%v: %v, want %v", groups, got, want)
+			t.Fatalf("Of(%v) = %v, want %v", groups, got, want)
 		}
 		for _, p := range places {
 			if p.Group != int(p.Peer[0]-'a') {
-				t.Fatalf("%v: %s stands for group %d", groups, p.Peer, p.Group)
+				t.Fatalf("%v: %s has the wrong group %d", groups, p.Peer, p.Group)
 			}
 		}
 	}
@@ -92,11 +92,11 @@ func TestOrderByHand(t *testing.T) {
 		{"empty groups", [][]string{nil, nil}, ""},
 		{"one group", [][]string{stack("a b c")}, "c b a"},
 		{"far, near, far, near", [][]string{stack("f2 f1"), stack("n2 n1")}, "f1 n1 f2 n2"},
-		{"the middle of three gives one a sweep", [][]string{stack("f2 f1"), stack("m3 m2 m1"), stack("n2 n1")}, "f1 n1 m1 f2 n2 m2 m3"},
+		{"the middle of three groups gives one peer per pass", [][]string{stack("f2 f1"), stack("m3 m2 m1"), stack("n2 n1")}, "f1 n1 m1 f2 n2 m2 m3"},
 		{"four groups, two pairs", [][]string{stack("a"), stack("b"), stack("c"), stack("d")}, "a d b c"},
 		{"the middle of five", [][]string{stack("a"), stack("b"), stack("c"), stack("d"), stack("e")}, "a e b d c"},
-		{"a group without members mirrors nobody", [][]string{stack("f2 f1"), nil, stack("n2 n1"), nil}, "f1 n1 f2 n2"},
-		{"what is left of the greatest", [][]string{stack("a"), stack("b4 b3 b2 b1")}, "a b1 b2 b3 b4"},
+		{"an empty group has no mirror", [][]string{stack("f2 f1"), nil, stack("n2 n1"), nil}, "f1 n1 f2 n2"},
+		{"the rest of the largest group comes last", [][]string{stack("a"), stack("b4 b3 b2 b1")}, "a b1 b2 b3 b4"},
 	} {
 		if got := strings.Join(peersOf(Of(c.groups)), " "); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
@@ -127,7 +127,8 @@ func TestEveryPeerOnce(t *testing.T) {
 	}
 }
 
-func TestOnlyIsTheOrderOfThoseThatAreWanted(t *testing.T) {
+// Only yields the order that the wanted peers would have on their own.
+func TestOnlyEqualsOrderOfFilteredGroups(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 3))
 	for range 1000 {
 		groups, unknown := drawn(r, 6), []string{"x", "y", "z"}
@@ -141,16 +142,17 @@ func TestOnlyIsTheOrderOfThoseThatAreWanted(t *testing.T) {
 		want := peersOf(Append(Of(fewer), slices.DeleteFunc(unknown, func(who string) bool { return !wanted(who) })))
 		places := Only(Append(Of(groups), []string{"x", "y", "z"}), wanted)
 		if got := peersOf(places); !slices.Equal(got, want) {
-			t.Fatalf("%v: %v, want %v", groups, got, want)
+			t.Fatalf("groups %v: Only = %v, want %v", groups, got, want)
 		}
 		for _, p := range places {
 			if p.Group != Unmeasured && p.Group != int(p.Peer[0]-'a') {
-				t.Fatalf("%s stands for group %d", p.Peer, p.Group)
+				t.Fatalf("%s has the wrong group %d", p.Peer, p.Group)
 			}
 		}
 	}
 }
 
+// Rotate starts at a random pair of groups, keeps every peer, and leaves unmeasured peers last.
 func TestRotatedStart(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 6))
 	first := map[int]int{}
@@ -162,7 +164,7 @@ func TestRotatedStart(t *testing.T) {
 		first[rotated[0].Group]++
 		want, got := peersOf(places), peersOf(rotated)
 		if !slices.Equal(got[len(got)-2:], unknown) {
-			t.Fatalf("%v: those that were never measured are not last", got)
+			t.Fatalf("%v: the unmeasured peers are not last", got)
 		}
 		if slices.Sort(want); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 			t.Fatalf("%v: want each of %v once", got, want)
@@ -170,18 +172,18 @@ func TestRotatedStart(t *testing.T) {
 	}
 	for _, group := range []int{0, 1, 2} { // the far ends of the pairs, and the middle
 		if n := first[group]; n < 850 || n > 1150 {
-			t.Errorf("group %d comes first %d times in 3000", group, n)
+			t.Errorf("group %d came first %d times in 3000, want about 1000", group, n)
 		}
 	}
 	if len(first) != 3 {
-		t.Errorf("first are groups %v", first)
+		t.Errorf("counts of first groups = %v, want only groups 0, 1 and 2", first)
 	}
 	if got := Rotate([]Place[string](nil), r); len(got) != 0 {
-		t.Errorf("of nobody: %v", got)
+		t.Errorf("Rotate(nil) = %v, want it empty", got)
 	}
 }
 
-// Who is first must vary, or all nodes would ask the same peers.
+// The first peer must vary, or all nodes would query the same peers.
 func TestEveryMemberComesFirstAboutEquallyOften(t *testing.T) {
 	const members, rebuilds = 7, 7000
 	r := rand.New(rand.NewPCG(1, 4))
@@ -197,13 +199,13 @@ func TestEveryMemberComesFirstAboutEquallyOften(t *testing.T) {
 		t.Fatalf("only %v ever came first", first)
 	}
 	for who, n := range first {
-		if n < 900 || n > 1100 { // 1,000 expected, deviation 29
-			t.Errorf("%s came first in %d of %d rebuilds", who, n, rebuilds)
+		if n < 900 || n > 1100 { // 1,000 expected, with a standard deviation of 29
+			t.Errorf("%s came first in %d of %d rebuilds, want 900 to 1100", who, n, rebuilds)
 		}
 	}
 }
 
-// BenchmarkRebuild is what a node does each time: groups, then order.
+// BenchmarkRebuild measures one rebuild in a node: updating the latency groups and then the order.
 func BenchmarkRebuild(b *testing.B) {
 	bands := []float64{.3, 2, 15, 80, 200}
 	for _, n := range []int{256, 10_000} {

@@ -170,14 +170,14 @@ func TestEvictionDisplacesTheRecordsOfItsSubject(t *testing.T) {
 	table := tableWith(append(sibling.flood(7, 0), honest)...)
 	table.Limit = 8
 	if _, err := table.Displaces(now, []Sealed{root.evict(nodeID(1), 1)}); !errors.Is(err, records.ErrFull) {
-		t.Errorf("a record that displaces one in force: %v", err)
+		t.Errorf("Displaces for a record that would drop one in force: got %v, want ErrFull", err)
 	}
 	batch := []Sealed{root.evict(nodeID(1), 1), root.evict(sibling.ID(), 1)}
 	if dropped, err := table.Displaces(now, batch); err != nil || len(dropped) != 2 {
-		t.Errorf("displaces %d records: %v", len(dropped), err)
+		t.Errorf("Displaces returned %d records, %v; want 2", len(dropped), err)
 	}
 	if taken := table.Take(now, batch); len(taken) != 2 || !holds(table, honest) {
-		t.Errorf("took %d records; kept the deeper one: %t", len(taken), holds(table, honest))
+		t.Errorf("took %d records and kept the deeper one = %t, want 2 and true", len(taken), holds(table, honest))
 	}
 }
 
@@ -185,7 +185,7 @@ func TestReplayedEvictionDisplacesNothing(t *testing.T) {
 	table := tableWith(append(sibling.flood(7, 0), root.issue(pki.Ruling{Node: sibling.ID(), Version: 2}))...)
 	table.Limit = 8
 	if taken := table.Take(now, []Sealed{root.evict(sibling.ID(), 1), grandchild.evict(nodeID(0), 1)}); len(taken) > 0 {
-		t.Errorf("took %d records", len(taken))
+		t.Errorf("took %d records, want 0", len(taken))
 	}
 }
 
@@ -200,6 +200,6 @@ func TestTablesFullOfEvictedSignersConverge(t *testing.T) {
 		b.Take(now, a.All())
 	}
 	if a.Hash() != b.Hash() || !holds(b, token) {
-		t.Errorf("equal: %t; lists the standing token: %t", a.Hash() == b.Hash(), holds(b, token))
+		t.Errorf("tables equal = %t and standing token kept = %t, want both", a.Hash() == b.Hash(), holds(b, token))
 	}
 }

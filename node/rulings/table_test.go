@@ -184,7 +184,8 @@ func TestReinstatementDiscardsItsPeriod(t *testing.T) {
 			table := tableWith(order[0])
 			table.Take(now, order[1:])
 			if holds(table, c.record) != c.kept || table.Hash() != tableWith(order...).Hash() {
-				t.Errorf("%+v after %+v: kept %t", order[1].Ruling, order[0].Ruling, !c.kept)
+				t.Errorf("%+v after %+v: want kept = %t and the same table as from one batch",
+					order[1].Ruling, order[0].Ruling, c.kept)
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Nominations and their claims are forgotten a day after their end, by a clock that was right for an hour.
+// Nominations and their claims are forgotten a day after they expire, but only once the clock has been steady for an hour.
 func TestOldNominationsAreForgotten(t *testing.T) {
 	w, members := newWorld(t, "a")
 	a := members[0]
@@ -28,23 +28,23 @@ func TestOldNominationsAreForgotten(t *testing.T) {
 	}
 	for _, after := range []time.Duration{0, time.Minute, 58 * time.Minute} {
 		if drop := forgets(after); len(drop) > 0 || len(a.Nominations()) != 2 {
-			t.Errorf("%v are dropped %s after the start", drop, w.now.Sub(a.began))
+			t.Errorf("dropped %v only %s after the start, want nothing dropped in the first hour", drop, w.now.Sub(a.began))
 		}
 	}
 	if drop := forgets(time.Minute); !slices.Equal(drop, []pki.TokenID{old.ID()}) || len(a.Claims()) > 0 {
-		t.Errorf("dropped %v, %d claims are left", drop, len(a.Claims()))
+		t.Errorf("dropped %v with %d claims left, want the old token dropped with its claim", drop, len(a.Claims()))
 	}
 	if _, ok := a.Nomination(young.ID()); !ok || len(a.Nominations()) != 1 {
-		t.Errorf("%d are left", len(a.Nominations()))
+		t.Errorf("%d nominations are left, want only the recent one", len(a.Nominations()))
 	}
 	hash := a.Hash()
 	if a.start(a.Nominations(), nil); a.Hash() != hash {
-		t.Error("the hash is that of what was held")
+		t.Error("the hash after Forget differs from that of a table with the same nominations")
 	}
 }
 
-// The wall clock is set while timers go on as they are.
-func TestClockNoticesThatItWasSet(t *testing.T) {
+// The clock is not steady for an hour after wall time jumps relative to the monotonic time.
+func TestClockDetectsJumps(t *testing.T) {
 	var c clock
 	for _, read := range []struct {
 		wall, ran time.Duration
@@ -52,20 +52,21 @@ func TestClockNoticesThatItWasSet(t *testing.T) {
 	}{
 		{0, 0, false},
 		{time.Hour, time.Hour, true},
-		{49 * time.Hour, time.Hour + time.Minute, false}, // two days ahead, or asleep for them
+		{49 * time.Hour, time.Hour + time.Minute, false}, // the clock jumped two days ahead, or the host slept that long
 		{49*time.Hour + 30*time.Minute, 90 * time.Minute, false},
 		{50 * time.Hour, 2*time.Hour + time.Minute, true},
-		{3 * time.Hour, 3 * time.Hour, false}, // set right
+		{3 * time.Hour, 3 * time.Hour, false}, // the clock is corrected
 		{4 * time.Hour, 4 * time.Hour, true},
 	} {
 		if got := c.steady(start.Add(read.wall), read.ran); got != read.steady {
-			t.Errorf("steady is %t at %s after %s", got, read.wall, read.ran)
+			t.Errorf("steady = %t at wall time %s after running %s, want %t", got, read.wall, read.ran, read.steady)
 		}
 	}
 }
 
-// Nodes run for less than an hour each day, so they forget no nomination. Expired ones make room for new ones, at home and at others, with their claims.
-func TestExpiredNominationsMakeRoom(t *testing.T) {
+// A node that never runs for an hour never forgets a nomination. In a full table, new nominations therefore displace expired
+// ones and their claims, both at the issuer and at other members.
+func TestExpiredNominationsAreDisplaced(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
 	short := Request{Mode: pki.Server, Life: time.Minute, Uses: 1}
@@ -76,18 +77,18 @@ func TestExpiredNominationsMakeRoom(t *testing.T) {
 	b.Take(w.now, list)
 	a.start(list, []ClaimRecord{{Token: list[0].TokenID()}})
 	if _, _, err := a.Nominate(w.now, short); err == nil {
-		t.Error("a valid nomination made room")
+		t.Error("a new nomination displaced one that is still valid")
 	}
 	w.now = w.now.Add(2 * time.Minute)
 	token := a.nominate(short)
 	if _, drop, _ := a.Changes(); !slices.Equal(drop, []pki.TokenID{list[0].TokenID()}) || len(a.Claims()) > 0 {
-		t.Errorf("dropped %v, %d claims are left", drop, len(a.Claims()))
+		t.Errorf("dropped %v with %d claims left, want the first nomination dropped with its claim", drop, len(a.Claims()))
 	}
 	n, _ := a.Nomination(token.ID())
 	if b.Take(w.now, []Sealed{{Nomination: n}}) != 1 {
-		t.Error("another member has no room for it")
+		t.Error("another member with a full table refused the new nomination")
 	}
 	if b.Take(w.now, list) != 0 {
-		t.Error("what made room comes back")
+		t.Error("a displaced nomination was accepted again")
 	}
 }

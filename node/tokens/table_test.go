@@ -16,7 +16,7 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-// secrets is chance as an io.Reader.
+// secrets is an io.Reader of deterministic random bytes.
 type secrets struct{ r *rand.Rand }
 
 func (s secrets) Read(b []byte) (int, error) {
@@ -28,12 +28,12 @@ func (s secrets) Read(b []byte) (int, error) {
 
 // A world is a network whose members all know each other.
 type world struct {
-	t       *testing.T
-	r       *rand.Rand
-	now     time.Time
-	genesis pki.Genesis
-	chains  map[pki.ID]pki.Chain
-	seals   int
+	t           *testing.T
+	r           *rand.Rand
+	now         time.Time
+	genesis     pki.Genesis
+	chains      map[pki.ID]pki.Chain
+	connections int
 }
 
 // A member is one node's table.
@@ -44,7 +44,7 @@ type member struct {
 	chain pki.Chain
 }
 
-// newWorld is a network of the members named, each admitted by the first.
+// newWorld returns a network of the named members, each admitted by the first.
 func newWorld(t *testing.T, names ...string) (*world, []*member) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: start, chains: map[pki.ID]pki.Chain{}}
 	founder := testutil.Identity("founder")
@@ -68,6 +68,7 @@ func (m *member) admits(name string, n pki.Nomination) *member {
 	return m.w.member(name, testutil.Must(m.chain.Admit(m.who, testutil.Identity(name).Key(), n, m.w.now)))
 }
 
+// start creates the member's table from saved state, as after a restart.
 func (m *member) start(nominations []Sealed, claims []ClaimRecord) {
 	w := m.w
 	m.Table = New(Config{
@@ -76,8 +77,8 @@ func (m *member) start(nominations []Sealed, claims []ClaimRecord) {
 	}, w.now, nominations, claims)
 }
 
-// makes gives a nomination by a member that its own table does not hold.
-func (w *world) makes(by *pki.Identity) (pki.Token, Sealed) {
+// newNomination returns a token and its nomination signed by by, without adding it to any table.
+func (w *world) newNomination(by *pki.Identity) (pki.Token, Sealed) {
 	w.t.Helper()
 	token, n, err := NewNomination(secrets{w.r}, by, w.genesis.Network(), w.now, Request{Mode: pki.Server, Life: time.Hour, Uses: 1})
 	if err != nil {
@@ -86,11 +87,11 @@ func (w *world) makes(by *pki.Identity) (pki.Token, Sealed) {
 	return token, Sealed{n, testutil.Must(n.Seal(by))}
 }
 
-// many are as many nominations by one member.
+// many returns count nominations by one member.
 func (w *world) many(by *member, count int) []Sealed {
 	list := make([]Sealed, count)
 	for i := range list {
-		_, list[i] = w.makes(by.who)
+		_, list[i] = w.newNomination(by.who)
 	}
 	return list
 }
@@ -104,13 +105,14 @@ func (m *member) nominate(req Request) pki.Token {
 	return token
 }
 
-// claim is that of a joiner, over a connection of its own.
+// claim returns a joiner's claim to a token, bound to a new connection.
 func (w *world) claim(token pki.Token, joiner string, mode pki.Mode) pki.Claim {
-	w.seals++
-	return w.seal(token, testutil.Identity(joiner), pki.Binding{Exporter: [32]byte{byte(w.seals)}, Network: w.genesis.Network(), Token: token.ID(), Mode: mode})
+	w.connections++
+	return w.signClaim(token, testutil.Identity(joiner), pki.Binding{Exporter: [32]byte{byte(w.connections)}, Network: w.genesis.Network(), Token: token.ID(), Mode: mode})
 }
 
-func (w *world) seal(token pki.Token, joiner *pki.Identity, b pki.Binding) pki.Claim {
+// signClaim signs a binding with the token and the joiner's identity.
+func (w *world) signClaim(token pki.Token, joiner *pki.Identity, b pki.Binding) pki.Claim {
 	w.t.Helper()
 	b.Joiner = joiner.ID()
 	tokenSeal, identitySeal, err := token.Claim(joiner, b)
@@ -124,8 +126,8 @@ func (w *world) seal(token pki.Token, joiner *pki.Identity, b pki.Binding) pki.C
 
 var once = Request{Mode: pki.Server, Life: time.Hour, Uses: 1}
 
-// A joiner that asks again gets the chain that it had, whatever became of the token, also after a restart of the nominator. What is to be saved is
-// told once.
+// A joiner that repeats its claim gets the same chain, even if the token has since been revoked and expired and the
+// nominator has restarted. Only the first claim produces changes to save.
 func TestUseIsCountedOnce(t *testing.T) {
 	w, members := newWorld(t, "a")
 	a := members[0]
@@ -133,11 +135,11 @@ func TestUseIsCountedOnce(t *testing.T) {
 	a.Changes()
 	chain, first, err := a.Admit(w.now, w.claim(token, "x", pki.Server))
 	if err != nil || !first || chain.Subject() != testutil.Identity("x").Key() || chain.Nominator() != a.who.ID() {
-		t.Fatalf("first %t, chain of %s, error %v", first, chain.Subject().ID(), err)
+		t.Fatalf("Admit: got first = %t, a chain of %s and error %v; want x admitted by a", first, chain.Subject().ID(), err)
 	}
 	put, drop, claims := a.Changes()
 	if len(put) != 1 || put[0].Used != 1 || len(drop) > 0 || len(claims) != 1 {
-		t.Errorf("to save: %v, %v, %v", put, drop, claims)
+		t.Errorf("Changes = %v, %v, %v; want one used nomination and one claim", put, drop, claims)
 	}
 	if _, _, err := a.Revoke(w.now, token.ID().String()); err != nil {
 		t.Error(err)
@@ -147,14 +149,15 @@ func TestUseIsCountedOnce(t *testing.T) {
 	a.start(nominations, claims)
 	again, first, err := a.Admit(w.now, w.claim(token, "x", pki.Server))
 	if err != nil || first || !bytes.Equal(again.Bytes(), chain.Bytes()) {
-		t.Errorf("asked again: first %t, the same chain %t, error %v", first, bytes.Equal(again.Bytes(), chain.Bytes()), err)
+		t.Errorf("repeated claim: got first = %t, same chain = %t, error %v; want false, true, nil",
+			first, bytes.Equal(again.Bytes(), chain.Bytes()), err)
 	}
 	if put, drop, claims := a.Changes(); len(put)+len(drop)+len(claims) > 0 {
-		t.Errorf("to save for a repeated claim: %v, %v, %v", put, drop, claims)
+		t.Errorf("Changes after a repeated claim = %v, %v, %v; want none", put, drop, claims)
 	}
 }
 
-// Each refusal changes nothing. A joiner is told the reason only where it has proven that it holds the token.
+// A refused claim changes nothing. The joiner learns the reason only if it has proven that it holds the token.
 func TestRefusals(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
@@ -165,10 +168,10 @@ func TestRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, changed, err := a.Revoke(w.now, revoked.ID().String()); !changed || err != nil {
-		t.Fatalf("revoked %t, %v", changed, err)
+		t.Fatalf("Revoke: got changed = %t, %v; want true", changed, err)
 	}
-	brokenSeal, brokenIdentity := w.claim(token, "x", pki.Server), w.claim(token, "x", pki.Server)
-	brokenSeal.TokenSeal[0] ^= 1
+	brokenToken, brokenIdentity := w.claim(token, "x", pki.Server), w.claim(token, "x", pki.Server)
+	brokenToken.TokenSeal[0] ^= 1
 	brokenIdentity.IdentitySeal[0] ^= 1
 	a.Changes()
 	hash := a.Hash()
@@ -177,12 +180,12 @@ func TestRefusals(t *testing.T) {
 		proven       bool
 		claim        pki.Claim
 	}{
-		{"a broken seal of the token", "the token's seal does not fit this connection", false, brokenSeal},
-		{"a broken seal of the joiner", "the identity's seal does not fit this connection", true, brokenIdentity},
-		{"a token that nobody made", "no nomination of this node stands behind the token", false, w.claim(testutil.Must(pki.NewToken(
+		{"invalid token signature", "the token's seal does not fit this connection", false, brokenToken},
+		{"invalid identity signature", "the identity's seal does not fit this connection", true, brokenIdentity},
+		{"a token without a nomination", "no nomination of this node stands behind the token", false, w.claim(testutil.Must(pki.NewToken(
 			secrets{w.r}, pki.Server, w.now.Add(time.Hour), w.genesis.Network(), a.who.ID(), nil)), "x", pki.Server)},
 		{"another member's token", "no nomination of this node stands behind the token", false, w.claim(others, "x", pki.Server)},
-		{"another network", "the claim is for another network", false, w.seal(token, testutil.Identity("x"), pki.Binding{Token: token.ID(), Mode: pki.Server})},
+		{"another network", "the claim is for another network", false, w.signClaim(token, testutil.Identity("x"), pki.Binding{Token: token.ID(), Mode: pki.Server})},
 		{"another mode", "the token admits in server mode, client mode was asked for", true, w.claim(token, "x", pki.Client)},
 		{"another mode than before", "the token admits in server mode, client mode was asked for", true, w.claim(used, "x", pki.Client)},
 		{"a second joiner", "the token is used up: 1 of 1, last by " + testutil.Identity("x").ID().String(), true, w.claim(used, "y", pki.Server)},
@@ -191,15 +194,16 @@ func TestRefusals(t *testing.T) {
 		chain, first, err := a.Admit(w.now, c.claim)
 		refusal, ok := errors.AsType[*pki.Refusal](err)
 		if !ok || refusal.Reason != c.reason || refusal.Proven != c.proven || first || !chain.IsZero() {
-			t.Errorf("%s: chain of %d, %v", c.name, chain.Depth(), err)
+			t.Errorf("%s: got a chain of depth %d and error %v, want refusal %q with Proven = %t",
+				c.name, chain.Depth(), err, c.reason, c.proven)
 		}
 	}
 	if put, _, claims := a.Changes(); len(put)+len(claims) > 0 || a.Hash() != hash {
-		t.Error("a refusal changed something")
+		t.Error("a refused claim changed the table")
 	}
 }
 
-// A node that holds as many claims as it can admits no more, and goes on answering those it has admitted.
+// A node with MaxClaims claims admits no new joiner, but still answers those that it has admitted.
 func TestClaimsAreBounded(t *testing.T) {
 	testenv.Long(t)
 	w, members := newWorld(t, "a")
@@ -214,14 +218,14 @@ func TestClaimsAreBounded(t *testing.T) {
 	}
 	a.start(a.Nominations(), claims)
 	if _, _, err := a.Admit(w.now, w.claim(token, "y", pki.Server)); err == nil || err.Error() != "the nominator keeps as many claims as it can" {
-		t.Errorf("one more: %v", err)
+		t.Errorf("new joiner at the limit: got %v, want a refusal", err)
 	}
 	if _, _, err := a.Admit(w.now, w.claim(token, "x", pki.Server)); err != nil {
-		t.Errorf("one that it has: %v", err)
+		t.Errorf("repeated claim at the limit: %v", err)
 	}
 }
 
-func TestWhoMayNotNominateMakesNoToken(t *testing.T) {
+func TestNominateRefusals(t *testing.T) {
 	_, members := newWorld(t, "a")
 	for name, n := range map[string]pki.Nomination{
 		"this node joined with a token that does not allow it to nominate": {Mode: pki.Server},
@@ -229,16 +233,16 @@ func TestWhoMayNotNominateMakesNoToken(t *testing.T) {
 	} {
 		m := members[0].admits(name, n)
 		if _, _, err := m.Nominate(start, once); err == nil || err.Error() != name || len(m.Nominations()) > 0 {
-			t.Errorf("%v, want %s", err, name)
+			t.Errorf("Nominate: got %v, want %q and no nomination", err, name)
 		}
 	}
 	_, _, err := members[0].Nominate(start, Request{Mode: pki.Server, Life: time.Hour})
 	if err == nil || err.Error() != "invalid number of uses 0: must be between 1 and 10000" || len(members[0].Nominations()) > 0 {
-		t.Errorf("a token without a use: %v", err)
+		t.Errorf("Nominate with 0 uses: got %v, want an error and no nomination", err)
 	}
 }
 
-// A prefix that fits two tokens, another member's token and no text at all revoke nothing. To revoke twice is to revoke once.
+// An ambiguous prefix, another member's token and an empty string revoke nothing. Revoking is idempotent.
 func TestRevokeNamesOneOwnToken(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
@@ -246,33 +250,33 @@ func TestRevokeNamesOneOwnToken(t *testing.T) {
 	a.Take(w.now, b.Nominations())
 	token := a.nominate(once)
 	if _, changed, err := a.Revoke(w.now, ""); changed || !errors.Is(err, ErrNoToken) {
-		t.Errorf("no text, one token: %v", err)
+		t.Errorf("empty prefix with one own token: got %v, want ErrNoToken", err)
 	}
 	byFirst := map[string]bool{token.ID().String()[:1]: true}
-	for shared := false; !shared; { // until two begin alike
+	for shared := false; !shared; { // until two IDs start with the same character
 		first := a.nominate(once).ID().String()[:1]
 		if shared = byFirst[first]; shared {
 			if _, changed, err := a.Revoke(w.now, first); changed || !errors.Is(err, ErrNoToken) {
-				t.Errorf("a prefix of two: %v", err)
+				t.Errorf("ambiguous prefix: got %v, want ErrNoToken", err)
 			}
 		}
 		byFirst[first] = true
 	}
 	if _, changed, err := a.Revoke(w.now, others.ID().String()); changed || !errors.Is(err, ErrNoToken) {
-		t.Errorf("another's token: %v", err)
+		t.Errorf("another member's token: got %v, want ErrNoToken", err)
 	}
 	for _, want := range []bool{true, false} {
 		n, changed, err := a.Revoke(w.now, token.ID().String()[:12])
 		if err != nil || changed != want || n.RevokedAt != w.now.Unix() || n.Version != 2 {
-			t.Errorf("changed %t, version %d, error %v", changed, n.Version, err)
+			t.Errorf("Revoke: got changed = %t, version %d, error %v; want %t and version 2", changed, n.Version, err, want)
 		}
 	}
 	if n, ok := a.Nomination(token.ID()); !ok || n.RevokedAt == 0 {
-		t.Error("the revocation is not kept")
+		t.Error("the revocation was not stored")
 	}
 }
 
-// A list that was handed out stays as it is.
+// Later updates do not modify a slice that Nominations has returned.
 func TestListsHandedOutDoNotChange(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
@@ -290,11 +294,11 @@ func TestListsHandedOutDoNotChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !slices.EqualFunc(seen, before, func(x, y Sealed) bool { return x.TokenID() == y.TokenID() && x.Version == y.Version }) {
-		t.Error("it changed")
+		t.Error("an update changed an earlier result of Nominations")
 	}
 }
 
-// An answer has room in a message, however large the nominations are, and some of them always are in it.
+// A response fits in a message, however large the nominations are, and still holds at least half a batch.
 func TestAnswersAreBoundedInBytes(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, list := members[0], w.many(members[1], MaxBatch)
@@ -313,12 +317,12 @@ func TestAnswersAreBoundedInBytes(t *testing.T) {
 		size += len(n.Sealed.Payload) + len(n.Sealed.Key) + len(n.Sealed.Seal)
 	}
 	if size > 48<<10 || len(answer) < MaxBatch/2 {
-		t.Errorf("%d nominations of %d bytes", len(answer), size)
+		t.Errorf("got %d nominations of %d bytes, want at least MaxBatch/2 in at most 48 KiB", len(answer), size)
 	}
 }
 
-// What a member has no use for does not stand before the rest for ever.
-func TestVainNominationsLeaveRoomInAnswers(t *testing.T) {
+// Nominations that a member keeps refusing must not starve the rest.
+func TestRefusedNominationsDoNotStarveOthers(t *testing.T) {
 	w, members := newWorld(t, "a", "b", "gone")
 	a, b, gone := members[0], members[1], members[2]
 	a.Take(w.now, w.many(gone, 300))
@@ -330,12 +334,12 @@ func TestVainNominationsLeaveRoomInAnswers(t *testing.T) {
 		b.Take(w.now, a.Newer(b.Versions()))
 	}
 	if n := len(b.Nominations()); n != 5 {
-		t.Errorf("%d of 5 came through", n)
+		t.Errorf("got %d nominations, want the 5 acceptable ones", n)
 	}
 }
 
-// Two tables that differ come to hold the same, by answers that are bounded.
-func TestTablesBecomeAlike(t *testing.T) {
+// Two different tables converge through responses of bounded size.
+func TestTablesConverge(t *testing.T) {
 	w, members := newWorld(t, "a", "b", "c")
 	a, b := members[0], members[1]
 	a.Take(w.now, w.many(members[2], 300))
@@ -348,19 +352,19 @@ func TestTablesBecomeAlike(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a.Hash() == b.Hash() {
-		t.Error("the hash is that of before a use")
+		t.Error("using a token did not change the hash")
 	}
 	if newer := a.Newer(b.Versions()); len(newer) != 1 || newer[0].Used != 1 || b.Take(w.now, newer) != 1 || a.Hash() != b.Hash() {
-		t.Errorf("%d are newer", len(newer))
+		t.Errorf("Newer returned %d nominations, want only the used one, which makes the tables equal", len(newer))
 	}
 	if newer := a.Newer(b.Versions()); len(newer) > 0 || b.Take(w.now, a.Nominations()) > 0 {
-		t.Errorf("of an equal table %d are newer", len(newer))
+		t.Errorf("Newer returned %d nominations for an equal table, want no updates", len(newer))
 	}
 	b.start(nil, nil)
 	for answers := 0; a.Hash() != b.Hash(); answers++ {
 		newer := a.Newer(b.Versions())
 		if len(newer) > MaxBatch || answers > 301/MaxBatch {
-			t.Fatalf("%d in answer %d", len(newer), answers)
+			t.Fatalf("got %d nominations in response %d, want full batches of at most MaxBatch", len(newer), answers)
 		}
 		b.Take(w.now, newer)
 	}
