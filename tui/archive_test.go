@@ -13,12 +13,12 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Stepping back shows the screens of before, and forward to the end what came meanwhile.
-func TestBackInTime(t *testing.T) {
-	m := watched(t, "late-and-dead", Size{120, 36})
+// Rewinding shows the earlier screens. Stepping forward to the end shows the snapshots that arrived in the meantime.
+func TestRewindShowsEarlierScreens(t *testing.T) {
+	m := liveModel(t, "late-and-dead", Size{120, 36})
 	first := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	screens := map[int64][]string{}
-	below := func() []string { return strings.Split(m.View(), "\n")[1:35] }
+	belowTitle := func() []string { return strings.Split(m.View(), "\n")[1:35] }
 	for i := range 60 {
 		s := proto.Clone(first).(*adminpb.Snapshot)
 		s.TimeMs += int64(i+1) * 1000
@@ -27,34 +27,34 @@ func TestBackInTime(t *testing.T) {
 		}
 		m.later(time.Second)
 		m.Update(snapshotMsg{s})
-		screens[s.TimeMs] = below()
+		screens[s.TimeMs] = belowTitle()
 	}
-	type_(m, "< < <")
+	press(m, "< < <")
 	ms := m.snap.GetTimeMs()
 	if want := first.TimeMs + 45_000; ms != want || !strings.Contains(line(m.View(), 0), "◀ 12:05:16, 15s ago") {
-		t.Errorf("three steps back show %d, want %d: %s", ms, want, line(m.View(), 0))
+		t.Errorf("three steps back show time %d, want %d and a title that says 15s ago: %s", ms, want, line(m.View(), 0))
 	}
-	if got := below(); strings.Join(got, "\n") != strings.Join(screens[ms], "\n") {
-		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(screens[ms], "\n"))
+	if got := belowTitle(); strings.Join(got, "\n") != strings.Join(screens[ms], "\n") {
+		t.Errorf("rewound screen: got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(screens[ms], "\n"))
 	}
 	next := proto.Clone(first).(*adminpb.Snapshot)
 	next.TimeMs += 61_000
 	m.Update(snapshotMsg{next})
 	if m.snap.GetTimeMs() != ms {
-		t.Error("what comes moves the picture of before")
+		t.Errorf("a new snapshot moved the rewound screen: got time %d, want %d", m.snap.GetTimeMs(), ms)
 	}
-	type_(m, "> > > >")
+	press(m, "> > > >")
 	if m.snap.GetTimeMs() != next.TimeMs || !strings.Contains(line(m.View(), 0), "● live") {
-		t.Errorf("at the end it does not go on: %s", line(m.View(), 0))
+		t.Errorf("stepping forward to the end did not resume the live view: the title is %q", line(m.View(), 0))
 	}
-	type_(m, "< esc")
+	press(m, "< esc")
 	if m.snap.GetTimeMs() != next.TimeMs {
-		t.Error("esc does not return to now")
+		t.Errorf("after esc: got time %d, want the latest, %d", m.snap.GetTimeMs(), next.TimeMs)
 	}
 }
 
-// A network of any size takes no more than the reel's room for the last ten minutes.
-func TestReelIsBounded(t *testing.T) {
+// The archive covers the last ten minutes of a large network and stays close to maxArchiveBytes.
+func TestArchiveIsBounded(t *testing.T) {
 	testenv.Long(t)
 	w := newWorld()
 	w.run(start)
@@ -69,22 +69,22 @@ func TestReelIsBounded(t *testing.T) {
 		s.TimeMs += 1000
 		r.add(s)
 		if r.size > maxArchiveBytes+maxArchiveBytes/8 {
-			t.Fatalf("%d bytes", r.size)
+			t.Fatalf("the archive holds %d bytes, want at most an eighth more than %d", r.size, maxArchiveBytes)
 		}
 	}
 	if span := millis(s.TimeMs - r.snapshots[0].ms); span > rewindTime+time.Minute || span < rewindTime*9/10 {
-		t.Errorf("it holds the last %s", span)
+		t.Errorf("the archive covers the last %s, want about %s", span, rewindTime)
 	}
 }
 
-// endless is a recording of many pictures that is nowhere in memory.
-type endless struct {
+// repeatedLines reads as a long recording that repeats one line, without holding it in memory.
+type repeatedLines struct {
 	line []byte
 	at   int
 	left int
 }
 
-func (e *endless) Read(b []byte) (int, error) {
+func (e *repeatedLines) Read(b []byte) (int, error) {
 	if e.left == 0 {
 		return 0, io.EOF
 	}
@@ -96,9 +96,9 @@ func (e *endless) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func (*endless) Close() error { return nil }
+func (*repeatedLines) Close() error { return nil }
 
-// A large recording is read where it is.
+// A large recording is streamed, not loaded into memory.
 func TestLargeRecording(t *testing.T) {
 	w := newWorld()
 	w.run(start)
@@ -109,17 +109,17 @@ func TestLargeRecording(t *testing.T) {
 	const lines = 20_000
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	r, err := ReadRecording("large", func() (io.ReadCloser, error) { return &endless{line: []byte(b.String()), left: lines}, nil })
+	r, err := ReadRecording("large", func() (io.ReadCloser, error) { return &repeatedLines{line: []byte(b.String()), left: lines}, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := replayed(t, made("well"), Size{80, 24})
+	m := replayed(t, synthetic("well"), Size{80, 24})
 	m.opt.Replay, m.opt.Out = r, io.Discard
 	if err := m.batchReplay(1); err != nil {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
 	if used := after.TotalAlloc - before.TotalAlloc; used > 64<<20 {
-		t.Errorf("%d MB of memory for the last screen of a recording of %d MB", used>>20, lines*b.Len()>>20)
+		t.Errorf("allocated %d MB for the last screen of a %d MB recording, want at most 64 MB", used>>20, lines*b.Len()>>20)
 	}
 }

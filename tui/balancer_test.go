@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// overflowing gives the service of the recording "well" n providers, of which the two nearest are in trouble.
+// overflowing gives the service of the recording "well" n providers. The nearest is busy, and the second nearest is failing.
 func overflowing(s *adminpb.Snapshot, n int) {
 	b := &adminpb.Balancer{Service: "demo.Greeter", Pick: "near", Overflow: 0.6, OverflowCause: "busy", Others: 1}
 	template := s.Peers[0]
@@ -33,8 +33,8 @@ func overflowing(s *adminpb.Snapshot, n int) {
 
 func TestServiceShowsWhereCallsGo(t *testing.T) {
 	var screens strings.Builder
-	m := replayed(t, opened(t, "well"), Size{80, 24})
-	type_(m, "4")
+	m := replayed(t, openRecording(t, "well"), Size{80, 24})
+	press(m, "4")
 	for _, c := range []struct{ w, h, providers int }{{120, 20, 5}, {60, 16, 5}, {80, 24, 64}} {
 		m.w, m.h = c.w, c.h
 		changeSnapshot(m, func(s *adminpb.Snapshot) { overflowing(s, c.providers) })

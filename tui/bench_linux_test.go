@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BenchmarkView1000 is a view of a thousand peers. It tells the processor's time, too: that is not of what else runs.
+// BenchmarkView1000 draws a thousand peers. It also reports CPU time, which other processes do not inflate.
 func BenchmarkView1000(b *testing.B) {
-	m := replayed(b, thousand(), Size{120, 36})
+	m := replayed(b, thousandPeers(), Size{120, 36})
 	m.renderer = colored(b)
 	b.ReportAllocs()
 	before := processorTime(b)

@@ -63,7 +63,7 @@ func (c *fakeConsole) SetRoles(_ context.Context, change RoleChange) (Plan, erro
 // withConsole returns a live 80x24 dashboard that allows actions and has two tokens.
 func withConsole(t *testing.T) (*model, *fakeConsole) {
 	t.Helper()
-	m, c := watched(t, "well", Size{80, 24}), &fakeConsole{preview: "the preview"}
+	m, c := liveModel(t, "well", Size{80, 24}), &fakeConsole{preview: "the preview"}
 	m.opt.Console, m.ui.keys, m.ui.actions = c, newKeys(true, nil), true
 	m.Update(tokensMsg{list: &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
 		{TokenId: "first", Uses: 1, NotAfter: start.Unix() + 200}, {TokenId: "second", Uses: 1, NotAfter: start.Unix() + 100},
@@ -87,7 +87,7 @@ func finish(m *model, cmd tea.Cmd) {
 	finish(m, next)
 }
 
-// typeAndFinish is like type_, but completes the work that each key starts.
+// typeAndFinish is like press, but completes the work that each key starts.
 func typeAndFinish(m *model, keys string) {
 	for k := range strings.FieldsSeq(keys) {
 		_, cmd := m.Update(keyOf(k))
@@ -178,7 +178,7 @@ func TestLongPreviewScrolls(t *testing.T) {
 	wantOnScreen(t, m, "the last member", "Sure?")
 }
 
-func TestNewTokenIsShownWhole(t *testing.T) {
+func TestNewTokenIsShownInFull(t *testing.T) {
 	m, _ := withConsole(t)
 	token := "g2gt1_" + strings.Repeat("abcdefghij", 40)
 	m.Update(doneMsg{command: "g2g nominate", text: token, secret: true})
@@ -202,7 +202,7 @@ func changeSnapshot(m *model, change func(*adminpb.Snapshot)) {
 	m.Update(snapshotMsg{next})
 }
 
-func TestQuestionIsWithdrawnWhenTheNodeIsReplaced(t *testing.T) {
+func TestPromptIsCanceledWhenTheNodeIsReplaced(t *testing.T) {
 	for _, keys := range []string{"T a=b enter", "F", "R"} {
 		m, console := withConsole(t)
 		m.opt.Out = &strings.Builder{}
@@ -216,7 +216,7 @@ func TestQuestionIsWithdrawnWhenTheNodeIsReplaced(t *testing.T) {
 	}
 }
 
-func TestLongFailureIsShownWhole(t *testing.T) {
+func TestLongErrorIsShownInFull(t *testing.T) {
 	m, _ := withConsole(t)
 	m.Update(doneMsg{command: "g2g ping ams-2 --dir " + strings.Repeat("/long", 20), err: errors.New("connection refused")})
 	wantOnScreen(t, m, "error: connection refused")
@@ -243,7 +243,7 @@ func TestRewoundScreenHasNoTokens(t *testing.T) {
 }
 
 func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
-	m := replayed(t, opened(t, "well"), Size{80, 24})
+	m := replayed(t, openRecording(t, "well"), Size{80, 24})
 	typeAndFinish(m, "4")
 	wantOnScreen(t, m, "● up")
 	changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.Forwards[0].Providers = 0 })
@@ -251,7 +251,7 @@ func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
 }
 
 func TestDeniedForwardIsNotUp(t *testing.T) {
-	m := replayed(t, opened(t, "well"), Size{100, 30})
+	m := replayed(t, openRecording(t, "well"), Size{100, 30})
 	typeAndFinish(m, "4")
 	changeSnapshot(m, func(s *adminpb.Snapshot) {
 		s.Self.Forwards[0].Checks = []*adminpb.PathCheck{{Cause: "denied", ProviderName: "db", Message: "not in the list"}}
@@ -261,7 +261,7 @@ func TestDeniedForwardIsNotUp(t *testing.T) {
 }
 
 func TestServicesOfAnOlderNodeAreUnknown(t *testing.T) {
-	m := replayed(t, opened(t, "released"), Size{80, 24})
+	m := replayed(t, openRecording(t, "released"), Size{80, 24})
 	typeAndFinish(m, "4")
 	wantOnScreen(t, m, "too old to report")
 	if strings.Contains(m.View(), "no services") {

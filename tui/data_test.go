@@ -21,7 +21,7 @@ func TestProgressText(t *testing.T) {
 	}
 }
 
-func TestPartOfTheDataIsNotInSync(t *testing.T) {
+func TestPartialDataIsNotInSync(t *testing.T) {
 	self := &adminpb.Self{Signature: &adminpb.Signature{Count: 13}, DataExpected: 100}
 	peer := &adminpb.Peer{Mode: "server", State: "alive", Distance: new(0.0)}
 	s := &scene{snap: newSnapshot(&adminpb.Snapshot{Self: self, Peers: []*adminpb.Peer{peer}})}
@@ -30,7 +30,7 @@ func TestPartOfTheDataIsNotInSync(t *testing.T) {
 	}
 	for _, v := range dataVerdict(s) {
 		if got := v.words[len(v.words)-1].text; !strings.HasPrefix(got, "receiving 13%") {
-			t.Errorf("the summary says %q", got)
+			t.Errorf("the summary says %q, want the prefix %q", got, "receiving 13%")
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestFourNodeFaults(t *testing.T) {
 		{"partition-web1", "possible partition: 2 of 3 silent (", "redis: db is unreachable"},
 		{"partition-db", "PARTITION: 2 of 3 silent", "not responding"},
 	} {
-		m := replayed(t, opened(t, "faults/"+c.recording), Size{80, 24})
+		m := replayed(t, openRecording(t, "faults/"+c.recording), Size{80, 24})
 		wantOnScreen(t, m, c.below, "Latency groups", "Query order", "Signature staleness", "[1 Overview] 2 Peer  3 Events  4 Services  5 Tokens")
 		screen, row := m.View(), m.body().y-2
 		if !strings.Contains(line(screen, row), c.summary) || strings.Contains(strings.ToLower(screen), "data") {
@@ -36,7 +36,8 @@ func TestFourNodeFaults(t *testing.T) {
 		m.renderer = colored(t)
 		allFine := strings.Contains(line(m.View(), row), m.renderer.open[bold|good])
 		if healthy := strings.HasPrefix(c.recording, "healthy"); allFine != healthy || healthy && strings.ContainsAny(screen, "✗▲◐") {
-			t.Errorf("%s: the summary says that all is well: %t\n%s", c.recording, allFine, screen)
+			t.Errorf("%s: the summary is green: %t; want green, without warning symbols, only for a healthy network\n%s",
+				c.recording, allFine, screen)
 		}
 		screens.WriteString(c.recording + "\n" + screen + "\n\n")
 	}
@@ -44,7 +45,7 @@ func TestFourNodeFaults(t *testing.T) {
 }
 
 func TestProvidersAsTheForwardSeesThem(t *testing.T) {
-	m := replayed(t, opened(t, "well"), Size{80, 24})
+	m := replayed(t, openRecording(t, "well"), Size{80, 24})
 	changeSnapshot(m, func(s *adminpb.Snapshot) {
 		s.Self.Forwards[0].Allow = []string{"role:greeter"}
 		for _, p := range s.Peers {
@@ -57,24 +58,24 @@ func TestProvidersAsTheForwardSeesThem(t *testing.T) {
 		}
 	})
 	wantOnScreen(t, m, "2 of 3", "calls node-4")
-	type_(m, "4")
+	press(m, "4")
 	for _, row := range []string{"node-4 ● healthy ◀ in use", "node-3 ● healthy -", "node-2 ▲ lacks the role greeter -"} {
 		if !strings.Contains(strings.Join(strings.Fields(m.View()), " "), row) {
 			t.Errorf("no %q in\n%s", row, m.View())
 		}
 	}
-	type_(m, "1 / node-2 enter 2")
+	press(m, "1 / node-2 enter 2")
 	wantOnScreen(t, m, "demo.Greeter (grpc, lacks the role greeter)")
 }
 
 func TestSilentPeersAreNotInSync(t *testing.T) {
-	m := replayed(t, opened(t, "region-cut"), Size{160, 48})
+	m := replayed(t, openRecording(t, "region-cut"), Size{160, 48})
 	wantOnScreen(t, m, "unknown  -     node-3, node-7, node-11", "data in sync with 8 of 11")
 }
 
-func TestPeerHasOneThreshold(t *testing.T) {
-	m := replayed(t, opened(t, "well"), Size{80, 24})
-	type_(m, "2")
+func TestPeerPageShowsOneThreshold(t *testing.T) {
+	m := replayed(t, openRecording(t, "well"), Size{80, 24})
+	press(m, "2")
 	wantOnScreen(t, m, "┃5.9s threshold")
 	if n := strings.Count(m.View(), "threshold"); n != 1 || strings.Contains(m.View(), "2.0s direct") {
 		t.Errorf("the page has several thresholds:\n%s", m.View())
@@ -82,16 +83,17 @@ func TestPeerHasOneThreshold(t *testing.T) {
 }
 
 func TestClickOnATab(t *testing.T) {
-	m := watched(t, "well", Size{60, 16})
+	m := liveModel(t, "well", Size{60, 16})
 	for _, p := range slices.Backward([]page{overviewPage, peerPage, eventsPage, servicesPage, tokensPage}) {
 		x := strings.Index(line(m.View(), 2), tabs[p])
 		if m.Update(tea.MouseMsg{X: x, Y: 2, Button: tea.MouseButtonLeft, Action: tea.MouseActionPress}); m.ui.page != p {
-			t.Errorf("a click on %s opens page %d", tabs[p], m.ui.page)
+			t.Errorf("a click on %s opens page %d, want %d", tabs[p], m.ui.page, p)
 		}
 	}
 }
 
-// The start of a command can be another command: g2g roles set removes the roles that it omits.
+// A command is shown in full or not at all, because a truncated one can mean something else: g2g roles set removes the roles that
+// it omits.
 func TestFieldsNeverCutACommand(t *testing.T) {
 	fields := []field{textField("error", plain, "denied"), textField("fix", plain, "run g2g roles set web-1 first second third fourth last")}
 	for height := 1; height < 6; height++ {
@@ -102,7 +104,7 @@ func TestFieldsNeverCutACommand(t *testing.T) {
 			text.WriteRune(cell.r)
 		}
 		if strings.Contains(text.String(), "g2g") != strings.Contains(text.String(), "last") {
-			t.Errorf("%d lines: %s", height, text.String())
+			t.Errorf("height %d: the command is truncated: %s", height, text.String())
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// hostile makes pictures that no node of ours sends: a dashboard must bear those too.
+// hostile generates snapshots that no correct node sends. The dashboard must tolerate them too.
 type hostile struct{ *rand.Rand }
 
 func (h hostile) text() string {
@@ -26,12 +26,12 @@ func (h hostile) number() float64 {
 	return numbers[h.IntN(len(numbers))]
 }
 
-func (h hostile) whole() int64 {
+func (h hostile) integer() int64 {
 	numbers := []int64{0, 1, 500, 3200, 143_000, -5, math.MaxInt64, math.MinInt64, 1_795_000_000, start.UnixMilli(), h.Int64N(100_000)}
 	return numbers[h.IntN(len(numbers))]
 }
 
-func (h hostile) maybe() *float64 {
+func (h hostile) optionalNumber() *float64 {
 	if h.IntN(3) == 0 {
 		return nil
 	}
@@ -43,21 +43,21 @@ func (h hostile) leaf() *adminpb.Leaf {
 	if h.IntN(4) == 0 {
 		return nil
 	}
-	return &adminpb.Leaf{Epoch: uint64(h.whole()), NotBefore: h.whole(), NotAfter: h.whole()}
+	return &adminpb.Leaf{Epoch: uint64(h.integer()), NotBefore: h.integer(), NotAfter: h.integer()}
 }
 
 func (h hostile) peer() *adminpb.Peer {
 	states := []string{"alive", "late", "dead", "left", "evicted", "", "odd"}
 	p := &adminpb.Peer{
 		Id: h.text(), Name: h.text(), Mode: []string{"server", "client", ""}[h.IntN(3)], State: states[h.IntN(len(states))], Reason: h.text(),
-		Unreachable: h.IntN(4) == 0, AgeMs: h.whole(), LimitMs: h.whole(), Leaf: h.leaf(), LatencyMs: h.maybe(), MedianMs: h.maybe(), P99Ms: h.maybe(),
-		Distance: h.maybe(), OwnMs: h.whole(), Group: []string{"", "A", "B", "ZZ", "日"}[h.IntN(5)], Position: uint32(h.IntN(5)),
-		Witnesses: uint32(h.IntN(4)), FirstSeenMs: h.whole(), LastExchangeMs: h.whole(),
+		Unreachable: h.IntN(4) == 0, AgeMs: h.integer(), LimitMs: h.integer(), Leaf: h.leaf(), LatencyMs: h.optionalNumber(), MedianMs: h.optionalNumber(), P99Ms: h.optionalNumber(),
+		Distance: h.optionalNumber(), OwnMs: h.integer(), Group: []string{"", "A", "B", "ZZ", "日"}[h.IntN(5)], Position: uint32(h.IntN(5)),
+		Witnesses: uint32(h.IntN(4)), FirstSeenMs: h.integer(), LastExchangeMs: h.integer(),
 	}
 	for range h.IntN(4) {
 		p.Addresses, p.Services, p.Roles = append(p.Addresses, h.text()), append(p.Services, h.text()), append(p.Roles, h.text())
-		p.Chain = append(p.Chain, &adminpb.ChainLink{Subject: h.text(), Nominator: h.text(), IssuedAt: h.whole(), TokenId: h.text()})
-		p.Offers, p.Tags, p.DirectLimitMs = append(p.Offers, h.offer()), map[string]string{h.text(): h.text()}, h.whole()
+		p.Chain = append(p.Chain, &adminpb.ChainLink{Subject: h.text(), Nominator: h.text(), IssuedAt: h.integer(), TokenId: h.text()})
+		p.Offers, p.Tags, p.DirectLimitMs = append(p.Offers, h.offer()), map[string]string{h.text(): h.text()}, h.integer()
 		p.Relays = append(p.Relays, &adminpb.Relay{Name: h.text(), Throttled: h.IntN(2) == 0})
 	}
 	return p
@@ -72,7 +72,7 @@ func (h hostile) tokens() tokensMsg {
 	for range h.IntN(30) {
 		list.Nominations = append(list.Nominations, &adminpb.Nomination{
 			TokenId: h.text(), Label: h.text(), Mode: h.text(), NominatorName: h.text(), For: h.text(), Standing: h.IntN(2) == 0,
-			Uses: uint32(h.IntN(3)), Used: uint32(h.IntN(3)), NotAfter: h.whole(), Ends: h.whole(), Users: []*adminpb.TokenUse{{Name: h.text()}},
+			Uses: uint32(h.IntN(3)), Used: uint32(h.IntN(3)), NotAfter: h.integer(), Ends: h.integer(), Users: []*adminpb.TokenUse{{Name: h.text()}},
 			Roles: []string{h.text()},
 		})
 	}
@@ -81,9 +81,9 @@ func (h hostile) tokens() tokensMsg {
 
 func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: at, Self: &adminpb.Self{
-		Id: h.text(), Name: h.text(), Network: h.text(), NetworkName: h.text(), UptimeMs: h.whole(), GossipAddress: h.text(), LimitMs: h.whole(),
+		Id: h.text(), Name: h.text(), Network: h.text(), NetworkName: h.text(), UptimeMs: h.integer(), GossipAddress: h.text(), LimitMs: h.integer(),
 		LimitN: uint32(h.IntN(20)), MeanMs: h.number(), SdMs: h.number(), Isolated: h.IntN(9) == 0, Leaf: h.leaf(),
-		Signature: &adminpb.Signature{Count: uint64(h.whole()), MeanDistance: h.maybe()},
+		Signature: &adminpb.Signature{Count: uint64(h.integer()), MeanDistance: h.optionalNumber()},
 		Roles:     []string{h.text()}, MayGrant: []string{h.text()}, RolesState: h.text(),
 		Routes: []*adminpb.ProxyRule{{Service: h.text(), Error: h.text(), Denied: []string{h.text()}}},
 		Forwards: []*adminpb.ProxyRule{{
@@ -114,7 +114,7 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 		}
 	}
 	if h.IntN(3) == 0 {
-		s.History = &adminpb.History{StepMs: h.whole()}
+		s.History = &adminpb.History{StepMs: h.integer()}
 		for range h.IntN(80) {
 			s.History.MeanDistance = append(s.History.MeanDistance, float32(h.number()))
 		}
@@ -127,7 +127,7 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 
 func (h hostile) event() *adminpb.Event {
 	return &adminpb.Event{
-		Seq: uint64(h.whole()), TimeMs: h.whole(), Kind: h.text(), Severity: []string{"info", "warning", "error", ""}[h.IntN(4)],
+		Seq: uint64(h.integer()), TimeMs: h.integer(), Kind: h.text(), Severity: []string{"info", "warning", "error", ""}[h.IntN(4)],
 		Peer: h.text(), Name: h.text(), Detail: h.text(),
 	}
 }
@@ -135,56 +135,56 @@ func (h hostile) event() *adminpb.Event {
 var allKeys = strings.Fields("up down k j pgup pgdown g G enter l esc h [ ] 1 2 3 space r / s S c z + - v t ? m a x y backspace p R N " +
 	"4 5 w e V F D T o")
 
-// FuzzScreen lets a dashboard bear random pictures, keys and sizes: no line is wider than the screen, there are no more lines
-// than it has, nothing from outside reaches the terminal as a command, and nothing panics.
+// FuzzScreen feeds the dashboard random snapshots, keys and sizes. The output must fit the screen, no control sequence from the
+// input may reach the terminal, and nothing may panic.
 func FuzzScreen(f *testing.F) {
 	for seed := range uint64(12) {
 		f.Add(seed, uint16(40+13*seed), uint16(10+4*seed))
 	}
 	f.Fuzz(func(t *testing.T, seed uint64, w, h uint16) {
-		from := hostile{rand.New(rand.NewPCG(seed, 1))}
-		opt := Options{Interval: time.Second, AllowActions: from.IntN(2) == 0, Out: io.Discard, Console: &fakeConsole{preview: from.text()}}
-		m := newModel(opt, &renderer{ascii: from.IntN(4) == 0})
+		gen := hostile{rand.New(rand.NewPCG(seed, 1))}
+		opt := Options{Interval: time.Second, AllowActions: gen.IntN(2) == 0, Out: io.Discard, Console: &fakeConsole{preview: gen.text()}}
+		m := newModel(opt, &renderer{ascii: gen.IntN(4) == 0})
 		now := start
 		m.clockOf, m.now, m.mouse = func() time.Time { return now }, now, true
-		if from.IntN(2) == 0 {
+		if gen.IntN(2) == 0 {
 			m.renderer = colored(t)
 		}
 		m.w, m.h = int(w%240), int(h%80)
 		for range 30 {
-			switch from.IntN(6) {
+			switch gen.IntN(6) {
 			case 0:
-				now = now.Add(time.Duration(from.IntN(8000)) * time.Millisecond)
-				m.Update(snapshotMsg{from.snapshot(now.UnixMilli())})
+				now = now.Add(time.Duration(gen.IntN(8000)) * time.Millisecond)
+				m.Update(snapshotMsg{gen.snapshot(now.UnixMilli())})
 			case 1:
-				m.Update(eventsMsg{[]*adminpb.Event{from.event(), from.event()}})
-				m.Update(from.tokens())
+				m.Update(eventsMsg{[]*adminpb.Event{gen.event(), gen.event()}})
+				m.Update(gen.tokens())
 			case 2:
-				m.Update(lostMsg{why: from.text(), try: from.IntN(9), next: now.Add(time.Duration(from.IntN(9)) * time.Second)})
+				m.Update(lostMsg{why: gen.text(), try: gen.IntN(9), next: now.Add(time.Duration(gen.IntN(9)) * time.Second)})
 			case 3:
-				m.w, m.h = 40+from.IntN(161), 10+from.IntN(51)
+				m.w, m.h = 40+gen.IntN(161), 10+gen.IntN(51)
 			default:
-				typeAndFinish(m, allKeys[from.IntN(len(allKeys))])
+				typeAndFinish(m, allKeys[gen.IntN(len(allKeys))])
 			}
-			bounded(t, m)
+			checkScreen(t, m)
 		}
 	})
 }
 
-// bounded holds a screen to its size.
-func bounded(t *testing.T, m *model) {
+// checkScreen checks that the output fits the screen and contains no control characters from the input.
+func checkScreen(t *testing.T, m *model) {
 	t.Helper()
 	screen := m.View()
 	lines := strings.Split(screen, "\n")
 	if len(lines) > max(m.h, 1) {
-		t.Fatalf("%d lines on a screen of %d", len(lines), m.h)
+		t.Fatalf("got %d lines, want at most %d", len(lines), m.h)
 	}
 	for i, l := range lines {
 		if n := ansi.StringWidth(l); n > m.w {
-			t.Fatalf("line %d is %d wide on a screen of %d: %q", i, n, m.w, l)
+			t.Fatalf("line %d is %d columns wide, want at most %d: %q", i, n, m.w, l)
 		}
 	}
 	if strings.ContainsAny(ansi.Strip(screen), "\x1b\t\r\x7f\u202e\u200d") || strings.Contains(screen, "\x1b[31mred") {
-		t.Fatalf("something from outside reaches the terminal: %q", screen)
+		t.Fatalf("a control character from the input reached the terminal: %q", screen)
 	}
 }

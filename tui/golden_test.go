@@ -14,10 +14,10 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden screens")
 
-// sizes are those at which the screens are kept as text.
+// sizes are the terminal sizes of the golden screens.
 var sizes = []Size{{160, 48}, {120, 36}, {80, 24}, {60, 16}, {50, 12}}
 
-// golden compares with a file of testdata, or writes it.
+// golden compares got with a file in testdata. With -update, it rewrites the file.
 func golden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -32,15 +32,16 @@ func golden(t *testing.T, name string, got []byte) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("%s is another (go test ./tui -update writes it):\n%s", name, got)
+		t.Errorf("the output differs from %s (go test ./tui -update rewrites it):\n%s", name, got)
 	}
 }
 
-// recordings are those of testdata: record.sh makes them with a demo that runs. Each has one thing to be seen in five seconds.
+// recordings names files in testdata, which record.sh captures from a running demo. Each shows one condition that a user should
+// spot within five seconds.
 var recordings = []string{"well", "late-and-dead", "region-cut", "cut-off", "apart", "certificate"}
 
-// opened is a recording of testdata.
-func opened(t testing.TB, name string) *Recording {
+// openRecording opens a recording in testdata.
+func openRecording(t testing.TB, name string) *Recording {
 	t.Helper()
 	r, err := ReadRecording(name, func() (io.ReadCloser, error) { return os.Open(filepath.Join("testdata", name+".jsonl")) })
 	if err != nil {
@@ -49,7 +50,7 @@ func opened(t testing.TB, name string) *Recording {
 	return r
 }
 
-// replayed is a model that has shown a recording to its end.
+// replayed returns a model that has played a recording to its end.
 func replayed(t testing.TB, r *Recording, size Size) *model {
 	t.Helper()
 	m := newModel(Options{Replay: r, Name: r.name, Interval: time.Second}, &renderer{})
@@ -62,7 +63,7 @@ func replayed(t testing.TB, r *Recording, size Size) *model {
 func TestScreens(t *testing.T) {
 	for _, size := range sizes {
 		for _, name := range recordings {
-			m := replayed(t, opened(t, name), size)
+			m := replayed(t, openRecording(t, name), size)
 			golden(t, fmt.Sprintf("%s-%dx%d.txt", name, size.Width, size.Height), []byte(m.View()+"\n"))
 		}
 	}
@@ -76,9 +77,9 @@ func TestFaultsAreNamed(t *testing.T) {
 		"outlier":    "data outlier",
 		"backend":    "backend unhealthy on node-3",
 		"token":      "join token",
-		"released":   "node-7 stalled", // recorded by 3a0db46
+		"released":   "node-7 stalled", // recorded by an older version
 	} {
-		m := replayed(t, opened(t, name), Size{80, 24})
+		m := replayed(t, openRecording(t, name), Size{80, 24})
 		wantOnScreen(t, m, want, "farthest", "Query order: node-", "stalest peer node-")
 		golden(t, name+"-80x24.txt", []byte(m.View()+"\n"))
 	}
@@ -88,8 +89,8 @@ func TestListViews(t *testing.T) {
 	var b strings.Builder
 	for _, size := range sizes[1:4] {
 		for _, view := range []struct{ recording, key string }{{"backend", "4"}, {"token", "5"}} {
-			m := replayed(t, opened(t, view.recording), size)
-			type_(m, view.key)
+			m := replayed(t, openRecording(t, view.recording), size)
+			press(m, view.key)
 			b.WriteString(m.View() + "\n\n")
 		}
 	}
@@ -99,9 +100,9 @@ func TestListViews(t *testing.T) {
 func TestPages(t *testing.T) {
 	for _, size := range sizes[:4] {
 		var b strings.Builder
-		m := replayed(t, opened(t, "late-and-dead"), size)
+		m := replayed(t, openRecording(t, "late-and-dead"), size)
 		for _, keys := range []string{"enter", "esc 3", "1 ?", "esc c", "esc z", "z z z z", "esc /"} {
-			type_(m, keys)
+			press(m, keys)
 			fmt.Fprintf(&b, "after %s\n%s\n\n", keys, m.View())
 		}
 		golden(t, fmt.Sprintf("pages-%dx%d.txt", size.Width, size.Height), []byte(b.String()))

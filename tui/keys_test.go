@@ -6,8 +6,8 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// type_ presses keys by their names.
-func type_(m *model, keys string) {
+// press sends key presses, given as names separated by spaces.
+func press(m *model, keys string) {
 	for _, k := range strings.Fields(keys) {
 		m.Update(keyOf(k))
 	}

@@ -16,13 +16,13 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A node answers the admin API with what a world shows.
+// A node is a fake admin API server that serves the given snapshots and events.
 type node struct {
 	adminpb.UnimplementedAdminServer
-	shows  func() *adminpb.Snapshot
-	events []*adminpb.Event
-	hangs  atomic.Bool // takes calls and answers none
-	asked  atomic.Int64
+	shows      func() *adminpb.Snapshot
+	events     []*adminpb.Event
+	hangs      atomic.Bool  // accepts calls but never answers
+	intervalMs atomic.Int64 // of the latest Watch request
 }
 
 func (n *node) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Snapshot, error) {
@@ -34,7 +34,7 @@ func (n *node) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Snaps
 }
 
 func (n *node) Watch(r *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
-	n.asked.Store(r.GetIntervalMs())
+	n.intervalMs.Store(r.GetIntervalMs())
 	tick := time.NewTicker(time.Duration(max(r.GetIntervalMs(), 1)) * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -63,13 +63,13 @@ func (n *node) Events(r *adminpb.EventsRequest, stream grpc.ServerStreamingServe
 	return nil
 }
 
-// socket is where a node may listen.
+// socket returns a path for a Unix socket in a temporary directory.
 func socket(t testing.TB) string {
 	t.Helper()
 	return filepath.Join(testenv.ShortTempDir(t), "s")
 }
 
-// serve lets a node answer at a socket until stop.
+// serve serves the admin API on the socket at path until stop is called or the test ends.
 func (n *node) serve(t testing.TB, path string) (stop func()) {
 	t.Helper()
 	l, err := net.Listen("unix", path)
@@ -98,32 +98,32 @@ func dialSocket(path string) Dial {
 	}
 }
 
-// Rule 2, with a real connection: the source begins without a node, finds it, loses it, and finds it again by itself.
-func TestSourceComesBack(t *testing.T) {
+// The live source can start before the node does, and reconnects after the node restarts. It delivers each event only once.
+func TestLiveSourceReconnects(t *testing.T) {
 	w := newWorld()
 	w.run(start)
 	n := &node{shows: func() *adminpb.Snapshot { return w.snapshot(false) }, events: []*adminpb.Event{{Seq: 1, TimeMs: 5}, {Seq: 2, TimeMs: 6}}}
 	path := socket(t)
 	l := newLive(dialSocket(path), 10*time.Millisecond)
 	ctx, cancel := context.WithCancel(t.Context())
-	told := make(chan any)
+	messages := make(chan any)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		l.run(ctx, func(msg any) {
 			select {
-			case told <- msg:
+			case messages <- msg:
 			case <-ctx.Done():
 			}
 		})
 	}()
 	events := 0
-	next := func(what string, is func(any) bool) {
+	waitFor := func(what string, is func(any) bool) {
 		t.Helper()
 		limit := time.After(30 * time.Second)
 		for {
 			select {
-			case msg := <-told:
+			case msg := <-messages:
 				if e, ok := msg.(eventsMsg); ok {
 					events += len(e.events)
 				}
@@ -131,7 +131,7 @@ func TestSourceComesBack(t *testing.T) {
 					return
 				}
 			case <-limit:
-				t.Fatalf("not seen: %s", what)
+				t.Fatalf("timed out waiting for %s", what)
 			}
 		}
 	}
@@ -146,22 +146,22 @@ func TestSourceComesBack(t *testing.T) {
 		}
 	}
 
-	next("the node is not there", lost("no node runs"))
+	waitFor("the report that no node runs", lost("no node runs"))
 	stop := n.serve(t, path)
 	reconnect()
-	next("a picture", snapshot)
-	if n.asked.Load() != 10 {
-		t.Errorf("the interval asked for is %d ms, want 10", n.asked.Load())
+	waitFor("the first snapshot", snapshot)
+	if n.intervalMs.Load() != 10 {
+		t.Errorf("the requested interval is %d ms, want 10", n.intervalMs.Load())
 	}
-	next("the events", func(any) bool { return events == 2 })
+	waitFor("the events", func(any) bool { return events == 2 })
 	stop()
-	next("the node goes away", func(msg any) bool { _, ok := msg.(lostMsg); return ok })
+	waitFor("the report of the lost connection", func(msg any) bool { _, ok := msg.(lostMsg); return ok })
 	stop = n.serve(t, path)
 	reconnect()
-	next("a picture again", snapshot)
-	next("one more", snapshot)
+	waitFor("a snapshot after reconnecting", snapshot)
+	waitFor("a second snapshot after reconnecting", snapshot)
 	if events != 2 {
-		t.Errorf("%d events were told, want 2: those that are known come once", events)
+		t.Errorf("got %d events, want 2: reconnecting must not repeat them", events)
 	}
 	stop()
 	cancel()
@@ -171,7 +171,7 @@ func TestSourceComesBack(t *testing.T) {
 func TestBackoffIsBounded(t *testing.T) {
 	for n, want := range map[int]time.Duration{0: time.Second, 2: time.Second, 3: 2 * time.Second, 6: 15 * time.Second, 1000: 15 * time.Second} {
 		if got := backoff(n); got != want {
-			t.Errorf("before try %d it waits %s, want %s", n, got, want)
+			t.Errorf("backoff(%d) = %s, want %s", n, got, want)
 		}
 	}
 }

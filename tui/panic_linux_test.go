@@ -1,6 +1,7 @@
 //go:build !race
 
-// After a panic bubbletea closes what it still reads from, which the race detector now and then sees.
+// This file is excluded from race builds: after a panic, bubbletea closes its input while it still reads from it, which the race
+// detector sometimes reports.
 
 package tui
 
@@ -16,11 +17,11 @@ import (
 	"github.com/g2g-net/g2g/tui/ptytest"
 )
 
-// A panic in a view gives a real terminal back as it was: what is typed is echoed and comes in lines again.
+// After a panic in a view, a real terminal is restored to its previous mode, with echo and line buffering.
 func TestPanicOnATerminal(t *testing.T) {
 	term := ptytest.Open(t, 80, 24)
 	before := term.Mode()
-	m := newModel(Options{Replay: opened(t, "well"), In: term.Inner, Out: term.Inner}, &renderer{})
+	m := newModel(Options{Replay: openRecording(t, "well"), In: term.Inner, Out: term.Inner}, &renderer{})
 	var fails atomic.Bool
 	m.draw = func(s *scene) string {
 		if fails.Load() {
@@ -32,15 +33,15 @@ func TestPanicOnATerminal(t *testing.T) {
 	go func() { ended <- m.run(t.Context()) }()
 	term.Until("alive", 30*time.Second)
 	if during := term.Mode(); during.Lflag&(unix.ECHO|unix.ICANON) != 0 {
-		t.Error("the dashboard runs, and the terminal is not raw")
+		t.Error("the terminal is not in raw mode while the dashboard runs")
 	}
 	fails.Store(true)
 	term.Type("j")
 	if err := <-ended; !errors.Is(err, tea.ErrProgramPanic) {
-		t.Errorf("ended with %v", err)
+		t.Errorf("run returned %v, want %v", err, tea.ErrProgramPanic)
 	}
 	if after := term.Mode(); after != before {
-		t.Errorf("the terminal is left as %+v, and was %+v", after, before)
+		t.Errorf("terminal mode after the panic: got %+v, want %+v", after, before)
 	}
 	const leave, cursor = `\x1b\[\?1049l`, `\x1b\[\?25h`
 	term.Until("(?s)"+leave+".*"+cursor+"|"+cursor+".*"+leave, 30*time.Second)

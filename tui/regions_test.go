@@ -26,6 +26,6 @@ func TestManyRegions(t *testing.T) {
 		b.WriteString(replayed(t, r, size).View() + "\n\n")
 	}
 	m := replayed(t, r, Size{80, 24})
-	type_(m, "z")
+	press(m, "z")
 	golden(t, "regions.txt", []byte(b.String()+m.View()+"\n"))
 }

@@ -21,7 +21,7 @@ func TestLinkOfPassivePeerWithRelays(t *testing.T) {
 }
 
 func TestRelayedPeer(t *testing.T) {
-	m := watched(t, "late-and-dead", Size{120, 36})
+	m := liveModel(t, "late-and-dead", Size{120, 36})
 	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	s.TimeMs += 1000
 	for _, p := range s.Peers {
@@ -38,12 +38,12 @@ func TestRelayedPeer(t *testing.T) {
 	services := newSnapshot(s).services
 	svc := services[slices.IndexFunc(services, func(svc *service) bool { return svc.name == "files" })]
 	if got := svc.status().text + ", " + providerRow(svc.providers[0]).cells[1].text; got != "▲ throttled, ▲ throttled by vm" {
-		t.Errorf("a service behind the relay shows %q", got)
+		t.Errorf("a service behind the relay shows %q, want it throttled by vm", got)
 	}
 	if got := rtt(stripPeers(s).GetPeers()[0]); got != "~0.25ms" {
-		t.Errorf("a rewound snapshot shows %q", got)
+		t.Errorf("a rewound snapshot shows the RTT %q, want ~0.25ms", got)
 	}
 	if got := rtt(&adminpb.Peer{Via: &adminpb.Relay{}}); got != "-" {
-		t.Errorf("an unmeasured peer shows %q", got)
+		t.Errorf("an unmeasured peer shows the RTT %q, want a dash", got)
 	}
 }

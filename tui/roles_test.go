@@ -43,7 +43,7 @@ func TestScreensWithRoles(t *testing.T) {
 		m, _ := withRoles(t)
 		m.w, m.h = size.Width, size.Height
 		for _, keys := range []string{"1", "2", "4 down", "5", "down", "1 down o"} {
-			type_(m, keys)
+			press(m, keys)
 			b.WriteString("after " + keys + "\n" + m.View() + "\n\n")
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // The summary line of a small screen says what is wrong in each situation.
-func TestVerdictIsRight(t *testing.T) {
+func TestSummaryNamesTheProblem(t *testing.T) {
 	for name, want := range map[string][]string{
 		"well":          {"● 14 peers alive", "data drift 0.06 ↓", "bru-1 9h"},
 		"late-and-dead": {"✗ akl-1 stalled", "▲ chi-1 late", "cert 9h"},
@@ -21,7 +21,7 @@ func TestVerdictIsRight(t *testing.T) {
 		"diverging":     {"● 14 peers alive", "DIVERGED 0.56 ↑", "bru-1 9h"},
 		"certificate":   {"● 14 peers alive", "fra-2 47m!"},
 	} {
-		got := line(replayed(t, made(name), Size{80, 24}).View(), 1)
+		got := line(replayed(t, synthetic(name), Size{80, 24}).View(), 1)
 		for _, answer := range want {
 			if !strings.Contains(got, answer) {
 				t.Errorf("%s: no %q in %q", name, answer, got)
@@ -30,8 +30,9 @@ func TestVerdictIsRight(t *testing.T) {
 	}
 }
 
-// Peers that fell at different times are no region, and neither are those that are as far as one that lives.
-func TestLossIsOneFault(t *testing.T) {
+// Several failed peers are summarized as one regional outage or partition only if they failed at about the same time. They are
+// not a region if a peer with a similar RTT is alive.
+func TestRelatedFailuresAreSummarizedAsOne(t *testing.T) {
 	peer := func(name, state string, age time.Duration, ms float64) *adminpb.Peer {
 		p := &adminpb.Peer{Id: name, Name: name, State: state, AgeMs: age.Milliseconds(), LatencyMs: &ms}
 		if state == "dead" {
@@ -49,25 +50,25 @@ func TestLossIsOneFault(t *testing.T) {
 		peers []*adminpb.Peer
 		want  string
 	}{
-		"a region":                  {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95)), "✗ region at 92ms down"},
-		"one after the other":       {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", time.Minute, 95)), "✗ d +1"},
-		"one of them lives":         {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95), peer("f", "alive", 0, 93)), "✗ d +1"},
-		"more than are left":        {append(near[:1:1], peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 5)), "◐ partition? 2/3 silent"},
-		"more, not yet dead":        {append(near[:1:1], noLink("d", 6*time.Second), noLink("e", 7*time.Second)), "◐ partition? 2/3 silent"},
-		"others still hear them":    {append(near[:1:1], noLink("d", time.Second), noLink("e", time.Second)), "◐ d +1"},
-		"the other of a pair":       {[]*adminpb.Peer{peer("d", "dead", 20*time.Second, 90)}, "✗ d"},
-		"more, but long after each": {append(near[:1:1], peer("d", "dead", time.Hour, 90), peer("e", "dead", 2*time.Hour, 5)), "✗ d +1"},
+		"a region":                          {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95)), "✗ region at 92ms down"},
+		"failed at different times":         {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", time.Minute, 95)), "✗ d +1"},
+		"one peer of the region is alive":   {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95), peer("f", "alive", 0, 93)), "✗ d +1"},
+		"majority dead":                     {append(near[:1:1], peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 5)), "◐ partition? 2/3 silent"},
+		"majority unreachable":              {append(near[:1:1], noLink("d", 6*time.Second), noLink("e", 7*time.Second)), "◐ partition? 2/3 silent"},
+		"unreachable with fresh heartbeats": {append(near[:1:1], noLink("d", time.Second), noLink("e", time.Second)), "◐ d +1"},
+		"only peer dead":                    {[]*adminpb.Peer{peer("d", "dead", 20*time.Second, 90)}, "✗ d"},
+		"majority dead, an hour apart":      {append(near[:1:1], peer("d", "dead", time.Hour, 90), peer("e", "dead", 2*time.Hour, 5)), "✗ d +1"},
 	} {
 		got := newSnapshot(&adminpb.Snapshot{Peers: c.peers}).problems()
 		if len(got) != 1 || got[0].texts[wordings-1] != c.want {
-			t.Errorf("%s: %+v, want %s", name, got, c.want)
+			t.Errorf("%s: got problems %+v, want only %q", name, got, c.want)
 		}
 	}
 }
 
-// A new node has all peers in one group. Its letter would tell neither who is far nor who is asked first.
-func TestVerdictBeforeThereAreGroups(t *testing.T) {
-	m := watched(t, "well", Size{50, 12})
+// A new node has all peers in one latency group. The group's letter says nothing then, so the summary names the farthest peer.
+func TestSummaryWithOneGroupNamesFarthestPeer(t *testing.T) {
+	m := liveModel(t, "well", Size{50, 12})
 	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	var all adminpb.Group
 	for _, g := range slices.Backward(s.Self.Groups) {
@@ -81,19 +82,19 @@ func TestVerdictBeforeThereAreGroups(t *testing.T) {
 
 // One peer with very different data sorts first and is named, although the mean is low.
 func TestOutlierIsNamed(t *testing.T) {
-	m := watched(t, "well", Size{80, 24})
+	m := liveModel(t, "well", Size{80, 24})
 	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	s.Peers[slices.IndexFunc(s.Peers, func(p *adminpb.Peer) bool { return p.GetName() == "ams-4" })].Distance = new(0.99)
 	m.Update(snapshotMsg{s})
 	wantOnScreen(t, m, "data outlier", "ams-4", "0.99")
 	if first := name(m.rows()[0]); first != "ams-4" {
-		t.Errorf("the first row is %s", first)
+		t.Errorf("the first row is %s, want ams-4", first)
 	}
 }
 
-// A peer whose data were far away and that dies changes nothing about the data of the others.
-func TestTrendIsOfTheSamePeers(t *testing.T) {
-	m := watched(t, "diverging", Size{80, 24})
+// The divergence trend compares the same peers over time, so the death of an outlier does not look like convergence.
+func TestTrendComparesTheSamePeers(t *testing.T) {
+	m := liveModel(t, "diverging", Size{80, 24})
 	last := m.snap.Snapshot
 	for i := range 30 {
 		s := proto.Clone(last).(*adminpb.Snapshot)
@@ -106,6 +107,6 @@ func TestTrendIsOfTheSamePeers(t *testing.T) {
 		m.Update(snapshotMsg{s})
 	}
 	if got := m.trendOf(10); got != steady {
-		t.Errorf("the data stand still, and the trend is %v", got)
+		t.Errorf("the data did not change, but the trend is %v, want %v", got, steady)
 	}
 }

@@ -17,27 +17,27 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A world makes the pictures that a node of a network would show: believable, and the same at each run.
+// A world generates plausible, deterministic snapshots of a network as one node sees it.
 type world struct {
-	rand  *rand.Rand
-	now   time.Time
-	self  string
-	nodes []*member
-	ends  []float64 // of the latency groups, in milliseconds
-	drift float64   // of the mean distance, a second
-	mean  float64
-	past  []float64 // of mean
-	seq   uint64
-	told  []any
+	rand    *rand.Rand
+	now     time.Time
+	self    string
+	nodes   []*member
+	ends    []float64 // upper bounds of the latency groups, in milliseconds
+	drift   float64   // change of mean per second
+	mean    float64   // mean divergence
+	past    []float64 // history of mean
+	seq     uint64
+	records []any // snapshots and events, in order
 }
 
 type member struct {
 	name, mode         string
-	ms                 float64 // away from the watching node
+	ms                 float64 // RTT from the watching node
 	state, reason      string
-	since              time.Time // it stopped; zero while it runs
+	since              time.Time // when its heartbeat stopped; zero while it runs
 	unreachable        bool
-	factor             float64 // of the mean distance
+	factor             float64 // its divergence as a multiple of the mean
 	certExpiry         time.Time
 	latencies, ages, d []float32
 }
@@ -47,7 +47,7 @@ var start = time.Date(2026, 11, 22, 12, 4, 31, 0, time.UTC)
 
 func idOf(name string) string { return pki.ID(sha256.Sum256([]byte(name))).String() }
 
-// newWorld has four regions, as seen from ams-1.
+// newWorld returns a network of four regions, as seen from ams-1.
 func newWorld() *world {
 	w := &world{rand: rand.New(rand.NewPCG(6, 22)), now: start.Add(-70 * time.Second), self: "ams-1", mean: 0.35, drift: -0.004}
 	w.ends = []float64{2, 40, 150, math.Inf(1)}
@@ -75,10 +75,10 @@ func (w *world) node(name string) *member {
 	panic("no " + name)
 }
 
-// stop lets a node's signature stand still from some time before the end.
+// stop stops a node's heartbeat at the given time before the end of the recording.
 func (w *world) stop(name string, ago time.Duration) { w.node(name).since = start.Add(-ago) }
 
-// run goes on to a moment, a second at a time, and samples.
+// run advances the world to until, and samples every node once per second.
 func (w *world) run(until time.Time) {
 	for ; !w.now.After(until); w.now = w.now.Add(time.Second) {
 		w.mean = max(0.008, w.mean+w.drift)
@@ -105,7 +105,7 @@ func (w *world) run(until time.Time) {
 
 func last[T any](s []T) T { return s[len(s)-1] }
 
-// stateOf is how a node is: one that will be late is alive until its age passes the limit.
+// stateOf returns the member's current state. A member that is set to be late is alive until its staleness exceeds the threshold.
 func (m *member) stateOf() string {
 	if m.state == "late" && last(m.ages) <= limitMs {
 		return "alive"
@@ -115,7 +115,7 @@ func (m *member) stateOf() string {
 
 const limitMs = 3200
 
-// groups parts the living by region, farthest first.
+// groups returns the latency groups of the reachable servers, farthest first.
 func (w *world) groups() []*adminpb.Group {
 	var groups []*adminpb.Group
 	from := 0.0
@@ -141,7 +141,7 @@ func (w *world) groups() []*adminpb.Group {
 	return groups
 }
 
-// order pops from the groups as M17 says.
+// order returns the virtual query order of the groups (M17).
 func (w *world) order(groups []*adminpb.Group) []*adminpb.Place {
 	stacks := make([][]*adminpb.Member, len(groups))
 	for i, g := range groups {
@@ -176,7 +176,7 @@ func (w *world) order(groups []*adminpb.Group) []*adminpb.Place {
 	return order
 }
 
-// snapshot is the picture of now; with history for the first.
+// snapshot returns the current snapshot. The first one of a recording includes the history.
 func (w *world) snapshot(history bool) *adminpb.Snapshot {
 	groups := w.groups()
 	order := w.order(groups)
@@ -243,51 +243,51 @@ func (w *world) history() *adminpb.History {
 	return h
 }
 
-// event tells of something that happened some time before the end.
+// event adds an event at the given time before the end of the recording.
 func (w *world) event(ago time.Duration, kind, severity, name, detail string) {
 	w.seq++
 	e := &adminpb.Event{Seq: w.seq, TimeMs: start.Add(-ago).UnixMilli(), Kind: kind, Severity: severity, Name: name, Detail: detail}
 	if name != "" {
 		e.Peer = idOf(name)
 	}
-	w.told = append(w.told, e)
+	w.records = append(w.records, e)
 }
 
-// record runs the world to its end and keeps the last pictures.
+// record runs the world to its end and returns a recording with the last three snapshots.
 func (w *world) record() *Recording {
 	w.run(start.Add(-2 * time.Second))
-	w.told = append(w.told, w.snapshot(true))
+	w.records = append(w.records, w.snapshot(true))
 	for _, ago := range []time.Duration{time.Second, 0} {
 		w.run(start.Add(-ago))
-		w.told = append(w.told, w.snapshot(false))
+		w.records = append(w.records, w.snapshot(false))
 	}
-	return recordingOf(w.told)
+	return recordingOf(w.records)
 }
 
-// recordingOf writes pictures and events as a node told them.
-func recordingOf(told []any) *Recording {
+// recordingOf returns a recording of the given snapshots and events.
+func recordingOf(records []any) *Recording {
 	var b bytes.Buffer
-	for _, one := range told {
+	for _, one := range records {
 		if err := writeRecord(&b, one.(proto.Message)); err != nil {
 			panic(err)
 		}
 	}
-	r, err := ReadRecording("world", written(b.String()))
+	r, err := ReadRecording("world", openString(b.String()))
 	if err != nil {
 		panic(err)
 	}
 	return r
 }
 
-// written is a file that has it.
-func written(of string) func() (io.ReadCloser, error) {
-	return func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(of)), nil }
+// openString returns an open function for ReadRecording that reads the given text.
+func openString(text string) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil }
 }
 
-// made is a recording of a situation in which everything is known beforehand.
-func made(name string) *Recording { return situations[name]() }
+// synthetic returns a generated recording of the named situation, whose values are known exactly.
+func synthetic(name string) *Recording { return situations[name]() }
 
-// situations by name, as those that were recorded.
+// situations generates the synthetic recordings. Most have a captured counterpart of the same name in testdata.
 var situations = map[string]func() *Recording{
 	"well": func() *Recording {
 		w := newWorld()
