@@ -80,7 +80,7 @@ func tunnelPair(b *testing.B, level, backend string, services int) (far, near *s
 	near.env = []string{"G2G_FORWARD=" + strings.Join(forwards, ",")}
 	network(b, []*site{far, near})
 	far.run("roles", "set", near.name, "app")
-	near.knows("s0", 1)
+	near.awaitProviders("s0", 1)
 	for i := range services {
 		addresses = append(addresses, near.forwards(fmt.Sprint("s", i)))
 	}

@@ -113,11 +113,11 @@ func startReplicaFarm(b *testing.B) *replicaFarm {
 		}
 		f.grpc, f.tcp = append(f.grpc, backend), append(f.tcp, plain)
 	}
-	f.caller.knows(loadService, len(f.grpc))
+	f.caller.awaitProviders(loadService, len(f.grpc))
 	// Calls make the caller measure the providers sooner.
 	f.scene.Store(new(balanceScene))
 	conn := dialGRPC(b, f.caller.run("forward", "add", loadService, "--listen", "127.0.0.1:0", "-o", "name"))
-	for began := time.Now(); !separatesFarReplicas(f.caller.look()); cli.Pause(b.Context(), time.Second) {
+	for began := time.Now(); !separatesFarReplicas(f.caller.snapshot()); cli.Pause(b.Context(), time.Second) {
 		if _, err := callReplica(conn); err != nil || time.Since(began) > 4*time.Minute {
 			b.Fatalf("the caller has not separated near from far (last call: %v):\n%s", err, f.caller.run("order"))
 		}
@@ -189,11 +189,11 @@ func (f *replicaFarm) forward(b *testing.B, s balanceScene) string {
 		service, protocol = poolService, "tcp"
 	}
 	service += "?" + s.name + "=yes"
-	caller.knows(service, s.near+s.far)
+	caller.awaitProviders(service, s.near+s.far)
 	caller.configure(fmt.Sprintf("[[forward]]\nservice = %q\nprotocol = %q\nlisten = '127.0.0.1:0'\nallow = ['*']\n", service, protocol))
 	caller.run("reload")
 	b.Cleanup(func() { caller.run("forward", "remove", service) })
-	return caller.look().Self.Forwards[0].Listen
+	return caller.snapshot().Self.Forwards[0].Listen
 }
 
 // haproxy returns the address of a new HAProxy with active and passive health checks, and without weights.

@@ -20,9 +20,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestHAProxy starts six nodes that know nothing but their own admission and one shared address, at which HAProxy leads each connection
-// to the next of their six gossip ports: they find each other, none lists itself, and nobody advertises the balancer's address,
-// though every visit comes from there. It leads to ready nodes alone: it asks their monitoring ports.
+// Six nodes start with only their own admission and one seed address, at which HAProxy balances round-robin over their gossip
+// ports. They must find each other. None may list itself or advertise the balancer's address, although every seed connection
+// comes from there. HAProxy checks the monitoring ports, and uses only ready nodes.
 func TestHAProxy(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -35,7 +35,7 @@ func TestHAProxy(t *testing.T) {
 	var backends []string
 	for _, s := range sites {
 		s.stop()
-		forget(t, s.dir)
+		clearAddressCache(t, s.dir)
 		backends = append(backends, fmt.Sprintf("server %s %s:7401 check port 7403 inter 200ms", s.name, l.hosts[len(backends)].ip))
 	}
 	balancer.haproxy(shared, backends)
@@ -43,16 +43,16 @@ func TestHAProxy(t *testing.T) {
 	for _, s := range sites {
 		s.start("--service", shared, "--monitor", ":7403")
 	}
-	found := awaiting(t, sites, "alive==5", clitest.Timeout)(began)
+	found := startAwait(t, sites, "alive==5", clitest.Timeout)(began)
 	await(t, sites, "converged")
 	for _, s := range sites {
-		checkBehind(t, s, shared, balancer.ip)
+		checkBehindBalancer(t, s, shared, balancer.ip)
 	}
-	t.Logf("six nodes listed each other %s after the first start, by visits to %s", found.Round(time.Millisecond), shared)
+	t.Logf("six nodes listed each other %s after the first start, through the seed address %s", found.Round(time.Millisecond), shared)
 }
 
-// forget leaves a folder with nothing but its admission: no address of anybody.
-func forget(t *testing.T, dir string) {
+// clearAddressCache removes all peer addresses from the data directory of a stopped node.
+func clearAddressCache(t *testing.T, dir string) {
 	t.Helper()
 	d, err := store.Open(dir)
 	if err == nil {
@@ -66,7 +66,7 @@ func forget(t *testing.T, dir string) {
 	}
 }
 
-// haproxy balances on a host, until the test ends.
+// haproxy runs HAProxy on the host until the test ends, and returns once it listens.
 func (h *host) haproxy(bind string, servers []string) {
 	h.t.Helper()
 	file := filepath.Join(h.t.TempDir(), "haproxy.cfg")
@@ -78,8 +78,8 @@ func (h *host) haproxy(bind string, servers []string) {
 	words := append(h.enter(), "haproxy", "-db", "-f", file)
 	c := exec.Command(words[0], words[1:]...)
 	bench.KillWithParent(c)
-	var said strings.Builder
-	c.Stdout, c.Stderr = &said, &said
+	var output strings.Builder
+	c.Stdout, c.Stderr = &output, &output
 	if err := c.Start(); err != nil {
 		h.t.Fatal(err)
 	}
@@ -87,31 +87,32 @@ func (h *host) haproxy(bind string, servers []string) {
 		_ = c.Process.Kill()
 		_ = c.Wait() // it was killed
 		if h.t.Failed() {
-			h.t.Logf("haproxy: %s", said.String())
+			h.t.Logf("haproxy: %s", output.String())
 		}
 	})
 	host, port, _ := strings.Cut(bind, ":")
 	h.sh("timeout 20 bash -c 'until (exec 3<>/dev/tcp/" + host + "/" + port + ") 2>/dev/null; do sleep 0.05; done'")
 }
 
-// checkBehind looks for the balancer where it must not be, and for visits where they must.
-func checkBehind(t *testing.T, s *site, shared, balancer string) {
+// checkBehindBalancer checks that the node does not take the balancer's address for a member's, and that it has reached a member
+// through the seed address.
+func checkBehindBalancer(t *testing.T, s *site, shared, balancer string) {
 	t.Helper()
-	p := s.look()
+	p := s.snapshot()
 	for _, peer := range p.Peers {
 		if peer.ID == p.Self.ID {
 			t.Errorf("%s lists itself", s.name)
 		}
 		if strings.Contains(strings.Join(peer.Addresses, " "), balancer+":") {
-			t.Errorf("%s holds the balancer for an address of %s: %v", s.name, peer.Name, peer.Addresses)
+			t.Errorf("%s lists the balancer as an address of %s: %v", s.name, peer.Name, peer.Addresses)
 		}
 	}
 	if advertised := p.Self.Status.Advertised; len(advertised) != 1 || strings.HasPrefix(advertised[0], balancer+":") {
-		t.Errorf("%s advertises %v", s.name, advertised)
+		t.Errorf("%s advertises %v, want only its own address", s.name, advertised)
 	}
 	var seen []api.ServiceView
 	s.ask(func(ctx context.Context, c *api.Client) error {
-		for { // the last visit may have come too late
+		for { // the latest connection to the seed may not have succeeded yet
 			list, err := c.Services(ctx)
 			if err != nil {
 				return fmt.Errorf("services %+v: %w", seen, err)

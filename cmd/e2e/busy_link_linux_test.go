@@ -48,10 +48,10 @@ func slowLink(t *testing.T, target func() string) string {
 	return l.Addr().String()
 }
 
-// A tally counts the bytes that are written to it.
-type tally struct{ atomic.Int64 }
+// A byteCounter counts the bytes that are written to it.
+type byteCounter struct{ atomic.Int64 }
 
-func (c *tally) Write(b []byte) (int, error) {
+func (c *byteCounter) Write(b []byte) (int, error) {
 	c.Add(int64(len(b)))
 	return len(b), nil
 }
@@ -78,7 +78,7 @@ func TestRequestBesideBulkTransfer(t *testing.T) {
 	near.join(far)
 	near.start()
 	await(t, []*site{far, near}, "alive==1")
-	var moved tally
+	var moved byteCounter
 	backend := listenLoopback(t)
 	go func() {
 		for conn, err := backend.Accept(); err == nil; conn, err = backend.Accept() {
@@ -116,7 +116,7 @@ func TestRequestBesideBulkTransfer(t *testing.T) {
 		overtook := moved.Load() - before
 		t.Logf("%s: the request took %s, behind %d KB", direction, time.Since(began).Round(10*time.Millisecond), overtook/1000)
 		if string(answer) != "?" || err != nil || overtook > 1e6 {
-			t.Errorf("%s: got %q, %v", direction, answer, err)
+			t.Errorf("%s: got %q (%v) behind %d bytes, want the echo behind at most 1 MB", direction, answer, err, overtook)
 		}
 		_, _ = request.Close(), bulk.Close()
 	}

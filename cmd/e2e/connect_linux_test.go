@@ -42,14 +42,14 @@ func serveModes(l net.Listener, sunk chan<- int64) {
 }
 
 // connectOnce runs g2g connect, and checks its exit code, its output and a part of its messages.
-func (s *site) connectOnce(args string, in io.Reader, code int, out, said string) {
+func (s *site) connectOnce(args string, in io.Reader, code int, out, message string) {
 	s.t.Helper()
 	c := s.command("g2g", append([]string{"connect", "--dir", s.dir}, strings.Fields(args)...)...)
 	var stderr strings.Builder
 	c.Stdin, c.Stderr = in, &stderr
 	got, _ := c.Output()
-	if c.ProcessState.ExitCode() != code || string(got) != out || !strings.Contains(stderr.String(), said) {
-		s.t.Errorf("connect %s: %v, printed %.40q and %q; want code %d, %.40q and %q", args, c.ProcessState, got, &stderr, code, out, said)
+	if c.ProcessState.ExitCode() != code || string(got) != out || !strings.Contains(stderr.String(), message) {
+		s.t.Errorf("connect %s: %v, printed %.40q and %q; want code %d, %.40q and %q", args, c.ProcessState, got, &stderr, code, out, message)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	go serveModes(backend, sunk)
 	far.run("route", "add", "s", "--protocol", "tcp", "--backend", backend.Addr().String(), "--allow", "role:app")
 	far.run("route", "add", "a.B", "--backend", backend.Addr().String(), "--no-health-check")
-	near.knows("a.B", 1)
+	near.awaitProviders("a.B", 1)
 
 	near.connectOnce("s far", nil, 4, "", "g2g roles set "+near.ready["id"]+" app")
 	near.connectOnce("s nobody", nil, 5, "", "no peer matches")
@@ -147,7 +147,7 @@ func checkUnixSockets(t *testing.T, far, near *site) string {
 	defer backend.Close()
 	go serveModes(backend, nil)
 	far.run("route", "add", "u", "--protocol", "tcp", "--backend", "unix:"+target, "--allow", "near")
-	near.knows("u", 1)
+	near.awaitProviders("u", 1)
 	for _, mode := range []os.FileMode{0o660, 0o600} {
 		near.run("forward", "add", "u", "--replace", "--protocol", "tcp", "--listen", "unix:"+socket, "--allow", "far",
 			"--socket-mode", map[os.FileMode]string{0o660: "0660"}[mode])
@@ -168,7 +168,7 @@ func checkUnixSockets(t *testing.T, far, near *site) string {
 	fmt.Fprint(conn, "echo\nhello ")
 	_ = conn.(*net.UnixConn).CloseWrite()
 	if got, err := io.ReadAll(conn); err != nil || string(got) != "hello bye" {
-		t.Errorf("read %q, %v", got, err)
+		t.Errorf("read %q (%v), want %q", got, err, "hello bye")
 	}
 
 	// A backend that has become a link to the admin socket is not dialed.

@@ -55,7 +55,7 @@ func forwardOf(b *testing.B, binary, backend string, providers int) *proxyPair {
 	caller := sites[0]
 	caller.env = []string{"G2G_FORWARD=" + loadService + "=127.0.0.1:0"}
 	network(b, sites)
-	caller.knows(loadService, providers)
+	caller.awaitProviders(loadService, providers)
 	p := &proxyPair{name: binary, address: caller.forwards(loadService)}
 	for _, s := range sites {
 		p.pids = append(p.pids, s.process.Process.Pid)

@@ -12,60 +12,62 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestCutProcesses cuts one of several real nodes off, and then splits them in halves, on a network that drops what crosses, and
-// tells how long after healing all list all again. By default it has 8 nodes, a cut that is just long enough to be believed, and
-// one round. CUT_NODES, CUT_ROUNDS and CUT_SECONDS set more; with CUT_BOUND_MS a round that takes longer fails.
+// TestCutProcesses partitions a network of real nodes, first cutting off one node and then half of them, and logs how long it
+// takes to converge after healing. By default it runs one round with 8 nodes, and heals as soon as the nodes that were cut off
+// are marked dead. CUT_NODES, CUT_ROUNDS and CUT_SECONDS change that. A round fails if it takes longer than CUT_BOUND_MS.
 func TestCutProcesses(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	n, rounds, long := envInt(t, "CUT_NODES", 8), envInt(t, "CUT_ROUNDS", 1), envInt(t, "CUT_SECONDS", 0)
+	n, rounds, length := envInt(t, "CUT_NODES", 8), envInt(t, "CUT_ROUNDS", 1), envInt(t, "CUT_SECONDS", 0)
 	bound := time.Duration(envInt(t, "CUT_BOUND_MS", int(clitest.Timeout.Milliseconds()))) * time.Millisecond
 	l := newLab(t, n)
 	sites := l.sites()
 	network(t, sites)
-	for _, behind := range []int{1, n / 2} {
+	for _, cutOff := range []int{1, n / 2} {
 		var times []time.Duration
 		for range rounds {
-			took := l.cutRound(sites, behind, time.Duration(long)*time.Second)
+			took := l.cutRound(sites, cutOff, time.Duration(length)*time.Second)
 			if took > bound {
-				t.Errorf("%d of %d cut off: whole only %s after healing", behind, n, took)
+				t.Errorf("%d of %d cut off: converged only %s after healing", cutOff, n, took)
 			}
 			times = append(times, took.Round(time.Millisecond))
 		}
 		slices.Sort(times)
-		t.Logf("%d of %d cut off, %d rounds: whole after %v", behind, n, rounds, times)
+		t.Logf("%d of %d cut off, %d rounds: converged after %v", cutOff, n, rounds, times)
 	}
 }
 
-// startTime is for the processes that wait to be up before the time counts: many that start at once keep a machine busy.
+// startTime is how long the g2g wait processes get to start before the measurement begins. Starting many at once loads the
+// machine.
 const startTime = 3 * time.Second
 
-// cutRound cuts the last nodes off, for a while and at least until they are held for dead, and heals.
-func (l *lab) cutRound(sites []*site, behind int, long time.Duration) time.Duration {
+// cutRound cuts off the last nodes for the given time, and at least until they are marked dead. It then heals the partition and
+// returns the time to converge.
+func (l *lab) cutRound(sites []*site, cutOff int, length time.Duration) time.Duration {
 	l.t.Helper()
 	n := len(sites)
-	near, far := sites[:n-behind], sites[n-behind:]
+	near, far := sites[:n-cutOff], sites[n-cutOff:]
 	began := time.Now()
-	l.cut(l.hosts[n-behind:]...)
-	await(l.t, near, fmt.Sprintf("dead==%d", behind))
-	if behind > 1 { // a node that hears nobody convicts nobody
-		await(l.t, far, fmt.Sprintf("dead==%d", n-behind))
+	l.cut(l.hosts[n-cutOff:]...)
+	await(l.t, near, fmt.Sprintf("dead==%d", cutOff))
+	if cutOff > 1 { // an isolated node marks no peer dead
+		await(l.t, far, fmt.Sprintf("dead==%d", n-cutOff))
 	}
-	rest := time.NewTimer(max(startTime, time.Until(began.Add(long))))
-	defer rest.Stop()
-	whole := awaiting(l.t, sites, fmt.Sprintf("alive==%d", n-1), long+clitest.Timeout)
-	<-rest.C
+	healTimer := time.NewTimer(max(startTime, time.Until(began.Add(length))))
+	defer healTimer.Stop()
+	converged := startAwait(l.t, sites, fmt.Sprintf("alive==%d", n-1), length+clitest.Timeout)
+	<-healTimer.C
 	healed := time.Now()
 	l.heal()
-	took := whole(healed)
-	first, last := met(sites, healed)
-	l.t.Logf("%d of %d: by their events the first two met %s after healing, the last %s; g2g wait saw it after %s", behind, n, first, last,
+	took := converged(healed)
+	first, last := recoveryTimes(sites, healed)
+	l.t.Logf("%d of %d: the first alive event came %s after healing, the last %s; g2g wait saw it after %s", cutOff, n, first, last,
 		took.Round(time.Millisecond))
 	return took
 }
 
-// met is how long after healing a node first, and last, came to hold a lost one for alive again.
-func met(sites []*site, healed time.Time) (first, last time.Duration) {
+// recoveryTimes returns the time from healing to the first and to the last alive event on any node.
+func recoveryTimes(sites []*site, healed time.Time) (first, last time.Duration) {
 	first = clitest.Timeout
 	for _, s := range sites {
 		s.ask(func(ctx context.Context, c *api.Client) error {

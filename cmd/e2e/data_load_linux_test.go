@@ -58,7 +58,8 @@ func TestReplaceAsksBeforeChangingTheDimension(t *testing.T) {
 		_ = load.Wait()
 		stored, err := exec.Command("g2g", "data", "sample", "--dir", dir).Output()
 		if code := load.ProcessState.ExitCode(); err != nil || code != c.code || string(stored) != c.stored {
-			t.Errorf("%s, answer %q: exit %d, stored %q, %v", c.command, c.typed, code, stored, err)
+			t.Errorf("%s, answer %q: got exit %d and samples %q (%v), want exit %d and %q",
+				c.command, c.typed, code, stored, err, c.code, c.stored)
 		}
 	}
 }

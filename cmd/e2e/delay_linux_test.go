@@ -18,11 +18,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A delayer stands between the hosts of a lab. What one sends another the router hands to a device of it, which is read here, and
-// gets it back when the way has taken its time. Whether it delays or not, every packet goes this way, so hosts of one region are
-// as far apart as this machine makes them.
-//
-//  1. What one host sends another comes in the order in which it was sent.
+// A delayer adds latency between the hosts of a lab. The router sends every packet to a TUN device, from which the delayer reads
+// it and to which it writes it back after the delay. Packets without a delay take the same path, so the latency within a region
+// is this machine's overhead. Packets from one host to another stay in order.
 type delayer struct {
 	device *os.File
 	wake   chan struct{}
@@ -30,19 +28,20 @@ type delayer struct {
 	mu     sync.Mutex
 	random *rand.Rand
 	region map[netip.Addr]int
-	last   map[[2]netip.Addr]time.Time // when the last packet of a way comes
+	last   map[[2]netip.Addr]time.Time // delivery time of the latest packet, by source and destination
 	queue  packets
 	passed int
 	fixed  time.Duration // if set, the RTT between any two hosts, without jitter
 }
 
-// regionBands are the round trips of the lab: regions a and b lie at regionBands[a xor b], so a host of four regions has all of them.
+// regionBands are the RTTs of the lab. The RTT between regions a and b is regionBands[a xor b], so with four regions every host
+// sees all of them.
 var regionBands = [4]time.Duration{0, 15 * time.Millisecond, 80 * time.Millisecond, 200 * time.Millisecond}
 
-// wayJitter is the standard deviation of what a way takes, as a part of it.
-const wayJitter = .10
+// delayJitter is the standard deviation of a one-way delay, as a fraction of that delay.
+const delayJitter = .10
 
-// delay puts a delayer between the hosts, of which the i-th is in a region. It ends with the test.
+// delay puts a delayer between the hosts until the test ends. Host i is in region(i).
 func (l *lab) delay(region func(i int) int) *delayer {
 	l.t.Helper()
 	d := &delayer{
@@ -78,27 +77,28 @@ func (l *lab) delayAll(rtt time.Duration) {
 	d.fixed = rtt
 }
 
-// newDevice makes a device on a host whose packets this process reads and writes.
+// newDevice creates a TUN device on a host, and returns the file through which this process reads and writes its packets.
 func newDevice(t testing.TB, h *host, name string) *os.File {
 	t.Helper()
-	runtime.LockOSThread() // it is in another namespace meanwhile; it must not end there, since processes that it started would end as well
+	// The thread enters another namespace. It must return and be unlocked: if it exited, the processes that it⏎// has started
+	// would be killed.⏎runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	home, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer home.Close()
-	there, err := os.Open(h.at)
+	target, err := os.Open(h.at)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer there.Close()
-	if err := unix.Setns(int(there.Fd()), unix.CLONE_NEWNET); err != nil {
+	defer target.Close()
+	if err := unix.Setns(int(target.Fd()), unix.CLONE_NEWNET); err != nil {
 		t.Fatalf("enter %s: %v", h.at, err)
 	}
 	device, err := openDevice(name)
 	if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err != nil {
-		t.Fatalf("come back from %s: %v", h.at, err)
+		t.Fatalf("return from %s: %v", h.at, err)
 	}
 	if err != nil {
 		testenv.Missing(t, "cannot create a network device: %v", err)
@@ -129,7 +129,7 @@ func (d *delayer) move(h *host, region int) {
 	d.region[netip.MustParseAddr(h.ip)] = region
 }
 
-// band is the round trip between two hosts.
+// band returns the RTT between two hosts.
 func (d *delayer) band(a, b *host) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -138,7 +138,7 @@ func (d *delayer) band(a, b *host) time.Duration {
 
 func (d *delayer) between(a, b netip.Addr) time.Duration { return regionBands[d.region[a]^d.region[b]] }
 
-// maxPacket is what a device carries at once.
+// maxPacket is the size of the largest IP packet.
 const maxPacket = 1 << 16
 
 func (d *delayer) read(t testing.TB) {
@@ -151,12 +151,12 @@ func (d *delayer) read(t testing.TB) {
 			}
 			return
 		}
-		d.take(time.Now(), append([]byte{}, buffer[:n]...))
+		d.enqueue(time.Now(), append([]byte{}, buffer[:n]...))
 	}
 }
 
-// take says when a packet comes. What is no IPv4 is nobody's.
-func (d *delayer) take(now time.Time, packet []byte) {
+// enqueue schedules the delivery of a packet. It drops packets other than IPv4.
+func (d *delayer) enqueue(now time.Time, packet []byte) {
 	const addresses, header = 12, 20
 	if len(packet) < header || packet[0]>>4 != 4 {
 		return
@@ -164,8 +164,8 @@ func (d *delayer) take(now time.Time, packet []byte) {
 	from, to := netip.AddrFrom4([4]byte(packet[addresses:])), netip.AddrFrom4([4]byte(packet[addresses+4:]))
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	way := float64(d.between(from, to)) / 2 * max(.5, 1+wayJitter*d.random.NormFloat64())
-	due := now.Add(cmp.Or(d.fixed/2, time.Duration(way)))
+	oneWay := float64(d.between(from, to)) / 2 * max(.5, 1+delayJitter*d.random.NormFloat64())
+	due := now.Add(cmp.Or(d.fixed/2, time.Duration(oneWay)))
 	if last := d.last[[2]netip.Addr{from, to}]; last.After(due) {
 		due = last
 	}
@@ -178,7 +178,7 @@ func (d *delayer) take(now time.Time, packet []byte) {
 	}
 }
 
-// write gives the packets back when their time has come.
+// write returns each packet to the device when it is due, until closed is closed.
 func (d *delayer) write(t testing.TB, closed <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -203,7 +203,7 @@ func (d *delayer) write(t testing.TB, closed <-chan struct{}) {
 	}
 }
 
-// due is a packet whose time has come, or how long there is none.
+// due removes and returns the next packet if it is due. Otherwise, it returns how long to wait.
 func (d *delayer) due(now time.Time) (packet []byte, next time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -216,7 +216,7 @@ func (d *delayer) due(now time.Time) (packet []byte, next time.Duration) {
 	return heap.Pop(&d.queue).(delayed).packet, 0
 }
 
-// delayed is a packet under way. Number is that in which it was sent.
+// delayed is a packet in transit. Its number keeps packets with the same due time in order.
 type delayed struct {
 	due    time.Time
 	number int

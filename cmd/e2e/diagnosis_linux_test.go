@@ -97,7 +97,7 @@ var diagnosisCases = map[string]diagnosisCase{
 		t.Cleanup(func() { _, _ = strace.Process.Kill(), strace.Wait() })
 		pollDiagnosis(t, func() error {
 			_ = s.command("g2g", "nominate", "--dir", s.dir).Run() // causes a write, and may time out
-			if len(s.look().Self.Status.Findings) == 0 {
+			if len(s.snapshot().Self.Status.Findings) == 0 {
 				return fmt.Errorf("no write was delayed")
 			}
 			return nil

@@ -74,9 +74,9 @@ func (h *host) listen() (l net.Listener, port string) {
 func (n *twoNATs) tunnel(port string) string {
 	n.t.Helper()
 	// A name would not resolve until every member has a relay.
-	caller, edge := n.caller.look().Self.ID, n.edge.look().Self.ID
+	caller, edge := n.caller.snapshot().Self.ID, n.edge.snapshot().Self.ID
 	n.edge.run("route", "add", "backend", "--protocol", "tcp", "--backend", "127.0.0.1:"+port, "--allow", caller)
-	n.caller.knows("backend", 1)
+	n.caller.awaitProviders("backend", 1)
 	return n.caller.run("forward", "add", "backend", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", edge, "-o", "name")
 }
 

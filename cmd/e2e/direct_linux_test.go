@@ -139,7 +139,7 @@ func TestDirectSessionEndsWithEviction(t *testing.T) {
 	parallel(t)
 	e := newTwoNATs(t).startEcho()
 	session, began := e.openDirect(), time.Now()
-	e.relay.run("evict", e.caller.look().Self.ID, "--yes")
+	e.relay.run("evict", e.caller.snapshot().Self.ID, "--yes")
 	awaitClosed(t, session)
 	e.edge.host.awaitNoSessions()
 	t.Logf("the session ended %s after g2g evict began", time.Since(began).Round(time.Millisecond))

@@ -26,17 +26,17 @@ import (
 
 const echoUnary, echoStream = "/test.Echo/Unary", "/test.Echo/Stream"
 
-// A loadView is what the callers of one process came to.
+// A loadView holds the results of the callers of one process.
 type loadView struct {
-	Calls, Failed, Messages int64
-	Leaves, Connections     int      // that calls came with and on
-	Faults                  []string // the first of them
-	LatestMS                float64  // of a unary call beyond its time at the other end
+	Calls, Failed, Messages   int64
+	Certificates, Connections int      // distinct certificates and connections of incoming calls
+	Failures                  []string // the first few
+	LatestMS                  float64  // largest latency of a unary call, without the server's wait
 }
 
-// echoMain is a program as somebody else would write it: a node with a service of its own, echo, which calls that of others. It serves
-// the node in --dir. On stdin, "load NAME..." has it call these peers, each by unary calls of 5 to 500 ms and by streams, without a
-// pause, a deadline or a retry, until "end": then it prints a loadView.
+// echoMain is a program that embeds a node, as a user would write it. It runs the node in --dir and serves test.Echo. The line
+// "load NAME..." on stdin makes it call those peers continuously, with streams and with unary calls of 5 to 500 ms, without
+// deadlines or retries. The line "end" stops the calls and prints a loadView.
 func echoMain() {
 	if err := echoRun(os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -50,16 +50,16 @@ func echoRun(dir string) error {
 	cfg := config.Default()
 	cfg.Name = dir[strings.LastIndexByte(dir, '/')+1:]
 	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Leaf.Life = time.Minute // the least: a connection lives for 10 s
+	cfg.Leaf.Life = time.Minute // the minimum: a connection lives for 10 s
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	l := &echoLoad{leaves: map[string]bool{}, connections: map[string]bool{}}
+	l := &echoLoad{certificates: map[string]bool{}, connections: map[string]bool{}}
 	setup := func(n *node.Node) error { l.node = n; return nil }
 	n, err := node.Start(ctx, dir, cfg, node.Options{Log: log, Services: l.register, Setup: setup, Unjoined: true})
 	if err != nil {
 		return err
 	}
 	fmt.Printf("ready name=%s gossip=%s\n", cfg.Name, n.Info().Gossip)
-	go l.obey()
+	go l.readCommands()
 	select {
 	case <-ctx.Done():
 	case <-n.Done():
@@ -74,13 +74,13 @@ type echoLoad struct {
 	ended   context.Context //nolint:containedctx // it ends all callers
 	end     context.CancelFunc
 
-	mu          sync.Mutex
-	seen        loadView
-	leaves      map[string]bool
-	connections map[string]bool
+	mu           sync.Mutex
+	seen         loadView
+	certificates map[string]bool
+	connections  map[string]bool
 }
 
-func (l *echoLoad) obey() {
+func (l *echoLoad) readCommands() {
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		words := strings.Fields(lines.Text())
@@ -95,57 +95,57 @@ func (l *echoLoad) obey() {
 			l.end()
 			l.callers.Wait()
 			l.mu.Lock()
-			l.seen.Leaves, l.seen.Connections = len(l.leaves), len(l.connections)
+			l.seen.Certificates, l.seen.Connections = len(l.certificates), len(l.connections)
 			_ = json.NewEncoder(os.Stdout).Encode(l.seen)
 			l.mu.Unlock()
 		}
 	}
 }
 
-func (l *echoLoad) note(f func(*loadView)) {
+func (l *echoLoad) update(f func(*loadView)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f(&l.seen)
 }
 
-func (l *echoLoad) fault(format string, args ...any) {
-	l.note(func(v *loadView) {
-		if v.Failed++; len(v.Faults) < 5 {
-			v.Faults = append(v.Faults, fmt.Sprintf(format, args...))
+func (l *echoLoad) recordFailure(format string, args ...any) {
+	l.update(func(v *loadView) {
+		if v.Failed++; len(v.Failures) < 5 {
+			v.Failures = append(v.Failures, fmt.Sprintf(format, args...))
 		}
 	})
 }
 
-// call makes one unary call after the other.
+// call makes unary calls to a peer, one after another, until the load ends.
 func (l *echoLoad) call(name string) {
 	conn, err := l.node.Dial(context.Background(), name)
 	if err != nil {
-		l.fault("dial %s: %v", name, err)
+		l.recordFailure("dial %s: %v", name, err)
 		return
 	}
 	for l.ended.Err() == nil {
-		takes := 5*time.Millisecond + rand.N(495*time.Millisecond)
+		wait := 5*time.Millisecond + rand.N(495*time.Millisecond)
 		out := new(durationpb.Duration)
 		began := time.Now()
-		err := conn.Invoke(context.Background(), echoUnary, durationpb.New(takes), out)
-		if err == nil && out.AsDuration() != takes {
-			err = errors.New("another answer came")
+		err := conn.Invoke(context.Background(), echoUnary, durationpb.New(wait), out)
+		if err == nil && out.AsDuration() != wait {
+			err = errors.New("the reply differs from the request")
 		}
 		took := time.Since(began)
 		if err != nil {
-			l.fault("call %s: %v after %s of %s", name, err, took, takes)
+			l.recordFailure("call %s: %v after %s of %s", name, err, took, wait)
 		}
-		l.note(func(v *loadView) {
+		l.update(func(v *loadView) {
 			v.Calls++
-			v.LatestMS = max(v.LatestMS, (took-takes).Seconds()*1000)
+			v.LatestMS = max(v.LatestMS, (took-wait).Seconds()*1000)
 		})
 	}
 }
 
-// stream talks on one stream, which must last as long as the load.
+// stream exchanges messages on one stream, which must stay open until the load ends.
 func (l *echoLoad) stream(name string) {
 	if err := l.converse(name); err != nil {
-		l.fault("stream to %s: %v", name, err)
+		l.recordFailure("stream to %s: %v", name, err)
 	}
 }
 
@@ -162,22 +162,22 @@ func (l *echoLoad) converse(name string) error {
 	}
 	for l.ended.Err() == nil {
 		if err := s.SendMsg(durationpb.New(100 * time.Millisecond)); err != nil {
-			return s.RecvMsg(new(durationpb.Duration)) // tells why
+			return s.RecvMsg(new(durationpb.Duration)) // returns the stream's status
 		}
 		if err := s.RecvMsg(new(durationpb.Duration)); err != nil {
 			return err
 		}
-		l.note(func(v *loadView) { v.Messages++ })
+		l.update(func(v *loadView) { v.Messages++ })
 	}
 	return nil
 }
 
-// answer gives back what came, after the time that it says.
+// answer echoes a request after waiting for the duration that it contains.
 func (l *echoLoad) answer(ctx context.Context, in *durationpb.Duration) (*durationpb.Duration, error) {
 	if p, ok := peer.FromContext(ctx); ok {
 		info := p.AuthInfo.(credentials.TLSInfo)
-		l.note(func(*loadView) {
-			l.leaves[string(info.State.PeerCertificates[0].Raw)] = true
+		l.update(func(*loadView) {
+			l.certificates[string(info.State.PeerCertificates[0].Raw)] = true
 			l.connections[p.Addr.String()] = true
 		})
 	}

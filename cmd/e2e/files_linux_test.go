@@ -21,7 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// An outcome says how a node deals with an accident to one of its files.
+// An outcome is how a node handles damage to one of its files.
 type outcome bool
 
 const (
@@ -119,13 +119,13 @@ func TestAccidentsToEveryFile(t *testing.T) {
 				if err := accident.apply(filepath.Join(s.dir, name)); err != nil {
 					t.Fatal(err)
 				}
-				found, ok := s.complaint(name)
+				found, ok := s.findingAbout(name)
 				if outcome(ok) != row[i] {
 					t.Fatalf("doctor names the file: %t, want %t: %+v", ok, row[i], found)
 				}
 				if ok {
 					s.tryToStart(name)
-					if _, still := s.complaint(name); still { // the start may have replaced a file that holds nothing of value
+					if _, still := s.findingAbout(name); still { // the start may have replaced a file that holds nothing of value
 						s.applyRemedy(found.Hint, backup)
 					}
 				}
@@ -134,7 +134,7 @@ func TestAccidentsToEveryFile(t *testing.T) {
 					s.loadSamples() // no peer has them
 				}
 				s.awaitFacts(facts)
-				if found, ok := s.complaint(name); ok {
+				if found, ok := s.findingAbout(name); ok {
 					t.Errorf("doctor still reports %+v", found)
 				}
 			})
@@ -273,7 +273,7 @@ func (s *site) loadSamples() {
 // facts returns what a running node must not lose.
 func (s *site) facts() string {
 	s.t.Helper()
-	p := s.look()
+	p := s.snapshot()
 	evicted, _ := s.command("g2g", "peers", "--evicted", "-o", "name", "--dir", s.dir).Output() // fails without a peer to compare with
 	revocations, err := os.ReadFile(filepath.Join(s.dir, store.RevocationsFile))
 	return fmt.Sprintf("node %s of %s\nheartbeats: %t\nevicted: %d\nrevocations: %d bytes, %v\n%s\n%s",
@@ -292,8 +292,8 @@ func (s *site) awaitFacts(want string) {
 	})
 }
 
-// complaint returns doctor's first finding about a file.
-func (s *site) complaint(name string) (doctor.Finding, bool) {
+// findingAbout returns doctor's first finding about a file.
+func (s *site) findingAbout(name string) (doctor.Finding, bool) {
 	s.t.Helper()
 	out, _ := s.command("g2g", "doctor", "-o", "json", "--dir", s.dir).Output()
 	var findings []doctor.Finding
@@ -313,9 +313,9 @@ func (s *site) complaint(name string) (doctor.Finding, bool) {
 // must name the file. In any case, the start must not keep the remedy from working.
 func (s *site) tryToStart(name string) {
 	s.t.Helper()
-	var said strings.Builder
+	var stderr strings.Builder
 	c := s.command("g2g", append([]string{"serve", "--dir", s.dir}, s.flags...)...)
-	c.Stderr = &said
+	c.Stderr = &stderr
 	if err := c.Start(); err != nil {
 		s.t.Fatal(err)
 	}
@@ -324,8 +324,8 @@ func (s *site) tryToStart(name string) {
 	pollUntil(s.t, clitest.Timeout, func() error {
 		select {
 		case err := <-ended:
-			if ended <- nil; err == nil || !strings.Contains(said.String(), name) {
-				s.t.Errorf("serve ended with %v, and did not name the file: %s", err, said.String())
+			if ended <- nil; err == nil || !strings.Contains(stderr.String(), name) {
+				s.t.Errorf("serve ended with %v, and did not name the file: %s", err, stderr.String())
 			}
 			return nil
 		default:

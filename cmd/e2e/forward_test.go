@@ -21,21 +21,21 @@ import (
 
 const countMethod = "/lab.Tallied/Call"
 
-// tallied is a backend that takes down each call that arrives, before it answers some milliseconds later.
-type tallied struct {
+// A countingBackend counts each call on arrival, and answers it 5 ms later.
+type countingBackend struct {
 	at string
 
 	mu    sync.Mutex
 	calls map[uint64]int
 }
 
-func newTallied(t *testing.T) *tallied {
+func newCountingBackend(t *testing.T) *countingBackend {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &tallied{at: l.Addr().String(), calls: map[uint64]int{}}
+	c := &countingBackend{at: l.Addr().String(), calls: map[uint64]int{}}
 	server := grpc.NewServer()
 	server.RegisterService(&grpc.ServiceDesc{ServiceName: "lab.Tallied", Streams: []grpc.StreamDesc{{StreamName: "Call", Handler: c.call}}}, nil)
 	served := make(chan error, 1)
@@ -47,7 +47,7 @@ func newTallied(t *testing.T) *tallied {
 	return c
 }
 
-func (c *tallied) call(_ any, s grpc.ServerStream) error {
+func (c *countingBackend) call(_ any, s grpc.ServerStream) error {
 	in := &wrapperspb.UInt64Value{}
 	if err := s.RecvMsg(in); err != nil {
 		return err
@@ -63,22 +63,22 @@ func (c *tallied) call(_ any, s grpc.ServerStream) error {
 	}
 }
 
-func (c *tallied) arrived(id uint64) int {
+func (c *countingBackend) arrived(id uint64) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.calls[id]
 }
 
-// volley makes numbered calls at a rate, and keeps how each ended.
-type volley struct {
+// A callLoad makes numbered calls at a fixed rate, and records the result of each.
+type callLoad struct {
 	all    sync.WaitGroup
 	mu     sync.Mutex
 	errs   []error
 	seenBy []string // the ID of the peer that answered, or may have seen it
 }
 
-// run makes n calls, spread over a time. It does not wait for their answers.
-func (v *volley) run(conn grpc.ClientConnInterface, n int, over time.Duration) {
+// run makes n calls, spread evenly over the given time. It does not wait for their answers.
+func (v *callLoad) run(conn grpc.ClientConnInterface, n int, over time.Duration) {
 	began := time.Now()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -91,7 +91,7 @@ func (v *volley) run(conn grpc.ClientConnInterface, n int, over time.Duration) {
 	}
 }
 
-func (v *volley) call(conn grpc.ClientConnInterface) {
+func (v *callLoad) call(conn grpc.ClientConnInterface) {
 	v.mu.Lock()
 	id := len(v.errs)
 	v.errs, v.seenBy = append(v.errs, nil), append(v.seenBy, "")
@@ -108,9 +108,8 @@ func (v *volley) call(conn grpc.ClientConnInterface) {
 	})
 }
 
-// TestForwardWhosePreferredPeerIsKilled kills the preferred peer's process in the middle of 1,000 calls a second. A call that fails had
-// been given to the connection to that peer; every other one is answered, and none arrives twice. FORWARD_CALLS sets how many calls
-// there are.
+// The preferred provider is killed during 1,000 calls a second. Only calls that were already sent to that provider may fail, and
+// no call may arrive twice. FORWARD_CALLS sets the number of calls.
 func TestForwardWhosePreferredPeerIsKilled(t *testing.T) {
 	n, rate := envInt(t, "FORWARD_CALLS", 1000), 1000
 	if testenv.Race {
@@ -118,17 +117,17 @@ func TestForwardWhosePreferredPeerIsKilled(t *testing.T) {
 	}
 	half := time.Duration(n) * time.Second / time.Duration(2*rate)
 	sites := []*site{newSite(t, "one"), newSite(t, "two"), newSite(t, "near")}
-	backends := map[string]*tallied{}
-	var each []*tallied
+	backends := map[string]*countingBackend{}
+	var each []*countingBackend
 	for _, s := range sites[:2] {
-		b := newTallied(t)
+		b := newCountingBackend(t)
 		each = append(each, b)
 		s.env = append(s.env, "G2G_ROUTE=lab.Tallied="+b.at)
 	}
 	near := sites[2]
 	near.env = append(near.env, "G2G_FORWARD=lab.Tallied=127.0.0.1:0", "G2G_ORDER_REBUILD=1h")
 	network(t, sites)
-	near.knows("lab.Tallied", 2)
+	near.awaitProviders("lab.Tallied", 2)
 	for i, s := range sites[:2] {
 		backends[fmt.Sprint([]string{s.ready["id"]})] = each[i]
 	}
@@ -137,11 +136,11 @@ func TestForwardWhosePreferredPeerIsKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	var v volley
+	var v callLoad
 	v.run(conn, 1, time.Millisecond)
 	v.all.Wait() // both ends are connected
 	preferred := sites[0]
-	if near.look().Serving("lab.Tallied")[0].ID != preferred.ready["id"] {
+	if near.snapshot().Serving("lab.Tallied")[0].ID != preferred.ready["id"] {
 		preferred = sites[1]
 	}
 	lost := fmt.Sprint([]string{preferred.ready["id"]})
@@ -150,13 +149,13 @@ func TestForwardWhosePreferredPeerIsKilled(t *testing.T) {
 	go func() { defer close(killed); preferred.kill() }()
 	v.run(conn, n/2, half)
 	<-killed
-	v.untilAnother(conn, lost)
+	v.callUntilFailover(conn, lost)
 	v.check(t, lost, backends)
 }
 
-// untilAnother makes calls, one after the other, until one is answered by another peer than that which was lost: a busy machine may
-// be late to kill it.
-func (v *volley) untilAnother(conn grpc.ClientConnInterface, lost string) {
+// callUntilFailover makes calls, one at a time, until a provider other than the lost one answers. On a busy machine, the kill can
+// come late.
+func (v *callLoad) callUntilFailover(conn grpc.ClientConnInterface, lost string) {
 	for end := time.Now().Add(clitest.Timeout); time.Now().Before(end); v.run(conn, 1, time.Millisecond) {
 		v.all.Wait()
 		if last := len(v.errs) - 1; v.errs[last] == nil && v.seenBy[last] != lost {
@@ -166,7 +165,7 @@ func (v *volley) untilAnother(conn grpc.ClientConnInterface, lost string) {
 	v.all.Wait()
 }
 
-func (v *volley) check(t *testing.T, lost string, backends map[string]*tallied) {
+func (v *callLoad) check(t *testing.T, lost string, backends map[string]*countingBackend) {
 	t.Helper()
 	failed, atBackend, after := 0, 0, 0
 	for id, err := range v.errs {
@@ -186,7 +185,7 @@ func (v *volley) check(t *testing.T, lost string, backends map[string]*tallied) 
 				after++
 			}
 		case status.Code(err) != codes.Unavailable || by != lost || total != backends[lost].arrived(uint64(id)):
-			t.Errorf("call %d: %v, seen by %s", id, err, by)
+			t.Errorf("call %d failed with %v at %s, want only Unavailable at the killed peer", id, err, by)
 		default:
 			failed++
 			atBackend += total
@@ -194,6 +193,6 @@ func (v *volley) check(t *testing.T, lost string, backends map[string]*tallied) 
 	}
 	t.Logf("%d calls, %d answered by the next peer, %d failed: all of them on the connection to the peer that was killed, %d had arrived at its backend", len(v.errs), after, failed, atBackend)
 	if after == 0 {
-		t.Error("the next peer answered nothing")
+		t.Error("the remaining provider answered no call")
 	}
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestGroupsOfProcesses runs nodes as processes on hosts of four regions, whose packets a user-space delayer holds up, and tells
-// after how long every node has the true groups and an order that alternates far and near. By default there are 4 nodes, and that
-// is all. GROUPS_NODES and GROUPS_REGIONS set others. GROUPS_HOGS=60 then takes the processors away for so many seconds, and no
-// node may regroup; GROUPS_MOVE=1 moves a node to another region, and all must regroup it within 6 minutes.
+// TestGroupsOfProcesses runs nodes in four regions with simulated latency, and logs how long it takes until every node has the
+// correct latency groups and a query order that alternates far and near. GROUPS_NODES (default 4) and GROUPS_REGIONS change the
+// size. GROUPS_HOGS=60 then saturates the CPUs for 60 seconds, during which no node may regroup. GROUPS_MOVE=1 moves a node to
+// another region, and all nodes must regroup it within 6 minutes.
 func TestGroupsOfProcesses(t *testing.T) {
 	testenv.Long(t)
 	n, regions := envInt(t, "GROUPS_NODES", 4), envInt(t, "GROUPS_REGIONS", len(regionBands))
@@ -28,70 +28,70 @@ func TestGroupsOfProcesses(t *testing.T) {
 		t.Fatalf("GROUPS_REGIONS=%d is not 1 to %d", regions, len(regionBands))
 	}
 	l := newLab(t, n)
-	f := &farAndNear{lab: l, delayer: l.delay(func(i int) int { return i % regions }), sites: l.sites()}
+	f := &regionNetwork{lab: l, delayer: l.delay(func(i int) int { return i % regions }), sites: l.sites()}
 	network(t, f.sites)
-	t.Logf("%d nodes in %d regions: true groups everywhere %s after all listed all; load %.1f", n, regions, f.right(trueWithin), bench.LoadAverage())
+	t.Logf("%d nodes in %d regions: all groups correct %s after convergence; load %.1f", n, regions, f.awaitCorrect(correctWithin), bench.LoadAverage())
 	if hogs > 0 {
 		f.hog(time.Duration(hogs) * time.Second)
 	}
 	if move > 0 {
 		f.delayer.move(l.hosts[0], regions-1)
-		t.Logf("a node that moved is regrouped by all after %s; load %.1f", f.right(movedWithin), bench.LoadAverage())
+		t.Logf("a node that moved is regrouped by all after %s; load %.1f", f.awaitCorrect(movedWithin), bench.LoadAverage())
 	}
 }
 
 const (
-	trueWithin  = 5 * time.Minute // for a busy machine, on which nodes measure later
-	movedWithin = 6 * time.Minute
-	groupsLook  = time.Second // between two looks at all nodes
+	correctWithin = 5 * time.Minute // for a busy machine, on which nodes measure later
+	movedWithin   = 6 * time.Minute
+	groupsPoll    = time.Second // between two polls of all nodes
 )
 
-// farAndNear is nodes on hosts with a delayer between them.
-type farAndNear struct {
+// A regionNetwork is a set of nodes on hosts with a delayer between them.
+type regionNetwork struct {
 	lab     *lab
 	delayer *delayer
 	sites   []*site
 }
 
-// right waits until all have the groups and the order that are true, and tells how long that took.
-func (f *farAndNear) right(limit time.Duration) time.Duration {
+// awaitCorrect waits until every node has the correct groups and query order, and returns how long that took.
+func (f *regionNetwork) awaitCorrect(limit time.Duration) time.Duration {
 	f.lab.t.Helper()
 	began := time.Now()
-	tick := time.NewTicker(groupsLook)
+	tick := time.NewTicker(groupsPoll)
 	defer tick.Stop()
 	for {
-		wrong := f.wrong()
+		mismatch := f.mismatch()
 		took := time.Since(began)
 		switch {
-		case wrong == "":
+		case mismatch == "":
 			return took.Round(time.Second)
 		case took > limit:
-			f.lab.t.Fatalf("not within %s: %s", limit, wrong)
+			f.lab.t.Fatalf("the groups or the order are still wrong after %s: %s", limit, mismatch)
 		}
 		<-tick.C
 	}
 }
 
-// wrong says what is not true about the first node of which something is not, or nothing.
-func (f *farAndNear) wrong() string {
+// mismatch describes the first node whose groups or query order are wrong. It returns "" if there is none.
+func (f *regionNetwork) mismatch() string {
 	f.lab.t.Helper()
 	for i, s := range f.sites {
-		p := s.look()
-		if wrong := f.wrongGroups(i, p); wrong != "" {
-			return wrong
+		p := s.snapshot()
+		if mismatch := f.groupMismatch(i, p); mismatch != "" {
+			return mismatch
 		}
 		var letters []string
 		for _, place := range p.Order {
 			letters = append(letters, place.Group)
 		}
 		if want := alternating(p.Groups); !slices.Equal(letters, want) {
-			return fmt.Sprintf("%s asks in the order %v, want %v", s.name, letters, want)
+			return fmt.Sprintf("%s has the query order %v, want %v", s.name, letters, want)
 		}
 	}
 	return ""
 }
 
-func (f *farAndNear) wrongGroups(of int, p api.Picture) string {
+func (f *regionNetwork) groupMismatch(index int, p api.Picture) string {
 	var got []string
 	for _, g := range p.Groups {
 		var names []string
@@ -101,13 +101,13 @@ func (f *farAndNear) wrongGroups(of int, p api.Picture) string {
 		slices.Sort(names)
 		got = append(got, strings.Join(names, " "))
 	}
-	if want := f.truth(of); !slices.Equal(got, want) {
-		return fmt.Sprintf("%s has the groups %q, want %q; it measured %s", f.sites[of].name, got, want, measured(p))
+	if want := f.wantGroups(index); !slices.Equal(got, want) {
+		return fmt.Sprintf("%s has the groups %q, want %q; it measured %s", f.sites[index].name, got, want, measured(p))
 	}
 	return ""
 }
 
-// measured tells how far away a node holds each peer, with the median and the 99th percentile of its round trips.
+// measured describes a node's RTT estimate for each peer, with the median and the 99th percentile.
 func measured(p api.Picture) string {
 	var texts []string
 	for _, peer := range p.Peers {
@@ -119,12 +119,12 @@ func measured(p api.Picture) string {
 	return strings.Join(texts, ", ")
 }
 
-// truth is the groups that a node should have, farthest first.
-func (f *farAndNear) truth(of int) (groups []string) {
+// wantGroups returns the groups that a node should have, farthest first.
+func (f *regionNetwork) wantGroups(index int) (groups []string) {
 	at := map[time.Duration][]string{}
 	for i, s := range f.sites {
-		if i != of {
-			band := f.delayer.band(f.lab.hosts[of], f.lab.hosts[i])
+		if i != index {
+			band := f.delayer.band(f.lab.hosts[index], f.lab.hosts[i])
 			at[band] = append(at[band], s.name)
 		}
 	}
@@ -137,8 +137,8 @@ func (f *farAndNear) truth(of int) (groups []string) {
 	return groups
 }
 
-// alternating is the groups of the places of the order: one from the farthest, one from the nearest, and so on to the middle, until
-// all are empty.
+// alternating returns the group of each position in the expected query order: the farthest, the nearest, and so on toward the
+// middle, repeated until all groups are empty.
 func alternating(groups []api.GroupView) (letters []string) {
 	left, total := make([]int, len(groups)), 0
 	for i, g := range groups {
@@ -160,11 +160,11 @@ func alternating(groups []api.GroupView) (letters []string) {
 	return letters
 }
 
-// hog has as many processes as there are processors take all that they get, and counts who regroups meanwhile and half a minute after.
-func (f *farAndNear) hog(long time.Duration) {
+// hog saturates every CPU for the given time. It fails the test if a node regroups during that time or within hogMargin of it.
+func (f *regionNetwork) hog(length time.Duration) {
 	t := f.lab.t
 	t.Helper()
-	moved := f.watch("before the hogs", hogRest)
+	moved := f.watch("before the hogs", hogMargin)
 	var hogs []*exec.Cmd
 	for range runtime.NumCPU() {
 		c := exec.Command("sh", "-c", "while :; do :; done")
@@ -174,47 +174,47 @@ func (f *farAndNear) hog(long time.Duration) {
 		}
 		hogs = append(hogs, c)
 	}
-	moved += f.watch(fmt.Sprintf("while %d hogs run", len(hogs)), long)
+	moved += f.watch(fmt.Sprintf("while %d hogs run", len(hogs)), length)
 	for _, c := range hogs {
 		_ = c.Process.Kill()
 		_ = c.Wait() // it was killed
 	}
-	if moved += f.watch("after the hogs", hogRest); moved > 0 {
-		t.Errorf("%d regroupings, and nobody had moved", moved)
+	if moved += f.watch("after the hogs", hogMargin); moved > 0 {
+		t.Errorf("got %d regroupings, want none because no node moved", moved)
 	}
 }
 
-// hogRest is how long is looked before and after.
-const hogRest = 30 * time.Second
+// hogMargin is how long the groups are watched before and after the CPU load.
+const hogMargin = 30 * time.Second
 
-// watch looks at the groups of all nodes for a while, and counts how often one regrouped.
-func (f *farAndNear) watch(when string, long time.Duration) (regroupings int) {
+// watch polls the groups of all nodes for the given time, reports wrong ones, and returns the number of regroupings.
+func (f *regionNetwork) watch(when string, length time.Duration) (regroupings int) {
 	t := f.lab.t
 	t.Helper()
 	began := time.Now()
-	tick := time.NewTicker(groupsLook)
+	tick := time.NewTicker(groupsPoll)
 	defer tick.Stop()
-	looks, wrongs, told := 0, 0, map[int]bool{}
-	for time.Since(began) < long {
+	polls, mismatches, reported := 0, 0, map[int]bool{}
+	for time.Since(began) < length {
 		for i, s := range f.sites {
-			looks++
-			if wrong := f.wrongGroups(i, s.look()); wrong != "" {
-				if wrongs++; !told[i] {
-					t.Errorf("%s: %s", when, wrong)
+			polls++
+			if mismatch := f.groupMismatch(i, s.snapshot()); mismatch != "" {
+				if mismatches++; !reported[i] {
+					t.Errorf("%s: %s", when, mismatch)
 				}
-				told[i] = true
+				reported[i] = true
 			}
 		}
 		<-tick.C
 	}
 	regroupings = f.regroupings(began)
-	t.Logf("%s: %d looks at the groups of %d nodes in %s, %d of them not true, %d regroupings; load %.1f", when, looks, len(f.sites),
-		time.Since(began).Round(time.Second), wrongs, regroupings, bench.LoadAverage())
+	t.Logf("%s: %d polls of the groups of %d nodes in %s, %d of them wrong, %d regroupings; load %.1f", when, polls, len(f.sites),
+		time.Since(began).Round(time.Second), mismatches, regroupings, bench.LoadAverage())
 	return regroupings
 }
 
-// regroupings counts those of all nodes since a moment, and tells of each.
-func (f *farAndNear) regroupings(since time.Time) (n int) {
+// regroupings logs and counts the regrouped events of all nodes since the given time.
+func (f *regionNetwork) regroupings(since time.Time) (n int) {
 	f.lab.t.Helper()
 	for _, s := range f.sites {
 		s.ask(func(ctx context.Context, c *api.Client) error {

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// A load balancer connects all day and says nothing, or what no node understands. The log has no line for it.
-func TestHealthChecksLeaveTheLogAlone(t *testing.T) {
+// A load balancer's health checks connect constantly, and send nothing or a foreign protocol. They must not fill the log.
+func TestHealthChecksAreNotLogged(t *testing.T) {
 	parallel(t)
 	s := newSite(t, "a")
 	s.found()
@@ -26,7 +26,7 @@ func TestHealthChecksLeaveTheLogAlone(t *testing.T) {
 				_ = conn.(*net.TCPConn).SetLinger(0) // a reset
 			case 2:
 				_, _ = io.WriteString(conn, "GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
-				_, _ = io.ReadAll(conn) // whatever it says
+				_, _ = io.ReadAll(conn) // the reply does not matter
 			}
 			_ = conn.Close()
 		}
@@ -35,6 +35,6 @@ func TestHealthChecksLeaveTheLogAlone(t *testing.T) {
 	s.end(syscall.SIGINT)
 	log, err := os.ReadFile(s.log)
 	if err != nil || strings.Count(string(log), "\n") > 10 {
-		t.Errorf("%v, %s", err, log)
+		t.Errorf("want a log of at most 10 lines, got (%v):\n%s", err, log)
 	}
 }

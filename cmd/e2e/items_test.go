@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// The program in Python that docs/reference/api.md prints sees a peer, and what all are told.
+// The Python program in docs/reference/api.md lists a peer and receives a broadcast.
 func TestAdminAPIInPython(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -32,12 +32,12 @@ func TestAdminAPIInPython(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() {
-		_ = c.Process.Kill() // it follows the events for ever
+		_ = c.Process.Kill() // it follows the events forever
 		_ = c.Wait()
 	}()
 	lines := bufio.NewScanner(out)
 	if !lines.Scan() || !strings.HasPrefix(lines.Text(), "near alive 127.0.0.1:") {
-		t.Fatalf("it lists %q", lines.Text())
+		t.Fatalf("the program printed %q, want the peer near as alive", lines.Text())
 	}
 	sites[1].run("broadcast", "deploy", "v2")
 	for lines.Scan() {
@@ -45,7 +45,7 @@ func TestAdminAPIInPython(t *testing.T) {
 			return
 		}
 	}
-	t.Error("it did not hear the broadcast")
+	t.Error("the program did not print the broadcast")
 }
 
 // TestItemsOfPrograms checks that the Go and Python programs in docs/reference/go.md converge. Their sets
@@ -73,7 +73,7 @@ func TestItemsOfPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			_ = c.Process.Kill() // nobody asks how it ends
+			_ = c.Process.Kill() // its exit status does not matter
 			_ = c.Wait()
 		})
 	}

@@ -20,9 +20,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestKilledAtRandom kills real processes with SIGKILL at a random moment of init, of join (the joiner's, and the nominator's) and
-// of serve. Whatever the moment, the node starts again, is the same member, and no use of a token is lost or doubled.
-// KILL_ROUNDS sets the number of rounds, KILL_SEED repeats a run.
+// TestKilledAtRandom sends SIGKILL at a random moment of init, join (to the joiner or to the nominator) and serve. The node must
+// always start again as the same member, and no use of a token may be lost or counted twice. KILL_ROUNDS sets the number of
+// rounds, and KILL_SEED repeats a run.
 func TestKilledAtRandom(t *testing.T) {
 	testenv.Long(t)
 	rounds := envInt(t, "KILL_ROUNDS", 8)
@@ -38,12 +38,13 @@ func TestKilledAtRandom(t *testing.T) {
 	t.Logf("killed %d processes, %d of them before they had ended by themselves", k.kills, k.early)
 }
 
+// A killer runs g2g commands, and can kill them at random moments. Other tests use it only to run commands.
 type killer struct {
 	t       *testing.T
 	random  *rand.Rand
 	founder string
 	running *exec.Cmd
-	at      string // where the founder registers since its last start: another process may have taken the port that it had
+	at      string // the founder's registration address, which can change at a restart
 	kills   int
 	early   int
 }
@@ -68,7 +69,7 @@ func (k *killer) round(i int) {
 	k.serve(dir, fmt.Sprint("j", i))
 }
 
-// init is killed, then run again until the folder is founded: with the identity that the first run made, if it came so far.
+// init kills g2g init and runs it again. The second run must keep the identity, if the first one created it.
 func (k *killer) init(i int) {
 	dir := filepath.Join(k.t.TempDir(), "i")
 	args := []string{"init", "--dir", dir, "--name", fmt.Sprint("i", i), "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0"}
@@ -78,16 +79,16 @@ func (k *killer) init(i int) {
 		k.t.Fatalf("round %d: init after a kill: exit %d: %s", i, code, stderr)
 	}
 	if after := identityOf(k.t, dir); before != "" && before != after {
-		k.t.Fatalf("round %d: init after a kill made another identity", i)
+		k.t.Fatalf("round %d: init after a kill changed the identity", i)
 	}
 	p, line := k.start(dir)
 	if !strings.Contains(line, "name=i"+fmt.Sprint(i)) || strings.Contains(line, "gossip=-") {
-		k.t.Fatalf("round %d: after init: %s", i, line)
+		k.t.Fatalf("round %d: unexpected ready line after init: %s", i, line)
 	}
 	k.kill(p)
 }
 
-// join is killed, or its nominator is while it joins; then it goes on with the same token.
+// join kills the joiner or its nominator during g2g join, and then joins again with the same token.
 func (k *killer) join(dir, name string, nominatorToo bool) {
 	token := strings.TrimSpace(k.must("nominate", "--dir", k.founder, "-q"))
 	args := []string{"join", token, "--dir", dir, "--name", name, "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0"}
@@ -97,12 +98,12 @@ func (k *killer) join(dir, name string, nominatorToo bool) {
 			k.t.Fatal(err)
 		}
 		killed := make(chan struct{})
-		time.AfterFunc(k.draw(150*time.Millisecond), func() {
+		time.AfterFunc(k.randomDelay(150*time.Millisecond), func() {
 			k.kill(k.running)
 			close(killed)
 		})
 		<-killed
-		_ = joiner.Wait() // however it ended
+		_ = joiner.Wait() // it may have failed
 		k.startFounder()
 	} else {
 		k.runAndKill(200*time.Millisecond, args...)
@@ -112,12 +113,12 @@ func (k *killer) join(dir, name string, nominatorToo bool) {
 		k.t.Fatalf("%s: join after a kill: exit %d: %s", name, code, stderr)
 	}
 	if after := identityOf(k.t, dir); before != "" && before != after {
-		k.t.Fatalf("%s: join after a kill made another identity", name)
+		k.t.Fatalf("%s: join after a kill changed the identity", name)
 	}
 	k.usedOnce(token, dir)
 }
 
-// usedOnce reads the nominator's own count.
+// usedOnce checks that the nominator has counted exactly one use of the token, by the node in dir.
 func (k *killer) usedOnce(token, dir string) {
 	var inspected struct {
 		TokenID string `json:"token_id"`
@@ -143,12 +144,12 @@ func (k *killer) usedOnce(token, dir string) {
 	k.t.Fatalf("token %q is not in the nominator's list %+v", inspected.TokenID, list)
 }
 
-// serve is killed at once, then runs: the same node, which the founder lists as alive.
+// serve kills g2g serve during startup and starts it again. The node must keep its ID, and the founder must list it as alive.
 func (k *killer) serve(dir, name string) {
 	k.runAndKill(300*time.Millisecond, "serve", "--dir", dir)
 	p, line := k.start(dir)
 	if !strings.Contains(line, "id="+identityOf(k.t, dir)+" ") {
-		k.t.Fatalf("%s: after a kill another node runs: %s", name, line)
+		k.t.Fatalf("%s: the node has a different ID after a kill: %s", name, line)
 	}
 	k.must("wait", "--dir", k.founder, "--for", "peer:"+name+"=alive", "--timeout", clitest.Timeout.String())
 	k.kill(p)
@@ -158,13 +159,13 @@ func (k *killer) startFounder() {
 	var line string
 	k.running, line = k.start(k.founder)
 	if !strings.Contains(line, "name=f ") {
-		k.t.Fatalf("founder: %s", line)
+		k.t.Fatalf("unexpected ready line of the founder: %s", line)
 	}
 	_, after, _ := strings.Cut(line, " register=")
 	k.at, _, _ = strings.Cut(after, " ")
 }
 
-// start serves a folder and waits for the ready line. The process ends with the test.
+// start runs g2g serve on dir, and returns the process and its ready line. The process ends with the test.
 func (k *killer) start(dir string) (*exec.Cmd, string) {
 	k.t.Helper()
 	c := exec.Command("g2g", "serve", "--dir", dir)
@@ -187,7 +188,7 @@ func (k *killer) start(dir string) (*exec.Cmd, string) {
 	return c, line
 }
 
-func (k *killer) draw(limit time.Duration) time.Duration {
+func (k *killer) randomDelay(limit time.Duration) time.Duration {
 	return time.Duration(k.random.Int64N(int64(limit)))
 }
 
@@ -198,7 +199,7 @@ func (k *killer) runAndKill(limit time.Duration, args ...string) {
 	if err := c.Start(); err != nil {
 		k.t.Fatal(err)
 	}
-	timer := time.AfterFunc(k.draw(limit), func() { _ = c.Process.Kill() })
+	timer := time.AfterFunc(k.randomDelay(limit), func() { _ = c.Process.Kill() })
 	defer timer.Stop()
 	k.kills++
 	if err := c.Wait(); err != nil {
@@ -213,7 +214,7 @@ func (k *killer) kill(c *exec.Cmd) {
 	k.early++
 }
 
-// runG2G gives stdout, stderr and the exit code of a command.
+// runG2G runs a command and returns its stdout, stderr and exit code.
 func runG2G(args ...string) (stdout, stderr string, code int) {
 	var out, errs bytes.Buffer
 	c := exec.Command("g2g", args...)
@@ -244,7 +245,7 @@ func (k *killer) decode(text string, v any) {
 	}
 }
 
-// identityOf is the ID in a folder, or nothing where the folder has no identity yet.
+// identityOf returns the node ID in a data directory, or "" if it has no identity yet.
 func identityOf(t *testing.T, dir string) string {
 	t.Helper()
 	identity, err := store.ReadKey(filepath.Join(dir, store.IdentityFile))

@@ -10,10 +10,10 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A lab is hosts with networks of their own on this machine, all behind one router: each is a network namespace that lives as long as
-// one process in it, and all of these end with the test, however that ends. Nothing outside of them is touched.
+// A lab is a set of simulated hosts behind one router. Each is a network namespace, held open by a process that ends with the
+// test, even if the test crashes. Nothing outside the namespaces is changed.
 //
-// Host i has 10.77.i.2/24; the router stands between all, and at 10.77.i.1 on the link to host i.
+// Host i has the address 10.77.i.2/24, and the router has 10.77.i.1 on the link to it.
 type lab struct {
 	t      testing.TB
 	router *host
@@ -79,7 +79,7 @@ func (l *lab) add() *host {
 	return h
 }
 
-// cut parts some hosts from all others: what either side sends to the other is dropped.
+// cut partitions the given hosts from all others. Packets are dropped in both directions.
 func (l *lab) cut(hosts ...*host) {
 	l.t.Helper()
 	var ips []string
@@ -94,8 +94,8 @@ func (l *lab) heal() {
 	l.router.sh("nft flush set inet lab cut")
 }
 
-// swallow has the router drop what is sent to some addresses.
-func (l *lab) swallow(prefix string) {
+// blackhole makes the router drop all packets to a prefix.
+func (l *lab) blackhole(prefix string) {
 	l.t.Helper()
 	l.router.sh("nft add element inet lab far { " + prefix + " }")
 }
@@ -113,14 +113,14 @@ func newHost(t testing.TB) *host {
 	}
 	t.Cleanup(func() {
 		_ = in.Close()
-		_ = holder.Wait() // cat's own end is of no interest
+		_ = holder.Wait() // the exit status does not matter
 	})
 	h := &host{t: t, id: holder.Process.Pid, at: fmt.Sprintf("/proc/%d/ns/net", holder.Process.Pid)}
 	h.need("configure a network namespace", "ip link set lo up")
 	return h
 }
 
-// enter is what stands before a program to have it run on the host.
+// enter returns the command prefix that runs a program on the host.
 func (h *host) enter() []string { return []string{"nsenter", "--net=" + h.at, "--"} }
 
 // sh runs a script on the host, and fails the test if the script fails.
@@ -145,7 +145,7 @@ func (h *host) shell(script string) *exec.Cmd {
 	return exec.Command(words[0], words[1:]...)
 }
 
-// site is a node on the host, with the ports and the addresses that it has by default.
+// site returns a node on the host that uses the default ports and addresses.
 func (h *host) site(name string) *site {
 	h.t.Helper()
 	s := newSite(h.t, name)
@@ -154,10 +154,10 @@ func (h *host) site(name string) *site {
 	return s
 }
 
-// noProxy is what the environment of a lab names as the way out: members do not take it.
+// noProxy is the unreachable proxy in the environment of a lab. Members must not use it.
 const noProxy = "http://10.77.255.1:3128"
 
-// sites has one node on each host.
+// sites returns one node for each host.
 func (l *lab) sites() (sites []*site) {
 	l.t.Helper()
 	for i, h := range l.hosts {

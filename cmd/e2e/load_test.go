@@ -12,10 +12,10 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestRotationCostsNoCallOfProcesses: six programs, each a process with a node and a service of its own, call each other without a
-// pause, while their leaves rotate every few seconds and their connections are made anew. No unary call fails, without a retry
-// by its caller; no stream ends. ROTATE_SECONDS sets for how long; a busy machine gets more until enough went on.
-func TestRotationCostsNoCallOfProcesses(t *testing.T) {
+// Six processes, each with an embedded node and a service, call each other continuously while their certificates rotate every few
+// seconds and their connections are replaced. No unary call may fail, although callers do not retry, and no stream may end.
+// ROTATE_SECONDS sets the length of a round. A busy machine runs more rounds, until there was enough activity.
+func TestRotationLosesNoCallBetweenProcesses(t *testing.T) {
 	testenv.Long(t)
 	seconds := envInt(t, "ROTATE_SECONDS", 15)
 	sites := make([]*site, 6)
@@ -24,21 +24,22 @@ func TestRotationCostsNoCallOfProcesses(t *testing.T) {
 		sites[i].program = "g2g-echo"
 	}
 	network(t, sites)
-	const most = 5
+	const maxRounds = 5
 	var sum loadView
 	rotations, rounds, enough := 0, 0, false
-	for ; !enough && rounds < most; rounds++ {
+	for ; !enough && rounds < maxRounds; rounds++ {
 		beginLoad(t, sites)
 		rotations += rotateInTurn(sites, time.Duration(seconds)*time.Second)
 		sum = endLoad(t, sites)
-		enough = sum.Calls > 0 && sum.Messages > 0 && sum.Connections > 30 && sum.Leaves > 30
+		// Six nodes have 30 directed pairs, so more than 30 shows that certificates and connections were replaced.
+		enough = sum.Calls > 0 && sum.Messages > 0 && sum.Connections > 30 && sum.Certificates > 30
 	}
 	await(t, sites, "alive==5")
 	t.Logf("%d s: %d unary calls, %d failed, at most %.0f ms late; %d messages on streams; %d rotations; "+
-		"calls came with %d leaves on %d connections (30 are the least)",
-		rounds*seconds, sum.Calls, sum.Failed, sum.LatestMS, sum.Messages, rotations, sum.Leaves, sum.Connections)
+		"calls came with %d certificates on %d connections (30 without any rotation)",
+		rounds*seconds, sum.Calls, sum.Failed, sum.LatestMS, sum.Messages, rotations, sum.Certificates, sum.Connections)
 	if !enough {
-		t.Error("too little went on to prove anything")
+		t.Error("too few calls, rotations or new connections for a meaningful result")
 	}
 	for _, s := range sites {
 		s.stop()
@@ -61,7 +62,7 @@ func beginLoad(t *testing.T, sites []*site) {
 	}
 }
 
-// endLoad ends the calls, and tells what all of them since the first came to.
+// endLoad stops the calls, reports their failures, and returns the totals since the processes started.
 func endLoad(t *testing.T, sites []*site) (sum loadView) {
 	t.Helper()
 	for _, s := range sites {
@@ -78,20 +79,20 @@ func endLoad(t *testing.T, sites []*site) (sum loadView) {
 		if err != nil {
 			t.Fatalf("%s: %v", s.name, err)
 		}
-		for _, fault := range v.Faults {
-			t.Errorf("%s: %s", s.name, fault)
+		for _, failure := range v.Failures {
+			t.Errorf("%s: %s", s.name, failure)
 		}
 		sum.Calls, sum.Failed, sum.Messages = sum.Calls+v.Calls, sum.Failed+v.Failed, sum.Messages+v.Messages
-		sum.Leaves, sum.Connections, sum.LatestMS = sum.Leaves+v.Leaves, sum.Connections+v.Connections, max(sum.LatestMS, v.LatestMS)
+		sum.Certificates, sum.Connections, sum.LatestMS = sum.Certificates+v.Certificates, sum.Connections+v.Connections, max(sum.LatestMS, v.LatestMS)
 	}
 	return sum
 }
 
-// rotateInTurn rotates a leaf every half second.
-func rotateInTurn(sites []*site, long time.Duration) (rotations int) {
+// rotateInTurn rotates the certificate of one node after another, every half second, and returns the number of rotations.
+func rotateInTurn(sites []*site, length time.Duration) (rotations int) {
 	ticks := time.NewTicker(500 * time.Millisecond)
 	defer ticks.Stop()
-	for end := time.Now().Add(long); time.Now().Before(end); <-ticks.C {
+	for end := time.Now().Add(length); time.Now().Before(end); <-ticks.C {
 		sites[rotations%len(sites)].ask(func(ctx context.Context, c *api.Client) error {
 			_, err := c.Rotate(ctx, false)
 			return err

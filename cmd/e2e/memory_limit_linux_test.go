@@ -59,7 +59,7 @@ func (s *site) limitMemory() (started func()) {
 	return func() { s.enter = nil }
 }
 
-// slowTransfers are transfers of the same content, whose readers all stop early and go on together.
+// slowTransfers are transfers of the same content, whose readers all pause early and resume together.
 //
 // The senders start together once all transfers are open. Their first burst can starve the delayed link,
 // which runs in the same process, and a node does not open calls to a peer from which nothing arrives.
@@ -265,7 +265,7 @@ func transferToSlowReaders(t *testing.T, kinds ...string) {
 	for _, s := range []*site{near, far} {
 		peak := s.peakMemory()
 		if t.Logf("%s: peak resident memory %d MiB", s.name, peak); peak > containerMiB {
-			t.Errorf("%s exceeded the limit", s.name)
+			t.Errorf("%s used %d MiB, want at most %d", s.name, peak, containerMiB)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestLoadBeyondTheVirtualMemoryLimit(t *testing.T) {
 	}
 	deadline, poll := time.Now().Add(clitest.Timeout), time.NewTicker(50*time.Millisecond)
 	defer poll.Stop()
-	for s.look().Self.Status.Signature.Count != kept+10 {
+	for s.snapshot().Self.Status.Signature.Count != kept+10 {
 		if time.Now().After(deadline) {
 			t.Fatal("the node no longer publishes its data signature")
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestAllOthersMovedProcesses: while a process is killed all others rotate ten times, then start again at other ports. It comes back
-// by itself, through their reserves; and where its own port is taken as well, through a service that leads to them.
+// While one node is down, all others rotate their certificates ten times and restart on new ports. When it returns, they find it
+// through their address caches. If its own port has changed too, it finds them through a seed address.
 func TestAllOthersMovedProcesses(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -24,7 +24,7 @@ func TestAllOthersMovedProcesses(t *testing.T) {
 	}
 	network(t, sites)
 	gone, others := sites[1], []*site{sites[0], sites[2], sites[3]}
-	for _, s := range sites { // a goodbye brings the addresses to the disk
+	for _, s := range sites { // a graceful stop saves the address cache
 		s.stop()
 		s.start()
 	}
@@ -32,22 +32,22 @@ func TestAllOthersMovedProcesses(t *testing.T) {
 	gone.end(syscall.SIGKILL)
 	moveAll(t, others)
 	gone.start()
-	t.Logf("through the reserves: all list all after %s", await(t, sites, "alive==3"))
+	t.Logf("through the address caches: converged after %s", await(t, sites, "alive==3"))
 
 	gone.end(syscall.SIGKILL)
 	moveAll(t, others)
-	gone.hold()
-	shared := relay(t, others)
+	gone.occupyPort()
+	shared := startBalancer(t, others)
 	gone.start("--service", shared)
-	t.Logf("through a service: all list all after %s", await(t, sites, "alive==3"))
+	t.Logf("through a seed address: converged after %s", await(t, sites, "alive==3"))
 	for _, s := range sites {
-		if p := s.look(); fmt.Sprint(p.Self.Status.Advertised) != fmt.Sprintf("[%s]", s.ready["gossip"]) {
-			t.Errorf("%s advertises %v, it is at %s", s.name, p.Self.Status.Advertised, s.ready["gossip"])
+		if p := s.snapshot(); fmt.Sprint(p.Self.Status.Advertised) != fmt.Sprintf("[%s]", s.ready["gossip"]) {
+			t.Errorf("%s advertises %v, want only %s", s.name, p.Self.Status.Advertised, s.ready["gossip"])
 		}
 	}
 }
 
-// moveAll rotates ten times, and has each node start again elsewhere.
+// moveAll rotates each node's certificate ten times, and then restarts each on a new port.
 func moveAll(t *testing.T, sites []*site) {
 	t.Helper()
 	for range 10 {
@@ -61,7 +61,7 @@ func moveAll(t *testing.T, sites []*site) {
 	for _, s := range sites {
 		was := s.ready["gossip"]
 		s.stop()
-		s.hold()
+		s.occupyPort()
 		s.start()
 		if s.ready["gossip"] == was {
 			t.Fatalf("%s did not move from %s", s.name, was)
@@ -70,8 +70,9 @@ func moveAll(t *testing.T, sites []*site) {
 	}
 }
 
-// hold takes the port that a stopped node had, until the test ends. Another process may have taken it before: that does as well.
-func (s *site) hold() {
+// occupyPort listens on a stopped node's gossip port until the test ends. It is just as good if another process has taken the
+// port.
+func (s *site) occupyPort() {
 	s.t.Helper()
 	l, err := net.Listen("tcp", s.ready["gossip"])
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -83,8 +84,8 @@ func (s *site) hold() {
 	s.t.Cleanup(func() { _ = l.Close() })
 }
 
-// relay leads each connection to the next of some nodes, until the test ends.
-func relay(t *testing.T, to []*site) (address string) {
+// startBalancer proxies connections round-robin to the nodes' gossip ports until the test ends, and returns its address.
+func startBalancer(t *testing.T, to []*site) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -97,14 +98,14 @@ func relay(t *testing.T, to []*site) (address string) {
 			if err != nil {
 				return
 			}
-			go lead(c, to[i%len(to)].ready["gossip"])
+			go proxyConn(c, to[i%len(to)].ready["gossip"])
 		}
 	}()
 	return l.Addr().String()
 }
 
-// lead copies between a connection and an address until one side ends.
-func lead(c net.Conn, address string) {
+// proxyConn copies data between a connection and an address until either side closes.
+func proxyConn(c net.Conn, address string) {
 	defer c.Close()
 	to, err := net.Dial("tcp", address)
 	if err != nil {

@@ -13,17 +13,16 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestAddressTranslation puts a node with the default settings behind address translation: what it sends comes from the translator's
-// address, port 7401 there is led to it, and what is sent to its own address is lost. It learns its external address from peers, has
-// it dialled back, advertises it, and is reached at it from the other side. A second one, to which no port is led, advertises
-// nothing that nobody can reach.
+// A node with default settings is behind a NAT that forwards port 7401, and its private address is unreachable from outside. It
+// learns its external address from peers, has a peer verify it, advertises it, and is reached there. A second node, without a
+// port forward, must not advertise its external address.
 func TestAddressTranslation(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	l := newLab(t, 2)
 	sites := l.sites()
 	network(t, sites)
-	l.swallow("192.168.0.0/16")
+	l.blackhole("192.168.0.0/16")
 
 	outer := l.add()
 	inner := outer.behind(1, true).site("inner")
@@ -37,8 +36,8 @@ func TestAddressTranslation(t *testing.T) {
 	checkAdvertised(t, inner, "192.168.1.2:7401", external)
 	sites[1].stop()
 	sites[1].start() // it has no connection yet
-	t.Logf("all list all %s after a peer's new start", await(t, append(slices.Clone(sites), inner), "alive==2"))
-	t.Logf("it was pinged from the other side after %s", sites[1].reaches("inner"))
+	t.Logf("the network converged %s after a peer's restart", await(t, append(slices.Clone(sites), inner), "alive==2"))
+	t.Logf("it was pinged from the other side after %s", sites[1].awaitPing("inner"))
 
 	hidden := l.add().behind(2, false).site("hidden")
 	hidden.env = append(hidden.env, "G2G_RELAY_USE=none")
@@ -49,7 +48,7 @@ func TestAddressTranslation(t *testing.T) {
 	checkAdvertised(t, hidden, "192.168.2.2:7401")
 }
 
-// behind adds a host behind this one, which translates its address, and with forwarded leads its own port 7401 there.
+// behind adds a host for which h acts as a NAT router. If forwarded is true, h forwards its port 7401 to that host.
 func (h *host) behind(i int, forwarded bool) *host {
 	h.t.Helper()
 	inner := newHost(h.t)
@@ -76,7 +75,7 @@ func (h *host) behind(i int, forwarded bool) *host {
 	return inner
 }
 
-// awaitEvent returns when the node has told of something.
+// awaitEvent waits until the node has emitted an event of the given kind whose detail contains the text.
 func awaitEvent(s *site, kind, detail string) {
 	s.t.Helper()
 	s.ask(func(ctx context.Context, c *api.Client) error {
@@ -95,7 +94,7 @@ func awaitEvent(s *site, kind, detail string) {
 
 func checkAdvertised(t *testing.T, s *site, want ...string) {
 	t.Helper()
-	if got := s.look().Self.Status.Advertised; !slices.Equal(got, want) {
+	if got := s.snapshot().Self.Status.Advertised; !slices.Equal(got, want) {
 		t.Errorf("%s advertises %v, want %v", s.name, got, want)
 	}
 }

@@ -76,7 +76,7 @@ func TestNginxReadsTheProxyHeader(t *testing.T) {
 	near.start("--name", "near", "--join", far.run("nominate", nominate...))
 	for scheme, socket := range map[string]string{"http": "plain", "https": "front"} {
 		far.run("route", "add", scheme, "--protocol", "tcp", "--backend", "unix:"+filepath.Join(dir, socket), "--proxy-protocol", "--allow", "role:"+nominate[2])
-		near.knows(scheme, 1)
+		near.awaitProviders(scheme, 1)
 		address := near.run("forward", "add", scheme, "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "far", "-o", "name")
 		response, err := client.Get(scheme + "://" + address)
 		if err != nil {
@@ -84,7 +84,7 @@ func TestNginxReadsTheProxyHeader(t *testing.T) {
 		}
 		body, err := io.ReadAll(response.Body)
 		if _ = response.Body.Close(); err != nil || !strings.HasPrefix(string(body), "127.") {
-			t.Errorf("%s: %q, %v", scheme, body, err)
+			t.Errorf("%s: got %q (%v), want the caller's loopback address", scheme, body, err)
 		}
 	}
 }

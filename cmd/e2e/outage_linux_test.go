@@ -108,7 +108,7 @@ func startOutageNetwork(t *testing.T, path outagePath, db sharedDatabase) *outag
 
 	route := func(service, backend string) {
 		n.provider.run("route", "add", service, "--protocol", "tcp", "--backend", backend, "--allow", n.caller.ready["id"])
-		n.caller.knows(service, 1)
+		n.caller.awaitProviders(service, 1)
 	}
 	route("ssh", "127.0.0.1:22")
 	// Each forward has its own connection to the provider. The second one's stays idle during the outage.

@@ -38,8 +38,8 @@ func TestPods(t *testing.T) {
 	first, second := s.start(), s.start()
 	s.start()
 	for _, p := range s.pods {
-		p.until("/healthz", http.StatusOK)
-		p.until("/readyz", http.StatusServiceUnavailable)
+		p.awaitProbe("/healthz", http.StatusOK)
+		p.awaitProbe("/readyz", http.StatusServiceUnavailable)
 	}
 	first.exec("init")
 	remove := first.command("g2g", "founder-key", "remove", "-")
@@ -47,15 +47,15 @@ func TestPods(t *testing.T) {
 	if out, err := remove.CombinedOutput(); err != nil {
 		t.Fatalf("remove the founder key: %v: %s", err, out)
 	}
-	first.until("/readyz", http.StatusOK)
+	first.awaitProbe("/readyz", http.StatusOK)
 	s.token = first.exec("nominate --standing")
 	// The pods of this test also provide the service that the manual's sidecar calls.
 	first.run("roles", "set", "--token", first.run("token", "inspect", s.token, "-o", "name"), "stock")
 	first.run("roles", "set", first.name, "stock")
 	if code, why := second.probe("/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(why, "not a member") {
-		t.Errorf("without a token it is ready: %d %s", code, why)
+		t.Errorf("/readyz without a token: got %d %s, want 503 and \"not a member\"", code, why)
 	}
-	s.tell()
+	s.publishSecret()
 	s.start()
 	s.start()
 	s.settled()
@@ -63,12 +63,12 @@ func TestPods(t *testing.T) {
 	calls := s.call()
 	for i, p := range slices.Backward(s.pods) {
 		if i == 0 {
-			s.leave(p)
+			s.stopDuringCall(p)
 		}
 		s.restart(p)
 	}
 	if n := calls(); n < 100 {
-		t.Errorf("only %d calls were made", n)
+		t.Errorf("only %d calls were made, want at least 100", n)
 	}
 
 	for _, p := range s.pods {
@@ -77,13 +77,13 @@ func TestPods(t *testing.T) {
 	for _, p := range s.pods {
 		s.move(p)
 	}
-	s.name()
+	s.updateDNS()
 	for _, p := range s.pods {
 		p.launch()
 	}
 	s.settled()
 	if log, err := os.ReadFile(first.log); err != nil || strings.Contains(string(log), "failed to extend membership") {
-		t.Errorf("the maker of the token minds it: %v\n%s", err, log)
+		t.Errorf("the token's issuer failed to extend its own membership, or its log is unreadable (%v):\n%s", err, log)
 	}
 }
 
@@ -104,11 +104,11 @@ func TestPodsWithAConfigMap(t *testing.T) {
 	first.awaitSocket()
 	first.exec("init")
 	s.token = first.exec("nominate --standing")
-	s.tell()
+	s.publishSecret()
 	s.settled()
 	clitest.WantContains(t, second.run("tags"), "version", "1")
 	if out, err := second.command("g2g", "config", "set", "name", "b").CombinedOutput(); err == nil || !strings.Contains(string(out), "ConfigMap") {
-		t.Errorf("g2g config set: %v: %s", err, out)
+		t.Errorf("g2g config set: got %v: %s; want an error that mentions the ConfigMap", err, out)
 	}
 	second.stop() // without its data directory, it starts over beside what the first start has left
 	if err := os.RemoveAll(filepath.Join(second.volume, "node")); err != nil {
@@ -134,7 +134,7 @@ func TestFirstPodDoesNotSaveItsAddress(t *testing.T) {
 	first.exec("init")
 	saved, err := os.ReadFile(filepath.Join(first.volume, "node", "g2g.toml"))
 	if err != nil || strings.Contains(string(saved), first.host.ip) || !strings.Contains(string(saved), `name = "g2g-0"`) {
-		t.Errorf("%v:\n%s", err, saved)
+		t.Errorf("want the pod's name but not its IP in g2g.toml, got (%v):\n%s", err, saved)
 	}
 }
 
@@ -153,17 +153,17 @@ type pods struct {
 	pods    []*pod
 	caller  *pod // a sidecar outside the StatefulSet; nil for none
 	backend *grpc.Server
-	held    chan chan struct{} // calls that are to last: each ends when its channel is closed
+	held    chan chan struct{} // calls that the backend holds open; each ends when its channel is closed
 
 	configMap string // a file to mount as g2g.toml; empty for none
 }
 
-// A pod is a node on a host of its own. Its volume outlives that.
+// A pod is a node on its own host. Its volume outlives the host.
 type pod struct {
 	*site
 	spec          container
 	host          *host
-	volume, token string // folders
+	volume, token string // directories
 	secret        string // its own token, if it does not use that of the StatefulSet
 }
 
@@ -184,8 +184,8 @@ func newPods(t *testing.T) *pods {
 	return s
 }
 
-// podRoot makes the file system that a container has: all of it read-only, but for the node's volume. What a pod may know of the outside is the names of
-// the others. Then it runs a program as the pod's user, without rights.
+// podRoot is a script that sets up a container's file system, which is read-only except for the node's volume. Only the names of
+// the other pods resolve. It then runs a program as the pod's user, without privileges.
 const podRoot = `
 volume=$1 token=$2 names=$3 program=$4
 shift 4
@@ -209,14 +209,14 @@ for at in / /run /run/g2g /var/lib /dev/shm; do mount -o remount,bind,ro $at; do
 exec setpriv --reuid 65532 --regid 65532 --groups 65532 --no-new-privs --bounding-set -all --inh-caps -all --pdeathsig KILL /run/bin/g2g "$@"
 `
 
-// start makes one more pod, with an empty volume.
+// start adds a pod with an empty volume, and launches it.
 func (s *pods) start() *pod {
 	s.t.Helper()
 	p := s.newPod(fmt.Sprint("g2g-", len(s.pods)), statefulSetContainer(s.t))
 	p.spec.env = append(p.spec.env, "G2G_ROUTE=lab.Tallied=127.0.0.1:9000?allow=role:cart+role:stock", "G2G_FORWARD=lab.Tallied="+podForward)
 	s.pods = append(s.pods, p)
 	s.move(p)
-	s.name()
+	s.updateDNS()
 	p.launch()
 	return p
 }
@@ -232,15 +232,15 @@ func (s *pods) newPod(name string, spec container) *pod {
 	}
 	p.dir = "/var/lib/g2g/node"
 	p.spec.env = append(p.spec.env, "HOME=/",
-		// What Kubernetes says of a Service called g2g where enableServiceLinks is on.
+		// Kubernetes sets these variables for a Service named g2g if enableServiceLinks is on.
 		"G2G_SERVICE_HOST=10.96.0.1", "G2G_SERVICE_PORT=7401", "G2G_SERVICE_PORT_GOSSIP=7401", "G2G_PORT=tcp://10.96.0.1:7401",
 		"G2G_PORT_7401_TCP=tcp://10.96.0.1:7401", "G2G_PORT_7401_TCP_PROTO=tcp", "G2G_PORT_7401_TCP_PORT=7401", "G2G_PORT_7401_TCP_ADDR=10.96.0.1",
 	)
 	return p
 }
 
-// move gives a pod that does not run a new host, and its volume to the pod's group: kubelet does that at the first mount, and without
-// fsGroupChangePolicy each time.
+// move gives a stopped pod a new host, and makes the pod's group the owner of its volume. The kubelet does that at the first
+// mount, and at every mount unless fsGroupChangePolicy is set.
 func (s *pods) move(p *pod) {
 	s.t.Helper()
 	p.host = s.lab.add()
@@ -266,7 +266,7 @@ func (s *pods) move(p *pod) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.tell()
+	s.publishSecret()
 	l, err := listenOn(p.host, "127.0.0.1:9000")
 	if err != nil {
 		s.t.Fatal(err)
@@ -274,8 +274,8 @@ func (s *pods) move(p *pod) {
 	go func() { _ = s.backend.Serve(l) }()
 }
 
-// name brings the names of all pods up to date, as the cluster's DNS has them.
-func (s *pods) name() {
+// updateDNS writes the current addresses of all pods to the hosts file, which stands in for the cluster's DNS.
+func (s *pods) updateDNS() {
 	s.t.Helper()
 	var names strings.Builder
 	for _, p := range s.pods {
@@ -288,8 +288,9 @@ func (s *pods) name() {
 	}
 }
 
-// tell brings the Secret to the pods as kubelet does: as a file for their group, behind a link that leads to the newest version.
-func (s *pods) tell() {
+// publishSecret delivers the Secret to the pods as the kubelet does: as a group-readable file behind a link to the newest
+// version.
+func (s *pods) publishSecret() {
 	s.t.Helper()
 	if s.token == "" {
 		return
@@ -336,15 +337,15 @@ func (p *pod) launch() {
 // exec runs a command in the pod with the arguments that docs/kubernetes.md gives it.
 func (p *pod) exec(command string) string {
 	p.t.Helper()
-	_, args, there := strings.Cut(readRepoFile(p.t, "docs/kubernetes.md"), "kubectl exec "+p.name+" -- /g2g "+command)
-	if !there {
+	_, args, ok := strings.Cut(readRepoFile(p.t, "docs/kubernetes.md"), "kubectl exec "+p.name+" -- /g2g "+command)
+	if !ok {
 		p.t.Fatalf("docs/kubernetes.md does not have %s run g2g %s", p.name, command)
 	}
 	words := strings.Fields(command + args[:strings.IndexAny(args, ">|\n")])
 	return p.run(words[0], words[1:]...)
 }
 
-// probe asks as kubelet does. The code is 0 where nobody answers.
+// probe requests a path as the kubelet does. The code is 0 if the request fails.
 func (p *pod) probe(path string) (code int, body string) {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialOn(p.host)}}
 	answer, err := client.Get("http://" + net.JoinHostPort(p.host.ip, podProbe) + path)
@@ -356,17 +357,17 @@ func (p *pod) probe(path string) (code int, body string) {
 	return answer.StatusCode, string(text)
 }
 
-func (p *pod) until(path string, want int) {
+func (p *pod) awaitProbe(path string, want int) {
 	p.t.Helper()
-	looks := time.NewTicker(50 * time.Millisecond)
-	defer looks.Stop()
-	for end := time.Now().Add(clitest.Timeout); ; <-looks.C {
+	ticker := time.NewTicker(50 * time.Millisecond)
+	defer ticker.Stop()
+	for end := time.Now().Add(clitest.Timeout); ; <-ticker.C {
 		code, body := p.probe(path)
 		if code == want {
 			return
 		}
 		if time.Now().After(end) {
-			p.t.Fatalf("%s: %s gives %d, %s", p.name, path, code, body)
+			p.t.Fatalf("%s: %s returns %d %s, want %d", p.name, path, code, body, want)
 		}
 	}
 }
@@ -375,7 +376,7 @@ func (p *pod) until(path string, want int) {
 func (s *pods) settled() {
 	s.t.Helper()
 	for _, p := range s.pods {
-		p.until("/readyz", http.StatusOK)
+		p.awaitProbe("/readyz", http.StatusOK)
 	}
 	sites := s.sites()
 	await(s.t, sites, fmt.Sprintf("alive==%d", len(sites)-1))
@@ -407,15 +408,15 @@ func (s *pods) restart(p *pod) {
 	sites := s.sites()
 	for _, other := range sites {
 		if other != p.site {
-			other.reaches(p.name)
+			other.awaitPing(p.name)
 		}
 	}
 	await(s.t, sites, fmt.Sprintf("order==%d", len(sites)-1))
-	s.name()
+	s.updateDNS()
 }
 
-// leave has a pod stop while a call of its own program lasts: it is alive until that has ended, and not ready.
-func (s *pods) leave(p *pod) {
+// stopDuringCall stops a pod during a call through its forward. Until the call ends, the pod must be live but not ready.
+func (s *pods) stopDuringCall(p *pod) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(context.Background(), "hold", "yes"), clitest.Timeout)
 	defer cancel()
@@ -431,21 +432,21 @@ func (s *pods) leave(p *pod) {
 	if err := p.process.Process.Signal(syscall.SIGTERM); err != nil {
 		s.t.Fatal(err)
 	}
-	p.until("/readyz", http.StatusServiceUnavailable)
+	p.awaitProbe("/readyz", http.StatusServiceUnavailable)
 	if code, why := p.probe("/readyz"); code != http.StatusServiceUnavailable || !strings.Contains(why, "shutting down") {
-		s.t.Errorf("while it stops: %d %s", code, why)
+		s.t.Errorf("/readyz during shutdown: got %d %s, want 503 and \"shutting down\"", code, why)
 	}
 	if code, why := p.probe("/healthz"); code != http.StatusOK {
-		s.t.Errorf("while it stops: %d %s", code, why)
+		s.t.Errorf("/healthz during shutdown: got %d %s, want 200", code, why)
 	}
 	close(call)
 	if err := <-called; err != nil {
-		s.t.Errorf("%s: the call that it had when it stopped: %v", p.name, err)
+		s.t.Errorf("%s: the call in flight during shutdown failed: %v", p.name, err)
 	}
-	p.end(syscall.Signal(0)) // it was told already
+	p.end(syscall.Signal(0)) // it already has SIGTERM, so only wait
 }
 
-// answer is the service of the pods.
+// answer implements the pods' service. It echoes a request, and first holds a call that has the metadata key "hold".
 func (s *pods) answer(_ any, stream grpc.ServerStream) error {
 	in := &wrapperspb.UInt64Value{}
 	if err := stream.RecvMsg(in); err != nil {
@@ -498,12 +499,12 @@ func (s *pods) call() (end func() int) {
 	} else {
 		_ = conn.Close()
 	}
-	caller.until("/readyz/backends", http.StatusOK)
+	caller.awaitProbe("/readyz/backends", http.StatusOK)
 	s.settled()
-	s.pods[0].reaches(caller.name)
+	s.pods[0].awaitPing(caller.name)
 	conn := s.dial(caller.host)
 	ctx, stop := context.WithCancel(context.Background())
-	v := &volley{}
+	v := &callLoad{}
 	var all sync.WaitGroup
 	all.Go(func() {
 		ticks := time.NewTicker(10 * time.Millisecond)
@@ -528,7 +529,7 @@ func (s *pods) call() (end func() int) {
 	}
 }
 
-// onHost does something on a thread that is on the host for so long. Sockets that are made there stay there.
+// onHost runs do on a thread that is temporarily in the host's network namespace. Sockets that it creates stay in that namespace.
 func onHost(h *host, do func() error) error {
 	runtime.LockOSThread()
 	home, err := os.Open("/proc/thread-self/ns/net")
@@ -545,8 +546,8 @@ func onHost(h *host, do func() error) error {
 		return err
 	}
 	err = do()
-	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
-		panic(back) // no other goroutine may run here
+	if restoreErr := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); restoreErr != nil {
+		panic(restoreErr) // no other goroutine may run here
 	}
 	runtime.UnlockOSThread()
 	return err

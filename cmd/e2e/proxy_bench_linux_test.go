@@ -246,7 +246,7 @@ func measureDistantStream(b *testing.B, start func(*site)) {
 		b.SetBytes(size)
 		for b.Loop() {
 			if n, err := io.Copy(io.Discard, dialTCP(b, tunnel)); n != size || err != nil {
-				b.Fatal(n, err)
+				b.Fatalf("received %d bytes (%v), want %d", n, err, size)
 			}
 			<-sums
 		}

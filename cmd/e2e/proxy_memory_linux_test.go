@@ -131,6 +131,6 @@ func TestClientThatNeverReads(t *testing.T) {
 	}
 	t.Logf("peak memory: %d MiB on the forward's node, %d MiB on the route's", near.peakMemory(), far.peakMemory())
 	if peak := near.peakMemory(); peak > 450 && !testenv.Race {
-		t.Errorf("the node used %d MiB", peak)
+		t.Errorf("the node used %d MiB, want at most 450", peak)
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// pythonServes starts a script that serves on a free port, and tells its address.
-func pythonServes(t *testing.T, program string, script ...string) string {
+// startPythonServer starts a script that serves on a free port, and returns its address.
+func startPythonServer(t *testing.T, program string, script ...string) string {
 	t.Helper()
 	c := exec.Command(program, script...)
 	bench.KillWithParent(c)
@@ -37,7 +37,7 @@ func pythonServes(t *testing.T, program string, script ...string) string {
 	}
 	t.Cleanup(func() {
 		_ = in.Close()
-		_ = c.Process.Kill() // nobody asks how it ends, and its interpreter may wait for a thread
+		_ = c.Process.Kill() // its exit status does not matter, and the interpreter may wait for a thread
 		_ = c.Wait()
 	})
 	port, err := bufio.NewReader(out).ReadString('\n')
@@ -47,7 +47,7 @@ func pythonServes(t *testing.T, program string, script ...string) string {
 	return "127.0.0.1:" + strings.TrimSpace(port)
 }
 
-// configure writes tables behind what stands in the node's configuration.
+// configure appends text to the node's g2g.toml.
 func (s *site) configure(text string) {
 	s.t.Helper()
 	f, err := os.OpenFile(filepath.Join(s.dir, "g2g.toml"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -64,7 +64,7 @@ func (s *site) configure(text string) {
 
 var listens = regexp.MustCompile(`forwarding local port to service" service=(\S+) listen=(\S+)`)
 
-// forwards is where the node's last start serves a service of peers to this host.
+// forwards returns the listen address of the node's latest forward for a service, which it reads from the log.
 func (s *site) forwards(service string) (address string) {
 	s.t.Helper()
 	log, err := os.ReadFile(s.log)
@@ -82,31 +82,30 @@ func (s *site) forwards(service string) (address string) {
 	return address
 }
 
-var errKnown = errors.New("known")
+var errProvidersFound = errors.New("known")
 
-// knows waits until as many peers stand in the node's order that serve a service.
-func (s *site) knows(service string, peers int) {
+// awaitProviders waits until the node's query order has exactly the given number of providers of a service.
+func (s *site) awaitProviders(service string, peers int) {
 	s.t.Helper()
 	s.ask(func(ctx context.Context, c *api.Client) error {
 		err := c.Watch(ctx, func(p api.Picture) error {
 			if len(p.Serving(service)) == peers {
-				return errKnown
+				return errProvidersFound
 			}
 			return nil
 		})
-		if errors.Is(err, errKnown) {
+		if errors.Is(err, errProvidersFound) {
 			return nil
 		}
-		return fmt.Errorf("%d peers that serve %s are awaited: %w", peers, service, err)
+		return fmt.Errorf("wait for %d providers of %s: %w", peers, service, err)
 	})
 }
 
-// TestPassageBetweenPrograms has a server and a client in Python talk through two nodes, each beside one of them,
-// call by call and in connection mode.
-func TestPassageBetweenPrograms(t *testing.T) {
+// A Python client calls a Python server through a forward and a route, with balancing per call and per connection.
+func TestForwardBetweenPrograms(t *testing.T) {
 	testenv.Long(t)
 	program := python(t)
-	backend := pythonServes(t, program, "testdata/python/program.py", "serve")
+	backend := startPythonServer(t, program, "testdata/python/program.py", "serve")
 	far, near := newSite(t, "far"), newSite(t, "near")
 	far.env = []string{"G2G_PROXY_MAX_MESSAGE=32MiB"}
 	near.env = far.env
@@ -116,7 +115,7 @@ func TestPassageBetweenPrograms(t *testing.T) {
 	near.join(far)
 	near.configure("[[forward]]\nservice = \"lab.Raw\"\nlisten = \"127.0.0.1:0\"\n")
 	near.start()
-	near.knows("lab.Raw", 1)
+	near.awaitProviders("lab.Raw", 1)
 	perCall := near.forwards("lab.Raw")
 	perConnection := near.run("forward", "add", "lab.Raw", "--listen", "unix:"+filepath.Join(near.dir, "s"), "--balance", "connection", "-o", "name")
 	var both sync.WaitGroup
@@ -131,10 +130,10 @@ func TestPassageBetweenPrograms(t *testing.T) {
 	}
 	both.Wait()
 	if got := near.run("forward", "list", "-o", "wide"); !strings.Contains(got, "grpc/connection") {
-		t.Errorf("forward list: %s", got)
+		t.Errorf("forward list does not show grpc/connection: %s", got)
 	}
 	if got := far.run("config", "view", "-o", "jsonl"); !strings.Contains(got, `{"key":"route","value":"lab.Raw=`+backend+`?balance=connection"`) {
-		t.Errorf("config view: %s", got)
+		t.Errorf("config view does not show the route with balance=connection: %s", got)
 	}
 }
 
@@ -145,12 +144,12 @@ func TestServicesPageInPython(t *testing.T) {
 	program, script := python(t), "testdata/python/hello.py"
 	far, near := newSite(t, "far"), newSite(t, "near")
 	far.found()
-	far.configure("[[route]]\nservice = \"hello.Greeter\"\nbackend = \"" + pythonServes(t, program, script, "serve", "127.0.0.1:0") + "\"\n")
+	far.configure("[[route]]\nservice = \"hello.Greeter\"\nbackend = \"" + startPythonServer(t, program, script, "serve", "127.0.0.1:0") + "\"\n")
 	far.start()
 	near.join(far)
 	near.configure("[[forward]]\nservice = \"hello.Greeter\"\nlisten = \"127.0.0.1:0\"\n")
 	near.start()
-	near.knows("hello.Greeter", 1)
+	near.awaitProviders("hello.Greeter", 1)
 	c := exec.Command(program, script, "call", near.forwards("hello.Greeter"))
 	bench.KillWithParent(c)
 	out, err := c.CombinedOutput()

@@ -51,7 +51,7 @@ func BenchmarkQuietDevice(b *testing.B) {
 				}
 			}
 			checkNeverDead(b, append(others, device)...)
-			dead := awaiting(b, others, "peer:device=dead", 2*time.Minute)
+			dead := startAwait(b, others, "peer:device=dead", 2*time.Minute)
 			l.cut(router.host)
 			b.ReportMetric(dead(time.Now()).Seconds(), "s-to-detect")
 		})

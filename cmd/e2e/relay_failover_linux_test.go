@@ -58,7 +58,7 @@ func TestRelayKilledUnderLoad(t *testing.T) {
 	network(t, []*site{victim, survivor, near, edge})
 	edge.awaitRelay(victim)
 	edge.awaitRelay(survivor)
-	backend := newTallied(t)
+	backend := newCountingBackend(t)
 	caller := pacedCaller{conn: dialGRPC(t, connect(edge, near, "grpc", "lab.Tallied", backend.at)), rate: 500}
 	if testenv.Race {
 		caller.rate = 50

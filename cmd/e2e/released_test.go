@@ -9,9 +9,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestOldFolderOpens runs a node in a folder that g2g of commit 43d13df made, with three samples. It is the same node, takes data of a peer, and gives its
-// own.
-func TestOldFolderOpens(t *testing.T) {
+// A node starts from a data directory with three samples that an earlier version wrote. It keeps its name, and exchanges samples
+// with a new peer.
+func TestOldDataDirectoryOpens(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	testenv.NeedPrograms(t, "gzip", "tar")
@@ -23,7 +23,7 @@ func TestOldFolderOpens(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	if out := old.run("data", "stat"); !strings.Contains(out, "samples    3") || !strings.Contains(out, "received   0") {
-		t.Errorf("before the start it has %s", out)
+		t.Errorf("data stat before the start: want 3 samples and none received, got %s", out)
 	}
 	old.start()
 	peer.join(old)
@@ -35,9 +35,9 @@ func TestOldFolderOpens(t *testing.T) {
 	peer.start()
 	await(t, []*site{old, peer}, "signatures<0.0001")
 	if out := old.run("status"); old.ready["name"] != "old" || !strings.Contains(out, "3 local, 2 received") {
-		t.Errorf("after it: %s", out)
+		t.Errorf("status after replication: want the name old with 3 local and 2 received samples, got %s", out)
 	}
 	if out := peer.run("data", "stat"); !strings.Contains(out, "samples    5") {
-		t.Errorf("the peer has %s", out)
+		t.Errorf("data stat on the peer: want 5 samples, got %s", out)
 	}
 }

@@ -82,7 +82,7 @@ func (n *replacedNetwork) remove(name string, end func(*site)) (id string) {
 func (n *replacedNetwork) expectAccess(want bool, sites ...*site) {
 	n.t.Helper()
 	for _, s := range sites {
-		_, port, _ := net.SplitHostPort(s.look().Self.Forwards[0].Listen)
+		_, port, _ := net.SplitHostPort(s.snapshot().Self.Forwards[0].Listen)
 		query := func() bool { return psql(port, "-c", "select 1").Run() == nil }
 		if want && !awaitServer(nil, query) || !want && query() {
 			n.t.Fatalf("%s reaches the database: %t, want %t", s.name, !want, want)
@@ -126,7 +126,7 @@ func TestEveryMachineIsReplacedTwice(t *testing.T) {
 
 	check := func() {
 		n.expectAccess(true, n.hosts["vm"], n.hosts["web-1"], n.hosts["web-2"])
-		n.hosts["mail"].knows("postgres", 1)
+		n.hosts["mail"].awaitProviders("postgres", 1)
 		n.expectAccess(false, n.hosts["mail"])
 	}
 	checkLaptop := func() { // the thief finds the current database server
@@ -170,6 +170,6 @@ func TestAdminLeavesAndCIJobRuns(t *testing.T) {
 	n.follow("ci.token")
 	vm.env = append(vm.env, "G2G_TOKEN=@ci.token")
 	if out := n.follow("psql"); !strings.Contains(out, "(1 row)") {
-		t.Errorf("the job printed: %s", out)
+		t.Errorf("the job printed %q, want a result with one row", out)
 	}
 }

@@ -24,19 +24,19 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestCallsSurviveReplicas has eight callers with gRPC's retry policy, and eight without, call a service that six processes serve. Leaves rotate all the
-// time, after a while with revoke, too. The process that is called most is killed, then another is stopped (SIGSTOP), then a third leaves. It prints how many
-// calls failed; with the policy, only those whose response had begun may. REPLICAS_SECONDS sets for how long.
+// Eight callers with gRPC's retry policy and eight without call a service that six processes provide. Certificates rotate
+// throughout, later also with revocation. The most-called process is killed, then another is suspended (SIGSTOP), and then a
+// third leaves. With the retry policy, only calls whose response had begun may fail. REPLICAS_SECONDS sets the duration.
 func TestCallsSurviveReplicas(t *testing.T) {
 	testenv.Long(t)
 	quarter := time.Duration(envInt(t, "REPLICAS_SECONDS", 6)) * time.Second / 4
 	r := newReplicas(t, 6)
 	plain, retrying := r.callers(balancer.ServiceConfig), r.callers(retryUnavailable)
 	r.rotate(time.Now().Add(quarter / 2))
-	r.next("with revoke")
+	r.beginPhase("with revoke")
 	r.revoke = true
 	r.rotate(time.Now().Add(quarter / 2))
-	for _, harm := range []struct {
+	for _, fault := range []struct {
 		what string
 		do   func(*site)
 	}{
@@ -45,8 +45,8 @@ func TestCallsSurviveReplicas(t *testing.T) {
 		{"left", func(s *site) { s.stop() }},
 	} {
 		s, end := r.mostCalled(plain, retrying), time.Now().Add(quarter)
-		r.next(s.name + " is " + harm.what)
-		harm.do(s)
+		r.beginPhase(s.name + " is " + fault.what)
+		fault.do(s)
 		r.sites = slices.DeleteFunc(r.sites, func(l *site) bool { return l == s })
 		r.rotate(end)
 	}
@@ -54,7 +54,7 @@ func TestCallsSurviveReplicas(t *testing.T) {
 	retrying.end()
 	t.Logf("%-16s %-48s %s", "", "without a retry policy", "with one")
 	for i, what := range r.phases {
-		t.Logf("%-16s %-48s %s", what, plain.told(i), retrying.told(i))
+		t.Logf("%-16s %-48s %s", what, plain.summary(i), retrying.summary(i))
 	}
 	for _, c := range retrying.calls {
 		// Only the phases after the first break connections. A plain rotation must never cost a call.
@@ -63,7 +63,7 @@ func TestCallsSurviveReplicas(t *testing.T) {
 		}
 	}
 	if !slices.ContainsFunc(plain.calls, func(c endedCall) bool { return c.err != nil }) {
-		t.Error("no call was under way on a peer that went: the test has shown nothing")
+		t.Error("no call was in flight on a provider that failed, so the test proves nothing")
 	}
 }
 
@@ -74,16 +74,16 @@ const retryUnavailable = `{"loadBalancingConfig":[{"` + balancer.Policy + `":{}}
 type replicas struct {
 	t      *testing.T
 	own    *node.Node
-	sites  []*site // that are well
+	sites  []*site // still running
 	turn   int     // of the rotations
-	revoke bool    // each second one
+	revoke bool    // whether every second rotation revokes
 	phases []string
 	phase  atomic.Int32
 }
 
 func newReplicas(t *testing.T, n int) *replicas {
 	t.Helper()
-	r := &replicas{t: t, phases: []string{"leaves rotate"}}
+	r := &replicas{t: t, phases: []string{"plain rotation"}}
 	for i := range n {
 		s := newSite(t, fmt.Sprint("n", i))
 		s.program = "g2g-echo"
@@ -108,18 +108,18 @@ func newReplicas(t *testing.T, n int) *replicas {
 		select {
 		case <-r.own.OrderReplaced():
 		case <-ctx.Done():
-			t.Fatalf("only %d serve it", len(r.own.Near("test.Echo")))
+			t.Fatalf("found %d providers, want %d", len(r.own.Near("test.Echo")), n)
 		}
 	}
 	return r
 }
 
-func (r *replicas) next(phase string) {
+func (r *replicas) beginPhase(phase string) {
 	r.phases = append(r.phases, phase)
 	r.phase.Add(1)
 }
 
-// mostCalled is the process that most of the latest calls went to.
+// mostCalled returns the process that received most of the latest calls.
 func (r *replicas) mostCalled(callers ...*callers) *site {
 	calls := map[node.ID]int{}
 	for _, c := range callers {
@@ -136,7 +136,7 @@ func (r *replicas) mostCalled(callers ...*callers) *site {
 	return slices.MaxFunc(r.sites, func(a, b *site) int { return cmp.Compare(called[a.name], called[b.name]) })
 }
 
-// rotate has one node after the other take a new leaf, until the end.
+// rotate rotates the certificate of one node after another, until end.
 func (r *replicas) rotate(end time.Time) {
 	r.t.Helper()
 	ticks := time.NewTicker(250 * time.Millisecond)
@@ -155,7 +155,7 @@ func (r *replicas) rotate(end time.Time) {
 	}
 }
 
-// callers make one call after the other, each of 20 ms at the other end, without a deadline.
+// callers make calls one after another, without a deadline. Each takes 20 ms at the server.
 type callers struct {
 	conn *grpc.ClientConn
 	stop context.CancelFunc
@@ -166,7 +166,7 @@ type callers struct {
 }
 
 type endedCall struct {
-	peer  node.ID // that it went to last
+	peer  node.ID // picked for the last attempt
 	phase int32   // in which it ended
 	took  time.Duration
 	err   error
@@ -211,8 +211,8 @@ func (c *callers) end() {
 	_ = c.conn.Close()
 }
 
-// told is what became of the calls that ended in a phase.
-func (c *callers) told(phase int) string {
+// summary describes the calls that ended in a phase.
+func (c *callers) summary(phase int) string {
 	calls, failed, longest := 0, 0, time.Duration(0)
 	for _, e := range c.calls {
 		if int(e.phase) != phase {

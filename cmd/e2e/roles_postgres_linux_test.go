@@ -19,7 +19,7 @@ func startCaller(t *testing.T, name, token string) (s *site, port string) {
 	s = newSite(t, name)
 	s.env = []string{"G2G_FORWARD=postgres=127.0.0.1:0?protocol=tcp&allow=role:db", "GOMAXPROCS=1"}
 	s.start("--name", name, "--join", token)
-	_, port, _ = net.SplitHostPort(s.look().Self.Forwards[0].Listen)
+	_, port, _ = net.SplitHostPort(s.snapshot().Self.Forwards[0].Listen)
 	return s, port
 }
 
@@ -36,7 +36,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 	trap := listenLoopback(t)
 	impostor.env = []string{"G2G_ROUTE=postgres=" + trap.Addr().String() + "?protocol=tcp&allow=*&health_check=false"}
 	impostor.start("--name", "impostor", "--join", admin.run("nominate", "-q"))
-	admin.knows("postgres", 2)
+	admin.awaitProviders("postgres", 2)
 	go func() {
 		if conn, err := trap.Accept(); err == nil {
 			t.Error("a provider without the role got a connection")
@@ -83,7 +83,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 	denied(laptop, laptopPort, "role:web")
 
 	// The token is replaced, and the old one is revoked.
-	tokenOf := func(p client) string { return p.look().Self.Status.StandingToken }
+	tokenOf := func(p client) string { return p.snapshot().Self.Status.StandingToken }
 	old := tokenOf(pods[0])
 	issue()
 	poll := func(what string, done func() bool) {

@@ -21,7 +21,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected output in the scripts")
 
-// The scripts run real processes on loopback: this test binary, called g2g.
+// The scripts run real processes on loopback. Their g2g is this test binary under another name.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testenv.DependOn(t, "testdata") // for the whole package: Python and tar read files there
@@ -64,7 +64,7 @@ func setUpScript(env *testscript.Env) error {
 	return provideTools(env)
 }
 
-// exits CODE PROGRAM ARG...: the program must end with that code.
+// scriptExits implements "exits CODE PROGRAM ARG...", which runs the program and checks its exit code.
 func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE PROGRAM ARG...")
@@ -81,7 +81,7 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// define NAME: what the last program printed becomes a variable.
+// scriptDefine implements "define NAME", which stores the last program's stdout in a variable.
 func scriptDefine(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: define NAME")
@@ -89,13 +89,13 @@ func scriptDefine(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
 }
 
-// untilTime bounds how long a script looks for something that it cannot wait for in another way.
+// untilTime limits how long a script polls for a condition.
 const untilTime = 5 * time.Minute
 
 // Each poll starts a process, so until polls less often the longer it has waited.
 const minPoll, maxPoll = 50 * time.Millisecond, time.Second
 
-// until REGEX PROGRAM ARG...: the program is run until what it prints matches.
+// scriptUntil implements "until REGEX PROGRAM ARG...", which repeats the program until its output matches.
 func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until REGEX PROGRAM ARG...")
@@ -113,11 +113,11 @@ func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("%q not seen within %s", args[0], untilTime)
 }
 
-// signalAll makes a command: every background process gets the signal.
+// signalAll returns a script command that sends sig to every background process.
 func signalAll(sig os.Signal) func(*testscript.TestScript, bool, []string) {
 	return func(ts *testscript.TestScript, neg bool, args []string) {
 		if neg || len(args) != 0 {
-			ts.Fatalf("no arguments are wanted")
+			ts.Fatalf("the command takes no arguments and cannot be negated")
 		}
 		for _, c := range ts.BackgroundCmds() {
 			ts.Check(c.Process.Signal(sig))
@@ -128,8 +128,8 @@ func signalAll(sig os.Signal) func(*testscript.TestScript, bool, []string) {
 // commandBlock finds the commands on a page of the manual.
 var commandBlock = regexp.MustCompile("(?s)```sh\n(.*?)```\n")
 
-// block PAGE TEXT: sh runs the first commands of the page in which the text stands, with what prelude.sh defines. They are taken out of the
-// script's copy of the page, so that it tells in the end what was not run.
+// scriptBlock implements "block PAGE TEXT". It runs the first block of commands on the page that contains TEXT, after sourcing
+// prelude.sh. It removes the block from the script's copy of the page, so the copy finally shows what was not run.
 func scriptBlock(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: block PAGE TEXT")

@@ -33,30 +33,30 @@ func TestServeWaitsForANetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer k.kill(node)
-	if said := clitest.ReadNotification(t, socket); said != "STATUS=waiting for g2g join or g2g init in "+dir {
-		t.Errorf("first it told %q", said)
+	if notification := clitest.ReadNotification(t, socket); notification != "STATUS=waiting for g2g join or g2g init in "+dir {
+		t.Errorf("first notification: got %q, want a STATUS that says it waits for a network", notification)
 	}
-	if said := clitest.ReadNotification(t, socket); said != "READY=1" {
-		t.Errorf("then it told %q", said)
+	if notification := clitest.ReadNotification(t, socket); notification != "READY=1" {
+		t.Errorf("second notification: got %q, want READY=1", notification)
 	}
-	if seen := k.must("status", "--dir", dir, "-o", "json"); !strings.Contains(seen, `"network": ""`) {
-		t.Errorf("before there is a network: %s", seen)
+	if status := k.must("status", "--dir", dir, "-o", "json"); !strings.Contains(status, `"network": ""`) {
+		t.Errorf("status before init: got %s, want an empty network", status)
 	}
 	var founded api.FoundedView
 	k.decode(k.must("init", "--dir", dir, "--network", "home", "-o", "json"), &founded)
 	if founded.Name != "n" || founded.NetworkName != "home" || founded.ServerToken == "" {
-		t.Errorf("%+v", founded)
+		t.Errorf("init: got %+v, want the node n, the network home and a server token", founded)
 	}
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil || !strings.HasPrefix(line, "ready name=n id="+founded.ID+" gossip=127.0.0.1:") {
-		t.Errorf("%q, %v", line, err)
+		t.Errorf("got %q (%v), want a ready line with the new ID", line, err)
 	}
-	for said := ""; said != "STATUS=running as a network member"; said = clitest.ReadNotification(t, socket) {
+	for notification := ""; notification != "STATUS=running as a network member"; notification = clitest.ReadNotification(t, socket) {
 	}
 	if _, stderr, code := runG2G("init", "--dir", dir); code != cli.ExitFailed || !strings.Contains(stderr, "this node already belongs to a network") {
-		t.Errorf("a second init: exit %d: %s", code, stderr)
+		t.Errorf("a second init: exit %d (want %d): %s", code, cli.ExitFailed, stderr)
 	}
-	joiner := filepath.Join(testenv.ShortTempDir(t), "j") // the first token holds, though no port was settled
+	joiner := filepath.Join(testenv.ShortTempDir(t), "j") // the first token works, although the configured port was 0
 	k.must("join", founded.ServerToken, "--dir", joiner, "--name", "j", "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
 }
 
@@ -86,14 +86,14 @@ func TestServeIsReadyWhileJoining(t *testing.T) {
 	}
 	defer k.kill(node)
 	for _, want := range []string{"STATUS=joining a network", "READY=1", "WATCHDOG=1"} {
-		if said := clitest.ReadNotification(t, socket); said != want {
-			t.Fatalf("got %q, want %q", said, want)
+		if notification := clitest.ReadNotification(t, socket); notification != want {
+			t.Fatalf("got %q, want %q", notification, want)
 		}
 	}
 	k.must("reload", "--dir", dir)
 	if err := node.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	for said := ""; !strings.HasPrefix(said, "RELOADING=1"); said = clitest.ReadNotification(t, socket) {
+	for notification := ""; !strings.HasPrefix(notification, "RELOADING=1"); notification = clitest.ReadNotification(t, socket) {
 	}
 }

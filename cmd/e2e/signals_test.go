@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// The readers of a node's output end, as `logger` does when it is restarted. The node goes on, and so does what it logs about.
+// A node keeps running, and keeps reloading, after the readers of its stdout and stderr have exited, as when `logger` restarts.
 func TestServeOutlivesItsReaders(t *testing.T) {
 	parallel(t)
 	if runtime.GOOS == "windows" {
@@ -35,10 +35,10 @@ func TestServeOutlivesItsReaders(t *testing.T) {
 	}
 	defer k.kill(node)
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		t.Fatalf("%q, %v", line, err)
+		t.Fatalf("read the ready line: got %q, %v", line, err)
 	}
 	_, _ = out.Close(), log.Close()
-	for _, name := range []string{"one", "two"} { // what comes of the first is logged before the second is looked at
+	for _, name := range []string{"one", "two"} { // the second reload shows that the node survived logging the first
 		if err := clitest.WriteFile(dir, config.FileName, "name = \""+name+"\"\n"); err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestServeOutlivesItsReaders(t *testing.T) {
 		for seen := ""; !strings.Contains(seen, `"name": "`+name+`"`); {
 			var code int
 			if seen, _, code = runG2G("status", "--dir", dir, "-o", "json"); code != cli.ExitDone {
-				t.Fatalf("the node is gone after %q", name)
+				t.Fatalf("the node stopped responding after the reload to the name %q", name)
 			}
 		}
 	}

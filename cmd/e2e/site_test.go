@@ -19,25 +19,25 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
-// A site is one node as a process of its own: this test binary, called by the program's name. It runs on loopback, or on a host of
+// A site is one node in its own process, which is this test binary under the program's name. It runs on loopback, or on a host of
 // a lab.
 type site struct {
 	t       testing.TB
 	name    string
 	dir     string
-	program string   // g2g, or a program with a node and services of its own
+	program string   // g2g, or a program that embeds a node
 	binary  string   // if set, the path to run as g2g instead of this test binary
 	flags   []string // of init, join and serve
 	env     []string
-	enter   []string // what stands before a program to have it run elsewhere
+	enter   []string // command prefix, for example to enter a namespace
 	process *exec.Cmd
 	in      io.WriteCloser
 	out     *bufio.Reader
 	log     string
-	ready   map[string]string // what the line said by which it was ready
+	ready   map[string]string // the fields of its ready line
 }
 
-// newSite is a node on loopback, without a folder yet.
+// newSite returns a node on loopback, whose data directory does not exist yet.
 func newSite(t testing.TB, name string) *site {
 	t.Helper()
 	top := t.TempDir()
@@ -49,7 +49,7 @@ func newSite(t testing.TB, name string) *site {
 		s.kill()
 		if log, err := os.ReadFile(s.log); err == nil && t.Failed() {
 			lines := strings.Split(strings.TrimSpace(string(log)), "\n")
-			t.Logf("%s said last:\n%s", name, strings.Join(lines[max(0, len(lines)-15):], "\n"))
+			t.Logf("end of the log of %s:\n%s", name, strings.Join(lines[max(0, len(lines)-15):], "\n"))
 		}
 	})
 	return s
@@ -71,15 +71,15 @@ func (s *site) command(program string, args ...string) *exec.Cmd {
 	return c
 }
 
-// run performs a command on the node's folder.
+// run runs a g2g command on the node's data directory and returns its stdout. It fails the test if the command fails.
 func (s *site) run(command string, args ...string) string {
 	s.t.Helper()
 	c := s.command("g2g", append([]string{command, "--dir", s.dir}, args...)...)
-	var said strings.Builder
-	c.Stderr = &said
+	var stderr strings.Builder
+	c.Stderr = &stderr
 	out, err := c.Output()
 	if err != nil {
-		s.t.Fatalf("%s: g2g %s: %v: %s", s.name, command, err, said.String())
+		s.t.Fatalf("%s: g2g %s: %v: %s", s.name, command, err, stderr.String())
 	}
 	return strings.TrimSpace(string(out))
 }
@@ -89,7 +89,7 @@ func (s *site) found() {
 	s.run("init", append([]string{"-q", "--name", s.name}, s.flags...)...)
 }
 
-// join makes the site a member by a token of a running one.
+// join joins the site to the network, with a token from the running node by.
 func (s *site) join(by *site) {
 	s.t.Helper()
 	token := by.run("nominate", "-q")
@@ -132,7 +132,7 @@ func (s *site) start(more ...string) {
 	}
 }
 
-// end sends a signal and waits for the end of the process.
+// end sends a signal and waits for the process to exit.
 func (s *site) end(sig os.Signal) {
 	s.t.Helper()
 	if s.process == nil {
@@ -142,11 +142,11 @@ func (s *site) end(sig os.Signal) {
 		s.t.Errorf("%s: %v", s.name, err)
 	}
 	_ = s.in.Close()
-	_ = s.process.Wait() // however it ended
+	_ = s.process.Wait() // the exit status does not matter
 	s.process = nil
 }
 
-// stop lets the node say goodbye.
+// stop shuts the node down gracefully.
 func (s *site) stop() { s.end(syscall.SIGTERM) }
 
 func (s *site) kill() {
@@ -155,7 +155,7 @@ func (s *site) kill() {
 	}
 }
 
-// ask talks to the running node.
+// ask calls f with a client of the node's admin API, and fails the test if f returns an error.
 func (s *site) ask(f func(context.Context, *api.Client) error) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), clitest.Timeout)
@@ -170,8 +170,8 @@ func (s *site) ask(f func(context.Context, *api.Client) error) {
 	}
 }
 
-// look is what the running node shows. On a busy machine it may be too late with its answer; then it is asked again.
-func (s *site) look() (p api.Picture) {
+// snapshot returns the running node's current state. It retries, because a busy machine can make the request time out.
+func (s *site) snapshot() (p api.Picture) {
 	s.t.Helper()
 	limit := time.Now().Add(clitest.Timeout)
 	s.ask(func(ctx context.Context, c *api.Client) error {
@@ -185,8 +185,8 @@ func (s *site) look() (p api.Picture) {
 	return p
 }
 
-// reaches pings a peer until it answers, and tells how long that took.
-func (s *site) reaches(peer string) time.Duration {
+// awaitPing pings a peer until it answers, and returns how long that took.
+func (s *site) awaitPing(peer string) time.Duration {
 	s.t.Helper()
 	for began := time.Now(); ; {
 		out, err := s.command("g2g", "ping", "-c", "1", "--dir", s.dir, peer).CombinedOutput()
@@ -200,29 +200,30 @@ func (s *site) reaches(peer string) time.Duration {
 	}
 }
 
-// await runs g2g wait on every site at once, and returns after how long the last condition came true.
+// await runs g2g wait on every site at once, and returns the time until the condition held on all of them.
 func await(t testing.TB, sites []*site, condition string) time.Duration {
 	t.Helper()
-	return awaiting(t, sites, condition, clitest.Timeout)(time.Now())
+	return startAwait(t, sites, condition, clitest.Timeout)(time.Now())
 }
 
-// awaiting starts the waits. The function that it returns tells how long after a moment the last condition came true.
-func awaiting(t testing.TB, sites []*site, condition string, limit time.Duration) func(since time.Time) time.Duration {
+// startAwait starts g2g wait on every site. The returned function blocks until all have finished, and returns the time from since
+// until the last one did.
+func startAwait(t testing.TB, sites []*site, condition string, limit time.Duration) func(since time.Time) time.Duration {
 	t.Helper()
 	var all sync.WaitGroup
-	faults := make([]string, len(sites))
+	failures := make([]string, len(sites))
 	ends := make([]time.Time, len(sites))
 	for i, s := range sites {
 		c := s.command("g2g", "wait", "-q", "--dir", s.dir, "--for", condition, "--timeout", limit.String())
 		c.Env = append(c.Env, "GOMAXPROCS=1")
-		var said strings.Builder
-		c.Stderr = &said
+		var stderr strings.Builder
+		c.Stderr = &stderr
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}
 		all.Go(func() {
 			if err := c.Wait(); err != nil {
-				faults[i] = fmt.Sprintf("%s: %v: %s", s.name, err, said.String())
+				failures[i] = fmt.Sprintf("%s: %v: %s", s.name, err, stderr.String())
 			}
 			ends[i] = time.Now()
 		})
@@ -231,8 +232,8 @@ func awaiting(t testing.TB, sites []*site, condition string, limit time.Duration
 		t.Helper()
 		all.Wait()
 		for i := range sites {
-			if faults[i] != "" {
-				t.Error(faults[i])
+			if failures[i] != "" {
+				t.Error(failures[i])
 			}
 			longest = max(longest, ends[i].Sub(since))
 		}
@@ -243,7 +244,7 @@ func awaiting(t testing.TB, sites []*site, condition string, limit time.Duration
 	}
 }
 
-// network makes the members of one network, all of which run and list each other.
+// network founds a network on the first site, joins and starts the others, and waits until all list each other as alive.
 func network(t testing.TB, sites []*site) {
 	t.Helper()
 	sites[0].found()

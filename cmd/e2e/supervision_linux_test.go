@@ -49,7 +49,7 @@ func TestCrashAbortsWithoutCoreDump(t *testing.T) {
 			t.Error(err)
 		}
 		if status := awaitStatus(t, node); status.Signal() != syscall.SIGABRT || status.CoreDump() {
-			t.Errorf("%s: the node ended with %v", cause, node.ProcessState)
+			t.Errorf("%s: the node ended with %v, want SIGABRT without a core dump", cause, node.ProcessState)
 		}
 		if log, err := os.ReadFile(s.log); !strings.Contains(string(log), cause+": ") {
 			t.Errorf("%s: the log does not name the cause (%v)", cause, err)
@@ -82,7 +82,7 @@ func TestInvalidConfigurationPreventsRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := awaitStatus(t, node).ExitStatus(); got != c.want {
-			t.Errorf("%+v: exit %d", c, got)
+			t.Errorf("%+v: got exit %d, want %d", c, got, c.want)
 		}
 	}
 }
@@ -135,11 +135,11 @@ func TestServeWithBlockedOutput(t *testing.T) {
 	_ = node.Process.Signal(syscall.SIGTERM)
 	expect("STOPPING=1")
 	if awaitStatus(t, node) != 0 {
-		t.Errorf("after SIGTERM: %v", node.ProcessState)
+		t.Errorf("after SIGTERM: got %v, want exit 0", node.ProcessState)
 	}
 
 	if node, _ = start("--bogus"); awaitStatus(t, node).ExitStatus() != cli.ExitUsage {
-		t.Errorf("with an invalid flag: %v", node.ProcessState)
+		t.Errorf("with an invalid flag: got %v, want exit %d", node.ProcessState, cli.ExitUsage)
 	}
 
 	node, stdout := start()

@@ -53,7 +53,7 @@ func benchmarkTail(b *testing.B, procs int) {
 	measureTail(b, small, "load", func() { far.run("data", "load", samples) })
 	near.run("config", "set", "data.rate", "64MiB")
 	pollUntil(b, time.Minute, func() error {
-		if near.look().Self.Status.Signature.Count == 0 {
+		if near.snapshot().Self.Status.Signature.Count == 0 {
 			return errors.New("replication has not started")
 		}
 		return nil

@@ -14,10 +14,10 @@ import (
 	"github.com/g2g-net/g2g/tui/ptytest"
 )
 
-// terminalTime bounds what a test waits for on a terminal.
+// terminalTime limits how long a test waits for output on a terminal.
 const terminalTime = 5 * time.Minute
 
-// onTerminal starts g2g on a terminal. What it makes for a time is made in a folder of its own.
+// onTerminal starts g2g on a terminal, with tmp as its TMPDIR.
 func onTerminal(t *testing.T, term *ptytest.Terminal, tmp string, args ...string) *exec.Cmd {
 	t.Helper()
 	c := exec.Command("g2g", args...)
@@ -31,8 +31,8 @@ func onTerminal(t *testing.T, term *ptytest.Terminal, tmp string, args ...string
 	return c
 }
 
-// A demo on a terminal: a key acts on the selected node and names the command that it equals. Ctrl-C ends all, in the dashboard or
-// before it, and nothing is left: no process, no folder, no other mode of the terminal.
+// In the demo, a key acts on the selected node and shows the equivalent command. Ctrl-C ends the demo, in the dashboard or during
+// startup. It leaves no temporary files, and restores the terminal's mode.
 func TestDemoOnATerminal(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -61,13 +61,12 @@ func TestDemoOnATerminal(t *testing.T) {
 			t.Errorf("left behind: %q", left)
 		}
 		if term.Mode() != before {
-			t.Error("the terminal has another mode than before")
+			t.Error("the terminal's mode was not restored")
 		}
 	}
 }
 
-// Rule 2 of the dashboard, with a real node: when that ends the dashboard stays, says how old its data are, and goes on when the
-// node is back.
+// When a real node dies, the dashboard keeps running and shows the age of its data. It resumes when the node is back.
 func TestTopOutlivesItsNode(t *testing.T) {
 	parallel(t)
 	k := &killer{t: t}
@@ -81,7 +80,7 @@ func TestTopOutlivesItsNode(t *testing.T) {
 	_ = node.Wait()
 	term.Until(`✗ NODE UNREACHABLE, data \d+s old, attempt \d+ in \d+s`, terminalTime)
 	node, _ = k.start(dir)
-	term.Type("r") // the next try may be seconds away
+	term.Type("r") // reconnect now, because the next attempt may be seconds away
 	term.Until("● live 1s", terminalTime)
 	term.Type("q")
 	if err := top.Wait(); err != nil {
@@ -91,7 +90,7 @@ func TestTopOutlivesItsNode(t *testing.T) {
 	_ = node.Wait()
 }
 
-// On a terminal evict asks for the name. Another one, and Ctrl-C, change nothing.
+// On a terminal, evict asks for the peer's name. A wrong name or Ctrl-C changes nothing.
 func TestEvictAsksForTheName(t *testing.T) {
 	parallel(t)
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
@@ -110,7 +109,7 @@ func TestEvictAsksForTheName(t *testing.T) {
 		term.Until(c.then, terminalTime)
 		_ = evict.Wait()
 		if code := evict.ProcessState.ExitCode(); code != c.code || int(f.Changes.Load()) != c.calls {
-			t.Errorf("%q: exit %d, %d calls", c.typed, code, int(f.Changes.Load()))
+			t.Errorf("typed %q: got exit %d and %d changes, want %d and %d", c.typed, code, int(f.Changes.Load()), c.code, c.calls)
 		}
 	}
 }
@@ -137,7 +136,7 @@ func TestVouchAsksAfterThePreview(t *testing.T) {
 		term.Until(`(?s)reinstate +child.*Reinstate node-h\? \[y/N\] `, terminalTime)
 		term.Type(typed)
 		if err := vouch.Wait(); (err == nil) != (calls == 1) || int(f.Changes.Load()) != calls {
-			t.Errorf("%q: %v, %d calls", typed, err, int(f.Changes.Load()))
+			t.Errorf("typed %q: got %v and %d changes, want %d", typed, err, int(f.Changes.Load()), calls)
 		}
 	}
 }

@@ -23,15 +23,15 @@ import (
 	"github.com/g2g-net/g2g/tui/ptytest"
 )
 
-// A busyNode shows many peers, of which every figure is another each time.
+// A busyNode is a fake node with many peers, whose measurements change in every snapshot.
 type busyNode struct {
 	clitest.FakeNode
-	picture *adminpb.Snapshot
-	sent    chan struct{}
+	snapshot *adminpb.Snapshot
+	sent     chan struct{}
 }
 
-// crowd makes a picture of many peers from that of few.
-func crowd(few *adminpb.Snapshot, peers int) *adminpb.Snapshot {
+// withManyPeers returns a copy of a snapshot, expanded to the given number of peers.
+func withManyPeers(few *adminpb.Snapshot, peers int) *adminpb.Snapshot {
 	s := proto.Clone(few).(*adminpb.Snapshot)
 	s.History, s.Peers, s.Self.Order = nil, nil, nil
 	for _, g := range s.Self.Groups {
@@ -54,14 +54,14 @@ func (n *busyNode) Watch(r *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 	tick := time.NewTicker(time.Duration(r.GetIntervalMs()) * time.Millisecond)
 	defer tick.Stop()
 	for {
-		n.picture.TimeMs += r.GetIntervalMs()
-		for _, p := range n.picture.Peers {
+		n.snapshot.TimeMs += r.GetIntervalMs()
+		for _, p := range n.snapshot.Peers {
 			p.AgeMs = random.Int64N(3000)
 			latency := p.GetLatencyMs() * (0.9 + 0.2*random.Float64())
 			p.LatencyMs = &latency
 			p.Sequence++
 		}
-		if err := stream.Send(n.picture); err != nil {
+		if err := stream.Send(n.snapshot); err != nil {
 			return err
 		}
 		select {
@@ -73,12 +73,12 @@ func (n *busyNode) Watch(r *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 	}
 }
 
-// BenchmarkTop is what `g2g top` of a node with 200 peers costs while it shows a new picture each second, on a terminal of
-// 120x36: the share of one core, and the memory of the process at its highest. Each round is one picture.
+// BenchmarkTop measures the CPU share and the peak memory of `g2g top` on a 120x36 terminal, for a node with 200 peers that sends
+// a snapshot every second. Each iteration is one snapshot.
 func BenchmarkTop(b *testing.B) {
 	g2g := built(b)
-	n := &busyNode{picture: crowd(clitest.LastSnapshot(b, "../../tui/testdata/well.jsonl"), 200), sent: make(chan struct{})}
-	n.Shows = []*adminpb.Snapshot{n.picture}
+	n := &busyNode{snapshot: withManyPeers(clitest.LastSnapshot(b, "../../tui/testdata/well.jsonl"), 200), sent: make(chan struct{})}
+	n.Shows = []*adminpb.Snapshot{n.snapshot}
 	clitest.ServeAdmin(b, &n.FakeNode, n)
 	term := ptytest.Open(b, 120, 36)
 	top := exec.Command(g2g, "top", "--dir", n.Dir)
@@ -87,7 +87,7 @@ func BenchmarkTop(b *testing.B) {
 	if err := top.Start(); err != nil {
 		b.Fatal(err)
 	}
-	for range 3 { // what its start costs is not counted
+	for range 3 { // exclude the startup
 		<-n.sent
 	}
 	before := cpuTime(b, top.Process.Pid)
@@ -101,10 +101,10 @@ func BenchmarkTop(b *testing.B) {
 	_ = top.Wait()
 }
 
-// BenchmarkReplay is the last screen of a recording of 500 MB, as `g2g top --once --replay` prints it.
+// BenchmarkReplay measures `g2g top --once --replay`, which prints the last screen of a 500 MB recording.
 func BenchmarkReplay(b *testing.B) {
 	g2g, path := built(b), filepath.Join(b.TempDir(), "long.jsonl")
-	writeLong(b, path, 500e6)
+	writeLongRecording(b, path, 500e6)
 	var most int64
 	for b.Loop() {
 		top := exec.Command(g2g, "top", "--once", "--replay", path)
@@ -116,17 +116,17 @@ func BenchmarkReplay(b *testing.B) {
 	b.ReportMetric(float64(most)*1024/1e6, "MB")
 }
 
-// writeLong makes a recording of one picture again and again, a second apart. It holds none of it: what this process has in memory counts
-// as that of those it starts.
-func writeLong(b *testing.B, path string, size int) {
+// writeLongRecording writes a recording that repeats one snapshot at intervals of a second. It streams the data, because this
+// process's memory counts toward the peak RSS of the children that it starts.
+func writeLongRecording(b *testing.B, path string, size int) {
 	b.Helper()
 	s := clitest.LastSnapshot(b, "../../tui/testdata/well.jsonl")
-	picture, err := protojson.Marshal(s)
+	snapshot, err := protojson.Marshal(s)
 	if err != nil {
 		b.Fatal(err)
 	}
 	now := []byte(strconv.FormatInt(s.TimeMs, 10))
-	line := slices.Concat([]byte(`{"snapshot":`), bytes.ReplaceAll(picture, []byte(" "), nil), []byte("}\n"))
+	line := slices.Concat([]byte(`{"snapshot":`), bytes.ReplaceAll(snapshot, []byte(" "), nil), []byte("}\n"))
 	file, err := os.Create(path)
 	if err != nil {
 		b.Fatal(err)
@@ -140,7 +140,7 @@ func writeLong(b *testing.B, path string, size int) {
 	}
 }
 
-// built is the program as a user has it.
+// built builds the real g2g binary and returns its path.
 func built(b *testing.B) string {
 	b.Helper()
 	g2g := filepath.Join(b.TempDir(), "g2g")
@@ -150,7 +150,7 @@ func built(b *testing.B) string {
 	return g2g
 }
 
-// cpuTime is what a process has used so far.
+// cpuTime returns the CPU time that a process has used so far.
 func cpuTime(b *testing.B, pid int) time.Duration {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -163,11 +163,11 @@ func cpuTime(b *testing.B, pid int) time.Duration {
 	if err1 != nil || err2 != nil {
 		b.Fatalf("no times in %q", text)
 	}
-	const tick = 10 * time.Millisecond // Linux says so to programs on every machine of today
+	const tick = 10 * time.Millisecond // USER_HZ is 100 on all current Linux architectures
 	return time.Duration(user+system) * tick
 }
 
-// peakMemory is the most that a process had in memory, in millions of bytes.
+// peakMemory returns the peak resident memory of a process, in MB.
 func peakMemory(b *testing.B, pid int) float64 {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))

@@ -35,7 +35,7 @@ func pair(t testing.TB) (far, near *site) {
 func connect(far, near *site, protocol, service, backend string, flags ...string) string {
 	far.t.Helper()
 	far.run("route", append([]string{"add", service, "--protocol", protocol, "--backend", backend, "--allow", near.name}, flags...)...)
-	near.knows(service, 1)
+	near.awaitProviders(service, 1)
 	return near.run("forward", append([]string{"add", service, "--protocol", protocol, "--listen", "127.0.0.1:0", "--allow", far.name, "-o", "name"}, flags...)...)
 }
 
@@ -265,7 +265,7 @@ func TestLargeTransfer(t *testing.T) {
 	address := connect(far, near, "tcp", "files", l.Addr().String())
 	sum := crc32.NewIEEE()
 	if n, err := io.Copy(sum, dialTCP(t, address)); err != nil || n != size || sum.Sum32() != <-sums {
-		t.Fatalf("received %d bytes with checksum %x: %v", n, sum.Sum32(), err)
+		t.Fatalf("received %d of %d bytes, with checksum %x: %v", n, size, sum.Sum32(), err)
 	}
 	for _, victim := range []*site{far, near} {
 		conn := dialTCP(t, address)
@@ -274,7 +274,7 @@ func TestLargeTransfer(t *testing.T) {
 		}
 		victim.kill()
 		if _, err := io.Copy(io.Discard, conn); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("after %s was killed, the transfer ended with %v", victim.name, err)
+			t.Errorf("after %s was killed, the transfer ended with %v, want ECONNRESET", victim.name, err)
 		}
 		if victim == far {
 			far.start()

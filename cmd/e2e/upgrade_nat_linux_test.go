@@ -181,7 +181,7 @@ func (n *natSites) call(clients, each int) (answers map[string]int, err error) {
 // awaitReplicas waits until the caller can reach every replica, and its calls succeed.
 func (n *natSites) awaitReplicas() {
 	n.t.Helper()
-	n.caller.knows(loadService, 3)
+	n.caller.awaitProviders(loadService, 3)
 	pingAll(n.caller, n.near, n.far, n.relay)
 	pollUntil(n.t, clitest.Timeout, func() error {
 		_, err := n.call(4, 10)
