@@ -41,11 +41,11 @@ func TestPeersFromANode(t *testing.T) {
 	got := run(t, "", []string{"G2G_DIR=" + f.Dir}, "peers", "-o", "json")
 	var peers []map[string]any
 	if err := json.Unmarshal([]byte(got.out), &peers); err != nil || len(peers) != 3 || peers[0]["name"] != "node-b" {
-		t.Errorf("by G2G_DIR: %v, %s%s", err, got.out, got.err)
+		t.Errorf("peers with G2G_DIR: want 3 peers, starting with node-b; got %v, %s%s", err, got.out, got.err)
 	}
 }
 
-func TestPeersWatchPrintsEveryPicture(t *testing.T) {
+func TestPeersWatchPrintsEverySnapshot(t *testing.T) {
 	second := clitest.FakePicture()
 	second.Peers = second.Peers[:1]
 	older := clitest.FakePicture() // differs only in a measurement
@@ -58,26 +58,26 @@ func TestPeersWatchPrintsEveryPicture(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture(), older, second}})
 		f.Ended = func() {
-			if f.Shows == nil { // it has come back
+			if f.Shows == nil { // the command has reconnected
 				cancel(cli.ErrInterrupted)
 			}
 			f.Shows = nil
 		}
 		got := runUntil(ctx, "", nil, "peers", "--watch", "--dir", f.Dir, "-o", format)
 		if got.code != cli.ExitInterrupted || want != "" && got.out != want {
-			t.Errorf("-o %s: exit %d, %q, %q", format, got.code, got.out, got.err)
+			t.Errorf("-o %s: exit %d (want %d), stdout %q, stderr %q", format, got.code, cli.ExitInterrupted, got.out, got.err)
 		}
 		lines := strings.Split(got.out, "\n")
 		if format == cli.AsJSON && (len(lines) != 4 || !json.Valid([]byte(lines[0])) || !json.Valid([]byte(lines[1]))) {
-			t.Errorf("-o json: %q; want an array a line", got.out)
+			t.Errorf("-o json: got %q, want one array per line", got.out)
 		}
 		if format == cli.AsTable && (strings.Contains(got.out, "\x1b") || strings.Count(got.out, "NAME ") != 2) {
-			t.Errorf("a pipe gets %q", got.out)
+			t.Errorf("table in a pipe: got %q, want two tables and no escape sequences", got.out)
 		}
 	}
 }
 
-// The connection to the node breaks, then the node is started again, with a clock that was set back. Each event is shown once.
+// The connection to the node breaks, and later the node restarts with its clock set back. Each event is printed once.
 func TestEventsFollowARestart(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 11, Kind: "one"}, {Seq: 2, TimeMs: 12, Kind: "two"}}})
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -96,27 +96,27 @@ func TestEventsFollowARestart(t *testing.T) {
 	}
 	got := runUntil(ctx, "", nil, "events", "--follow", "--dir", f.Dir, "-o", "name")
 	if got.code != cli.ExitInterrupted || got.out != "one\ntwo\nthree\nfour\n" || strings.Count(got.err, "waiting to reconnect") != 3 {
-		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("events --follow: got %+v, want each of four events once, three reconnections and an interrupted exit", got)
 	}
 }
 
-func TestInterruptedStreamsSayNothing(t *testing.T) {
+func TestInterruptedStreamsPrintNoError(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(cli.ErrInterrupted)
 	for _, words := range []string{"peers --watch", "events --follow"} {
 		got := runUntil(ctx, "", nil, append(strings.Fields(words), "--dir", f.Dir)...)
 		if got.code != cli.ExitInterrupted || got.err != "" {
-			t.Errorf("%s: exit %d, %q", words, got.code, got.err)
+			t.Errorf("%s: exit %d (want %d), stderr %q", words, got.code, cli.ExitInterrupted, got.err)
 		}
 	}
 	got := runUntil(ctx, "", nil, "wait", "--for", "joined", "--dir", f.Dir)
 	if got.code != cli.ExitInterrupted || !strings.Contains(got.err, "wait: interrupted") {
-		t.Errorf("wait: exit %d, %q", got.code, got.err)
+		t.Errorf("wait: exit %d (want %d), stderr %q", got.code, cli.ExitInterrupted, got.err)
 	}
 }
 
-func TestNodeThatIsNotThere(t *testing.T) {
+func TestNoRunningNode(t *testing.T) {
 	dir := t.TempDir()
 	for _, words := range []string{"peers", "status", "events", "nominate", "token list", "token revoke 00aa", "cert list", "cert show", "leave"} {
 		got := run(t, "", nil, append(strings.Fields(words), "--dir", dir)...)
@@ -127,43 +127,44 @@ func TestNodeThatIsNotThere(t *testing.T) {
 	}
 }
 
-// A socket file that a killed node has left behind is no node.
-func TestNodeThatWasKilled(t *testing.T) {
+// A socket file left by a killed node is reported as no running node. An error from a node that does run is passed on.
+func TestStaleSocketIsNoNode(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	leftover := filepath.Join(t.TempDir(), "admin.sock")
 	if err := os.WriteFile(leftover, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := run(t, "", nil, "status", "--dir", filepath.Dir(leftover)); got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no node is running in") {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("stale socket: exit %d (want %d), stderr %q", got.code, cli.ExitUnreachable, got.err)
 	}
 	f.Refuse = status.Error(codes.FailedPrecondition, "this node has no network")
 	if got := run(t, "", nil, "status", "--dir", f.Dir); got.code != cli.ExitFailed || got.err != "g2g: error: status: this node has no network\n" {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("error from the node: exit %d (want %d), stderr %q", got.code, cli.ExitFailed, got.err)
 	}
 }
 
-func TestNominatePrintsTheTokenAlone(t *testing.T) {
+func TestNominatePrintsOnlyTheToken(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	got := run(t, "", nil, "nominate", "--dir", f.Dir, "--ttl", "1h", "--uses", "2", "--label", "x", "--no-nominate", "--at", "192.0.2.1:1", "--at", "b.example:2", "--for", clitest.FakeID(7))
 	if got.code != cli.ExitDone || got.out != "g2gs1_secret\n" || got.err != "g2g: issued a server-mode token: 2 uses, expires in 1h\n" {
-		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("nominate: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
 	a := f.Asked
 	if a.GetMode() != api.ModeServer || a.GetTtlS() != 3600 || a.GetUses() != 2 || a.GetLabel() != "x" || !a.GetNoNominate() || len(a.GetAt()) != 2 || a.GetFor() != clitest.FakeID(7) {
-		t.Errorf("asked %v", a)
+		t.Errorf("the request does not match the flags: %v", a)
 	}
 	if got := run(t, "", nil, "nominate", "-q", "--dir", f.Dir); got.out != "g2gs1_secret\n" || got.err != "" || f.Asked.GetTtlS() != 1800 || f.Asked.GetUses() != 1 {
-		t.Errorf("-q: %q, %q, asked %v", got.out, got.err, f.Asked)
+		t.Errorf("-q: got stdout %q, stderr %q, request %v; want only the token, with the default TTL and uses",
+			got.out, got.err, f.Asked)
 	}
 	got = run(t, "", nil, "nominate", "--dir", f.Dir, "-o", "json")
 	var view map[string]any
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || view["token"] != "g2gs1_secret" || view["token_id"] != "00000000000000aa" {
-		t.Errorf("-o json: %v, %q", err, got.out)
+		t.Errorf("-o json: got %q (%v), want the token and its ID", got.out, err)
 	}
 }
 
-func TestNominateRefuses(t *testing.T) {
+func TestNominateRejectsInvalidFlags(t *testing.T) {
 	for line, want := range map[string]string{
 		"--mode srver":       `unknown mode "srver"`,
 		"--ttl 0s":           "--ttl 0s: must be a whole number of seconds, at least 1s",
@@ -180,7 +181,7 @@ func TestNominateRefuses(t *testing.T) {
 	} {
 		got := run(t, "", nil, append([]string{"nominate"}, strings.Fields(line)...)...)
 		if got.code != cli.ExitUsage || !strings.Contains(got.err, want) {
-			t.Errorf("%s: exit %d, %s", line, got.code, got.err)
+			t.Errorf("%s: exit %d (want %d), stderr %s", line, got.code, cli.ExitUsage, got.err)
 		}
 	}
 }
@@ -188,23 +189,23 @@ func TestNominateRefuses(t *testing.T) {
 func TestTokenRevoke(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "(uses: 1 of 2)") {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("a matching prefix: exit %d (want %d), stderr %q", got.code, cli.ExitDone, got.err)
 	}
 	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, `token revoke: no token matches "ff"`) {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("an unknown prefix: exit %d (want %d), stderr %q", got.code, cli.ExitNobody, got.err)
 	}
 	if got := run(t, "", nil, "token", "revoke", "g2gs1_secret", "--dir", f.Dir); got.code != cli.ExitUsage || strings.Contains(got.err, "secret") {
-		t.Errorf("a token instead of its ID: exit %d, %q", got.code, got.err)
+		t.Errorf("a token instead of its ID: exit %d (want %d), stderr %q", got.code, cli.ExitUsage, got.err)
 	}
 }
 
 func TestEvents(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "joined"}, {Seq: 2, TimeMs: 2, Kind: "left"}}})
 	if got := run(t, "", nil, "events", "--dir", f.Dir, "-o", "jsonl"); got.code != cli.ExitDone || strings.Count(got.out, "\n") != 2 {
-		t.Errorf("exit %d, %q", got.code, got.out)
+		t.Errorf("events -o jsonl: got %+v, want success and two lines", got)
 	}
 	if got := run(t, "", nil, "events", "--follow", "--dir", f.Dir, "-o", "json"); got.code != cli.ExitUsage {
-		t.Errorf("an array that follows: exit %d, %q", got.code, got.err)
+		t.Errorf("--follow -o json: exit %d (want %d), stderr %q", got.code, cli.ExitUsage, got.err)
 	}
 }
 
@@ -214,9 +215,9 @@ func TestWaitAgainstANode(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{before, clitest.FakePicture()}})
 	got := run(t, "", nil, "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==1", "--timeout", "20s")
 	if got.code != cli.ExitDone || got.out != "" || !strings.Contains(got.err, ": joined, alive==1\n") {
-		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("conditions that are met: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
-	got, limit := ranOut(t, "observed: in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
+	got, limit := runUntilTimeout(t, "observed: in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
 	want := `g2g: error: wait: timed out after ` + limit.String() + ` (2 of 3 conditions not met)
   joined            yes  observed: in network ` + clitest.FakePicture().GetSelf().GetNetwork() + `
   alive==3          no   observed: 1; details: node-c dead (silent), node-d late, unreachable
@@ -224,16 +225,17 @@ func TestWaitAgainstANode(t *testing.T) {
 g2g: hint: run g2g peers and g2g events to inspect the network
 `
 	if got.code != cli.ExitTimeout || got.err != want || got.out != "" {
-		t.Errorf("exit %d, %s; want %s", got.code, got.err, want)
+		t.Errorf("conditions that are not met: got exit %d, %s; want exit %d, %s", got.code, got.err, cli.ExitTimeout, want)
 	}
 	got = run(t, "", nil, "wait", "--dir", f.Dir, "--any", "--for", "alive==3", "--for", "dead==1", "--timeout", "20s", "-o", "jsonl", "-q")
 	if got.code != cli.ExitDone || got.err != "" || strings.Count(got.out, `"met":true`) != 1 || strings.Count(got.out, "\n") != 2 {
-		t.Errorf("--any: exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("--any: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
 }
 
-// ranOut performs a wait that fails, with more and more time until it has seen something: a busy machine may not look once in a moment.
-func ranOut(t *testing.T, seen string, args ...string) (got call, limit time.Duration) {
+// runUntilTimeout runs a g2g wait that is expected to time out. It doubles the timeout until stderr contains seen, because on a
+// busy machine a short timeout can expire before the first poll.
+func runUntilTimeout(t *testing.T, seen string, args ...string) (got call, limit time.Duration) {
 	t.Helper()
 	for limit = 50 * time.Millisecond; ; limit *= 2 {
 		got = run(t, "", nil, append(args, "--timeout", limit.String())...)
@@ -245,9 +247,9 @@ func ranOut(t *testing.T, seen string, args ...string) (got call, limit time.Dur
 
 func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 	dir := t.TempDir()
-	got, _ := ranOut(t, "no node is running", "wait", "--dir", dir, "--for", "joined")
+	got, _ := runUntilTimeout(t, "no node is running", "wait", "--dir", dir, "--for", "joined")
 	if got.code != cli.ExitTimeout || !strings.Contains(got.err, "  joined  no   observed: node unreachable: no node is running in "+dir) {
-		t.Errorf("exit %d, %s", got.code, got.err)
+		t.Errorf("no node: exit %d (want %d), stderr %s", got.code, cli.ExitTimeout, got.err)
 	}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	later := filepath.Join(testenv.ShortTempDir(t), "later")
@@ -257,19 +259,19 @@ func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := <-done; got.code != cli.ExitDone {
-		t.Errorf("exit %d, %s", got.code, got.err)
+		t.Errorf("a node that appears later: exit %d (want %d), stderr %s", got.code, cli.ExitDone, got.err)
 	}
 }
 
-func TestWaitRefuses(t *testing.T) {
+func TestWaitRejectsInvalidFlags(t *testing.T) {
 	for _, line := range []string{"", "--for joined --timeout 0s", "--for joined --timeout -1s", "--for ''", "--for alive"} {
 		if got := run(t, "", nil, append([]string{"wait"}, strings.Fields(line)...)...); got.code != cli.ExitUsage {
-			t.Errorf("wait %s: exit %d, %s", line, got.code, got.err)
+			t.Errorf("wait %s: exit %d (want %d), stderr %s", line, got.code, cli.ExitUsage, got.err)
 		}
 	}
 }
 
-func TestCertShowFindsTheOne(t *testing.T) {
+func TestCertShowResolvesThePeer(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	for arg, want := range map[string]string{"": "node-a", "node-a": "node-a", "node-b": "node-b", clitest.FakeID(3)[:12]: "node-c"} {
 		args := []string{"cert", "show", "--dir", f.Dir, "-o", "name"}
@@ -277,17 +279,18 @@ func TestCertShowFindsTheOne(t *testing.T) {
 			args = append(args, arg)
 		}
 		if got := run(t, "", nil, args...); got.code != cli.ExitDone || got.out != want+"\n" {
-			t.Errorf("%q: exit %d, %q, %s", arg, got.code, got.out, got.err)
+			t.Errorf("%q: exit %d (want %d), stdout %q, stderr %s", arg, got.code, cli.ExitDone, got.out, got.err)
 		}
 	}
 	if got := run(t, "", nil, "cert", "show", "node-bb", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, "did you mean node-b") {
-		t.Errorf("exit %d, %s", got.code, got.err)
+		t.Errorf("a misspelled name: exit %d (want %d), stderr %s", got.code, cli.ExitNobody, got.err)
 	}
 }
 
-func TestCompletionIsLive(t *testing.T) {
+func TestCompletionUsesTheRunningNode(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Shared: clitest.FakeServices()})
-	// The shells' scripts keep what begins as the word typed; here all of it is seen.
+	// The shell's completion script filters candidates by the typed prefix, so this test sees all of them. An underscore stands
+	// for an empty word.
 	for line, want := range map[string]string{
 		"cert show --dir DIR _":              "node-b\talive server\nnode-c\tdead server\nnode-d\tlate server\n:4",
 		"peers --dir DIR --filter sta":       "\nstate:\ntag:\nunreachable:\nvia:\n:6",
@@ -308,17 +311,17 @@ func TestCompletionIsLive(t *testing.T) {
 		if last := len(words) - 1; words[last] == "_" {
 			words[last] = ""
 		}
-		var got call // a completion gives up soon, and a busy machine may not be so quick
+		var got call // retried, because completion has a short deadline that a busy machine can miss
 		for end := time.Now().Add(clitest.Timeout / 3); !strings.Contains(got.out, want) && time.Now().Before(end); {
 			got = run(t, "", nil, append([]string{"__complete"}, words...)...)
 		}
 		if !strings.Contains(got.out, want) {
-			t.Errorf("%s: %q, want %q", line, got.out, want)
+			t.Errorf("completion of %s: got %q, want %q", line, got.out, want)
 		}
 	}
 }
 
-// A node that hangs, and none at all, cost a completion its deadline and no word. A busy machine may end it late.
+// If the node hangs or does not exist, completion ends by its deadline and offers nothing. The bound allows for a busy machine.
 func TestCompletionIsSilentOnFailure(t *testing.T) {
 	t.Parallel()
 	hung := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
@@ -326,7 +329,7 @@ func TestCompletionIsSilentOnFailure(t *testing.T) {
 		started := time.Now()
 		got := run(t, "", nil, "__complete", "cert", "show", "--dir", dir, "")
 		if took := time.Since(started); got.code != cli.ExitDone || got.out != ":4\n" || took > clitest.Timeout/3 {
-			t.Errorf("exit %d, %q after %s", got.code, got.out, took)
+			t.Errorf("got exit %d and %q after %s, want a prompt success without candidates", got.code, got.out, took)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func TestFailedBackupKeepsTheEarlierOne(t *testing.T) {
 		}
 		entries, _ := os.ReadDir(filepath.Dir(path))
 		if data, _ := os.ReadFile(path); string(data) != "earlier" || len(entries) != 1 {
-			t.Errorf("%s: the file holds %q, and its directory %v", want, data, entries)
+			t.Errorf("%s: the file holds %q and its directory %v, want only the earlier backup", want, data, entries)
 		}
 	}
 }

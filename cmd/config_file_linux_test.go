@@ -35,7 +35,7 @@ func TestUnreadableConfigurationIsNeverReplacedByDefaults(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := config.Load(dir, func(string) string { return "" }, nil); err == nil || errors.Is(err, os.ErrNotExist) {
-				t.Fatalf("config.Load: %v", err)
+				t.Fatalf("config.Load returned %v, want an error other than os.ErrNotExist", err)
 			}
 			for _, args := range [][]string{
 				{"serve"}, {"init", "--force", "--yes"}, {"config", "check"}, {"config", "view"}, {"config", "set", "name", "a"},

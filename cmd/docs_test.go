@@ -21,18 +21,19 @@ func TestMarkdown(t *testing.T) {
 		"Head:\n  a  b\n\nTail [x].": "```\nHead:\n  a  b\n```\n\nTail \\[x\\].",
 	} {
 		if got := markdown(text); got != want {
-			t.Errorf("%q: %q, want %q", text, got, want)
+			t.Errorf("markdown(%q) = %q, want %q", text, got, want)
 		}
 	}
 }
 
-// There is a page for every command and topic, and nothing else; none says who made it or when, but for the month.
+// Commands and help topics get man pages. A page is dated only by the month of SOURCE_DATE_EPOCH, and does not name its
+// generator.
 func TestEveryCommandHasAPage(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
 	dir := filepath.Join(t.TempDir(), "pages")
 	got := run(t, "", nil, "docs", "man", dir)
 	if got.code != cli.ExitDone || got.out != "" || !strings.Contains(got.err, "pages to "+dir) {
-		t.Fatalf("exit %d, %q, %q", got.code, got.out, got.err)
+		t.Fatalf("docs man: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -53,25 +54,25 @@ func TestEveryCommandHasAPage(t *testing.T) {
 	}
 	clitest.WantContains(t, string(page), ".TH \"G2G-WAIT\" \"1\" \"Nov 2023\"", "alive==N         number of", "g2g wait --for 'alive==4'")
 	if strings.Contains(string(page), "cobra") {
-		t.Errorf("%s", page)
+		t.Errorf("the page mentions cobra:\n%s", page)
 	}
 }
 
-func TestPagesNeedAFolder(t *testing.T) {
+func TestManPagesNeedADirectory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := run(t, "", nil, "docs", "man", file); got.code != cli.ExitFailed || !strings.Contains(got.err, "docs man: create directory: ") {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("a file as the directory: exit %d (want %d), stderr %q", got.code, cli.ExitFailed, got.err)
 	}
 	if got := run(t, "", nil, "docs", "man"); got.code != cli.ExitUsage {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("no argument: exit %d (want %d), stderr %q", got.code, cli.ExitUsage, got.err)
 	}
 }
 
-// What docs/serf.md gives people for their Serf commands, settings and events is there.
-func TestPageForSerfNamesWhatExists(t *testing.T) {
+// Every g2g command, setting and event that docs/serf.md offers as an equivalent exists.
+func TestSerfPageNamesOnlyWhatExists(t *testing.T) {
 	page, err := os.ReadFile("../docs/serf.md")
 	if err != nil {
 		t.Fatal(err)
@@ -96,19 +97,19 @@ func TestPageForSerfNamesWhatExists(t *testing.T) {
 					err = c.Args(c, c.Flags().Args())
 				}
 				if err != nil || !c.Runnable() {
-					t.Errorf("%s: %v", span, err)
+					t.Errorf("%s is not a runnable command line: %v", span, err)
 				}
 			default:
 				setting := slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return cli.SettingName(k.Path) == span })
-				reacting := config.Default()
-				reacting.On = []config.Handler{{Event: []string{span}, Run: []string{"/x"}, Timeout: time.Second}}
-				if !setting && reacting.Validate() != nil {
+				withHandler := config.Default()
+				withHandler.On = []config.Handler{{Event: []string{span}, Run: []string{"/x"}, Timeout: time.Second}}
+				if !setting && withHandler.Validate() != nil {
 					t.Errorf("%s is neither a setting nor an event", span)
 				}
 			}
 		}
 	}
 	if commands < 20 {
-		t.Errorf("%d commands", commands)
+		t.Errorf("found %d commands on the page, want at least 20", commands)
 	}
 }

@@ -13,21 +13,21 @@ import (
 
 func TestDoctorOfAnotherUsersFiles(t *testing.T) {
 	clitest.NeedOtherUser(t)
-	dir := foundedIn(t)
+	dir := founderDir(t)
 	if err := os.Chown(dir, clitest.OtherUser, clitest.OtherUser); err != nil {
 		t.Fatal(err)
 	}
-	found, code := examined(t, dir)
+	found, code := runDoctor(t, dir)
 	clitest.WantContains(t, found, "problem files state.db is owned by user 0, so the node cannot use it when running as the directory's owner, user 4242", "problem files identity.key is owned by user 0")
 	if code != cli.ExitUnhealthy {
-		t.Errorf("exit %d", code)
+		t.Errorf("doctor: exit %d (want %d)", code, cli.ExitUnhealthy)
 	}
 	for _, name := range []string{store.StateFile, store.IdentityFile, store.FounderFile, store.ConfigFile} {
 		if err := os.Chown(filepath.Join(dir, name), clitest.OtherUser, clitest.OtherUser); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if found, _ = examined(t, dir); strings.Contains(found, "is owned by") {
-		t.Error(found)
+	if found, _ = runDoctor(t, dir); strings.Contains(found, "is owned by") {
+		t.Errorf("doctor still reports an owner after the chown:\n%s", found)
 	}
 }

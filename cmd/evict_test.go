@@ -21,10 +21,10 @@ func TestEvict(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	below := []string{"node-d", "node-e"}
 	for _, c := range []struct {
-		args   []string
-		answer *adminpb.EvictResponse
-		said   string
-		asked  *adminpb.EvictRequest
+		args    []string
+		answer  *adminpb.EvictResponse
+		message string
+		request *adminpb.EvictRequest
 	}{
 		{
 			[]string{"node-c", "--reason", "laptop stolen", "--yes", "node-c"}, &adminpb.EvictResponse{Name: "node-c", Below: below},
@@ -44,28 +44,28 @@ func TestEvict(t *testing.T) {
 			[]string{"--token", "00000000000000aa", "--yes", "00000000000000aa"}, &adminpb.EvictResponse{TokenId: "00000000000000aa", Below: make([]string, 12)},
 			"g2g: evicted token 00000000000000aa and 12 members that joined with it\n", &adminpb.EvictRequest{Token: "00000000000000aa"},
 		},
-		{ // a peer that nobody lists any more
+		{ // a peer that is no longer listed
 			[]string{clitest.FakeID(7), "--yes", clitest.FakeID(7)}, &adminpb.EvictResponse{}, "g2g: evicted " + clitest.FakeID(7) + "\n", &adminpb.EvictRequest{Peer: clitest.FakeID(7)},
 		},
 	} {
 		f.Answer, f.Evicts = c.answer, nil
 		got := run(t, "", nil, append([]string{"evict", "--dir", f.Dir}, c.args...)...)
-		if got.code != cli.ExitDone || got.out != "" || got.err != c.said {
-			t.Errorf("%q: exit %d, %q, %q", c.args, got.code, got.out, got.err)
+		if got.code != cli.ExitDone || got.out != "" || got.err != c.message {
+			t.Errorf("%q: exit %d (want %d), stdout %q, stderr %q", c.args, got.code, cli.ExitDone, got.out, got.err)
 		}
-		if len(f.Evicts) != 1 || f.Evicts[0].String() != c.asked.String() {
-			t.Errorf("%q asked %v", c.args, f.Evicts)
+		if len(f.Evicts) != 1 || f.Evicts[0].String() != c.request.String() {
+			t.Errorf("%q: got requests %v, want only %v", c.args, f.Evicts, c.request)
 		}
 	}
 	f.Answer = &adminpb.EvictResponse{Name: "node-c", Below: below}
 	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", f.Dir, "-q", "-o", "json")
 	var view api.MembershipChangeView
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || got.err != "" || view.ID != clitest.FakeID(3) || !slices.Equal(view.Below, below) {
-		t.Errorf("%v, %+v", err, got)
+		t.Errorf("-q -o json: got %+v (%v), want the ID and the descendants of node-c, and nothing on stderr", got, err)
 	}
 }
 
-// --yes needs no value. A name that follows it must be the target's, wherever it stands.
+// --yes needs no value. A name that follows it must be the target's, wherever the flag is on the command line.
 func TestEvictYes(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	f.Answer = &adminpb.EvictResponse{Name: "node-c"}
@@ -113,10 +113,10 @@ func TestEvictYes(t *testing.T) {
 		switch {
 		case refusal != "":
 			if got.code != cli.ExitUsage || !strings.Contains(got.err, refusal) || len(f.Evicts) > 0 {
-				t.Errorf("%s: %+v, evicted %v", line, got, f.Evicts)
+				t.Errorf("%s: got %+v and evictions %v, want the usage error %q and no eviction", line, got, f.Evicts, refusal)
 			}
 		case got.code != cli.ExitDone || len(f.Evicts) != 1 || (f.Evicts[0].GetPeer() == id) == strings.Contains(line, "--token"):
-			t.Errorf("%s: %+v, evicted %v", line, got, f.Evicts)
+			t.Errorf("%s: got %+v and evictions %v, want one eviction of the target", line, got, f.Evicts)
 		}
 	}
 }
@@ -139,20 +139,20 @@ func TestEvictRefuses(t *testing.T) {
 	} {
 		got := run(t, "", nil, append([]string{"evict", "--dir", f.Dir}, strings.Fields(line)...)...)
 		if got.code != want.code || got.out != "" || !strings.Contains(got.err, want.err) || len(f.Evicts) > 0 {
-			t.Errorf("%s: exit %d, %q, %q", line, got.code, got.out, got.err)
+			t.Errorf("%s: exit %d (want %d), stdout %q, stderr %q", line, got.code, want.code, got.out, got.err)
 		}
 	}
 	f.Shows[0].Peers = append(f.Shows[0].Peers, &adminpb.Peer{Id: clitest.FakeID(5), Name: "node-b", State: api.StateDead})
 	if got := run(t, "", nil, "evict", "node-b", "--yes", "node-b", "--dir", f.Dir); got.code != cli.ExitUsage || len(f.Evicts) > 0 {
-		t.Errorf("a machine and the one that replaced it: %+v", got)
+		t.Errorf("two peers with the same name: got %+v, want exit %d", got, cli.ExitUsage)
 	}
 	f.Refuse = status.Error(codes.PermissionDenied, "node-c does not stand below this node: evict it at node-a")
 	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", f.Dir)
 	if got.code != cli.ExitRefused || !strings.Contains(got.err, "g2g: error: evict: node-c does not stand below this node: evict it at node-a") {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("permission denied: exit %d (want %d), stderr %q", got.code, cli.ExitRefused, got.err)
 	}
 	if got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", t.TempDir()); got.code != cli.ExitUnreachable {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("no running node: exit %d (want %d), stderr %q", got.code, cli.ExitUnreachable, got.err)
 	}
 }
 
@@ -164,19 +164,19 @@ func TestVouch(t *testing.T) {
 		f.Vouches = nil
 		got := run(t, "", nil, "vouch", name, "--dir", f.Dir)
 		if got.code != cli.ExitDone || !strings.HasSuffix(got.err, " is reinstated\n") || len(f.Vouches) != 1 || f.Vouches[0].GetPeer() != id {
-			t.Errorf("%s: %+v, %v", name, got, f.Vouches)
+			t.Errorf("vouch %s: got %+v and requests %v, want %s reinstated", name, got, f.Vouches, id)
 		}
 	}
 	for name, code := range map[string]int{"node-x": cli.ExitNobody, "node-b": cli.ExitUsage} {
 		f.Vouches = nil
 		if got := run(t, "", nil, "vouch", name, "--dir", f.Dir); got.code != code || len(f.Vouches) > 0 {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: got %+v, want exit %d", name, got, code)
 		}
 	}
 }
 
-// The command seals what it has asked for, and nothing else that a node would like to have sealed.
-func TestFounderKeySealsOnlyWhatWasAsked(t *testing.T) {
+// The command signs only the record that the user asked for, whatever payload the node sends.
+func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Name: "node-c"})
 	file, key := f.FounderKey(t)
 	node := pki.Ruling{Node: pki.ID{3}, Out: true, Version: 1}
@@ -203,29 +203,29 @@ func TestFounderKeySealsOnlyWhatWasAsked(t *testing.T) {
 	} {
 		f.Payload, f.Evicts, f.Vouches = c.payload, nil, nil
 		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.Dir, "--founder-key", file)...)
-		var sealed [][]byte
+		var signatures [][]byte
 		for _, r := range f.Evicts {
-			sealed = append(sealed, r.GetSealed())
+			signatures = append(signatures, r.GetSealed())
 		}
 		for _, r := range f.Vouches {
-			sealed = append(sealed, r.GetSealed())
+			signatures = append(signatures, r.GetSealed())
 		}
 		if !c.good {
-			if got.code != cli.ExitFailed || len(sealed) != 1 || !strings.Contains(got.err, "refusing to sign") {
-				t.Errorf("%s, sealing %+v: %+v", c.line, c.payload, got)
+			if got.code != cli.ExitFailed || len(signatures) != 1 || !strings.Contains(got.err, "refusing to sign") {
+				t.Errorf("%s, with payload %+v: got %+v, want a refusal to sign", c.line, c.payload, got)
 			}
 			continue
 		}
-		if got.code != cli.ExitDone || len(sealed) != 2 || len(sealed[0]) > 0 {
-			t.Errorf("%s: %+v, %d calls", c.line, got, len(sealed))
+		if got.code != cli.ExitDone || len(signatures) != 2 || len(signatures[0]) > 0 {
+			t.Errorf("%s: got %+v after %d calls, want success after an unsigned and a signed call", c.line, got, len(signatures))
 			continue
 		}
-		e, err := pki.ParseEnvelope(sealed[1])
+		e, err := pki.ParseEnvelope(signatures[1])
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := pki.OpenRuling(e, pki.NetworkID{9}); err != nil || e.Key != key.Key() || !bytes.Equal(e.Payload, c.payload.Payload()) {
-			t.Errorf("%s: %v", c.line, err)
+			t.Errorf("%s: the record is not the payload signed by the founder key: %v", c.line, err)
 		}
 	}
 }
@@ -240,7 +240,7 @@ func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
 		f.More, f.Evicts = []pki.Ruling{{Node: pki.ID{node}, Out: true, Version: 1}}, nil
 		got := run(t, "", nil, "evict", "node-d", "--yes", "node-d", "--keep-others", "--dir", f.Dir, "--founder-key", file)
 		if signed := len(f.Evicts[len(f.Evicts)-1].GetMoreSealed()) == 1; got.code != want || signed != (want == cli.ExitDone) {
-			t.Errorf("a record about node %d: %+v", node, got)
+			t.Errorf("a record about node %d: got %+v, want exit %d", node, got, want)
 		}
 	}
 }
@@ -284,15 +284,15 @@ func TestChangesAfterThePreviewAreReported(t *testing.T) {
 	clitest.WantContains(t, got.err, "the network changed after the preview; also applied: keep late")
 }
 
-// The fault: a ruling of the founder key at an evicted node looks done, and reaches no member.
-func TestFounderKeyAtAnEvictedNode(t *testing.T) {
+// A record that the founder key signs at an evicted node reaches no member, although the command succeeds. The command must warn.
+func TestFounderKeyAtAnEvictedNodeWarns(t *testing.T) {
 	for why, warned := range map[string]bool{"": false, "evicted by node-a": true} {
 		f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
 		file, _ := f.FounderKey(t)
 		f.Shows[0].Self.Evicted = why
 		got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.Dir)
 		if got.code != cli.ExitDone || strings.Contains(got.err, "this node was evicted") != warned {
-			t.Errorf("%q: %+v", why, got)
+			t.Errorf("eviction reason %q: got %+v, want success and warning = %t", why, got, warned)
 		}
 	}
 }
@@ -303,28 +303,29 @@ func TestStandingTokenOfTheFounderKey(t *testing.T) {
 	got := run(t, "", nil, "nominate", "--standing", "--label", "web", "--founder-key", file, "--dir", f.Dir)
 	token, err := pki.ParseToken(strings.TrimSpace(got.out))
 	if err != nil || !token.Standing() || token.Nominator != key.ID().Pin() || !slices.Equal(token.Addresses, []string{"192.0.2.1:7402"}) {
-		t.Fatalf("%v, %+v", err, got)
+		t.Fatalf("want a standing token of the founder key with the node's address, got %+v (%v)", got, err)
 	}
 	want := "g2g: issued standing token " + token.ID().String() + ": the token expires in 90d, and memberships expire in 120d\n" +
 		"g2g: hint: these peers run an older version of g2g that does not enforce membership expiry: node-d\n"
 	if got.code != cli.ExitDone || got.err != want {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("got exit %d and %q, want exit %d and %q", got.code, got.err, cli.ExitDone, want)
 	}
 	e, err := pki.ParseEnvelope(f.Evicts[0].GetSealed())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if r, err := pki.OpenRuling(e, pki.NetworkID{9}); err != nil || r.Out || r.Token != token.ID() || r.Name != "web" {
-		t.Errorf("%v, %+v", err, r)
+		t.Errorf("got record %+v (%v), want one that announces the token with the label web", r, err)
 	}
 	f.Refuse = status.Error(codes.ResourceExhausted, "the disk is full")
 	if got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.Dir); got.code != cli.ExitFailed || got.out != "" {
-		t.Errorf("a token that no member knows was printed: %+v", got)
+		t.Errorf("a rejected request must fail without printing the token; got got %+v, want exit %d with the expected output",
+			got, cli.ExitFailed)
 	}
 	f.Refuse = nil
 	f.Shows[0].Self.Chain[0].Nominator = clitest.FakeID(9)
 	if got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.Dir); got.code != cli.ExitRefused || got.out != "" {
-		t.Errorf("the key of another network: %+v", got)
+		t.Errorf("the key of another network: got %+v, want exit %d and no token", got, cli.ExitRefused)
 	}
 }
 
@@ -337,7 +338,7 @@ func TestStandingTokenOfANode(t *testing.T) {
 	} {
 		got := run(t, "", nil, append([]string{"nominate", "--standing", "--dir", f.Dir}, strings.Fields(line)...)...)
 		if got.code != cli.ExitDone || f.Asked.String() != want.String() {
-			t.Errorf("%q: %+v, asked %v", line, got, f.Asked)
+			t.Errorf("%q: got %+v and request %v, want success and request %v", line, got, f.Asked, want)
 		}
 	}
 	for line, want := range map[string]string{
@@ -351,7 +352,7 @@ func TestStandingTokenOfANode(t *testing.T) {
 	} {
 		got := run(t, "", nil, append([]string{"nominate", "--dir", f.Dir}, strings.Fields(line)...)...)
 		if got.code != cli.ExitUsage || !strings.Contains(got.err, want) {
-			t.Errorf("%s: %+v", line, got)
+			t.Errorf("%s: got %+v, want exit %d with the expected output", line, got, cli.ExitUsage)
 		}
 	}
 }
@@ -371,45 +372,46 @@ func TestPeersEvicted(t *testing.T) {
 		"web     token 00000000000000bb  the founder key  leaked         2023-11-14T22:13:20Z  -         -\n"
 	clitest.WantContains(t, got.err, "warning: ops has access although b evicted it: why")
 	if got.code != cli.ExitDone || got.out != want {
-		t.Errorf("%+v", got)
+		t.Errorf("peers --evicted: got %+v, want success and\n%s", got, want)
 	}
 	f.Shows[0].Self.Evicted, f.Gap = "", "hung did not answer"
 	clitest.WantContains(t, run(t, "", nil, "peers", "--evicted", "--dir", f.Dir).err, "regains access: hung did not answer")
 	if got := run(t, "", nil, "peers", "--evicted", "--watch", "--dir", f.Dir); got.code != cli.ExitUsage {
-		t.Errorf("%+v", got)
+		t.Errorf("--evicted --watch: got %+v, want exit %d", got, cli.ExitUsage)
 	}
 }
 
-// A membership by a standing token is told of in its last third, by the exit code too.
-func TestMembershipThatEnds(t *testing.T) {
+// In the last third of a membership that a standing token granted, doctor warns and cert check fails.
+func TestExpiringMembershipIsReported(t *testing.T) {
 	p := clitest.FakePicture()
 	p.Self.MemberFrom, p.Self.MemberUntil = 1_700_000_002-89*86400, 1_700_000_002+31*86400
 	p.Self.Chain = []*adminpb.ChainLink{{Subject: clitest.FakeID(1), TokenId: "00000000000000cc"}}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{p}})
 	got := run(t, "", nil, "status", "--dir", f.Dir)
 	if !strings.Contains(got.out, "member until  2023-12-15T22:13:22Z (in 31d00h), granted by standing token 00000000000000cc\n") {
-		t.Errorf("%+v", got)
+		t.Errorf("status does not show when the membership ends: %+v", got)
 	}
 	check := func(want int, text string) {
 		t.Helper()
 		if got := run(t, "", nil, "cert", "check", "--dir", f.Dir, "-o", "jsonl"); got.code != want || !strings.Contains(got.err, text) {
-			t.Errorf("%+v", got)
+			t.Errorf("cert check: got %+v, want exit %d and %q", got, want, text)
 		}
 	}
 	check(cli.ExitUnhealthy, "membership has expired or expires soon")
-	found, _ := examined(t, f.Dir)
+	found, _ := runDoctor(t, f.Dir)
 	clitest.WantContains(t, found, "warning membership the node needs a newer standing token: the membership expires in 31d (2023-12-15")
 	p.Self.MemberUntil += 30 * 86400
 	check(cli.ExitDone, "none expiring soon")
 }
 
-func TestDoctorOfManyRulings(t *testing.T) {
+// Doctor warns from 1,536 revocation records, which is three quarters of the limit.
+func TestDoctorWarnsOfManyRevocationRecords(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	f.RulingList = make([]*adminpb.Ruling, 1535)
-	if found, _ := examined(t, f.Dir); strings.Contains(found, "rulings") {
-		t.Error(found)
+	if found, _ := runDoctor(t, f.Dir); strings.Contains(found, "rulings") {
+		t.Errorf("doctor warns below the threshold:\n%s", found)
 	}
 	f.RulingList = make([]*adminpb.Ruling, 1536)
-	found, _ := examined(t, f.Dir)
+	found, _ := runDoctor(t, f.Dir)
 	clitest.WantContains(t, found, "warning rulings the network stores 1536 revocation records; the limit is 2048")
 }

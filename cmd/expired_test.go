@@ -28,7 +28,7 @@ func expiredMember(t *testing.T) (dir, token string) {
 	top := testenv.ShortTempDir(t)
 	first, dir := filepath.Join(top, "first"), filepath.Join(top, "pod")
 	if got := run(t, "", nil, "init", "--dir", first); got.code != cli.ExitDone {
-		t.Fatalf("%+v", got)
+		t.Fatalf("init: got %+v, want exit %d", got, cli.ExitDone)
 	}
 	founder, err := store.Open(first)
 	check(err)
@@ -58,10 +58,10 @@ func TestStoppedNodeWithExpiredMembership(t *testing.T) {
 	got := run(t, "", nil, "doctor", "--dir", dir)
 	clitest.WantContains(t, got.out, message, "newer standing token")
 	if got.code != cli.ExitUnhealthy {
-		t.Errorf("doctor: %+v", got)
+		t.Errorf("doctor: got %+v, want exit %d", got, cli.ExitUnhealthy)
 	}
 	if got := run(t, "", nil, "join", token, "--dir", dir); got.code != cli.ExitRefused {
-		t.Errorf("join: %+v", got)
+		t.Errorf("join: got %+v, want exit %d", got, cli.ExitRefused)
 	}
 	archive := run(t, "", nil, "backup", "-", "--dir", dir).out
 	clitest.WantContains(t, run(t, archive, nil, "restore", "-", "--dir", dir+"-copy").err, "restored node", message)

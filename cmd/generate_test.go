@@ -32,11 +32,11 @@ func template(t *testing.T, file string) string {
 // fileBlock finds the files on a page of the manual.
 var fileBlock = regexp.MustCompile("(?s)```(?:ini|yaml|dockerfile)\n(.*?)```")
 
-// A page that shows a file which g2g generate prints shows that of this version, whole.
+// A page that shows a file from g2g generate shows the current version in full.
 func TestPagesShowTheGeneratedFiles(t *testing.T) {
 	pages, err := filepath.Glob(filepath.Join("..", "docs", "*.md"))
 	if err != nil || len(pages) == 0 {
-		t.Fatal(pages, err)
+		t.Fatalf("found pages %q (%v), want at least one", pages, err)
 	}
 	files, err := templates.ReadDir("generate")
 	if err != nil {
@@ -50,7 +50,7 @@ func TestPagesShowTheGeneratedFiles(t *testing.T) {
 		for _, block := range fileBlock.FindAllStringSubmatch(string(text), -1) {
 			for _, f := range files {
 				if whole := template(t, f.Name()); firstLine(block[1]) == firstLine(whole) && block[1] != whole {
-					t.Errorf("%s shows another file than cmd/generate/%s", page, f.Name())
+					t.Errorf("the copy in %s differs from cmd/generate/%s", page, f.Name())
 				}
 			}
 		}
@@ -61,21 +61,21 @@ func TestGenerate(t *testing.T) {
 	for _, kind := range []string{"kubernetes", "compose"} {
 		got := run(t, "", nil, "generate", kind, "--image", "registry.example:5000/g2g:v1")
 		if got.code != cli.ExitDone || strings.Contains(got.out, anImage) || strings.Count(got.out, "image: registry.example:5000/g2g:v1\n") != 1 {
-			t.Errorf("%s: exit %d, %s%s", kind, got.code, got.out, got.err)
+			t.Errorf("%s: exit %d (want %d), %s%s", kind, got.code, cli.ExitDone, got.out, got.err)
 		}
 		for _, image := range []string{"", "g2g\n    privileged: true", "a b", "--flag"} {
 			if got := run(t, "", nil, "generate", kind, "--image="+image); got.code != cli.ExitUsage || got.out != "" {
-				t.Errorf("%s, image %q: exit %d", kind, image, got.code)
+				t.Errorf("%s, image %q: exit %d (want %d)", kind, image, got.code, cli.ExitUsage)
 			}
 		}
 	}
 	for _, kind := range []string{"container", "alerts"} {
 		if got := run(t, "", nil, "generate", kind); got.code != cli.ExitDone || got.out == "" {
-			t.Errorf("%s: exit %d, %s", kind, got.code, got.err)
+			t.Errorf("%s: exit %d (want %d), stderr %s", kind, got.code, cli.ExitDone, got.err)
 		}
 	}
 	if got := run(t, "", nil, "generate", "helm"); got.code != cli.ExitUsage {
-		t.Errorf("an unknown kind: exit %d", got.code)
+		t.Errorf("an unknown kind: exit %d (want %d)", got.code, cli.ExitUsage)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestUnitCanExecuteItsBinary(t *testing.T) {
 		got := run(t, "", nil, "generate", "systemd", "--binary", c.binary, "--dir", c.dir)
 		if c.hiddenBy == "" {
 			if got.code != cli.ExitDone || !strings.Contains(got.out, "\nExecStart="+c.binary+" serve ") {
-				t.Errorf("%v: exit %d, %s%s", c, got.code, got.out, got.err)
+				t.Errorf("%v: exit %d (want %d), %s%s", c, got.code, cli.ExitDone, got.out, got.err)
 			}
 		} else if got.code != cli.ExitUsage || got.out != "" || !strings.Contains(got.err, c.hiddenBy) ||
 			!strings.Contains(got.err, "install -m 755") {
@@ -111,14 +111,14 @@ func TestKubernetesFlags(t *testing.T) {
 	}
 	got := generate("--replicas", "12", "--storage", "5Gi")
 	if !strings.Contains(got.out, " replicas: 12\n") || !strings.Contains(got.out, "{storage: 5Gi}") {
-		t.Errorf("exit %d, %s%s", got.code, got.out, got.err)
+		t.Errorf("the manifest lacks the replicas or the storage size: %+v", got)
 	}
 	for _, flag := range []string{
 		"--replicas=0", "--replicas=-1", "--replicas=4294967297", "--storage=", "--storage=5", "--storage=5GB",
 		"--storage=0Gi", "--storage=500m", "--storage=1Gi}\n",
 	} {
 		if got := generate(flag); got.code != cli.ExitUsage || got.out != "" {
-			t.Errorf("%q: exit %d", flag, got.code)
+			t.Errorf("%q: exit %d (want %d)", flag, got.code, cli.ExitUsage)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func TestSecretNeedsACompleteStandingToken(t *testing.T) {
 	got := run(t, token+"\n", nil, "generate", "secret", "--name", "123")
 	if !strings.Contains(got.out, "  name: \"123\"\n") ||
 		!strings.HasSuffix(got.out, "  token: "+base64.StdEncoding.EncodeToString([]byte(token))+"\nkind: Secret\n") {
-		t.Errorf("exit %d, %s%s", got.code, got.out, got.err)
+		t.Errorf("want a Secret with a quoted name and the token, got %+v", got)
 	}
 
 	once, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), network, founder.ID(), at)
@@ -153,12 +153,12 @@ func TestSecretNeedsACompleteStandingToken(t *testing.T) {
 	} {
 		// A token in the environment must not hide that the previous command of the pipeline failed.
 		if got := run(t, in, []string{"G2G_TOKEN=" + token}, "generate", "secret"); got.code == cli.ExitDone || got.out != "" {
-			t.Errorf("%q: exit %d, %s", in, got.code, got.out)
+			t.Errorf("input %q: got exit %d and %q, want a failure without output", in, got.code, got.out)
 		}
 	}
 	for _, name := range []string{"", "Web", "a\nkind: Pod", "a..b", "-a", strings.Repeat("a", maxObjectName+1)} {
 		if got := run(t, token, nil, "generate", "secret", "--name="+name); got.code != cli.ExitUsage || got.out != "" {
-			t.Errorf("--name %q: exit %d", name, got.code)
+			t.Errorf("--name %q: exit %d (want %d)", name, got.code, cli.ExitUsage)
 		}
 	}
 }

@@ -67,6 +67,6 @@ func TestBlockedInputIsInterruptible(t *testing.T) {
 func TestReplayRefusesAStream(t *testing.T) {
 	c := run(t, "", nil, "top", "--once", "--replay", "/dev/zero")
 	if c.code != cli.ExitFailed || !strings.Contains(c.err, "not a regular file") {
-		t.Errorf("%+v", c)
+		t.Errorf("got %+v, want a failure because the file is not a regular file", c)
 	}
 }

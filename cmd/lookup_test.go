@@ -79,7 +79,7 @@ func TestEvictNeverGuessesAName(t *testing.T) {
 		peer       string
 		exhaustive bool
 		code       int
-		said       string
+		message    string
 	}{
 		{"db", true, cli.ExitDone, "evicted db"},
 		{"node-c", true, cli.ExitUsage, `"node-c" matches 2 peers`},
@@ -91,8 +91,9 @@ func TestEvictNeverGuessesAName(t *testing.T) {
 		f := serveLargeNetwork(t, outsidePeer(20, "db"), outsidePeer(21, "node-c"))
 		f.exhaustive = c.exhaustive
 		got := run(t, "", nil, "evict", c.peer, "--yes", c.peer, "--dir", f.Dir)
-		if got.code != c.code || !strings.Contains(got.err, c.said) || (len(f.Evicts) == 1) != (c.code == cli.ExitDone) {
-			t.Errorf("%s, exhaustive %t: exit %d, %d evictions: %s", c.peer, c.exhaustive, got.code, len(f.Evicts), got.err)
+		if got.code != c.code || !strings.Contains(got.err, c.message) || (len(f.Evicts) == 1) != (c.code == cli.ExitDone) {
+			t.Errorf("%s, exhaustive %t: exit %d (want %d), %d evictions: stderr %s",
+				c.peer, c.exhaustive, got.code, c.code, len(f.Evicts), got.err)
 		}
 	}
 }
@@ -112,12 +113,12 @@ func TestConnectFindsANameWithoutAskingEveryone(t *testing.T) {
 	}
 }
 
-func TestCommandsLookBeyondTheView(t *testing.T) {
+func TestCommandsSearchBeyondTheView(t *testing.T) {
 	for _, c := range []struct {
 		line       string
 		exhaustive bool
 		code       int
-		said       string
+		message    string
 	}{
 		{"ping db -c 1", true, cli.ExitDone, "db seq=1"},
 		{"why db", true, cli.ExitDone, clitest.FakeID(20)},
@@ -139,8 +140,8 @@ func TestCommandsLookBeyondTheView(t *testing.T) {
 		f.Shows[0].Self.HasRules = true
 		f.exhaustive, f.Trips = c.exhaustive, []*adminpb.PingResponse{{Seq: 1, RttUs: 100}}
 		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.Dir)...)
-		if got.code != c.code || !strings.Contains(got.out+got.err, c.said) {
-			t.Errorf("%s, exhaustive %t: exit %d: %s%s", c.line, c.exhaustive, got.code, got.out, got.err)
+		if got.code != c.code || !strings.Contains(got.out+got.err, c.message) {
+			t.Errorf("%s, exhaustive %t: exit %d (want %d): %s%s", c.line, c.exhaustive, got.code, c.code, got.out, got.err)
 		}
 	}
 }
@@ -149,7 +150,7 @@ func TestRevocationThatReachedNobodyFails(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Unheard: context.DeadlineExceeded})
 	got := run(t, "", nil, "cert", "rotate", "--revoke", "--dir", f.Dir)
 	if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "no peer responded") || !strings.Contains(got.out, "older revoked") {
-		t.Errorf("exit %d: %s%s", got.code, got.out, got.err)
+		t.Errorf("cert rotate --revoke: exit %d (want %d): %s%s", got.code, cli.ExitUnreachable, got.out, got.err)
 	}
 }
 
@@ -175,6 +176,6 @@ func TestAddedForwardSucceedsIfItsSearchFails(t *testing.T) {
 	clitest.ServeAdmin(t, &f.FakeNode, f)
 	got := run(t, "", nil, "forward", "add", "hello.Greeter", "--listen", "127.0.0.1:0", "--dir", f.Dir)
 	if got.code != cli.ExitDone || !strings.Contains(got.err, "was added, but the search for a provider failed") {
-		t.Errorf("exit %d: %s", got.code, got.err)
+		t.Errorf("forward add: exit %d (want %d): stderr %s", got.code, cli.ExitDone, got.err)
 	}
 }

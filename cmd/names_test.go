@@ -24,7 +24,7 @@ func runLine(t *testing.T, dir, line string) call {
 
 // Old names and bare groups behave exactly like the names that help teaches.
 func TestSameCommands(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}, Shared: clitest.FakeServices()})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}, Shared: clitest.FakeServices()})
 	pairs := map[string]string{
 		"services -o json":                     "seeds -o json",
 		"services list -o name":                "seeds list -o name",
@@ -42,7 +42,7 @@ func TestSameCommands(t *testing.T) {
 			t.Errorf("%s: %+v", group, got)
 		}
 		if got := runLine(t, f.Dir, group+" nonsense"); got.code != cli.ExitUsage || !strings.Contains(got.err, "unknown command") {
-			t.Errorf("%s nonsense: %+v", group, got)
+			t.Errorf("%s nonsense: got %+v, want exit %d with the expected output", group, got, cli.ExitUsage)
 		}
 	}
 	for line, same := range pairs {
@@ -92,7 +92,7 @@ func TestRootHelpListsEveryCommandOnce(t *testing.T) {
 		listed = append(listed, match[1])
 	}
 	if !strings.HasPrefix(strings.Join(listed, " "), "init serve nominate join peers status top route forward doctor ") {
-		t.Errorf("order: %q", listed)
+		t.Errorf("the help does not start with the most used commands: %q", listed)
 	}
 	want := []string{"help"}
 	for _, c := range testRoot().Commands() {

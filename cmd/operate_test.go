@@ -20,23 +20,23 @@ func TestCertRotate(t *testing.T) {
 	got := run(t, "", nil, "cert", "rotate", "--dir", f.Dir)
 	if got.code != cli.ExitDone || f.LastRotate.GetRevoke() || !strings.Contains(got.out, "\nolder revoked  no\n") ||
 		!strings.Contains(got.err, "rotated to epoch 8, valid until 2096-10-02T07:06:40Z; peers will see the new") {
-		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("cert rotate: exit %d, %q, %q", got.code, got.out, got.err)
 	}
 	got = run(t, "", nil, "cert", "rotate", "--revoke", "--dir", f.Dir, "-o", "json")
 	var view api.RotatedView
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || !f.LastRotate.GetRevoke() || !view.Revoked || view.MinEpoch != 8 || view.Shown != 2 {
-		t.Errorf("%v, %q", err, got.out)
+		t.Errorf("--revoke -o json: got %q (%v), want a revocation below epoch 8 that 2 peers saw", got.out, err)
 	}
 	if !strings.Contains(got.err, "new certificate to 2 peers, then revoked") {
-		t.Errorf("%q", got.err)
+		t.Errorf("stderr does not report the 2 peers and the revocation: %q", got.err)
 	}
 	f.Refuse = status.Error(codes.FailedPrecondition, "rotate: this node has no network")
 	if got := run(t, "", nil, "cert", "rotate", "--dir", f.Dir); got.code != cli.ExitFailed || got.out != "" {
-		t.Errorf("exit %d, %q", got.code, got.out)
+		t.Errorf("without a network: exit %d (want %d), stdout %q", got.code, cli.ExitFailed, got.out)
 	}
 }
 
-// The fake's own leaf, and node-b's, are valid for 23h 59m 58s; of node-c and node-d only the epoch is known.
+// The certificates of the fake node and of node-b expire in 23h59m58s. For node-c and node-d, only the epoch is known.
 func TestCertCheck(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	for args, want := range map[string]struct {
@@ -59,26 +59,26 @@ func TestCertCheck(t *testing.T) {
 			words = append(words, "-o", "name")
 		}
 		if got := run(t, "", nil, words...); got.code != want.code || got.out != want.out {
-			t.Errorf("cert check %s: exit %d, %q, %s", args, got.code, got.out, got.err)
+			t.Errorf("cert check %s: exit %d (want %d), stdout %q, stderr %s", args, got.code, want.code, got.out, got.err)
 		}
 	}
 	got := run(t, "", nil, "cert", "check", "--dir", f.Dir, "--peers")
 	if got.err != "g2g: checked 2 certificates, none expiring soon; skipped 2 peers whose certificate this node has not seen yet\n" {
-		t.Errorf("%q", got.err)
+		t.Errorf("--peers: got %q, want 2 certificates checked and 2 skipped", got.err)
 	}
 	late := clitest.FakePicture()
-	late.TimeMs = 1_700_086_400_000 - 6*3_600_000 // an eighth more than a quarter of its life before the end
+	late.TimeMs = 1_700_086_400_000 - 6*3_600_000 // 6 of its 24 hours are left
 	f.Shows[0] = late
 	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitDone {
-		t.Errorf("exit %d, %s", got.code, got.err)
+		t.Errorf("6 hours left: exit %d (want %d), stderr %s", got.code, cli.ExitDone, got.err)
 	}
 	late.TimeMs += 3_600_000
 	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitUnhealthy || !strings.Contains(got.err, "expired or expiring certificates: 1 of 1") {
-		t.Errorf("exit %d, %s", got.code, got.err)
+		t.Errorf("5 hours left: exit %d (want %d), stderr %s", got.code, cli.ExitUnhealthy, got.err)
 	}
 	late.Self.Leaf, late.Self.Network = nil, ""
 	if got := run(t, "", nil, "cert", "check", "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "has not joined a network") {
-		t.Errorf("without a network: exit %d, %s", got.code, got.err)
+		t.Errorf("without a network: exit %d (want %d), stderr %s", got.code, cli.ExitFailed, got.err)
 	}
 }
 
@@ -101,25 +101,26 @@ func TestServices(t *testing.T) {
 	} {
 		got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...)
 		if got.code != want.code || got.out != want.out || !strings.Contains(got.err, want.err) {
-			t.Errorf("%s: exit %d, %q, %q", line, got.code, got.out, got.err)
+			t.Errorf("%s: exit %d (want %d), stdout %q, stderr %q", line, got.code, want.code, got.out, got.err)
 		}
 	}
 	got := run(t, "", nil, "services", "add", "z.example:1", "--dir", f.Dir, "-o", "name")
 	if got.code != cli.ExitDone || got.out != "z.example:1\n" || !strings.Contains(got.err, "using seed address z.example:1 (origin: added)") {
-		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("services add: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
 	got = run(t, "", nil, "services", "remove", "z.example:1", "--dir", f.Dir)
 	if got.code != cli.ExitDone || got.out != "" || len(f.Shared) != 4 {
-		t.Errorf("exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("services remove: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
 	f.Full = true
 	for _, address := range []string{"z.example:1", "d.example:1"} { // the second one is listed, but not this node's
 		if got := run(t, "", nil, "services", "add", address, "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "maximum of 64 seed addresses") {
-			t.Errorf("%s: exit %d, %q", address, got.code, got.err)
+			t.Errorf("%s: exit %d (want %d), stderr %q", address, got.code, cli.ExitFailed, got.err)
 		}
 	}
 }
 
+// trips returns one ping response for each RTT, in microseconds. Zero means no answer.
 func trips(answers ...int64) (all []*adminpb.PingResponse) {
 	for i, us := range answers {
 		trip := &adminpb.PingResponse{Seq: uint32(i + 1), RttUs: us}
@@ -137,29 +138,29 @@ func TestPing(t *testing.T) {
 	want := "node-b seq=1 rtt=0.300ms\nnode-b seq=2 no answer\nnode-b seq=3 rtt=0.100ms\nnode-b seq=4 rtt=0.250ms\n" +
 		"3 of 4 answered: min 0.100ms, median 0.250ms, max 0.300ms\n"
 	if got.code != cli.ExitDone || got.out != want {
-		t.Errorf("exit %d, %q, %s", got.code, got.out, got.err)
+		t.Errorf("ping: got %+v, want success and %q", got, want)
 	}
 	got = run(t, "", nil, "ping", clitest.FakeID(2), "-c", "2", "--dir", f.Dir, "-o", "jsonl")
 	if want := `{"seq":1,"rtt_ms":0.3,"error":""}` + "\n" + `{"seq":2,"rtt_ms":null,"error":"no answer"}` + "\n"; got.out != want {
-		t.Errorf("%q", got.out)
+		t.Errorf("-o jsonl: got %q, want %q", got.out, want)
 	}
 	got = run(t, "", nil, "ping", "node-b", "-c", "1", "--dir", f.Dir, "-o", "json")
 	var view api.PingView
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || view.Name != "node-b" || view.Sent != 1 || *view.MedianMS != 0.3 {
-		t.Errorf("%v, %q", err, got.out)
+		t.Errorf("-o json: got %q (%v), want one ping of node-b with a median of 0.3ms", got.out, err)
 	}
 	f.Trips = trips(0, 0)
 	got = run(t, "", nil, "ping", "node-d", "--dir", f.Dir, "-o", "json")
 	if got.code != cli.ExitUnreachable || !strings.Contains(got.out, `"min_ms": null`) || !strings.Contains(got.err, "last seen as late, unreachable (192.0.2.4:7401)") {
-		t.Errorf("no answer: exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("no answer: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitUnreachable, got.out, got.err)
 	}
 	f.Trips, f.Unheard = nil, status.Error(codes.Unavailable, "nobody could be reached")
 	if got = run(t, "", nil, "ping", "node-b", "--dir", f.Dir); got.code != cli.ExitUnreachable || got.out != "" {
-		t.Errorf("not reached: exit %d, %q, %q", got.code, got.out, got.err)
+		t.Errorf("not reached: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitUnreachable, got.out, got.err)
 	}
 	f.Unheard = status.Error(codes.ResourceExhausted, "the node is busy")
 	if got = run(t, "", nil, "ping", "node-b", "--dir", f.Dir); got.code != cli.ExitFailed || strings.Contains(got.err, "last seen") {
-		t.Errorf("busy: exit %d, %q", got.code, got.err)
+		t.Errorf("busy: exit %d (want %d), stderr %q", got.code, cli.ExitFailed, got.err)
 	}
 }
 
@@ -178,7 +179,7 @@ func TestPingExplainsAMembershipRefusal(t *testing.T) {
 		f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
 		got := run(t, "", nil, "ping", "node-b", "--dir", clitest.ServeFake(t, f).Dir)
 		if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "g2g peers --evicted") {
-			t.Errorf("%s: exit %d, %s", name, got.code, got.err)
+			t.Errorf("%s: exit %d (want %d), stderr %s", name, got.code, cli.ExitUnreachable, got.err)
 		}
 	}
 }
@@ -199,7 +200,7 @@ func TestPingRefuses(t *testing.T) {
 	} {
 		words := append([]string{"ping", "--dir", f.Dir}, strings.Fields(line)...)
 		if got := run(t, "", nil, words...); got.code != code {
-			t.Errorf("ping %s: exit %d, %s", line, got.code, got.err)
+			t.Errorf("ping %s: exit %d (want %d), stderr %s", line, got.code, code, got.err)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// nearAndFar is the picture of a node with two near and two far peers, one that was never measured, and node-c, which is dead.
-func nearAndFar() *adminpb.Snapshot {
+// nearAndFarSnapshot returns a snapshot with two near peers, two far ones, one that was never measured, and the dead node-c.
+func nearAndFarSnapshot() *adminpb.Snapshot {
 	s := clitest.FakePicture()
 	s.Peers[2].State, s.Peers[2].Unreachable = api.StateAlive, false
 	for n, name := range map[byte]string{5: "node-e", 6: "node-f", 7: "node-g"} {
@@ -44,7 +44,7 @@ func nearAndFar() *adminpb.Snapshot {
 }
 
 func TestOrderCommand(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}})
 	for _, c := range []struct {
 		args string
 		want string
@@ -76,18 +76,18 @@ func TestOrderCommand(t *testing.T) {
 	var places []map[string]any
 	got := run(t, "", nil, "order", "-o", "json", "--dir", f.Dir)
 	if err := json.Unmarshal([]byte(got.out), &places); err != nil || len(places) != 5 {
-		t.Fatalf("%v: %s", err, got.out)
+		t.Fatalf("order -o json: got %s (%v), want 5 entries", got.out, err)
 	}
 	if p := places[0]; p["position"] != 1.0 || p["group"] != "B" || p["group_label_ms"] != 80.0 || p["latency_ms"] != 80.0 || p["address"] != "192.0.2.9:1" {
-		t.Errorf("first place: %v", p)
+		t.Errorf("first entry: got %v, want position 1 in group B at 80ms", p)
 	}
 	if p := places[4]; p["group"] != "" || p["latency_ms"] != nil {
-		t.Errorf("the place of a peer that was never measured: %v", p)
+		t.Errorf("unmeasured peer: got %v, want no group and no latency", p)
 	}
 }
 
 func TestWhy(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}})
 	for peer, want := range map[string][]string{
 		"node-d": {"80.1ms", "3 samples", "80ms 80.1ms 90ms", "A ends at 0.4ms", "3 of 5", "queried 3rd\n"},
 		"node-e": {"2 of 5", "queried 2nd\n", "B starts at 80ms"},
@@ -97,7 +97,7 @@ func TestWhy(t *testing.T) {
 		got := run(t, "", nil, "why", peer, "--dir", f.Dir)
 		for _, text := range want {
 			if got.code != 0 || !strings.Contains(got.out, text) {
-				t.Errorf("%s: exit %d %s, no %q in\n%s", peer, got.code, got.err, text, got.out)
+				t.Errorf("%s: got exit %d (%s), want success and %q in\n%s", peer, got.code, got.err, text, got.out)
 			}
 		}
 	}

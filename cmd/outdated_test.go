@@ -25,7 +25,8 @@ func (*pickyNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Relo
 	return nil, errors.New("unknown key")
 }
 
-func TestOnlyAnEarlierReleaseIsToBeRestarted(t *testing.T) {
+// A failing command suggests a restart, once, only if the running node is an earlier release than the command.
+func TestRestartIsSuggestedOnlyForAnEarlierRelease(t *testing.T) {
 	for version, earlier := range map[string]bool{"(devel)": true, "v0.4.0+20260101.gabc": true, cli.BuildVersion().Version: false, "v0.100.0": false, "shop 2": false} {
 		node := &pickyNode{clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}}
 		node.Shows[0].Self.Version, node.Shows[0].Self.RolesState = version, "synchronized"
@@ -37,7 +38,7 @@ func TestOnlyAnEarlierReleaseIsToBeRestarted(t *testing.T) {
 			t.Helper()
 			got := run(t, "", nil, append(strings.Fields(command), "--dir", node.Dir)...)
 			if advice := strings.Count(got.err, "restart it with this version"); got.code != code || advice > 1 || (advice == 1) != earlier {
-				t.Errorf("g2g %s on %s: exit %d, %q", command, version, got.code, got.err)
+				t.Errorf("g2g %s on %s: exit %d (want %d), stderr %q", command, version, got.code, code, got.err)
 			}
 		}
 		try("why echo", cli.ExitNobody)

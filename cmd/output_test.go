@@ -25,7 +25,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// golden holds text against a file of testdata/golden.
+// golden compares got with a file in testdata/golden. With -update, it rewrites the file.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", "golden", name)
@@ -43,7 +43,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// What each format prints, read as a diff when it changes.
+// Each output format has a golden file, so a change shows up as a diff.
 func TestFormats(t *testing.T) {
 	p := api.PictureOf(clitest.FakePicture())
 	now := p.Taken
@@ -86,7 +86,7 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-// The field names of cli.md that have a source so far. Renaming one breaks scripts.
+// These JSON field names are stable, and are never omitted. Renaming one breaks scripts.
 func TestJSONFieldsAreTheContract(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -120,7 +120,7 @@ func TestJSONFieldsAreTheContract(t *testing.T) {
 		for i := range reflect.TypeOf(c.value).NumField() {
 			name, options, _ := strings.Cut(reflect.TypeOf(c.value).Field(i).Tag.Get("json"), ",")
 			if options != "" {
-				t.Errorf("%s: %s is left out at times: a script must always find it", c.name, name)
+				t.Errorf("%s: field %s has tag options, but scripts need it to be always present", c.name, name)
 			}
 			fields = append(fields, name)
 		}

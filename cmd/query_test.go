@@ -15,7 +15,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// fakeAnswers are of two parts of a network: node-a and node-b, which know node-d, who does not answer; and node-c alone.
+// fakeAnswers returns answers from two components of a network. In one, node-a links to node-b and to node-d, which does not
+// answer. The other is node-c alone.
 func fakeAnswers() *adminpb.QueryResponse {
 	link := func(n byte, ms float64) *adminpb.QueryLink {
 		id := pki.ID{n}
@@ -42,11 +43,11 @@ func TestQueryCommand(t *testing.T) {
 	}
 	for _, line := range want {
 		if got.code != 0 || !strings.Contains(got.out, line) {
-			t.Errorf("exit %d, %q is not in\n%s%s", got.code, line, got.out, got.err)
+			t.Errorf("exit %d (want %d), %q is not in\n%s%s", got.code, 0, line, got.out, got.err)
 		}
 	}
 	if q := f.LastQuery; q.GetName() != "inventory" || string(q.GetQuestion()) != "apples" || q.GetFanout() != 5 || q.GetTimeoutMs() != 1500 || q.GetLinks() {
-		t.Errorf("asked %v", q)
+		t.Errorf("the request does not match the flags: %v", q)
 	}
 	const note = "g2g: 3 answers (1 error); coverage unknown: --fanout samples the network; " +
 		"1 answer omitted because of the size limit; skipped 2 older peers that cannot accept payloads over 4 KiB; " +
@@ -56,12 +57,12 @@ func TestQueryCommand(t *testing.T) {
 	}
 	got = run(t, "", nil, "query", "-q", "-o", "name", "--dir", f.Dir)
 	if got.out != "node-c\nnode-a\nnode-b\n" || got.err != "" || f.LastQuery.GetFanout() != 0 || f.LastQuery.GetTimeoutMs() != 2000 {
-		t.Errorf("%+v, asked %v", got, f.LastQuery)
+		t.Errorf("-q -o name: got %+v and request %v, want only the names, with the default fanout and timeout", got, f.LastQuery)
 	}
 	var views []api.AnswerView
 	got = run(t, "", nil, "query", "-o", "json", "--dir", f.Dir)
 	if err := json.Unmarshal([]byte(got.out), &views); err != nil || len(views) != 3 || views[1].ElapsedMS != 15.25 || views[2].Answer != nil || views[2].Base64 != "/w==" {
-		t.Errorf("%v: %s", err, got.out)
+		t.Errorf("-o json: got %s (%v), want 3 answers, the last in base64", got.out, err)
 	}
 }
 
@@ -70,20 +71,20 @@ func TestQueryMap(t *testing.T) {
 	got := run(t, "", nil, "query", "--map", "-o", "json", "--dir", f.Dir)
 	var v api.QueryView
 	if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != 0 || !f.LastQuery.GetLinks() {
-		t.Fatalf("%v, exit %d: %s%s", err, got.code, got.out, got.err)
+		t.Fatalf("--map -o json: got %+v (%v), want success and a request for links", got, err)
 	}
 	if got, want := fmt.Sprint(v.Components), "[{1 2 [node-a node-b]} {2 1 [node-c]}]"; got != want {
 		t.Errorf("components %s, want %s", got, want)
 	}
 	if l := v.Links; len(l) != 2 || l[0].FromName != "node-a" || l[0].To != clitest.FakeID(2) || *l[0].LatencyMS != 0.3 || l[1].To != "" || l[1].LatencyMS != nil || l[1].ToBegins != "0400000000000000" {
-		t.Errorf("links %+v", l)
+		t.Errorf("got links %+v, want one from node-a to node-b and one to an unknown member", l)
 	}
 	if v.Answers[0].Component != 2 || v.Answers[1].Component != 1 || v.LeftOut != 1 {
-		t.Errorf("%+v", v)
+		t.Errorf("got %+v, want node-c in component 2, node-a in component 1, and 1 answer left out", v)
 	}
 	got = run(t, "", nil, "query", "--map", "--dir", f.Dir)
 	if !strings.Contains(got.out, "LINKS  COMPONENT") || !strings.Contains(got.err, "; 2 links, 2 components") {
-		t.Errorf("%s%s", got.out, got.err)
+		t.Errorf("--map does not show the links and components: %s%s", got.out, got.err)
 	}
 }
 
@@ -100,7 +101,7 @@ func TestQueryRefusals(t *testing.T) {
 		}
 	}
 	if got := run(t, "", nil, "query", "--dir", t.TempDir()); got.code != cli.ExitUnreachable {
-		t.Errorf("without a node: exit %d", got.code)
+		t.Errorf("without a node: exit %d (want %d)", got.code, cli.ExitUnreachable)
 	}
 }
 
@@ -110,7 +111,7 @@ func TestQueryCoverage(t *testing.T) {
 	missed := []*adminpb.QueryMember{{Id: clitest.FakeID(2), Name: "node-b", Reason: "timeout"}}
 	for _, c := range []struct {
 		reply        *adminpb.QueryResponse
-		said         string
+		message      string
 		code, strict int // without and with --require-all
 	}{
 		{&adminpb.QueryResponse{Answers: answers, Coverage: "complete", ReachedCount: 2}, "1 answer; complete: reached 2 members\n", 0, 0},
@@ -124,8 +125,8 @@ func TestQueryCoverage(t *testing.T) {
 		{&adminpb.QueryResponse{Answers: answers}, "coverage unknown", 0, cli.ExitUnreachable}, // from an older node
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
-		if got := run(t, "", nil, "query", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.said) {
-			t.Errorf("%v: exit %d, %s", c.reply, got.code, got.err)
+		if got := run(t, "", nil, "query", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.message) {
+			t.Errorf("%v: exit %d (want %d), stderr %s", c.reply, got.code, c.code, got.err)
 		}
 		got := run(t, "", nil, "query", "--require-all", "--summary", "-o", "json", "--dir", f.Dir)
 		var v api.QueryView
@@ -165,7 +166,7 @@ func TestQueryRequireAnswers(t *testing.T) {
 	withoutAnswers := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = nil; return r }
 	for _, c := range []struct {
 		reply        *adminpb.QueryResponse
-		said         string
+		message      string
 		code, strict int // without and with --require-answers
 	}{
 		{matchingReply(), "1 of 1 matching member answered\n", 0, 0},
@@ -184,14 +185,14 @@ func TestQueryRequireAnswers(t *testing.T) {
 		{&adminpb.QueryResponse{Answers: matchingReply().GetAnswers(), Coverage: "complete"}, "1 answer; complete", 0, cli.ExitUnreachable}, // from an older node
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
-		if got := run(t, "", nil, "query", "disk", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.said) {
-			t.Errorf("want %q: exit %d, %s", c.said, got.code, got.err)
+		if got := run(t, "", nil, "query", "disk", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.message) {
+			t.Errorf("want %q: exit %d, %s", c.message, got.code, got.err)
 		}
 		got := run(t, "", nil, "query", "disk", "--require-answers", "-q", "--summary", "-o", "json", "--dir", f.Dir)
 		var v api.QueryView
-		if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != c.strict || c.strict != 0 && !strings.Contains(got.err, c.said) ||
+		if err := json.Unmarshal([]byte(got.out), &v); err != nil || got.code != c.strict || c.strict != 0 && !strings.Contains(got.err, c.message) ||
 			len(v.Unanswered) != len(c.reply.GetMatching().GetUnanswered()) || (v.MatchingCount != nil) != c.reply.GetMatching().GetExhaustive() {
-			t.Errorf("want %q with --require-answers: exit %d, %v, %s%s", c.said, got.code, err, got.out, got.err)
+			t.Errorf("want %q with --require-answers: exit %d, %v, %s%s", c.message, got.code, err, got.out, got.err)
 		}
 	}
 }
@@ -200,7 +201,7 @@ func TestQueryRequireAnswers(t *testing.T) {
 func TestQueryRequiresAName(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: matchingReply()})
 	if got := run(t, "", nil, "query", "", "--require-answers", "--dir", f.Dir); got.code != cli.ExitUsage {
-		t.Errorf("exit %d: %s", got.code, got.err)
+		t.Errorf("an empty name: exit %d (want %d): stderr %s", got.code, cli.ExitUsage, got.err)
 	}
 }
 
@@ -211,10 +212,10 @@ func TestQueryTextAndStandardInput(t *testing.T) {
 	got := run(t, "a\x00\xff\n", nil, "query", "-q", "-o", "text", "--question", "-", "--dir", f.Dir)
 	if got.out != "node-b: base64 /w==\nnode-c: red \\x1b[31m\nnode-c: \nnode-c: last\\r\n" ||
 		got.err != "node-a: error: failed\nnode-a: no apples\n" || string(f.LastQuery.GetQuestion()) != "a\x00\xff\n" {
-		t.Errorf("%+v, asked %v", got, f.LastQuery)
+		t.Errorf("-o text --question -: got %+v and request %v, want escaped lines and stdin as the payload", got, f.LastQuery)
 	}
 	got = run(t, strings.Repeat("x", 100_000), nil, "query", "--question", "-", "--dir", f.Dir)
 	if got.code != cli.ExitUsage || !strings.Contains(got.err, "standard input has more than 65536 bytes") {
-		t.Errorf("%+v", got)
+		t.Errorf("an oversized payload: got %+v, want exit %d with the expected output", got, cli.ExitUsage)
 	}
 }

@@ -40,7 +40,7 @@ A usage line lists the [formats](#g2g-help-formatting) that the command accepts 
 // minSharers is the number of commands that must describe a flag identically to make it a shared flag.
 const minSharers = 3
 
-// A referenceNote is a passage of consecutive paragraphs in the help of several commands. The page
+// A referenceNote is a run of consecutive paragraphs in the help of several commands. The page
 // prints it once under its title, and the commands link to it.
 type referenceNote struct {
 	title, start string

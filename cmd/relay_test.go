@@ -11,8 +11,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// relayedPicture is FakePicture with node-b behind two relays, of which the one in use is throttled.
-func relayedPicture() *adminpb.Snapshot {
+// relayedSnapshot returns FakePicture with node-b behind two relays. The relay in use is throttled.
+func relayedSnapshot() *adminpb.Snapshot {
 	s := clitest.FakePicture()
 	vm := &adminpb.Relay{Id: clitest.FakeID(7), Name: "vm", Addresses: []string{"192.0.2.7:7401"}, Throttled: true}
 	unknown := &adminpb.Relay{Addresses: []string{"192.0.2.8:7401"}}
@@ -35,7 +35,7 @@ func serveSnapshot(t *testing.T, s *adminpb.Snapshot) string {
 }
 
 func TestCommandsShowRelayedPeer(t *testing.T) {
-	dir := serveSnapshot(t, relayedPicture())
+	dir := serveSnapshot(t, relayedSnapshot())
 	const advice = "on vm, run g2g config set relay.rate RATE"
 	for command, want := range map[string][]string{
 		"peers":              {" VIA ADDRESSES ", " vm 192.0.2.2:7401", " (vm) 192.0.2.3:7401", advice},
@@ -59,7 +59,7 @@ func TestCommandsShowRelayedPeer(t *testing.T) {
 		})
 	}
 	if got := run(t, "", nil, "peers", "-f", "via:*", "-o", "name", "--dir", dir); got.out != "node-b\n" {
-		t.Errorf("via:* lists %q", got.out)
+		t.Errorf("via:* lists %q, want only node-b", got.out)
 	}
 	if got := run(t, "", nil, "peers", "-f", "name:node-d", "--dir", dir); strings.Contains(got.out, "VIA") || got.err != "" {
 		t.Errorf("a peer without relays: %s%s", got.out, got.err)
@@ -67,7 +67,7 @@ func TestCommandsShowRelayedPeer(t *testing.T) {
 }
 
 func TestCommandsShowDirectPeerWithRelays(t *testing.T) {
-	s := relayedPicture()
+	s := relayedSnapshot()
 	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs, s.Peers[0].Active = nil, "", nil, true
 	dir := serveSnapshot(t, s)
 	for command, c := range map[string]struct{ want, wrong string }{
@@ -86,7 +86,7 @@ func TestCommandsShowDirectPeerWithRelays(t *testing.T) {
 }
 
 func TestPeerThatWasNeverCalledIsNotDirect(t *testing.T) {
-	s := relayedPicture()
+	s := relayedSnapshot()
 	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs, s.Peers[0].Active = nil, "", nil, false
 	clitest.WantContains(t, run(t, "", nil, "why", "node-b", "--json", "--dir", serveSnapshot(t, s)).out, `"direct": false`)
 }
@@ -112,7 +112,7 @@ func TestStatusShowsRelayRoles(t *testing.T) {
 			}
 		}
 		if got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("relay line of status: got %q, want %q", got, want)
 		}
 		var view api.StatusView
 		if err := json.Unmarshal([]byte(run(t, "", nil, "status", "--json", "--dir", dir).out), &view); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// granter is a node that knows roles. It previews one grant, and may ask the founder key to sign another.
+// granter is a fake node that supports roles. It previews one grant, and may ask the founder key to sign another.
 type granter struct {
 	clitest.FakeRuler
 	asked    pki.Grant
@@ -80,13 +80,13 @@ func TestRoleUsage(t *testing.T) {
 		"nominate --role a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q": "too many roles",
 	} {
 		if got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...); got.code != cli.ExitUsage || !strings.Contains(got.err, want) {
-			t.Errorf("%s: exit %d, %s", line, got.code, got.err)
+			t.Errorf("%s: exit %d (want %d), stderr %s", line, got.code, cli.ExitUsage, got.err)
 		}
 	}
 }
 
 // An older node would issue a token without its roles, and report that no one holds any.
-func TestRolesNeedANodeThatKnowsThem(t *testing.T) {
+func TestRolesNeedANodeThatSupportsThem(t *testing.T) {
 	f := serveGranter(t)
 	f.Shows[0].Self.RolesState = ""
 	for _, line := range []string{
@@ -95,7 +95,7 @@ func TestRolesNeedANodeThatKnowsThem(t *testing.T) {
 	} {
 		got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...)
 		if got.code != cli.ExitFailed || got.out != "" || !strings.Contains(got.err, "does not support roles") {
-			t.Errorf("%s: %+v", line, got)
+			t.Errorf("%s: got %+v, want exit %d with the expected output", line, got, cli.ExitFailed)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func TestPeersShowRoles(t *testing.T) {
 		t.Helper()
 		got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...)
 		if out := strings.Join(strings.Fields(got.out), " "); got.code != code || !strings.Contains("^"+out+"$", want) {
-			t.Errorf("%s: %+v", line, got)
+			t.Errorf("%s: got %+v, want exit %d and %q", line, got, code, want)
 		}
 	}
 	check("peers -f role:db -o name", cli.ExitDone, "^node-b$")

@@ -119,7 +119,7 @@ func TestRuleEdits(t *testing.T) {
 			c.want = c.file
 		}
 		if got.code != c.code || string(file) != expand(c.want) || !strings.Contains(got.out+got.err, expand(c.says)) {
-			t.Errorf("g2g %s on\n%s\nexit %d, %s%s\n%s", c.command, c.file, got.code, got.out, got.err, file)
+			t.Errorf("g2g %s on\n%s\nexit %d (want %d), %s%s\n%s", c.command, c.file, got.code, c.code, got.out, got.err, file)
 		}
 	}
 }
@@ -134,7 +134,8 @@ func TestHandlerArgumentsSurviveTheFile(t *testing.T) {
 	got := run(t, "", nil, append([]string{"handler", "add", "dead", "--dir", dir, "--"}, want...)...)
 	file, err := config.LoadFile(filepath.Join(dir, config.FileName))
 	if err != nil || len(file.Config.On) != 1 || !reflect.DeepEqual(file.Config.On[0].Run, want) || strings.Contains(got.err, "\x1b") {
-		t.Errorf("%q: %+v, %v", got.err, file.Config.On, err)
+		t.Errorf("got handlers %+v (%v) and stderr %q, want one that runs %q, and no escape sequences",
+			file.Config.On, err, got.err, want)
 	}
 }
 

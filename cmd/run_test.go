@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A call is what one command line came to.
+// A call is the result of one command line.
 type call struct {
 	code     int
 	out, err string

@@ -80,27 +80,29 @@ func tryServe(t *testing.T, dir string) error {
 	return fmt.Errorf("exit status %d: %s", code, must(io.ReadAll(io.NewSectionReader(log, 0, 1<<20))))
 }
 
-// A draw generates settings at and near their limits. Nodes dial only the test's own listeners.
-type draw struct {
+// A configGenerator generates settings at and near their limits. Nodes dial only the test's own listeners.
+type configGenerator struct {
 	*rand.Rand
 	ports []string // were free a moment ago
 	sinks []string // for seeds and backends
 }
 
-func (d draw) pick(values ...string) string { return values[d.IntN(len(values))] }
+func (d configGenerator) pick(values ...string) string { return values[d.IntN(len(values))] }
 
 // list returns no items, a few or the most that are allowed.
-func (d draw) list(most int, item func(i int) string) (items []string) {
+func (d configGenerator) list(most int, item func(i int) string) (items []string) {
 	for i := range []int{0, 1, 2, most}[d.IntN(4)] {
 		items = append(items, item(i))
 	}
 	return items
 }
 
-func (d draw) listen(hosts ...string) string { return d.pick(hosts...) + ":" + d.pick(d.ports...) }
+func (d configGenerator) listen(hosts ...string) string {
+	return d.pick(hosts...) + ":" + d.pick(d.ports...)
+}
 
 // generators has a function for each setting, which returns its value as an environment variable.
-func (d draw) generators() map[string]func() string {
+func (d configGenerator) generators() map[string]func() string {
 	oneOf := func(values ...string) func() string { return func() string { return d.pick(values...) } }
 	list := func(most int, item func(int) string) func() string {
 		return func() string { return strings.Join(d.list(most, item), ",") }
@@ -190,20 +192,20 @@ func withPadding(c config.Config, size int) config.Config {
 	return c
 }
 
-// Whatever g2g config check accepts can start, up to the last byte of the member record. What it
-// refuses, apart from a small margin, cannot.
+// Every configuration that g2g config check accepts can start, even if it fills the member record to the last byte. One that it
+// refuses by more than a small margin cannot.
 func TestAcceptedConfigurationsStart(t *testing.T) {
 	testenv.Medium(t)
 	for _, k := range config.Keys() {
-		if (draw{}).generators()[k.Path] == nil {
-			t.Fatalf("add the setting %s to draw.generators", k.Path)
+		if (configGenerator{}).generators()[k.Path] == nil {
+			t.Fatalf("add the setting %s to configGenerator.generators", k.Path)
 		}
 	}
 	const margin = 64 // for leaving, revoking and the address of localhost
 	seeds, started := testenv.ByTier[uint64](15, 30, 60), 0
 	sinks := silentListeners(t, 68)
 	for seed := range seeds {
-		d := draw{rand.New(rand.NewPCG(seed, 0)), append(freePorts(t, 3), "0", "0", "0"), sinks}
+		d := configGenerator{rand.New(rand.NewPCG(seed, 0)), append(freePorts(t, 3), "0", "0", "0"), sinks}
 		environment, generators := map[string]string{}, d.generators()
 		for _, k := range config.Keys() {
 			environment[k.Env] = generators[k.Path]()
@@ -223,6 +225,7 @@ func TestAcceptedConfigurationsStart(t *testing.T) {
 			}
 			return run(t, "", nil, "config", "check", "--dir", dir).code == 0
 		}
+		// Bisect for the most padding that the check accepts.
 		fits, refused := -1, pki.MaxPayload+1
 		for refused-fits > 1 {
 			if middle := (fits + refused) / 2; accepted(middle) {
@@ -238,7 +241,7 @@ func TestAcceptedConfigurationsStart(t *testing.T) {
 			}
 		}
 		if fits < pki.MaxPayload && !accepted(refused+margin) && tryServe(t, dir) == nil {
-			t.Errorf("seed %d: starts, although: %s", seed, run(t, "", nil, "config", "check", "--dir", dir).err)
+			t.Errorf("seed %d: the node starts, although config check refuses it: %s", seed, run(t, "", nil, "config", "check", "--dir", dir).err)
 		}
 	}
 	if started < int(seeds)/5 {

@@ -108,7 +108,7 @@ func (*busyNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Reloa
 	return &adminpb.ReloadResponse{Changed: []*adminpb.Setting{{Key: "tags", Value: tags + ",draining=yes", Pending: &tags}}}, nil
 }
 
-// Each default table fits a terminal and has the first value, and the wide table has the second.
+// Each default table fits a terminal and contains the first string of its case. The wide table contains the second.
 func TestTablesFit(t *testing.T) {
 	f, id := serveBusyNode(t), cli.ShortID(clitest.FakeID(2))
 	for line, want := range map[string][2]string{
@@ -189,7 +189,7 @@ func TestRelayedNodeReportsAWrongAdvertisedAddress(t *testing.T) {
 		for _, command := range []string{"doctor", "status"} {
 			got := run(t, "", nil, command, "--dir", f.Dir)
 			if strings.Contains(got.out, "cannot connect to the advertised address "+c.failed) != c.warns {
-				t.Errorf("%s: %s prints\n%s", c.name, command, got.out)
+				t.Errorf("%s: %s should warn: %t; got\n%s", c.name, command, c.warns, got.out)
 			}
 		}
 	}
@@ -203,11 +203,11 @@ func TestDoctorTestsTheAdvertisedPortsOfThisMachine(t *testing.T) {
 	self.Advertised = []string{open, closed}
 	got := run(t, "", nil, "doctor", "--dir", f.Dir)
 	if strings.Count(got.out, "nothing listens") != 1 || !strings.Contains(got.out, closed+" belongs to this machine") {
-		t.Errorf("doctor prints\n%s", got.out)
+		t.Errorf("want one finding, that nothing listens on %s; got\n%s", closed, got.out)
 	}
 }
 
-func TestPeersShowsWhatTellsThemApart(t *testing.T) {
+func TestPeersShowsModeAndIDWhenTheyMatter(t *testing.T) {
 	f := serveBusyNode(t)
 	peers := f.Shows[0].Peers
 	peers[0].Mode, peers[1].Name = "client", peers[0].GetName()

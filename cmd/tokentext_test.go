@@ -27,7 +27,7 @@ func realToken(t *testing.T, until time.Time) (pki.Token, pki.NetworkID) {
 	return token, network
 }
 
-func TestTokenIsTakenFromEverywhere(t *testing.T) {
+func TestTokenIsReadFromEverySource(t *testing.T) {
 	token, _ := realToken(t, time.Now().Add(time.Hour))
 	text := token.Reveal()
 	file := filepath.Join(t.TempDir(), "token")
@@ -48,15 +48,16 @@ func TestTokenIsTakenFromEverywhere(t *testing.T) {
 	} {
 		got := run(t, c.in, c.environ, append([]string{"token", "inspect", "-o", "name"}, c.args...)...)
 		if got.code != cli.ExitDone || got.out != token.ID().String()+"\n" {
-			t.Errorf("%s: exit %d, %q, %q", c.name, got.code, got.out, got.err)
+			t.Errorf("%s: exit %d (want %d), stdout %q, stderr %q", c.name, got.code, cli.ExitDone, got.out, got.err)
 		}
 		if hinted := strings.Contains(got.err, "process list"); hinted != c.hints {
-			t.Errorf("%s: stderr %q", c.name, got.err)
+			t.Errorf("%s: got stderr %q, want a hint about the process list: %t", c.name, got.err, c.hints)
 		}
 	}
 }
 
-func TestPastedTokensAreGood(t *testing.T) {
+// A token survives the changes that mail, documents and shells make to pasted text.
+func TestPastedTokensAreAccepted(t *testing.T) {
 	token, _ := realToken(t, time.Now().Add(time.Hour))
 	text := token.Reveal()
 	utf16 := "\xff\xfe"
@@ -71,12 +72,12 @@ func TestPastedTokensAreGood(t *testing.T) {
 	} {
 		got := run(t, in, nil, "token", "inspect", "-", "-o", "name")
 		if got.code != cli.ExitDone || got.out != token.ID().String()+"\n" {
-			t.Errorf("%s: exit %d, %q, %q", name, got.code, got.out, got.err)
+			t.Errorf("%s: exit %d (want %d), stdout %q, stderr %q", name, got.code, cli.ExitDone, got.out, got.err)
 		}
 	}
 }
 
-// The attack: tokens that are none. Each is refused with its reason before anybody is asked, and never quoted back.
+// Each malformed token is refused locally, with a reason, and the error never quotes it.
 func TestBadTokensAreRefused(t *testing.T) {
 	token, _ := realToken(t, time.Now().Add(time.Hour))
 	text := token.Reveal()
@@ -92,7 +93,7 @@ func TestBadTokensAreRefused(t *testing.T) {
 		{"1 MB behind a token", text + strings.Repeat("a", 1<<20), cli.ExitRefused, "parse token: standard input exceeds the maximum token size of 8192 bytes"},
 		{"two tokens", text + "\n" + text, cli.ExitRefused, "parse token: standard input contains more than one word"},
 		{"two words", text + " " + text, cli.ExitRefused, "parse token: standard input contains more than one word"},
-		{"no text", "g2gs1_\xff\xfe", cli.ExitRefused, "parse token: standard input is not valid UTF-8 text"},
+		{"invalid UTF-8", "g2gs1_\xff\xfe", cli.ExitRefused, "parse token: standard input is not valid UTF-8 text"},
 		{"another kind of text", "hello", cli.ExitRefused, `parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`},
 		{"one character changed", changed, cli.ExitRefused, "parse token: checksum mismatch: a character is wrong or missing"},
 		{"truncated", text[:len(text)-3], cli.ExitRefused, "parse token: "},
@@ -110,7 +111,7 @@ func TestBadTokensAreRefused(t *testing.T) {
 	}
 }
 
-// flip exchanges the first letter for another of the alphabet.
+// flip replaces the first character with a different letter.
 func flip(text string) string {
 	if text[0] == 'a' {
 		return "b" + text[1:]
@@ -124,9 +125,10 @@ func TestInspectNeverPrintsTheSecret(t *testing.T) {
 	for _, f := range []string{cli.AsTable, cli.AsJSON, cli.AsLines, cli.AsName} {
 		got := run(t, text, nil, "token", "inspect", "-", "-o", f)
 		if got.code != cli.ExitDone {
-			t.Fatalf("exit %d: %s", got.code, got.err)
+			t.Fatalf("token inspect: exit %d (want %d): stderr %s", got.code, cli.ExitDone, got.err)
 		}
-		// The seed stands behind expiry and pins, and fills 25 characters; any eight of them would be a leak.
+		// The seed follows the expiry (8 bytes) and the pins (32 bytes), and takes 25 base32 characters. Any eight of them would
+		// be a leak.
 		for i := len("g2gs1_") + (8+32)*8/5 + 1; i+8 <= len("g2gs1_")+(8+32+16)*8/5; i++ {
 			if strings.Contains(got.out+got.err, text[i:i+8]) {
 				t.Fatalf("-o %s shows %q of the seed: %s", f, text[i:i+8], got.out)
@@ -140,10 +142,10 @@ func TestInspectNeverPrintsTheSecret(t *testing.T) {
 	}
 	if !view.Expired || view.Mode != "server" || !strings.HasPrefix(network.String(), view.NetworkPrefix) ||
 		!strings.HasPrefix(pki.ID{4, 5, 6}.String(), view.NominatorPrefix) || len(view.Addresses) != 1 {
-		t.Errorf("%+v", view)
+		t.Errorf("got %+v, want an expired server token with its network, its nominator and one address", view)
 	}
 	if parsed, err := local.ParseToken(text); err != nil || !parsed.Fits(network.String()) || parsed.Fits(pki.NetworkID{9}.String()) || parsed.Fits("") {
-		t.Errorf("fits is wrong: %+v, %v", parsed, err)
+		t.Errorf("Fits must accept only the token's own network: %+v, %v", parsed, err)
 	}
 }
 
@@ -160,9 +162,9 @@ func TestReadingATokenCanBeInterrupted(t *testing.T) {
 	}
 }
 
-func TestTokenFileThatIsMissing(t *testing.T) {
+func TestMissingTokenFile(t *testing.T) {
 	got := run(t, "", nil, "token", "inspect", "@"+filepath.Join(t.TempDir(), "none"))
 	if got.code != cli.ExitFailed || !strings.Contains(got.err, "read token: open ") {
-		t.Errorf("exit %d, %q", got.code, got.err)
+		t.Errorf("token inspect: exit %d (want %d), stderr %q", got.code, cli.ExitFailed, got.err)
 	}
 }

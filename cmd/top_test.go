@@ -20,19 +20,19 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// The numbers on the screen are those of `g2g status` and `g2g peers`, of the same snapshot.
+// The dashboard shows the same numbers as `g2g status` and `g2g peers` do for the same snapshot.
 func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 	for _, name := range []string{"well", "late-and-dead", "region-cut"} {
 		s := clitest.LastSnapshot(t, "../tui/testdata/"+name+".jsonl")
 		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
 		screen := run(t, "", nil, "top", "--once", "--dir", f.Dir, "--size", "160x48")
 		status := run(t, "", nil, "status", "-o", "json", "--dir", f.Dir)
-		var told api.StatusView
-		if err := json.Unmarshal([]byte(status.out), &told); err != nil || screen.code != cli.ExitDone {
+		var statusView api.StatusView
+		if err := json.Unmarshal([]byte(status.out), &statusView); err != nil || screen.code != cli.ExitDone {
 			t.Fatalf("%s: %v, exit %d %s", name, err, screen.code, screen.err)
 		}
-		if !regexp.MustCompile(fmt.Sprintf(` %d (peers )?alive`, told.Peers.Alive)).MatchString(screen.out) {
-			t.Errorf("%s: the screen does not count %d live peers\n%s", name, told.Peers.Alive, screen.out)
+		if !regexp.MustCompile(fmt.Sprintf(` %d (peers )?alive`, statusView.Peers.Alive)).MatchString(screen.out) {
+			t.Errorf("%s: the screen does not count %d live peers\n%s", name, statusView.Peers.Alive, screen.out)
 		}
 		peers := run(t, "", nil, "peers", "-o", "json", "--dir", f.Dir)
 		var views []api.PeerView
@@ -59,14 +59,14 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 
 func TestTopAsText(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")}, EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "late", Name: "b", Severity: "warning"}}})
-	kept := filepath.Join(t.TempDir(), "kept.jsonl")
-	got := run(t, "", nil, "top", "--batch", "-n", "2", "--interval", "200ms", "--record", kept, "--dir", f.Dir)
+	recording := filepath.Join(t.TempDir(), "kept.jsonl")
+	got := run(t, "", nil, "top", "--batch", "-n", "2", "--interval", "200ms", "--record", recording, "--dir", f.Dir)
 	if got.code != cli.ExitDone || strings.Count(got.out, "g2g top") != 2 {
-		t.Errorf("exit %d: %s\n%s", got.code, got.err, got.out)
+		t.Errorf("top --batch -n 2: got exit %d, want success and two screens: %s\n%s", got.code, got.err, got.out)
 	}
-	again := run(t, "", nil, "top", "--once", "--replay", kept)
-	if again.code != cli.ExitDone || !strings.Contains(again.out, fmt.Sprintf("● %d peers alive", len(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl").Peers))) || !strings.Contains(again.out, "1 event") {
-		t.Errorf("the recording shows, exit %d: %s\n%s", again.code, again.err, again.out)
+	replay := run(t, "", nil, "top", "--once", "--replay", recording)
+	if replay.code != cli.ExitDone || !strings.Contains(replay.out, fmt.Sprintf("● %d peers alive", len(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl").Peers))) || !strings.Contains(replay.out, "1 event") {
+		t.Errorf("the replay lacks the peers or the event: exit %d: %s\n%s", replay.code, replay.err, replay.out)
 	}
 	for _, c := range []struct {
 		args string
@@ -83,7 +83,7 @@ func TestTopAsText(t *testing.T) {
 		{"top --once --interval 1ms", cli.ExitUsage, "at least 200ms"},
 		{"top --once --allow-actions", cli.ExitUsage, "--allow-actions cannot be used with"},
 		{"top --replay a --record b", cli.ExitUsage, "cannot be used together"},
-		{"top --once --record " + kept + " --dir " + f.Dir, cli.ExitFailed, "exists"},
+		{"top --once --record " + recording + " --dir " + f.Dir, cli.ExitFailed, "exists"},
 	} {
 		if got := run(t, "", nil, strings.Fields(c.args)...); got.code != c.code || !strings.Contains(got.err, c.why) {
 			t.Errorf("%s: exit %d, %s; want %d, %s", c.args, got.code, got.err, c.code, c.why)
@@ -91,13 +91,13 @@ func TestTopAsText(t *testing.T) {
 	}
 }
 
-// Colours are for terminals, unless a theme is named.
-func TestTopColours(t *testing.T) {
+// Output that is not a terminal has colors only if a theme is named.
+func TestTopColors(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{proto.Clone(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")).(*adminpb.Snapshot)}})
-	for theme, coloured := range map[string]bool{"auto": false, "none": false, "dark": true, "light": true, "16": true} {
+	for theme, colored := range map[string]bool{"auto": false, "none": false, "dark": true, "light": true, "16": true} {
 		got := run(t, "", nil, "top", "--once", "--theme", theme, "--dir", f.Dir)
-		if got.code != cli.ExitDone || strings.Contains(got.out, "\x1b[") != coloured {
-			t.Errorf("--theme %s: exit %d, colours %v", theme, got.code, !coloured)
+		if got.code != cli.ExitDone || strings.Contains(got.out, "\x1b[") != colored {
+			t.Errorf("--theme %s: got %+v, want success and colors = %t", theme, got, colored)
 		}
 	}
 	if len(tui.Themes) != 5 {
@@ -105,7 +105,7 @@ func TestTopColours(t *testing.T) {
 	}
 }
 
-// A locale without UTF-8 gets ASCII. Where none is set, as in containers, terminals show all characters.
+// A locale without UTF-8 gets ASCII. Without any locale, as in containers, the dashboard assumes UTF-8.
 func TestTopInALocale(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")}})
 	for environ, ascii := range map[string]bool{
@@ -114,7 +114,7 @@ func TestTopInALocale(t *testing.T) {
 	} {
 		got := run(t, "", strings.Fields(environ), "top", "--once", "--dir", f.Dir)
 		if got.code != cli.ExitDone || strings.ContainsFunc(got.out, func(r rune) bool { return r > 0x7f }) == ascii {
-			t.Errorf("%q: exit %d\n%s", environ, got.code, got.out)
+			t.Errorf("%q: got exit %d, want success and ASCII = %t\n%s", environ, got.code, ascii, got.out)
 		}
 	}
 }

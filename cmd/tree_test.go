@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/serve"
 )
 
-// walkTree visits every command, the ones inside groups too.
+// walkTree visits c and all of its subcommands, recursively.
 func walkTree(c *cobra.Command, visit func(*cobra.Command)) {
 	visit(c)
 	for _, sub := range c.Commands() {
@@ -26,7 +26,7 @@ func testRoot() *cobra.Command {
 	return newApp(strings.NewReader(""), &strings.Builder{}, &strings.Builder{}, nil).root()
 }
 
-// dataless are the commands that print no data, or what other programs fix the form of.
+// dataless lists the commands without -o. They print no data, or print it in a format that another program defines.
 var dataless = []string{
 	"g2g serve", "g2g leave", "g2g broadcast", "g2g connect", "g2g demo", "g2g top", "g2g help", "g2g config check",
 	"g2g demo stop", "g2g demo stall", "g2g demo cut", "g2g demo heal", "g2g demo restart", "g2g demo rotate", "g2g demo fail",
@@ -41,7 +41,7 @@ func TestEveryCommandIsComplete(t *testing.T) {
 		path := c.CommandPath()
 		topic := c.IsAdditionalHelpTopicCommand() && c.Name() != "help"
 		if c.Short == "" || strings.HasSuffix(c.Short, ".") {
-			t.Errorf("%s: Short is %q: want some words without a full stop", path, c.Short)
+			t.Errorf("%s: Short is %q, want nonempty text without a final period", path, c.Short)
 		}
 		if topic || c.HasSubCommands() {
 			return
@@ -50,10 +50,10 @@ func TestEveryCommandIsComplete(t *testing.T) {
 			t.Errorf("%s has no Example or no Long", path)
 		}
 		if has := c.Flags().Lookup("output") != nil; has == slices.Contains(dataless, path) {
-			t.Errorf("%s: has -o: %v, which is wrong", path, has)
+			t.Errorf("%s: has -o = %t, want %t", path, has, !has)
 		}
 		if c.Args == nil && c.Name() != "help" {
-			t.Errorf("%s does not judge its arguments", path)
+			t.Errorf("%s does not validate its arguments", path)
 		}
 	})
 }
@@ -62,7 +62,7 @@ func TestEveryFlagIsExplained(t *testing.T) {
 	walkTree(testRoot(), func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if f.Usage == "" {
-				t.Errorf("%s --%s has no words", c.CommandPath(), f.Name)
+				t.Errorf("%s --%s has no usage text", c.CommandPath(), f.Name)
 			}
 		})
 	})
@@ -76,7 +76,7 @@ func TestEveryCommandRefusesAWrongFormat(t *testing.T) {
 		words := slices.Concat(strings.Fields(c.CommandPath())[1:], []string{"-o", "yaml"})
 		got := run(t, "", nil, words...)
 		if got.code != cli.ExitUsage || !strings.Contains(got.err, `invalid argument "yaml" for "-o, --output"`) {
-			t.Errorf("%q: exit %d, %s", words, got.code, got.err)
+			t.Errorf("%q: exit %d (want %d), stderr %s", words, got.code, cli.ExitUsage, got.err)
 		}
 	})
 }
@@ -89,7 +89,7 @@ func TestEveryHelpPagePrints(t *testing.T) {
 		words := append([]string{"help"}, strings.Fields(c.CommandPath())[1:]...)
 		got := run(t, "", nil, words...)
 		if got.code != cli.ExitDone || got.err != "" || !strings.Contains(got.out, firstLine(cmp.Or(c.Long, c.Short))) {
-			t.Errorf("%q: exit %d, stdout %q, stderr %q", words, got.code, got.out, got.err)
+			t.Errorf("%q: exit %d (want %d), stdout %q, stderr %q", words, got.code, cli.ExitDone, got.out, got.err)
 		}
 	})
 }
@@ -99,7 +99,7 @@ func firstLine(text string) string {
 	return line
 }
 
-// Every group, and the root, guesses what was meant; flags too. Usage stands only behind usage errors.
+// A misspelled command, flag or value gets a suggestion and a usage line, on stderr only.
 func TestDidYouMean(t *testing.T) {
 	for line, want := range map[string]string{
 		"peer":                  "g2g peers",
@@ -128,7 +128,7 @@ func TestDidYouMean(t *testing.T) {
 	} {
 		got := run(t, "", nil, strings.Fields(line)...)
 		if got.code != cli.ExitUsage || !strings.Contains(got.err, "\ng2g: hint: did you mean "+want) || !strings.Contains(got.err, "\nusage: g2g") {
-			t.Errorf("g2g %s: exit %d\n%s", line, got.code, got.err)
+			t.Errorf("g2g %s: exit %d (want %d)\n%s", line, got.code, cli.ExitUsage, got.err)
 		}
 		if got.out != "" {
 			t.Errorf("g2g %s: stdout %q", line, got.out)
@@ -136,11 +136,11 @@ func TestDidYouMean(t *testing.T) {
 	}
 }
 
-func TestGroupsWantASubcommand(t *testing.T) {
+func TestGroupsRequireASubcommand(t *testing.T) {
 	for _, name := range []string{"config", "completion", "docs", "generate"} {
 		got := run(t, "", nil, name)
 		if got.code != cli.ExitUsage || !strings.Contains(got.err, "g2g: error: "+name+": a subcommand is required: ") {
-			t.Errorf("g2g %s: exit %d\n%s", name, got.code, got.err)
+			t.Errorf("g2g %s: exit %d (want %d)\n%s", name, got.code, cli.ExitUsage, got.err)
 		}
 	}
 }
@@ -148,13 +148,13 @@ func TestGroupsWantASubcommand(t *testing.T) {
 func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		if got := run(t, "", nil, "completion", shell); got.code != cli.ExitDone || !strings.Contains(got.out, "__complete") || got.err != "" {
-			t.Errorf("%s: exit %d, %d bytes, stderr %q", shell, got.code, len(got.out), got.err)
+			t.Errorf("%s: exit %d (want %d), %d bytes, stderr %q", shell, got.code, cli.ExitDone, len(got.out), got.err)
 		}
 	}
 }
 
-// A command line of serve gets the same from a tree that has no other command.
-func TestServeAlone(t *testing.T) {
+// The reduced command tree that g2g serve builds has the same serve command as the full tree.
+func TestServeCommandIsTheSameInTheReducedTree(t *testing.T) {
 	a := newApp(strings.NewReader(""), &strings.Builder{}, &strings.Builder{}, nil)
 	alone, _, err := a.rootFor([]string{serve.Name}).Find([]string{serve.Name})
 	if err != nil {
@@ -173,7 +173,7 @@ func TestEveryExitCodeHasAMeaning(t *testing.T) {
 	text := exitCodesText()
 	for _, code := range []int{cli.ExitDone, cli.ExitFailed, cli.ExitUsage, cli.ExitUnreachable, cli.ExitRefused, cli.ExitNobody, cli.ExitTimeout, cli.ExitInterrupted} {
 		if !strings.Contains(text, fmt.Sprintf("\n%5d  ", code)) {
-			t.Errorf("g2g help exit-codes says nothing of %d", code)
+			t.Errorf("g2g help exit-codes does not list %d", code)
 		}
 	}
 }

@@ -90,9 +90,9 @@ func TestWhyAndDoctorNameTheCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	runUntilOutput(t, "has no working relay", "why", "relayed", "--dir", caller)
-	found, code := examined(t, caller)
+	found, code := runDoctor(t, caller)
 	if code != cli.ExitUnhealthy {
-		t.Errorf("doctor: exit %d", code)
+		t.Errorf("doctor on the caller: exit %d (want %d)", code, cli.ExitUnhealthy)
 	}
 	for _, c := range []struct {
 		service              string
@@ -120,12 +120,12 @@ func TestWhyAndDoctorNameTheCause(t *testing.T) {
 				t.Fatal(err)
 			}
 			if works := c.cause == ""; view.OK != works || (got.code == 0) != works || view.Forwards[0].Checks[0].Cause != c.cause {
-				t.Errorf("exit %d, %+v", got.code, view)
+				t.Errorf("got exit %d and %+v, want cause %q", got.code, view, c.cause)
 			}
 		})
 	}
-	if found, code = examined(t, db); code != cli.ExitUnhealthy || !strings.Contains(found, "problem route") {
-		t.Errorf("doctor next to the stopped backend: exit %d\n%s", code, found)
+	if found, code = runDoctor(t, db); code != cli.ExitUnhealthy || !strings.Contains(found, "problem route") {
+		t.Errorf("doctor next to the stopped backend: exit %d (want %d)\n%s", code, cli.ExitUnhealthy, found)
 	}
 }
 
@@ -142,10 +142,10 @@ func testDeniedCallIsVisible(t *testing.T, caller string) {
 	runUntilOutput(t, "denied (db): "+message, "forward", "list", "--dir", caller)
 	clitest.WantContains(t, run(t, "", nil, "status", "--dir", caller).out, "a forward is failing: denies: denied (db): "+message)
 	if got := run(t, "", nil, "catalog", "denies", "--dir", caller); got.code != cli.ExitNobody || !strings.Contains(got.out, "denied: "+message) {
-		t.Errorf("catalog: %+v", got)
+		t.Errorf("catalog: got %+v, want exit %d with the expected output", got, cli.ExitNobody)
 	}
 	if got := run(t, "", nil, "wait", "--for", "ready", "--dir", caller); got.code != 0 {
-		t.Errorf("the node must stay ready: %+v", got)
+		t.Errorf("the node must stay ready: got %+v, want exit %d", got, 0)
 	}
 }
 
@@ -165,19 +165,19 @@ func testWhyArguments(t *testing.T, caller, db string) {
 	} {
 		got := run(t, "", nil, append([]string{"why", "--dir", c.dir}, strings.Fields(c.args)...)...)
 		if got.code != c.code || !strings.Contains(got.out+got.err, c.want) {
-			t.Errorf("g2g why %s: %+v", c.args, got)
+			t.Errorf("g2g why %s: got %+v, want exit %d with the expected output", c.args, got, c.code)
 		}
 	}
 }
 
-// A backend is down for catalog as soon as the node knows, before the node has advertised it.
+// The catalog shows a backend as down as soon as the node knows, even before the node has advertised that.
 func TestCatalogShowsOwnFailedBackend(t *testing.T) {
 	s := clitest.FakePicture()
 	s.Self.HasRules, s.Self.Offers = true, []*adminpb.Offer{{Service: "db", Protocol: "tcp", Health: health.Unchecked}}
 	s.Self.Routes = []*adminpb.ProxyRule{{Service: "db", Protocol: "tcp", Health: "failing", Error: "connection refused"}}
 	dir := serveSnapshot(t, s)
 	if got := run(t, "", nil, "catalog", "db", "--dir", dir); got.code != cli.ExitNobody {
-		t.Errorf("catalog: %+v", got)
+		t.Errorf("catalog: got %+v, want exit %d", got, cli.ExitNobody)
 	}
 	clitest.WantContains(t, run(t, "", nil, "status", "--dir", dir).out, "backend is unhealthy: db (connection refused)")
 }
@@ -185,7 +185,7 @@ func TestCatalogShowsOwnFailedBackend(t *testing.T) {
 func TestWhyServiceOnOlderNode(t *testing.T) {
 	got := run(t, "", nil, "why", "--service", "db", "--dir", serveSnapshot(t, clitest.FakePicture()))
 	if got.code == 0 || !strings.Contains(got.err, "does not support tests of services") {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want an error that the node does not support service tests", got)
 	}
 }
 
@@ -234,7 +234,7 @@ d\x1b[31m  -      -    -      -         -       8        -
 `
 	for listen, code := range map[string]int{"127.0.0.1:1": 0, "": cli.ExitUnhealthy} { // a Go client needs no forward
 		if got := why(listen, "table", busy, idle); got.code != code || !strings.HasSuffix(got.out, want) {
-			t.Errorf("forward %q: exit %d\n%s", listen, got.code, got.out)
+			t.Errorf("forward %q: exit %d (want %d)\n%s", listen, got.code, code, got.out)
 		}
 	}
 	clitest.WantContains(t, why("127.0.0.1:1", "jsonl", busy).out, `"ok":true`, `"overflow":0.25,"overflow_cause":"busy"`, `"response_ms":null`,

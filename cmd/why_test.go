@@ -11,20 +11,20 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A judgingNode is a fake node that answers Why with a verdict.
-type judgingNode struct {
+// A verdictNode is a fake node that answers Why with a verdict.
+type verdictNode struct {
 	*clitest.FakeNode
 	verdict *adminpb.Verdict
 }
 
-func (n judgingNode) Why(context.Context, *adminpb.WhyRequest) (*adminpb.WhyResponse, error) {
+func (n verdictNode) Why(context.Context, *adminpb.WhyRequest) (*adminpb.WhyResponse, error) {
 	return &adminpb.WhyResponse{Verdict: n.verdict}, nil
 }
 
 func TestWhyShowsVerdict(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	f := &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}}
-	clitest.ServeAdmin(t, f, judgingNode{f, &adminpb.Verdict{
+	f := &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}}
+	clitest.ServeAdmin(t, f, verdictNode{f, &adminpb.Verdict{
 		TimeMs: at.UnixMilli(), Cause: "unanswered", AgeMs: 3400, LimitMs: 5000, OwnMs: 1000, Failures: 3, Witnesses: 2,
 	}})
 	text := run(t, "", nil, "why", "node-c", "--dir", f.Dir).out
@@ -61,9 +61,9 @@ func TestWhyShowsVerdict(t *testing.T) {
 
 // An older node reports no verdict, which must not read as a death without evidence.
 func TestWhyOnOlderNode(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFar()}})
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}})
 	got := run(t, "", nil, "why", "node-c", "--dir", f.Dir)
 	if got.code != 0 || !strings.Contains(got.out, "too old") || strings.Contains(got.out, "0 unanswered calls") {
-		t.Errorf("exit %d:\n%s", got.code, got.out)
+		t.Errorf("got exit %d, want success and a note that the node is too old:\n%s", got.code, got.out)
 	}
 }

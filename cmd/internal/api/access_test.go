@@ -43,7 +43,7 @@ func TestDiffAccessListsEveryChange(t *testing.T) {
 				gains, loses := listed(true, id.String()), listed(false, id.String())
 				if !was && is && !gains && !listed(true, "*") || gains && (was || !is) || loses && (is || !was) ||
 					was && !is && !allowed(after, at[1]) && !loses && !listed(false, "*") {
-					t.Fatalf("%s from %v to %v: %v", id, before.Forwards, after.Forwards, changes)
+					t.Fatalf("wrong changes for %s from %v to %v: %v", id, before.Forwards, after.Forwards, changes)
 				}
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
-// A node that is there and does not answer is told from one that is not there.
+// A node that does not answer is distinguished from one that is not running.
 func TestNodeThatDoesNotAnswer(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Hangs: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
@@ -25,13 +25,14 @@ func TestNodeThatDoesNotAnswer(t *testing.T) {
 	}
 	defer node.Close()
 	_, err = node.Picture(ctx)
-	if told := cli.Explain(err); told.Code != cli.ExitUnreachable || !strings.Contains(told.Error(), "timed out waiting for the node") || told.Hint == "" {
-		t.Errorf("told: %v, exit %d, hint %q", err, told.Code, told.Hint)
+	if failure := cli.Explain(err); failure.Code != cli.ExitUnreachable || !strings.Contains(failure.Error(), "timed out waiting for the node") || failure.Hint == "" {
+		t.Errorf("hung node: got %v, exit %d, hint %q; want a timeout with a hint and exit %d",
+			err, failure.Code, failure.Hint, cli.ExitUnreachable)
 	}
-	if told := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})); !strings.Contains(told.Error(), "timed out waiting for the node") {
-		t.Errorf("of a socket that does not open in time: %v", &told)
+	if failure := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})); !strings.Contains(failure.Error(), "timed out waiting for the node") {
+		t.Errorf("dial timeout: got %v, want a timeout message", &failure)
 	}
-	if told := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: syscall.ENOENT})); !errors.Is(told.Why, ErrNoNode) {
-		t.Errorf("of no socket: %v", &told)
+	if failure := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: syscall.ENOENT})); !errors.Is(failure.Why, ErrNoNode) {
+		t.Errorf("missing socket: got %v, want %v", &failure, ErrNoNode)
 	}
 }

@@ -28,38 +28,38 @@ func TestParseConditionRefuses(t *testing.T) {
 	} {
 		_, err := ParseCondition(text)
 		if err == nil || err.Error() != want {
-			t.Errorf("parseCondition(%q): error %v, want %q", text, err, want)
+			t.Errorf("ParseCondition(%q): error %v, want %q", text, err, want)
 			continue
 		}
 		if f := cli.Explain(err); f.Code != cli.ExitUsage || !f.Usage {
-			t.Errorf("parseCondition(%q): code %d, usage %v: want a usage error", text, f.Code, f.Usage)
+			t.Errorf("ParseCondition(%q): code %d, usage %v: want a usage error", text, f.Code, f.Usage)
 		}
 	}
 }
 
-func TestConditionsAgainstAPicture(t *testing.T) {
+func TestConditionsAgainstASnapshot(t *testing.T) {
 	p := PictureOf(clitest.FakePicture())
-	fresh := p
-	fresh.Self.Network = ""
-	agreed := p
-	agreed.Self.Converged = true
-	apart := p
-	apart.Self.Disagree = []string{"node-d"}
+	unjoined := p
+	unjoined.Self.Network = ""
+	converged := p
+	converged.Self.Converged = true
+	disagreeing := p
+	disagreeing.Self.Disagree = []string{"node-d"}
 	client := p
 	client.Peers = slices.Clone(p.Peers)
 	client.Peers[0].Mode = ModeClient
 	client.Self.Status.Clients = 1
 	for _, c := range []struct {
-		text string
-		of   Picture
-		met  bool
-		seen string
-		who  []string
+		text     string
+		snapshot Picture
+		met      bool
+		seen     string
+		who      []string
 	}{
 		{"joined", p, true, "in network " + p.Self.Network, nil},
-		{"joined", fresh, false, "not in a network", nil},
-		{"converged", agreed, true, "converged", nil},
-		{"converged", apart, false, "peers disagree about which nodes are alive", []string{"node-d"}},
+		{"joined", unjoined, false, "not in a network", nil},
+		{"converged", converged, true, "converged", nil},
+		{"converged", disagreeing, false, "peers disagree about which nodes are alive", []string{"node-d"}},
 		{"peers>=3", p, true, "3", nil},
 		{"peers > 4", p, false, "3", nil},
 		{"alive==1", p, true, "1", nil},
@@ -84,7 +84,7 @@ func TestConditionsAgainstAPicture(t *testing.T) {
 			t.Errorf("%s: %v", c.text, err)
 			continue
 		}
-		o := cond.evaluate(c.of)
+		o := cond.evaluate(c.snapshot)
 		if o.Met != c.met || o.Seen != c.seen || !slices.Equal(o.Who, c.who) {
 			t.Errorf("%s: met %v, seen %q, who %q; want %v, %q, %q", c.text, o.Met, o.Seen, o.Who, c.met, c.seen, c.who)
 		}

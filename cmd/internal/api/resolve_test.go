@@ -10,33 +10,33 @@ import (
 
 func TestResolve(t *testing.T) {
 	a, b, twin := PeerView{ID: clitest.FakeID(1), Name: "a"}, PeerView{ID: clitest.FakeID(2), Name: "b"}, PeerView{ID: clitest.FakeID(3), Name: "b"}
-	// A name may look like an ID's beginning: the name goes first.
-	sly := PeerView{ID: clitest.FakeID(4), Name: clitest.FakeID(1)[:14]}
-	peers := []PeerView{a, b, twin, sly}
+	// If a name equals the prefix of another peer's ID, the name wins.
+	lookalike := PeerView{ID: clitest.FakeID(4), Name: clitest.FakeID(1)[:14]}
+	peers := []PeerView{a, b, twin, lookalike}
 	for text, want := range map[string]string{
 		"a":                     a.ID,
 		b.ID:                    b.ID,
 		b.ID[:12]:               b.ID,
-		clitest.FakeID(1)[:14]:  sly.ID,
+		clitest.FakeID(1)[:14]:  lookalike.ID,
 		clitest.FakeID(1)[:15]:  a.ID,
 		clitest.FakeID(1) + "x": "",
 	} {
 		got, err := Resolve(peers, text)
 		if got.ID != want || (err == nil) != (want != "") {
-			t.Errorf("resolve(%q) = %q, %v; want %q", text, got.ID, err, want)
+			t.Errorf("Resolve(%q) = %q, %v; want %q", text, got.ID, err, want)
 		}
 	}
 }
 
-// A replaced machine comes back under its old name, with another identity.
-func TestResolveMeansTheLivingPeer(t *testing.T) {
+// A replacement machine has the old name and a new identity. The name resolves to the live peer, or to the one seen last.
+func TestResolvePrefersTheLivePeer(t *testing.T) {
 	peer := func(n byte, state string, age int64) PeerView {
 		return PeerView{ID: clitest.FakeID(n), Name: "web-1", State: state, AgeMS: age}
 	}
 	for _, c := range []struct {
 		what  string
 		peers []PeerView
-		want  string // empty where it fits several
+		want  string // empty if the name is ambiguous
 	}{
 		{"one lives", []PeerView{peer(1, StateDead, 9), peer(2, StateAlive, 1), peer(3, StateLeft, 5), peer(4, StateEvicted, 2)}, clitest.FakeID(2)},
 		{"one is late", []PeerView{peer(1, StateDead, 9), peer(2, StateLate, 7)}, clitest.FakeID(2)},
@@ -48,7 +48,7 @@ func TestResolveMeansTheLivingPeer(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %q", c.what, got.ID, err, c.want)
 		}
 		if err != nil && strings.Contains(err.Error(), clitest.FakeID(3)) {
-			t.Errorf("%s: the dead one is named too: %v", c.what, err)
+			t.Errorf("%s: the error also names the dead peer: %v", c.what, err)
 		}
 		alive, _ := ParseCondition("peer:web-1=alive")
 		if met := alive.evaluate(Picture{Peers: c.peers}).Met; met != (c.what == "one lives") {
@@ -65,27 +65,27 @@ func TestResolveAmbiguousNamesEveryID(t *testing.T) {
 	}
 }
 
-func TestResolveAmbiguousIsBounded(t *testing.T) {
+func TestResolveAmbiguousErrorIsBounded(t *testing.T) {
 	var peers []PeerView
 	for n := range byte(200) {
 		peers = append(peers, PeerView{ID: clitest.FakeID(n), Name: "same"})
 	}
 	_, err := Resolve(peers, "same")
 	if f := cli.Explain(err); !strings.HasSuffix(f.Error(), "192 more") || len(f.Error()) > 1000 {
-		t.Errorf("error of %d bytes: %s", len(f.Error()), f.Error())
+		t.Errorf("got an error of %d bytes, want at most 1000 and the suffix \"192 more\": %s", len(f.Error()), f.Error())
 	}
 }
 
-func TestResolveNobody(t *testing.T) {
+func TestResolveWithoutAMatch(t *testing.T) {
 	peers := []PeerView{{ID: clitest.FakeID(1), Name: "node-a"}, {ID: clitest.FakeID(2), Name: "other"}}
 	for text, hint := range map[string]string{
 		"node-b": "did you mean node-a?",
 		"zzz":    "run g2g peers --all to list the members",
-		"g2gn1_": "run g2g peers --all to list the members", // what all IDs begin with means nobody
+		"g2gn1_": "run g2g peers --all to list the members", // the prefix common to all IDs matches no peer
 	} {
 		_, err := Resolve(peers, text)
 		if f := cli.Explain(err); f.Code != cli.ExitNobody || f.Hint != hint {
-			t.Errorf("resolve(%q): code %d, hint %q; want %d, %q", text, f.Code, f.Hint, cli.ExitNobody, hint)
+			t.Errorf("Resolve(%q): code %d, hint %q; want %d, %q", text, f.Code, f.Hint, cli.ExitNobody, hint)
 		}
 	}
 }

@@ -11,6 +11,6 @@ import (
 func TestEmptyListsAreNotNull(t *testing.T) {
 	b, err := json.Marshal(PictureOf(&adminpb.Snapshot{Self: &adminpb.Self{}, Peers: []*adminpb.Peer{{}}}).Peers[0])
 	if err != nil || strings.Contains(string(b), `"addresses":null`) || !strings.Contains(string(b), `"last_exchange":null`) {
-		t.Errorf("%s, %v", b, err)
+		t.Errorf("got %s (%v), want addresses to be a list and last_exchange to be null", b, err)
 	}
 }

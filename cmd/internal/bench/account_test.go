@@ -7,6 +7,7 @@ import (
 	"time"
 )
 
+// The breakdown of bytes and wake-ups adds up to the measured totals.
 func TestShareAddsUp(t *testing.T) {
 	start := time.Unix(1_800_000_000, 0)
 	first := tally{at: start, sum: map[string]uint64{"loop_timers": 10, "saves": 7}}
@@ -17,21 +18,21 @@ func TestShareAddsUp(t *testing.T) {
 	}}
 	b := View{Account: last.since(first, 20), SentBytesS: 600, WakeupsS: 12}
 	if _, ok := b.Account["saves"]; ok {
-		t.Error("what did not grow is told")
+		t.Error("a counter that did not grow is reported")
 	}
 	b.Share = b.share()
 	if want := (shareView{Messages: 300, Framing: 100, Handshake: 50, Link: 150, Reads: 4, Timers: 2, Handing: 6}); b.Share != want {
-		t.Errorf("%+v, want %+v", b.Share, want)
+		t.Errorf("share() = %+v, want %+v", b.Share, want)
 	}
 	s := b.Share
 	if bytes, wakeups := s.Messages+s.Framing+s.Handshake+s.Link, s.Reads+s.Timers+s.Handing; math.Abs(bytes-b.SentBytesS)+math.Abs(wakeups-b.WakeupsS) > 1e-9 {
-		t.Errorf("the parts are %v bytes and %v wake-ups", bytes, wakeups)
+		t.Errorf("the parts sum to %v bytes and %v wake-ups, want %v and %v", bytes, wakeups, b.SentBytesS, b.WakeupsS)
 	}
 	var text strings.Builder
 	for _, f := range accountFields(b) {
 		text.WriteString(f.Label + ": " + f.Value + "\n")
 	}
 	if want := "Exchange: sent 1.00/s (request 200 B, response 100 B), served 1.00/s (request 200 B, response 100 B)\n"; !strings.HasSuffix(text.String(), want) {
-		t.Errorf("%s", text.String())
+		t.Errorf("got\n%s\nwant the last line %q", text.String(), want)
 	}
 }

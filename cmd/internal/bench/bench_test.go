@@ -7,7 +7,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 )
 
-// Of what nodes said in a minute, the part is counted in which they showed a peer as alive.
+// shownAlive returns the fraction of a time window in which the other nodes showed a peer as alive.
 func TestShownAlive(t *testing.T) {
 	from := time.Now()
 	at := func(s int) time.Time { return from.Add(time.Duration(s) * time.Second) }
@@ -17,6 +17,6 @@ func TestShownAlive(t *testing.T) {
 		{node: 1, peer: 0, state: api.StateDead, at: at(1)},
 	}
 	if got := tr.shownAlive(2, from, at(10), at(20)); got != 0.6 {
-		t.Errorf("%v of the time, want 2 s of 10 at one node and all of them at the other", got)
+		t.Errorf("shownAlive = %v, want 0.6: the mean of 2s of 10s at one node and all 10s at the other", got)
 	}
 }

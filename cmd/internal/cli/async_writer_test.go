@@ -8,8 +8,9 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// A reader that stands still, such as a terminal after Ctrl-S, holds up no writer. When it goes on it learns that lines are missing.
-func TestOutletNeverWaits(t *testing.T) {
+// A stalled reader, such as a terminal after Ctrl-S, does not block writers. When it resumes, it gets a note about the dropped
+// lines.
+func TestAsyncWriterNeverBlocks(t *testing.T) {
 	r, w := io.Pipe()
 	o := NewAsyncWriter(w)
 	log, err := NewNodeLog(o, config.Log{Format: "text", Level: "info"})
@@ -23,6 +24,7 @@ func TestOutletNeverWaits(t *testing.T) {
 	go func() { o.Flush(); _ = w.Close() }()
 	all, err := io.ReadAll(r)
 	if err != nil || strings.Count(string(all), "a line") < maxQueuedLines || !strings.Contains(string(all), "dropped log lines") {
-		t.Errorf("%d lines, %v, the last: %q", strings.Count(string(all), "\n"), err, all[max(0, len(all)-200):])
+		t.Errorf("got %d lines (%v) that end in %q, want a full queue and a note about dropped lines",
+			strings.Count(string(all), "\n"), err, all[max(0, len(all)-200):])
 	}
 }

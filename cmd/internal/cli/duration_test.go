@@ -12,7 +12,7 @@ func TestDurationFlags(t *testing.T) {
 	} {
 		var d, again duration
 		if err := d.Set(text); err != nil || time.Duration(d) != want {
-			t.Errorf("%s: %v, %s", text, err, time.Duration(d))
+			t.Errorf("Set(%q): got %s (%v), want %s", text, time.Duration(d), err, want)
 		}
 		if err := again.Set(d.String()); err != nil || again != d {
 			t.Errorf("%s is written %s, which is read as %s: %v", text, d.String(), time.Duration(again), err)
@@ -20,7 +20,7 @@ func TestDurationFlags(t *testing.T) {
 	}
 	for _, text := range []string{"", "d", "1", "soon", "1.5d", "-1d", "1d-1h", "1d2d", "1h1d", "65536d", "1d200000h", "1D"} {
 		if d := new(duration); d.Set(text) == nil {
-			t.Errorf("%q: %s", text, d)
+			t.Errorf("Set(%q) was accepted as %s", text, d)
 		}
 	}
 }

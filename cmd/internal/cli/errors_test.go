@@ -46,9 +46,9 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-func TestFailedShapesItsWords(t *testing.T) {
+func TestFailedFormatsTheError(t *testing.T) {
 	f := Failure{What: "join", Why: errors.New("refused\x1b[2J"), Hint: "ask again", Code: ExitUsage, Usage: true}
-	var out, plainErr, colourErr strings.Builder
+	var out, plainErr, colorErr strings.Builder
 	term := &Terminal{Out: &out, Err: &plainErr}
 	term.Failed(f, "g2g join [TOKEN]", true)
 	want := "g2g: error: join: refused\\x1b[2J\ng2g: hint: ask again\nusage: g2g join [TOKEN]\n" +
@@ -56,9 +56,9 @@ func TestFailedShapesItsWords(t *testing.T) {
 	if plainErr.String() != want || out.Len() > 0 {
 		t.Errorf("stderr %q, want %q; stdout %q", plainErr.String(), want, out.String())
 	}
-	term = &Terminal{Out: &out, Err: &colourErr, color: true}
+	term = &Terminal{Out: &out, Err: &colorErr, color: true}
 	term.Failed(f, "", false)
-	if want := "g2g: \x1b[31merror:\x1b[0m join: "; !strings.HasPrefix(colourErr.String(), want) {
-		t.Errorf("in colour %q, want %q first", colourErr.String(), want)
+	if want := "g2g: \x1b[31merror:\x1b[0m join: "; !strings.HasPrefix(colorErr.String(), want) {
+		t.Errorf("in color: got %q, want the prefix %q", colorErr.String(), want)
 	}
 }

@@ -20,12 +20,12 @@ func TestSpan(t *testing.T) {
 		59*time.Minute + 59*time.Second: "59m59s",
 	} {
 		if got := Span(d); got != want {
-			t.Errorf("span(%d) = %q, want %q", d, got, want)
+			t.Errorf("Span(%d) = %q, want %q", d, got, want)
 		}
 	}
 }
 
-func TestPlainShowsWhatATerminalWouldObey(t *testing.T) {
+func TestPrintableEscapesControlCharacters(t *testing.T) {
 	for text, want := range map[string]string{
 		"node-b":       "node-b",
 		"a\x1b[2Jb":    `a\x1b[2Jb`,
@@ -36,7 +36,7 @@ func TestPlainShowsWhatATerminalWouldObey(t *testing.T) {
 		"größe '1' \\": "größe '1' \\",
 	} {
 		if got := Printable(text); got != want {
-			t.Errorf("plain(%q) = %q, want %q", text, got, want)
+			t.Errorf("Printable(%q) = %q, want %q", text, got, want)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestPlainShowsWhatATerminalWouldObey(t *testing.T) {
 func TestShellWord(t *testing.T) {
 	for word, want := range map[string]string{"/tmp/a-b_c": "/tmp/a-b_c", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "$x": "'$x'"} {
 		if got := ShellWord(word); got != want {
-			t.Errorf("shellWord(%q) = %s, want %s", word, got, want)
+			t.Errorf("ShellWord(%q) = %s, want %s", word, got, want)
 		}
 	}
 }

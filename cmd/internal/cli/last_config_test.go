@@ -64,7 +64,7 @@ func TestFindConfigLoss(t *testing.T) {
 			a := &App{Environ: []string{"G2G_DATA_RATE=" + c.rate}}
 			loaded, err := a.Load(dir, nil)
 			if loss, lost := FindConfigLoss(dir, loaded); lost != c.lost || (err != nil) != c.unsafe {
-				t.Errorf("lost is %t and Load returns %v: %+v", lost, err, loss)
+				t.Errorf("got lost = %t and Load error %v (%+v), want lost = %t and error = %t", lost, err, loss, c.lost, c.unsafe)
 			}
 			RememberConfig(dir) // as after a reload, which accepts the file
 			if _, err := a.Load(dir, nil); err != nil {

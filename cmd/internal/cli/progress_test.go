@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// watched runs work of five seconds in three steps and returns what stderr got.
-func watched(t *testing.T, term Terminal) string {
+// progressOutput simulates 4.5 seconds of work in three steps and returns what was written to stderr.
+func progressOutput(t *testing.T, term Terminal) string {
 	var err strings.Builder
 	synctest.Test(t, func(t *testing.T) {
 		term.Err = &err
@@ -26,21 +26,21 @@ func watched(t *testing.T, term Terminal) string {
 	return err.String()
 }
 
-func TestProgressIsALineAStepWithoutATerminal(t *testing.T) {
-	if got, want := watched(t, Terminal{}), "g2g: two (2.0s)\ng2g: three\\x1b (3.0s)\n"; got != want {
-		t.Errorf("%q, want %q", got, want)
+func TestProgressPrintsOneLinePerStepWithoutATerminal(t *testing.T) {
+	if got, want := progressOutput(t, Terminal{}), "g2g: two (2.0s)\ng2g: three\\x1b (3.0s)\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func TestProgressRewritesOneLineOnATerminal(t *testing.T) {
-	got := watched(t, Terminal{Live: true})
+	got := progressOutput(t, Terminal{Live: true})
 	if strings.Contains(got, "\n") || !strings.Contains(got, clearLine+"g2g: two (2.0s)") || !strings.HasSuffix(got, clearLine) {
-		t.Errorf("%q: want lines that are rewritten and wiped", got)
+		t.Errorf("got %q, want one line that is rewritten and finally cleared", got)
 	}
 }
 
 func TestProgressIsSilent(t *testing.T) {
-	if got := watched(t, Terminal{Quiet: true}); got != "" {
+	if got := progressOutput(t, Terminal{Quiet: true}); got != "" {
 		t.Errorf("with -q: %q", got)
 	}
 	synctest.Test(t, func(t *testing.T) {

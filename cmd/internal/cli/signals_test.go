@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Service managers and shells pass a signal on that the process has got already. That is no second wish; a later signal is.
+// Service managers and shells forward a signal that the process has already received. Such a duplicate is ignored, but a later
+// signal forces the exit.
 func TestSecondSignal(t *testing.T) {
 	for _, c := range []struct {
 		gap  time.Duration

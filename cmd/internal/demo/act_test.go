@@ -16,8 +16,8 @@ import (
 	"github.com/g2g-net/g2g/tui"
 )
 
-// pretended is a demo of as many nodes, all of which have stopped.
-func pretended(t *testing.T, nodes, regions int) *demo {
+// stoppedDemo returns a demo with the given number of nodes, all of which have stopped.
+func stoppedDemo(t *testing.T, nodes, regions int) *demo {
 	t.Helper()
 	d := &demo{net: newDemoNet(regions, 1), dir: "d"}
 	for i := range nodes {
@@ -33,14 +33,14 @@ func pretended(t *testing.T, nodes, regions int) *demo {
 	return d
 }
 
-// Every verb of the demo has a key of the dashboard, on which nothing else is, and both do the same.
-func TestDemoKeysAreTheVerbs(t *testing.T) {
-	d := pretended(t, 6, 3)
+// Every demo subcommand has a dashboard key that maps to the same command line, and the footer shows the keys.
+func TestDemoKeysMatchSubcommands(t *testing.T) {
+	d := stoppedDemo(t, 6, 3)
 	keys := d.controls()
 	for _, act := range demoActs {
 		i := slices.IndexFunc(keys, func(c tui.Control) bool { return c.Key == act.key })
 		if i < 0 || keys[i].Command("node-2") != "g2g demo "+act.verb+" node-2 --dir d" {
-			t.Errorf("%s has no key, or one for something else", act.verb)
+			t.Errorf("%s has no key, or its key maps to another command", act.verb)
 		}
 	}
 	well, err := tui.ReadRecording("well", func() (io.ReadCloser, error) {
@@ -56,14 +56,14 @@ func TestDemoKeysAreTheVerbs(t *testing.T) {
 	}
 	for _, word := range []string{"X stop", "Z stall", "C cut", "H heal", "B back", "O rotate", "? help"} {
 		if !strings.Contains(out.String(), word) {
-			t.Errorf("the foot has no %q:\n%s", word, out.String())
+			t.Errorf("the footer has no %q:\n%s", word, out.String())
 		}
 	}
 }
 
-// A region that is cut off reaches itself, and is healed as a whole; a word that names nobody changes nothing.
+// Nodes in a region that is cut off still reach each other, and the region heals as a whole. An unknown target changes nothing.
 func TestDemoTargets(t *testing.T) {
-	d := pretended(t, 6, 3)
+	d := stoppedDemo(t, 6, 3)
 	do := func(key, name string) error {
 		t.Helper()
 		keys := d.controls()
@@ -73,6 +73,7 @@ func TestDemoTargets(t *testing.T) {
 		}
 		return keys[i].Do(t.Context(), name)
 	}
+	// held lists the node pairs whose traffic is blocked. "12" stands for node-1 and node-2.
 	held := func() string {
 		var pairs []string
 		for a := range d.nodes {
@@ -101,15 +102,15 @@ func TestDemoTargets(t *testing.T) {
 		}
 	}
 	if err := do("Z", "node-1"); err == nil || err.Error() != "the node is not running" {
-		t.Errorf("a stopped node is stalled: %v", err)
+		t.Errorf("stalling a stopped node: got %v, want an error that it is not running", err)
 	}
 	if d.over = true; do("C", "node-1") == nil || held() != "" {
-		t.Error("a demo that is over still acts")
+		t.Error("a demo that has ended still performs actions")
 	}
 }
 
 func TestRegionWithoutNodesIsNoTarget(t *testing.T) {
-	d := pretended(t, 2, 4)
+	d := stoppedDemo(t, 2, 4)
 	if nodes, _, err := d.targets("region-2"); err != nil || len(nodes) != 1 {
 		t.Errorf("region-2: got %d nodes and error %v, want one node", len(nodes), err)
 	}

@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// TestDemoRegions: the same seed draws the same world, and regions are far enough from each other to be told apart from each.
+// The same seed gives the same RTTs. With up to four regions, the RTTs differ enough for every region to distinguish the others.
 func TestDemoRegions(t *testing.T) {
 	for seed := range uint64(50) {
 		for regions := 1; regions <= maxRegions; regions++ {
 			n := newDemoNet(regions, seed)
 			if again := newDemoNet(regions, seed); fmt.Sprint(n.rtt) != fmt.Sprint(again.rtt) {
-				t.Fatalf("seed %d: two worlds", seed)
+				t.Fatalf("seed %d gave two different RTT tables", seed)
 			}
 			for i, row := range n.rtt {
 				sorted := slices.Sorted(slices.Values(row))
 				if len(row) != regions || row[i] != withinRegion || sorted[regions-1] > 250*time.Millisecond {
-					t.Fatalf("seed %d: %v", seed, n.rtt)
+					t.Fatalf("seed %d: the RTT table has the wrong size, diagonal or maximum: %v", seed, n.rtt)
 				}
 				for k := 2; k < regions && regions <= 4; k++ {
 					if sorted[k] < sorted[k-1]*5/2 {
@@ -34,7 +34,7 @@ func TestDemoRegions(t *testing.T) {
 	}
 }
 
-// TestDemoNet: what a node of a demo sends takes the time that lies between the regions, and is held while one of both is cut off.
+// Traffic between demo nodes is delayed by the RTT between their regions, and is held while either node is cut off.
 func TestDemoNet(t *testing.T) {
 	n := newDemoNet(2, 1)
 	n.rtt = [][]time.Duration{{0, 20 * time.Millisecond}, {20 * time.Millisecond, 0}}
@@ -70,10 +70,10 @@ func TestDemoNet(t *testing.T) {
 		return time.Since(began)
 	}
 	if took := echo(); took < 20*time.Millisecond {
-		t.Errorf("a round trip over 20 ms took %s", took)
+		t.Errorf("the round trip took %s, want at least 20ms", took)
 	}
 	n.setCut(1, true)
-	if _, err := c.Write([]byte("y")); err != nil { // it waits on the way
+	if _, err := c.Write([]byte("y")); err != nil { // held until the cut heals
 		t.Fatal(err)
 	}
 	if err := c.SetReadDeadline(time.Now().Add(60 * time.Millisecond)); err != nil {
@@ -81,12 +81,12 @@ func TestDemoNet(t *testing.T) {
 	}
 	var timeout net.Error
 	if _, err := c.Read(make([]byte, 1)); !errors.As(err, &timeout) || !timeout.Timeout() {
-		t.Errorf("something came through a cut: %v", err)
+		t.Errorf("read during the cut: got %v, want a timeout", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := n.dial(ctx, 0, l.Addr().String()); err == nil {
-		t.Error("a node that is cut off was dialled")
+		t.Error("dialing a node that is cut off succeeded")
 	}
 	n.setCut(1, false)
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
@@ -94,6 +94,6 @@ func TestDemoNet(t *testing.T) {
 	}
 	b := make([]byte, 1)
 	if _, err := io.ReadFull(c, b); err != nil || b[0] != 'y' {
-		t.Errorf("after the cut came %q, %v", b, err)
+		t.Errorf("read after healing: got %q (%v), want the held byte y", b, err)
 	}
 }

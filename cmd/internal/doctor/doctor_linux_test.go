@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// Who may not look into the folder is told that, and nothing that follows from it.
-func TestDoctorOfAnotherUsersFolder(t *testing.T) {
+// A user who cannot read the data directory gets that one finding, and none of the failures that follow from it.
+func TestDoctorOfAnotherUsersDirectory(t *testing.T) {
 	clitest.NeedOtherUser(t)
 	d := &doctor{a: &cli.App{}, dir: filepath.Join(t.TempDir(), "a")}
 	c := config.Default()
@@ -32,6 +32,6 @@ func TestDoctorOfAnotherUsersFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(d.found) != 1 || !strings.HasSuffix(d.found[0].What, ": permission denied") || !strings.Contains(d.found[0].Hint, "runuser") {
-		t.Errorf("%+v", d.found)
+		t.Errorf("got %+v, want one finding: permission denied, with a hint about runuser", d.found)
 	}
 }

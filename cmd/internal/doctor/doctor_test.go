@@ -17,8 +17,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A program for events that is missing, or that others can change, is found before it matters.
-func TestDoctorOfPrograms(t *testing.T) {
+// Doctor reports a handler program that cannot run, or that other users can replace.
+func TestDoctorOfHandlerPrograms(t *testing.T) {
 	testenv.NeedPrograms(t, "/bin/sh")
 	top, err := filepath.EvalSymlinks(t.TempDir()) // the findings name resolved paths
 	if err != nil {
@@ -57,7 +57,7 @@ func TestDoctorOfPrograms(t *testing.T) {
 	}
 }
 
-func TestDoctorJudgesLeafAndClock(t *testing.T) {
+func TestDoctorChecksCertificateAndClock(t *testing.T) {
 	for want, change := range map[string]func(*adminpb.Snapshot){
 		"ok leaf epoch 6": func(*adminpb.Snapshot) {},
 		"problem clock the certificate is not valid for another 2m00s":          func(s *adminpb.Snapshot) { s.TimeMs = 1_699_999_880_000 },
@@ -78,7 +78,7 @@ func TestDoctorJudgesLeafAndClock(t *testing.T) {
 	}
 }
 
-func TestDoctorJudgesTheDisk(t *testing.T) {
+func TestDoctorChecksTheDisk(t *testing.T) {
 	for want, err := range map[string]error{
 		"ok disk the data directory is writable": nil,
 		"problem disk disk writes fail, so the node cannot issue tokens, admit nodes or revoke access: no space left on device": syscall.ENOSPC,
@@ -87,15 +87,15 @@ func TestDoctorJudgesTheDisk(t *testing.T) {
 		d := &doctor{a: &cli.App{}}
 		d.disk(err)
 		if got := d.found[0].Level + " disk " + d.found[0].What; got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 	if err := tryWrite(filepath.Join(t.TempDir(), "none")); err == nil {
-		t.Error("it wrote in no folder")
+		t.Error("tryWrite succeeded in a directory that does not exist")
 	}
 }
 
-func TestDoctorFindsPeersOfOneName(t *testing.T) {
+func TestDoctorFindsDuplicatePeerNames(t *testing.T) {
 	s := clitest.FakePicture()
 	for _, p := range s.Peers {
 		p.Name = "twin"
@@ -103,7 +103,7 @@ func TestDoctorFindsPeersOfOneName(t *testing.T) {
 	d := &doctor{a: &cli.App{}}
 	d.names(api.PictureOf(s))
 	if len(d.found) != 1 || d.found[0].What != "2 peers share the name twin" { // the third is dead
-		t.Errorf("%+v", d.found)
+		t.Errorf("got %+v, want one finding that 2 peers share the name", d.found)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestBoundAs(t *testing.T) {
 		{"localhost:1", "127.0.0.1:1", true}, {"localhost:1", "127.0.0.1:2", false}, {"nonsense", "127.0.0.1:2", false},
 	} {
 		if boundAs(c.wanted, c.bound) != c.fits {
-			t.Errorf("%s as %s: want %v", c.wanted, c.bound, c.fits)
+			t.Errorf("boundAs(%q, %q) = %t, want %t", c.wanted, c.bound, !c.fits, c.fits)
 		}
 	}
 }
@@ -128,19 +128,19 @@ func TestKindsOfAddresses(t *testing.T) {
 		"[fe80::1]:1": "private", "192.0.2.1:1": "public", "[2001:db8::1]:1": "public", "localhost:1": "name",
 	} {
 		if got, err := kindOf(t.Context(), address); got != want || err != nil {
-			t.Errorf("%s: %s, %v", address, got, err)
+			t.Errorf("kindOf(%q) = %s, %v; want %s", address, got, err, want)
 		}
 	}
 	if _, err := kindOf(t.Context(), "does-not-exist.invalid:1"); err == nil {
-		t.Error("a name that nobody has was resolved")
+		t.Error("kindOf resolved a name that does not exist")
 	}
 	advertised := []string{"192.0.2.1:7401", "[2001:db8::1]:7401"}
 	for host, want := range map[string]bool{"192.0.2.1": false, "2001:db8::1": false, "192.0.2.2": true, "127.0.0.1": false, "": false} {
 		if got := seenElsewhere(host, advertised); got != want {
-			t.Errorf("%q: %v", host, got)
+			t.Errorf("seenElsewhere(%q) = %t, want %t", host, got, want)
 		}
 	}
 	if seenElsewhere("192.0.2.2", []string{"g2g.example:7401"}) {
-		t.Error("a name may stand for any host")
+		t.Error("seenElsewhere = true for an advertised DNS name, which can stand for any host")
 	}
 }

@@ -63,7 +63,7 @@ func TestAddressesBehindNAT(t *testing.T) {
 		s.Relay.Relays = relays
 		d.addresses(t.Context(), s)
 		if warned := d.count(LevelWarning) > 0; warned != (relays == nil) {
-			t.Errorf("with %d relays: %+v", len(relays), d.found)
+			t.Errorf("with %d relays: got %+v, want a warning only without relays", len(relays), d.found)
 		}
 	}
 }

@@ -11,7 +11,7 @@ func TestUnit(t *testing.T) {
 	g := generator{templates: os.DirFS("../..")}
 	plain, err := g.unitFor(unitBinary, unitDir)
 	if err != nil || plain != g.template("g2g.service") {
-		t.Errorf("%s, %v", plain, err)
+		t.Errorf("the default unit differs from the template (%v):\n%s", err, plain)
 	}
 	for _, c := range []struct {
 		dir       string
@@ -26,7 +26,7 @@ func TestUnit(t *testing.T) {
 		unit, err := g.unitFor("/opt/g2g", c.dir)
 		commands := "\nExecStart=/opt/g2g serve --dir " + c.dir + "\nExecReload=/opt/g2g reload --dir " + c.dir + "\n"
 		if err != nil || !strings.Contains(unit, commands) || !strings.Contains(unit, c.has) || strings.Contains(unit, c.lack) {
-			t.Errorf("%s: %v\n%s", c.dir, err, unit)
+			t.Errorf("%s: want the commands, %q and no %q (%v):\n%s", c.dir, c.has, c.lack, err, unit)
 		}
 	}
 	for _, dir := range []string{"/srv/my nodes", "/srv/%h", "/srv/a\nUser=root", "relative"} {

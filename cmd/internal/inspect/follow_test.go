@@ -7,8 +7,8 @@ import (
 )
 
 // A command that follows a node exits if the node does not come back. Scripts rely on that.
-func TestANodeThatStaysAway(t *testing.T) {
+func TestRedialGivesUpOnAMissingNode(t *testing.T) {
 	if _, err := redial(t.Context(), t.TempDir(), 0); cli.CodeOf(err) != cli.ExitUnreachable {
-		t.Errorf("exit %d, %v", cli.CodeOf(err), err)
+		t.Errorf("redial: got exit %d (%v), want %d", cli.CodeOf(err), err, cli.ExitUnreachable)
 	}
 }

@@ -12,7 +12,7 @@ func TestIsolatedNodeDoesNotBlameARole(t *testing.T) {
 	for entry, want := range map[string]health.Cause{"role:web": health.CauseUnreachable, "g2gn1_other": health.CauseExcluded} {
 		f := api.ForwardView{Allow: []string{entry}, Checks: []health.Check{{Cause: health.CauseExcluded}}}
 		if blameIsolation(f); f.Checks[0].Cause != want {
-			t.Errorf("with %s in the allow list: %+v", entry, f.Checks[0])
+			t.Errorf("with %s in the allow list: got %+v, want cause %q", entry, f.Checks[0], want)
 		}
 	}
 }
@@ -21,6 +21,6 @@ func TestIsolatedNodeDoesNotDenyThatProvidersExist(t *testing.T) {
 	var f api.ForwardView
 	f.Listen, f.Checks = "127.0.0.1:0", []health.Check{{Cause: health.CauseNoProvider, Message: "no member provides the service"}}
 	if blameIsolation(f); !strings.Contains(f.Checks[0].Message, "cannot connect to any member") {
-		t.Errorf("%+v", f.Checks[0])
+		t.Errorf("got %+v, want a message that the node cannot connect to any member", f.Checks[0])
 	}
 }

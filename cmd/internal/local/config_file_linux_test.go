@@ -34,10 +34,10 @@ func TestRootEditsOnlyThroughItsOwnLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := writeConfig(t, dir, "second"); err == nil || !strings.Contains(err.Error(), "refusing to follow") {
-		t.Errorf("writing through another user's link: %v", err)
+		t.Errorf("writing through another user's link: got %v, want a refusal", err)
 	}
 	if got, err := os.ReadFile(target); string(got) != "first" {
-		t.Errorf("the target contains %q (%v)", got, err)
+		t.Errorf("the target contains %q (%v), want first", got, err)
 	}
 }
 
@@ -58,6 +58,6 @@ func TestWriteNeverChangesTheOwner(t *testing.T) {
 		t.Fatalf("creating and editing a file in root's directory: %v", err)
 	}
 	if err := writeAsUser(); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "cannot set the owner") {
-		t.Errorf("editing another user's file: %v", err)
+		t.Errorf("editing another user's file: got %v, want a permission error about the owner", err)
 	}
 }

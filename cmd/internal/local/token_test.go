@@ -20,7 +20,7 @@ func TestJoinHintNamesDNS(t *testing.T) {
 	} {
 		hint := cli.Explain(JoinFailure(fmt.Errorf("join: %w: %w", node.ErrUnreachable, cause))).Hint
 		if strings.Contains(hint, "DNS") != want {
-			t.Errorf("%v: %s", cause, hint)
+			t.Errorf("%v: got hint %q, want it to mention DNS: %t", cause, hint, want)
 		}
 	}
 }

@@ -13,14 +13,14 @@ func TestRegisterAddressesIncludeRelays(t *testing.T) {
 	s := api.StatusView{RegisterAddress: "[::]:7402"}
 	s.Relay.Relays = []api.RelayView{{RegisterAddress: "a:1"}, {RegisterAddress: "b:1"}}
 	if got := registerAddresses(s, nil); !slices.Equal(got, []string{"a:1", "b:1"}) {
-		t.Errorf("without own addresses: %v", got)
+		t.Errorf("without own addresses: got %v, want those of the relays", got)
 	}
 	for i := range pki.MaxTokenAddresses {
 		s.Advertised = append(s.Advertised, fmt.Sprintf("10.0.0.%d:7401", i+1))
 	}
 	got := registerAddresses(s, nil)
 	if len(got) != pki.MaxTokenAddresses || !slices.Equal(got[:4], []string{"10.0.0.1:7402", "a:1", "b:1", "10.0.0.2:7402"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want %d addresses, with the relays right after the first", got, pki.MaxTokenAddresses)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestRegisterAddressesNameTheBoundHost(t *testing.T) {
 			advertise.Value = c.advertised
 		}
 		if got := fmt.Sprint(registerAddresses(s, []api.SettingView{advertise})); got != c.want {
-			t.Errorf("%+v: got %s", c, got)
+			t.Errorf("%+v: got %s, want %s", c, got, c.want)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestFilter(t *testing.T) {
 	}
 	both := []Filter{{"mode", api.ModeServer}, {api.Unreachable, "true"}}
 	if got := names(Select(peers, both)); !slices.Equal(got, []string{"node-d"}) {
-		t.Errorf("two filters: %q", got)
+		t.Errorf("two filters: got %q, want only node-d", got)
 	}
 }
 

@@ -39,7 +39,7 @@ type fakeNode struct {
 	answers  map[string]fanout.Handler
 	answer   func(ctx context.Context, name string, payload []byte) ([]byte, error)
 	failures []string
-	printed  string // by the last that failed
+	printed  string // output of the last handler that failed
 	sender   error  // the result of checking any sender
 }
 
@@ -122,27 +122,27 @@ func (n *fakeNode) failed() string {
 	return strings.Join(n.failures, "\n")
 }
 
-// A handlerTest runs scripts in a folder of its own.
+// A handlerTest runs handler scripts in its own temporary directory.
 type handlerTest struct {
 	*testing.T
 	*fakeNode
 	*handlers
-	folder string
-	log    bytes.Buffer // to be read after end
-	end    func()       // which ends all programs
+	outDir string
+	log    bytes.Buffer // read it only after end
+	end    func()       // stops all programs
 }
 
-// handle runs handlers for a node whose peers are node-0 to node-99. Each has a script that can write files in $OUT.
-func handle(t *testing.T, list ...config.Handler) *handlerTest {
+// startHandlers runs handlers for a node whose peers are node-0 to node-99. The scripts can write files in $OUT.
+func startHandlers(t *testing.T, list ...config.Handler) *handlerTest {
 	t.Helper()
-	return handleWith(t, config.Config{On: list})
+	return startHandlersWith(t, config.Config{On: list})
 }
 
-func handleWith(t *testing.T, cfg config.Config) *handlerTest {
+func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 	t.Helper()
 	list := cfg.On
 	testenv.NeedPrograms(t, "/bin/sh", "cat", "env", "grep", "head", "mv", "sh", "sleep", "touch")
-	h := &handlerTest{T: t, fakeNode: &fakeNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, folder: t.TempDir()}
+	h := &handlerTest{T: t, fakeNode: &fakeNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, outDir: t.TempDir()}
 	for i := range 100 {
 		h.peers = append(h.peers, node.Peer{
 			ID: pki.ID{1, byte(i)}, Name: fmt.Sprint("node-", i), Addresses: []string{fmt.Sprintf("192.0.2.%d:7401", i)},
@@ -154,8 +154,8 @@ func handleWith(t *testing.T, cfg config.Config) *handlerTest {
 			list[i].Timeout = time.Minute
 		}
 	}
-	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.folder, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old", "SERF_HOME=old"}
-	h.handlers = newHandlers(h.fakeNode, cfg, h.folder, environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.outDir, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old", "SERF_HOME=old"}
+	h.handlers = newHandlers(h.fakeNode, cfg, h.outDir, environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	h.fakeNode.answer = h.handlers.answer
 	h.start()
 	h.end = sync.OnceFunc(func() {
@@ -178,7 +178,7 @@ func (h *handlerTest) setState(state string, peers ...int) {
 	reads := n.reads
 	n.mu.Unlock()
 	h.events <- node.Event{Kind: state, Peer: n.peers[peers[0]].ID}
-	h.until("a reading of the peers", func() bool {
+	h.waitFor("the handlers to read the peers", func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		return n.reads > reads
@@ -186,23 +186,23 @@ func (h *handlerTest) setState(state string, peers ...int) {
 }
 
 func (h *handlerTest) read(name string) string {
-	text, _ := os.ReadFile(filepath.Join(h.folder, name))
+	text, _ := os.ReadFile(filepath.Join(h.outDir, name))
 	return string(text)
 }
 
-// until waits for something that a program does.
-func (h *handlerTest) until(what string, ok func() bool) {
+// waitFor polls ok until it returns true, and fails the test on a timeout.
+func (h *handlerTest) waitFor(what string, ok func() bool) {
 	h.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for end := time.Now().Add(clitest.Timeout); !ok(); <-tick.C {
 		if time.Now().After(end) {
-			h.Fatalf("%s: not seen; failures: %s", what, h.failed())
+			h.Fatalf("timed out waiting for %s; failures: %s", what, h.failed())
 		}
 	}
 }
 
-// A script in the way of those that people have for Serf: it keeps the list of backends of a load balancer.
+// serfScript is a typical Serf handler: it maintains the backend list of a load balancer.
 const serfScript = `
 [ "$SERF_SELF_ROLE" = lb ] && [ "$SERF_TAG_ROLE" = lb ] || exit 0
 cd "$OUT"
@@ -220,67 +220,68 @@ done
 echo "$SERF_EVENT" >>done
 `
 
-func TestScriptForSerf(t *testing.T) {
-	h := handle(t, config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)})
+func TestSerfScriptMaintainsBackends(t *testing.T) {
+	h := startHandlers(t, config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)})
 	for i := range 3 {
 		h.setState("alive", i)
 	}
 	h.setState("late", 2)
-	h.setState("alive", 2) // it was there all the time
+	h.setState("alive", 2) // recovering from late is not a new join
 	h.setState("dead", 1)
 	h.setState("left", 0)
-	h.until("the last event", func() bool { return strings.Contains(h.read("done"), "member-leave") })
+	h.waitFor("the last event", func() bool { return strings.Contains(h.read("done"), "member-leave") })
 	if got := h.read("backends"); got != "server node-2 192.0.2.2:80 # n=2,role=web\n" {
-		t.Errorf("backends: %q", got)
+		t.Errorf("got backends %q, want only node-2", got)
 	}
 }
 
-// What others send is data: no shell reads it. A program gets no secret of the node.
-func TestPayloadsAreNotRun(t *testing.T) {
-	h := handle(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cd "$OUT"; cat >payload; env >env; echo >done`)})
+// A payload is data that no shell interprets, and a handler's environment has none of the node's secrets.
+func TestPayloadsAreNotExecuted(t *testing.T) {
+	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cd "$OUT"; cat >payload; env >env; echo >done`)})
 	payload := "$(touch $OUT/bad); `touch $OUT/bad` '\"; touch $OUT/bad\n& touch $OUT/bad"
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "other", Peer: pki.ID{7}}
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{7}, Payload: []byte(payload), Number: 42}
-	h.until("the program", func() bool { return h.read("done") != "" })
+	h.waitFor("the program", func() bool { return h.read("done") != "" })
 	if got := h.read("payload"); got != payload+"\n" {
-		t.Errorf("payload: %q", got)
+		t.Errorf("got payload %q, want %q", got, payload+"\n")
 	}
-	if _, err := os.Stat(filepath.Join(h.folder, "bad")); err == nil {
-		t.Error("a payload was run")
+	if _, err := os.Stat(filepath.Join(h.outDir, "bad")); err == nil {
+		t.Error("a shell executed the payload")
 	}
 	env := "\n" + h.read("env")
 	for _, want := range []string{
 		"SERF_EVENT=user", "SERF_USER_EVENT=deploy", "SERF_USER_LTIME=42", "SERF_SELF_NAME=self", "SERF_SELF_ROLE=lb", "SERF_TAG_DATA_CENTER=$(id) 1",
-		"G2G_EVENT=broadcast", "G2G_EVENT_NAME=deploy", "G2G_EVENT_FROM=" + pki.ID{7}.String(), "G2G_DIR=" + h.folder,
+		"G2G_EVENT=broadcast", "G2G_EVENT_NAME=deploy", "G2G_EVENT_FROM=" + pki.ID{7}.String(), "G2G_DIR=" + h.outDir,
 	} {
 		if !strings.Contains(env, "\n"+want+"\n") {
 			t.Errorf("the environment lacks %s", want)
 		}
 	}
-	for _, not := range []string{"secret", "NOTIFY_", "WATCHDOG_", "=old"} {
-		if strings.Contains(env, not) {
-			t.Errorf("the environment has %s", not)
+	for _, unwanted := range []string{"secret", "NOTIFY_", "WATCHDOG_", "=old"} {
+		if strings.Contains(env, unwanted) {
+			t.Errorf("the environment has %s", unwanted)
 		}
 	}
 }
 
-// A program that hears of late peers hears of their recovery, too. One that was dead in between has come back for all.
+// A handler that subscribes to late events also gets the recovery from late. Other handlers get alive only for a new or dead
+// peer.
 func TestRecoveryOfLatePeers(t *testing.T) {
-	h := handle(t, config.Handler{Event: []string{"alive", "late"}, Run: script(`cat >>"$OUT/both"`)}, config.Handler{Event: []string{"alive"}, Run: script(`cat >>"$OUT/alive"`)})
+	h := startHandlers(t, config.Handler{Event: []string{"alive", "late"}, Run: script(`cat >>"$OUT/both"`)}, config.Handler{Event: []string{"alive"}, Run: script(`cat >>"$OUT/alive"`)})
 	for _, kind := range []string{"alive", "late", "alive", "late", "dead", "alive"} {
 		h.setState(kind, 1)
 	}
-	h.until("all", func() bool {
+	h.waitFor("all runs", func() bool {
 		return strings.Count(h.read("both"), "\n") == 5 && strings.Count(h.read("alive"), "\n") >= 2
 	})
 	if h.end(); strings.Count(h.read("alive"), "\n") != 2 {
-		t.Errorf("told of %q", h.read("alive"))
+		t.Errorf("the alive handler got %q, want 2 lines", h.read("alive"))
 	}
 }
 
-// Many deaths are told in few runs, each once. Broadcasts come one by one.
+// Many deaths are delivered in a few runs, each death once. Each broadcast gets its own run.
 func TestMemberEventsAreBatched(t *testing.T) {
-	h := handle(t, config.Handler{Event: []string{"dead", "broadcast"}, Run: script(`cd "$OUT"; cat >>lines; echo "$G2G_EVENT" >>runs`)})
+	h := startHandlers(t, config.Handler{Event: []string{"dead", "broadcast"}, Run: script(`cd "$OUT"; cat >>lines; echo "$G2G_EVENT" >>runs`)})
 	var all []int
 	for i := range 100 {
 		all = append(all, i)
@@ -288,63 +289,63 @@ func TestMemberEventsAreBatched(t *testing.T) {
 	h.setState("dead", all...)
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Payload: []byte("first")}
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "b", Payload: []byte("second\n")}
-	h.until("the last", func() bool { return strings.Count(h.read("runs"), "broadcast") == 2 })
+	h.waitFor("the second broadcast", func() bool { return strings.Count(h.read("runs"), "broadcast") == 2 })
 	if runs := strings.Count(h.read("runs"), "dead"); runs > 20 {
-		t.Errorf("100 deaths in %d runs", runs)
+		t.Errorf("100 deaths took %d runs, want at most 20", runs)
 	}
 	lines := strings.Split(h.read("lines"), "\n")
 	if len(lines) != 103 || !strings.HasPrefix(lines[99], "node-99\t192.0.2.99\tweb\t") || lines[100] != "first" || lines[101] != "second" {
-		t.Errorf("%d lines: %q", len(lines), lines[max(0, len(lines)-5):])
+		t.Errorf("got %d lines that end in %q, want 100 members and then the two payloads", len(lines), lines[max(0, len(lines)-5):])
 	}
 }
 
-func TestHandlersObeyWhomTheyAreTold(t *testing.T) {
+func TestHandlerRunsOnlyForListedSenders(t *testing.T) {
 	testenv.Medium(t)
-	h := handle(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cat >>"$OUT/payloads"`), From: []string{pki.ID{7}.String()}})
+	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cat >>"$OUT/payloads"`), From: []string{pki.ID{7}.String()}})
 	for i, sender := range []byte{8, 7, 9, 7} {
 		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{sender}, Payload: []byte(fmt.Sprint(i))}
 	}
-	h.until("the last", func() bool { return strings.Contains(h.read("payloads"), "3") })
+	h.waitFor("the last broadcast", func() bool { return strings.Contains(h.read("payloads"), "3") })
 	if got := h.read("payloads"); got != "1\n3\n" {
-		t.Errorf("it obeyed %q", got)
+		t.Errorf("the handler ran for payloads %q, want only 1 and 3", got)
 	}
 }
 
-// A program that takes too long ends, with all that it started, also what does not want to. The next event is for the next run.
-func TestProgramThatTakesTooLong(t *testing.T) {
+// A handler that times out is killed with all of its children, even those that ignore SIGTERM. It runs again for the next event.
+func TestHandlerTimeoutKillsItsChildren(t *testing.T) {
 	testenv.Long(t)
-	h := handle(t, config.Handler{Event: []string{"dead"}, Timeout: 300 * time.Millisecond, Run: script(`cd "$OUT"
+	h := startHandlers(t, config.Handler{Event: []string{"dead"}, Timeout: 300 * time.Millisecond, Run: script(`cd "$OUT"
 		if [ -e pids ]; then echo >again; exit; fi
 		sh -c 'trap "" TERM; echo $$ >>pids; while :; do sleep 1; done' &
 		sh -c 'echo $$ >>pids; exec sleep 1000' &
 		echo said; wait`)})
 	h.setState("dead", 1)
-	h.until("both", func() bool { return strings.Count(h.read("pids"), "\n") == 2 })
+	h.waitFor("both children to start", func() bool { return strings.Count(h.read("pids"), "\n") == 2 })
 	h.setState("dead", 2)
-	h.until("the next run", func() bool { return h.read("again") != "" })
+	h.waitFor("the next run", func() bool { return h.read("again") != "" })
 	for _, line := range strings.Fields(h.read("pids")) {
 		pid := 0
 		_, _ = fmt.Sscan(line, &pid)
-		h.until("the end of process "+line, func() bool { return syscall.Kill(pid, 0) != nil || processState(pid) == "Z" })
+		h.waitFor("the end of process "+line, func() bool { return syscall.Kill(pid, 0) != nil || processState(pid) == "Z" })
 	}
 	if got := h.failed(); got != "handler /bin/sh failed on dead event: timed out after 300ms" {
-		t.Errorf("failures: %s", got)
+		t.Errorf("got failures %q, want one timeout", got)
 	}
 	if h.printed != "output=said\n" {
-		t.Errorf("printed: %q", h.printed)
+		t.Errorf("the failure has the attributes %q, want the handler's output", h.printed)
 	}
 }
 
-// processState is the letter that the system has for it, or empty.
+// processState returns the state letter of a process from /proc, or "" if it is not available.
 func processState(pid int) string {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	_, rest, _ := strings.Cut(string(stat), ") ")
 	return rest[:min(1, len(rest))]
 }
 
-// What fails is told, and nothing else suffers. A program may leave something running.
-func TestProgramsThatFail(t *testing.T) {
-	h := handle(t,
+// Failing handlers are reported and do not affect the others. A handler may leave a background process running.
+func TestFailingHandlersAreReported(t *testing.T) {
+	h := startHandlers(t,
 		config.Handler{Event: []string{"dead"}, Run: []string{filepath.Join(t.TempDir(), "missing")}},
 		config.Handler{Event: []string{"dead"}, Run: script("exit 3")},
 		config.Handler{Event: []string{"dead", "alive"}, Run: script(`cd "$OUT"
@@ -352,41 +353,42 @@ func TestProgramsThatFail(t *testing.T) {
 			sleep 1000 >/dev/null 2>&1 & echo $! >left`)},
 	)
 	h.setState("dead", 1)
-	h.setState("alive", 1) // its run shows that the first is over: the node's end would take one that is not, with all that it started
-	h.until("all", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
+	// The second run proves that the first has ended. Stopping the node during a run would kill its children.⏎h.setState("alive",
+	// 1)
+	h.waitFor("the second run and both failures", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
 	for _, want := range []string{"missing failed on dead event: ", "handler /bin/sh failed on dead event: exit status 3"} {
 		if !strings.Contains(h.failed(), want) {
-			t.Errorf("failures: %s", h.failed())
+			t.Errorf("the failures lack %q: %s", want, h.failed())
 		}
 	}
 	h.end()
 	pid := 0
 	if _, err := fmt.Sscan(h.read("left"), &pid); err != nil || syscall.Kill(pid, syscall.SIGKILL) != nil {
-		t.Error("what the program left behind is gone")
+		t.Error("the handler's background process did not survive")
 	}
 }
 
-// A slow program has 256 events waiting; that more came is told once.
+// Up to 256 events wait for a slow handler. Further ones are dropped, which is reported as one failure.
 func TestFullQueue(t *testing.T) {
 	t.Parallel()
-	h := handle(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
+	h := startHandlers(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
 	for i := range 300 {
 		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Number: uint64(i), Payload: []byte(fmt.Sprint(i))}
-		h.until("the first run", func() bool { return h.read("runs") != "" })
+		h.waitFor("the first run", func() bool { return h.read("runs") != "" })
 	}
 	for range 2 { // two events can be in transit, so these push the last broadcasts through
 		h.events <- node.Event{Kind: "unsubscribed"}
 	}
-	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(h.outDir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h.until("three runs", func() bool { return strings.Count(h.read("payloads"), "\n") >= 3 })
+	h.waitFor("three runs", func() bool { return strings.Count(h.read("payloads"), "\n") >= 3 })
 	h.end()
 	if got := h.failed(); got != "handler /bin/sh is too slow: 256 events are queued, dropping new events" {
-		t.Errorf("failures: %s", got)
+		t.Errorf("got failures %q, want one about the full queue", got)
 	}
 	if got := h.read("payloads"); !strings.HasPrefix(got, "0\n1\n2\n") {
-		t.Errorf("order: %.20q", got)
+		t.Errorf("the payloads start with %.20q, want 0, 1, 2 in order", got)
 	}
 	log := h.log.String()
 	for i := range 300 {
@@ -397,10 +399,10 @@ func TestFullQueue(t *testing.T) {
 	}
 }
 
-func TestQueriesToPrograms(t *testing.T) {
+func TestQueryHandlers(t *testing.T) {
 	testenv.Medium(t)
 	t.Parallel()
-	h := handle(t,
+	h := startHandlers(t,
 		config.Handler{Event: []string{"query:load"}, Run: script(`read -r q; echo "$SERF_QUERY_NAME $G2G_EVENT_NAME $SERF_EVENT: $q"; echo aside >&2`)},
 		config.Handler{Event: []string{"query:bad"}, Run: script("echo secret; exit 4")},
 		config.Handler{Event: []string{"query:silent"}, Run: script("exit 0")},
@@ -419,7 +421,7 @@ func TestQueriesToPrograms(t *testing.T) {
 		}
 	}
 	if answer, err := h.answers["long"](t.Context(), nil); err != nil || len(answer) != fanout.MaxAnswer+1 {
-		t.Errorf("%d bytes, %v: fanout must see that this is too long", len(answer), err)
+		t.Errorf("got %d bytes (%v), want MaxAnswer+1, so that fanout sees that the answer is too long", len(answer), err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -427,22 +429,22 @@ func TestQueriesToPrograms(t *testing.T) {
 	for range maxQueryHandlers {
 		all.Go(func() { _, _ = h.answers["slow"](ctx, nil) })
 	}
-	h.until("all places are taken", func() bool { return strings.Count(h.read("running"), "\n") == maxQueryHandlers })
+	h.waitFor("all slots to be taken", func() bool { return strings.Count(h.read("running"), "\n") == maxQueryHandlers })
 	if _, err := h.answers["load"](t.Context(), nil); !errors.Is(err, fanout.ErrBusy) || err.Error() != "busy" {
-		t.Errorf("one too many: %v", err)
+		t.Errorf("with all slots taken: got %v, want %v", err, fanout.ErrBusy)
 	}
-	patient, stop := context.WithTimeout(t.Context(), time.Hour)
+	longDeadline, stop := context.WithTimeout(t.Context(), time.Hour)
 	defer stop()
 	time.AfterFunc(50*time.Millisecond, cancel)
-	if _, err := h.answers["load"](patient, nil); err != nil {
+	if _, err := h.answers["load"](longDeadline, nil); err != nil {
 		t.Errorf("with time to wait for a slot: %v", err)
 	}
 	all.Wait()
 }
 
-// The fault: a stolen node is evicted. It is never dead and never leaves, yet a load balancer must drop it.
+// An evicted node neither dies nor leaves, but a load balancer must drop it. Handlers therefore get the eviction as member-leave.
 func TestEvictedMembersLeave(t *testing.T) {
-	h := handle(t,
+	h := startHandlers(t,
 		config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)},
 		config.Handler{Event: []string{"left", "evicted", "dead"}, From: []string{pki.ID{1, 0}.String(), pki.ID{1, 2}.String()}, Run: script(
 			`while read -r name rest; do echo "$G2G_EVENT $SERF_EVENT $name"; done >>"$OUT/both"`)})
@@ -450,23 +452,23 @@ func TestEvictedMembersLeave(t *testing.T) {
 		h.setState("alive", i)
 	}
 	h.setState("evicted", 0)
-	h.events <- node.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // it refuses this node
+	h.events <- node.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // node-1 refuses this node
 	h.setState("dead", 2)
-	h.until("the last event", func() bool {
+	h.waitFor("the last event", func() bool {
 		return strings.Contains(h.read("done"), "member-failed") && strings.Contains(h.read("both"), "dead")
 	})
 	if got := h.read("backends"); got != "server node-1 192.0.2.1:80 # n=1,role=web\n" {
-		t.Errorf("backends: %q", got)
+		t.Errorf("got backends %q, want only node-1", got)
 	}
 	if got := h.read("both"); got != "evicted member-leave node-0\ndead member-failed node-2\n" {
-		t.Errorf("a program for both kinds was told %q", got)
+		t.Errorf("the handler for left and evicted got %q, want one eviction and one death", got)
 	}
 }
 
 // A broadcast that is queued when its sender is evicted does not run. Nor does a query's handler.
 func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	sender := pki.ID{1, 0}
-	h := handle(t,
+	h := startHandlers(t,
 		config.Handler{Event: []string{"broadcast:slow"}, Run: script(`cat >>$OUT/slow; until [ -e $OUT/go ]; do sleep 0.01; done`)},
 		config.Handler{Event: []string{"query:open"}, Run: script(`cat >>$OUT/open`)},
 		config.Handler{Event: []string{"broadcast:later"}, Run: script(`cat >>$OUT/later`)},
@@ -477,12 +479,12 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	broadcast("slow", "first")
 	broadcast("slow", "queued")
 	broadcast("later", "proves that the previous one is queued")
-	h.until("the first run", func() bool { return h.read("slow") != "" && h.read("later") != "" })
+	h.waitFor("the first run", func() bool { return h.read("slow") != "" && h.read("later") != "" })
 	h.setSenderError(errors.New("evicted"))
-	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(h.outDir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h.until("the refusal", func() bool { return strings.Contains(h.failed(), "did not run for broadcast slow") })
+	h.waitFor("the refusal", func() bool { return strings.Contains(h.failed(), "did not run for broadcast slow") })
 	if _, err := h.answers["open"](t.Context(), []byte("query")); err == nil || h.read("slow")+h.read("open") != "first\n" {
 		t.Errorf("the query returned %v; the handlers read %q and %q", err, h.read("slow"), h.read("open"))
 	}
@@ -492,22 +494,22 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 // after the handlers have stopped.
 func TestBackgroundJobSurvives(t *testing.T) {
 	t.Parallel()
-	h := handle(t, config.Handler{Event: []string{"query:start"}, Run: script(`cd "$OUT"
+	h := startHandlers(t, config.Handler{Event: []string{"query:start"}, Run: script(`cd "$OUT"
 		(until [ -e go ] || [ ! -d "$OUT" ]; do sleep 0.01; done; head -c 200000 /dev/zero && echo >&2 && echo >done) &
 		head -c 60000 /dev/zero`)})
 	if answer, err := h.answers["start"](t.Context(), nil); err != nil || len(answer) != 60000 {
-		t.Errorf("got %d bytes, %v", len(answer), err)
+		t.Errorf("got %d bytes (%v), want 60000", len(answer), err)
 	}
 	h.end()
-	if err := os.WriteFile(filepath.Join(h.folder, "go"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(h.outDir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h.until("the end of the job", func() bool { return h.read("done") != "" })
+	h.waitFor("the end of the job", func() bool { return h.read("done") != "" })
 }
 
 func TestSerfModeEnvironmentAndAnswers(t *testing.T) {
 	for serf, want := range map[bool]string{false: "query \n", true: "query old\naside\n"} {
-		h := handleWith(t, config.Config{Handlers: config.HandlerOptions{Serf: serf}, On: []config.Handler{
+		h := startHandlersWith(t, config.Config{Handlers: config.HandlerOptions{Serf: serf}, On: []config.Handler{
 			{Event: []string{"query:load"}, Run: script(`echo "$SERF_EVENT $SERF_HOME$G2G_TOKEN"; echo aside >&2`)},
 		}})
 		if answer, err := h.answers["load"](t.Context(), nil); err != nil || string(answer) != want {

@@ -9,39 +9,39 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// percent is how much garbage there may be now.
-func percent() int {
+// gcPercent returns the current GC target percentage.
+func gcPercent() int {
 	p := debug.SetGCPercent(100)
 	debug.SetGCPercent(p)
 	return p
 }
 
-// Garbage is left where it is while a node starts, and no longer.
-func TestStartLeavesGarbage(t *testing.T) {
+// The GC target is raised during startup and while the node has a route, unless GOGC is set.
+func TestGCPercentIsRaisedDuringStartup(t *testing.T) {
 	t.Setenv("GOGC", "")
-	usual := percent()
+	usual := gcPercent()
 	synctest.Test(t, func(t *testing.T) {
 		gc := tuneGC(config.Config{})
-		if p := percent(); p != startGCPercent {
-			t.Errorf("%d %% at the start", p)
+		if p := gcPercent(); p != startGCPercent {
+			t.Errorf("GC percent at startup = %d, want %d", p, startGCPercent)
 		}
 		time.Sleep(startupTime + time.Second) // virtual
-		if p := percent(); p != usual {
-			t.Errorf("%d %% afterwards, %d before", p, usual)
+		if p := gcPercent(); p != usual {
+			t.Errorf("GC percent after startup = %d, want %d", p, usual)
 		}
 		gc.configure(config.Config{Routes: make([]config.Passage, 1)})
-		if p := percent(); p != proxyGCPercent {
-			t.Errorf("%d %% with a route", p)
+		if p := gcPercent(); p != proxyGCPercent {
+			t.Errorf("GC percent with a route = %d, want %d", p, proxyGCPercent)
 		}
 		gc.stop()
 		tuneGC(config.Config{}).stop()
-		if p := percent(); p != usual {
-			t.Errorf("%d %% at an early end, %d before", p, usual)
+		if p := gcPercent(); p != usual {
+			t.Errorf("GC percent after stopping during startup = %d, want %d", p, usual)
 		}
 	})
 	t.Setenv("GOGC", "50")
 	defer tuneGC(config.Config{}).stop()
-	if p := percent(); p != usual {
-		t.Errorf("%d %% where the environment has its own, %d before", p, usual)
+	if p := gcPercent(); p != usual {
+		t.Errorf("GC percent with GOGC set = %d, want %d", p, usual)
 	}
 }

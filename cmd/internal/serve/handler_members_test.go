@@ -90,6 +90,8 @@ func TestHandlerListsEqualPeers(t *testing.T) {
 	}
 }
 
+// churn randomly starts, stops, replaces, evicts and retags servers, and restarts the observer. Every ten steps, it checks the
+// observer's lists.
 func churn(w *world, random *rand.Rand, steps int) {
 	b := &balancer{byID: map[string]string{}, byName: map[string]string{}}
 	observer := w.newHost("lb")
@@ -205,7 +207,7 @@ func TestSlowHandlerMissesNoChange(t *testing.T) {
 		synctest.Wait()
 		h.mu.Lock()
 		if queued := len(h.memberQueue.jobs); queued > maxQueued+3*view {
-			w.Errorf("%d changes are queued", queued)
+			w.Errorf("%d changes are queued, want at most %d", queued, maxQueued+3*view)
 		}
 		h.mu.Unlock()
 		w.eventually(func() error {

@@ -246,7 +246,7 @@ func TestReloadOfQueryHandlers(t *testing.T) {
 		} {
 			h.reload(step.entries...)
 			if a, b := w.founder.ask("load"), other.ask("load"); !strings.HasPrefix(a, step.founder) || !strings.HasPrefix(b, step.other) {
-				t.Errorf("step %d: the answers are %q and %q", i, a, b)
+				t.Errorf("step %d: the answers are %q and %q, want %q and %q", i, a, b, step.founder, step.other)
 			}
 		}
 
@@ -269,7 +269,7 @@ func TestReloadOfQueryHandlers(t *testing.T) {
 		ask(other, "load", refused)
 		h.reload(only(load, w.founder))
 		if got := other.ask("load"); !strings.HasPrefix(got, refused) {
-			t.Errorf("while all slots are taken: %q", got)
+			t.Errorf("while all slots are taken: got %q, want %q", got, refused)
 		}
 		close(release)
 		queries.Wait()

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Whoever holds connections to the monitoring port open keeps no health check out, and holds no more than a bound of them.
-func TestMonitorIsHeldByNobody(t *testing.T) {
+// Clients that hold connections to the monitoring port open cannot block a health check, and the server keeps at most
+// monitorConns of them.
+func TestIdleConnectionsDoNotBlockHealthChecks(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -18,8 +19,8 @@ func TestMonitorIsHeldByNobody(t *testing.T) {
 	server := new(monitored).server(slog.New(slog.DiscardHandler))
 	go func() { _ = server.Serve(l) }()
 	defer func() { _ = server.Close() }()
-	cut := make(chan bool, 3*monitorConns)
-	for range cap(cut) {
+	closed := make(chan bool, 3*monitorConns)
+	for range cap(closed) {
 		conn, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -30,20 +31,20 @@ func TestMonitorIsHeldByNobody(t *testing.T) {
 		}
 		go func() {
 			_, _ = io.Copy(io.Discard, conn)
-			cut <- true
+			closed <- true
 		}()
 	}
 	probe := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := probe.Get("http://" + l.Addr().String() + "/healthz")
 	if err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("a health check is kept out: %v, %v", resp, err)
+		t.Fatalf("health check: got %v, %v; want status 200", resp, err)
 	}
 	_ = resp.Body.Close()
-	for range cap(cut) - monitorConns {
+	for range cap(closed) - monitorConns {
 		select {
-		case <-cut:
+		case <-closed:
 		case <-time.After(10 * time.Second):
-			t.Fatal("more connections are held than the bound")
+			t.Fatal("the server keeps more than monitorConns connections open")
 		}
 	}
 }

@@ -28,7 +28,7 @@ func TestReapsOrphansAsInit(t *testing.T) {
 		return
 	}
 	t.Cleanup(startReaper())
-	h := handle(t, config.Handler{Event: []string{"query:exit"}, Run: script(
+	h := startHandlers(t, config.Handler{Event: []string{"query:exit"}, Run: script(
 		`sleep 0.01 >/dev/null 2>&1 & echo $! >>"$OUT/orphans"; exit 7`)})
 	const runs = 15
 	var all sync.WaitGroup
@@ -45,10 +45,10 @@ func TestReapsOrphansAsInit(t *testing.T) {
 	all.Wait()
 	orphans := strings.Fields(h.read("orphans"))
 	if len(orphans) != runs*maxQueryHandlers {
-		t.Fatalf("%d orphans were started", len(orphans))
+		t.Fatalf("%d orphans were started, want %d", len(orphans), runs*maxQueryHandlers)
 	}
 	for _, text := range orphans {
 		pid, _ := strconv.Atoi(text)
-		h.until("the reaping of process "+text, func() bool { return syscall.Kill(pid, 0) != nil }) // a zombie accepts it
+		h.waitFor("the reaping of process "+text, func() bool { return syscall.Kill(pid, 0) != nil }) // signal 0 still succeeds for a zombie
 	}
 }

@@ -27,14 +27,14 @@ func TestReload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines, err := cli.NewNodeLog(&log, loaded.Config.Log)
+	logger, err := cli.NewNodeLog(&log, loaded.Config.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := &configured{}
-	r := newReloader(a, serveOptions{dir: dir, flags: config.Values{"name": {"flagged"}}}, lines, loaded)
+	node := &reloadRecorder{}
+	r := newReloader(a, serveOptions{dir: dir, flags: config.Values{"name": {"flagged"}}}, logger, loaded)
 	r.node = node
-	again := func(text string) string {
+	reloadWith := func(text string) string {
 		t.Helper()
 		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {
 			t.Fatal(err)
@@ -43,56 +43,57 @@ func TestReload(t *testing.T) {
 		r.onHangup(t.Context())
 		reloading, ready := clitest.ReadNotification(t, socket), clitest.ReadNotification(t, socket)
 		if runtime.GOOS == "linux" && !strings.HasPrefix(reloading, "RELOADING=1\nMONOTONIC_USEC=") || ready != "READY=1" {
-			t.Errorf("told %q, then %q", reloading, ready)
+			t.Errorf("got notifications %q and %q, want RELOADING=1 and READY=1", reloading, ready)
 		}
 		return log.String()
 	}
-	clitest.WantContains(t, again("name = \"other\"\nservices = [\"mesh:1\"]\n[register]\nlisten = \":1\"\n[leaf]\nlife = \"2h\"\n[log]\nlevel = \"debug\"\n"),
+	clitest.WantContains(t, reloadWith("name = \"other\"\nservices = [\"mesh:1\"]\n[register]\nlisten = \":1\"\n[leaf]\nlife = \"2h\"\n[log]\nlevel = \"debug\"\n"),
 		`level=WARN msg="some changed settings require a restart" keys="register.listen, leaf.life"`,
 		`level=INFO msg="setting takes effect on restart" key=leaf.life running=24h wanted=2h origin="file `,
 		`level=INFO msg="setting changed" key=services was="" is=mesh:1 origin="file `,
 		`level=INFO msg="setting changed" key=log.level was=info is=debug origin="file `,
 		`msg="configuration reloaded"`)
 	if node.last.Name != "flagged" || !slices.Equal(node.last.Services, []string{"mesh:1"}) {
-		t.Errorf("the node was told %+v", node.last)
+		t.Errorf("the node got %+v, want the name from the flag and the seeds from the file", node.last)
 	}
 	if strings.Contains(log.String(), "key=name") {
-		t.Errorf("a flag goes before the file: %s", log.String())
+		t.Errorf("the file changed the name, although a flag overrides it: %s", log.String())
 	}
 	log.Reset()
-	if lines.Debug("fine"); !strings.Contains(log.String(), "fine") {
-		t.Error("level debug does not count")
+	if logger.Debug("fine"); !strings.Contains(log.String(), "fine") {
+		t.Error("the new log level debug is not in effect")
 	}
-	// A file that is wrong changes nothing, whatever else stands in it.
-	if got := again("[log]\nlevel = \"error\"\nlevl = 1\n"); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "keeping the current settings") || !lines.Enabled(t.Context(), -4) {
-		t.Error(got)
+	// An invalid file changes nothing, not even its valid settings.
+	if got := reloadWith("[log]\nlevel = \"error\"\nlevl = 1\n"); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "keeping the current settings") || !logger.Enabled(t.Context(), -4) {
+		t.Errorf("an invalid file must be logged as an error and leave the log level alone; got %s", got)
 	}
-	// So does one that the node cannot take: the log stays as it was, too.
-	node.fault = errors.New("it does not fit")
-	clitest.WantContains(t, again("[log]\nlevel = \"error\"\n"), `level=ERROR msg="failed to reload configuration, keeping the current settings" error="it does not fit"`)
-	if !lines.Enabled(t.Context(), -4) || r.current.Services == nil {
-		t.Error("something was changed")
+	// The same holds for a configuration that the node rejects.
+	node.reloadErr = errors.New("it does not fit")
+	clitest.WantContains(t, reloadWith("[log]\nlevel = \"error\"\n"), `level=ERROR msg="failed to reload configuration, keeping the current settings" error="it does not fit"`)
+	if !logger.Enabled(t.Context(), -4) || r.current.Services == nil {
+		t.Error("a rejected configuration changed the log level or the seeds")
 	}
-	node.fault = nil
-	with := lines.With("node", "a").WithGroup("g")
-	clitest.WantContains(t, again("[leaf]\nlife = \"2h\"\n[log]\nformat = \"json\"\nlevel = \"debug\"\n"), `"msg":"setting changed","key":"log.format","was":"text","is":"json"`)
+	node.reloadErr = nil
+	// A logger that was derived before the reload also switches to the new format.
+	derived := logger.With("node", "a").WithGroup("g")
+	clitest.WantContains(t, reloadWith("[leaf]\nlife = \"2h\"\n[log]\nformat = \"json\"\nlevel = \"debug\"\n"), `"msg":"setting changed","key":"log.format","was":"text","is":"json"`)
 	log.Reset()
-	with.Info("both", "k", 1)
+	derived.Info("both", "k", 1)
 	if got := log.String(); !strings.Contains(got, `"node":"a","g":{"k":1}`) {
-		t.Error(got)
+		t.Errorf("the derived logger wrote %q, want JSON with its attributes and group", got)
 	}
-	// What needs a restart is said every time, until it is undone.
-	if got := again(""); strings.Contains(got, "restart") || !strings.Contains(got, "key=log.format was=json is=text") {
-		t.Error(got)
+	// The restart warning stops once the setting is back at its running value.
+	if got := reloadWith(""); strings.Contains(got, "restart") || !strings.Contains(got, "key=log.format was=json is=text") {
+		t.Errorf("want the log format change and no restart warning, got %s", got)
 	}
-	clitest.WantContains(t, again("[proxy]\nmax_message = \"8MiB\"\nwindow = \"1MiB\"\n"),
+	clitest.WantContains(t, reloadWith("[proxy]\nmax_message = \"8MiB\"\nwindow = \"1MiB\"\n"),
 		`level=WARN msg="some changed settings require a restart" keys="proxy.max_message, proxy.window"`,
 		`level=INFO msg="setting takes effect on restart" key=proxy.window running=8MiB wanted=1MiB origin="file `)
 }
 
 // Even without the copy of the last file, a reload does not open a handler by emptying its from list.
 func TestReloadRefusesEmptiedFrom(t *testing.T) {
-	dir, a, node := t.TempDir(), cli.NewApp(nil, nil, nil, nil), &configured{}
+	dir, a, node := t.TempDir(), cli.NewApp(nil, nil, nil, nil), &reloadRecorder{}
 	write := func(list string) {
 		text := fmt.Sprintf("[[on]]\nevent = ['user']\nrun = ['%s']\n%s\n", filepath.Join(dir, "run"), list)
 		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {
@@ -109,23 +110,23 @@ func TestReloadRefusesEmptiedFrom(t *testing.T) {
 	r.node = node
 	write("from = []")
 	if _, err := r.Reload(t.Context()); err == nil || !strings.Contains(err.Error(), "allow = []") || node.last.On != nil {
-		t.Errorf("Reload returned %v, and applied %v", err, node.last.On)
+		t.Errorf("from = []: Reload returned %v and applied %v, want an error that suggests allow = []", err, node.last.On)
 	}
 	write("allow = []")
 	if _, err := r.Reload(t.Context()); err != nil || len(node.last.On) != 1 {
-		t.Errorf("Reload returned %v, and applied %v", err, node.last.On)
+		t.Errorf("allow = []: Reload returned %v and applied %v, want one handler", err, node.last.On)
 	}
 }
 
-// A configured node takes every configuration, unless it has a fault.
-type configured struct {
-	last  config.Config
-	fault error
+// A reloadRecorder is a fake node that records each configuration, or rejects it with reloadErr.
+type reloadRecorder struct {
+	last      config.Config
+	reloadErr error
 }
 
-func (c *configured) Reload(_ context.Context, next config.Config) error {
-	if c.fault == nil {
+func (c *reloadRecorder) Reload(_ context.Context, next config.Config) error {
+	if c.reloadErr == nil {
 		c.last = next
 	}
-	return c.fault
+	return c.reloadErr
 }

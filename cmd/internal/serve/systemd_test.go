@@ -18,16 +18,17 @@ func TestSystemdIsNotified(t *testing.T) {
 	socket, path := clitest.ListenNotify(t)
 	notifySystemd(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path}), "READY=1")
 	if got := clitest.ReadNotification(t, socket); got != "READY=1" {
-		t.Errorf("got %q", got)
+		t.Errorf("got notification %q, want READY=1", got)
 	}
-	// No manager, and one that is gone, are no reason not to run.
+	// A missing service manager, or one whose socket is gone, must not stop the node.
 	notifySystemd(cli.NewApp(nil, nil, nil, nil), "READY=1")
 	notifySystemd(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path + "-none"}), "READY=1")
 }
 
-type sick struct{ atomic.Bool }
+// A hangingNode fails its liveness check once it is set to true.
+type hangingNode struct{ atomic.Bool }
 
-func (s *sick) Alive(context.Context) error {
+func (s *hangingNode) Alive(context.Context) error {
 	if s.Load() {
 		return errors.New("it hangs")
 	}
@@ -36,16 +37,16 @@ func (s *sick) Alive(context.Context) error {
 
 func TestWatchdog(t *testing.T) {
 	socket, path := clitest.ListenNotify(t)
-	node := &sick{}
+	node := &hangingNode{}
 	stop := watchdog(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path, "WATCHDOG_USEC=2000"}), node)
 	for range 3 {
 		if got := clitest.ReadNotification(t, socket); got != "WATCHDOG=1" {
-			t.Fatalf("%q", got)
+			t.Fatalf("got notification %q, want WATCHDOG=1", got)
 		}
 	}
 	node.Store(true)
 	stop()
-	for { // what was said before it fell ill
+	for { // drain the notifications that were sent before the node hung
 		_ = socket.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
 		if _, err := socket.Read(make([]byte, 64)); err != nil {
 			break
@@ -54,7 +55,7 @@ func TestWatchdog(t *testing.T) {
 	stop = watchdog(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path, "WATCHDOG_USEC=2000"}), node)
 	_ = socket.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if n, err := socket.Read(make([]byte, 64)); err == nil {
-		t.Errorf("a node that hangs was called alive (%d bytes)", n)
+		t.Errorf("the watchdog was notified although the node hangs (%d bytes)", n)
 	}
 	stop()
 }

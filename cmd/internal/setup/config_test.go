@@ -23,7 +23,7 @@ func TestInitialConfigOmitsThePodAddress(t *testing.T) {
 	}{
 		{"[10.244.0.17]:7401,g2g-0.g2g.default.svc:7401", "", false},
 		{"[fd00:10:0::3]:7401", "", false},
-		{"10.244.0.1:7401", "", true}, // not the host's own, so the node could not find it out
+		{"10.244.0.1:7401", "", true}, // not the host's own, so the node could not discover it
 		{"mesh.example:7401", "", true},
 		{"127.0.0.1:7401", "", true},
 		{"10.244.0.17:7401", "10.244.0.17:7401", true},
@@ -38,7 +38,7 @@ func TestInitialConfigOmitsThePodAddress(t *testing.T) {
 		}
 		file := string(initialConfig(loaded))
 		if strings.Contains(file, "\ngossip.advertise") != c.saved || !strings.Contains(file, "\ntags = [\"zone=a\"]") {
-			t.Errorf("%+v:\n%s", c, file)
+			t.Errorf("%+v: want the tags, and gossip.advertise only if saved is true; got\n%s", c, file)
 		}
 	}
 }
