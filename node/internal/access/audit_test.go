@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// EvictedAt returns the time of the earliest eviction that still applies to a node, and zero if none does.
 func TestEvictedAt(t *testing.T) {
 	w, root := newWorld(t)
 	parent, other := w.admit(root, "parent", 1), w.admit(root, "other", 2)
@@ -18,23 +19,24 @@ func TestEvictedAt(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", what, got, at)
 		}
 	}
-	rule := func(signer *member, id pki.ID, out bool) time.Time {
+	// record stores an eviction or a reinstatement one minute later, and returns its time.
+	record := func(signer *member, id pki.ID, out bool) time.Time {
 		w.Now = w.Now.Add(time.Minute)
 		w.store(signer, pki.Ruling{Node: id, Out: out, Version: pki.Ruling{}.Next(w.Now)})
 		return w.Now
 	}
-	rule(other, child.ID(), true)
+	record(other, child.ID(), true)
 	want("a record without authority", child.ID(), time.Time{})
-	first := rule(root, parent.ID(), true)
+	first := record(root, parent.ID(), true)
 	want("a descendant", child.ID(), first)
-	second := rule(nil, parent.ID(), true)
+	second := record(nil, parent.ID(), true)
 	want("two evictions", parent.ID(), first)
-	rule(root, parent.ID(), false)
+	record(root, parent.ID(), false)
 	want("one of them undone", parent.ID(), second)
 	w.admit(other, "child", 4)
-	rule(other, child.ID(), false)
+	record(other, child.ID(), false)
 	want("a new chain", child.ID(), time.Time{})
-	stranger := testutil.Identity("stranger").ID()
-	want("an unknown node", stranger, time.Time{})
-	want("an unknown chain", stranger, rule(root, stranger, true))
+	unknown := testutil.Identity("stranger").ID()
+	want("an unknown node", unknown, time.Time{})
+	want("an unknown chain", unknown, record(root, unknown, true))
 }

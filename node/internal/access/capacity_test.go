@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// addRoot adds a member that the founder key admits.
 func (w *world) addRoot(name string) *member {
 	return w.join(name, func(key pki.Key) (pki.Chain, error) { return pki.AdmitRoot(w.founder, w.genesis, key, w.Now) })
 }
@@ -35,17 +36,19 @@ func (w *world) fill(signer *member, total int) {
 	}
 }
 
+// fillGrants has a member sign grants for unknown tokens until the network has the given number of grants.
 func (w *world) fillGrants(signer *member, total int) {
 	for i := len(w.Granted.All()); i < total; i++ {
 		w.grant(signer, pki.Grant{Token: pki.TokenID{2, byte(i)}})
 	}
 }
 
+// wantText checks that got, when printed, contains each of parts.
 func wantText(t *testing.T, got any, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(fmt.Sprint(got), part) {
-			t.Errorf("%q lacks %q", got, part)
+			t.Errorf("got %q, want it to contain %q", got, part)
 		}
 	}
 }
@@ -59,8 +62,8 @@ type smallWorld struct {
 	refusals, dropped int
 }
 
-// Sponsors under several roots admit, grant and evict in pairs, without having heard from each other. An
-// operator who is refused follows the advice. What the tables drop must never change a member's access.
+// Sponsors under several roots admit, grant and evict two at a time, neither knowing of the other's change. When a table
+// is full, the operator follows the advice in the error. Dropping records must never change a member's access.
 func TestFullTablesChangeNoAccess(t *testing.T) {
 	testenv.Long(t)
 	for seed := range uint64(3) {
@@ -73,16 +76,18 @@ func TestFullTablesChangeNoAccess(t *testing.T) {
 			s.step()
 		}
 		if s.refusals == 0 || s.dropped == 0 {
-			t.Errorf("seed %d: %d refusals and %d dropped records", seed, s.refusals, s.dropped)
+			t.Errorf("seed %d: got %d refusals and %d dropped records, want some of each", seed, s.refusals, s.dropped)
 		}
 	}
 }
 
+// active returns the members that have access and satisfy ok.
 func (s *smallWorld) active(ok func(*member) bool) []*member {
 	n := New(s.Facts)
 	return lists.Filter(s.members, func(m *member) bool { return hasAccess(n.current(m.ID())) && ok(m) })
 }
 
+// step applies concurrent plans of two random sponsors. If a table is full, it retires the members that the error names.
 func (s *smallWorld) step() {
 	sponsors := s.active(func(m *member) bool { return m.chain.MayNominate() })
 	s.choose.Shuffle(len(sponsors), func(i, k int) { sponsors[i], sponsors[k] = sponsors[k], sponsors[i] })
@@ -90,7 +95,8 @@ func (s *smallWorld) step() {
 	var refusal error
 	for _, signer := range sponsors[:2] {
 		plan, err := s.randomPlan(signer)
-		if plans = append(plans, plan); errors.Is(err, records.ErrFull) {
+		plans = append(plans, plan)
+		if errors.Is(err, records.ErrFull) {
 			refusal = err
 			s.refusals++
 		}
@@ -98,7 +104,8 @@ func (s *smallWorld) step() {
 	s.apply(plans...)
 	for _, m := range slices.Backward(s.active(func(m *member) bool { return strings.Contains(fmt.Sprint(refusal), m.ID().Short()) })) {
 		plan, _ := New(s.Facts).Plan(s.Founder, Request{Peer: m.ID(), KeepOthers: true, Force: true})
-		if s.apply(plan); m.chain.Depth() == 1 {
+		s.apply(plan)
+		if m.chain.Depth() == 1 {
 			s.addRoot(fmt.Sprint("root ", len(s.members)))
 		}
 	}
@@ -134,12 +141,15 @@ func (s *smallWorld) apply(plans ...Plan) {
 		s.Existing, s.Granted = s.evictions.All(), s.grants.Set()
 		for _, l := range n.links {
 			if got := n.allows(s.evictions.Set(), l); got != n.allows(want, l) || s.Granted.Of(l.Chain) != wantRoles.Of(l.Chain) {
-				s.t.Errorf("%s: member %t with roles %v, because of what the tables dropped", l.Name, got, s.Granted.Of(l.Chain))
+				s.t.Errorf("%s: dropping records changed its access or roles: got member %t with roles %v",
+					l.Name, got, s.Granted.Of(l.Chain))
 			}
 		}
 	}
 }
 
+// As the table fills up, new tokens are refused first, then evictions without --force, and finally all evictions that
+// need a new record.
 func TestSignersLeaveHeadroomForEvictions(t *testing.T) {
 	w, root := newWorld(t)
 	w.TableLimit = 32
@@ -153,7 +163,7 @@ func TestSignersLeaveHeadroomForEvictions(t *testing.T) {
 	wantText(t, err, "only with --force")
 	w.do(root, Request{Peer: b.ID(), Force: true})
 	if _, err := w.try(nil, Request{Peer: c.ID(), Force: true}); !errors.Is(err, records.ErrFull) {
-		t.Errorf("eviction at a full table: %v", err)
+		t.Errorf("eviction at a full table: got %v, want ErrFull", err)
 	}
 	w.do(root, Request{Peer: a.ID(), Vouch: true}) // it replaces a record
 	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "members drop these records", " by ops")
@@ -168,19 +178,20 @@ func TestLargeRecordsCountByTheirSize(t *testing.T) {
 		})
 	}
 	if err := New(w.Facts).CheckNewToken(root.Key(), false, true); !errors.Is(err, records.ErrFull) {
-		t.Errorf("new token: %v", err)
+		t.Errorf("CheckNewToken with 900 records of 4 KiB: got %v, want ErrFull", err)
 	}
 }
 
-// Allow lists refuse an ID that has joined again because of a record whose signer has since been evicted.
-func TestRecordThatListsNeedIsNotDisplaced(t *testing.T) {
+// Allow lists refuse an evicted ID that has joined again, even after the signer of its eviction was evicted too. A full
+// table must not drop that record.
+func TestRecordThatAllowListsNeedIsNotDisplaced(t *testing.T) {
 	w, root := newWorld(t)
 	w.TableLimit = 32
 	ops, old := w.admit(root, "ops", 1), w.host(root, "old")
 	laptop := w.host(ops, "laptop")
 	w.do(ops, Request{Peer: laptop.ID()})
 	w.host(root, "laptop")
-	pod := w.pod(w.standing(ops), "pod") // it could still do the same
+	pod := w.pod(w.standing(ops), "pod") // this one could still join again
 	w.do(ops, Request{Peer: pod.ID()})
 	w.fill(ops, 30)
 	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "regain access", "laptop", "pod")
@@ -228,8 +239,9 @@ func TestRoleCanBeRemovedAtAFullTable(t *testing.T) {
 	w.wantRoles("after the removal", b, "")
 	_, err = w.trySetRoles(root, RoleRequest{Peer: shared.ID()})
 	wantText(t, err, "the table is full", "--token")
-	if w.wantRoles("after the refusal", other, "web"); len(w.Granted.All()) != 16 {
-		t.Errorf("%d grants", len(w.Granted.All()))
+	w.wantRoles("after the refusal", other, "web")
+	if len(w.Granted.All()) != 16 {
+		t.Errorf("got %d grants, want 16", len(w.Granted.All()))
 	}
 }
 
@@ -243,7 +255,8 @@ func TestSignerOfManyRecordsCanBeRetired(t *testing.T) {
 	_, err := w.try(nil, Request{Peer: root.ID(), KeepOthers: true})
 	wantText(t, err, "may apply below ops")
 	forced, err := New(w.Facts).Plan(w.Founder, Request{Peer: root.ID(), KeepOthers: true, Force: true})
-	if wantText(t, forced.Warnings, "regain access: ops", "stays so: laptop"); err != nil {
+	wantText(t, forced.Warnings, "regain access: ops", "stays so: laptop")
+	if err != nil {
 		t.Error(err)
 	}
 	w.do(root, Request{Peer: ops.ID(), KeepOthers: true})
@@ -251,7 +264,8 @@ func TestSignerOfManyRecordsCanBeRetired(t *testing.T) {
 	w.wantAccess("host")
 }
 
-// A narrowed member still holds its grants. One that never had authority must not be able to block commands.
+// A member that lost its right to grant still occupies space with its grants. A member that never had that right must
+// not be able to block commands by filling the table.
 func TestGrantsOfANarrowedSignerKeepTheirSpace(t *testing.T) {
 	for _, narrowed := range []bool{false, true} {
 		w, root := newWorld(t)
@@ -262,7 +276,7 @@ func TestGrantsOfANarrowedSignerKeepTheirSpace(t *testing.T) {
 		}
 		w.fillGrants(ops, 16)
 		if err := New(w.Facts).CheckNewToken(root.Key(), true, false); errors.Is(err, records.ErrFull) != narrowed {
-			t.Errorf("narrowed %t: %v", narrowed, err)
+			t.Errorf("narrowed=%t: CheckNewToken returned %v, want ErrFull only for a narrowed signer", narrowed, err)
 		}
 	}
 }

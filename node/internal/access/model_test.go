@@ -91,12 +91,13 @@ func (w *world) randomRequest(r *rand.Rand) (signer *member, req Request, text s
 	return signer, req, fmt.Sprintf("%s evicts %s, keep %t, reinstate %t", text, target.name, req.KeepOthers, req.Reinstate)
 }
 
+// A verdict says whether a chain has access, and when that access ends.
 type verdict struct {
 	ends int64
 	ok   bool
 }
 
-// verdicts judges every member, and then a newcomer with each standing token.
+// verdicts verifies the chain of every member, followed by the chains in newcomers.
 func (w *world) verdicts(newcomers []pki.Chain) (list []verdict) {
 	for _, m := range w.members {
 		ends, ok := w.verify(m.chain)
@@ -109,6 +110,7 @@ func (w *world) verdicts(newcomers []pki.Chain) (list []verdict) {
 	return list
 }
 
+// checkRequest carries out a request, and describes the first way in which its effect differs from its plan.
 func (w *world) checkRequest(signer *member, req Request) (problem string) {
 	var newcomers []pki.Chain
 	for _, token := range w.tokens {
@@ -133,6 +135,7 @@ func (w *world) checkRequest(signer *member, req Request) (problem string) {
 	return w.checkAudit()
 }
 
+// checkMember compares a member's access before and after a request with what the plan lists for it.
 func checkMember(m *member, had, has bool, req Request, plan Plan, succeeded bool) (problem string) {
 	var action Action
 	if i := slices.IndexFunc(plan.Members, func(listed Member) bool { return listed.ID == m.ID() }); i >= 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A member may evict only its own descendants. --force overrides that only if the target's chain is unknown.
 func TestAuthorityMustBeProven(t *testing.T) {
 	w, root := newWorld(t)
 	b, laptop := w.admit(root, "b", 1), w.admit(root, "laptop", 2)
@@ -26,10 +27,10 @@ func TestAuthorityMustBeProven(t *testing.T) {
 		t.Errorf("an eviction that is known to have no effect was forced: %v", err)
 	}
 	if plan := w.do(b, Request{Peer: pki.ID{1}, Force: true}); len(plan.Warnings) != 1 {
-		t.Errorf("warnings of a forced eviction: %q", plan.Warnings)
+		t.Errorf("a forced eviction has the warnings %q, want exactly one", plan.Warnings)
 	}
 	if got := New(w.Facts).Audit().Verdicts; len(got) != 1 || got[0].Status != Unverified {
-		t.Errorf("audit: %+v", got)
+		t.Errorf("audit: got %+v, want one unverified record", got)
 	}
 }
 
@@ -40,10 +41,11 @@ func TestAnnouncingATokenGivesNoAuthority(t *testing.T) {
 	w.pod(token, "pod")
 	w.store(b, pki.Ruling{Token: token.ID(), Version: 1, Mode: pki.Server})
 	if _, err := w.try(b, revoke(token)); !errors.Is(err, ErrNotAbove) {
-		t.Errorf("got %v", err)
+		t.Errorf("revocation by a member that did not issue the token: got %v, want ErrNotAbove", err)
 	}
 }
 
+// An evicted node that joins again through another issuer is out of the first signer's reach, but not of the root's.
 func TestEvictionCoversEveryChain(t *testing.T) {
 	w, root := newWorld(t)
 	b := w.admit(root, "b", 1)
@@ -51,16 +53,16 @@ func TestEvictionCoversEveryChain(t *testing.T) {
 	w.do(b, Request{Peer: ops.ID()})
 	w.pod(w.standing(root), "ops")
 	if got := New(w.Facts).Audit().Verdicts[1]; got.Status != Void || !strings.Contains(got.WhyVoid, "through root") {
-		t.Errorf("after it joined again: %+v", got)
+		t.Errorf("audit after the node joined again: got %+v, want a void record that names root", got)
 	}
 	if _, err := w.try(b, Request{Peer: ops.ID()}); err == nil || !strings.Contains(err.Error(), "run this on root") {
-		t.Errorf("evicting it again at b: %v", err)
+		t.Errorf("second eviction by b: got %v, want the advice to run it on root", err)
 	}
 	w.do(root, Request{Peer: ops.ID()})
 	w.wantAccess("root", "b")
 }
 
-// What b evicted or revoked stays so when its descendants are kept or reinstated.
+// Evictions and revocations that b signed stay in force when b is evicted and its descendants are kept or reinstated.
 func TestRecordsOfTheEvictedAreCarriedOver(t *testing.T) {
 	for _, how := range []string{"keep", "vouch", "keep, chain unknown"} {
 		w, root := newWorld(t)
@@ -108,10 +110,11 @@ func TestCarriedRecordsAreLimited(t *testing.T) {
 		t.Error("a flood of records was signed again")
 	}
 	if plan := w.do(root, Request{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}); len(plan.Rulings) != 1 {
-		t.Errorf("%d records", len(plan.Rulings))
+		t.Errorf("the plan has %d records, want 1", len(plan.Rulings))
 	}
 }
 
+// CheckNoGain refuses a subset of a plan's records that would give an evicted node its access back.
 func TestIncompleteSetOfRecordsIsRefused(t *testing.T) {
 	w, root := newWorld(t)
 	b := w.admit(root, "b", 1)
@@ -119,7 +122,7 @@ func TestIncompleteSetOfRecordsIsRefused(t *testing.T) {
 	n := New(w.Facts)
 	plan, err := n.Plan(w.Founder, Request{Peer: b.ID(), KeepOthers: true})
 	if err != nil || n.CheckNoGain(plan.Rulings) != nil || n.CheckNoGain(plan.Rulings[1:]) == nil {
-		t.Errorf("%v, %+v", err, plan.Rulings)
+		t.Errorf("want a plan that passes CheckNoGain only when complete, got error %v and records %+v", err, plan.Rulings)
 	}
 }
 
@@ -136,7 +139,7 @@ func TestRevocationKeepsTheExpiry(t *testing.T) {
 		}
 	}
 	if got := New(w.Facts).Audit().Tokens[token.ID()]; got.Ends != token.Ends() || got.RevokedAt == 0 {
-		t.Errorf("the token is listed as %+v", got)
+		t.Errorf("the token is listed as %+v, want it revoked with its original expiry", got)
 	}
 }
 
@@ -151,7 +154,7 @@ func TestRevocationAfterManyGenerations(t *testing.T) {
 		w.stop(w.pod(token, fmt.Sprint("p", i)), 0)
 	}
 	if _, err := w.try(root, revoke(token)); err == nil {
-		t.Fatal("members were dropped without being asked to")
+		t.Fatal("the revocation dropped absent members without DropAbsent")
 	}
 	req := revoke(token)
 	req.DropAbsent = true
@@ -159,7 +162,8 @@ func TestRevocationAfterManyGenerations(t *testing.T) {
 	kept := plan.Below(req)
 	if len(plan.Members) != departed+1 || len(kept) != keptWhenCrowded || len(plan.Warnings) != 1 ||
 		!slices.Contains(kept, "stays") || !slices.Contains(kept, fmt.Sprint("p", departed-1)) {
-		t.Errorf("listed %d and kept %d; warnings: %q", len(plan.Members), len(kept), plan.Warnings)
+		t.Errorf("listed %d and kept %d members with warnings %q; want %d and %d, the most recent among them, and one warning",
+			len(plan.Members), len(kept), plan.Warnings, departed+1, keptWhenCrowded)
 	}
 	w.do(root, Request{Peer: w.members[2].ID(), Vouch: true})
 	req.SeenWithin = new(time.Duration(0))
@@ -175,11 +179,12 @@ func TestTokensOfAnEvictedIssuerAreListedAsRevoked(t *testing.T) {
 	plan := w.do(root, Request{Peer: b.ID(), KeepOthers: true})
 	tokens := New(w.Facts).Audit().Tokens
 	if tokens[used.ID()].RevokedAt != 0 || tokens[unused.ID()].RevokedAt == 0 {
-		t.Errorf("used: %+v, unused: %+v", tokens[used.ID()], tokens[unused.ID()])
+		t.Errorf("got used token %+v and unused token %+v, want only the unused one revoked",
+			tokens[used.ID()], tokens[unused.ID()])
 	}
 	if len(plan.Warnings) != 2 || !strings.Contains(plan.Warnings[0], used.ID().String()+" remains valid") ||
 		!strings.HasSuffix(plan.Warnings[1], ": standing token "+unused.ID().String()+" (no label)") {
-		t.Errorf("warnings: %q", plan.Warnings)
+		t.Errorf("got warnings %q, want one for the used token and one for the unused token", plan.Warnings)
 	}
 }
 
@@ -191,13 +196,13 @@ func TestNewestChainCounts(t *testing.T) {
 	w.stop(w.pod(token, "pod"), 0)
 	w.Admissions[1].Seen += 5000
 	if plan := w.do(root, Request{Token: token.ID().String()}); len(plan.Members) != 1 {
-		t.Errorf("the preview lists %+v", plan.Members)
+		t.Errorf("the preview lists %+v, want one member", plan.Members)
 	}
 }
 
 func TestVouchForAMemberChangesNothing(t *testing.T) {
 	w, root := newWorld(t)
 	if plan := w.do(root, Request{Peer: w.admit(root, "b", 1).ID(), Vouch: true}); len(plan.Rulings) > 0 {
-		t.Errorf("%+v", plan)
+		t.Errorf("got plan %+v, want no records", plan)
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// passesLists returns whether each member passes a list that names it, on a node that saw every admission.
+// passesLists reports, for each member, whether it passes an allow list that names it, on a node that saw every
+// admission.
 func (w *world) passesLists() (passes []bool) {
 	var records []pki.Ruling
 	for _, s := range w.Existing {
@@ -33,9 +34,9 @@ func (w *world) passesLists() (passes []bool) {
 	return passes
 }
 
-// Identities are evicted, join again and move between branches. One that a plan listed as evicted
-// passes no list until a plan lists it as reinstated, and no plan changes that for a member silently.
-func TestListsFollowThePlans(t *testing.T) {
+// Identities are evicted, join again and move between branches. One that a plan listed as evicted passes no allow list
+// until a plan lists it as reinstated, and no plan changes that for a member without saying so.
+func TestAllowListsFollowThePlans(t *testing.T) {
 	testenv.Long(t)
 	count := *seeds / 2
 	if testenv.Race {
@@ -43,7 +44,7 @@ func TestListsFollowThePlans(t *testing.T) {
 	}
 	for seed := range count {
 		w, _ := newWorld(t)
-		r, out := rand.New(rand.NewPCG(seed, 54)), map[*member]bool{}
+		r, evicted := rand.New(rand.NewPCG(seed, 54)), map[*member]bool{}
 		var trace []string
 		for step := range 50 {
 			problem := ""
@@ -58,10 +59,10 @@ func TestListsFollowThePlans(t *testing.T) {
 			default:
 				signer, req, text := w.randomRequest(r)
 				trace = append(trace, text)
-				problem = w.checkLists(signer, req, out)
+				problem = w.checkLists(signer, req, evicted)
 			}
 			for i, passes := range w.passesLists() {
-				if passes && out[w.members[i]] {
+				if passes && evicted[w.members[i]] {
 					problem = w.members[i].name + " was listed as evicted, but passes"
 				}
 			}
@@ -73,7 +74,7 @@ func TestListsFollowThePlans(t *testing.T) {
 }
 
 // checkLists carries out a request, and updates the set of the members that are listed as evicted.
-func (w *world) checkLists(signer *member, req Request, out map[*member]bool) (problem string) {
+func (w *world) checkLists(signer *member, req Request, evicted map[*member]bool) (problem string) {
 	before := w.passesLists()
 	plan, _ := w.try(signer, req)
 	for i, passes := range w.passesLists() {
@@ -84,9 +85,9 @@ func (w *world) checkLists(signer *member, req Request, out map[*member]bool) (p
 		}
 		_, pod := m.chain.StandingToken()
 		if _, stays := w.verify(m.chain); action == Evict && (!pod || m.ID() == req.Peer) {
-			out[m] = true
+			evicted[m] = true
 		} else if action == Reinstate || !stays && (req.Vouch || req.Reinstate) && len(plan.Rulings) > 0 {
-			out[m] = false // an earlier chain of a non-member may have become valid
+			evicted[m] = false // an earlier chain of a non-member may have become valid
 		}
 		warned := slices.ContainsFunc(plan.Warnings, func(s string) bool { return slices.Contains(strings.FieldsFunc(s, isSeparator), m.name) })
 		switch {
@@ -114,13 +115,13 @@ func TestEvictionOfAChainThatWasNeverUsed(t *testing.T) {
 	w.Admissions = append(w.Admissions, admissions.Record{Chain: forged})
 	w.store(rogue, pki.Ruling{Node: victim.ID(), Out: true, Version: 1})
 	if list := New(w.Facts).List(); list[2].Name != "victim" || list[2].EvictedAt != 0 {
-		t.Errorf("%+v", list)
+		t.Errorf("got %+v, want victim third and not evicted", list)
 	}
 }
 
-// A member that moved before its former branch was evicted has evaded nothing. Nor has a pod that loads
-// a new token, unless it was evicted by name.
-func TestWhoHasEvadedAnEviction(t *testing.T) {
+// Allow lists refuse a node that evades an eviction by joining again. A member that moved before its former branch was
+// evicted has evaded nothing. Nor has a pod that loads a new token, unless it was evicted by name.
+func TestEvictionEvasionIsDetected(t *testing.T) {
 	w, root := newWorld(t)
 	old, leaked := w.admit(root, "old", 1), w.standing(root)
 	w.admit(old, "moved", 2)
@@ -142,7 +143,7 @@ func TestWhoHasEvadedAnEviction(t *testing.T) {
 	w.do(root, Request{Peer: thief.ID(), Vouch: true})
 	for _, v := range New(w.Facts).Audit().Verdicts {
 		if !w.passesLists()[5] || v.Node == thief.ID() && v.Status == Void {
-			t.Errorf("after a vouch: %+v", v)
+			t.Errorf("after the vouch, thief is still refused or its record is void: %+v", v)
 		}
 	}
 }
@@ -159,11 +160,12 @@ func TestPeriodOfAVouch(t *testing.T) {
 	plan := w.do(root, Request{Peer: b.ID(), Vouch: true})
 	vouch := plan.Rulings[len(plan.Rulings)-1]
 	if vouch.Joins <= signedAt(seen) || plan.Members[0].ID != child.ID() || plan.Members[0].Action != Evict {
-		t.Errorf("the period starts at %d; %+v", vouch.Joins, plan.Members)
+		t.Errorf("got a period from %d and members %+v; want it to start after the record of b, and child to be evicted",
+			vouch.Joins, plan.Members)
 	}
 	w.Now = w.Now.Add(-time.Minute)
 	if later := w.do(b, Request{Peer: other.ID()}).Rulings[0]; later.Version < vouch.Version {
-		t.Errorf("version %d is in the period, which ends at %d", later.Version, vouch.Version)
+		t.Errorf("a later record has version %d, inside the vouch's period, which ends at %d", later.Version, vouch.Version)
 	}
 }
 
@@ -176,6 +178,6 @@ func TestBackdatedAdmission(t *testing.T) {
 	w.do(root, Request{Peer: ops.ID()})
 	w.join("thief", func(key pki.Key) (pki.Chain, error) { return token.Admit(w.genesis, key, before) })
 	if w.passesLists()[2] {
-		t.Error("the thief passes")
+		t.Error("thief passes an allow list with a backdated admission")
 	}
 }

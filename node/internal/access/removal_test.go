@@ -21,11 +21,13 @@ func delegation(t *testing.T) (w *world, root, ops, host *member) {
 	return w, root, ops, host
 }
 
+// narrow sets the roles that subject may grant, and leaves the roles that it holds unchanged.
 func (w *world) narrow(signer, subject *member, mayGrant string) {
 	w.t.Helper()
 	testutil.Must(w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), KeepRoles: true, MayGrant: named(mayGrant)}))
 }
 
+// wantWarning checks that a warning of the plan contains want.
 func (w *world) wantWarning(plan Plan, want string) {
 	w.t.Helper()
 	if !strings.Contains(fmt.Sprint(plan.Warnings), want) {
@@ -33,7 +35,7 @@ func (w *world) wantWarning(plan Plan, want string) {
 	}
 }
 
-func TestNarrowingTakesSelfGrantedRoles(t *testing.T) {
+func TestNarrowingRemovesSelfGrantedRoles(t *testing.T) {
 	for name, before := range map[string]func(w *world, root, ops, host *member){
 		"at once":            func(*world, *member, *member, *member) {},
 		"after widening":     func(w *world, root, _, host *member) { w.narrow(root, host, "db cache") },
@@ -56,12 +58,13 @@ func TestNarrowingTakesSelfGrantedRoles(t *testing.T) {
 	w.wantRoles("narrowed by the founder key", root, "web")
 }
 
-func TestNarrowingATokenNamesWhomItMisses(t *testing.T) {
+func TestNarrowingATokenWarnsOfUnaffectedMembers(t *testing.T) {
 	w, root, ops, _ := delegation(t)
 	token, _ := ops.chain.Token(1)
 	w.wantWarning(testutil.Must(w.trySetRoles(root, RoleRequest{Token: token.String(), KeepRoles: true})), "may grant db,web")
 }
 
+// A node that was restored from a backup does not know all grants. Its removal must override them nevertheless.
 func TestRemovalOverridesForgottenGrants(t *testing.T) {
 	w, root := newWorld(t)
 	earlier := *w.admit(root, "host", 1)
@@ -75,20 +78,22 @@ func TestRemovalOverridesForgottenGrants(t *testing.T) {
 	w.Granted = backup
 	plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: host.ID()}))
 	if !plan.Repeats {
-		t.Error("the plan reports a change")
+		t.Error("plan.Repeats is false, want true for a removal of nothing")
 	}
 	w.Granted = atPeers
 	w.grant(root, plan.Unsigned()...)
-	w.wantRoles("once the nodes meet", host, "")
+	w.wantRoles("after the grants are merged", host, "")
 	w.wantRoles("with its earlier admission", &earlier, "")
 }
 
-func TestRemovalOfNothingWithoutAnAncestor(t *testing.T) {
+// A removal that appears to change nothing is refused on a node that is cut off. If only the ancestor is down, it
+// succeeds with a warning.
+func TestNoOpRemovalWhileAncestorIsUnreachable(t *testing.T) {
 	w, root, ops, host := delegation(t)
 	w.Silent = []pki.ID{root.ID(), host.ID()}
 	w.setRoles(ops, host, "", "") // it has something to remove
 	if _, err := w.trySetRoles(ops, RoleRequest{Peer: host.ID()}); !errors.Is(err, ErrNotAbove) {
-		t.Errorf("a node that is cut off gets %v", err)
+		t.Errorf("removal on a node that is cut off: got %v, want ErrNotAbove", err)
 	}
 	w.Silent = nil
 	w.stop(root, 0)

@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// named parses a space-separated list of roles.
 func named(names string) pki.Roles { return testutil.Must(pki.NewRoles(strings.Fields(names)...)) }
 
 // grant stores grants of a member, or of the founder key if signer is nil, without any check. It also
@@ -32,6 +33,7 @@ func (w *world) grant(signer *member, list ...pki.Grant) {
 	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), all).Set()
 }
 
+// trySetRoles plans a change of roles and stores its grants. A nil signer stands for the founder key.
 func (w *world) trySetRoles(signer *member, req RoleRequest) (Plan, error) {
 	w.Now = w.Now.Add(time.Second)
 	key, chain := w.Founder, pki.Chain{}
@@ -43,12 +45,14 @@ func (w *world) trySetRoles(signer *member, req RoleRequest) (Plan, error) {
 	return plan, err
 }
 
+// setRoles sets the roles that subject holds and may grant, and fails the test on an error.
 func (w *world) setRoles(signer, subject *member, held, mayGrant string) {
 	w.t.Helper()
 	_, err := w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), Roles: named(held), MayGrant: named(mayGrant)})
 	testutil.NoError(w.t, err)
 }
 
+// wantRoles checks that m holds exactly the roles in want.
 func (w *world) wantRoles(when string, m *member, want string) {
 	w.t.Helper()
 	if got := w.Granted.Of(m.chain).Roles; got != named(want) {
@@ -71,14 +75,14 @@ func TestGrantsWithoutAuthority(t *testing.T) {
 		"to itself": {host, host, "web"}, "as a pod": {pod, pod, "web"}, "to one pod": {root, pod, "web"},
 	} {
 		if _, err := w.trySetRoles(c.signer, RoleRequest{Peer: c.subject.ID(), Roles: named(c.role), KeepMayGrant: true}); !errors.Is(err, ErrNotAbove) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: got %v, want ErrNotAbove", name, err)
 		}
 		w.grant(c.signer, pki.Grant{Chain: c.subject.chain.Hash(), Roles: named(c.role), MayGrant: named(c.role)})
 		w.wantRoles(name, c.subject, "")
 	}
 	w.grant(ops, pki.Grant{Token: token.ID(), Roles: named("web db"), MayGrant: named("web")})
 	if got := w.Granted.Of(pod.chain); got != (roles.Result{Roles: named("web")}) {
-		t.Errorf("the pod has %+v", got)
+		t.Errorf("the pod has %+v, want the role web and no right to grant", got)
 	}
 }
 
@@ -93,7 +97,7 @@ func TestMemberGivesItselfARole(t *testing.T) {
 		}
 	}
 	if _, err := w.trySetRoles(root, RoleRequest{Peer: ops.ID(), KeepMayGrant: true}); !errors.Is(err, ErrNotAbove) {
-		t.Errorf("a removal without effect returns %v", err)
+		t.Errorf("removal without effect: got %v, want ErrNotAbove", err)
 	}
 	w.setRoles(root, ops, "", "")
 	w.wantRoles("once it may not grant it", ops, "")
@@ -106,14 +110,15 @@ func TestRemovalCoversEveryAdmission(t *testing.T) {
 		token := w.standing(root)
 		w.grant(root, pki.Grant{Token: token.ID(), Roles: named("web")})
 		host := w.admit(root, "host", 1)
-		if w.setRoles(root, host, "web", ""); pod {
+		w.setRoles(root, host, "web", "")
+		if pod {
 			w.setRoles(root, host, "", "")
 			w.pod(token, "host")
 		}
 		earlier := &member{name: "the earlier admission", chain: host.chain}
 		plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: w.admit(root, "host", 2).ID()}))
 		if len(plan.Warnings) > 0 != pod {
-			t.Errorf("as a pod: %t; warnings: %q", pod, plan.Warnings)
+			t.Errorf("pod=%t: got warnings %q, want some only for a pod", pod, plan.Warnings)
 		} else if !pod {
 			w.wantRoles("after the removal", earlier, "")
 		}
@@ -138,11 +143,13 @@ func TestChangesToTokensAreReported(t *testing.T) {
 	}
 }
 
-func TestLinkThatNamesAnothersToken(t *testing.T) {
+// An issuer that copies the ID of another issuer's token into a link does not get that token's roles.
+func TestForgedTokenIDInLinkGivesNoRoles(t *testing.T) {
 	w, root := newWorld(t)
 	rogue, honest := w.admit(root, "rogue", 1), w.admit(root, "honest", 2)
 	token, _ := honest.chain.Token(1)
 	w.grant(root, pki.Grant{Token: token, Roles: named("db")})
+	// Overwrite the token ID at the end of the last link, and sign the link again.
 	b := w.admit(rogue, "forged", 2).chain.Bytes()
 	payload := b[len(b)-pki.SealSize-116 : len(b)-pki.SealSize]
 	copy(payload[len(payload)-len(token):], token[:])
@@ -194,14 +201,14 @@ func TestRemovalsOutliveTheirSigner(t *testing.T) {
 	network := New(w.Facts)
 	plan := testutil.Must(network.Plan(root.Key(), Request{Peer: ops.ID(), KeepOthers: true}))
 	if len(plan.Grants) != 1 || network.CheckCarried(root.Key(), plan.Rulings) == nil {
-		t.Errorf("the plan has the grants %+v, or is accepted without them", plan.Grants)
+		t.Errorf("got grants %+v, want exactly one, without which CheckCarried refuses the plan", plan.Grants)
 	}
 	w.store(root, plan.Rulings[0])
 	w.grant(nil)
 	w.wantAccess("root", "team", "host")
 	w.wantRoles("after the eviction", host, "")
 	if _, err := w.trySetRoles(team, RoleRequest{Peer: host.ID(), Roles: named("web")}); !strings.Contains(fmt.Sprint(err), "run this on root") {
-		t.Errorf("the lower signer gets %v", err)
+		t.Errorf("grant by the lower signer: got %v, want the advice to run it on root", err)
 	}
 }
 
@@ -222,6 +229,7 @@ type rolesModel struct {
 	random *rand.Rand
 }
 
+// some returns a random subset of the roles a and b.
 func (m rolesModel) some() (r pki.Roles) {
 	for _, role := range []string{"a", "b"} {
 		if m.random.IntN(3) > 0 {
@@ -231,6 +239,7 @@ func (m rolesModel) some() (r pki.Roles) {
 	return r
 }
 
+// pick returns a random member that satisfies ok.
 func (m rolesModel) pick(ok func(*member) bool) *member {
 	list := slices.DeleteFunc(slices.Clone(m.members), func(x *member) bool { return !ok(x) })
 	return list[m.random.IntN(len(list))]

@@ -11,8 +11,9 @@ import (
 func (w *world) wantLimitWarning(m *member, text string) {
 	w.t.Helper()
 	got := New(w.Facts).LimitWarnings(m.ID())
-	if wantText(w.t, got, text); len(got) != min(1, len(text)) {
-		w.t.Errorf("warnings: %q", got)
+	wantText(w.t, got, text)
+	if len(got) != min(1, len(text)) {
+		w.t.Errorf("got warnings %q, want %d", got, min(1, len(text)))
 	}
 }
 
@@ -30,6 +31,7 @@ func TestWarningsOfFullTablesEndWithTheirSigner(t *testing.T) {
 	}
 }
 
+// The warning about a sponsor with many members comes before the limit at which it can no longer be retired.
 func TestSponsorOfManyMembers(t *testing.T) {
 	w, root := newWorld(t)
 	ops := w.admit(root, "ops", 1)

@@ -18,8 +18,9 @@ import (
 func (w *world) wantUndone(text string) {
 	w.t.Helper()
 	got := New(w.Facts).UndoneRemovals()
-	if wantText(w.t, got, text); len(got) != min(1, len(text)) {
-		w.t.Errorf("warnings: %q", got)
+	wantText(w.t, got, text)
+	if len(got) != min(1, len(text)) {
+		w.t.Errorf("got warnings %q, want %d", got, min(1, len(text)))
 	}
 }
 
@@ -37,28 +38,30 @@ func (w *world) partitioned(first, second func()) {
 	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), slices.Concat(granted.All(), w.Granted.All())).Set()
 }
 
+// If a signer is retired by someone who has not seen its removal, the removal is undone. A warning says so until the
+// removal is repeated or the warning period ends.
 func TestUndoneRemovalsAreReported(t *testing.T) {
-	type scene struct {
+	type fixture struct {
 		*world
 		root, ops, host *member
 		token           pki.Token
 	}
-	tokenRoles := func(s scene, by *member, list string) {
+	tokenRoles := func(s fixture, by *member, list string) {
 		testutil.Must(s.trySetRoles(by, RoleRequest{Token: s.token.ID().String(), Roles: named(list)}))
 	}
 	for name, c := range map[string]struct {
-		remove func(s scene, by *member)
+		remove func(s fixture, by *member)
 		want   string
 	}{
-		"eviction":        {func(s scene, by *member) { s.do(by, Request{Peer: s.host.ID()}) }, "host (by ops)"},
-		"revocation":      {func(s scene, by *member) { s.do(by, revoke(s.token)) }, "(by ops)"},
-		"role":            {func(s scene, by *member) { s.setRoles(by, s.host, "", "db") }, "host (web)"},
-		"right to grant":  {func(s scene, by *member) { s.narrow(by, s.host, "") }, "host (db)"},
-		"role of a token": {func(s scene, by *member) { tokenRoles(s, by, "") }, "(web)"},
+		"eviction":        {func(s fixture, by *member) { s.do(by, Request{Peer: s.host.ID()}) }, "host (by ops)"},
+		"revocation":      {func(s fixture, by *member) { s.do(by, revoke(s.token)) }, "(by ops)"},
+		"role":            {func(s fixture, by *member) { s.setRoles(by, s.host, "", "db") }, "host (web)"},
+		"right to grant":  {func(s fixture, by *member) { s.narrow(by, s.host, "") }, "host (db)"},
+		"role of a token": {func(s fixture, by *member) { tokenRoles(s, by, "") }, "(web)"},
 	} {
 		for signer, founder := range map[string]bool{"root": false, "founder key": true} {
 			t.Run(name+"/"+signer, func(t *testing.T) {
-				var s scene
+				var s fixture
 				reset := func() {
 					s.world, s.root, s.ops, s.host = delegation(t)
 					s.narrow(s.ops, s.host, "db")
@@ -130,7 +133,7 @@ func TestNoRemovalIsUndoneWithoutPartition(t *testing.T) {
 				_, _ = w.try(signer, req)
 			}
 			if got := New(w.Facts).UndoneRemovals(); len(got) > 0 {
-				t.Fatalf("seed %d, step %d: %q", seed, step, got)
+				t.Fatalf("seed %d, step %d: got warnings %q, want none", seed, step, got)
 			}
 		}
 	}

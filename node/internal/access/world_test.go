@@ -33,6 +33,7 @@ type member struct {
 	chain pki.Chain
 }
 
+// newWorld returns a network whose only member is its root.
 func newWorld(t *testing.T) (w *world, root *member) {
 	t.Helper()
 	w = &world{newcomers: map[string]pki.Chain{}, t: t, random: rand.NewChaCha8([32]byte{}), founder: testutil.Identity("founder")}
@@ -62,6 +63,7 @@ func (w *world) admit(issuer *member, name string, token int) *member {
 	return w.join(name, func(key pki.Key) (pki.Chain, error) { return issuer.chain.Admit(issuer.Identity, key, n, w.Now) })
 }
 
+// standing issues a standing token that is valid for 90 days.
 func (w *world) standing(issuer *member) pki.Token {
 	token, r, err := pki.NewStanding(w.random, issuer.Identity, issuer.chain, w.genesis.Network(), pki.Server, w.Now, 90*24*time.Hour, "", nil)
 	testutil.NoError(w.t, err)
@@ -70,6 +72,7 @@ func (w *world) standing(issuer *member) pki.Token {
 	return token
 }
 
+// pod adds a member that joins with a standing token.
 func (w *world) pod(token pki.Token, name string) *member {
 	return w.join(name, func(key pki.Key) (pki.Chain, error) { return token.Admit(w.genesis, key, w.Now) })
 }
@@ -86,12 +89,14 @@ func (w *world) stop(m *member, ago time.Duration) {
 // store adds a record of a member, or of the founder key if signer is nil.
 func (w *world) store(signer *member, r pki.Ruling) {
 	s := rulings.Sealed{Ruling: testutil.Must(pki.ParseRuling(r.Payload()))}
-	if s.Sealer = w.Founder; signer != nil {
+	s.Sealer = w.Founder
+	if signer != nil {
 		s.Sealer, s.Chain = signer.Key(), signer.chain
 	}
 	w.Existing = slices.Insert(slices.DeleteFunc(w.Existing, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
 }
 
+// try plans a request and stores its records and grants. A nil signer stands for the founder key.
 func (w *world) try(signer *member, req Request) (Plan, error) {
 	w.Now = w.Now.Add(time.Second)
 	key := w.Founder
@@ -108,6 +113,7 @@ func (w *world) try(signer *member, req Request) (Plan, error) {
 	return plan, err
 }
 
+// do is like try, but fails the test on an error.
 func (w *world) do(signer *member, req Request) Plan {
 	w.t.Helper()
 	plan, err := w.try(signer, req)
@@ -149,4 +155,5 @@ func (w *world) wantAccess(want ...string) {
 	}
 }
 
+// revoke returns a request that revokes a token and keeps the members that used it.
 func revoke(token pki.Token) Request { return Request{Token: token.ID().String(), KeepOthers: true} }

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Missing counts the members that fell silent together, unless they are a small minority or have been replaced.
 func TestMissing(t *testing.T) {
 	genesis, root := root()
 	token, _, err := pki.NewStanding(rand.Reader, testutil.Identity("root"), root.Chain, genesis.Network(), pki.Server,
@@ -69,6 +70,7 @@ func admitPod(name string, joined time.Time) Record {
 	return Record{Name: name, Chain: testutil.Must(token.Admit(genesis, testutil.Identity(name).Key(), joined)), Seen: joined.UnixMilli()}
 }
 
+// Departed distinguishes short-lived pods that have finished from members that are expected to return.
 func TestDeparted(t *testing.T) {
 	_, root := root()
 	cut := start.Add(48 * time.Hour)
@@ -94,7 +96,7 @@ func TestDeparted(t *testing.T) {
 			c.silent[i].Absence = Absence{Silent: true, Since: cut.UnixMilli()}
 		}
 		if got := New(Log{Records: c.silent}).Departed(cut.Add(c.after), c.silent, c.live)[c.silent[0].Chain.Subject()]; got != c.want {
-			t.Errorf("%s: departed is %t", name, got)
+			t.Errorf("%s: departed is %t, want %t", name, got, c.want)
 		}
 	}
 }
@@ -105,7 +107,8 @@ func TestDismissedSilenceIsSaved(t *testing.T) {
 	table.Add(root)
 	table.SetAbsence(id, Absence{Silent: true, Since: start.UnixMilli()})
 	log := table.Changes(false)
-	if table.Dismiss(start); len(New(log).Silent()) != 1 || table.Unsaved() {
+	table.Dismiss(start)
+	if len(New(log).Silent()) != 1 || table.Unsaved() {
 		t.Error("a recent silence was not kept")
 	}
 	table.Dismiss(start.Add(time.Second))

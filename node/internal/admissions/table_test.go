@@ -14,12 +14,14 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
+// root returns a new network and the record of its root.
 func root() (pki.Genesis, Record) {
 	founder := testutil.Identity("founder")
 	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
 	return genesis, Record{Name: "root", Chain: testutil.Must(pki.AdmitRoot(founder, genesis, testutil.Identity("root").Key(), start))}
 }
 
+// admit returns the record of a member that r admits.
 func (r Record) admit(name string, seen time.Time) Record {
 	n := pki.Nomination{Mode: pki.Server, MayNominate: true}
 	chain := testutil.Must(r.Chain.Admit(testutil.Identity(r.Name), testutil.Identity(name).Key(), n, start))
@@ -43,7 +45,8 @@ func TestFloodOfAdmissions(t *testing.T) {
 	}
 	all := table.All()
 	if len(all.Records) > Max || !has(table, "laptop") || !has(table, fmt.Sprint("x", Max-1)) || all.Since == 0 {
-		t.Errorf("%d records, laptop: %t, complete since %d", len(all.Records), has(table, "laptop"), all.Since)
+		t.Errorf("got %d records, laptop kept: %t, complete since %d; want at most Max, with laptop and the newest, and a nonzero time",
+			len(all.Records), has(table, "laptop"), all.Since)
 	}
 	for i := range Max / 2 {
 		large := rogue.admit(fmt.Sprint("z", i), start.Add(24*time.Hour))
@@ -51,7 +54,7 @@ func TestFloodOfAdmissions(t *testing.T) {
 		table.Add(large)
 	}
 	if table.bytes > MaxBytes || !has(table, "laptop") {
-		t.Errorf("%d bytes, laptop: %t", table.bytes, has(table, "laptop"))
+		t.Errorf("got %d bytes, laptop kept: %t; want at most MaxBytes, with laptop", table.bytes, has(table, "laptop"))
 	}
 }
 
@@ -73,7 +76,8 @@ func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
 		table.Add(admitPod(fmt.Sprint("pod", i), later))
 	}
 	if table.Len() > Max || !has(table, "laptop") || !has(table, "stolen") {
-		t.Errorf("%d records, laptop: %t, listed ID: %t", table.Len(), has(table, "laptop"), has(table, "stolen"))
+		t.Errorf("got %d records, laptop kept: %t, listed ID kept: %t; want at most Max, with both",
+			table.Len(), has(table, "laptop"), has(table, "stolen"))
 	}
 }
 
@@ -89,12 +93,13 @@ func TestChanges(t *testing.T) {
 		if !changes.Rewrite {
 			changes.Records = append(file.Records, changes.Records...)
 		}
-		if file = changes; len(file.Records) > 70 {
-			t.Fatalf("the file has %d records of one member", len(file.Records))
+		file = changes
+		if len(file.Records) > 70 {
+			t.Fatalf("the file has %d records of one member, want at most 70", len(file.Records))
 		}
 	}
 	if got := New(file).All().Records; len(got) != 1 || got[0].Seen != member.Seen {
-		t.Errorf("loaded %+v", got)
+		t.Errorf("loaded %+v, want one record with the latest Seen", got)
 	}
 }
 
@@ -105,10 +110,12 @@ func TestPruneDropsOnlyExpiredMemberships(t *testing.T) {
 	testutil.NoError(t, err)
 	pod := Record{Name: "pod", Chain: testutil.Must(token.Admit(genesis, testutil.Identity("pod").Key(), start))}
 	table := New(Log{Records: []Record{pod, root.admit("laptop", start)}})
-	if table.Prune(start.Add(expiredFor), nil); !has(table, "pod") {
+	table.Prune(start.Add(expiredFor), nil)
+	if !has(table, "pod") {
 		t.Error("the pod was dropped early")
 	}
-	if table.Prune(start.AddDate(10, 0, 0), nil); has(table, "pod") || !has(table, "laptop") {
-		t.Errorf("after ten years: %+v", table.All().Records)
+	table.Prune(start.AddDate(10, 0, 0), nil)
+	if has(table, "pod") || !has(table, "laptop") {
+		t.Errorf("after ten years: got %+v, want laptop without pod", table.All().Records)
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func TestNoiseHidesOnlyRepeats(t *testing.T) {
+// However many repeats there are, the first entry for each key is written, and suppressed entries are counted.
+func TestRateLimitSuppressesOnlyRepeats(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const members = 40
 		var out bytes.Buffer
@@ -26,17 +27,18 @@ func TestNoiseHidesOnlyRepeats(t *testing.T) {
 			}
 		}
 		if written != members+MaxRepeats || !trail.Admit(Key{"use", pki.ID{1}, "ssh"}) || !trail.Admit(Key{"use", pki.ID{members}, "pg"}) {
-			t.Errorf("wrote %d entries, or suppressed a first use", written)
+			t.Errorf("wrote %d entries, want %d and no first use suppressed", written, members+MaxRepeats)
 		}
 		time.Sleep(Window + batchDelay)
 		synctest.Wait()
 		if got := out.String(); strings.Count(got, "\n") != members || !strings.Contains(got, "count=100 ") || !strings.Contains(got, "count=199 ") {
-			t.Errorf("the counts are:\n%s", got)
+			t.Errorf("want one line per member, with counts of 100 and 199, got:\n%s", got)
 		}
 		for i := range 2 * maxKeys {
 			id := pki.ID{byte(i), byte(i >> 8)}
-			if trail.SetName(id, "pod"); !trail.Admit(Key{"use", id, "pg"}) || max(len(trail.tallies), len(trail.names)) > maxKeys {
-				t.Fatalf("member %d is suppressed, or exceeds the memory limit", i)
+			trail.SetName(id, "pod")
+			if !trail.Admit(Key{"use", id, "pg"}) || max(len(trail.tallies), len(trail.names)) > maxKeys {
+				t.Fatalf("the first entry of member %d was suppressed, or the trail exceeds maxKeys", i)
 			}
 		}
 	})

@@ -44,7 +44,7 @@ type model struct {
 	deadline time.Duration
 	success  Outcome
 	poison   float64 // the fraction that fails everywhere
-	failure  Outcome // of those
+	failure  Outcome // the outcome of poisoned calls
 
 	only       string // if set, results cover only this method
 	generation int    // load ends when this changes
@@ -91,6 +91,7 @@ func (m *model) add(count, workers int, rtt time.Duration) *model {
 // lone adds one near replica and five far ones.
 func (m *model) lone(workers int) *model { return m.add(1, workers, ms).add(5, workers, 21*ms) }
 
+// shedding makes all replicas fail calls instead of queuing them.
 func (m *model) shedding() *model {
 	for _, r := range m.replicas {
 		r.sheds = true
@@ -98,6 +99,7 @@ func (m *model) shedding() *model {
 	return m
 }
 
+// draw sets the work of each call to typical times a value that factor returns.
 func (m *model) draw(typical time.Duration, factor func() float64) *model {
 	m.work = func(string) time.Duration { return scale(typical, factor()) }
 	return m
@@ -154,6 +156,7 @@ func (m *model) caller() *caller {
 	return c
 }
 
+// wake retries the calls that wait for a provider.
 func (c *caller) wake() {
 	blocked := c.blocked
 	c.blocked = nil
@@ -162,6 +165,7 @@ func (c *caller) wake() {
 	}
 }
 
+// connect opens the connections that the policy asks for. Each takes three round trips and up to 5 ms.
 func (c *caller) connect() {
 	for _, v := range c.policy.TakeWanted() {
 		c.connections++
@@ -205,6 +209,7 @@ func (c *caller) call(done func()) {
 	pick()
 }
 
+// serve runs a call on a replica, and returns its duration and outcome.
 func (m *model) serve(r *replica, method string, poisoned bool) (time.Duration, Outcome) {
 	travel := r.rtt + scale(ms/2, m.random.ExpFloat64())
 	if poisoned {
@@ -280,12 +285,13 @@ func (m *model) run(length time.Duration) *result {
 	return m.result
 }
 
-// measure is run after a warm-up.
+// measure runs a warm-up, and then describes the calls of the given period.
 func (m *model) measure(warmUp, length time.Duration) *result {
 	m.run(warmUp)
 	return m.run(length)
 }
 
+// A result describes the calls that began during one run.
 type result struct {
 	length        time.Duration
 	calls         map[int]int // by replica
@@ -298,7 +304,8 @@ func (r *result) add(replica int, held, took time.Duration, failed bool) {
 	r.calls[replica]++
 	r.total++
 	r.held = max(r.held, held)
-	if r.times = append(r.times, held+took); failed {
+	r.times = append(r.times, held+took)
+	if failed {
 		r.failed++
 	}
 }

@@ -47,6 +47,7 @@ func TestPolicyInvariants(t *testing.T) {
 	}
 }
 
+// someProviders returns all providers, or all but one, in random order and tiers. Unhealthy ones come last.
 func someProviders(random *rand.Rand, all []Provider) (listed []*Provider) {
 	tier := 0
 	for n, i := range random.Perm(len(all))[random.IntN(2):] {
@@ -58,6 +59,7 @@ func someProviders(random *rand.Rand, all []Provider) (listed []*Provider) {
 	return listed
 }
 
+// checkDecision describes what is wrong with a decision, or returns "".
 func checkDecision(p *Policy, now time.Time, c *Call, d Decision) string {
 	some := func(f func(*Provider) bool) bool { return slices.ContainsFunc(p.providers, f) }
 	untried := some(func(v *Provider) bool { return v.Usable() && v.ID != c.Refused[0] })
@@ -76,6 +78,7 @@ func checkDecision(p *Policy, now time.Time, c *Call, d Decision) string {
 	return ""
 }
 
+// checkReport returns the report as text if one of its figures is out of range, and otherwise "".
 func checkReport(r Report) string {
 	fraction := func(x float64) bool { return x >= 0 && x <= 1 }
 	if !fraction(r.Overflow) || slices.ContainsFunc(r.Providers, func(v ProviderReport) bool {
@@ -101,7 +104,7 @@ func TestReportExplainsAnOverflow(t *testing.T) {
 		for range 20 {
 			c.run(300 * ms)
 			if r := c.policy.Report(c.time()); r.Cause != cause || math.Abs(100*r.Overflow-far) > 10 {
-				t.Fatalf("%s, with %.0f%% of the calls far away: %+v", cause, far, r)
+				t.Fatalf("cause %s, with %.0f%% of the calls sent far away: the report disagrees: %+v", cause, far, r)
 			}
 		}
 		c.stopLoad()
@@ -109,7 +112,7 @@ func TestReportExplainsAnOverflow(t *testing.T) {
 		c.policy.providers[0].SetState(c.time(), Ready)
 		c.clients(2).run(15 * second)
 		if r := c.policy.Report(c.time()); r.Cause != "" || r.Overflow != 0 || r.Providers[0].Condition != "" || r.Providers[0].Share < 0.9 {
-			t.Errorf("after being %s: %+v", cause, r)
+			t.Errorf("after recovery from %s: got %+v, want no overflow", cause, r)
 		}
 	}
 }
@@ -119,7 +122,7 @@ func TestOrderNeverSpreads(t *testing.T) {
 	c := newModel(1).add(1, 2, ms).add(1, 2, 2*ms).caller()
 	c.policy.Ordered, c.replicas[0].failRate = true, 0.5
 	if r := c.clients(24).run(10 * second); r.from(1) > 0 || c.connections != 1 {
-		t.Errorf("%d connections: %v", c.connections, r)
+		t.Errorf("got %d connections and %v, want one connection and all calls on the first replica", c.connections, r)
 	}
 }
 
@@ -128,6 +131,7 @@ func TestMethodsAreLimited(t *testing.T) {
 	c.method = func() string { return fmt.Sprint(c.random.Int()) }
 	r := c.clients(8).run(2 * second)
 	if lanes := len(c.policy.providers[0].lanes); len(c.policy.methods) != MaxMethods || lanes > MaxMethods+1 || r.total < 2*MaxMethods {
-		t.Errorf("%d methods and %d lanes after %d calls", len(c.policy.methods), lanes, r.total)
+		t.Errorf("got %d methods and %d lanes after %d calls, want both limited by MaxMethods = %d",
+			len(c.policy.methods), lanes, r.total, MaxMethods)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A scene measures one figure, which must be within its bounds for every seed.
-type scene struct {
+// A scenario measures one figure, which must be within its bounds for every seed.
+type scenario struct {
 	name      string
 	low, high float64
 	figure    func(*model) float64
@@ -19,15 +19,16 @@ type scene struct {
 
 var unbounded = math.Inf(1)
 
-func runScenes(t *testing.T, scenes []scene) {
+func runScenarios(t *testing.T, scenarios []scenario) {
 	t.Helper()
-	for _, s := range scenes {
+	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			var figures []float64
 			for seed := range testenv.ByTier[uint64](1, 2, 100) {
 				m := newModel(seed)
 				figure := s.figure(m)
-				if figures = append(figures, figure); !(figure >= s.low && figure <= s.high) {
+				figures = append(figures, figure)
+				if !(figure >= s.low && figure <= s.high) {
 					t.Errorf("seed %d: got %.1f, want %g to %g: %v", seed, figure, s.low, s.high, m.result)
 				}
 			}
@@ -40,7 +41,7 @@ func runScenes(t *testing.T, scenes []scene) {
 // B10: under load, the replicas deliver nearly what they can. The figures are calls per second.
 func TestCapacityIsUsed(t *testing.T) {
 	testenv.Long(t)
-	runScenes(t, []scene{
+	runScenarios(t, []scenario{
 		{"equal replicas", 92, unbounded, func(m *model) float64 {
 			return m.add(12, 2, ms).fixed(250*ms).caller().clients(48).measure(3*second, 6*second).rate()
 		}},
@@ -84,11 +85,11 @@ func TestCapacityIsUsed(t *testing.T) {
 
 // B10: calls avoid queues and slow replicas. The figures are the 99th percentile in ms, or a share in percent.
 func TestDelaysAreAvoided(t *testing.T) {
-	runScenes(t, []scene{
+	runScenarios(t, []scenario{
 		{"arrivals exceed the near replica", 0, 600, func(m *model) float64 {
 			return m.lone(2).fixed(120*ms).caller().arrivals(50).measure(4*second, 30*second).p99()
 		}},
-		{"the same with random work", 0, 800, func(m *model) float64 {
+		{"arrivals exceed the near replica, random work", 0, 800, func(m *model) float64 {
 			return m.lone(2).exponential(40*ms).caller().arrivals(150).measure(5*second, 30*second).p99()
 		}},
 		{"near replica stays in use", 70, 90, func(m *model) float64 {
@@ -147,9 +148,9 @@ func TestDelaysAreAvoided(t *testing.T) {
 	})
 }
 
-// B10: nothing but a queue or a fault sends calls far away. The figures are the percentage that goes there.
+// B10: only queuing or failures send calls to distant replicas. The figures are the percentage of calls that go there.
 func TestCallsStayNear(t *testing.T) {
-	scenes := []scene{
+	scenarios := []scenario{
 		{"light load", 0, 0, func(m *model) float64 { return m.lone(2).caller().clients(2).run(time.Minute).from(1) }},
 		{"tunnels", 0, 0, func(m *model) float64 { return m.lone(2).tunnels(second).caller().clients(50).run(time.Minute).from(1) }},
 		{"queue is shorter than the detour", 0, 0, func(m *model) float64 {
@@ -199,7 +200,7 @@ func TestCallsStayNear(t *testing.T) {
 		}},
 	}
 	for name, failure := range map[string]Outcome{"INTERNAL": Failed, "UNAVAILABLE": Unavailable} {
-		scenes = append(scenes, scene{name + " everywhere", 0, 5, func(m *model) float64 {
+		scenarios = append(scenarios, scenario{name + " everywhere", 0, 5, func(m *model) float64 {
 			m.poison, m.failure = 0.2, failure
 			return m.lone(2).caller().clients(2).measure(16*second, time.Minute).from(1)
 		}})
@@ -211,12 +212,12 @@ func TestCallsStayNear(t *testing.T) {
 		"rarely short": func(m *model) *model { return m.bimodal(150*ms, 0.05, 0.01) },
 	} {
 		for _, clients := range []int{1, 12, 100} {
-			scenes = append(scenes, scene{fmt.Sprintf("%s work, %d clients", name, clients), 0, 3, func(m *model) float64 {
+			scenarios = append(scenarios, scenario{fmt.Sprintf("%s work, %d clients", name, clients), 0, 3, func(m *model) float64 {
 				return work(m).lone(100).caller().clients(clients).run(20 * time.Minute / time.Duration(clients)).from(1)
 			}})
 		}
 	}
-	runScenes(t, scenes)
+	runScenarios(t, scenarios)
 }
 
 // B10: a replica that fails gets few calls until it recovers. The figures are percentages of the calls.
@@ -228,13 +229,13 @@ func TestFailuresAreAvoided(t *testing.T) {
 		}
 		return m.run(length).errors()
 	}
-	runScenes(t, []scene{
-		{"one of four", 0, 4, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 1, 80, 6*second) }},
-		{"half of its calls", 0, 4, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 0.5, 80, 6*second) }},
-		{"three of four", 0, 6, func(m *model) float64 { return errorsWith(m.add(4, 8, ms), 3, 1, 80, 30*second) }},
-		{"ten of twelve", 0, 8, func(m *model) float64 { return errorsWith(m.add(12, 8, ms), 10, 1, 200, 30*second) }},
+	runScenarios(t, []scenario{
+		{"one of four fails", 0, 4, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 1, 80, 6*second) }},
+		{"one of four fails half of its calls", 0, 4, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 0.5, 80, 6*second) }},
+		{"three of four fail", 0, 6, func(m *model) float64 { return errorsWith(m.add(4, 8, ms), 3, 1, 80, 30*second) }},
+		{"ten of twelve fail", 0, 8, func(m *model) float64 { return errorsWith(m.add(12, 8, ms), 10, 1, 200, 30*second) }},
 		{"a call per second", 0, 20, func(m *model) float64 { return errorsWith(m.add(4, 2, ms), 1, 1, 1, 5*time.Minute) }},
-		{"the near one", 0, 15, func(m *model) float64 { return errorsWith(m.lone(2), 1, 1, 25, 6*second) }},
+		{"the near one fails", 0, 15, func(m *model) float64 { return errorsWith(m.lone(2), 1, 1, 25, 6*second) }},
 		{"a third of the near one's calls", 0, 8, func(m *model) float64 { return errorsWith(m.lone(8), 1, 0.33, 80, 30*second) }},
 		{"two whole groups", 0, 10, func(m *model) float64 {
 			return errorsWith(m.add(2, 8, ms).add(2, 8, 20*ms).add(2, 8, 80*ms), 4, 1, 80, 30*second)
@@ -252,7 +253,7 @@ func TestFailuresAreAvoided(t *testing.T) {
 		{"the near one sheds load", 0, 1, func(m *model) float64 {
 			return m.lone(8).shedding().caller().arrivals(400).measure(4*second, 10*second).errors()
 		}},
-		{"the share that it keeps", 30, 50, func(m *model) float64 {
+		{"share of the near one while it sheds load", 30, 50, func(m *model) float64 {
 			return m.lone(8).shedding().caller().arrivals(400).measure(4*second, 10*second).share(0)
 		}},
 		{"both of two shed load", 0, 25, func(m *model) float64 {
@@ -262,7 +263,7 @@ func TestFailuresAreAvoided(t *testing.T) {
 			m.deadline = second
 			return m.lone(2).fixed(120 * ms).caller().arrivals(50).run(30 * second).errors()
 		}},
-		{"with short deadlines", 0, 6, func(m *model) float64 {
+		{"overload with short deadlines", 0, 6, func(m *model) float64 {
 			m.deadline = 250 * ms
 			return m.add(1, 2, ms).add(2, 64, 60*ms).fixed(100*ms).caller().arrivals(40).measure(10*second, 30*second).errors()
 		}},
@@ -280,10 +281,10 @@ func TestConnectionsFollowTheLoad(t *testing.T) {
 		c.run(2 * second)
 		return float64(c.connections)
 	}
-	runScenes(t, []scene{
+	runScenarios(t, []scenario{
 		{"connections for one call", 1, 1, func(m *model) float64 { return connections(m.add(12, 2, ms).caller().burst(1, 0)) }},
-		{"for a light load", MinWidth, MinWidth, func(m *model) float64 { return connections(m.add(12, 2, ms).lone(2).caller().clients(2)) }},
-		{"for a heavy load", MaxWidth, MaxWidth, func(m *model) float64 { return connections(m.add(100, 2, ms).caller().clients(200)) }},
+		{"connections for a light load", MinWidth, MinWidth, func(m *model) float64 { return connections(m.add(12, 2, ms).lone(2).caller().clients(2)) }},
+		{"connections for a heavy load", MaxWidth, MaxWidth, func(m *model) float64 { return connections(m.add(100, 2, ms).caller().clients(200)) }},
 		{"providers after the load", MinWidth, MinWidth, func(m *model) float64 {
 			c := m.add(20, 2, ms).caller().clients(40)
 			m.run(second)
@@ -293,14 +294,14 @@ func TestConnectionsFollowTheLoad(t *testing.T) {
 		{"largest share of a pool", 0, 9, func(m *model) float64 {
 			return m.add(12, 64, 100*ms).tunnels(time.Hour).caller().burst(100, 0).run(2 * second).top()
 		}},
-		{"of a growing pool", 0, 9, func(m *model) float64 {
+		{"largest share of a growing pool", 0, 9, func(m *model) float64 {
 			return m.add(12, 64, ms).tunnels(time.Hour).caller().burst(100, 30*ms).run(4 * second).top()
 		}},
 		{"seconds that a burst waits", 0.5, 1, func(m *model) float64 {
 			m.add(12, 64, ms).replicas[3].silent = true
 			return m.tunnels(time.Hour).caller().burst(100, 0).run(3 * second).held.Seconds()
 		}},
-		{"that a single call waits", 0, 0, func(m *model) float64 {
+		{"seconds that a single call waits", 0, 0, func(m *model) float64 {
 			return m.add(12, 64, 50*ms).tunnels(time.Hour).caller().burst(20, 300*ms).measure(200*ms, 10*second).held.Seconds()
 		}},
 	})

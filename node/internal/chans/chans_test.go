@@ -17,7 +17,8 @@ func TestTrySendAndClosedDoNotBlock(t *testing.T) {
 	if Closed(done) {
 		t.Error("an open channel counts as closed")
 	}
-	if close(done); !Closed(done) {
+	close(done)
+	if !Closed(done) {
 		t.Error("a closed channel counts as open")
 	}
 }
@@ -28,7 +29,7 @@ func TestSleepEndsWithItsContext(t *testing.T) {
 		defer cancel()
 		began := time.Now()
 		if !Sleep(ctx, 2*time.Second) || Sleep(ctx, 2*time.Second) || time.Since(began) != 3*time.Second {
-			t.Errorf("wrong results after %s", time.Since(began))
+			t.Errorf("want the first Sleep to finish and the second to be interrupted at 3s; returned after %s", time.Since(began))
 		}
 	})
 }

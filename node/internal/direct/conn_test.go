@@ -31,6 +31,7 @@ var provers = [2]prover{{key: []byte("key"), edge: true}, {key: []byte("key")}}
 
 func (e ends) close() { _, _ = e[0].Close(), e[1].Close() }
 
+// memoryPair returns an in-memory connection with the given one-way latency.
 func memoryPair(t *testing.T, oneWay time.Duration) ends {
 	host := memnet.New(func(_, _ netip.Addr) time.Duration { return oneWay }).Host("192.0.2.1")
 	l := testutil.Must(host.Listen(":0"))
@@ -38,6 +39,7 @@ func memoryPair(t *testing.T, oneWay time.Duration) ends {
 	return ends{testutil.Must(host.Dial(t.Context(), l.Addr().String())), testutil.Must(l.Accept())}
 }
 
+// tcpPair returns a TCP connection on the loopback interface.
 func tcpPair() ends {
 	l := testutil.Must(nettest.NewLocalListener("tcp"))
 	defer func() { _ = l.Close() }()
@@ -65,6 +67,7 @@ type cutter struct {
 	err    error // what the victim's ends then return
 }
 
+// A watched connection counts each read and write as a step of its cutter.
 type watched struct {
 	net.Conn
 	*cutter
@@ -118,7 +121,8 @@ func sendDuringMove(t *testing.T, seed uint64, victim int, cut *cutter) (whole, 
 		work.Go(func() {
 			got := make([]byte, writes*size)
 			n, err := io.ReadFull(c, got)
-			if reads[i] = err; !bytes.HasPrefix(randomBytes(1-i, len(got)), got[:n]) || errors.Is(err, os.ErrDeadlineExceeded) {
+			reads[i] = err
+			if !bytes.HasPrefix(randomBytes(1-i, len(got)), got[:n]) || errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("seed %d, socket %d cut at step %d: %d bytes are damaged, or the stream hangs: %v", seed, victim, cut.at, n, err)
 			}
 			if err != nil {
@@ -138,7 +142,7 @@ func TestCutAtEveryStep(t *testing.T) {
 		for seed := range uint64(12) {
 			uncut := &cutter{err: net.ErrClosed}
 			if whole, moved := sendDuringMove(t, seed, 0, uncut); !whole || !moved {
-				t.Fatalf("seed %d without a cut: whole %v, moved %v", seed, whole, moved)
+				t.Fatalf("seed %d without a cut: got whole=%v moved=%v, want both true", seed, whole, moved)
 			}
 			for step := range uncut.steps.Load() {
 				for victim, name := range []string{"first", "next"} {
@@ -158,7 +162,7 @@ func TestCutAtEveryStep(t *testing.T) {
 	})
 }
 
-// Whenever an end writes and closes, its data arrives, and the other end does not blame the routers.
+// Whenever an end writes and closes during a move, its data arrives, and neither end reports a failed move.
 func TestCloseAtEveryStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for step := range 60 {
@@ -168,7 +172,7 @@ func TestCloseAtEveryStep(t *testing.T) {
 			for i := range c {
 				moves.Go(func() {
 					if err := c[i].move(next[i], provers[i], time.Time{}); err != nil && !errors.Is(err, context.Canceled) {
-						t.Errorf("step %d, end %d: %v", step, i, err)
+						t.Errorf("step %d, end %d: move returned %v, want nil or context.Canceled", step, i, err)
 					}
 				})
 			}
@@ -176,7 +180,7 @@ func TestCloseAtEveryStep(t *testing.T) {
 			_, _ = c[step%2].Write([]byte("last"))
 			_ = c[step%2].Close()
 			if got, _ := io.ReadAll(c[1-step%2]); string(got) != "last" {
-				t.Errorf("step %d: read %q", step, got)
+				t.Errorf("step %d: read %q, want \"last\"", step, got)
 			}
 			_ = c[1-step%2].Close()
 			moves.Wait()
@@ -184,6 +188,7 @@ func TestCloseAtEveryStep(t *testing.T) {
 	})
 }
 
+// moveBoth moves both ends of a connection to next, and waits for them.
 func moveBoth(c [2]*movable, next ends) error {
 	edge := make(chan error)
 	go func() { edge <- c[0].move(next[0], provers[0], time.Time{}) }()
@@ -201,6 +206,7 @@ func (c lateCloser) Close() error {
 	return c.Conn.Close()
 }
 
+// A movable connection conforms to net.Conn before, during and after a move.
 func TestConn(t *testing.T) {
 	testenv.Medium(t)
 	for _, when := range []string{"before", "during", "after"} {
@@ -250,17 +256,19 @@ func TestMoveUnderLoad(t *testing.T) {
 	work.Wait()
 }
 
+// expectEcho checks that data passes in both directions.
 func expectEcho(t *testing.T, c ends) {
 	t.Helper()
 	for i := range c {
 		got := make([]byte, 2)
 		_, _ = c[i].Write([]byte("ok"))
 		if _, err := io.ReadFull(c[1-i], got); err != nil || string(got) != "ok" {
-			t.Errorf("read %q: %v", got, err)
+			t.Errorf("read %q, %v; want \"ok\"", got, err)
 		}
 	}
 }
 
+// A move refuses reflected, replayed and altered proofs, and sends no data to a party that has not proved itself.
 func TestFalseProofsAreRefused(t *testing.T) { synctest.Test(t, refuseFalseProofs) }
 
 func refuseFalseProofs(t *testing.T) {
@@ -282,7 +290,7 @@ func refuseFalseProofs(t *testing.T) {
 			c := newMovable(first[0], 0)
 			_, _ = next[1].Write(input)
 			if err := c.move(next[0], own, time.Time{}); !errors.Is(err, errProof) {
-				t.Fatalf("%s, edge %v: %v", name, own.edge, err)
+				t.Fatalf("%s, edge=%v: move returned %v, want errProof", name, own.edge, err)
 			}
 			sent, _ := io.ReadAll(next[1])
 			greeted := bytes.HasPrefix(input, hello(nil))
@@ -309,7 +317,7 @@ func FuzzReceive(f *testing.F) {
 		}
 		count, err := provers[0].receive(bytes.NewReader(input), kind)
 		if genuine := bytes.HasPrefix(input, provers[1].encode(kind, want)); genuine != (err == nil) || genuine && count != want {
-			t.Errorf("count %d, error %v", count, err)
+			t.Errorf("receive returned %d, %v; want success only for the genuine message", count, err)
 		}
 	})
 }

@@ -38,6 +38,7 @@ func newRefusing() *refusing {
 	return m
 }
 
+// session returns a relayed session with the given peer. Peer 0 is not a member.
 func (m *refusing) session(t *testing.T, peer byte, o Origin) *Session {
 	o.Via, o.Tune = "relay", func(net.Conn) {}
 	s := m.Wrap(memoryPair(t, 0)[0], o, 0)
@@ -70,7 +71,8 @@ func TestOnlyPublicAddressesAreDialed(t *testing.T) {
 			offer(edge.session(t, 1, o))
 			<-time.After(time.Minute)
 			if want := slices.Contains(allowed, text); caller.dials.Load() > 0 != want || edge.dials.Load() > 0 != want {
-				t.Errorf("%s: the caller dialed %d times, and the edge %d times", text, caller.dials.Load(), edge.dials.Load())
+				t.Errorf("%s: the caller dialed %d times and the edge %d times, want dials: %t",
+					text, caller.dials.Load(), edge.dials.Load(), want)
 			}
 		}
 	})
@@ -91,12 +93,13 @@ func TestAttemptsAreLimited(t *testing.T) {
 			return tried
 		}
 		if got := []int{flood(false), flood(true), flood(true)}; !slices.Equal(got, []int{maxAttempts / 2, maxAttempts / 2, 0}) {
-			t.Errorf("attempts for gossip, programs and programs again: %v", got)
+			t.Errorf("attempts for gossip, programs and programs again: got %v, want half of maxAttempts twice and then 0", got)
 		}
 		if n := m.dials.Load(); n > maxAttempts*maxDials {
-			t.Errorf("%d dials", n)
+			t.Errorf("got %d dials, want at most %d", n, maxAttempts*maxDials)
 		}
-		if <-time.After(time.Minute); flood(true) != maxAttempts {
+		<-time.After(time.Minute)
+		if flood(true) != maxAttempts {
 			t.Error("the limit has not recovered after a minute")
 		}
 	})
@@ -112,7 +115,7 @@ func TestBackoffLastsUntilAnAddressChanges(t *testing.T) {
 			<-time.After(10 * time.Second)
 		}
 		if tried != 8 {
-			t.Errorf("%d attempts in an hour", tried)
+			t.Errorf("got %d attempts in an hour, want 8", tried)
 		}
 		moved := netip.MustParseAddrPort("203.0.113.2:50000")
 		for i, s := range []*Session{
@@ -121,13 +124,14 @@ func TestBackoffLastsUntilAnAddressChanges(t *testing.T) {
 			m.session(t, 1, Origin{Caller: callerAt, Edge: moved}),
 		} {
 			if state, _ := offer(s); state != Trying {
-				t.Errorf("change %d: state %d", i, state)
+				t.Errorf("change %d: got state %d, want Trying", i, state)
 			}
 		}
 	})
 }
 
-func TestNoBackoffBesideASuccess(t *testing.T) {
+// While another session with the peer is direct, the first failed attempt starts no backoff.
+func TestExistingDirectSessionDelaysBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, o := newRefusing(), Origin{Caller: callerAt, Edge: edgeAt}
 		succeeded := m.session(t, 1, Origin{})
@@ -144,7 +148,7 @@ func TestNoBackoffBesideASuccess(t *testing.T) {
 
 func TestNonMemberLearnsNoAddress(t *testing.T) {
 	if state, at := offer(newRefusing().session(t, 0, Origin{Caller: callerAt, Edge: edgeAt})); state == Trying || at == edgeAt {
-		t.Errorf("state %d, address %s", state, at)
+		t.Errorf("offered state %d and address %s, want no attempt and no address", state, at)
 	}
 }
 
@@ -159,11 +163,11 @@ func TestPeerClosesOnlyItsOwnSessions(t *testing.T) {
 	}
 	m.Lose(sessions[2])
 	if lost := m.Reconcile(pki.ID{1}, []uint64{0, 2}); lost != nil {
-		t.Errorf("the peer learned of %v", lost)
+		t.Errorf("Reconcile returned the lost sessions %v, want none for this peer", lost)
 	}
 	for i, s := range sessions {
 		if closed := s.open.Err() != nil; closed != (i == 0) {
-			t.Errorf("session %d: closed %v", i, closed)
+			t.Errorf("session %d: closed is %v, want only session 0 closed", i, closed)
 		}
 	}
 }
@@ -179,7 +183,7 @@ func TestDialFromSharesThePort(t *testing.T) {
 	next := testutil.Must(DialFrom(t.Context(), first, at[1]))
 	defer ends{first, next}.close()
 	if first.LocalAddr().String() != next.LocalAddr().String() {
-		t.Errorf("dialed from %s and %s", first.LocalAddr(), next.LocalAddr())
+		t.Errorf("dialed from %s and %s, want the same address", first.LocalAddr(), next.LocalAddr())
 	}
 }
 
@@ -189,7 +193,7 @@ func FuzzOffer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input []byte) {
 		s := newRefusing().session(t, 1, Origin{Path: "path"})
 		if err := s.receiveOffer(bytes.NewReader(input)); (err == nil) != (len(input) > AddressSize) || s.Outcome().Reason() == "" {
-			t.Errorf("outcome %+v, error %v", s.Outcome(), err)
+			t.Errorf("got outcome %+v and error %v; want a reason, and an error only for short input", s.Outcome(), err)
 		}
 	})
 }

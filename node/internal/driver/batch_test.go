@@ -44,7 +44,8 @@ func TestMergedBatchEqualsSeparateWrites(t *testing.T) {
 	if got, want := testutil.Must(merged.Load()), testutil.Must(separate.Load()); b.Whole() || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if b.Merge(gossip.Save{Nominations: n}); !b.Whole() {
+	b.Merge(gossip.Save{Nominations: n})
+	if !b.Whole() {
 		t.Error("a put after a drop was merged, so the drop would undo it")
 	}
 	b = driver.NewBatch()
@@ -52,6 +53,6 @@ func TestMergedBatchEqualsSeparateWrites(t *testing.T) {
 		b.Merge(gossip.Save{Nominations: n})
 	}
 	if !b.Whole() || len(b.Save().Nominations) > 0 {
-		t.Errorf("a batch holds %d nominations", len(b.Save().Nominations))
+		t.Errorf("an oversized batch holds %d nominations, want a whole save without any", len(b.Save().Nominations))
 	}
 }

@@ -17,7 +17,7 @@ func TestSharesForgetIdleMembers(t *testing.T) {
 			}
 		}
 		if admitted != MaxWaiting {
-			t.Errorf("%d requests of one member wait", admitted)
+			t.Errorf("%d requests of one member were admitted, want %d", admitted, MaxWaiting)
 		}
 		for range admitted {
 			s.leave(pki.ID{id})

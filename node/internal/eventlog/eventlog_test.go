@@ -11,19 +11,19 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The attack: a member sends what makes a program of another fail, as often as it can. All other events stay listed.
-func TestFailuresOfProgramsDoNotFloodTheEvents(t *testing.T) {
+// A member can make another member's handler fail as often as it likes. That must not displace other events.
+func TestHandlerFailuresDoNotFloodTheEventLog(t *testing.T) {
 	log := New(slog.New(slog.DiscardHandler))
 	for range Burst + 20 {
 		log.Emit(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: "it failed"})
 	}
 	log.Emit(gossip.Notice{Kind: gossip.KindRefused, Severity: gossip.Warning})
-	if told := log.Ring.Latest(); told != Burst+1 {
-		t.Errorf("%d events are listed", told)
+	if listed := log.Ring.Latest(); listed != Burst+1 {
+		t.Errorf("%d events are listed, want %d", listed, Burst+1)
 	}
 }
 
-func TestNoiseHidesNoOtherMember(t *testing.T) {
+func TestFloodFromOneMemberDoesNotHideOthers(t *testing.T) {
 	var out strings.Builder
 	log := New(slog.New(slog.NewTextHandler(&out, nil)))
 	emit := func(peer pki.ID, service, subject string) {

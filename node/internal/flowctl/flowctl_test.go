@@ -61,6 +61,7 @@ type link struct {
 	opened   atomic.Int32
 }
 
+// newLink connects a client and a server over an in-memory network with the given round-trip time.
 func newLink(t *testing.T, b *Budget, rtt time.Duration) *link {
 	l, measured := &link{t: t}, func(context.Context) time.Duration { return rtt }
 	network := memnet.New(func(_, _ netip.Addr) time.Duration { return rtt / 2 })
@@ -113,7 +114,8 @@ func sendAll(data []byte, size func() int) func(stream) {
 	return func(s stream) {
 		for len(data) > 0 {
 			m := raw(data[:min(size(), len(data))])
-			if data = data[len(m):]; s.SendMsg(&m) != nil {
+			data = data[len(m):]
+			if s.SendMsg(&m) != nil {
 				return
 			}
 		}
@@ -137,9 +139,11 @@ func receiveAll(t *testing.T, s stream, data []byte, after func(m raw)) {
 	}
 }
 
+// expectReleased checks that nothing is still reserved in the budget.
 func expectReleased(t *testing.T, b *Budget) {
 	t.Helper()
-	if synctest.Wait(); b.growth.Load() != 0 || b.messages.Load() != 0 {
+	synctest.Wait()
+	if b.growth.Load() != 0 || b.messages.Load() != 0 {
 		t.Errorf("after all streams have ended, %d bytes of growth and %d of messages are reserved", b.growth.Load(), b.messages.Load())
 	}
 }
@@ -173,7 +177,7 @@ func TestWindowsStayWithinTheBudget(t *testing.T) {
 								b.SetMemory(memory >> pauses.IntN(3))
 								time.Sleep(time.Duration(pauses.IntN(3000)) * time.Millisecond)
 								if n := unreadOf(&readers); n > streams*minWindow+memory/2 {
-									t.Errorf("%d bytes are unread", n)
+									t.Errorf("%d bytes are unread, want at most %d", n, streams*minWindow+memory/2)
 								}
 							})
 						})
@@ -186,6 +190,7 @@ func TestWindowsStayWithinTheBudget(t *testing.T) {
 	}
 }
 
+// unreadOf returns the total number of bytes that wait in the readers.
 func unreadOf(readers *sync.Map) (sum int64) {
 	for r := range readers.Range {
 		n, _ := r.(*Reader).Unread()
@@ -194,6 +199,7 @@ func unreadOf(readers *sync.Map) (sum int64) {
 	return sum
 }
 
+// The window opens within one round trip for a fast reader, and shrinks to its initial size for a slow one.
 func TestWindowFollowsTheReader(t *testing.T) {
 	for _, upload := range []bool{false, true} {
 		t.Run(fmt.Sprint("upload=", upload), func(t *testing.T) {
@@ -242,6 +248,7 @@ func TestIdleNearStreamsLeaveMemoryForDistantOnes(t *testing.T) {
 	}
 }
 
+// With a full budget, large messages are read in pieces. Forwarding the pieces reproduces the messages.
 func TestPiecesAddUpToTheirMessages(t *testing.T) {
 	sizes := []int{0, 1, pieceSize, pieceSize + 1, 3 * pieceSize, 0, 1 << 20, 7}
 	for _, full := range []bool{false, true} {
@@ -271,7 +278,8 @@ func TestPiecesAddUpToTheirMessages(t *testing.T) {
 				}
 			}
 			if _, err := out.CloseSend(), out.RecvMsg(new(raw)); !errors.Is(err, io.EOF) || (pieces > 0) != full {
-				t.Errorf("%d pieces with a full budget: %t; %v", pieces, full, err)
+				t.Errorf("got %d pieces with full=%t and error %v; want pieces only with a full budget, and io.EOF",
+					pieces, full, err)
 			}
 			b.Queue(-queued)
 			expectReleased(t, b)

@@ -12,6 +12,6 @@ func TestAuditOfAKnownCallerDoesNotAllocate(t *testing.T) {
 	call := &Call{rule: tracker.NewRule(Server, "a.B", allow.All), conn: tracker.Open(Member, func() {})}
 	call.Roles, _ = pki.NewRoles("web")
 	if n := testing.AllocsPerRun(100, func() { call.Audit(t.Context()) }); n != 0 {
-		t.Errorf("%v allocations per call", n)
+		t.Errorf("got %v allocations per call, want 0", n)
 	}
 }

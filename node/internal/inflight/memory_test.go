@@ -24,7 +24,8 @@ type client struct {
 	closed         atomic.Bool
 }
 
-type scene struct {
+// A fixture is a tracker with a fake heap.
+type fixture struct {
 	*testing.T
 	tracker *Tracker
 	rule    *Rule
@@ -33,9 +34,10 @@ type scene struct {
 	kind    Kind // of the next connection
 }
 
-func inScene(t *testing.T, ownsHeap bool, f func(s *scene)) {
+// withFixture runs f in virtual time. It then ends all calls, and checks that the tracker has released everything.
+func withFixture(t *testing.T, ownsHeap bool, f func(s *fixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := &scene{T: t}
+		s := &fixture{T: t}
 		s.tracker = NewTracker(Config{Window: testWindow, MaxMessage: 4, OwnsHeap: ownsHeap, heap: func(bool) int64 { return s.heap.Load() }})
 		s.tracker.SetMemory(testLimit)
 		s.rule = s.tracker.NewRule(Client, "a.B", allow.List{})
@@ -58,7 +60,7 @@ func inScene(t *testing.T, ownsHeap bool, f func(s *scene)) {
 }
 
 // open adds a client with calls that hold size bytes each, and backlog bytes that only closing frees.
-func (s *scene) open(calls int, size int64, stalled bool, backlog int) *client {
+func (s *fixture) open(calls int, size int64, stalled bool, backlog int) *client {
 	c := &client{}
 	c.conn = s.tracker.Open(s.kind, func() {
 		c.closed.Store(true)
@@ -89,31 +91,33 @@ func (s *scene) open(calls int, size int64, stalled bool, backlog int) *client {
 	return c
 }
 
-func (s *scene) expectUnharmed(clients ...*client) {
+// expectUnharmed checks that none of the clients was closed or had a call aborted.
+func (s *fixture) expectUnharmed(clients ...*client) {
 	s.Helper()
 	if slices.ContainsFunc(clients, func(c *client) bool { return c.closed.Load() || c.aborted.Load() > 0 }) {
-		s.Error("another client was harmed")
+		s.Error("a client that did not cause the overload was closed or had a call aborted")
 	}
 }
 
 func TestMemoryLimitHarmsOnlyTheCause(t *testing.T) {
-	for name, cause := range map[string]func(s *scene) *client{
-		"streams that are not read":     func(s *scene) *client { return s.open(30, testWindow, true, 0) },
-		"responses that are not read":   func(s *scene) *client { return s.open(1, 0, false, 2*testLimit) },
-		"a few messages that never end": func(s *scene) *client { return s.open(20, 12, false, 0) },
-		"a member that reads no responses": func(s *scene) *client {
+	for name, cause := range map[string]func(s *fixture) *client{
+		"streams that are not read":     func(s *fixture) *client { return s.open(30, testWindow, true, 0) },
+		"responses that are not read":   func(s *fixture) *client { return s.open(1, 0, false, 2*testLimit) },
+		"a few messages that never end": func(s *fixture) *client { return s.open(20, 12, false, 0) },
+		"a member that reads no responses": func(s *fixture) *client {
 			s.kind = Member
 			return s.open(1, 0, false, 2*testLimit)
 		},
-		"messages that never end": func(s *scene) *client { return s.open(100, 2, false, 0) },
+		"messages that never end": func(s *fixture) *client { return s.open(100, 2, false, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inScene(t, true, func(s *scene) {
+			withFixture(t, true, func(s *fixture) {
 				busy := s.open(15, 0, false, 0)
 				slow := s.open(2, testWindow, true, 0) // stalled for longer than the cause
 				cause(s)
-				if s.expectUnharmed(busy, slow); s.heap.Load() > testLimit {
-					t.Errorf("%d bytes are in use", s.heap.Load())
+				s.expectUnharmed(busy, slow)
+				if s.heap.Load() > testLimit {
+					t.Errorf("%d bytes are in use, want at most %d", s.heap.Load(), testLimit)
 				}
 			})
 		})
@@ -122,34 +126,36 @@ func TestMemoryLimitHarmsOnlyTheCause(t *testing.T) {
 
 // A member's connection also carries the calls of clients that do read.
 func TestMemberConnectionOutlivesItsStalledCalls(t *testing.T) {
-	inScene(t, true, func(s *scene) {
+	withFixture(t, true, func(s *fixture) {
 		s.kind = Member
 		if c := s.open(12, testWindow, true, 60); c.closed.Load() || c.aborted.Load() == 0 {
-			t.Errorf("%d calls were ended; closed: %t", c.aborted.Load(), c.closed.Load())
+			t.Errorf("got %d aborted calls and closed=%t, want aborted calls on an open connection",
+				c.aborted.Load(), c.closed.Load())
 		}
 	})
 }
 
 func TestStalledCallsWithinTheLimitContinue(t *testing.T) {
-	inScene(t, true, func(s *scene) { s.expectUnharmed(s.open(90, 1, true, 0)) })
+	withFixture(t, true, func(s *fixture) { s.expectUnharmed(s.open(90, 1, true, 0)) })
 }
 
 // The heap of an application that embeds a node says nothing about the node's calls.
 func TestApplicationHeapIsNotBlamedOnCalls(t *testing.T) {
-	inScene(t, false, func(s *scene) {
+	withFixture(t, false, func(s *fixture) {
 		s.heap.Store(100 * testLimit)
 		busy, slow := s.open(500, 0, false, 0), s.open(2, testWindow, true, 0)
 		s.expectUnharmed(busy, slow)
 		stuck := s.open(30, testWindow, true, 0)
-		if s.expectUnharmed(busy, slow); (stuck.calls.Load()+2)*testWindow > testLimit {
-			t.Errorf("%d stalled calls remain", stuck.calls.Load())
+		s.expectUnharmed(busy, slow)
+		if (stuck.calls.Load()+2)*testWindow > testLimit {
+			t.Errorf("%d stalled calls remain, more than fit within the memory limit", stuck.calls.Load())
 		}
 	})
 }
 
 // Ending all stalled calls does not free enough, and another call keeps a small request for a retry.
 func TestCallThatHoldsLittleIsSpared(t *testing.T) {
-	inScene(t, true, func(s *scene) {
+	withFixture(t, true, func(s *fixture) {
 		small := s.open(1, 0, false, 0)
 		for call := range small.conn.tracked {
 			call.Keep(1)
@@ -158,7 +164,8 @@ func TestCallThatHoldsLittleIsSpared(t *testing.T) {
 		s.heap.Add(testLimit)
 		time.Sleep(2 * checkEvery)
 		s.heap.Add(-testLimit)
-		if s.expectUnharmed(small); cause.aborted.Load() == 0 {
+		s.expectUnharmed(small)
+		if cause.aborted.Load() == 0 {
 			t.Error("no stalled call was ended")
 		}
 	})

@@ -10,7 +10,8 @@ import (
 // A backend that sends "grpc-status: -1" causes this code, which is negative as a 32-bit int.
 func TestLargestStatusCodeCountsAsUnknown(t *testing.T) {
 	var s stats
-	if s.fail(math.MaxUint32); s.Errors[codes.Unknown] != 1 {
-		t.Errorf("errors by code: %v", s.Errors)
+	s.fail(math.MaxUint32)
+	if s.Errors[codes.Unknown] != 1 {
+		t.Errorf("errors by code: got %v, want one Unknown", s.Errors)
 	}
 }

@@ -46,6 +46,7 @@ func TestAnswersMustMatch(t *testing.T) {
 	}
 }
 
+// When members report different records of one member, rank decides which wins. The first of each pair must.
 func TestRank(t *testing.T) {
 	record := func(mode pki.Mode, sequence uint64, state view.State, own bool) uint64 {
 		return rank(wire.Record{Contact: &view.Contact{Mode: mode, Sequence: sequence}, State: state, Own: own})
@@ -76,17 +77,18 @@ func TestRelayedSearchesAreLimited(t *testing.T) {
 		}
 		one := func(int) string { return "one" }
 		if n := count(1000, one); n != RelayBurst || !limit.allow("one", 1) || !limit.allow("other", wide) {
-			t.Errorf("%d searches for one target were relayed, or they blocked others", n)
+			t.Errorf("relayed %d searches for one target, want %d without blocking other searches", n, RelayBurst)
 		}
 		time.Sleep(RelayEvery)
 		if n := count(1000, one); n != 1 {
-			t.Errorf("%d were relayed after the interval", n)
+			t.Errorf("relayed %d searches after the interval, want 1", n)
 		}
 		for second := range 120 {
 			time.Sleep(time.Second)
 			n := count(1000, func(i int) string { return fmt.Sprint(second, " ", i) })
 			if second > 0 && n > RelayRate || len(limit.buckets) > maxBuckets {
-				t.Fatalf("%d searches were relayed in a second, and %d buckets are kept", n, len(limit.buckets))
+				t.Fatalf("relayed %d searches in a second with %d buckets, want at most %v and %d",
+					n, len(limit.buckets), RelayRate, maxBuckets)
 			}
 		}
 	})
@@ -100,7 +102,8 @@ func TestFailedSearchesAreCached(t *testing.T) {
 		}
 		next, err := f.extend(t.Context(), l, 0)
 		if pause := time.Until(next); !errors.Is(err, ErrNotFound) || pause > MissPause || pause < MissPause/2 {
-			t.Errorf("%v, with the next search after %s", err, pause)
+			t.Errorf("got %v with the next search after %s, want ErrNotFound and a pause of at most MissPause and at least half of it",
+				err, pause)
 		}
 		for i := range 2 * MaxTargets {
 			if target := f.target(fmt.Sprint(i)); target != nil {
@@ -108,11 +111,12 @@ func TestFailedSearchesAreCached(t *testing.T) {
 			}
 		}
 		if _, err := f.extend(t.Context(), l, 0); !errors.Is(err, ErrBusy) || len(f.targets) > MaxTargets {
-			t.Errorf("%v with %d targets", err, len(f.targets))
+			t.Errorf("got %v with %d targets, want ErrBusy with at most %d", err, len(f.targets), MaxTargets)
 		}
 	})
 }
 
+// Cached records expire even if two caches keep passing them to each other.
 func TestRelayedResultsExpire(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var a, b recent
@@ -120,7 +124,7 @@ func TestRelayedResultsExpire(t *testing.T) {
 			a.add(wire.Record{Contact: &view.Contact{ID: pki.ID{byte(i)}}})
 		}
 		if n := len(a.matching(wire.Lookup{})); n != maxRecent {
-			t.Errorf("%d records are cached", n)
+			t.Errorf("%d records are cached, want %d", n, maxRecent)
 		}
 		for began := time.Now(); time.Since(began) < maxRecentAge; time.Sleep(time.Second) {
 			for _, r := range append(a.matching(wire.Lookup{}), b.matching(wire.Lookup{})...) {
@@ -153,7 +157,7 @@ func TestAdmissionAnswersMustMatch(t *testing.T) {
 	} {
 		got, ok := d.admissionReader(test.l, admissions.Log{})(fanout.Answer{ID: test.id, Name: "db", Body: body})
 		if ok != test.want || got.Seen > time.Now().UnixMilli() {
-			t.Errorf("%+v: accepted %t, seen at %d", test.l, ok, got.Seen)
+			t.Errorf("%+v: got accepted=%t, seen at %d; want %t and no time in the future", test.l, ok, got.Seen, test.want)
 		}
 	}
 }

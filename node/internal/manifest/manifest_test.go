@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
+// randomSet returns a random subset of the numbers below size, both as a Set and as a map.
 func randomSet(random *rand.Rand, size int) (Set, map[uint64]bool) {
 	var serials []uint64
 	members, density := map[uint64]bool{}, random.Float64()
@@ -37,7 +38,7 @@ func TestSetsMatchMaps(t *testing.T) {
 			}
 		}
 		if len(small.encode()) > 16 {
-			t.Fatalf("%v does not fit", small)
+			t.Fatalf("Shrink(16) returned %v, which takes more than 16 bytes", small)
 		}
 	}
 }
@@ -52,7 +53,7 @@ func TestHalfOfAFullStoreFits(t *testing.T) {
 		}
 	}
 	if size := len(SetOf(kept).encode()); size > MaxSet/2 {
-		t.Errorf("the set takes %d bytes", size)
+		t.Errorf("the set takes %d bytes, want at most %d", size, MaxSet/2)
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 
 var errLogin = errors.New("p: 407 Proxy Authentication Required")
 
-// asks reports whether a dial reaches the proxy, which answers after a moment.
-func (b *Backoff) asks(password, address string, answer error) (asked bool) {
+// reachesProxy reports whether a dial reaches the proxy, which returns answer after 10 ms.
+func (b *Backoff) reachesProxy(password, address string, answer error) (asked bool) {
 	_, _ = b.Do(testutil.Must(parse("http://u:"+password+"@p:1")), address, func() (net.Conn, error) {
 		<-time.After(10 * time.Millisecond)
 		asked = true
@@ -33,7 +33,7 @@ func TestFailedLoginsBackOff(t *testing.T) {
 			var dials sync.WaitGroup
 			for peer := range peers {
 				dials.Go(func() {
-					if b.asks("old", fmt.Sprint(peer), errLogin) {
+					if b.reachesProxy("old", fmt.Sprint(peer), errLogin) {
 						logins.Add(1)
 					}
 				})
@@ -42,10 +42,10 @@ func TestFailedLoginsBackOff(t *testing.T) {
 			<-time.After(time.Second)
 		}
 		if retries := logins.Load() - peers; retries < 5 || retries > 10 {
-			t.Errorf("%d retries in five minutes", retries)
+			t.Errorf("got %d retries in five minutes, want 5 to 10", retries)
 		}
-		if !b.asks("new", "0", nil) || !b.asks("new", "1", nil) {
-			t.Error("the corrected password has to wait")
+		if !b.reachesProxy("new", "0", nil) || !b.reachesProxy("new", "1", nil) {
+			t.Error("a dial with the corrected password was held back")
 		}
 	})
 }
@@ -54,17 +54,17 @@ func TestRefusedDestinationBlocksNoOther(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var b Backoff
 		for i := range 10 {
-			b.asks("right", fmt.Sprint(i), errors.New("p: 403 Forbidden"))
-			b.asks("right", "forbidden", errLogin)
+			b.reachesProxy("right", fmt.Sprint(i), errors.New("p: 403 Forbidden"))
+			b.reachesProxy("right", "forbidden", errLogin)
 		}
-		if !b.asks("right", "relay", nil) {
-			t.Error("a new address has to wait")
+		if !b.reachesProxy("right", "relay", nil) {
+			t.Error("a dial to a new address was held back")
 		}
 		for i := range 10 {
-			b.asks("right", fmt.Sprint(i), errLogin)
+			b.reachesProxy("right", fmt.Sprint(i), errLogin)
 		}
-		if !b.asks("right", "relay", nil) || !b.asks("right", "other", nil) {
-			t.Error("the address that worked has to wait, or its success did not end the backoff")
+		if !b.reachesProxy("right", "relay", nil) || !b.reachesProxy("right", "other", nil) {
+			t.Error("a dial to the address that worked was held back, or its success did not end the backoff")
 		}
 	})
 }

@@ -38,6 +38,7 @@ func TestSelect(t *testing.T) {
 	}
 }
 
+// An invalid proxy URL is refused, and no message reveals its password.
 func TestInvalidProxyIsRefusedAndHidden(t *testing.T) {
 	for _, text := range []string{
 		"u:secret@p:1", "http://u:secret", "http://u:secret%zz@p:1", "http://u:1/secret@p:1", "http://u:1#secret@p:1",
@@ -46,7 +47,7 @@ func TestInvalidProxyIsRefusedAndHidden(t *testing.T) {
 		t.Setenv("HTTPS_PROXY", text)
 		_, err := Select("env", "192.0.2.1:443")
 		if shown := fmt.Sprint(Check(text), Redact(text), err, CheckEnvironment("env")); Check(text) == "" || strings.Contains(shown, "secret") {
-			t.Errorf("%s: %s", text, shown)
+			t.Errorf("%s was accepted, or its password was revealed: %s", text, shown)
 		}
 		if (err == nil || CheckEnvironment("env") == nil) && strings.Contains(text, "://") || CheckEnvironment("") != nil {
 			t.Errorf("%s in the environment is accepted", text)
@@ -61,7 +62,8 @@ func scripted(t *testing.T, script ...string) func(context.Context, string) (net
 		go func() {
 			for i := 0; i < len(script); i += 2 {
 				got := make([]byte, len(script[i]))
-				if _, _ = io.ReadFull(theirs, got); string(got) != script[i] {
+				_, _ = io.ReadFull(theirs, got)
+				if string(got) != script[i] {
 					t.Errorf("the proxy got %q, want %q", got, script[i])
 				}
 				_, _ = io.WriteString(theirs, script[i+1])
@@ -112,17 +114,17 @@ func TestDial(t *testing.T) {
 			cancel() // it limits only the dial
 			got := make([]byte, 5)
 			if _, err := io.ReadFull(conn, got); string(got) != "hello" || conn.RemoteAddr().String() != "vm.example:443" {
-				t.Errorf("%s: read %q from %s: %v", c.scheme, got, conn.RemoteAddr(), err)
+				t.Errorf("%s: read %q from %s, error %v; want hello from vm.example:443", c.scheme, got, conn.RemoteAddr(), err)
 			}
 			conn.(interface{ Proxied() }).Proxied()
 		})
 	}
 }
 
-func TestRefusalByTheProxyIsNotThePeers(t *testing.T) {
+func TestProxyRefusalIsNotBlamedOnThePeer(t *testing.T) {
 	via, _ := parse("http://p:1")
 	_, err := Dial(t.Context(), func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }, via, "192.0.2.1:443")
 	if !errors.Is(err, ErrDown) || errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrDown without ECONNREFUSED", err)
 	}
 }

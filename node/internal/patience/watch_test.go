@@ -9,9 +9,9 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func at(second int) time.Time { return start.Add(time.Duration(second) * time.Second) }
 
-// follow reviews a connection each second after its last byte, and returns the seconds at which it is first
-// replaced and ended, or 0. The peer answers each probe at once unless it is doubted or this node is deaf.
-func follow(change func(second int, f *Facts)) (replaced, ended int) {
+// simulate checks a connection once per second after its last byte, and returns the seconds at which it is first
+// replaced and ended, or 0. The peer answers each probe at once unless Doubted or Deaf is set.
+func simulate(change func(second int, f *Facts)) (replaced, ended int) {
 	var w Watch
 	var answered time.Time
 	for second := 1; second <= 100; second++ {
@@ -31,6 +31,7 @@ func follow(change func(second int, f *Facts)) (replaced, ended int) {
 	return replaced, 0
 }
 
+// deadFrom sets the facts for a peer that is suspected from second 2, and declared dead at the second given by verdict.
 func deadFrom(verdict, second int, f *Facts) {
 	f.Doubted = second >= 2
 	f.Awaited = true
@@ -63,12 +64,13 @@ func TestWhenASilentConnectionIsReplacedAndEnded(t *testing.T) {
 		{"a slow backend on one of several", func(_ int, f *Facts) { f.LastCall = at(1); f.Sole = false }, 23, 30},
 		{"no open calls", func(_ int, f *Facts) { f.Busy = false }, 0, 0},
 		{"a call after a pause", func(s int, f *Facts) {
-			if f.Busy = s >= 50; f.Busy {
+			f.Busy = s >= 50
+			if f.Busy {
 				f.LastCall = at(50)
 			}
 		}, 53, 60},
 	} {
-		if replaced, ended := follow(c.change); replaced != c.replaced || ended != c.ended {
+		if replaced, ended := simulate(c.change); replaced != c.replaced || ended != c.ended {
 			t.Errorf("%s: replaced after %d s and ended after %d s, want %d and %d", c.name, replaced, ended, c.replaced, c.ended)
 		}
 	}

@@ -39,7 +39,7 @@ func TestOtherErrorsHaveNoReason(t *testing.T) {
 	}
 }
 
-// The messages are those of 3a0db46. Do not reword them.
+// Released nodes send exactly these messages. Do not reword them.
 func TestRefusalsFromReleasedNodes(t *testing.T) {
 	const prefix = "refused /g2g.gossip.v1.Gossip/Exchange: not a member of this network: "
 	for text, want := range map[string]Reason{

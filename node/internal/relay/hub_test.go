@@ -24,12 +24,14 @@ func hello(name string) []byte {
 	return b[:n]
 }
 
+// A fixture is a hub under test, with the first TLS record that callers send for each attached member.
 type fixture struct {
 	*testing.T
 	*Hub
 	openings map[pki.ID]Opening
 }
 
+// withHub runs f in virtual time, with a hub that has no rate limit.
 func withHub(t *testing.T, f func(fixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		h := fixture{t, new(Hub), map[pki.ID]Opening{}}
@@ -39,6 +41,7 @@ func withHub(t *testing.T, f func(fixture)) {
 	})
 }
 
+// attach attaches member number n as an edge, which is a member that is reached through the relay.
 func (f fixture) attach(n int) *Session {
 	f.Helper()
 	id := pki.ID{byte(n), byte(n >> 8)}
@@ -96,7 +99,7 @@ func TestCongestedRelaySpacesOutGossipConnections(t *testing.T) {
 			t.Helper()
 			for i := range want {
 				if _, _, offered := f.call(s, true); offered != want[i] {
-					f.Errorf("connection %d was offered: %v", i, offered)
+					f.Errorf("connection %d: got offered=%v, want %v", i, offered, want[i])
 				}
 			}
 		}
@@ -131,6 +134,7 @@ func TestTicketWorksOnce(t *testing.T) {
 	})
 }
 
+// The relay closes a connection unless its own edge confirms in time that the caller is a member.
 func TestOnlyItsEdgeProvesACaller(t *testing.T) {
 	withHub(t, func(f fixture) {
 		own, other := f.attach(1), f.attach(2)
@@ -139,7 +143,7 @@ func TestOnlyItsEdgeProvesACaller(t *testing.T) {
 		own.Prove(proven)
 		other.Prove(unproven)
 		if !closedWithin(outsider, ProofTime+time.Second) || closedWithin(member, time.Hour) {
-			f.Error("the stranger's connection stayed open, or the member's was closed")
+			f.Error("the unproven connection stayed open, or the proven one was closed")
 		}
 	})
 }
@@ -157,6 +161,7 @@ func TestOnlyItsEdgeDropsAConnection(t *testing.T) {
 	})
 }
 
+// An unproven caller can send only UnprovenBytes. The rest passes once the edge has confirmed it.
 func TestUnprovenCallerWaits(t *testing.T) {
 	withHub(t, func(f fixture) {
 		s := f.attach(1)
@@ -171,7 +176,8 @@ func TestUnprovenCallerWaits(t *testing.T) {
 		before := read()
 		s.Prove(ticket)
 		if after := read(); before+len(f.openings[s.edge.id].Bytes) != UnprovenBytes || before+after != sent {
-			f.Errorf("%d bytes passed before the proof and %d after it", before, after)
+			f.Errorf("%d bytes passed before the proof and %d after it, want UnprovenBytes including the first record, and %d in all",
+				before, after, sent)
 		}
 	})
 }
@@ -200,7 +206,7 @@ func TestLimitsOnConnections(t *testing.T) {
 		}
 		first := f.attach(1)
 		if unknown, known := offered(first, false), offered(first, true); unknown != NewBurst || known != NewBurst {
-			f.Errorf("%d strangers and then %d known callers were accepted at once", unknown, known)
+			f.Errorf("a burst admitted %d unknown and then %d known callers, want %v of each", unknown, known, NewBurst)
 		}
 		<-time.After(time.Minute)
 		f.mu.Lock()
@@ -226,10 +232,11 @@ func TestNewSessionReplacesTheOld(t *testing.T) {
 		next := f.attach(1)
 		next.Prove(ticket)
 		if !errors.Is(old.Err, ErrReplaced) || old.Close() || closedWithin(caller, time.Minute) {
-			f.Errorf("the old session ended with %v, or took the edge or its connection along", old.Err)
+			f.Errorf("the old session ended with %v; want ErrReplaced, with the edge still attached and its connection open",
+				old.Err)
 		}
 		if _, err := f.Attach(Credentials{ID: pki.ID{99, 99}}); !errors.Is(err, ErrFull) {
-			f.Errorf("one edge too many: %v", err)
+			f.Errorf("Attach beyond MaxEdges: got %v, want ErrFull", err)
 		}
 		if !next.Close() || closedWithin(caller, time.Minute) {
 			f.Error("the edge is still attached, or its connection was closed")

@@ -47,8 +47,9 @@ func TestPacerSharesTheRate(t *testing.T) {
 			senders.Wait()
 			var programs int64
 			for i := range sent {
-				if programs += sent[i].Load(); max(sent[i].Load()-sent[0].Load(), sent[0].Load()-sent[i].Load()) > 2*int64(p.turn()) {
-					t.Errorf("seed %d: edges sent %d and %d bytes", seed, sent[0].Load(), sent[i].Load())
+				programs += sent[i].Load()
+				if max(sent[i].Load()-sent[0].Load(), sent[0].Load()-sent[i].Load()) > 2*int64(p.turn()) {
+					t.Errorf("seed %d: edges sent %d and %d bytes, want equal shares", seed, sent[0].Load(), sent[i].Load())
 				}
 			}
 			allowed := float64(rate) * length.Seconds()
@@ -74,7 +75,7 @@ func TestLiftingTheRateReleasesWaiters(t *testing.T) {
 		p.setRate(32 << 10)
 		time.AfterFunc(time.Second, func() { p.setRate(0) })
 		if waited := p.take(new(share), programClass, 1<<30, nil); waited != time.Second {
-			t.Errorf("waited for %s", waited)
+			t.Errorf("waited for %s, want 1s", waited)
 		}
 	})
 }

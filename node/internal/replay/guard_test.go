@@ -30,7 +30,7 @@ func TestAtMostOnce(t *testing.T) {
 			skew := time.Duration(sender-1) * 4 * time.Minute
 			q := sent{pki.ID{1, byte(sender)}, query{[16]byte{byte(i), byte(i >> 8)}, now.Add(skew).UnixMilli()}}
 			if err := g.Accept(now, q.from, q.id, q.time); err != nil {
-				t.Fatalf("seed %d: a new query: %v", seed, err)
+				t.Fatalf("seed %d: a new query was refused: %v", seed, err)
 			}
 			history = append(history, q)
 			restarted := r.IntN(1000) == 0
@@ -49,6 +49,7 @@ func TestAtMostOnce(t *testing.T) {
 	}
 }
 
+// The guard refuses queries that are too old, too far ahead or older than the saved mark, and any that it cannot record.
 func TestRefusals(t *testing.T) {
 	var diskErr error
 	g := New(Marks{{}: start.Add(-time.Minute).UnixMilli()}, func(Marks) error { return diskErr })
@@ -64,12 +65,12 @@ func TestRefusals(t *testing.T) {
 	}
 	diskErr = errors.New("disk full")
 	if err := accept(0, 0); !errors.Is(err, diskErr) {
-		t.Errorf("without a disk: %v", err)
+		t.Errorf("with a failing disk: got %v, want the disk's error", err)
 	}
 	diskErr = nil
 	for sender := range MaxSenders {
 		if err := accept(sender, 0); (err != nil) != (sender == MaxSenders-1) {
-			t.Fatalf("sender %d: %v", sender, err)
+			t.Fatalf("sender %d: got %v, want an error only for the last sender", sender, err)
 		}
 	}
 }

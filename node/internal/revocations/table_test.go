@@ -21,6 +21,7 @@ func chainFrom(seed byte) pki.Chain {
 	return testutil.Must(pki.AdmitRoot(founder, genesis, testutil.IdentityFromSeed(make([]byte, 32)).Key(), now))
 }
 
+// revocation returns a member record with which member i revokes its certificates from before the given time.
 func revocation(i int, at time.Time, chain pki.Chain) *view.Contact {
 	return &view.Contact{
 		ID: pki.ID{1, byte(i >> 8), byte(i)}, MinEpoch: uint64(at.Unix()), NotAfter: at.Add(72 * time.Hour).Unix(), Chain: chain,
@@ -32,7 +33,7 @@ func TestRevocationsLastAsLongAsCertificates(t *testing.T) {
 	table, chain := New(), chainFrom(1)
 	first, second := revocation(1, now, chain), revocation(1, now.Add(time.Hour), chain)
 	if !table.Add(now, first) || table.Add(now, first) || !table.Add(now, second) || table.Add(now, first) {
-		t.Error("only a higher epoch replaces a revocation")
+		t.Error("want only a higher epoch to replace a revocation")
 	}
 	future := revocation(2, now, chain)
 	future.MinEpoch = 1 << 63
@@ -40,8 +41,9 @@ func TestRevocationsLastAsLongAsCertificates(t *testing.T) {
 	keep := func(pki.Chain) bool { return false }
 	epochs := map[pki.ID]uint64{}
 	table.Prune(now.Add(time.Hour+720*time.Hour), keep)
-	if table.Raise(epochs); epochs[first.ID] != second.MinEpoch || epochs[future.ID] != future.MinEpoch {
-		t.Errorf("while the longest certificate is valid: %v", epochs)
+	table.Raise(epochs)
+	if epochs[first.ID] != second.MinEpoch || epochs[future.ID] != future.MinEpoch {
+		t.Errorf("while the longest certificate is valid: got minimum epochs %v, want both revocations kept", epochs)
 	}
 	later := now.Add(72*time.Hour + Life + time.Second)
 	if !table.Prune(later, keep) || table.Hash() != 0 || table.Add(later, second) {
@@ -58,14 +60,14 @@ func TestTableIsBounded(t *testing.T) {
 		}
 	}
 	if added[0] != MaxPerIssuer || added[1] != Max-MaxPerIssuer || added[2] != 0 {
-		t.Errorf("added %v", added)
+		t.Errorf("added %v per issuer, want [%d %d 0]", added, MaxPerIssuer, Max-MaxPerIssuer)
 	}
 	if !table.Add(now, revocation(0, now.Add(time.Second), chains[0])) {
 		t.Error("a full table must still raise an epoch")
 	}
 	table.Prune(now, func(c pki.Chain) bool { return c.Nominator() == chains[0].Nominator() })
 	if !table.Add(now, revocation(3*Max, now, chains[2])) {
-		t.Error("an eviction did not make room")
+		t.Error("evicting an issuer freed no capacity")
 	}
 }
 
@@ -85,7 +87,7 @@ func TestTablesConverge(t *testing.T) {
 			size += c.Size()
 		}
 		if size > records.MaxBatchBytes {
-			t.Fatalf("a batch has %d bytes", size)
+			t.Fatalf("a batch has %d bytes, want at most %d", size, records.MaxBatchBytes)
 		}
 		a, b = b, a
 	}

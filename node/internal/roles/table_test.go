@@ -34,8 +34,8 @@ func (m member) admit(name string) member {
 	return member{id, testutil.Must(m.chain.Admit(m.Identity, id.Key(), pki.Nomination{Mode: pki.Server, MayNominate: true}, now))}
 }
 
-// line returns the founder key and four members, each admitted by the one before.
-func line() []member {
+// lineage returns the founder key and four members, each admitted by the one before.
+func lineage() []member {
 	members := []member{{Identity: founder}}
 	for i := range 4 {
 		members = append(members, members[i].admit(fmt.Sprint("n", i)))
@@ -54,6 +54,7 @@ func (m member) grants(subject member, version uint64, r Result) Signed {
 	}
 }
 
+// floods returns n grants by m for unknown tokens.
 func (m member) floods(n int) (list []Signed) {
 	for i := range n {
 		g := m.grants(member{}, 1, Result{})
@@ -76,7 +77,7 @@ func randomGrants(random *rand.Rand, members []member, n int) (list []Signed) {
 
 // The order of arrival does not matter, so a replayed grant changes nothing.
 func TestTablesConverge(t *testing.T) {
-	members := line()
+	members := lineage()
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		list, other := randomGrants(random, members, 30), tableWith()
@@ -93,7 +94,7 @@ func TestTablesConverge(t *testing.T) {
 // Whichever signer overflows the table, no member gains a role: not when its grants are dropped, not
 // when some of them arrive again, and not after a restart.
 func TestFullTableGivesNoRole(t *testing.T) {
-	members := line()
+	members := lineage()
 	floods := make([][]Signed, len(members))
 	for i, m := range members {
 		floods[i] = m.floods(Max)
@@ -128,7 +129,7 @@ func TestFullTableGivesNoRole(t *testing.T) {
 }
 
 func TestFullTableDropsSignersWithoutAuthorityFirst(t *testing.T) {
-	m := line()
+	m := lineage()
 	rogue := m[1].admit("rogue")
 	table := tableWith(m[1].grants(m[3], 1, Result{MayGrant: web}), m[3].grants(m[4], 1, Result{Roles: web}))
 	table.Take(now, rogue.floods(Max-2), false)
@@ -137,15 +138,16 @@ func TestFullTableDropsSignersWithoutAuthorityFirst(t *testing.T) {
 	}
 	table.Take(now, m[3].floods(1), false)
 	if table.Set().Of(m[4].chain).Roles != web || len(table.entries) != 3 {
-		t.Errorf("%d grants are left", len(table.entries))
+		t.Errorf("%d grants are left, want 3, including the role of the last member", len(table.entries))
 	}
-	if table.Take(now, rogue.floods(1), true); len(table.dropped) > 0 {
-		t.Error("the signer is still dropped after a whole pull")
+	table.Take(now, rogue.floods(1), true)
+	if len(table.dropped) > 0 {
+		t.Error("the signer is still marked as dropped after a complete pull")
 	}
 }
 
 func TestDroppedSignersAreBounded(t *testing.T) {
-	root := line()[1]
+	root := lineage()[1]
 	list := root.floods(Max)
 	for i := range MaxDropped + 1 {
 		g := root.floods(1)[0]
@@ -154,12 +156,13 @@ func TestDroppedSignersAreBounded(t *testing.T) {
 	}
 	table := New(root.Key(), rulings.New(pki.Key{}, nil), list)
 	if len(table.All()) != Max+MaxDropped {
-		t.Errorf("%d records are saved", len(table.All()))
+		t.Errorf("%d records are saved, want %d", len(table.All()), Max+MaxDropped)
 	}
 }
 
+// A grant in an unknown format may be a removal, so the grants of its signer and of lower signers stop counting.
 func TestUnknownFormatVoidsItsSignerAndThoseBelow(t *testing.T) {
-	m := line()
+	m := lineage()
 	table := tableWith(m[1].grants(m[2], 1, Result{web, web}), m[1].grants(m[3], 1, Result{web, web}), m[3].grants(m[4], 1, Result{Roles: web}))
 	e := testutil.Must(m[2].Seal(pki.DomainGrant, genesis.Network(), []byte{2}))
 	table.Take(now, []Signed{testutil.Must(Open(e, m[2].chain, genesis.Network()))}, false)
@@ -173,7 +176,7 @@ func TestUnknownFormatVoidsItsSignerAndThoseBelow(t *testing.T) {
 }
 
 func TestExpiredGrantsAreForgotten(t *testing.T) {
-	m := line()
+	m := lineage()
 	expiring := m[1].floods(1)
 	expiring[0].Until = now.Unix()
 	table, later := tableWith(append(expiring, m[1].grants(m[2], 1, Result{}))...), now.Add(keptFor+time.Second)

@@ -16,7 +16,7 @@ func sign(s signature.Statement) (*view.Summary, error) {
 	return view.NewSummary(s, pki.Envelope{Payload: s.AppendBinary(nil)}), nil
 }
 
-// next publishes the signature of three samples with a mean.
+// next publishes a data signature of three samples with the given mean.
 func next(t *testing.T, o Own, mean ...float64) Own {
 	t.Helper()
 	s, err := signature.Of(mean, []float64{1, 2}, 3)
@@ -29,32 +29,32 @@ func next(t *testing.T, o Own, mean ...float64) Own {
 	return o
 }
 
-func TestOnlyOtherContentIsSealed(t *testing.T) {
+func TestOnlyChangedContentIsSigned(t *testing.T) {
 	first := next(t, Own{}, 1)
 	if next(t, first, 1) != first {
-		t.Error("the same signature was sealed again")
+		t.Error("an unchanged data signature was signed again")
 	}
 	second := next(t, first, make([]float64, 2*signature.ShortMean)...)
 	if first.Full().Version != 1 || second.Full().Version != 2 || second.Full().IsShort() {
-		t.Errorf("published %+v, then %+v", first.Full(), second.Full())
+		t.Errorf("published %+v, then %+v; want versions 1 and 2, the second in full", first.Full(), second.Full())
 	}
 	var none Peer
 	if sent := second.For(start, &none); sent == nil || !sent.IsShort() || sent.Version != 2 {
-		t.Errorf("told %+v", sent)
+		t.Errorf("sent %+v, want the short form of version 2", sent)
 	}
-	fault := errors.New("too long")
-	after, err := second.Next(signature.Signature{}, 7, func(signature.Statement) (*view.Summary, error) { return nil, fault })
-	if after != second || !errors.Is(err, fault) {
-		t.Errorf("a signature that cannot be sealed changed what is told, or %v", err)
+	signErr := errors.New("too long")
+	after, err := second.Next(signature.Signature{}, 7, func(signature.Statement) (*view.Summary, error) { return nil, signErr })
+	if after != second || !errors.Is(err, signErr) {
+		t.Errorf("after a failure to sign: got error %v, want the signer's error and an unchanged summary", err)
 	}
 }
 
-// tellings counts how often a peer is told something within a minute, with ten messages a second.
-func tellings(o func(i int) Own, to *Peer, takes bool) (n int) {
+// countSends returns how often a summary is sent to a peer within a minute, with ten messages per second.
+func countSends(o func(i int) Own, to *Peer, accepts bool) (n int) {
 	for i := range 600 {
 		if sent := o(i).For(start.Add(time.Duration(i)*100*time.Millisecond), to); sent != nil {
 			n++
-			if takes {
+			if accepts {
 				to.Holds = sent.Hash
 			}
 		}
@@ -62,19 +62,19 @@ func tellings(o func(i int) Own, to *Peer, takes bool) (n int) {
 	return n
 }
 
-func TestPeersAreToldSeldom(t *testing.T) {
+func TestSummariesAreRateLimited(t *testing.T) {
 	same := next(t, Own{}, 1)
 	changing := func(i int) Own { return next(t, same, float64(i)) }
-	if n := tellings(func(int) Own { return Own{} }, &Peer{}, true); n != 0 {
-		t.Errorf("told %d times of nothing", n)
+	if n := countSends(func(int) Own { return Own{} }, &Peer{}, true); n != 0 {
+		t.Errorf("without a summary: got %d sends, want 0", n)
 	}
-	if n := tellings(func(int) Own { return same }, &Peer{}, true); n != 1 {
-		t.Errorf("a peer that takes it is told %d times", n)
+	if n := countSends(func(int) Own { return same }, &Peer{}, true); n != 1 {
+		t.Errorf("to a peer that accepts it: got %d sends, want 1", n)
 	}
-	if n := tellings(func(int) Own { return same }, &Peer{}, false); n < 2 || n > 6 {
-		t.Errorf("a peer that never takes it is told %d times in a minute", n)
+	if n := countSends(func(int) Own { return same }, &Peer{}, false); n < 2 || n > 6 {
+		t.Errorf("to a peer that never accepts it: got %d sends in a minute, want 2 to 6", n)
 	}
-	if n := tellings(changing, &Peer{}, true); n != 30 {
-		t.Errorf("of what changes all the time a peer is told %d times in a minute", n)
+	if n := countSends(changing, &Peer{}, true); n != 30 {
+		t.Errorf("of a summary that keeps changing: got %d sends in a minute, want 30", n)
 	}
 }

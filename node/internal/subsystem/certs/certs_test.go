@@ -7,13 +7,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A leaf is renewed by the calendar: also on a machine that slept past its end, or whose clock was ahead when it was made. Go keeps a
-// monotonic reading in the times that it compares, which stands still in both cases.
-func TestRenewalGoesByTheCalendar(t *testing.T) {
+// A certificate is renewed by the wall clock, also on a machine that slept past its expiry or whose clock was ahead when
+// it was issued. The times must have no monotonic reading, because the monotonic clock shows neither case.
+func TestRenewalUsesTheWallClock(t *testing.T) {
 	now := time.Now()
 	leaf := pki.LeafClaims{NotBefore: now.Add(-pki.LeafBackdate).Round(0), NotAfter: now.Add(24 * time.Hour).Round(0)}
-	for _, drawn := range []byte{0, 255} {
-		r := renewalOf(now, leaf, 24*time.Hour, drawn)
+	for _, jitter := range []byte{0, 255} {
+		r := renewalOf(now, leaf, 24*time.Hour, jitter)
 		if r.at != r.at.Round(0) || r.begins != r.begins.Round(0) {
 			t.Errorf("a time has a monotonic reading: %s, %s", r.at, r.begins)
 		}
@@ -25,7 +25,7 @@ func TestRenewalGoesByTheCalendar(t *testing.T) {
 			{-30 * time.Minute, false}, {-2 * time.Hour, true}, {-365 * 24 * time.Hour, true},
 		} {
 			if got := r.due(now.Round(0).Add(c.after)); got != c.due {
-				t.Errorf("drawn %d: the calendar says %s after the leaf was made: due %t, want %t", drawn, c.after, got, c.due)
+				t.Errorf("jitter %d, %s after issuance: got due=%t, want %t", jitter, c.after, got, c.due)
 			}
 		}
 	}

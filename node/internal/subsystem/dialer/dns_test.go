@@ -25,37 +25,37 @@ func resolveMesh(failure *error) func(context.Context, string) ([]netip.Addr, er
 	}
 }
 
-// While name servers fail the last answer stands; one that says that there is no such host ends it.
-func TestNamesOutliveTheirServers(t *testing.T) {
+// While name servers fail, the last answer is used. A "no such host" answer discards it.
+func TestDNSCacheSurvivesServerFailures(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		var fault error
-		n := newDNSCache(resolveMesh(&fault))
+		var failure error
+		n := newDNSCache(resolveMesh(&failure))
 		defer n.cancel()
 		check := func(host string, want bool) {
 			t.Helper()
 			time.Sleep(lookUpAgain)
 			found, err := n.find(context.Background(), host)
 			if want != (len(found) == 1) || want != (err == nil) {
-				t.Errorf("%s leads to %v, %v", host, found, err)
+				t.Errorf("find(%s) = %v, %v; want success: %t", host, found, err, want)
 			}
 		}
 		check("mesh.example", true)
 		check("other.example", false)
-		fault = errors.New("server misbehaving")
+		failure = errors.New("server misbehaving")
 		check("mesh.example", true)
-		fault = &net.DNSError{Err: "no such host", IsNotFound: true}
+		failure = &net.DNSError{Err: "no such host", IsNotFound: true}
 		check("mesh.example", false)
 		for i := range 2 * maxNames {
 			_, _ = n.find(context.Background(), string(rune('a'+i)))
 		}
 		if len(n.known) > maxNames {
-			t.Errorf("%d names are remembered", len(n.known))
+			t.Errorf("%d names are cached, want at most %d", len(n.known), maxNames)
 		}
 	})
 }
 
-// Joiners name more hosts than a node remembers. It still knows where its peers are while name servers fail.
-func TestJoinersPushOutNoNames(t *testing.T) {
+// Joiners name more hosts than the cache holds. The node must still resolve its peers while name servers fail.
+func TestJoinersDoNotDisplaceCachedNames(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var failure error
 		d := New(Config{Resolve: resolveMesh(&failure)})
@@ -63,7 +63,7 @@ func TestJoinersPushOutNoNames(t *testing.T) {
 		lookUp := func() {
 			t.Helper()
 			if found, err := d.names.expand(context.Background(), "mesh.example:7401"); len(found) != 1 {
-				t.Errorf("it leads to %v, %v", found, err)
+				t.Errorf("expand returned %v, %v; want one address", found, err)
 			}
 		}
 		lookUp()

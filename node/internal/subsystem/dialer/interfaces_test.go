@@ -14,7 +14,7 @@ func ips(texts ...string) (out []netip.Addr) {
 	return out
 }
 
-// Addresses that every host has, or none can reach, are told only where there are no others.
+// Addresses that every host has, or that no other host can reach, are advertised only if there are no others.
 func TestHostsOf(t *testing.T) {
 	lo := link{"lo", true, ips("127.0.0.1", "::1")}
 	docker := link{"docker0", true, ips("172.17.0.1")}
@@ -37,13 +37,14 @@ func TestHostsOf(t *testing.T) {
 		{"containers alone", []link{lo, docker}, ips("172.17.0.1")},
 	} {
 		if got, _ := hostsOf(c.links); !slices.Equal(got, c.want) {
-			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }
 
-// A host that loses its network keeps its address, though its bridge for containers still works. One that has nothing else tells that.
-func TestLostNetworkLeavesTheAddress(t *testing.T) {
+// A host that loses its network keeps its address, although its container bridge still works. A host that never had
+// another address advertises the bridge's.
+func TestAddressIsKeptWhenNetworkIsLost(t *testing.T) {
 	docker := link{"docker0", true, ips("172.17.0.1")}
 	eth := func(works bool, ip string) link { return link{"eth0", works, ips(ip)} }
 	var h lastHosts
@@ -58,12 +59,14 @@ func TestLostNetworkLeavesTheAddress(t *testing.T) {
 		{nil, "10.0.0.2"},
 		{[]link{docker, eth(true, "10.3.0.2")}, "10.3.0.2"},
 	} {
-		if h.update(c.links); !slices.Equal(h.ips, ips(c.want)) {
-			t.Errorf("step %d: %v, want %s", i, h.ips, c.want)
+		h.update(c.links)
+		if !slices.Equal(h.ips, ips(c.want)) {
+			t.Errorf("step %d: got %v, want %s", i, h.ips, c.want)
 		}
 	}
 }
 
+// A link that goes up or down is noticed although the addresses stay the same. Container interfaces cause no inspection.
 func TestLinkStateChangesWithoutTheAddresses(t *testing.T) {
 	var eth, veth net.Flags
 	inspections := 0
@@ -85,7 +88,7 @@ func TestLinkStateChangesWithoutTheAddresses(t *testing.T) {
 	} {
 		eth, veth = c.eth, c.veth
 		if got := hosts(); len(got) != c.hosts || inspections != c.inspections {
-			t.Errorf("%s: %v after %d inspections", c.name, got, inspections)
+			t.Errorf("%s: got %v after %d inspections, want %d hosts after %d", c.name, got, inspections, c.hosts, c.inspections)
 		}
 	}
 }

@@ -8,21 +8,21 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func TestManyPeersFitAnAmbiguousName(t *testing.T) {
+func TestAmbiguousNameErrorListsLimitedPeers(t *testing.T) {
 	var peers []Peer
 	for i := range 20 {
 		peers = append(peers, Peer{ID: pki.ID{byte(i)}, Name: "n"})
 	}
 	_, err := pick(peers, "n")
 	if err == nil || strings.Count(err.Error(), "(n)") != maxNamed || !strings.HasSuffix(err.Error(), ", 12 more") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error that names %d peers and counts 12 more", err, maxNamed)
 	}
 }
 
 func TestForgetRejectsMalformedPayloads(t *testing.T) {
 	for _, size := range []int{0, 31, 33, 32 * (admin.MaxForget + 1)} {
 		if _, err := new(Queries).answerForget(t.Context(), make([]byte, size)); err == nil || !strings.Contains(err.Error(), "node IDs") {
-			t.Errorf("%d bytes: %v", size, err)
+			t.Errorf("%d bytes: got %v, want an error about node IDs", size, err)
 		}
 	}
 }

@@ -20,7 +20,8 @@ func TestLoweredRateLimitsTheDebt(t *testing.T) {
 		if _, limited := b.usage(time.Now()); !limited || b.debt() == 0 {
 			t.Error("the whole debt was forgiven, or the limit is not reported")
 		}
-		if time.Sleep(transport.MaxMessage>>10*time.Second - time.Minute + time.Second); b.debt() > 0 {
+		time.Sleep(transport.MaxMessage>>10*time.Second - time.Minute + time.Second)
+		if b.debt() > 0 {
 			t.Errorf("%.0f bytes are still owed", -b.limiter.Tokens())
 		}
 	})

@@ -8,8 +8,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Peers come and go, and what a node remembers of how far it has asked each does not grow.
-func TestQuestionsAreForgotten(t *testing.T) {
+// The fetcher's state per peer stays bounded as peers come and go, and that of an active peer is kept.
+func TestPeerStateIsBounded(t *testing.T) {
 	f := &fetcher{peers: map[pki.ID]*peerState{}}
 	active := transfers.Candidate{ID: pki.ID{0, 1}}
 	kept := f.stateOf(active, nil)
@@ -17,6 +17,6 @@ func TestQuestionsAreForgotten(t *testing.T) {
 		f.stateOf(transfers.Candidate{ID: pki.ID{byte(i)}}, []transfers.Candidate{active})
 	}
 	if n := len(f.peers); n > 3*gossip.MaxActive || f.peers[active.ID] != kept {
-		t.Errorf("it remembers %d peers, or forgot an active one", n)
+		t.Errorf("got state for %d peers, want at most %d, including the active one", n, 3*gossip.MaxActive)
 	}
 }

@@ -25,7 +25,7 @@ func TestDefaultMemoryFollowsTheContainer(t *testing.T) {
 		{4096 * mib, false, 512 * mib, 4096 * mib},
 	} {
 		if got := memoryFor(config.Proxy{Memory: c.setting}, c.standalone, c.container); got != c.want {
-			t.Errorf("%+v: got %d", c, got)
+			t.Errorf("%+v: got %d, want %d", c, got, c.want)
 		}
 	}
 }
