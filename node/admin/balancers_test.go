@@ -23,6 +23,7 @@ func (n balancingNode) EachBalancer(visit func(service, pick string, r balance.R
 	}
 }
 
+// An idle balancer reports its totals but no rates, and is omitted once it has no running calls.
 func TestOldFiguresAreNotReported(t *testing.T) {
 	now := time.Now()
 	providers := []balance.ProviderReport{{
@@ -46,11 +47,11 @@ func TestOldFiguresAreNotReported(t *testing.T) {
 
 	providers[0].Running = 0
 	if got := s.balancers(later, ""); len(got) > 0 {
-		t.Errorf("without calls: %v", got)
+		t.Errorf("idle without running calls: got %v, want no balancers", got)
 	}
 }
 
-func TestBalancerLimitsKeepWhatMatters(t *testing.T) {
+func TestBalancerLimitsKeepTheBusiest(t *testing.T) {
 	now, reports := time.Now(), map[string]balance.Report{}
 	for i := range uint64(100) {
 		r := balance.Report{LastCall: now, Providers: []balance.ProviderReport{{Calls: i}}}
@@ -71,6 +72,7 @@ func TestBalancerLimitsKeepWhatMatters(t *testing.T) {
 	}
 	all := s.balancers(now, "")
 	if b := all[0]; len(all) != maxBalancers || b.Others != 100 || b.OmittedProviders != 5 || b.Providers[maxBalancedProviders-1].Share != 1 {
-		t.Errorf("%d balancers, the first is %v", len(all), b)
+		t.Errorf("got %d balancers, the first %v; want maxBalancers, the first with 100 others and 5 idle providers omitted",
+			len(all), b)
 	}
 }

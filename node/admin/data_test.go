@@ -18,7 +18,7 @@ func TestSignaturesAreShown(t *testing.T) {
 	own, err := api.ShowSignature(t.Context(), &adminpb.ShowSignatureRequest{})
 	testutil.NoError(t, err)
 	if own.GetSequence() != 3 || own.Distance != nil || own.GetPublished() {
-		t.Errorf("%v", own)
+		t.Errorf("own signature: got %v, want sequence 3, unpublished and without a distance", own)
 	}
 	bob, err := api.ShowSignature(t.Context(), &adminpb.ShowSignatureRequest{Peer: w.bob.ID().String()})
 	testutil.NoError(t, err)
@@ -27,7 +27,7 @@ func TestSignaturesAreShown(t *testing.T) {
 		Distance: new(0.5), Short: true, Published: true,
 	})
 	if _, err := api.ShowSignature(t.Context(), &adminpb.ShowSignatureRequest{Peer: "bob"}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("no ID: %v", err)
+		t.Errorf("peer given by name: got %v, want InvalidArgument", err)
 	}
 }
 
@@ -37,11 +37,11 @@ func TestSignatureIsPublished(t *testing.T) {
 	reply, err := api.PublishSignature(t.Context(), &adminpb.PublishSignatureRequest{Mean: []float64{1}, Histogram: []float64{2, 3}, Count: 4, Hash: 5})
 	testutil.NoError(t, err)
 	if reply.GetSequence() != 8 || reply.GetHash() != 5 || node.text != "[1] [2 3] 4 5" {
-		t.Errorf("%v, %s", reply, node.text)
+		t.Errorf("got reply %v and arguments %s, want sequence 8, hash 5 and the request's values", reply, node.text)
 	}
 }
 
-func TestDataIsLoadedWhole(t *testing.T) {
+func TestLoadDataRequiresCommit(t *testing.T) {
 	node := &fakeNode{}
 	api, _ := serve(t, node)
 	sample := func(x float32) *adminpb.Sample { return &adminpb.Sample{Values: []float32{x, x}} }
@@ -53,7 +53,7 @@ func TestDataIsLoadedWhole(t *testing.T) {
 		reply, err := stream.CloseAndRecv()
 		if !commit {
 			if status.Code(err) != codes.InvalidArgument || node.text != "given up" {
-				t.Errorf("without a commit: %v, %v", reply, err)
+				t.Errorf("without a commit: got %v, %v; want InvalidArgument and an aborted load", reply, err)
 			}
 			continue
 		}
@@ -61,7 +61,7 @@ func TestDataIsLoadedWhole(t *testing.T) {
 		want := &adminpb.LoadDataResponse{Added: 2, Duplicates: 1, Stat: &adminpb.DataStatResponse{Count: 9, Dimension: 2, Bytes: 72}}
 		wantMessage(t, reply, want)
 		if node.text != "[[1 1] [2 2]][[3 3]]" {
-			t.Errorf("it was given %s", node.text)
+			t.Errorf("the node received %s, want [[1 1] [2 2]][[3 3]]", node.text)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func TestDataIsReplacedAndCleared(t *testing.T) {
 	copies, err := api.ClearData(t.Context(), &adminpb.ClearDataRequest{Received: true})
 	testutil.NoError(t, err)
 	if loaded.GetRemoved() != 5 || cleared.GetRemoved() != 9 || copies.GetRemoved() != 4 {
-		t.Errorf("%v, %v, %v", loaded, cleared, copies)
+		t.Errorf("got %v, %v and %v; want 5, 9 and 4 samples removed", loaded, cleared, copies)
 	}
 }
 
@@ -93,19 +93,19 @@ func TestDataIsDrawn(t *testing.T) {
 			_, err = stream.Recv()
 		}
 		if !errors.Is(err, io.EOF) || n-1 != want {
-			t.Errorf("asked for %d, got %d, %v", asked, n-1, err)
+			t.Errorf("asked for %d samples: got %d and %v, want %d and io.EOF", asked, n-1, err, want)
 		}
 	}
 	for _, n := range []uint32{1001, 1 << 31} { // the latter is negative as a 32-bit int
 		stream, err := api.DrawData(t.Context(), &adminpb.DrawDataRequest{Count: n})
 		testutil.NoError(t, err)
 		if _, err := stream.Recv(); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%d is over the bound: %v", n, err)
+			t.Errorf("count %d is over the limit: got %v, want InvalidArgument", n, err)
 		}
 	}
 	stat, err := api.DataStat(t.Context(), &adminpb.DataStatRequest{})
 	testutil.NoError(t, err)
 	if stat.GetCount() != 9 {
-		t.Errorf("%v", stat)
+		t.Errorf("DataStat returned %v, want a count of 9", stat)
 	}
 }

@@ -31,19 +31,21 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// noon is the time in every picture: 2026-09-21 13:33:20 UTC.
+// noon is the fixed time of all test snapshots.
 var noon = time.Unix(1_790_000_000, 0).UTC()
 
-func chance(label string) *rand.ChaCha8 { return rand.NewChaCha8(sha256.Sum256([]byte(label))) }
+// seededRand returns a random source that is determined by label.
+func seededRand(label string) *rand.ChaCha8 { return rand.NewChaCha8(sha256.Sum256([]byte(label))) }
 
-func someone(t testing.TB, name string) *pki.Identity {
+// testIdentity returns an identity that is determined by name.
+func testIdentity(t testing.TB, name string) *pki.Identity {
 	t.Helper()
-	i, err := pki.NewIdentity(chance(name))
+	i, err := pki.NewIdentity(seededRand(name))
 	testutil.NoError(t, err)
 	return i
 }
 
-// A world is a network of ada, whom the founder admitted, bob and carol, whom ada did, and a client, dan.
+// A world is a test network. The founder key admitted ada, who admitted the servers bob and carol and the client dan.
 type world struct {
 	genesis               pki.Genesis
 	founder               *pki.Identity
@@ -55,10 +57,10 @@ type world struct {
 func newWorld(t testing.TB) world {
 	t.Helper()
 	w := world{
-		founder: someone(t, "founder"), ada: someone(t, "ada"), bob: someone(t, "bob"), carol: someone(t, "carol"), dan: someone(t, "dan"),
+		founder: testIdentity(t, "founder"), ada: testIdentity(t, "ada"), bob: testIdentity(t, "bob"), carol: testIdentity(t, "carol"), dan: testIdentity(t, "dan"),
 	}
 	var err error
-	w.genesis, err = pki.Found(chance("nonce"), w.founder, "testnet", noon)
+	w.genesis, err = pki.Found(seededRand("nonce"), w.founder, "testnet", noon)
 	testutil.NoError(t, err)
 	w.adaChain, err = pki.AdmitRoot(w.founder, w.genesis, w.ada.Key(), noon)
 	testutil.NoError(t, err)
@@ -69,7 +71,7 @@ func newWorld(t testing.TB) world {
 
 func (w world) token(t testing.TB, mode pki.Mode) pki.Token {
 	t.Helper()
-	token, err := pki.NewToken(chance("token "+mode.String()), mode, noon.Add(time.Hour), w.genesis.Network(), w.ada.ID(), []string{"10.0.0.1:7402"})
+	token, err := pki.NewToken(seededRand("token "+mode.String()), mode, noon.Add(time.Hour), w.genesis.Network(), w.ada.ID(), []string{"10.0.0.1:7402"})
 	testutil.NoError(t, err)
 	return token
 }
@@ -98,7 +100,7 @@ func (w world) peer(t testing.TB, who *pki.Identity, name string, token pki.Toke
 	}
 }
 
-// picture is ada's, a second after her machine's snapshot.
+// picture returns the state of ada's node, one second after its gossip snapshot was taken.
 func (w world) picture(t testing.TB) Picture {
 	t.Helper()
 	bob := w.peer(t, w.bob, "node-b", w.serverToken, view.Dead)
@@ -120,12 +122,12 @@ func (w world) picture(t testing.TB) Picture {
 		Leaf: pki.LeafClaims{Epoch: 5, NotBefore: noon, NotAfter: noon.Add(time.Hour)},
 		Leaves: map[pki.ID]pki.LeafClaims{
 			w.carol.ID(): {Epoch: 9, NotBefore: noon, NotAfter: noon.Add(time.Minute)},
-			w.bob.ID():   {Epoch: 8, NotBefore: noon, NotAfter: noon.Add(time.Minute)}, // he has told of a newer one since
+			w.bob.ID():   {Epoch: 8, NotBefore: noon, NotAfter: noon.Add(time.Minute)}, // bob has since announced a newer one
 		},
 	}
 }
 
-// fakeNode answers what it is told to, and keeps what it was asked.
+// fakeNode returns the values in its fields, and records the arguments of its calls.
 type fakeNode struct {
 	mu      sync.Mutex
 	picture Picture
@@ -140,6 +142,7 @@ type fakeNode struct {
 	turn    atomic.Uint64
 }
 
+// answer returns the configured error, or panics if panics is set.
 func (f *fakeNode) answer() error {
 	if f.panics {
 		panic("told to")
@@ -195,14 +198,14 @@ func (f *fakeNode) Leave(context.Context) error {
 	return f.answer()
 }
 
-// serve runs the node's admin API on a real socket in a folder of its own.
+// serve runs the node's admin API on a real socket in a temporary directory.
 func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 	t.Helper()
 	dir := t.TempDir()
 	l, path, err := Listen(dir)
 	testutil.NoError(t, err)
 	if path != SocketPath(dir) {
-		t.Errorf("Listen says %q, SocketPath %q", path, SocketPath(dir))
+		t.Errorf("Listen returned %q, but SocketPath returns %q", path, SocketPath(dir))
 	}
 	ring := NewRing()
 	server := NewServer(node, ring, NewHistory(), slog.New(slog.DiscardHandler))
@@ -215,7 +218,7 @@ func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 	testutil.NoError(t, err)
 	t.Cleanup(func() {
 		ring.Close()
-		server.GracefulStop() // would wait for ever for a stream that does not end with the ring
+		server.GracefulStop() // hangs if a stream does not end when the ring is closed
 		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Error(err)
 		}
@@ -224,15 +227,15 @@ func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 	return adminpb.NewAdminClient(conn), ring
 }
 
-// wantStatus wants exactly this code and text.
+// wantStatus checks that err has exactly the given code and message.
 func wantStatus(t testing.TB, err error, code codes.Code, text string) {
 	t.Helper()
 	if s := status.Convert(err); s.Code() != code || s.Message() != text {
-		t.Errorf("answered %s %q, want %s %q", s.Code(), s.Message(), code, text)
+		t.Errorf("got %s %q, want %s %q", s.Code(), s.Message(), code, text)
 	}
 }
 
-// fakeStream is the server's side of a stream whose reader takes a message when it wants to.
+// fakeStream is the server's side of a stream. Send blocks until the test reads from out.
 type fakeStream[T any] struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -262,9 +265,9 @@ func (f *fakeNode) Rotate(_ context.Context, revoke bool) (Rotated, error) {
 	return r, f.err
 }
 
-func (f *fakeNode) Ping(_ context.Context, _ pki.ID, count int, tell func(time.Duration, error) error) error {
+func (f *fakeNode) Ping(_ context.Context, _ pki.ID, count int, report func(time.Duration, error) error) error {
 	for range count {
-		if err := tell(1500*time.Microsecond, nil); err != nil {
+		if err := report(1500*time.Microsecond, nil); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-func TestWatchBringsTheLastMinute(t *testing.T) {
+func TestWatchSendsHistoryOnlyFirst(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{picture: w.picture(t)}
@@ -29,16 +29,17 @@ func TestWatchBringsTheLastMinute(t *testing.T) {
 		first := <-stream.out
 		began := time.Now()
 		if h := first.GetHistory(); h.GetStepMs() != 1000 || len(h.GetPeers()) != len(p.Gossip.Peers) || len(h.GetMeanDistance()) != 30 {
-			t.Fatalf("the first picture has the history %v", h)
+			t.Fatalf("the first snapshot has the history %v, want 30 steps of 1000 ms for every peer", h)
 		}
 		for _, of := range first.GetHistory().GetPeers() {
 			if len(of.GetAgeMs()) != 30 || len(of.GetLatencyMs()) != 30 || math.IsNaN(float64(of.GetAgeMs()[29])) {
-				t.Errorf("%s has the ages %v and latencies %v", of.GetId(), of.GetAgeMs(), of.GetLatencyMs())
+				t.Errorf("%s has the ages %v and latencies %v, want 30 of each", of.GetId(), of.GetAgeMs(), of.GetLatencyMs())
 			}
 		}
 		node.turn.Add(1)
 		if second := <-stream.out; second.GetHistory() != nil || time.Since(began) != 1500*time.Millisecond {
-			t.Errorf("the second picture came after %s with history %v", time.Since(began), second.GetHistory())
+			t.Errorf("the second snapshot came after %s with history %v, want 1.5s and no history",
+				time.Since(began), second.GetHistory())
 		}
 		ring.Close()
 		if err := <-end; err != nil {
@@ -47,7 +48,7 @@ func TestWatchBringsTheLastMinute(t *testing.T) {
 	})
 }
 
-// readingsOf are ordered by ID, as a Machine gives them.
+// readingsOf returns a reading for each peer, ordered by ID like those of a gossip.Machine.
 func readingsOf(p Picture) (out []gossip.Reading) {
 	for _, peer := range p.Gossip.Peers {
 		out = append(out, gossip.Reading{ID: peer.ID, Age: peer.Age, Latency: peer.Path.Distance, Distance: peer.Distance, Comparable: peer.Comparable})
@@ -56,6 +57,7 @@ func readingsOf(p Picture) (out []gossip.Reading) {
 	return out
 }
 
+// Seconds without a reading are NaN, and a peer that is missing from the latest readings is dropped.
 func TestHistoryHasGaps(t *testing.T) {
 	p := newWorld(t).picture(t)
 	h, all, now := NewHistory(), readingsOf(p), p.Now
@@ -63,16 +65,17 @@ func TestHistoryHasGaps(t *testing.T) {
 	h.Add(now.Add(3*time.Second), all[1:])
 	past := h.recent(HistorySize)
 	if len(past.GetMeanDistance()) != 4 || len(past.GetPeers()) != len(all)-1 {
-		t.Fatalf("after four slots: %v", past)
+		t.Fatalf("got %v, want four slots and one peer fewer", past)
 	}
 	for _, of := range past.GetPeers() {
 		a := of.GetAgeMs()
 		if of.GetId() == all[0].ID.String() || math.IsNaN(float64(a[0])) || !math.IsNaN(float64(a[1])) || !math.IsNaN(float64(a[2])) || math.IsNaN(float64(a[3])) {
-			t.Errorf("%s: ages %v", of.GetId(), a)
+			t.Errorf("%s: got ages %v, want NaN only in the two skipped slots, and no series for the dropped peer", of.GetId(), a)
 		}
 	}
-	if h.Add(now.Add(-time.Hour), all); len(h.recent(HistorySize).GetMeanDistance()) != 1 {
-		t.Error("a clock that was set back begins a new history")
+	h.Add(now.Add(-time.Hour), all)
+	if len(h.recent(HistorySize).GetMeanDistance()) != 1 {
+		t.Error("setting the clock back did not start a new history")
 	}
 }
 
@@ -86,16 +89,17 @@ func TestWatchRequests(t *testing.T) {
 	} {
 		past, every, err := watchRequest(&adminpb.WatchRequest{HistoryMs: c.history, IntervalMs: c.interval})
 		if err != nil || past != c.past || every != c.every {
-			t.Errorf("%d, %d: %d, %s, %v", c.history, c.interval, past, every, err)
+			t.Errorf("history %d ms, interval %d ms: got %d, %s, %v; want %d, %s",
+				c.history, c.interval, past, every, err, c.past, c.every)
 		}
 	}
 	if _, _, err := watchRequest(&adminpb.WatchRequest{HistoryMs: -1}); err == nil {
-		t.Error("a negative time is taken")
+		t.Error("a negative history length was accepted")
 	}
 }
 
-// Fallen peers have series and no part in the mean.
-func TestMeanIsOverThoseWhoCount(t *testing.T) {
+// Failed peers have a series of their own, but do not count toward the mean.
+func TestMeanDistanceExcludesFailedPeers(t *testing.T) {
 	h, now := NewHistory(), time.Unix(1000, 0)
 	h.Add(now, []gossip.Reading{
 		{ID: pki.ID{1}, Distance: 2, Comparable: true, Counts: true}, {ID: pki.ID{2}, Distance: 4, Comparable: true, Counts: true},
@@ -103,9 +107,9 @@ func TestMeanIsOverThoseWhoCount(t *testing.T) {
 	})
 	past := h.recent(1)
 	if past.GetMeanDistance()[0] != 3 || len(past.GetPeers()) != 4 {
-		t.Errorf("%v", past)
+		t.Errorf("got %v, want a mean distance of 3 and four peers", past)
 	}
 	if h.Due(now.Add(999*time.Millisecond)) || !h.Due(now.Add(time.Second)) {
-		t.Error("one sample a step")
+		t.Error("want the next sample to be due after exactly one second")
 	}
 }

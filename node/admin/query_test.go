@@ -18,23 +18,24 @@ func TestQuery(t *testing.T) {
 	s := &service{node: f}
 	r, err := s.Query(context.Background(), &adminpb.QueryRequest{Name: "sum", Question: []byte("q"), Fanout: 4, TimeoutMs: 1500, Links: true})
 	if want := `sum "q" 4 1.5s true`; err != nil || f.text != want {
-		t.Errorf("%v, asked %s, want %s", err, f.text, want)
+		t.Errorf("got error %v and query %s, want %s", err, f.text, want)
 	}
 	a := r.GetAnswers()[0]
 	if a.GetElapsedUs() != 1500 || a.GetHops() != 1 || a.GetError() != "a\uFFFDb" || string(a.GetBody()) != "\xff" || a.GetLinks()[0].GetLatencyMs() != 1 {
-		t.Errorf("%v", r)
+		t.Errorf("the answer was not converted correctly: %v", r)
 	}
 	if r.GetLeftOut() != 1 || r.GetAsked() != 2 || r.GetSeen() != 3 || r.GetFailed() != 4 || r.GetInstead() != 5 || r.GetShort() != 6 {
-		t.Errorf("%v", r)
+		t.Errorf("got %v, want the counters 1 to 6", r)
 	}
 	for _, ms := range []int64{-1, 30_001, 1 << 62} {
 		if _, err := s.Query(context.Background(), &adminpb.QueryRequest{TimeoutMs: ms}); status.Code(statusOf(err)) != codes.InvalidArgument {
-			t.Errorf("%d ms: %v", ms, err)
+			t.Errorf("timeout of %d ms: got %v, want InvalidArgument", ms, err)
 		}
 	}
 }
 
-// What a program gets in its own process can be more than a message of the socket takes.
+// A query result can exceed the admin socket's message limit. Answers that do not fit are dropped and counted as
+// missing.
 func TestLargeResults(t *testing.T) {
 	result := fanout.Result{LeftOut: 1}
 	for i := range byte(8) {
@@ -46,7 +47,8 @@ func TestLargeResults(t *testing.T) {
 	}
 	r := resultOf(result)
 	if n := proto.Size(r); n > MaxMessage || len(r.GetAnswers()) != 4 || len(r.GetAnswers()[3].GetBody()) != 1000 || r.GetLeftOut() != 5 {
-		t.Errorf("%d answers of %d bytes, %d left out", len(r.GetAnswers()), n, r.GetLeftOut())
+		t.Errorf("got %d answers in %d bytes with %d left out, want 4 within MaxMessage and 5 left out",
+			len(r.GetAnswers()), n, r.GetLeftOut())
 	}
 	if m := r.GetMatching(); m.GetUnansweredCount() != 4 || m.GetUnanswered()[0].GetReason() != "too large" {
 		t.Errorf("the dropped answers do not count as missing: %v", m)

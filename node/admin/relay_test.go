@@ -92,6 +92,6 @@ func TestRelayStatus(t *testing.T) {
 func TestLongDialErrorStaysValidUTF8(t *testing.T) {
 	got := dialFailureOf(DialFailure{Error: "x" + strings.Repeat("é", maxDialError)})
 	if _, err := proto.Marshal(got); err != nil || len(got.GetError()) > maxDialError+3 {
-		t.Errorf("got %d bytes, %v", len(got.GetError()), err)
+		t.Errorf("got %d bytes and marshal error %v, want a truncated error that marshals", len(got.GetError()), err)
 	}
 }

@@ -14,15 +14,15 @@ import (
 )
 
 func TestNominateRequest(t *testing.T) {
-	bob := someone(t, "bob").ID()
+	bob := testIdentity(t, "bob").ID()
 	for _, c := range []struct {
 		name string
 		in   *adminpb.NominateRequest
 		want gossip.NominateRequest
 	}{
-		{"nothing said", &adminpb.NominateRequest{}, gossip.NominateRequest{Mode: pki.Server, Life: 30 * time.Minute, Uses: 1}},
+		{"defaults", &adminpb.NominateRequest{}, gossip.NominateRequest{Mode: pki.Server, Life: 30 * time.Minute, Uses: 1}},
 		{
-			"all said", &adminpb.NominateRequest{
+			"every field set", &adminpb.NominateRequest{
 				Mode: "client", TtlS: 1, Uses: 10_000, For: bob.String(), Label: strings.Repeat("é", 31), NoNominate: true,
 				At: []string{"10.0.0.1:7402", "[2001:db8::1]:7402", "a.example:1"},
 			},
@@ -32,7 +32,7 @@ func TestNominateRequest(t *testing.T) {
 			},
 		},
 		{
-			"the longest life", &adminpb.NominateRequest{Mode: "server", TtlS: 30 * 24 * 3600},
+			"longest TTL", &adminpb.NominateRequest{Mode: "server", TtlS: 30 * 24 * 3600},
 			gossip.NominateRequest{Mode: pki.Server, Life: pki.MaxTokenLife, Uses: 1},
 		},
 	} {
@@ -66,7 +66,7 @@ func TestNominateRequestRefused(t *testing.T) {
 		got, err := nominateRequest(c.in)
 		wantInvalid(t, err, c.want)
 		if !reflect.DeepEqual(got, gossip.NominateRequest{}) {
-			t.Errorf("an error came with the value %+v", got)
+			t.Errorf("got the value %+v with an error, want the zero value", got)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestNominateRequestRefused(t *testing.T) {
 func wantInvalid(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil || err.Error() != want || !errors.Is(err, ErrInvalid) {
-		t.Errorf("refused with\n\t%v, want\n\t%s", err, want)
+		t.Errorf("got error\n\t%v, want\n\t%s", err, want)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestEventsRequest(t *testing.T) {
 	wantInvalid(t, err, "events: since_ms must not be negative, got -1")
 	for ms, want := range map[int64]time.Duration{0: 0, 1: time.Millisecond, 1<<63 - 1: 9_223_372_036_854_000_000} {
 		if got, err := eventsRequest(&adminpb.EventsRequest{SinceMs: ms}); err != nil || got != want {
-			t.Errorf("%d ms are %s, %v, want %s", ms, got, err, want)
+			t.Errorf("since_ms %d: got %s, %v; want %s", ms, got, err, want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 )
 
-func notice(detail string) gossip.Notice {
+func noticeWith(detail string) gossip.Notice {
 	return gossip.Notice{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}
 }
 
@@ -19,14 +19,15 @@ func seqs(events []Event) (first, last uint64, count int) {
 	return events[0].Seq, events[len(events)-1].Seq, len(events)
 }
 
+// wantSeqs checks that the events have exactly the sequence numbers first to last. Zero for both means no events.
 func wantSeqs(t *testing.T, events []Event, first, last uint64) {
 	t.Helper()
 	if f, l, n := seqs(events); f != first || l != last || first > 0 && n != int(last-first+1) {
-		t.Fatalf("%d events %d to %d, want %d to %d", n, f, l, first, last)
+		t.Fatalf("got %d events, %d to %d; want %d to %d", n, f, l, first, last)
 	}
 	for i, e := range events {
 		if e.Seq != first+uint64(i) {
-			t.Fatalf("event %d has seq %d", i, e.Seq)
+			t.Fatalf("event %d has seq %d, want %d", i, e.Seq, first+uint64(i))
 		}
 	}
 }
@@ -35,25 +36,25 @@ func TestRingKeepsTheLatest(t *testing.T) {
 	r := NewRing()
 	wantSeqs(t, r.Since(0, noon), 0, 0)
 	for i := range 3 {
-		r.Add(noon.Add(time.Duration(i)*time.Second), notice(""))
+		r.Add(noon.Add(time.Duration(i)*time.Second), noticeWith(""))
 	}
 	wantSeqs(t, r.Since(0, noon), 1, 3)
 	for range RingSize {
-		r.Add(noon, notice(""))
+		r.Add(noon, noticeWith(""))
 	}
 	wantSeqs(t, r.Since(0, noon), 4, RingSize+3)
 	if len(r.events) != RingSize {
-		t.Errorf("%d events are kept", len(r.events))
+		t.Errorf("%d events are kept, want %d", len(r.events), RingSize)
 	}
 }
 
 func TestRingSince(t *testing.T) {
 	r := NewRing()
 	for i := range 10 {
-		r.Add(noon.Add(time.Duration(i)*time.Second), notice(""))
+		r.Add(noon.Add(time.Duration(i)*time.Second), noticeWith(""))
 	}
 	now := noon.Add(9 * time.Second)
-	wantSeqs(t, r.Since(3*time.Second, now), 8, 10) // 2 s, 1 s and 0 s old; the one of 3 s is not younger
+	wantSeqs(t, r.Since(3*time.Second, now), 8, 10) // 2 s, 1 s and 0 s old; an age of exactly 3 s is excluded
 	wantSeqs(t, r.Since(time.Hour, now), 1, 10)
 	wantSeqs(t, r.Since(time.Nanosecond, now.Add(time.Minute)), 0, 0)
 }
@@ -61,7 +62,7 @@ func TestRingSince(t *testing.T) {
 func TestRingNext(t *testing.T) {
 	r := NewRing()
 	for range RingSize + 5 {
-		r.Add(noon, notice(""))
+		r.Add(noon, noticeWith(""))
 	}
 	for _, c := range []struct {
 		name              string
@@ -72,7 +73,7 @@ func TestRingNext(t *testing.T) {
 		{"from before the oldest", 2, 4, 6, 9, 3},
 		{"right before the oldest", 5, 4, 6, 9, 0},
 		{"in the middle", 100, 1, 101, 101, 0},
-		{"over the seam", RingSize - 1, 3, RingSize, RingSize + 2, 0},
+		{"across the wraparound", RingSize - 1, 3, RingSize, RingSize + 2, 0},
 		{"the last ones", RingSize + 3, 100, RingSize + 4, RingSize + 5, 0},
 		{"after the last", RingSize + 5, 100, 0, 0, 0},
 	} {
@@ -80,33 +81,33 @@ func TestRingNext(t *testing.T) {
 			events, gone, _ := r.next(c.seq, c.limit)
 			wantSeqs(t, events, c.first, c.last)
 			if gone != c.gone {
-				t.Errorf("%d are gone, want %d", gone, c.gone)
+				t.Errorf("got %d dropped events, want %d", gone, c.gone)
 			}
 		})
 	}
 }
 
-func TestRingTellsOfMore(t *testing.T) {
+func TestRingSignalsNewEvents(t *testing.T) {
 	r := NewRing()
 	_, _, more := r.next(0, 1)
 	select {
 	case <-more:
-		t.Fatal("there is nothing")
+		t.Fatal("an empty ring signaled a new event")
 	default:
 	}
-	r.Add(noon, notice(""))
+	r.Add(noon, noticeWith(""))
 	<-more
 }
 
 func TestRingBoundsDetails(t *testing.T) {
 	r := NewRing()
-	r.Add(noon, notice(strings.Repeat("x", MaxDetail+1)))
-	r.Add(noon, notice("bad \xff"))
+	r.Add(noon, noticeWith(strings.Repeat("x", MaxDetail+1)))
+	r.Add(noon, noticeWith("bad \xff"))
 	events := r.Since(0, noon)
 	if got := len(events[0].Detail); got != MaxDetail {
-		t.Errorf("%d bytes are kept", got)
+		t.Errorf("the detail has %d bytes, want %d", got, MaxDetail)
 	}
 	if got := events[1].Detail; got != "bad \uFFFD" {
-		t.Errorf("detail %q", got)
+		t.Errorf("got detail %q, want the invalid byte replaced", got)
 	}
 }

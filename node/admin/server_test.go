@@ -34,7 +34,7 @@ func TestShowFull(t *testing.T) {
 	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
 	testutil.NoError(t, err)
 	if len(got.GetPeers()) != 1536 {
-		t.Errorf("%d peers came", len(got.GetPeers()))
+		t.Errorf("got %d peers, want 1536", len(got.GetPeers()))
 	}
 }
 
@@ -48,7 +48,7 @@ func TestNominate(t *testing.T) {
 		t.Errorf("the node was asked for %+v, want %+v", node.asked, want)
 	}
 	if got.GetToken() != w.serverToken.Reveal() {
-		t.Errorf("the token is %q", got.GetToken())
+		t.Errorf("got token %q, want the one that the node issued", got.GetToken())
 	}
 	wantMessage(t, got.GetNomination(), nominationOf(node.result, namesOf(node.picture)))
 }
@@ -77,7 +77,7 @@ func TestRevokeToken(t *testing.T) {
 	got, err := client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{TokenId: "0a1b"})
 	testutil.NoError(t, err)
 	if node.text != "0a1b" || got.GetNomination().GetRevokedAt() != noon.Unix() || got.GetNomination().GetNominatorName() != "ada" {
-		t.Errorf("revoked %q: %v", node.text, got)
+		t.Errorf("the node revoked %q and the reply is %v, want 0a1b and a revoked nomination by ada", node.text, got)
 	}
 	_, err = client.RevokeToken(t.Context(), &adminpb.RevokeTokenRequest{})
 	wantStatus(t, err, codes.InvalidArgument, "revoke: a token ID is required")
@@ -114,7 +114,7 @@ func TestLeave(t *testing.T) {
 	_, err := client.Leave(t.Context(), &adminpb.LeaveRequest{})
 	testutil.NoError(t, err)
 	if !node.left {
-		t.Error("the node was not asked")
+		t.Error("the node's Leave was not called")
 	}
 }
 
@@ -145,7 +145,7 @@ func TestEvents(t *testing.T) {
 			}
 		}
 		if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
-			t.Errorf("ended with %v", err)
+			t.Errorf("the stream ended with %v, want io.EOF", err)
 		}
 	}
 }
@@ -158,25 +158,25 @@ func TestStreamsEndWithTheRing(t *testing.T) {
 	testutil.NoError(t, err)
 	_, err = watch.Recv()
 	testutil.NoError(t, err)
-	ring.Add(noon, notice("first"))
+	ring.Add(noon, noticeWith("first"))
 	got, err := events.Recv()
 	testutil.NoError(t, err)
 	if got.GetDetail() != "first" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the event \"first\"", got)
 	}
-	ring.Add(noon, notice("last"))
+	ring.Add(noon, noticeWith("last"))
 	ring.Close()
 	ring.Close()
 	got, err = events.Recv()
 	testutil.NoError(t, err)
 	if got.GetDetail() != "last" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the event \"last\"", got)
 	}
 	if _, err := events.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("events ended with %v", err)
+		t.Errorf("Events ended with %v, want io.EOF", err)
 	}
 	if _, err := watch.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("watch ended with %v", err)
+		t.Errorf("Watch ended with %v, want io.EOF", err)
 	}
 }
 
@@ -194,11 +194,11 @@ func TestWatch(t *testing.T) {
 	got, err := stream.Recv()
 	testutil.NoError(t, err)
 	if got.GetSelf().GetName() != "renamed" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the name \"renamed\"", got)
 	}
 }
 
-// calls is every RPC, with a request that passes the gate.
+// calls returns functions that make the main RPCs with valid requests, by method name.
 func calls(ctx context.Context, client adminpb.AdminClient, token pki.Token) map[string]func() error {
 	return map[string]func() error{
 		"Show": func() error { _, err := client.Show(ctx, &adminpb.ShowRequest{}); return err },
@@ -254,7 +254,7 @@ func TestErrorCodes(t *testing.T) {
 	}
 }
 
-func TestRequestsAreJudged(t *testing.T) {
+func TestInvalidRequestsDoNotReachTheNode(t *testing.T) {
 	node := &fakeNode{}
 	client, _ := serve(t, node)
 	_, err := client.Nominate(t.Context(), &adminpb.NominateRequest{Uses: 10_001})
@@ -266,15 +266,15 @@ func TestRequestsAreJudged(t *testing.T) {
 	_, err = stream.Recv()
 	wantStatus(t, err, codes.InvalidArgument, "events: since_ms must not be negative, got -5")
 	if node.asked.Uses != 0 || node.text != "" {
-		t.Errorf("the node was asked for %+v, %q", node.asked, node.text)
+		t.Errorf("an invalid request reached the node: %+v, %q", node.asked, node.text)
 	}
 	_, err = client.Join(t.Context(), &adminpb.JoinRequest{Token: strings.Repeat("x", MaxMessage)})
 	if status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("a message over the bound: %v", err)
+		t.Errorf("oversized message: got %v, want ResourceExhausted", err)
 	}
 }
 
-func TestPanicsCostOneCall(t *testing.T) {
+func TestPanicFailsOnlyItsCall(t *testing.T) {
 	client, _ := serve(t, &fakeNode{panics: true})
 	for name, call := range calls(t.Context(), client, newWorld(t).serverToken) {
 		t.Run(name, func(t *testing.T) {
@@ -283,18 +283,19 @@ func TestPanicsCostOneCall(t *testing.T) {
 	}
 }
 
-func TestNamesMayFail(t *testing.T) {
+// The token has already been issued when names are looked up, so a failure to get them must not lose it.
+func TestNominateSucceedsWithoutNames(t *testing.T) {
 	w := newWorld(t)
 	node := &nameless{&fakeNode{token: w.serverToken, result: w.nomination(w.serverToken)}}
 	client, _ := serve(t, node)
 	got, err := client.Nominate(t.Context(), &adminpb.NominateRequest{})
 	testutil.NoError(t, err)
 	if got.GetToken() == "" || got.GetNomination().GetNominatorName() != "" {
-		t.Errorf("got %v", got.GetNomination())
+		t.Errorf("got %v, want a token and no nominator name", got.GetNomination())
 	}
 }
 
-// A nameless node has no pictures.
+// A nameless node fails every request for a snapshot, from which names are taken.
 type nameless struct{ *fakeNode }
 
 func (nameless) Picture(context.Context) (Picture, error) { return Picture{}, ErrBusy }
@@ -304,6 +305,6 @@ func TestCounters(t *testing.T) {
 	got, err := client.Counters(t.Context(), &adminpb.CountersRequest{})
 	testutil.NoError(t, err)
 	if c := got.GetCounters(); len(c) != 2 || c[1].GetName() != "asked" || c[1].GetMethod() != "/g2g.v1.Gossip/Ping" || c[1].GetValue() != 5 {
-		t.Errorf("%v", c)
+		t.Errorf("got counters %v, want the node's two", c)
 	}
 }

@@ -86,7 +86,7 @@ func TestSnapshotOf(t *testing.T) {
 	}
 	wantMessage(t, &adminpb.Snapshot{Peers: got.GetPeers()}, &adminpb.Snapshot{Peers: want})
 	if got.GetTimeMs() != noonMs+1000 {
-		t.Errorf("the time is %d", got.GetTimeMs())
+		t.Errorf("got time %d, want one second after noonMs", got.GetTimeMs())
 	}
 }
 
@@ -97,7 +97,7 @@ func TestSnapshotBeforeTheFirstSignature(t *testing.T) {
 	got := snapshotOf(p)
 	wantMessage(t, got.GetSelf().GetSignature(), &adminpb.Signature{})
 	if got.GetPeers()[0].GetAgeMs() != 0 || got.GetSelf().GetUptimeMs() != 0 || got.GetSelf().GetAdvertised() != nil {
-		t.Errorf("got %s", prototext.Format(got))
+		t.Errorf("want zero ages and no advertised addresses, got %s", prototext.Format(got))
 	}
 }
 
@@ -110,7 +110,7 @@ func TestSnapshotWithoutNetwork(t *testing.T) {
 	}})
 }
 
-// bare is the picture of a node without a network.
+// bare returns the state of a node that has not joined a network.
 func (w world) bare() Picture {
 	return Picture{ID: w.ada.ID(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", Started: noon.Add(-time.Second), Now: noon}
 }
@@ -129,13 +129,13 @@ func TestNominationOf(t *testing.T) {
 	wantMessage(t, nominationOf(n, nil), want)
 }
 
-// full is a picture at every bound of the view, with the longest chains, addresses and services that fit a contact.
+// full returns the largest possible state: a full view, with the longest chains and addresses that fit a member record.
 func (w world) full(t *testing.T) Picture {
 	t.Helper()
 	p := w.picture(t)
 	chain, last := w.adaChain, w.ada
 	for chain.Depth() < pki.MaxDepth {
-		next := someone(t, fmt.Sprint("link ", chain.Depth()))
+		next := testIdentity(t, fmt.Sprint("link ", chain.Depth()))
 		var err error
 		chain, err = chain.Admit(last, next.Key(), w.nomination(w.serverToken), noon)
 		testutil.NoError(t, err)
@@ -169,14 +169,14 @@ func (w world) full(t *testing.T) Picture {
 func TestFullSnapshotFits(t *testing.T) {
 	s := snapshotOf(newWorld(t).full(t))
 	if size := proto.Size(s); size > MaxMessage {
-		t.Errorf("%d bytes are over the bound of %d", size, MaxMessage)
+		t.Errorf("the snapshot has %d bytes, want at most %d", size, MaxMessage)
 	}
 	if got := len(s.GetPeers()); got != 1536 {
-		t.Errorf("%d peers are left", got)
+		t.Errorf("got %d peers, want 1536", got)
 	}
 	p := s.GetPeers()[0]
 	if len(p.GetAddresses()) != 1 || p.GetNominatedBy() == "" || p.GetDepth() != pki.MaxDepth {
-		t.Errorf("too little is left: %s", prototext.Format(p))
+		t.Errorf("want the trimmed peer to keep one address, its nominator and its depth, got %s", prototext.Format(p))
 	}
 }
 

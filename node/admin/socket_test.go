@@ -27,23 +27,24 @@ func wantGone(t *testing.T, paths ...string) {
 	t.Helper()
 	for _, path := range paths {
 		if _, err := os.Lstat(path); err == nil {
-			t.Errorf("%s is still there", path)
+			t.Errorf("%s still exists", path)
 		}
 	}
 }
 
+// wantError checks that Listen returned only an error, with exactly the given text.
 func wantError(t *testing.T, l net.Listener, path string, err error, want string) {
 	t.Helper()
 	if l != nil || path != "" {
-		t.Errorf("an error came with the value %v, %q", l, path)
+		t.Errorf("got the values %v and %q with an error, want none", l, path)
 	}
 	if err == nil || err.Error() != want {
-		t.Errorf("refused with\n\t%v, want\n\t%s", err, want)
+		t.Errorf("got error\n\t%v, want\n\t%s", err, want)
 	}
 }
 
-// answers tells whether somebody listens at the path.
-func answers(path string) bool {
+// isListening reports whether the socket at path accepts a connection.
+func isListening(path string) bool {
 	conn, err := net.Dial("unix", path)
 	if err == nil {
 		_ = conn.Close()
@@ -55,12 +56,12 @@ func TestListen(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	path := filepath.Join(dir, "admin.sock")
 	if got := SocketPath(dir); got != path {
-		t.Errorf("before: %q, want %q", got, path)
+		t.Errorf("SocketPath before Listen: got %q, want %q", got, path)
 	}
 	l, got, err := Listen(dir)
 	testutil.NoError(t, err)
-	if got != path || SocketPath(dir) != path || !answers(path) {
-		t.Errorf("listens at %q, SocketPath %q, want %q", got, SocketPath(dir), path)
+	if got != path || SocketPath(dir) != path || !isListening(path) {
+		t.Errorf("Listen returned %q and SocketPath %q, want a working socket at %q", got, SocketPath(dir), path)
 	}
 	wantMode(t, path, 0o600)
 	testutil.NoError(t, l.Close())
@@ -73,14 +74,14 @@ func TestListenTwice(t *testing.T) {
 		testutil.NoError(t, err)
 		second, none, err := Listen(dir)
 		wantError(t, second, none, err, fmt.Sprintf("open the admin socket: another process is already listening on %q", path))
-		if !answers(path) || SocketPath(dir) != path {
-			t.Error("the first does not answer any more")
+		if !isListening(path) || SocketPath(dir) != path {
+			t.Error("the first listener no longer accepts connections")
 		}
 		testutil.NoError(t, l.Close())
 	}
 }
 
-// abandon leaves the socket as a process that was killed does.
+// abandon leaves a stale socket file in place of l, as a killed process does.
 func abandon(t *testing.T, l net.Listener) {
 	t.Helper()
 	if short, ok := l.(*shortListener); ok {
@@ -99,13 +100,13 @@ func TestListenAfterADeadProcess(t *testing.T) {
 		l, old, err := Listen(dir)
 		testutil.NoError(t, err)
 		abandon(t, l)
-		if _, err := os.Lstat(old); err != nil || answers(old) {
-			t.Fatalf("no stale socket: %v", err)
+		if _, err := os.Lstat(old); err != nil || isListening(old) {
+			t.Fatalf("setup left no stale socket: %v", err)
 		}
 		l, path, err := Listen(dir)
 		testutil.NoError(t, err)
-		if !answers(path) || SocketPath(dir) != path {
-			t.Errorf("%q does not answer", path)
+		if !isListening(path) || SocketPath(dir) != path {
+			t.Errorf("the new socket %q does not accept connections, or SocketPath does not find it", path)
 		}
 		if path != old {
 			wantGone(t, old, filepath.Dir(old))
@@ -114,24 +115,24 @@ func TestListenAfterADeadProcess(t *testing.T) {
 	}
 }
 
-func TestListenKeepsWhatIsNoSocket(t *testing.T) {
+func TestListenDoesNotReplaceARegularFile(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	path := filepath.Join(dir, "admin.sock")
 	testutil.NoError(t, os.WriteFile(path, []byte("precious"), 0o600))
 	l, none, err := Listen(dir)
 	wantError(t, l, none, err, fmt.Sprintf("open the admin socket: %q already exists and is not a socket", path))
 	if b, _ := os.ReadFile(path); string(b) != "precious" {
-		t.Errorf("the file holds %q", b)
+		t.Errorf("the file holds %q, want it unchanged", b)
 	}
 }
 
-func TestListenWithoutAFolder(t *testing.T) {
+func TestListenFailsWithoutTheDirectory(t *testing.T) {
 	if l, path, err := Listen(filepath.Join(testenv.ShortTempDir(t), "none")); err == nil || l != nil || path != "" {
-		t.Errorf("listens at %q", path)
+		t.Errorf("Listen returned %q, want only an error", path)
 	}
 }
 
-// longDir is a folder whose own socket's path would be one byte too long, with a temp folder of the test's own.
+// longDir returns a data directory whose socket path is one byte too long, and points TMPDIR at a new directory.
 func longDir(t *testing.T) string {
 	t.Helper()
 	t.Setenv("TMPDIR", testenv.ShortTempDir(t))
@@ -140,41 +141,42 @@ func longDir(t *testing.T) string {
 	dir := filepath.Join(base, strings.Repeat("x", maxSocketPath+1-len(base)-len("//admin.sock")))
 	testutil.NoError(t, os.Mkdir(dir, 0o700))
 	if got := len(filepath.Join(dir, socketFile)); got != maxSocketPath+1 {
-		t.Fatalf("the path has %d bytes", got)
+		t.Fatalf("the socket path has %d bytes, want %d", got, maxSocketPath+1)
 	}
 	return dir
 }
 
-func TestListenInALongFolder(t *testing.T) {
+// If the socket path would be too long, the socket goes in a private temporary directory, and admin.path points to it.
+func TestListenWithALongPath(t *testing.T) {
 	dir := longDir(t)
 	l, path, err := Listen(dir)
 	testutil.NoError(t, err)
-	if len(path) > maxSocketPath || !strings.HasPrefix(path, os.Getenv("TMPDIR")) || SocketPath(dir) != path || !answers(path) {
-		t.Errorf("listens at %q, SocketPath %q", path, SocketPath(dir))
+	if len(path) > maxSocketPath || !strings.HasPrefix(path, os.Getenv("TMPDIR")) || SocketPath(dir) != path || !isListening(path) {
+		t.Errorf("Listen returned %q and SocketPath %q, want one working socket below TMPDIR", path, SocketPath(dir))
 	}
 	wantMode(t, path, 0o600)
 	wantMode(t, filepath.Dir(path), 0o700)
 	wantMode(t, filepath.Join(dir, "admin.path"), 0o600)
 	t.Chdir(filepath.Dir(dir))
 	if got := SocketPath(filepath.Base(dir)); got != path {
-		t.Errorf("from the folder above it is %q", got)
+		t.Errorf("SocketPath of the relative directory: got %q, want %q", got, path)
 	}
 	testutil.NoError(t, l.Close())
 	_ = l.Close()
 	wantGone(t, path, filepath.Dir(path), filepath.Join(dir, "admin.path"))
 	if got := SocketPath(dir); got != filepath.Join(dir, "admin.sock") {
-		t.Errorf("afterwards it is %q", got)
+		t.Errorf("SocketPath after Close: got %q, want admin.sock in the data directory", got)
 	}
 }
 
-func TestPathOfExactlyTheBound(t *testing.T) {
+func TestListenWithTheLongestPath(t *testing.T) {
 	dir := longDir(t)
 	shorter := dir[:len(dir)-1]
 	testutil.NoError(t, os.Rename(dir, shorter))
 	l, path, err := Listen(shorter)
 	testutil.NoError(t, err)
-	if path != filepath.Join(shorter, "admin.sock") || !answers(path) {
-		t.Errorf("listens at %q", path)
+	if path != filepath.Join(shorter, "admin.sock") || !isListening(path) {
+		t.Errorf("Listen returned %q, want a working socket in the data directory", path)
 	}
 	testutil.NoError(t, l.Close())
 }
@@ -193,7 +195,7 @@ func TestListenFallsBackFromAnUnusableTMPDIR(t *testing.T) {
 				return
 			}
 			testutil.NoError(t, err)
-			if !strings.HasPrefix(path, "/tmp/g2g-") || SocketPath(dir) != path || !answers(path) {
+			if !strings.HasPrefix(path, "/tmp/g2g-") || SocketPath(dir) != path || !isListening(path) {
 				t.Errorf("Listen opened %q and SocketPath is %q, want one working socket below /tmp", path, SocketPath(dir))
 			}
 			wantMode(t, filepath.Dir(path), 0o700)
@@ -208,7 +210,7 @@ func TestListenFallsBackFromAnUnusableTMPDIR(t *testing.T) {
 	}
 }
 
-func TestMovedFolder(t *testing.T) {
+func TestListenAfterTheDirectoryMoved(t *testing.T) {
 	dir := longDir(t)
 	l, old, err := Listen(dir)
 	testutil.NoError(t, err)
@@ -218,16 +220,17 @@ func TestMovedFolder(t *testing.T) {
 	l, path, err := Listen(moved)
 	testutil.NoError(t, err)
 	if path != filepath.Join(moved, "admin.sock") || SocketPath(moved) != path {
-		t.Errorf("listens at %q, SocketPath %q", path, SocketPath(moved))
+		t.Errorf("Listen returned %q and SocketPath %q, want admin.sock in the moved directory", path, SocketPath(moved))
 	}
 	wantGone(t, old, filepath.Join(moved, "admin.path"))
 	testutil.NoError(t, l.Close())
 }
 
-// A pointer counts only to a place that nobody else can have made: whoever listens there is given tokens.
-func TestPointersThatDoNotCount(t *testing.T) {
+// admin.path is followed only to a directory that no other user can have created, because clients send tokens to the
+// socket.
+func TestUnsafeSocketPointersAreIgnored(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("temp folders are each user's own")
+		t.Skip("temporary directories are private to each user")
 	}
 	dir, elsewhere := testenv.ShortTempDir(t), testenv.ShortTempDir(t)
 	mine, open, file := filepath.Join(elsewhere, "g2g-1"), filepath.Join(elsewhere, "g2g-2"), filepath.Join(elsewhere, "g2g-3")
@@ -238,27 +241,27 @@ func TestPointersThatDoNotCount(t *testing.T) {
 	testutil.NoError(t, os.Chmod(open, 0o755))
 	testutil.NoError(t, os.WriteFile(file, nil, 0o600))
 	testutil.NoError(t, os.Symlink(mine, link))
-	at := func(folder string) string { return filepath.Join(folder, "admin.sock") + "\n" }
+	at := func(parent string) string { return filepath.Join(parent, "admin.sock") + "\n" }
 	for _, c := range []struct {
 		name, text string
-		counts     bool
+		followed   bool
 	}{
 		{"good", at(mine), true},
 		{"empty", "", false},
 		{"relative", "g2g-1/admin.sock", false},
-		{"no socket's name", filepath.Join(mine, "passwd"), false},
-		{"no folder of ours", at(other), false},
+		{"wrong file name", filepath.Join(mine, "passwd"), false},
+		{"wrong directory name", at(other), false},
 		{"open to others", at(open), false},
 		{"a file", at(file), false},
 		{"a link", at(link), false},
-		{"swept", at(filepath.Join(elsewhere, "g2g-5")), false},
+		{"deleted", at(filepath.Join(elsewhere, "g2g-5")), false},
 		{"too long", at(filepath.Join("/"+strings.Repeat("x", 200), "g2g-1")), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			pointer := filepath.Join(dir, "admin.path")
 			testutil.NoError(t, os.WriteFile(pointer, []byte(c.text), 0o600))
 			want := filepath.Join(dir, "admin.sock")
-			if c.counts {
+			if c.followed {
 				want = strings.TrimSpace(c.text)
 			}
 			if got := SocketPath(dir); got != want {
@@ -271,6 +274,6 @@ func TestPointersThatDoNotCount(t *testing.T) {
 		})
 	}
 	if _, err := os.Lstat(open); err != nil {
-		t.Error("a folder that is not ours was touched")
+		t.Error("Listen removed a directory that it did not create")
 	}
 }

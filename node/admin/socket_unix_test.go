@@ -38,13 +38,13 @@ func TestForwardSocketReplacesOnlyAStaleOne(t *testing.T) {
 	// A file that has taken the socket's place is neither changed nor removed.
 	testutil.NoError(t, os.Rename("empty", "s"))
 	if l.(*unixListener).Chmod("0666") == nil {
-		t.Error("Chmod reports success")
+		t.Error("Chmod succeeded on a file that replaced the socket")
 	}
 	testutil.NoError(t, l.Close())
 	wantMode(t, "s", 0o600)
 }
 
-func TestAdminSocketIsNoBackend(t *testing.T) {
+func TestAdminSocketIsRefusedAsBackend(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	check := func(path string) error { return CheckBackends(dir, config.Passage{Address: "unix:" + path}) }
 	if check(SocketPath(dir)) == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// started runs f, and gives its end.
+// started runs f in a goroutine, and returns a channel that receives its result.
 func started(f func() error) <-chan error {
 	end := make(chan error, 1)
 	go func() { end <- f() }()
@@ -35,25 +35,26 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 
 		first := (<-stream.out).GetTimeMs()
 		step()
-		time.Sleep(2 * watchInterval) // virtual, as all here: the second picture is drawn, and waits for its reader
+		time.Sleep(2 * watchInterval) // the second snapshot is taken, and waits for the reader
 		synctest.Wait()
 		for range 100 {
 			step()
 			time.Sleep(watchInterval)
 		}
 		if got := (<-stream.out).GetTimeMs() - first; got != 1000 {
-			t.Errorf("the second picture is %d ms after the first, want 1000", got)
+			t.Errorf("the second snapshot is %d ms after the first, want 1000", got)
 		}
 		if got := (<-stream.out).GetTimeMs() - first; got != 101_000 {
-			t.Errorf("the third picture is %d ms after the first, want 101000: all between are skipped", got)
+			t.Errorf("the third snapshot is %d ms after the first, want 101000, with all in between skipped", got)
 		}
 		cancel()
 		if err := <-end; !errors.Is(err, context.Canceled) {
-			t.Errorf("ended with %v", err)
+			t.Errorf("Watch returned %v, want context.Canceled", err)
 		}
 	})
 }
 
+// Watch sends at most one snapshot per interval, and none while nothing changes.
 func TestWatchRate(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
@@ -78,16 +79,16 @@ func TestWatchRate(t *testing.T) {
 		}
 		synctest.Wait()
 		if seen < 49 || seen > 51 {
-			t.Errorf("%d pictures in 10 s, want 50", seen)
+			t.Errorf("got %d snapshots in 10 s, want 50", seen)
 		}
 		before := seen
 		time.Sleep(watchInterval)
 		synctest.Wait()
-		last := seen // a change of the last moment
+		last := seen // includes a snapshot for the last change
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if last > before+1 || seen != last {
-			t.Errorf("pictures of a node that does not change: %d, then %d, then %d", before, last, seen)
+			t.Errorf("snapshots continued although nothing changed: counted %d, then %d, then %d", before, last, seen)
 		}
 		s.ring.Close()
 		if err := errors.Join(<-end, <-read); err != nil {
@@ -99,8 +100,8 @@ func TestWatchRate(t *testing.T) {
 func TestFollowLosesNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: NewRing()}
-		s.ring.Add(time.Now().Add(-time.Hour), notice("long ago"))
-		s.ring.Add(time.Now().Add(-time.Second), notice("just now"))
+		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("long ago"))
+		s.ring.Add(time.Now().Add(-time.Second), noticeWith("just now"))
 		stream := newStream[adminpb.Event](t.Context())
 		end := started(func() error {
 			return s.Events(&adminpb.EventsRequest{Follow: true, SinceMs: 60_000}, stream)
@@ -109,21 +110,21 @@ func TestFollowLosesNothing(t *testing.T) {
 			t.Fatalf("the first event is %d, want 2: 1 is too old", got)
 		}
 		for seq := uint64(3); seq < 3+2*followBatch; seq++ {
-			s.ring.Add(time.Now(), notice(""))
+			s.ring.Add(time.Now(), noticeWith(""))
 			if seq%3 == 0 { // falls behind, and has to catch up
 				synctest.Wait()
 			}
 		}
 		for seq := uint64(3); seq < 3+2*followBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {
-				t.Fatalf("event %d, want %d", got, seq)
+				t.Fatalf("got event %d, want %d", got, seq)
 			}
 		}
 		synctest.Wait()
-		s.ring.Add(time.Now().Add(-time.Hour), notice("a clock was set back"))
+		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("a clock was set back"))
 		s.ring.Close()
 		if got := (<-stream.out).GetSeq(); got != 3+2*followBatch {
-			t.Errorf("the event that came with the end is %d", got)
+			t.Errorf("the event added just before Close has seq %d, want %d", got, 3+2*followBatch)
 		}
 		if err := <-end; err != nil {
 			t.Error(err)
@@ -131,39 +132,39 @@ func TestFollowLosesNothing(t *testing.T) {
 	})
 }
 
-func TestFollowTellsOfAGap(t *testing.T) {
+func TestFollowReportsAGap(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: NewRing()}
-		for range RingSize + 7 { // what was dropped before a reader came is no gap
-			s.ring.Add(time.Now(), notice(""))
+		for range RingSize + 7 { // events dropped before the reader arrived are not a gap
+			s.ring.Add(time.Now(), noticeWith(""))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		stream := newStream[adminpb.Event](ctx)
 		end := started(func() error { return s.Events(&adminpb.EventsRequest{Follow: true}, stream) })
 		if e := <-stream.out; e.GetSeq() != 8 || e.GetKind() == string(KindGap) {
-			t.Fatalf("the first event is %v", e)
+			t.Fatalf("the first event is %v, want seq 8 and no gap", e)
 		}
 		synctest.Wait() // a batch is taken, and its second event waits for the reader
 		for range RingSize {
-			s.ring.Add(time.Now(), notice(""))
+			s.ring.Add(time.Now(), noticeWith(""))
 		}
 		for seq := uint64(9); seq < 8+followBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {
-				t.Fatalf("event %d, want %d", got, seq)
+				t.Fatalf("got event %d, want %d", got, seq)
 			}
 		}
 		e := <-stream.out
-		// 8 to 7+followBatch came; the ring begins at RingSize+8.
+		// Events 8 to 7+followBatch were delivered, and the ring now begins at RingSize+8.
 		if e.GetKind() != string(KindGap) || e.GetSeq() != RingSize+7 || e.GetSeverity() != "warning" ||
 			e.GetDetail() != "9744 events were dropped because the reader fell behind" {
-			t.Errorf("the gap is %v", e)
+			t.Errorf("got %v, want a gap warning about 9744 events", e)
 		}
 		if got := (<-stream.out).GetSeq(); got != RingSize+8 {
-			t.Errorf("after the gap comes %d", got)
+			t.Errorf("after the gap: got event %d, want %d", got, RingSize+8)
 		}
 		cancel()
 		if err := <-end; !errors.Is(err, context.Canceled) {
-			t.Errorf("ended with %v", err)
+			t.Errorf("Events returned %v, want context.Canceled", err)
 		}
 	})
 }

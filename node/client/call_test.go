@@ -19,7 +19,8 @@ import (
 func (c *channel) attempt(a *inflight.Attempt) (pki.ID, func(balancer.DoneInfo)) {
 	for {
 		r, err := c.picker().Pick(balancer.PickInfo{Ctx: context.WithValue(context.Background(), inflight.AttemptKey{}, a)})
-		if c.connect(); err == nil {
+		c.connect()
+		if err == nil {
 			return r.SubConn.(*sub).peer, r.Done
 		}
 	}
@@ -66,7 +67,7 @@ func TestUrgentCallIsNotHeld(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p := newChannel(2)
 		defer p.Close()
-		c.tell(p, peers(2))
+		c.setOrder(p, peers(2))
 		c.attempt(&inflight.Attempt{})
 		call, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -74,7 +75,7 @@ func TestUrgentCallIsNotHeld(t *testing.T) {
 		defer cancel()
 		for i, ctx := range []context.Context{t.Context(), call, tunnel} {
 			if _, err := c.picker().Pick(balancer.PickInfo{Ctx: ctx}); (err != nil) != (i == 0) {
-				t.Errorf("call %d: %v", i, err)
+				t.Errorf("call %d: Pick returned %v, want only call 0 to wait", i, err)
 			}
 		}
 	})
@@ -102,7 +103,7 @@ func TestTimeoutsEjectAPeer(t *testing.T) {
 				r.Done(balancer.DoneInfo{BytesSent: true, BytesReceived: end.headers, Err: status.Error(end.code, "no response")})
 			}
 			if next, _ := c.attempt(&inflight.Attempt{}); (next[0] == 2) != end.ejects {
-				t.Errorf("%+v: the next call went to peer %d", end, next[0])
+				t.Errorf("%+v: the next call went to peer %d, want peer 2 only after an ejection", end, next[0])
 			}
 		})
 	}

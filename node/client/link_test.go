@@ -14,7 +14,7 @@ type fixedCredentials string
 func (c fixedCredentials) Credentials() (string, []byte) { return "key", []byte(c) }
 
 func TestCredentialsArePresentedUntilAccepted(t *testing.T) {
-	l, failure := &link{branch: &branch{}, lease: place{}}, status.Error(codes.InvalidArgument, "no")
+	l, failure := &link{branch: &branch{}, lease: fakeLease{}}, status.Error(codes.InvalidArgument, "no")
 	for i, call := range []struct {
 		credentials fixedCredentials
 		err         error
@@ -27,7 +27,7 @@ func TestCredentialsArePresentedUntilAccepted(t *testing.T) {
 		l.presenter = call.credentials
 		presented := l.present(&r)
 		if (r.Metadata != nil) != call.presented {
-			t.Errorf("call %d has the metadata %v", i, r.Metadata)
+			t.Errorf("call %d has the metadata %v, want credentials presented: %t", i, r.Metadata, call.presented)
 		}
 		l.end(time.Now(), balancer.DoneInfo{Err: call.err, BytesSent: true, BytesReceived: true}, presented)
 	}

@@ -24,7 +24,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// channel is gRPC as the policy sees it: connections do what the test says. Its lock guards all of it.
+// channel is a fake gRPC ClientConn whose connections change state only when the test says so. mu guards it and its
+// subs.
 type channel struct {
 	balancer.ClientConn
 	mu    sync.Mutex
@@ -32,7 +33,7 @@ type channel struct {
 	subs  []*sub
 	loans map[pki.ID]int
 	full  bool
-	tier  int // how many peers of the order stand in one
+	tier  int // number of peers per tier
 }
 
 // sub is one connection to one address.
@@ -41,7 +42,7 @@ type sub struct {
 	channel *channel
 	peer    pki.ID
 	listen  func(balancer.SubConnState)
-	wanted  bool // to connect
+	wanted  bool // Connect was called
 	state   connectivity.State
 	dropped bool
 }
@@ -76,6 +77,7 @@ func (s *sub) Shutdown() {
 	s.dropped = true
 }
 
+// become moves the connection to a state, and waits until the policy has reacted.
 func (s *sub) become(state connectivity.State) {
 	s.channel.mu.Lock()
 	s.state = state
@@ -91,7 +93,7 @@ func (s *sub) become(state connectivity.State) {
 	synctest.Wait()
 }
 
-// step lets one connection go on: a new one connects or fails, one that stands may break.
+// step advances one random connection: a new one connects or fails, and an established one may break.
 func (c *channel) step(random *rand.Rand) {
 	c.mu.Lock()
 	live := slices.DeleteFunc(slices.Clone(c.subs), func(s *sub) bool { return s.dropped })
@@ -116,7 +118,7 @@ func (c *channel) step(random *rand.Rand) {
 	}
 }
 
-// first is the first peer of the order that is connected.
+// first returns the first peer in order that has a ready connection.
 func (c *channel) first(order []pki.ID) (pki.ID, bool) {
 	for _, id := range order {
 		if slices.ContainsFunc(c.subs, func(s *sub) bool { return !s.dropped && s.peer == id && s.state == connectivity.Ready }) {
@@ -126,15 +128,16 @@ func (c *channel) first(order []pki.ID) (pki.ID, bool) {
 	return pki.ID{}, false
 }
 
-type place struct {
+// A fakeLease is a slot in the node's set of client connections. The channel counts them in loans.
+type fakeLease struct {
 	channel *channel
 	id      pki.ID
 }
 
-func (place) Begin()                  {}
-func (place) End(error, bool)         {}
-func (place) Note(connectivity.State) {}
-func (l place) Return() {
+func (fakeLease) Begin()                  {}
+func (fakeLease) End(error, bool)         {}
+func (fakeLease) Note(connectivity.State) {}
+func (l fakeLease) Return() {
 	l.channel.mu.Lock()
 	defer l.channel.mu.Unlock()
 	l.channel.loans[l.id]--
@@ -150,11 +153,11 @@ func (c *channel) Lend(id pki.ID, _ []string, _ func()) (Loan, error) {
 		return nil, errors.New("the client set is full")
 	}
 	c.loans[id]++
-	return place{c, id}, nil
+	return fakeLease{c, id}, nil
 }
 
-// tell gives the policy an order, all of whose peers name the same address, as peers may.
-func (c *channel) tell(p balancer.Balancer, order []pki.ID) {
+// setOrder gives the policy a query order. All peers have the same address, which real peers may have too.
+func (c *channel) setOrder(p balancer.Balancer, order []pki.ID) {
 	n := &resolution{node: c, none: errors.New("nobody serves it")}
 	for i, id := range order {
 		n.targets = append(n.targets, target{Target: balance.Target{ID: id, Tier: i / c.tier, RTT: time.Millisecond}, name: fmt.Sprint("n", id[0]), addresses: []string{"10.0.0.1:1"}})
@@ -170,8 +173,9 @@ func newChannel(tier int) (*channel, balancer.Balancer) {
 	return c, policyBuilder{}.Build(c, balancer.BuildOptions{})
 }
 
-// Whatever connections do and however the order changes: calls go to the first tier that has a peer which is connected; they wait while one
-// may still connect, and fail when nobody can; who is not in the order has no connection; every place is given back.
+// Whatever connections do and however the order changes, calls go to the first tier that has a connected peer. They wait
+// while a peer may still connect, and fail when none can. Peers outside the order have no connection, and every lease is
+// returned.
 func TestPolicyFollowsTheOrder(t *testing.T) {
 	for seed := range uint64(40) {
 		testutil.Bubble(t, func(t *testing.T) {
@@ -185,7 +189,7 @@ func TestPolicyFollowsTheOrder(t *testing.T) {
 					for _, i := range random.Perm(6)[:random.IntN(7)] {
 						order = append(order, pki.ID{byte(i + 1)})
 					}
-					c.tell(p, order)
+					c.setOrder(p, order)
 				case 1:
 					time.Sleep(time.Duration(random.Int64N(int64(2 * idleTimeout))))
 				case 2:
@@ -196,7 +200,7 @@ func TestPolicyFollowsTheOrder(t *testing.T) {
 					c.step(random)
 				}
 				synctest.Wait()
-				if msg := c.wrong(order); msg != "" {
+				if msg := c.checkPick(order); msg != "" {
 					t.Fatalf("seed %d, step %d: %s", seed, step, msg)
 				}
 			}
@@ -206,17 +210,17 @@ func TestPolicyFollowsTheOrder(t *testing.T) {
 			defer c.mu.Unlock()
 			for id, n := range c.loans {
 				if n != 0 {
-					t.Errorf("seed %d: %d places of %v are not given back", seed, n, id)
+					t.Errorf("seed %d: %d leases for %v were not returned", seed, n, id)
 				}
 			}
 		})
 	}
 }
 
-// wrong is what a call would see that must not be.
-func (c *channel) wrong(order []pki.ID) string {
+// checkPick makes a pick and describes what is wrong with it or with the connections, or returns "".
+func (c *channel) checkPick(order []pki.ID) string {
 	c.mu.Lock()
-	msg := c.astray(order)
+	msg := c.checkConnections(order)
 	id, connected := c.first(order)
 	state := c.state
 	c.mu.Unlock()
@@ -240,35 +244,36 @@ func (c *channel) wrong(order []pki.ID) string {
 	return ""
 }
 
-// astray is whoever has a connection that must have none. The lock is held.
-func (c *channel) astray(order []pki.ID) string {
+// checkConnections describes a connection or lease that must not exist, or returns "". The caller holds mu.
+func (c *channel) checkConnections(order []pki.ID) string {
 	for _, s := range c.subs {
 		if !s.dropped && !slices.Contains(order, s.peer) {
-			return fmt.Sprintf("a connection to %v, who is not in the order", s.peer)
+			return fmt.Sprintf("a connection to %v, which is not in the order", s.peer)
 		}
 	}
 	for id, n := range c.loans {
 		if n < 0 || n > 1 {
-			return fmt.Sprintf("%d places are lent for %v", n, id)
+			return fmt.Sprintf("%d leases are held for %v", n, id)
 		}
 	}
 	return ""
 }
 
-// ready brings a policy to where it gives calls a connection.
+// ready returns a channel with n peers, one per tier, that is connected to the first.
 func ready(n int) *channel {
 	c, p := newChannel(1)
-	c.tell(p, peers(n))
+	c.setOrder(p, peers(n))
 	c.connect()
 	return c
 }
 
-// One connection is made where one is needed, and the next only when its head start is over.
+// The policy connects to one peer, and to the next only when the head start of the first has passed.
 func TestConnectionsAreLazy(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p := newChannel(1)
 		a, b := pki.ID{1}, pki.ID{2}
-		// made checks who was connected to so far, and who is not dropped.
+		// made checks the connections created so far. In want, "a+" is an open connection to a, and "a-" one that was
+		// shut down.
 		made := func(when, want string) []*sub {
 			t.Helper()
 			synctest.Wait()
@@ -279,11 +284,11 @@ func TestConnectionsAreLazy(t *testing.T) {
 				got += map[pki.ID]string{a: "a", b: "b"}[s.peer] + map[bool]string{true: "-", false: "+"}[s.dropped]
 			}
 			if got != want {
-				t.Fatalf("%s: connections %s, want %s", when, got, want)
+				t.Fatalf("%s: got connections %s, want %s", when, got, want)
 			}
 			return c.subs
 		}
-		c.tell(p, []pki.ID{a, b})
+		c.setOrder(p, []pki.ID{a, b})
 		made("the first call", "a+")[0].become(connectivity.Connecting)
 		time.Sleep(balance.HeadStart + time.Millisecond)
 		subs := made("the head start is over", "a+b+")
@@ -291,8 +296,8 @@ func TestConnectionsAreLazy(t *testing.T) {
 		subs[1].become(connectivity.Ready)
 		subs[0].become(connectivity.Ready)
 		time.Sleep(2*idleTimeout + time.Millisecond)
-		made("nobody has used the second for a while", "a+b-")
-		c.tell(p, []pki.ID{b, a})
+		made("the second connection is idle", "a+b-")
+		c.setOrder(p, []pki.ID{b, a})
 		made("another order, and no call", "a+b-")
 		pick(t, c.picker())
 		made("a call", "a+b-b+")
@@ -300,7 +305,7 @@ func TestConnectionsAreLazy(t *testing.T) {
 	})
 }
 
-// call makes a call that ends as its peer has it end, and tells which peer that was.
+// call makes a call whose result comes from ends, and returns the peer that was picked and that result.
 func (c *channel) call(t *testing.T, ends func(pki.ID) error) (pki.ID, error) {
 	t.Helper()
 	synctest.Wait()
@@ -319,7 +324,7 @@ func (c *channel) call(t *testing.T, ends func(pki.ID) error) (pki.ID, error) {
 	return id, err
 }
 
-// connect lets all connections that are wanted come about.
+// connect completes all connections that the policy has requested.
 func (c *channel) connect() {
 	synctest.Wait()
 	for _, s := range slices.Clone(c.subs) {
@@ -337,46 +342,48 @@ func peers(n int) (ids []pki.ID) {
 	return ids
 }
 
-// The first call makes one connection; more calls are spread over some peers of the nearest group, and none goes farther.
+// The first call opens one connection. Further calls are spread over some peers of the nearest group, and none goes
+// farther.
 func TestCallsAreSpreadOverTheNearest(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p := newChannel(6)
 		defer p.Close()
-		c.tell(p, peers(8))
-		well := func(pki.ID) error { return nil }
-		c.call(t, well)
+		c.setOrder(p, peers(8))
+		succeed := func(pki.ID) error { return nil }
+		c.call(t, succeed)
 		if len(c.subs) != 1 {
-			t.Errorf("%d connections for one call", len(c.subs))
+			t.Errorf("got %d connections for one call, want 1", len(c.subs))
 		}
 		for range 20 {
-			c.call(t, well)
+			c.call(t, succeed)
 		}
 		got := map[pki.ID]int{}
 		for range 100 {
-			id, _ := c.call(t, well)
+			id, _ := c.call(t, succeed)
 			got[id]++
 		}
 		if len(got) != balance.MinWidth || len(c.subs) != balance.MinWidth {
-			t.Errorf("over %d connections calls went to %v", len(c.subs), got)
+			t.Errorf("got %d connections and calls to %v, want %d peers", len(c.subs), got, balance.MinWidth)
 		}
 		for id, n := range got {
 			if n != 100/balance.MinWidth || id[0] > 6 {
-				t.Errorf("%d calls went to %v", n, id)
+				t.Errorf("%d calls went to %v, want equal shares within the nearest group", n, id)
 			}
 		}
 	})
 }
 
-// A peer that fails, in whatever way, costs a call now and then, and gets its calls again when it is well. Where all fail all are called.
-func TestPeerThatFailsIsLeft(t *testing.T) {
+// A failing peer gets only an occasional probe, and regains its share once it recovers. If all peers fail, all are
+// called.
+func TestFailingPeerIsAvoided(t *testing.T) {
 	for tier := 1; tier <= 3; tier++ {
 		for _, code := range []codes.Code{codes.Unavailable, codes.DeadlineExceeded} {
 			testutil.Bubble(t, func(t *testing.T) {
 				c, p := newChannel(tier)
 				defer p.Close()
 				all := peers(3)
-				c.tell(p, all)
-				// count makes a call each 10 ms, and tells how many failed and who was called.
+				c.setOrder(p, all)
+				// count makes a call every 10 ms, and returns the number of failures and the calls per peer.
 				count := func(long time.Duration, bad ...pki.ID) (failed int, called map[pki.ID]int) {
 					called = map[pki.ID]int{}
 					for end := time.Now().Add(long); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
@@ -395,26 +402,26 @@ func TestPeerThatFailsIsLeft(t *testing.T) {
 				}
 				count(time.Second)
 				if failed, called := count(20*time.Second, all[0]); failed == 0 || failed > 8 {
-					t.Errorf("%s, tiers of %d: %d calls failed: %v", code, tier, failed, called)
+					t.Errorf("%s, tiers of %d: %d calls failed, want 1 to 8; calls per peer: %v", code, tier, failed, called)
 				}
 				count(idleTimeout)
 				if failed, called := count(time.Second); failed > 0 || called[all[0]] < 100/tier-1 {
-					t.Errorf("%s, tiers of %d: it is well again, and called so: %v", code, tier, called)
+					t.Errorf("%s, tiers of %d: the recovered peer did not regain its share; calls per peer: %v", code, tier, called)
 				}
 				if _, called := count(20*time.Second, all...); len(called) != 3 {
-					t.Errorf("%s, tiers of %d: all fail, and only these are called: %v", code, tier, called)
+					t.Errorf("%s, tiers of %d: with all peers failing, got calls to %v, want all three", code, tier, called)
 				}
 			})
 		}
 	}
 }
 
-// Calls are picked for and end while the order changes: with the race detector it shows what they share with the policy.
+// A call is picked and ends while the order changes, so that the race detector sees the state that they share.
 func TestCallsWhileTheOrderChanges(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p := newChannel(3)
 		defer p.Close()
-		c.tell(p, peers(3))
+		c.setOrder(p, peers(3))
 		c.connect()
 		picker := c.picker()
 		var called pki.ID
@@ -426,10 +433,10 @@ func TestCallsWhileTheOrderChanges(t *testing.T) {
 			}
 			r.Done(balancer.DoneInfo{BytesSent: true, Err: status.Error(codes.Unavailable, "bad")})
 		}()
-		c.tell(p, peers(3))
+		c.setOrder(p, peers(3))
 		synctest.Wait()
 		if called != peers(1)[0] {
-			t.Errorf("told of a call to %v", called)
+			t.Errorf("WithPicked reported %v, want the first peer", called)
 		}
 	})
 }
@@ -444,7 +451,7 @@ func TestPickAllocatesNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := ready(256).picker()
 		if n := testing.AllocsPerRun(1000, func() { pick(t, p) }); n != 0 {
-			t.Errorf("%v allocations a pick", n)
+			t.Errorf("got %v allocations per pick, want 0", n)
 		}
 	})
 }

@@ -46,7 +46,7 @@ func TestKeys(t *testing.T) {
 			seen[id] = true
 		}
 		if k.Rule == "" || k.Doc == "" || k.Type == "" || k.field == nil || k.check == nil {
-			t.Errorf("%s: the table lacks something", k.Path)
+			t.Errorf("%s: the key lacks a rule, doc, type, field or check", k.Path)
 		}
 		if (k.Type == Duration) != (k.Unit != "") || k.isList() != (k.most > 0) || k.isTables() != (k.Type == Passages || k.Type == Handlers) {
 			t.Errorf("%s: unit %q, most %d do not fit type %q", k.Path, k.Unit, k.most, k.Type)
@@ -78,7 +78,7 @@ func TestKeys(t *testing.T) {
 			if k.Path == path {
 				found = true
 				if got := [3]string{k.Env, k.Flag, k.Default}; got != want {
-					t.Errorf("%s: %q, want %q", path, got, want)
+					t.Errorf("%s: got variable, flag and default %q, want %q", path, got, want)
 				}
 			}
 		}

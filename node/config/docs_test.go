@@ -127,6 +127,7 @@ var codeSpans = regexp.MustCompile(`g2g (peers( -f [\w:=]+)?|data load|serve)|pk
 
 func markdown(text string) string { return codeSpans.ReplaceAllString(text, "`$0`") }
 
+// document returns the contents of the configuration reference.
 func document() string {
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(fmt.Sprintf(docsHead, MaxFileSize), "~", "`"))

@@ -26,7 +26,7 @@ func TestAllowListKeepsItsComments(t *testing.T) {
 		}
 		got, loaded, err := e.Apply([]byte(table+expand(c.list)), "f")
 		if err != nil || string(got) != table+expand(c.want) || !reflect.DeepEqual(loaded.Config.On, []Handler{h}) {
-			t.Errorf("%q: got %q, %v", c.list, got, err)
+			t.Errorf("%q: got %q, %v; want %q", c.list, got, err, table+expand(c.want))
 		}
 	}
 }
@@ -41,7 +41,7 @@ func TestSetTablesReadsEntries(t *testing.T) {
 	var got Config
 	for _, e := range (Loaded{Config: want}).Entries() {
 		if err := got.SetTables(e.Key, e.Value); (err == nil) != (e.Key == "on" || e.Key == "route" || e.Key == "forward") {
-			t.Errorf("%s: %v", e.Key, err)
+			t.Errorf("SetTables(%s) returned %v, want success only for on, route and forward", e.Key, err)
 		}
 	}
 	if !reflect.DeepEqual(got, want) {

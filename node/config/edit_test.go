@@ -84,10 +84,12 @@ func longFile(t *testing.T) string {
 func TestUncommonSettingGoesAfterTheOthers(t *testing.T) {
 	got, _, err := edit(string(Template(Default())), "dead.keep 1h")
 	if err != nil || !strings.Contains(got, "#log.format = \"text\"\ndead.keep = \"1h\"\n\n") {
-		t.Errorf("%v\n%s", err, got)
+		t.Errorf("want dead.keep after the last commented setting, got error %v and:\n%s", err, got)
 	}
 }
 
+// checkEdits applies random edits to a file and checks the settings after each. It then unsets them all, and expects the
+// original file.
 func checkEdits(t *testing.T, original string, start Config) {
 	t.Helper()
 	changes := []string{

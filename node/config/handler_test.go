@@ -13,16 +13,16 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Programs can run for all kinds of events but that of their own failures, which would go round.
+// Handlers can run for every kind of event except handler failures, which could cause a loop.
 func TestHandlersKnowEveryKind(t *testing.T) {
 	all := slices.DeleteFunc(gossip.Kinds(), func(k gossip.Kind) bool { return k == gossip.KindHandler })
 	for _, k := range all {
 		if !slices.Contains(kinds, string(k)) {
-			t.Errorf("no program can run for %s", k)
+			t.Errorf("handlers do not accept the event kind %s", k)
 		}
 	}
 	if len(kinds) != len(all) {
-		t.Errorf("%d kinds, %d can happen", len(kinds), len(all))
+		t.Errorf("handlers accept %d event kinds, want %d", len(kinds), len(all))
 	}
 }
 
@@ -41,16 +41,16 @@ func TestHandlers(t *testing.T) {
 		}
 		c := layer.Apply(Default())
 		if err := c.Validate(); !reflect.DeepEqual(c.On, want) || err != nil {
-			t.Errorf("%+v, %v", c.On, err)
+			t.Errorf("got handlers %+v, %v; want %+v", c.On, err, want)
 		}
 		checkRoundTrip(t, c)
 	}
 	if !want[0].Matches("dead", "", id) || want[0].Matches("dead", "", "x") || want[0].Matches("left", "", id) || !slices.Equal(want[1].Queries(), []string{"load"}) {
-		t.Error("they match others")
+		t.Error("a handler matches the wrong event, member or query")
 	}
 	deploy := Handler{Event: []string{"broadcast:deploy"}}
 	if !deploy.Matches("broadcast", "deploy", id) || deploy.Matches("broadcast", "other", id) || !(Handler{Event: []string{"broadcast"}}).Matches("broadcast", "other", id) {
-		t.Error("broadcasts match others")
+		t.Error("a handler matches the wrong broadcasts")
 	}
 }
 
@@ -72,14 +72,15 @@ func TestHandlerAllowList(t *testing.T) {
 	}
 }
 
-// A node could not register them all, and a catch-all would answer for a restricted one.
+// A configuration with more query names than a node can register is refused. Otherwise a catch-all handler would answer
+// in place of a restricted one.
 func TestTooManyQueryNames(t *testing.T) {
 	c := Default()
 	c.On = []Handler{{Run: []string{"/a"}, Timeout: handlerTimeout}}
 	for i := range fanout.MaxHandlers + 1 {
 		c.On[0].Event = append(c.On[0].Event, fmt.Sprint("query:q", i))
 		if err := c.Validate(); (err != nil) != (i == fanout.MaxHandlers) {
-			t.Fatalf("%d names: %v", i+1, err)
+			t.Fatalf("%d names: got %v, want an error only beyond MaxHandlers", i+1, err)
 		}
 	}
 }
@@ -108,7 +109,7 @@ func TestSerfFilters(t *testing.T) {
 	}
 }
 
-func TestHandlerFaults(t *testing.T) {
+func TestHandlerErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"event = ['dead']":                                                             "f:1:3: on: missing key \"run\"; expected [[on]] tables, each with event and run",
 		"event = 'dead'\nrun = ['/a']":                                                 `f:2:1: on.event: found a string; expected a list of strings such as ["..."]`,
@@ -143,11 +144,11 @@ func TestHandlerFaults(t *testing.T) {
 	}
 }
 
-// A tag is kept as it is written: it is no address.
-func TestTagsAreNoAddresses(t *testing.T) {
+// A tag that looks like an address is kept as written.
+func TestTagsAreNotNormalizedAsAddresses(t *testing.T) {
 	layer, err := Parse([]byte("tags = ['at=Some.Host.:07401']"), "f")
 	if c := layer.Apply(Default()); err != nil || !slices.Equal(c.Tags, []string{"at=Some.Host.:07401"}) {
-		t.Errorf("%q, %v", c.Tags, err)
+		t.Errorf("got tags %q, %v; want the tag unchanged", c.Tags, err)
 	}
 }
 
@@ -160,7 +161,7 @@ func TestEmptyFromIsReported(t *testing.T) {
 			layer, err := Parse(text, "f")
 			c := layer.Apply(Default())
 			if err != nil || c.Validate() != nil || len(c.Warnings()) != want {
-				t.Errorf("%q: %v, %v, %q", from, err, c.Validate(), c.Warnings())
+				t.Errorf("%q: got errors %v and %v, and warnings %q; want %d warnings", from, err, c.Validate(), c.Warnings(), want)
 			}
 			text = Template(c)
 		}

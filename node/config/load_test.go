@@ -73,7 +73,8 @@ func TestLoadPrecedence(t *testing.T) {
 	}
 }
 
-// Every key obeys the same precedence: each source in turn is added below the one that decided before.
+// Every key has the same precedence. The test adds the file, the environment and the flag in turn, and each must
+// override the one before.
 func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	values := map[Type][3]string{
 		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"100KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
@@ -113,7 +114,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got := strings.Join(k.texts(loaded.Config), ","); got != text || loaded.Origin(k.Path) != origin {
-					t.Errorf("%q from %q, want %q from %q", got, loaded.Origin(k.Path), text, origin)
+					t.Errorf("got %q from %q, want %q from %q", got, loaded.Origin(k.Path), text, origin)
 				}
 			}
 			expect(strings.Join(k.texts(Default()), ","), "default")
@@ -146,7 +147,7 @@ func TestLoadWithoutAnything(t *testing.T) {
 	for _, dir := range []string{t.TempDir(), filepath.Join(t.TempDir(), "none")} {
 		loaded, err := Load(dir, environment{}.get, nil)
 		if err != nil || !reflect.DeepEqual(loaded.Config, Default()) {
-			t.Errorf("got %+v, %v", loaded.Config, err)
+			t.Errorf("got %+v, %v; want the defaults", loaded.Config, err)
 		}
 	}
 }
@@ -186,7 +187,7 @@ func TestLoadErrors(t *testing.T) {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}
 			if err != nil && !reflect.DeepEqual(loaded, Loaded{}) {
-				t.Error("an error with a value")
+				t.Error("Load returned a value with its error")
 			}
 		})
 	}
@@ -198,7 +199,7 @@ func TestLoadUnreadable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Load(dir, environment{}.get, nil); err == nil || !strings.HasPrefix(err.Error(), "read configuration: ") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a \"read configuration\" error", err)
 	}
 }
 
@@ -206,19 +207,19 @@ func TestLoadFile(t *testing.T) {
 	file := write(t, t.TempDir(), "name = 'a'\nleaf.life = '1h'")
 	loaded, err := LoadFile(file)
 	if err != nil || loaded.Config.Leaf.Life != time.Hour || loaded.Origin("leaf.life") != "file "+file+":2" {
-		t.Errorf("got %+v, %v", loaded, err)
+		t.Errorf("got %+v, %v; want leaf.life = 1h from line 2", loaded, err)
 	}
 	file = write(t, t.TempDir(), "\nname = 'A'\n")
 	if _, err := LoadFile(file); errorText(err) != file+`:2: name = "A": contains invalid characters`+wantName {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an invalid name in line 2", err)
 	}
 	if _, err := LoadFile(file + ".none"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want fs.ErrNotExist", err)
 	}
 }
 
-// TestFilesThatPeopleHave: every fault is told, at its line.
-func TestFilesThatPeopleHave(t *testing.T) {
+// Every error in a file is reported with its line, and a byte order mark is accepted.
+func TestSampleFilesReportEveryError(t *testing.T) {
 	for file, want := range map[string][]string{
 		"config-bom.toml":        nil,
 		"config-many.toml":       {`:1:1: unknown key "nam"`, `:3:1: gossip.interval = "90"`, `:4: gossip.listen = "x"`, `:6: log.level = "loud"`},
@@ -230,33 +231,33 @@ func TestFilesThatPeopleHave(t *testing.T) {
 			got = strings.Split(err.Error(), "\n")
 		}
 		if len(got) != len(want) {
-			t.Errorf("%s: %q", file, got)
+			t.Errorf("%s: got errors %q, want %q", file, got, want)
 			continue
 		}
 		for i, begin := range want {
 			if !strings.HasPrefix(got[i], "testdata/"+file+begin) {
-				t.Errorf("%s: %s, want %s", file, got[i], begin)
+				t.Errorf("%s: got %s, want it to start at %s", file, got[i], begin)
 			}
 		}
 	}
 }
 
-// TestFaultsOfLists stand at the lines of their entries.
-func TestFaultsOfLists(t *testing.T) {
+// An error in a list names the line of the entry, not that of the key.
+func TestListErrorsHaveTheLineOfTheirEntry(t *testing.T) {
 	file := write(t, t.TempDir(), "services = [\n'a:1',\n'b',\n]\nroute = [\n{service = 'p.A', backend = 'a:1'},\n{service = 'p.B', backend = 'b'}]\n")
 	_, err := LoadFile(file)
 	if got := errorText(err); !strings.HasPrefix(got, file+":3: services[1]") || !strings.Contains(got, "\n"+file+":7: route[1]") {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want errors in lines 3 and 7", got)
 	}
 }
 
-func TestAddressesHaveOneSpelling(t *testing.T) {
+func TestAddressesAreNormalized(t *testing.T) {
 	file := write(t, t.TempDir(), "services = ['Mesh.Example.:7401']\ngossip.listen = '[0:0::1]:0'\n[[route]]\nservice = 'p.A'\nbackend = 'LocalHost:1'\n"+
 		"[[forward]]\nservice = 'p.A'\nlisten = 'localhost:9100'\n")
 	loaded, err := LoadFile(file)
 	c := loaded.Config
 	if err != nil || c.Services[0] != "mesh.example:7401" || c.Gossip.Listen != "[::1]:0" || c.Routes[0].Address != "localhost:1" || c.Forwards[0].Address != "127.0.0.1:9100" {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("got %+v, %v; want addresses in canonical form", c, err)
 	}
 }
 
@@ -267,7 +268,7 @@ func TestApplyCopiesLists(t *testing.T) {
 	}
 	layer.Apply(Default()).Services[0] = "changed"
 	if got := layer.Apply(Default()).Services[0]; got != "a:1" {
-		t.Errorf("a change reached the layer: %q", got)
+		t.Errorf("changing the result of Apply changed the layer: got %q, want \"a:1\"", got)
 	}
 }
 
@@ -291,8 +292,8 @@ func TestCheckEnvironment(t *testing.T) {
 	}
 }
 
-// Whatever a service is called whose name begins with g2g, what Kubernetes tells every pod of it is not ours; nor is what images say
-// of themselves.
+// Variables that Kubernetes sets for a Service whose name begins with g2g are not mistaken for misspelled settings. Nor
+// are those that container images set, such as G2G_VERSION.
 func TestForeignVariables(t *testing.T) {
 	foreign := []string{"G2G_VERSION", "G2G_HOME", "G2G_SHA256", "G2G_ENV_PATH"}
 	services := []string{"G2G_", "G2G_MY_SVC_"}
@@ -320,6 +321,7 @@ type environment map[string]string
 
 func (e environment) get(name string) string { return e[name] }
 
+// write creates the configuration file in dir, and returns its path.
 func write(t *testing.T, dir, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, FileName)

@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+// "seeds" and "services" name one setting. Either works in each source, but one source cannot set both.
 func TestBothNamesOfSeeds(t *testing.T) {
 	for _, c := range []struct {
 		file         string
@@ -33,7 +34,7 @@ func TestBothNamesOfSeeds(t *testing.T) {
 		loaded, err := Load(dir, c.env.get, c.flags)
 		if c.fail != "" || err != nil {
 			if c.fail == "" || !strings.Contains(errorText(err), c.fail) {
-				t.Errorf("%+v: %v", c, err)
+				t.Errorf("%+v: got error %v, want %q", c, err, c.fail)
 			}
 			continue
 		}
@@ -52,12 +53,12 @@ func TestBothNamesOfSeeds(t *testing.T) {
 func TestSeedsVariables(t *testing.T) {
 	both := []string{"G2G_SEEDS=a:1", "G2G_SERVICES=a:1"}
 	if err := CheckEnvironment(both); err != nil || len(ForeignVariables(both)) > 0 {
-		t.Errorf("error %v, foreign %q", err, ForeignVariables(both))
+		t.Errorf("got error %v and foreign variables %q, want neither", err, ForeignVariables(both))
 	}
 	for _, name := range []string{"G2G_SEED", "G2G_SERVICE", "G2G_SERVCES"} {
 		environ := []string{name + "=a:1"}
 		if got := errorText(CheckEnvironment(environ)); !strings.Contains(got, `did you mean "G2G_SEEDS"?`) {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("%s: got %s, want the suggestion G2G_SEEDS", name, got)
 		}
 		if got := Mistyped(environ, "G2G_SERVICES"); got != name {
 			t.Errorf("Mistyped = %q, want %s", got, name)
@@ -85,7 +86,7 @@ func TestEditKeepsSpelling(t *testing.T) {
 	}
 	for _, change := range []string{"seeds", "services", "seeds b:2"} {
 		if _, _, err := edit(old+preferred, change); !strings.Contains(errorText(err), "are the same setting") {
-			t.Errorf("%q with both names in the file: %v", change, err)
+			t.Errorf("%q with both names in the file: got %v, want a conflict", change, err)
 		}
 	}
 }

@@ -48,7 +48,7 @@ listen = """:0"""
 	}
 }
 
-func TestParseSameTwoWays(t *testing.T) {
+func TestParseEquivalentSyntax(t *testing.T) {
 	for _, text := range []string{
 		"[gossip]\nlisten = \":1\"\nadvertise = []\n",
 		"gossip = {listen = \":1\", advertise = []}",
@@ -63,12 +63,12 @@ func TestParseSameTwoWays(t *testing.T) {
 		want := Default()
 		want.Gossip.Listen = ":1"
 		if got := layer.Apply(Default()); !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: got %+v", text, got)
+			t.Errorf("%q: got %+v, want %+v", text, got, want)
 		}
 	}
 }
 
-func TestParsePassages(t *testing.T) {
+func TestParseRoutesAndForwards(t *testing.T) {
 	for _, text := range []string{
 		"[[route]]\nservice = 'a.B'\nbackend = 'h:1'\n[[forward]]\nlisten = '127.0.0.1:1'\nservice = 'c.D'\npick = 'order'\n[[route]]\nservice = 'a.C'\nbackend = 'h:2'\n[log]\nlevel = 'warn'",
 		"route = [{service = 'a.B', backend = 'h:1'}, {backend = 'h:2', service = 'a.C'}]\nforward = [{service = 'c.D', listen = '127.0.0.1:1', pick = 'order'}]\nlog.level = 'warn'",
@@ -84,7 +84,7 @@ func TestParsePassages(t *testing.T) {
 			t.Errorf("%s:\ngot  %+v\nwant %+v", text, got, want)
 		}
 		if got := layer.settings["route"].origin; got != "file f:1" {
-			t.Errorf("from %s", got)
+			t.Errorf("the origin of route is %s, want file f:1", got)
 		}
 	}
 }
@@ -146,13 +146,13 @@ func TestParseErrors(t *testing.T) {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 			if layer.settings != nil {
-				t.Error("an error with a layer")
+				t.Error("Parse returned settings with its error")
 			}
 		})
 	}
 }
 
-// What go-toml refuses: the place is ours to keep, the words are its own.
+// Syntax errors come from go-toml, so only their position is checked and not their wording.
 func TestParseSyntaxErrors(t *testing.T) {
 	for _, c := range []struct{ name, text, place string }{
 		{"no value", "name = \n", "f:1:8: "},
@@ -171,7 +171,7 @@ func TestParseSyntaxErrors(t *testing.T) {
 	}
 }
 
-func TestParseListsAtMost(t *testing.T) {
+func TestParseLimitsTheNumberOfErrors(t *testing.T) {
 	var b strings.Builder
 	for i := range 5000 {
 		b.WriteString("x" + strings.Repeat("y", i%3) + "_" + string(rune('a'+i%26)) + string(rune('a'+i/26%26)) + string(rune('a'+i/676)) + "=1\n")
@@ -179,7 +179,7 @@ func TestParseListsAtMost(t *testing.T) {
 	_, err := Parse([]byte(b.String()), "f")
 	lines := strings.Split(errorText(err), "\n")
 	if len(lines) != maxErrors+1 || lines[maxErrors] != "and 4968 more errors" {
-		t.Errorf("%d lines, the last %q", len(lines), lines[len(lines)-1])
+		t.Errorf("got %d lines ending with %q, want maxErrors and a count of 4968 more", len(lines), lines[len(lines)-1])
 	}
 }
 
@@ -194,6 +194,7 @@ func TestTemplateRoundTrip(t *testing.T) {
 	}
 }
 
+// checkRoundTrip checks that parsing the template of c gives c again.
 func checkRoundTrip(t *testing.T, c Config) {
 	t.Helper()
 	text := Template(c)
@@ -276,7 +277,7 @@ func TestTemplate(t *testing.T) {
 			}
 		}
 		if found != 1 {
-			t.Errorf("%d times %q in\n%s", found, want, text)
+			t.Errorf("got %d occurrences of %q, want 1, in\n%s", found, want, text)
 		}
 	}
 	if len(lines) > 40 {
@@ -284,7 +285,7 @@ func TestTemplate(t *testing.T) {
 	}
 	for _, line := range lines {
 		if len(line) > 80 {
-			t.Errorf("line of %d bytes: %s", len(line), line)
+			t.Errorf("got a line of %d bytes, want at most 80: %s", len(line), line)
 		}
 	}
 }
@@ -296,7 +297,8 @@ func TestDefaultTemplateHasOnlyFormatOneStatements(t *testing.T) {
 	c.Services = []string{"a:1"}
 	var got []string
 	for line := range strings.Lines(string(Template(c))) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") {
 			got = append(got, line)
 		}
 	}
@@ -306,7 +308,7 @@ func TestDefaultTemplateHasOnlyFormatOneStatements(t *testing.T) {
 	}
 }
 
-// Removing the # of every key gives the same configuration: what the comments show is what holds.
+// Uncommenting every key gives the same configuration, so the comments show the real defaults.
 func TestTemplateShowsDefaults(t *testing.T) {
 	c := Default()
 	var lines []string
@@ -349,7 +351,7 @@ func TestTemplateTakesAdditions(t *testing.T) {
 	head, example, _ := strings.Cut(generated, "#   [[on]]")
 	layer, err := Parse([]byte(head+"[[on]]"+strings.ReplaceAll(example, "#", "")), "f")
 	if c := layer.Apply(Default()); err != nil || len(c.On) != 1 || c.Validate() != nil {
-		t.Errorf("the example gives %+v, %v", c.On, err)
+		t.Errorf("the uncommented example gives %+v, %v; want one valid handler", c.On, err)
 	}
 }
 
@@ -380,7 +382,7 @@ func FuzzParse(f *testing.F) {
 		layer, err := Parse(data, "f")
 		if err != nil {
 			if layer.settings != nil {
-				t.Fatal("an error with a layer")
+				t.Fatal("Parse returned settings with its error")
 			}
 			checkErrorText(t, err.Error())
 			return
@@ -393,18 +395,19 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// An error goes to a terminal: nothing of the input may reach it unquoted, and its length is bounded.
+// checkErrorText checks that an error is safe to show on a terminal: it has only printable characters and a bounded
+// length.
 func checkErrorText(t *testing.T, text string) {
 	t.Helper()
 	if len(text) > 64*(maxErrors+1)*100 {
-		t.Fatalf("error of %d bytes", len(text))
+		t.Fatalf("the error is too long: %d bytes", len(text))
 	}
 	for _, r := range text {
 		if r != '\n' && !unicode.IsPrint(r) || r == unicode.ReplacementChar {
-			t.Fatalf("%q in the error %q", r, text)
+			t.Fatalf("unprintable character %q in the error %q", r, text)
 		}
 	}
 	if strings.Count(text, "\n") > maxErrors {
-		t.Fatalf("error of %d lines", strings.Count(text, "\n"))
+		t.Fatalf("the error is too long: %d lines", strings.Count(text, "\n"))
 	}
 }

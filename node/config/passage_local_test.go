@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestLocalEndsOfRules(t *testing.T) {
+func TestListenAndBackendAddressValidation(t *testing.T) {
 	forward := func(service, listen, more string) string {
 		return fmt.Sprintf("[[forward]]\nservice = %q\nlisten = %q\n%s\n", service, listen, more)
 	}
@@ -50,11 +50,11 @@ func TestLocalEndsOfRules(t *testing.T) {
 		}
 	}
 	if got := (Config{Forwards: []Passage{{SocketMode: "0664"}, {SocketMode: "666"}}}).Warnings(); len(got) != 1 {
-		t.Errorf("warnings about modes: %q", got)
+		t.Errorf("got warnings about socket modes %q, want one", got)
 	}
 	for sources, want := range map[string]int{"10.0.0.0/8 ::/0": 1, "10.0.0.0/8": 0} {
 		if got := (Config{Forwards: []Passage{{Sources: sources}}}).Warnings(); len(got) != want {
-			t.Errorf("%s: warnings %q", sources, got)
+			t.Errorf("%s: got warnings %q, want %d", sources, got, want)
 		}
 	}
 }

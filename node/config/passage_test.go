@@ -73,7 +73,8 @@ func TestAllowList(t *testing.T) {
 		first, other bool
 	}{{AllowList{}, true, true}, {Allow(), false, false}, {Allow(someID), true, false}, {Allow(someID, "*"), true, true}, {Allow("db"), false, false}} {
 		if allows := c.list.Matcher(); allows(pki.ID{1}) != c.first || allows(pki.ID{2}) != c.other {
-			t.Errorf("%+v allows %t and %t", c.list, allows(pki.ID{1}), allows(pki.ID{2}))
+			t.Errorf("%+v: allows the two members: %t and %t, want %t and %t",
+				c.list, allows(pki.ID{1}), allows(pki.ID{2}), c.first, c.other)
 		}
 	}
 }
@@ -134,7 +135,7 @@ func TestEditRules(t *testing.T) {
 			data, _, _ = e.Apply(data, "f")
 		}
 		if string(data) != original {
-			t.Errorf("after removing every rule:\n%s", data)
+			t.Errorf("removing every rule did not restore the file:\n%s", data)
 		}
 	}
 }

@@ -55,19 +55,19 @@ func TestValidate(t *testing.T) {
 		{"format", func(c *Config) { c.Log.Format = "xml" }, `log.format = "xml": unknown value; valid values: text or json`},
 		{"level", func(c *Config) { c.Log.Level = "INFO" }, `log.level = "INFO": unknown value; valid values: debug, info, warn or error`},
 		{"route", func(c *Config) { c.Routes = passages("a.B=127.0.0.1:1", "C=app:2", "a.b_2.C=[::1]:3") }, ""},
-		{"route of the node's own", func(c *Config) {
+		{"route with a reserved name", func(c *Config) {
 			c.Routes = passages("g2g.gossip.v1.Gossip=127.0.0.1:1", "g2g=h:1")
 		}, `route[0] = "g2g.gossip.v1.Gossip=127.0.0.1:1": service name "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved` + wantRoute + "\n" +
 			`route[1] = "g2g=h:1": service name "g2g": the packages g2g and g2g.* are reserved` + wantRoute},
-		{"route of no name", func(c *Config) { c.Routes = passages("a/B=h:1", "=h:1", "a..B=h:1") },
+		{"route with an invalid name", func(c *Config) { c.Routes = passages("a/B=h:1", "=h:1", "a..B=h:1") },
 			`route[0] = "a/B=h:1": service name "a/B": each part must contain only letters, digits and underscores, and must not start with a digit (a TCP service name can also contain hyphens)` + wantRoute + "\n" +
 				`route[1] = "=h:1": service name has 0 characters, must have 1 to 128` + wantRoute + "\n" +
 				`route[2] = "a..B=h:1": service name "a..B": must not have leading, trailing or consecutive dots` + wantRoute},
-		{"route to nowhere", func(c *Config) { c.Routes = passages("a.B=h", "a.C=h:0") },
+		{"route with an invalid backend", func(c *Config) { c.Routes = passages("a.B=h", "a.C=h:0") },
 			`route[0] = "a.B=h": not in host:port format` + wantRoute + "\n" + `route[1] = "a.C=h:0": cannot dial port 0` + wantRoute},
 		{"route twice", func(c *Config) { c.Routes = passages("a.B=h:1", "a.B=h:2") },
 			`route[1] = "a.B=h:2": the service already has a route` + wantRoute},
-		{"route in a circle", func(c *Config) {
+		{"route that loops", func(c *Config) {
 			c.Routes, c.Forwards = passages("a.B=localhost:1"), passages("a.B=127.0.0.1:1")
 		}, `route[0] = "a.B=localhost:1": the backend is one of this node's forwards, which could create a loop` + wantRoute},
 		{"routes many", func(c *Config) {
@@ -78,14 +78,14 @@ func TestValidate(t *testing.T) {
 		{"forward", func(c *Config) {
 			c.Forwards = passages("a.B=127.0.0.1:0", "a.C=127.0.0.1:0", "a.D=[::1]:1", "a.D=127.9.9.9:1")
 		}, ""},
-		{"forward for everybody", func(c *Config) {
+		{"forward on a public address", func(c *Config) {
 			c.Forwards = passages("a.B=:1", "a.B=0.0.0.0:1", "a.B=10.0.0.1:1", "a.B=example.org:1")
 		},
 			strings.Join([]string{
 				`forward[0] = "a.B=:1"` + wantForward, `forward[1] = "a.B=0.0.0.0:1"` + wantForward, `forward[2] = "a.B=10.0.0.1:1"` + wantForward,
 				`forward[3] = "a.B=example.org:1": not a loopback address or another IP address; valid values: ` + forwardRule,
 			}, "\n")},
-		{"forward that picks", func(c *Config) {
+		{"forward with pick", func(c *Config) {
 			c.Forwards = passages("a.B=127.0.0.1:1?pick=near", "a.C=127.0.0.1:2?pick=order", "a.D=127.0.0.1:3?pick=far")
 			c.Routes = passages("a.B=127.0.0.1:9?pick=near")
 		}, `route[0] = "a.B=127.0.0.1:9?pick=near": unsupported pick value "near"; valid values: ` + routeRule + "\n" +
@@ -98,7 +98,7 @@ func TestValidate(t *testing.T) {
 			}
 		}, `route[0] = "a.B?zone=eu=127.0.0.1:9": service name "a.B?zone=eu": only a forward can select peers by tag` + wantRoute + "\n" +
 			`forward[2] = "a.B?Zone=us=127.0.0.1:3": service "a.B?Zone=us": tag "Zone=us": key must be 1 to 63 characters (a-z, 0-9, '-', '_', '.') and start and end with a letter or digit; valid values: ` + forwardRule},
-		{"forward of the node's own", func(c *Config) { c.Forwards = passages("g2g.admin.v1.Admin=127.0.0.1:1") },
+		{"forward with a reserved name", func(c *Config) { c.Forwards = passages("g2g.admin.v1.Admin=127.0.0.1:1") },
 			`forward[0] = "g2g.admin.v1.Admin=127.0.0.1:1": service name "g2g.admin.v1.Admin": the packages g2g and g2g.* are reserved; valid values: ` + forwardRule},
 		{"forward twice", func(c *Config) { c.Forwards = passages("a.B=127.0.0.1:1", "a.B?x=y=127.0.0.1:1") },
 			`forward[1] = "a.B?x=y=127.0.0.1:1": another forward already uses this port for the service; valid values: ` + forwardRule},
@@ -132,6 +132,7 @@ const (
 		`connect with --source 172.17.0.0/16 or sources = ["172.17.0.0/16"]; valid values: ` + forwardRule
 )
 
+// passages parses routes or forwards in the form that environment variables use.
 func passages(texts ...string) (list []Passage) {
 	for _, text := range texts {
 		p, _ := parsePassage(text)
@@ -140,12 +141,12 @@ func passages(texts ...string) (list []Passage) {
 	return list
 }
 
-func TestValidateListsAtMost(t *testing.T) {
+func TestValidateLimitsTheNumberOfErrors(t *testing.T) {
 	c := Default()
 	c.Services = make([]string, 40)
 	lines := strings.Split(errorText(c.Validate()), "\n")
 	if len(lines) != maxErrors+1 || lines[maxErrors] != "and 8 more errors" {
-		t.Errorf("%d lines, the last %q", len(lines), lines[len(lines)-1])
+		t.Errorf("got %d lines ending with %q, want maxErrors and a count of 8 more", len(lines), lines[len(lines)-1])
 	}
 }
 
