@@ -16,7 +16,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// An overlayNode is a node of this version: it knows its neighborhood.
+// An overlayNode is a node that knows its neighborhood, and can therefore take part in queries to all members.
 type overlayNode struct {
 	*node
 	near Neighborhood
@@ -44,6 +44,7 @@ type network struct {
 	handles map[pki.ID]*atomic.Int64 // calls of the handler; absent for a node without one
 }
 
+// newNetwork builds a network of size nodes in the given number of partitions, with faults drawn from f.
 func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f faults) *network {
 	n := &network{
 		world: newWorld(size, 0, random, func(a, b pki.ID) time.Duration { return time.Duration(1+(a[2]^b[2])%20) * time.Millisecond }),
@@ -77,7 +78,8 @@ func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f fa
 		}
 		a.lost = func(to pki.ID) bool { return n.hung[to] || lossy[[2]pki.ID{id, to}] }
 		a.crashes = i > 0 && random.Float64() < f.crashes
-		if n.views[id] = a; !a.samples {
+		n.views[id] = a
+		if !a.samples {
 			a.engine.cfg.Carrier = a
 		}
 		n.addHandler(t, a.node, random, f)
@@ -93,7 +95,8 @@ func (n *network) addHandler(t *testing.T, a *node, random *rand.Rand, f faults)
 	calls, fails, slow := new(atomic.Int64), random.IntN(10) == 0, random.Float64() < f.slow
 	n.handles[a.id] = calls
 	if err := a.engine.Handle("ask", func(context.Context, []byte) ([]byte, error) {
-		if calls.Add(1); slow {
+		calls.Add(1)
+		if slow {
 			time.Sleep(MaxBudget)
 		}
 		if fails {
@@ -133,6 +136,7 @@ func TestCompleteMeansEveryMember(t *testing.T) {
 	}
 }
 
+// violations lists the ways in which a result contradicts what happened in the network.
 func (n *network) violations(r Result, f faults) (out []string) {
 	for _, id := range n.ids {
 		is := func(m Member) bool { return m.ID == id }
@@ -167,12 +171,13 @@ func TestSmallNetworksAreAskedDirectly(t *testing.T) {
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 50, 256, 1, faults{})
 		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
 		if err != nil || len(r.Answers) != 50 || len(n.asked) != 49 || n.most != 1 {
-			t.Errorf("%v: %d answers from %d calls over %d hops", err, len(r.Answers), len(n.asked), n.most)
+			t.Errorf("error %v: got %d answers from %d calls over %d hops, want 50 from 49 over 1",
+				err, len(r.Answers), len(n.asked), n.most)
 		}
 	})
 }
 
-// A relay that fails after forwarding takes the answers behind it along. Their nodes are named.
+// If a node fails after forwarding a query, the answers behind it are lost. The result names the members that gave them.
 func TestLostAnswersAreNamed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := newNetwork(t, rand.New(rand.NewPCG(2, 1)), 60, 8, 1, faults{})
@@ -180,7 +185,8 @@ func TestLostAnswersAreNamed(t *testing.T) {
 		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
 		lost := slices.ContainsFunc(r.Missed, func(m Member) bool { return m.Reason == Lost })
 		if !errors.Is(err, ErrIncomplete) || r.Coverage != Partial || !lost || len(r.Reached) != len(r.Answers) {
-			t.Errorf("%v: %d answers, %d reached, missed %v", err, len(r.Answers), len(r.Reached), r.Missed)
+			t.Errorf("got %v with %d answers, %d reached, missed %v; want ErrIncomplete and a lost member",
+				err, len(r.Answers), len(r.Reached), r.Missed)
 		}
 	})
 }
@@ -212,11 +218,13 @@ func TestOverloadWaitsOrFails(t *testing.T) {
 					if errors.Is(err, ErrBusy) {
 						busy.Add(1)
 					} else if err != nil || r.Coverage != Complete || len(r.Answers) != 3 {
-						t.Errorf("%v: %s with %d answers, missed %v", err, r.Coverage, len(r.Answers), r.Missed)
+						t.Errorf("error %v: the result is %s with %d answers, missed %v; want complete with 3",
+							err, r.Coverage, len(r.Answers), r.Missed)
 					}
 				})
 			}
-			if all.Wait(); (busy.Load() > 0) != c.busy || busy.Load() == int64(c.queries) {
+			all.Wait()
+			if (busy.Load() > 0) != c.busy || busy.Load() == int64(c.queries) {
 				t.Errorf("%d of %d queries with a budget of %s were refused", busy.Load(), c.queries, c.budget)
 			}
 		})
@@ -255,7 +263,7 @@ func TestRequireAll(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := asker.engine.Query(t.Context(), Query{Name: "busy"}); !errors.Is(err, ErrBusy) || len(r.Missed) != 1 {
-			t.Errorf("with a busy handler: %v, missed %v", err, r.Missed)
+			t.Errorf("with a busy handler: got %v, missed %v; want ErrBusy and one missed member", err, r.Missed)
 		}
 		asker.near.Isolated = true
 		check(Query{}, "the result is incomplete: cannot confirm that the query reached every member")
@@ -288,7 +296,7 @@ func TestForgedMembers(t *testing.T) {
 				missed = append(missed, m.Name, m.Reason.String())
 			}
 			if err != nil || fmt.Sprint(missed) != c.missed || n.nodes[n.ids[0]].engine.heldBytes() != 0 {
-				t.Errorf("%s: %v, missed %v", name, err, missed)
+				t.Errorf("%s: got error %v, missed %v; want missed %s and no memory held", name, err, missed, c.missed)
 			}
 		})
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Whatever the network: who answers does so once, nobody is asked twice by one node in one query, nobody is over its hops, everything is back in
-// time, and a network in which every message comes is answered by nearly all.
+// In random networks, each node answers at most once, no node sends a query to the same peer twice, hop counts are
+// plausible, and the query ends within its timeout. Without packet loss, nearly all nodes answer.
 func TestQueriesReachTheNetwork(t *testing.T) {
 	for seed := range uint64(6) {
 		testutil.Bubble(t, func(t *testing.T) {
@@ -31,34 +31,35 @@ func TestQueriesReachTheNetwork(t *testing.T) {
 			began := time.Now()
 			r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Fanout: 4, Budget: budget})
 			if took := time.Since(began); err != nil || took > budget {
-				t.Errorf("%v after %s", err, took)
+				t.Errorf("Query returned %v after %s, want success within %s", err, took, budget)
 			}
 			seen := map[pki.ID]bool{}
 			for _, a := range r.Answers {
 				if seen[a.ID] || a.Elapsed > budget || a.Hops > w.most || (a.Hops == 0) != (a.ID == w.ids[0]) {
-					t.Errorf("%+v", a)
+					t.Errorf("answer is a duplicate, is late or has a wrong hop count: %+v", a)
 				}
 				seen[a.ID] = true
 			}
 			if least := map[bool]int{false: n * 95 / 100, true: n / 2}[lossy]; len(r.Answers) < least {
-				t.Errorf("seed %d: %d of %d have answered, %+v", seed, len(r.Answers), n, r)
+				t.Errorf("seed %d: %d of %d nodes answered, want at least %d: %+v", seed, len(r.Answers), n, least, r)
 			}
 			for who, times := range w.asked {
 				if times > 1 {
-					t.Errorf("%s: asked %d times", who, times)
+					t.Errorf("sender, receiver and query %s: sent %d times, want once", who, times)
 				}
 			}
 			for _, a := range w.nodes {
 				if a.calls.Load() > 1 {
-					t.Errorf("%s worked on it %d times", a.Name(), a.calls.Load())
+					t.Errorf("%s processed the query %d times, want once", a.Name(), a.calls.Load())
 				}
 			}
-			t.Logf("%d of %d answered, at most %d hops, %d of %d asked had it", len(r.Answers), n, w.most, r.Seen, r.Asked)
+			t.Logf("%d of %d answered, at most %d hops, %d of %d peers asked had already seen the query",
+				len(r.Answers), n, w.most, r.Seen, r.Asked)
 		})
 	}
 }
 
-// A peer that says nothing costs no more than the time expected of it: the next one is asked.
+// If a peer does not acknowledge a query in the expected time, the next peer is asked instead.
 func TestSlowPeersAreHedged(t *testing.T) {
 	inWorld(t, 6, 5, 1, 5*time.Millisecond, func(w *world) {
 		root := w.nodes[w.ids[0]]
@@ -78,7 +79,7 @@ func TestSlowPeersAreHedged(t *testing.T) {
 		}
 		r, err := root.engine.Query(context.Background(), Query{Fanout: 3, Budget: time.Second})
 		if err != nil || len(r.Answers) != 4 || r.Asked != 5 || r.Instead != 2 || r.Failed != 2 {
-			t.Fatalf("%v: %+v", err, r)
+			t.Fatalf("got %v, %+v; want 4 answers, 5 asked, 2 substituted and 2 failed", err, r)
 		}
 		ackTimeout := root.peers[0].ackTimeout(true)
 		for _, a := range r.Answers[1:] {
@@ -89,8 +90,9 @@ func TestSlowPeersAreHedged(t *testing.T) {
 	})
 }
 
-// Each hop has less time, by the round trip and a margin; who is too far away is not asked, and there is no time that is over.
-func TestTimeIsSubtracted(t *testing.T) {
+// Each hop subtracts the round-trip time and a margin from the timeout. A peer that could not answer in time is not
+// asked.
+func TestTimeoutShrinksWithEachHop(t *testing.T) {
 	inWorld(t, 3, 2, 1, 40*time.Millisecond, func(w *world) {
 		a, b, c := w.nodes[w.ids[0]], w.nodes[w.ids[1]], w.nodes[w.ids[2]]
 		to := func(n *node) []Peer {
@@ -123,13 +125,13 @@ func TestTimeIsSubtracted(t *testing.T) {
 			got := fmt.Sprint(left, " ", len(r.Answers))
 			w.mu.Unlock()
 			if err != nil || got != want || time.Since(began) > budget {
-				t.Errorf("%s: %s, want %s (%v, %s)", budget, got, want, err, time.Since(began))
+				t.Errorf("timeout %s: got %s, want %s (error %v, took %s)", budget, got, want, err, time.Since(began))
 			}
 		}
 	})
 }
 
-// A handler that does not end in time keeps its place until it does, and nothing else.
+// A handler that misses its deadline occupies a slot until it returns, but does not delay the query.
 func TestSlowHandlers(t *testing.T) {
 	inWorld(t, 1, 0, 1, 0, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
@@ -141,17 +143,17 @@ func TestSlowHandlers(t *testing.T) {
 			t.Fatal(err)
 		}
 		r, err := e.Query(context.Background(), Query{Name: "slow", Budget: 50 * time.Millisecond})
-		if n, _ := e.underWay(); err != nil || len(r.Answers) != 0 || n != 1 {
-			t.Errorf("%v, %+v, %d under way", err, r, n)
+		if n, _ := e.runningQueries(); err != nil || len(r.Answers) != 0 || n != 1 {
+			t.Errorf("got %v, %+v with %d queries running; want no answers and 1 running", err, r, n)
 		}
 		time.Sleep(2 * time.Second)
-		if n, peers := e.underWay(); n != 0 || peers != 0 {
-			t.Errorf("%d under way", n)
+		if n, peers := e.runningQueries(); n != 0 || peers != 0 {
+			t.Errorf("after the handler returned: %d queries are running for %d peers, want 0", n, peers)
 		}
 	})
 }
 
-func TestHandlersSayWhatIsWrong(t *testing.T) {
+func TestHandlerErrorsAndRegistration(t *testing.T) {
 	inWorld(t, 1, 0, 1, 0, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		for name, answer := range map[string]string{"error": "", "long": strings.Repeat("a", MaxAnswer+1), "good": "yes"} {
@@ -167,11 +169,11 @@ func TestHandlersSayWhatIsWrong(t *testing.T) {
 		for name, want := range map[string]string{"error": "no" + strings.Repeat("o", MaxError-3), "long": "answer exceeds the size limit", "good": "yes"} {
 			r, err := e.Query(context.Background(), Query{Name: name})
 			if err != nil || len(r.Answers) != 1 || r.Answers[0].Error+string(r.Answers[0].Body) != want {
-				t.Errorf("%s: %v, %+v", name, err, r)
+				t.Errorf("%s: got %v, %+v; want one answer with %q", name, err, r, want)
 			}
 		}
 		if r, err := e.Query(context.Background(), Query{Name: "none"}); err != nil || len(r.Answers) != 0 {
-			t.Errorf("a name that nobody knows: %v, %+v", err, r)
+			t.Errorf("query without a handler: got %v, %+v; want no error and no answers", err, r)
 		}
 		for want, err := range map[string]error{
 			`handle query: name "a b": must contain only letters, digits, hyphens, dots, underscores and colons`: e.Handle("a b", e.handlers[Who]),
@@ -188,13 +190,13 @@ func TestHandlersSayWhatIsWrong(t *testing.T) {
 			}
 		}
 		if err := e.Handle("more", e.handlers[Who]); err == nil || !strings.Contains(err.Error(), "too many handlers (limit 64)") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want \"too many handlers\"", err)
 		}
 	})
 }
 
-// What is wrong is refused before anybody is asked.
-func TestWrongQueries(t *testing.T) {
+// An invalid query is refused before it is sent to any peer.
+func TestInvalidQueriesAreRefused(t *testing.T) {
 	inWorld(t, 1, 0, 1, 0, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		for want, q := range map[string]Query{
@@ -212,7 +214,7 @@ func TestWrongQueries(t *testing.T) {
 		over, cancel := context.WithTimeout(context.Background(), -time.Second)
 		defer cancel()
 		if _, err := e.Query(over, Query{}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
+			t.Errorf("with an expired context: got %v, want context.DeadlineExceeded", err)
 		}
 	})
 }

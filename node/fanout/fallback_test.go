@@ -12,7 +12,7 @@ func TestFallbackHandlerAndEscapedNames(t *testing.T) {
 	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
 		nodes := w.chain()
 		last := nodes[2].engine
-		last.cfg.Tagged = having{"zone": "eu"}
+		last.cfg.Tagged = fixedTags{"zone": "eu"}
 		for _, name := range []string{AnyName, "disk_free"} {
 			err := last.Handle(name, func(ctx context.Context, _ []byte) ([]byte, error) {
 				return []byte(name + " " + NameFrom(ctx)), nil

@@ -35,7 +35,7 @@ func TestRequestRefusals(t *testing.T) {
 	}
 }
 
-// What a peer answers that cannot be is refused whole, and the peer counts as one that failed.
+// An invalid response is discarded as a whole, and its sender counts as failed.
 func TestForgedAnswers(t *testing.T) {
 	many := func(n, size int) (out []Answer) {
 		for i := range n {
@@ -45,7 +45,7 @@ func TestForgedAnswers(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		forge  func(a *node, r Response) Response
-		others int // answers that count beside the asker's own
+		others int // accepted answers, besides the asker's own
 		failed int
 	}{
 		"honest":    {func(_ *node, r Response) Response { return r }, 1, 0},
@@ -73,11 +73,12 @@ func TestForgedAnswers(t *testing.T) {
 				b.forges = func(_ Request, r Response) Response { return c.forge(a, r) }
 				r, err := a.engine.Query(context.Background(), Query{Budget: 100 * time.Millisecond})
 				if err != nil || len(r.Answers) != 1+c.others || r.Failed != c.failed {
-					t.Fatalf("%v: %d answers, %+v", err, len(r.Answers), r)
+					t.Fatalf("got %v with %d answers in %+v, want %d answers and %d failed",
+						err, len(r.Answers), r, 1+c.others, c.failed)
 				}
 				for _, answer := range r.Answers {
 					if answer.Elapsed > 100*time.Millisecond || answer.Name == "forged" {
-						t.Errorf("%+v", answer)
+						t.Errorf("accepted a forged answer or an elapsed time beyond the timeout: %+v", answer)
 					}
 				}
 			})
@@ -85,26 +86,27 @@ func TestForgedAnswers(t *testing.T) {
 	}
 }
 
-// Others may say what they like of a peer: what it says itself counts.
-func TestOwnAnswerCounts(t *testing.T) {
+// A peer's own first answer takes precedence over what others relay in its name.
+func TestFirsthandAnswerOverridesRelayedOnes(t *testing.T) {
 	h := answerSet{most: 10, bytes: 1000}
 	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
 	h.add(Answer{ID: pki.ID{2}, Name: "true"}, firsthand)
 	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
 	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, firsthand)
 	if len(h.answers) != 1 || h.answers[0].Name != "true" || h.size != h.answers[0].size() {
-		t.Errorf("%+v", h)
+		t.Errorf("got %+v, want only the first firsthand answer", h)
 	}
 }
 
-// No answer makes a response too long, whatever comes in which order, and what is left out is counted.
+// Whatever answers arrive in whatever order, a response stays within its size limit, and dropped answers are counted.
 func TestResponsesAreBounded(t *testing.T) {
-	h := answerSet{most: MaxAnswers, bytes: MaxBytes} // of an asker that gave no room
+	h := answerSet{most: MaxAnswers, bytes: MaxBytes} // the limits for a request without Room
 	n := 0
 	for i := range 3000 {
 		a := Answer{ID: pki.ID{2, byte(i >> 8), byte(i)}, Name: "x", Hops: 1, Body: make([]byte, (i*37)%200)}
 		h.add(a, relayed)
-		if n++; i%3 == 0 {
+		n++
+		if i%3 == 0 {
 			a.Body = make([]byte, ShortAnswer)
 			h.add(a, firsthand)
 		}
@@ -113,16 +115,17 @@ func TestResponsesAreBounded(t *testing.T) {
 			total += a.size()
 		}
 		if total != h.size || total > MaxBytes || len(h.at) != len(h.answers) {
-			t.Fatalf("%d bytes, %d counted", total, h.size)
+			t.Fatalf("the answers have %d bytes and %d are counted, want both equal and within MaxBytes", total, h.size)
 		}
 	}
 	r := Response{Answers: h.answers, LeftOut: h.leftOut}
 	if err := r.Check(Request{Hops: 1}); err != nil || r.LeftOut == 0 || len(r.Answers) == 0 {
-		t.Errorf("%v, %d answers, %d left out", err, len(r.Answers), r.LeftOut)
+		t.Errorf("got %v with %d answers and %d left out, want a valid response with some of each", err, len(r.Answers), r.LeftOut)
 	}
 }
 
-// A peer that floods a node with queries takes neither the places of others nor the memory that keeps their questions from going round.
+// A peer that floods a node with queries cannot take the slots of other peers, or push their query IDs out of the cache
+// that prevents loops.
 func TestFlood(t *testing.T) {
 	inWorld(t, 1, 0, 1, 0, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
@@ -139,6 +142,7 @@ func TestFlood(t *testing.T) {
 		if _, err := serve(other, 59999, Who); err != nil {
 			t.Fatal(err)
 		}
+		// The flood overflows the cache of query IDs.
 		for i := range 3 * MaxSeen {
 			if _, err := serve(flooder, i, Who); err != nil {
 				t.Fatalf("finished queries blocked query %d: %v", i, err)
@@ -148,68 +152,71 @@ func TestFlood(t *testing.T) {
 			t.Errorf("%d IDs remembered, want %d", e.remembered(), MaxSeen)
 		}
 		if seen, err := serve(flooder, 59999, Who); !seen || err != nil {
-			t.Errorf("another peer's query was forgotten: %v, %v", seen, err)
+			t.Errorf("repeat of another peer's query: got seen=%v, %v; want it remembered", seen, err)
 		}
 		if seen, err := serve(other, 60000, Who); seen || err != nil {
-			t.Errorf("another's question: %v, %v", seen, err)
+			t.Errorf("new query from another peer: got seen=%v, %v; want it served", seen, err)
 		}
 		time.Sleep(12 * time.Second)
+		// Queries that hang fill only the flooder's share of the slots.
 		for i := range 2 * MaxRunningPeer {
 			go func() { _, _ = serve(flooder, i, "hang") }()
 		}
 		synctest.Wait()
-		if n, _ := e.underWay(); n != MaxRunningPeer {
-			t.Errorf("%d under way", n)
+		if n, _ := e.runningQueries(); n != MaxRunningPeer {
+			t.Errorf("%d queries of the flooder are running, want %d", n, MaxRunningPeer)
 		}
 		if _, err := serve(other, 60001, Who); err != nil {
-			t.Errorf("another's question: %v", err)
+			t.Errorf("query from another peer during the flood: %v", err)
 		}
+		// Many peers together can fill all slots.
 		for peer := range 2 * MaxRunning / MaxRunningPeer {
 			for i := range MaxRunningPeer {
 				go func() { _, _ = serve(pki.ID{9, byte(peer)}, 1000+peer*MaxRunningPeer+i, "hang") }()
 			}
 		}
 		synctest.Wait()
-		n, _ := e.underWay()
+		n, _ := e.runningQueries()
 		if _, err := serve(other, 60002, Who); !errors.Is(err, ErrBusy) || n != MaxRunning {
-			t.Errorf("%d under way, and another: %v", n, err)
+			t.Errorf("got %d running queries and error %v, want %d and ErrBusy", n, err, MaxRunning)
 		}
 		time.Sleep(12 * time.Second)
-		if n, peers := e.underWay(); n != 0 || peers != 0 {
-			t.Errorf("%d under way at the end", n)
+		if n, peers := e.runningQueries(); n != 0 || peers != 0 {
+			t.Errorf("at the end, %d queries are running for %d peers, want 0", n, peers)
 		}
 	})
 }
 
-// A question that goes round comes to nobody twice, and one whose ID is changed on the way ends at the last hop.
+// A query that loops is processed only once by each node. One whose ID changes on the way still stops at MaxHops.
 func TestLoop(t *testing.T) {
 	inWorld(t, 2, 1, 1, time.Millisecond, func(w *world) {
 		a, b := w.nodes[w.ids[0]], w.nodes[w.ids[1]]
 		r, err := a.engine.Query(context.Background(), Query{})
 		if err != nil || len(r.Answers) != 2 || a.calls.Load() != 0 || b.calls.Load() != 1 {
-			t.Errorf("%v, %+v, worked on %d and %d times", err, r, a.calls.Load(), b.calls.Load())
+			t.Errorf("got %v, %+v, processed %d and %d times; want 2 answers, processed 0 and 1 times",
+				err, r, a.calls.Load(), b.calls.Load())
 		}
 		last := Request{Query: Query{Name: Who, Fanout: 3, Budget: time.Second}, ID: ID{1}, Hops: MaxHops}
 		out, err := b.engine.Serve(context.Background(), pki.ID{5}, last, func(bool) error { return nil })
 		if err != nil || len(out.Answers) != 1 || a.calls.Load() != 0 {
-			t.Errorf("%v, %+v: passed on from the last hop", err, out)
+			t.Errorf("at the last hop: got %v, %+v; want one answer and no forwarding", err, out)
 		}
 	})
 }
 
-func TestLinksAreGiven(t *testing.T) {
+func TestAnswersIncludeLinks(t *testing.T) {
 	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
 		r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Name: "none", Links: true})
 		if err != nil || len(r.Answers) != 3 {
-			t.Fatalf("%v, %+v", err, r)
+			t.Fatalf("got %v, %+v; want 3 answers", err, r)
 		}
 		for _, a := range r.Answers {
 			if !a.Unknown || len(a.Links) != 2 || !strings.HasPrefix(a.Name, "n") {
-				t.Errorf("%+v", a)
+				t.Errorf("got %+v, want an Unknown answer with a name and 2 links", a)
 			}
 		}
 		if got := fmt.Sprint(r.Answers[0].Links[0].Latency); got != "2ms" {
-			t.Errorf("latency %s", got)
+			t.Errorf("got link latency %s, want 2ms", got)
 		}
 	})
 }

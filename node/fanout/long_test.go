@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// chain has each node know the next one alone.
+// chain makes each node know only the next one, and returns the nodes in that order.
 func (w *world) chain() (nodes []*node) {
 	for i, id := range w.ids {
 		a := w.nodes[id]
@@ -25,7 +25,7 @@ func (w *world) chain() (nodes []*node) {
 	return nodes
 }
 
-// handle has a node give an answer of a size to "find", made of its own number.
+// handle registers a handler for "find" that answers with size copies of the node's number.
 func (a *node) handle(t *testing.T, size int) {
 	t.Helper()
 	if err := a.engine.Handle("find", func(context.Context, []byte) ([]byte, error) {
@@ -35,7 +35,7 @@ func (a *node) handle(t *testing.T, size int) {
 	}
 }
 
-// An embedding of 1,536 numbers goes out, and ten results with their features come back from each node, over two hops.
+// A query carries an embedding of 1,536 numbers over two hops, and each node returns about 200 KiB.
 func TestLongQueries(t *testing.T) {
 	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
 		nodes := w.chain()
@@ -49,23 +49,23 @@ func TestLongQueries(t *testing.T) {
 		question := bytes.Repeat([]byte("1234"), 1536)
 		r, err := nodes[0].engine.Query(context.Background(), Query{Name: "nearest", Question: question})
 		if err != nil || len(r.Answers) != 3 || r.LeftOut != 0 || r.Short != 0 {
-			t.Fatalf("%v: %d answers, %d left out", err, len(r.Answers), r.LeftOut)
+			t.Fatalf("error %v: got %d answers and %d left out, want 3 and 0", err, len(r.Answers), r.LeftOut)
 		}
 		for i, a := range r.Answers {
 			if a.Hops != i || !bytes.Equal(a.Body, bytes.Repeat(question[:1024], 200+i)) {
-				t.Errorf("answer %d over %d hops has %d bytes, error %q", i, a.Hops, len(a.Body), a.Error)
+				t.Errorf("answer %d is wrong: %d hops, %d bytes, error %q", i, a.Hops, len(a.Body), a.Error)
 			}
 		}
 		synctest.Wait()
 		for _, a := range nodes {
 			if n := a.engine.heldBytes(); n != 0 {
-				t.Errorf("%s holds %d bytes at the end", a.Name(), n)
+				t.Errorf("%s holds %d bytes at the end, want 0", a.Name(), n)
 			}
 		}
 	})
 }
 
-// A node that takes short questions alone gets them alone, and what comes back over it is short; the asker learns of both.
+// An older node gets only short payloads, and can relay only short answers. The result reports both limits.
 func TestOldNodeBetween(t *testing.T) {
 	inWorld(t, 4, 3, 1, time.Millisecond, func(w *world) {
 		nodes := w.chain()
@@ -77,7 +77,7 @@ func TestOldNodeBetween(t *testing.T) {
 		nodes[3].handle(t, 4000)
 		r, err := nodes[0].engine.Query(context.Background(), Query{Name: "find", Question: make([]byte, ShortQuestion)})
 		if err != nil || len(r.Answers) != 3 || r.Failed != 0 || r.Short != 0 {
-			t.Fatalf("%v: %d answers, %d failed, %d short", err, len(r.Answers), r.Failed, r.Short)
+			t.Fatalf("error %v: got %d answers, %d failed, %d short; want 3, 0, 0", err, len(r.Answers), r.Failed, r.Short)
 		}
 		var got string
 		for _, a := range r.Answers {
@@ -88,13 +88,14 @@ func TestOldNodeBetween(t *testing.T) {
 		}
 		r, err = nodes[0].engine.Query(context.Background(), Query{Name: "find", Question: make([]byte, ShortQuestion+1)})
 		if err != nil || len(r.Answers) != 1 || r.Asked != 0 || r.Short != 1 {
-			t.Errorf("%v: %d answers, %d asked, %d short", err, len(r.Answers), r.Asked, r.Short)
+			t.Errorf("long payload: error %v: got %d answers, %d asked, %d short; want 1, 0, 1",
+				err, len(r.Answers), r.Asked, r.Short)
 		}
 	})
 }
 
-// The queries that one member brings take a share of the memory for answers: what does not fit is left out and counted, others' answers still
-// fit, and all is given back once the answers are sent.
+// The queries of one member can use only a share of the memory for answers. Answers that do not fit are dropped and
+// counted, those for other members still fit, and the memory is released once the answers have been sent.
 func TestMemoryForAnswers(t *testing.T) {
 	inWorld(t, 1, 0, 1, 0, func(w *world) {
 		a := w.nodes[w.ids[0]]
@@ -113,12 +114,13 @@ func TestMemoryForAnswers(t *testing.T) {
 		fit := 0
 		for range 2 * MaxHeldPeer / MaxAnswer {
 			answers, leftOut := serve(sending, pki.ID{7})
-			if fit += answers; answers+leftOut != 1 {
-				t.Errorf("%d answers, %d left out", answers, leftOut)
+			fit += answers
+			if answers+leftOut != 1 {
+				t.Errorf("got %d answers and %d left out, want 1 in all", answers, leftOut)
 			}
 		}
 		if held := a.engine.heldBytes(); fit == 0 || held > MaxHeldPeer || held < MaxHeldPeer-2*MaxAnswer {
-			t.Errorf("%d answers fit, %d bytes are held", fit, held)
+			t.Errorf("%d answers fit and %d bytes are held, want just under %d", fit, held, MaxHeldPeer)
 		}
 		if answers, _ := serve(sending, pki.ID{8}); answers != 1 {
 			t.Error("another member's answer was left out")
@@ -129,20 +131,21 @@ func TestMemoryForAnswers(t *testing.T) {
 			}
 		}
 		if held := a.engine.heldBytes(); held > MaxHeld || held < MaxHeld-2*MaxAnswer {
-			t.Errorf("%d bytes are held for all", held)
+			t.Errorf("%d bytes are held for all members, want just under %d", held, MaxHeld)
 		}
 		sent()
 		synctest.Wait()
 		if held := a.engine.heldBytes(); held != 0 {
-			t.Errorf("%d bytes are held after all was sent", held)
+			t.Errorf("%d bytes are held after all answers were sent, want 0", held)
 		}
 		if answers, _ := serve(context.Background(), pki.ID{7}); answers != 1 || a.engine.heldBytes() != 0 {
-			t.Errorf("%d answers afterwards, %d bytes held", answers, a.engine.heldBytes())
+			t.Errorf("afterward: got %d answers and %d bytes held, want 1 and 0", answers, a.engine.heldBytes())
 		}
 	})
 }
 
-// A response is taken within the room that was given, however it is cut, and without memory only counted.
+// A response must fit the request's size limit, however it is split. Answers for which no memory is free are only
+// counted.
 func TestGathering(t *testing.T) {
 	free := 0
 	to := Request{Hops: 1, Room: 100_000, hold: func(n int) bool {
@@ -163,9 +166,9 @@ func TestGathering(t *testing.T) {
 		g.Add(answer(3, 9000)), g.Extend(make([]byte, 10)), // nor this one's first
 		g.Add(answer(4, 3000)))
 	g.LeaveOut(5)
-	r, fault := g.Response()
-	if err != nil || fault != nil || len(r.Answers) != 2 || len(r.Answers[0].Body) != 3000 || r.Answers[1].ID != (pki.ID{4}) || r.LeftOut != 7 {
-		t.Errorf("%v, %v: %d answers, %d left out", err, fault, len(r.Answers), r.LeftOut)
+	r, responseErr := g.Response()
+	if err != nil || responseErr != nil || len(r.Answers) != 2 || len(r.Answers[0].Body) != 3000 || r.Answers[1].ID != (pki.ID{4}) || r.LeftOut != 7 {
+		t.Errorf("errors %v, %v: got %d answers and %d left out, want 2 and 7", err, responseErr, len(r.Answers), r.LeftOut)
 	}
 	free = 0
 	for want, feed := range map[string]func(g *Gathering) error{

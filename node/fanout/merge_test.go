@@ -35,7 +35,7 @@ func ExampleMerge() {
 	}
 	points, merged, err := fanout.Merge(r, read, nearest)
 	fmt.Println(points, "of", merged, "nodes")
-	fmt.Println(err != nil) // one node could not say
+	fmt.Println(err != nil) // one node answered with an error
 	// Output:
 	// [{b1 0.1} {a1 0.5}] of 3 nodes
 	// true
@@ -47,7 +47,7 @@ func TestMerge(t *testing.T) {
 		return string(a.Body), err
 	}
 	join := func(before, next string) string { return before + " " + next }
-	say := func(bodies ...string) (r fanout.Result) {
+	resultOf := func(bodies ...string) (r fanout.Result) {
 		for i, body := range bodies {
 			a := fanout.Answer{ID: pki.ID{byte(i + 1)}, Name: fmt.Sprint("n", i), Body: []byte(body)}
 			switch body {
@@ -66,20 +66,20 @@ func TestMerge(t *testing.T) {
 		merged int
 		err    string
 	}{
-		{say(), "", 0, ""},
-		{say("1"), "1", 1, ""},
-		{say("1", "2", "3"), "1 2 3", 3, ""},
-		{say("unknown", "2"), "2", 1, ""},
-		{say("x"), "", 0, fmt.Sprintf(`answer from "n0" (%s): strconv.Atoi: parsing "x": invalid syntax`, pki.ID{1}.Short())},
-		{say("1", "error", "3"), "1 3", 2, fmt.Sprintf(`answer from "n1" (%s): "no\x1b[2J"`, pki.ID{2}.Short())},
+		{resultOf(), "", 0, ""},
+		{resultOf("1"), "1", 1, ""},
+		{resultOf("1", "2", "3"), "1 2 3", 3, ""},
+		{resultOf("unknown", "2"), "2", 1, ""},
+		{resultOf("x"), "", 0, fmt.Sprintf(`answer from "n0" (%s): strconv.Atoi: parsing "x": invalid syntax`, pki.ID{1}.Short())},
+		{resultOf("1", "error", "3"), "1 3", 2, fmt.Sprintf(`answer from "n1" (%s): "no\x1b[2J"`, pki.ID{2}.Short())},
 	} {
 		value, merged, err := fanout.Merge(c.r, read, join)
-		said := ""
+		errText := ""
 		if err != nil {
-			said = err.Error()
+			errText = err.Error()
 		}
-		if value != c.value || merged != c.merged || said != c.err {
-			t.Errorf("%q of %d, %s; want %q of %d, %s", value, merged, said, c.value, c.merged, c.err)
+		if value != c.value || merged != c.merged || errText != c.err {
+			t.Errorf("got %q from %d answers, error %q; want %q from %d, error %q", value, merged, errText, c.value, c.merged, c.err)
 		}
 	}
 }

@@ -15,21 +15,22 @@ import (
 	"github.com/g2g-net/g2g/node/internal/panics"
 )
 
+// noText is an error type whose Error method panics on a nil pointer.
 type noText struct{ text string }
 
 func (e *noText) Error() string { return e.text }
 
-// A handler that panics, at the asker or elsewhere, ends no process: its answer is an error that says nothing of the inside, the others come
-// as ever, and its place is free again. The log has where it was.
+// A handler that panics, on the asker or elsewhere, does not crash the process. Its answer is an error without details,
+// other answers arrive as usual, its slot is released, and the log has the stack trace.
 func TestHandlersThatPanic(t *testing.T) {
 	var none *noText
 	for name, c := range map[string]struct {
 		handler Handler
 		logged  string
 	}{
-		"an empty question": {func(_ context.Context, q []byte) ([]byte, error) { return q[:1], nil }, "slice bounds out of range"},
-		"a nil in an error": {func(context.Context, []byte) ([]byte, error) { return nil, none }, "nil pointer dereference"},
-		"an end of its own": {func(context.Context, []byte) ([]byte, error) { runtime.Goexit(); return nil, nil }, ""},
+		"slicing an empty payload": {func(_ context.Context, q []byte) ([]byte, error) { return q[:1], nil }, "slice bounds out of range"},
+		"nil pointer as error":     {func(context.Context, []byte) ([]byte, error) { return nil, none }, "nil pointer dereference"},
+		"Goexit":                   {func(context.Context, []byte) ([]byte, error) { runtime.Goexit(); return nil, nil }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log bytes.Buffer
@@ -49,7 +50,7 @@ func TestHandlersThatPanic(t *testing.T) {
 				began := time.Now()
 				r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Name: "first"})
 				if err != nil || time.Since(began) > 100*time.Millisecond {
-					t.Errorf("%v after %s", err, time.Since(began))
+					t.Errorf("Query returned %v after %s, want success within 100ms", err, time.Since(began))
 				}
 				var got []string
 				for _, a := range r.Answers {
@@ -61,20 +62,20 @@ func TestHandlersThatPanic(t *testing.T) {
 				}
 				synctest.Wait()
 				for _, id := range w.ids {
-					if n, _ := w.nodes[id].engine.underWay(); n != 0 {
-						t.Errorf("%d places are still taken", n)
+					if n, _ := w.nodes[id].engine.runningQueries(); n != 0 {
+						t.Errorf("%d queries are still running, want 0", n)
 					}
 				}
 			})
 			if out := log.String(); !strings.Contains(out, c.logged) || c.logged != "" && !strings.Contains(out, "panic_test.go") {
-				t.Errorf("logged %s", out)
+				t.Errorf("want %q and a stack trace in the log, got: %s", c.logged, out)
 			}
 		})
 	}
 }
 
-// What a handler does with its question, or later with its answer, changes nothing that others get.
-func TestHandlersKeepTheirBytes(t *testing.T) {
+// A handler may modify its payload, or later reuse its answer's buffer, without affecting what others receive.
+func TestHandlerBuffersAreNotShared(t *testing.T) {
 	inWorld(t, 3, 2, 1, 5*time.Millisecond, func(w *world) {
 		for _, id := range w.ids {
 			buffer := make([]byte, 4)
@@ -89,11 +90,11 @@ func TestHandlersKeepTheirBytes(t *testing.T) {
 		}
 		r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Name: "own", Question: []byte("what")})
 		if err != nil || len(r.Answers) != 3 {
-			t.Fatalf("%v: %+v", err, r)
+			t.Fatalf("got %v, %+v; want 3 answers", err, r)
 		}
 		for _, a := range r.Answers {
 			if string(a.Body) != "what" {
-				t.Errorf("%q", a.Body)
+				t.Errorf("got answer %q, want \"what\"", a.Body)
 			}
 		}
 	})
@@ -106,13 +107,13 @@ func TestErrorWithoutTextIsAnError(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := e.Query(context.Background(), Query{Name: "mute"}); err != nil || len(r.Answers) != 1 || r.Answers[0].Error == "" {
-			t.Errorf("%v: %+v", err, r)
+			t.Errorf("got %v, %+v; want one answer with an error", err, r)
 		}
 	})
 }
 
-// One node's nonsense takes nothing from the others, also where a program does not expect it.
-func TestMergeOutlivesPanics(t *testing.T) {
+// If one answer makes the caller's read or merge function panic, the other answers are still merged.
+func TestMergeRecoversFromPanics(t *testing.T) {
 	r := Result{Answers: []Answer{{Name: "a", Body: []byte("1")}, {Name: "b"}, {Name: "c", Body: []byte("x")}, {Name: "d", Body: []byte("2")}}}
 	read := func(a Answer) (byte, error) { return a.Body[0], nil }
 	sum := func(before, next byte) byte {
@@ -123,6 +124,6 @@ func TestMergeOutlivesPanics(t *testing.T) {
 	}
 	value, merged, err := Merge(r, read, sum)
 	if value != '3' || merged != 2 || err == nil || !strings.Contains(err.Error(), "index out of range") || !strings.Contains(err.Error(), "no digit") {
-		t.Errorf("%c of %d: %v", value, merged, err)
+		t.Errorf("got %c from %d answers, error %v; want 3 from 2, and both panics in the error", value, merged, err)
 	}
 }

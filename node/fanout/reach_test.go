@@ -20,19 +20,20 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The simulation of reach: a thousand engines in six regions, in virtual time, ask their network questions. TEST_REACH is how many
-// graphs are drawn; each is asked from originsPerGraph nodes. Without it there is one, asked from fewOrigins nodes where time is short.
+// This simulation measures how far queries spread among 1,000 engines in six regions, in virtual time. TEST_REACH sets
+// the number of random graphs, and each is queried from originsPerGraph nodes. By default there is one graph, queried
+// from fewOrigins nodes and only with the short timeouts.
 const (
 	reachNodes      = 1000
 	originsPerGraph = 10
 	fewOrigins      = 3
-	reachBudget     = 200              // messages, for the variety
-	betweenReaches  = 10 * time.Second // until nobody remembers the question before
+	reachBudget     = 200              // the first messages, whose regions and racks are counted
+	betweenReaches  = 10 * time.Second // long enough for all nodes to forget the previous query
 )
 
 var regionShares = []float64{.30, .25, .20, .10, .10, .05}
 
-// A policy arranges the view of a node. Of places without ranks the engine leaves the order as it is.
+// A policy orders the view of a node. The engine rotates the order only if the policy is ranked.
 type policy struct {
 	name   string
 	ranked bool
@@ -55,7 +56,7 @@ var policies = []policy{
 	{ours, true, shuffled},
 }
 
-// ours is what a node does.
+// ours names the policy that real nodes use.
 const ours = "this order, rotated start"
 
 func shuffled(r *rand.Rand, _ []int, groups [][]int) []order.Place[int] {
@@ -63,15 +64,16 @@ func shuffled(r *rand.Rand, _ []int, groups [][]int) []order.Place[int] {
 	return order.Of(groups)
 }
 
-// graph is who knows whom, and how far everybody is from everybody.
+// A graph holds each node's view, and the round-trip time between any two nodes.
 type graph struct {
 	region []int
 	rack   []int
 	rtt    func(a, b int) float64 // ms, without jitter
 	near   [][]int                // the view, nearest first
-	groups [][][]int              // and in the groups that node/latency finds
+	groups [][][]int              // the view, in latency groups
 }
 
+// newGraph places the nodes in random regions and racks, and gives each a random view of the given size.
 func newGraph(r *rand.Rand, view int) *graph {
 	g := &graph{}
 	var x, y []float64
@@ -104,12 +106,13 @@ func newGraph(r *rand.Rand, view int) *graph {
 				peers = append(peers, latency.Peer{ID: idOf(b), Estimate: latency.Estimate{N: 20, Distance: d, Median: d, P99: d}})
 			}
 		}
-		g.take(peers)
+		g.addView(peers)
 	}
 	return g
 }
 
-func (g *graph) take(peers []latency.Peer) {
+// addView appends the view of the next node, both sorted by distance and in latency groups.
+func (g *graph) addView(peers []latency.Peer) {
 	found, _ := latency.NewGrouping(nil).Update(peers)
 	var groups [][]int
 	for _, f := range found {
@@ -127,18 +130,18 @@ func (g *graph) take(peers []latency.Peer) {
 	g.near, g.groups = append(g.near, near), append(g.groups, groups)
 }
 
-// reachResult is what became of one question.
+// A reachResult holds the measurements of one query.
 type reachResult struct {
-	t50, t90 float64 // ms until half and nine tenths had it; infinite for never
+	t50, t90 float64 // ms until 50% and 90% of the nodes had received it; infinite for never
 	answered float64 // share of the nodes whose answer is back in time
 	regions  float64 // regions and racks that the first reachBudget messages got to
 	racks    float64
 	messages float64 // of all nodes together
-	leftOut  float64 // answers for which there was no room on the way
+	leftOut  float64 // answers dropped because of size limits
 }
 
-// ask spreads questions from some nodes over engines that follow a policy, each of which draws its list anew for each, as nodes do that
-// rebuild it now and then.
+// ask runs one query from each of a number of random nodes, on engines that follow a policy. Each engine rebuilds its
+// order for every query, as real nodes do periodically.
 func (g *graph) ask(t *testing.T, seed uint64, origins int, q Query, p policy) (all []reachResult) {
 	t.Helper()
 	testutil.Bubble(t, func(t *testing.T) {
@@ -155,14 +158,14 @@ func (g *graph) ask(t *testing.T, seed uint64, origins int, q Query, p policy) (
 				jitter := rand.New(rand.NewPCG(seed^question<<32, uint64(numberOf(a)<<16|numberOf(b)))).ExpFloat64()
 				return milliseconds(g.rtt(numberOf(a), numberOf(b)) / 2 * (1 + .1*jitter))
 			}
-			all = append(all, g.one(t, w, r.IntN(reachNodes), q))
+			all = append(all, g.measure(t, w, r.IntN(reachNodes), q))
 			time.Sleep(betweenReaches)
 		}
 	})
 	return all
 }
 
-// peers is the query order of a node under a policy.
+// peers returns the query order of a node under a policy.
 func (g *graph) peers(of int, r *rand.Rand, p policy) []Peer {
 	var peers []Peer
 	for _, place := range p.list(r, g.near[of], g.groups[of]) {
@@ -176,8 +179,8 @@ func (g *graph) peers(of int, r *rand.Rand, p policy) []Peer {
 	return peers
 }
 
-// one asks from one node.
-func (g *graph) one(t *testing.T, w *world, origin int, q Query) reachResult {
+// measure runs one query from origin.
+func (g *graph) measure(t *testing.T, w *world, origin int, q Query) reachResult {
 	t.Helper()
 	began := time.Now()
 	var times []float64
@@ -185,13 +188,14 @@ func (g *graph) one(t *testing.T, w *world, origin int, q Query) reachResult {
 	regions, racks := map[int]bool{}, map[int]bool{}
 	w.took = func(*node) { times = append(times, float64(time.Since(began))/1e6) }
 	w.sent = func(_, to pki.ID, _ Request) {
-		if messages++; messages <= reachBudget {
+		messages++
+		if messages <= reachBudget {
 			regions[g.region[numberOf(to)]], racks[g.rack[numberOf(to)]] = true, true
 		}
 	}
 	r, err := w.nodes[idOf(origin)].engine.Query(context.Background(), q)
 	if took := time.Since(began); err != nil || took > q.Budget {
-		t.Errorf("%v after %s", err, took)
+		t.Errorf("Query returned %v after %s, want success within %s", err, took, q.Budget)
 	}
 	synctest.Wait()
 	w.mu.Lock()
@@ -215,7 +219,7 @@ func milliseconds(ms float64) time.Duration { return time.Duration(ms * float64(
 func idOf(n int) pki.ID      { return pki.ID{1, byte(n >> 8), byte(n)} }
 func numberOf(id pki.ID) int { return int(id[1])<<8 | int(id[2]) }
 
-// interval is a mean with its 95 % interval, over the values that are there.
+// An interval is a mean with the half-width of its 95% confidence interval, over the n finite values.
 type interval struct {
 	mean, half float64
 	n          int
@@ -243,7 +247,8 @@ func (i interval) String() string {
 	return fmt.Sprintf("%.1f+-%.1f", i.mean, i.half)
 }
 
-// TestReach prints how far questions get, and holds what a node does to being the best in answers where time is short.
+// TestReach logs how far queries spread under each policy. With a short timeout, no other order may get significantly
+// more answers than the one that real nodes use.
 //
 //	TEST_REACH=30 go test ./node/fanout -run TestReach -v
 func TestReach(t *testing.T) {
@@ -253,7 +258,7 @@ func TestReach(t *testing.T) {
 	if text != "" {
 		origins = originsPerGraph
 		if _, err := fmt.Sscan(text, &graphs); err != nil || graphs < 1 {
-			t.Fatalf("TEST_REACH=%q is no number of graphs", text)
+			t.Fatalf("TEST_REACH=%q is not a number of graphs", text)
 		}
 	}
 	for _, c := range []struct {
@@ -279,11 +284,12 @@ func TestReach(t *testing.T) {
 				g := newGraph(rand.New(rand.NewPCG(seed+1, 0)), c.view)
 				all = append(all, g.ask(t, seed+1, origins, c.query, p)...)
 			}
-			answered[p.name] = tell(t, p.name, all)
+			answered[p.name] = logRow(t, p.name, all)
 		}
 		for name, other := range answered {
 			if c.short && !strings.HasPrefix(name, "this order") && other.mean-other.half > answered[ours].mean+answered[ours].half {
-				t.Errorf("view %d, fan-out %d: %s is answered by %s %%, this order by %s %%", c.view, c.query.Fanout, name, other, answered[ours])
+				t.Errorf("view %d, fan-out %d: policy %s gets answers from %s %%, more than the real order's %s %%",
+					c.view, c.query.Fanout, name, other, answered[ours])
 			}
 		}
 	}
@@ -291,8 +297,8 @@ func TestReach(t *testing.T) {
 
 const reachRow = "%-26v %-12v %-12v %-6v %-12v %-10v %-13v %-10v %v"
 
-// tell prints a row, and returns how many have answered.
-func tell(t *testing.T, name string, all []reachResult) interval {
+// logRow logs one row of the table, and returns the percentage of nodes that answered.
+func logRow(t *testing.T, name string, all []reachResult) interval {
 	t.Helper()
 	over := func(value func(reachResult) float64) interval {
 		var values []float64

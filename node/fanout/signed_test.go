@@ -34,7 +34,7 @@ func TestProofAndOlderRelays(t *testing.T) {
 		for signed, want := range map[bool]string{false: "refused: the query is not signed", true: "a\nb"} {
 			r := testutil.Must(nodes[0].engine.Query(context.Background(), Query{Name: "echo", Question: []byte("a\nb"), Fanout: 1, Signed: signed}))
 			if len(r.Answers) != 1 || !strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {
-				t.Errorf("signed %t: %+v", signed, r.Answers)
+				t.Errorf("signed=%t: got %+v, want one answer that starts with %q", signed, r.Answers, want)
 			}
 		}
 	})
@@ -49,7 +49,7 @@ func TestAnswerReplacesRefusal(t *testing.T) {
 			w.takeRelayed(a, pki.ID{3})
 		}
 		if got := w.answers.answers; len(got) != 1 || got[0].Error != "" {
-			t.Errorf("got %+v", got)
+			t.Errorf("got %+v, want only the real answer", got)
 		}
 	}
 }

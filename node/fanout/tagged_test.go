@@ -8,18 +8,20 @@ import (
 	"time"
 )
 
-type having map[string]string
+type fixedTags map[string]string
 
-func (h having) Tags() map[string]string { return h }
+func (h fixedTags) Tags() map[string]string { return h }
 
-// Only nodes whose tags fit answer, and they are asked as without tags. Others, among them one that knows no tags, pass the question on.
+// Only nodes with matching tags answer, and their handlers get the original payload. Other nodes forward the query,
+// including one whose version has no tags.
 func TestQueryWithTags(t *testing.T) {
 	inWorld(t, 5, 4, 1, time.Millisecond, func(w *world) {
 		nodes := w.chain()
 		for i, a := range nodes {
 			tags := map[string]string{"zone": []string{"us", "eu", "eu", "", "e u&x"}[i], "n": "1"}
-			if a.engine.cfg.Tagged = having(tags); i == 3 {
-				a.engine.cfg.Tagged = nil // a version that knows none
+			a.engine.cfg.Tagged = fixedTags(tags)
+			if i == 3 {
+				a.engine.cfg.Tagged = nil // a version without tags
 			}
 			if err := a.engine.Handle("load", func(_ context.Context, q []byte) ([]byte, error) { return append(q, '!'), nil }); err != nil {
 				t.Fatal(err)
@@ -47,28 +49,28 @@ func TestQueryWithTags(t *testing.T) {
 			{map[string]string{"zone": "eu", "n": "2"}, ""},
 		} {
 			if got := ask(Query{Name: "load", Question: []byte("a\nb"), Tags: c.tags}); got != c.want {
-				t.Errorf("%v: %q, want %q", c.tags, got, c.want)
+				t.Errorf("tags %v: got %q, want %q", c.tags, got, c.want)
 			}
 		}
 		if got := ask(Query{Tags: map[string]string{"zone": "us"}}); got != "n0=" {
-			t.Errorf("who: %q", got)
+			t.Errorf("default query with tags: got %q, want \"n0=\"", got)
 		}
 		for _, q := range []Query{
 			{Tags: map[string]string{"Zone": "eu"}}, {Tags: map[string]string{"pick": "near"}}, {Name: "a b", Tags: map[string]string{"a": "b"}},
 			{Question: make([]byte, MaxQuestion), Tags: map[string]string{"a": "b"}},
 		} {
 			if _, err := nodes[0].engine.Query(context.Background(), q); !errors.Is(err, ErrQuery) {
-				t.Errorf("%v: %v", q.Tags, err)
+				t.Errorf("tags %v: got %v, want ErrQuery", q.Tags, err)
 			}
 		}
-		// What nobody can have wrapped is passed on, not answered.
+		// A malformed wrapper is not answered.
 		for _, question := range []string{"", "load", "load?zone=eu&zone=eu\n", "load?%zz\nx", "?zone=eu\n"} {
 			if got := ask(Query{Name: tagged, Question: []byte(question)}); got != "" && question != "load" {
-				t.Errorf("%q: %q", question, got)
+				t.Errorf("wrapper %q: got answers %q, want none", question, got)
 			}
 		}
 		if err := nodes[0].engine.Handle(tagged, func(context.Context, []byte) ([]byte, error) { return nil, nil }); err == nil {
-			t.Error("a program answers to a name that is g2g's own")
+			t.Error("a handler was registered under a reserved name")
 		}
 	})
 }

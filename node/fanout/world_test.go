@@ -16,17 +16,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// world is a network of engines, in virtual time: a message takes as long as the world says.
+// A world is a network of engines in virtual time. A message takes the time that oneWay returns.
 type world struct {
 	nodes  map[pki.ID]*node
 	ids    []pki.ID
 	oneWay func(a, b pki.ID) time.Duration
 
 	mu    sync.Mutex
-	sent  func(from, to pki.ID, r Request) // is told of each message
-	took  func(*node)                      // is told of who gets a question for the first time
-	asked map[string]int                   // who asked whom, in which query
-	most  int                              // hops
+	sent  func(from, to pki.ID, r Request) // called for each message
+	took  func(*node)                      // called when a node first receives a query
+	asked map[string]int                   // messages sent, by sender, receiver and query ID
+	most  int                              // highest hop count seen
 }
 
 type node struct {
@@ -34,16 +34,17 @@ type node struct {
 	id     pki.ID
 	engine *Engine
 	peers  []Peer
-	draw   func() []Peer // instead of peers, where they change
+	draw   func() []Peer // if set, supplies the peers for each query
 	calls  atomic.Int64
-	lost   func(to pki.ID) bool // what it sends there never comes
+	lost   func(to pki.ID) bool // reports whether its messages to a peer are dropped
 	forges func(Request, Response) Response
-	old    bool // it takes short questions, and gives and asks for short answers
+	old    bool // an older version, limited to short payloads and answers
 
 	samples bool // it knows nothing of Request.All
 	crashes bool // it accepts and forwards queries, but its responses never arrive
 }
 
+// newWorld returns n nodes that each know a random set of view peers.
 func newWorld(n, view int, random *rand.Rand, oneWay func(a, b pki.ID) time.Duration) *world {
 	w := &world{nodes: map[pki.ID]*node{}, oneWay: oneWay, asked: map[string]int{}}
 	for i := range n {
@@ -68,7 +69,7 @@ func newWorld(n, view int, random *rand.Rand, oneWay func(a, b pki.ID) time.Dura
 	return w
 }
 
-// ids makes IDs out of a seed.
+// ids is a deterministic source of query IDs.
 type ids struct{ random *rand.Rand }
 
 func (r ids) Read(b []byte) (int, error) {
@@ -78,7 +79,7 @@ func (r ids) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Peers is the query order.
+// Peers returns the query order.
 func (a *node) Peers() []Peer {
 	if a.draw != nil {
 		return a.draw()
@@ -95,7 +96,7 @@ func (a *node) Links() (l []Link) {
 }
 func (a *node) Name() string { return fmt.Sprintf("n%d", int(a.id[1])<<8+int(a.id[2])) }
 
-// Ask carries a request over the world, and both parts of the answer back.
+// Ask delivers a request to a peer, and brings back its acknowledgment and its response, each after the one-way delay.
 func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool)) (Response, error) {
 	w := a.world
 	w.mu.Lock()
@@ -120,7 +121,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 	if !sleep(ctx, delay) {
 		return Response{}, ctx.Err()
 	}
-	said, gave := make(chan arrival[bool], 1), make(chan arrival[Response], 1)
+	acks, responses := make(chan arrival[bool], 1), make(chan arrival[Response], 1)
 	refused := make(chan arrival[Response], 1)
 	go func() {
 		out, err := b.engine.Serve(ctx, a.id, received, func(seen bool) error {
@@ -129,7 +130,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 				w.took(b)
 				w.mu.Unlock()
 			}
-			said <- arrival[bool]{seen, nil, time.Now().Add(delay)}
+			acks <- arrival[bool]{seen, nil, time.Now().Add(delay)}
 			return nil
 		})
 		if b.forges != nil {
@@ -138,15 +139,16 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 		if err != nil {
 			refused <- arrival[Response]{out, err, time.Now().Add(delay)}
 		} else if !b.crashes {
-			gave <- arrival[Response]{out, err, time.Now().Add(delay)}
+			responses <- arrival[Response]{out, err, time.Now().Add(delay)}
 		}
 	}()
 	select {
-	case seen := <-said:
+	case seen := <-acks:
 		if !sleep(ctx, time.Until(seen.at)) {
 			return Response{}, ctx.Err()
 		}
-		if accepted(seen.value); seen.value {
+		accepted(seen.value)
+		if seen.value {
 			return Response{}, nil
 		}
 	case out := <-refused:
@@ -156,7 +158,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 		return Response{}, ctx.Err()
 	}
 	select {
-	case out := <-gave:
+	case out := <-responses:
 		if !sleep(ctx, time.Until(out.at)) {
 			return Response{}, ctx.Err()
 		}
@@ -166,7 +168,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 	}
 }
 
-// gathered is a response as it comes in pieces.
+// gathered reassembles a response with each answer split in two, as if it had arrived in pieces.
 func gathered(to Request, r Response, err error) (Response, error) {
 	g := to.Gather()
 	g.LeaveOut(r.LeftOut)
@@ -178,19 +180,21 @@ func gathered(to Request, r Response, err error) (Response, error) {
 	for _, m := range r.Members {
 		err = cmp.Or(err, g.AddMember(m))
 	}
-	if g.SetCoverage(r.Coverage); err != nil {
+	g.SetCoverage(r.Coverage)
+	if err != nil {
 		return Response{}, err
 	}
 	return g.Response()
 }
 
-// arrival is a part of an answer under way.
+// An arrival is an acknowledgment or a response in transit, with the time at which it arrives.
 type arrival[V any] struct {
 	value V
 	err   error
 	at    time.Time
 }
 
+// sleep waits for d, and returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -202,6 +206,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// inWorld runs f in virtual time, in a world of n nodes with a uniform one-way delay.
 func inWorld(t *testing.T, n, view int, seed uint64, oneWay time.Duration, f func(w *world)) {
 	t.Helper()
 	testutil.Bubble(t, func(*testing.T) {
@@ -209,21 +214,21 @@ func inWorld(t *testing.T, n, view int, seed uint64, oneWay time.Duration, f fun
 	})
 }
 
-// underWay is how many queries an engine works on, and for how many peers.
-func (e *Engine) underWay() (queries, peers int) {
+// runningQueries returns the number of queries in progress, and the number of peers that they came from.
+func (e *Engine) runningQueries() (queries, peers int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.all.running, len(e.by)
 }
 
-// heldBytes are those of the answers that it counts.
+// heldBytes returns the memory that is reserved for answers.
 func (e *Engine) heldBytes() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.all.held
 }
 
-// remembered is how many IDs it knows.
+// remembered returns the number of query IDs in the cache that prevents loops.
 func (e *Engine) remembered() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()

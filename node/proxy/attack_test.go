@@ -13,7 +13,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// attacker speaks HTTP/2 by hand to a forward's port.
+// An attacker sends raw HTTP/2 frames to a forward's port, and counts the bytes.
 type attacker struct {
 	*http2.Framer
 	conn net.Conn
@@ -26,6 +26,7 @@ func (a *attacker) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// attack connects to a forward's port, and sends the HTTP/2 preface and settings.
 func attack(t *testing.T, at string) *attacker {
 	t.Helper()
 	c, err := net.Dial("tcp", at)
@@ -44,7 +45,7 @@ func attack(t *testing.T, at string) *attacker {
 	return a
 }
 
-// begin sends the header of a call, with more fields.
+// begin sends the headers of a call, followed by the name and value pairs in more.
 func (a *attacker) begin(stream uint32, more ...string) error {
 	var block bytes.Buffer
 	e := hpack.NewEncoder(&block)
@@ -55,7 +56,7 @@ func (a *attacker) begin(stream uint32, more ...string) error {
 	return a.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: block.Bytes(), EndHeaders: true})
 }
 
-// refusal reads until a stream is reset or the connection ends, and tells which: "reset", "goaway", "closed", or the status of a response.
+// refusal reads until the forward refuses the call, and returns how: "reset", "goaway", "closed" or the gRPC status.
 func (a *attacker) refusal(t *testing.T) string {
 	t.Helper()
 	_ = a.conn.SetReadDeadline(time.Now().Add(20 * time.Second))
@@ -63,7 +64,7 @@ func (a *attacker) refusal(t *testing.T) string {
 		frame, err := a.ReadFrame()
 		if err != nil {
 			if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() {
-				t.Fatal("no refusal")
+				t.Fatal("the forward did not refuse the call in time")
 			}
 			return "closed"
 		}
@@ -86,14 +87,14 @@ func (a *attacker) refusal(t *testing.T) string {
 	}
 }
 
-// What no gRPC library would send to the port: it costs the sender a stream or the connection, and nobody else anything.
+// Frames that no gRPC library would send cost the sender its stream or connection, and do not affect other clients.
 func TestForwardUnderAttack(t *testing.T) {
 	var calls atomic.Int32
 	conn := forwardTo(t, answering(t, first, &calls, echoAll))
 	at := strings.TrimPrefix(conn.Target(), "passthrough:///")
 	for name, does := range map[string]func(a *attacker) error{
 		"upper case": func(a *attacker) error { return a.begin(1, "G2G-Peer-Id", "forged") },
-		"fields without an end": func(a *attacker) error {
+		"endless header block": func(a *attacker) error {
 			err := a.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x40, 1, 'a', 1, 'b'}})
 			for range 10_000 {
 				if err == nil {
@@ -102,11 +103,11 @@ func TestForwardUnderAttack(t *testing.T) {
 			}
 			return err
 		},
-		"no HTTP/2": func(a *attacker) error {
+		"HTTP/1.1": func(a *attacker) error {
 			_, err := a.Write([]byte("GET / HTTP/1.1\r\n\r\n"))
 			return err
 		},
-		"a message that is said to have 4 GiB": func(a *attacker) error {
+		"a message that claims 4 GiB": func(a *attacker) error {
 			return errors.Join(a.begin(1), a.WriteData(1, false, []byte{0, 0xff, 0xff, 0xff, 0xff, 'x'}))
 		},
 		"a compressed message": func(a *attacker) error {
@@ -118,14 +119,14 @@ func TestForwardUnderAttack(t *testing.T) {
 		how := a.refusal(t)
 		t.Logf("%s: %s after %d bytes", name, how, a.sent.Load())
 		if how == "status 0" || a.sent.Load() > 2*decodeHeaders {
-			t.Errorf("%s: %s after %d bytes", name, how, a.sent.Load())
+			t.Errorf("%s: got %s after %d bytes, want a refusal within %d", name, how, a.sent.Load(), 2*decodeHeaders)
 		}
 		_ = a.conn.Close()
 	}
-	if n := calls.Load(); n > 2 { // the streams whose header was in order
-		t.Errorf("%d calls reached the peer", n)
+	if n := calls.Load(); n > 2 { // only two cases have valid headers
+		t.Errorf("%d calls reached the peer, want at most 2", n)
 	}
 	if got, _, err := say(conn, "still ", "here"); err != nil || got != "still here" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("a normal call afterward: got %q, %v; want \"still here\"", got, err)
 	}
 }

@@ -62,7 +62,7 @@ func (e *endpoint) until(kind http2.FrameType) (acks int) {
 }
 
 // onePeer is a network whose connection becomes ready, which connection mode waits for.
-type onePeer struct{ *inTurn }
+type onePeer struct{ *roundRobin }
 
 func (n onePeer) Connect(Selection) (*grpc.ClientConn, error) {
 	return grpc.NewClient(n.peers[0].conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(n.open))
@@ -94,7 +94,7 @@ func openWhole(t *testing.T) *wholeConnection {
 	go func() { _ = w.provider.Serve(l) }()
 	t.Cleanup(w.provider.Stop)
 
-	network := onePeer{&inTurn{peers: []fakePeer{dialPeer(t, second, l.Addr().String())}, flags: view.OfferConnections}}
+	network := onePeer{&roundRobin{peers: []fakePeer{dialPeer(t, second, l.Addr().String())}, flags: view.OfferConnections}}
 	w.forwards = NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), Log: log})
 	change, err := w.forwards.Prepare([]config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Balance: config.BalanceConnection}})
 	testutil.NoError(t, err)
@@ -129,7 +129,7 @@ func TestBackendMayWaitForTheWholePreface(t *testing.T) {
 			_ = w.backend.WritePing(false, [8]byte{})
 			w.backend.flush()
 			if got := w.client.until(http2.FramePing); got != 1 {
-				t.Errorf("the backend sent %d acknowledgments, and the client got %d", acks, got)
+				t.Errorf("the backend sent %d acknowledgments and the client got %d, want 1", acks, got)
 			}
 			_ = w.client.WriteSettings()
 			w.client.flush()
@@ -221,7 +221,7 @@ func TestConnectionEndsWithGoAway(t *testing.T) {
 	}
 }
 
-// Too low a stream would make a client repeat a call that the backend has seen.
+// If GOAWAY named too low a stream, the client would repeat a call that the backend has seen.
 func TestWholeConnFindsTheLatestStream(t *testing.T) {
 	s := newScript().call(1, request("/a.B/Say")...).call(7, request("/a.B/Say")...)
 	_ = s.WriteData(1, false, newScript().headers(9).sent.Bytes()) // only looks like frames
@@ -235,7 +235,7 @@ func TestWholeConnFindsTheLatestStream(t *testing.T) {
 			_, err = c.Read(make([]byte, size))
 		}
 		if c.latest != 7 {
-			t.Fatalf("reads of %d bytes found stream %d", size, c.latest)
+			t.Fatalf("reads of %d bytes found stream %d, want 7", size, c.latest)
 		}
 	}
 }

@@ -157,13 +157,15 @@ func (p *pair) start(pause time.Duration) {
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
 		m := new(wrapperspb.StringValue) // also a health check and its answer
 		err := in.RecvMsg(m)
-		if serve(); err == nil && halfClose && !errors.Is(in.RecvMsg(new(wrapperspb.StringValue)), io.EOF) {
+		serve()
+		if err == nil && halfClose && !errors.Is(in.RecvMsg(new(wrapperspb.StringValue)), io.EOF) {
 			return errors.New("no half-close")
 		}
 		return in.SendMsg(m)
 	}))
 	time.AfterFunc(pause, func() {
-		if setBacklog(128); !p.tcp {
+		setBacklog(128)
+		if !p.tcp {
 			_ = server.Serve(l)
 			return
 		}

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// A program sends more than the peer's window takes while it receives: neither waits for the other.
-func TestStreamsGoBothWays(t *testing.T) {
+// A client sends more than the peer's flow-control window while it receives. Neither direction may block the other.
+func TestStreamSendsAndReceivesConcurrently(t *testing.T) {
 	l := listen(t)
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
 		m := new(wrapperspb.BytesValue)
@@ -54,6 +54,6 @@ func TestStreamsGoBothWays(t *testing.T) {
 		got++
 	}
 	if !errors.Is(err, io.EOF) || got != messages || <-sent != nil {
-		t.Errorf("%d of %d came back: %v", got, messages, err)
+		t.Errorf("%d of %d messages were echoed, then %v; want all and io.EOF", got, messages, err)
 	}
 }

@@ -50,11 +50,13 @@ func (s *script) headers(stream uint32, fields ...string) *script {
 	return s
 }
 
+// call writes the headers and body of one complete call.
 func (s *script) call(stream uint32, fields ...string) *script {
 	_ = s.headers(stream, fields...).WriteData(stream, true, []byte("body"))
 	return s
 }
 
+// request returns the header fields of a gRPC request, followed by more.
 func request(path string, more ...string) []string {
 	return append([]string{":method=POST", ":scheme=http", ":path=" + path, ":authority=admin", "content-type=application/grpc"}, more...)
 }
@@ -187,7 +189,7 @@ func TestFilterEndsAnInvalidConnection(t *testing.T) {
 		}),
 	} {
 		if _, _, err := filterRequests([]byte(sent), chunkSize); !errors.Is(err, errFrames) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want errFrames", name, err)
 		}
 	}
 }
@@ -216,7 +218,7 @@ func TestGoAwayNeverFollowsAnother(t *testing.T) {
 	_ = f.pass(net.Buffers{s.sent.Bytes()})
 	f.goAway()
 	if frames, err := parse(got.Bytes()); err != nil || len(frames) != 2 {
-		t.Errorf("%v, %v", frames, err)
+		t.Errorf("got frames %v, %v; want SETTINGS and one GOAWAY", frames, err)
 	}
 }
 
@@ -284,7 +286,7 @@ func checkRequests(t *testing.T, in, backend, client []parsed, valid bool) {
 	for _, p := range backend {
 		if n := len(p.fields) - 1; p.kind == http2.FrameHeaders && (n < 6 || !routed.MatchString(p.fields[2]) || p.fields[n] != identity ||
 			slices.ContainsFunc(p.fields[5:n], hop.MatchString) || !slices.ContainsFunc(p.fields, grpcType.MatchString)) || p.kind >= http2.FrameContinuation {
-			t.Fatalf("the backend got %v", p)
+			t.Fatalf("an unsafe frame reached the backend: %v", p)
 		}
 	}
 	if !valid {

@@ -21,7 +21,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// Earlier releases handle a test like any other call.
+// Providers of earlier releases handle a connectivity check like any other call.
 func TestCheckOfOlderProvider(t *testing.T) {
 	fail := func(code codes.Code) grpc.StreamHandler {
 		return func(any, grpc.ServerStream) error { return status.Error(code, "no") }
@@ -55,7 +55,7 @@ func TestCheckOfOlderProvider(t *testing.T) {
 			if c.flags == view.OfferTCP {
 				rule.Protocol = config.ProtocolTCP
 			}
-			network := &inTurn{peers: []fakePeer{answering(t, first, &calls, c.handle)}, flags: c.flags}
+			network := &roundRobin{peers: []fakePeer{answering(t, first, &calls, c.handle)}, flags: c.flags}
 			up := newUpstream(NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})}).config, rule, nil)
 			defer up.close()
 			if c.denied > 0 {
@@ -63,14 +63,14 @@ func TestCheckOfOlderProvider(t *testing.T) {
 			}
 			got := up.check(t.Context())[0]
 			if got.Cause != c.want || (got.Cause == "" && got.Message != "") != c.untested || calls.Load() != 1 {
-				t.Errorf("%+v after %d calls", got, calls.Load())
+				t.Errorf("got %+v after %d calls, want cause %q and untested=%t after 1", got, calls.Load(), c.want, c.untested)
 			}
 		})
 	}
 }
 
 // withdrawing is a network whose provider reports an unhealthy backend just before it is dialed.
-type withdrawing struct{ inTurn }
+type withdrawing struct{ roundRobin }
 
 func (w *withdrawing) Connect(Selection) (*grpc.ClientConn, error) {
 	w.flags = view.OfferUnhealthy
@@ -78,14 +78,14 @@ func (w *withdrawing) Connect(Selection) (*grpc.ClientConn, error) {
 }
 
 func TestCheckOfProviderThatWithdraws(t *testing.T) {
-	network := &withdrawing{inTurn{peers: []fakePeer{{id: first}}}}
+	network := &withdrawing{roundRobin{peers: []fakePeer{{id: first}}}}
 	f := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})})
 	if got := f.Check(t.Context(), config.Passage{Service: "a.B"}); got[0].Cause != health.CauseBackend {
-		t.Errorf("%+v", got)
+		t.Errorf("got %+v, want CauseBackend", got)
 	}
 }
 
-// Members can start tests at will, so a route limits those that hold a connection to its backend.
+// Any member can start checks, so a route limits how many of them hold a connection to its backend.
 func TestChecksOfOneBackendAreLimited(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var dials atomic.Int32
@@ -104,12 +104,13 @@ func TestChecksOfOneBackendAreLimited(t *testing.T) {
 		for range 2 * maxChecks {
 			checks.Go(func() {
 				if r.Check(t.Context(), "db") == "" {
-					t.Error("a backend that does not answer passed")
+					t.Error("the check passed although the backend does not answer")
 				}
 			})
 		}
-		if synctest.Wait(); dials.Load() != maxChecks {
-			t.Errorf("%d connections", dials.Load())
+		synctest.Wait()
+		if dials.Load() != maxChecks {
+			t.Errorf("got %d connections, want %d", dials.Load(), maxChecks)
 		}
 	})
 }

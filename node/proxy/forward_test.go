@@ -28,7 +28,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// fakePeer is the other end of a connection that a Forward is given.
+// A fakePeer is a provider's ID and a connection to it.
 type fakePeer struct {
 	id   pki.ID
 	conn *grpc.ClientConn
@@ -57,7 +57,7 @@ func dialPeer(t *testing.T, id pki.ID, at string) fakePeer {
 	return fakePeer{id, conn}
 }
 
-// answering serves all methods by a handler, and counts the calls.
+// answering returns a peer that serves all methods with handle, and counts the calls.
 func answering(t *testing.T, id pki.ID, calls *atomic.Int32, handle grpc.StreamHandler) fakePeer {
 	t.Helper()
 	l := listen(t)
@@ -74,7 +74,7 @@ func answering(t *testing.T, id pki.ID, calls *atomic.Int32, handle grpc.StreamH
 	return dialPeer(t, id, l.Addr().String())
 }
 
-// echoAll answers with everything that it was sent, one behind the other.
+// echoAll responds with the concatenation of all messages that it receives.
 func echoAll(_ any, in grpc.ServerStream) error {
 	var all []string
 	for {
@@ -88,7 +88,7 @@ func echoAll(_ any, in grpc.ServerStream) error {
 	}
 }
 
-// raw speaks HTTP/2 with everybody who connects: what it does with the header of a stream is a test's.
+// raw returns a peer that speaks HTTP/2 frame by frame. It counts the streams, and calls header for each.
 func raw(t *testing.T, id pki.ID, streams *atomic.Int32, header func(f *http2.Framer, stream uint32)) fakePeer {
 	t.Helper()
 	l := listen(t)
@@ -109,6 +109,7 @@ func raw(t *testing.T, id pki.ID, streams *atomic.Int32, header func(f *http2.Fr
 	return dialPeer(t, id, l.Addr().String())
 }
 
+// speak serves one connection of a raw peer.
 func speak(c net.Conn, streams *atomic.Int32, header func(f *http2.Framer, stream uint32)) {
 	defer c.Close()
 	if _, err := io.ReadFull(c, make([]byte, len(http2.ClientPreface))); err != nil {
@@ -135,27 +136,27 @@ func speak(c net.Conn, streams *atomic.Int32, header func(f *http2.Framer, strea
 	}
 }
 
-// inTurn is a network whose calls go to one peer after the other.
-type inTurn struct {
+// roundRobin is a network that sends each call to the next of its peers.
+type roundRobin struct {
 	peers []fakePeer
 	flags view.OfferFlags
 	next  atomic.Int32
 }
 
-func (c *inTurn) Order() []gossip.Place { return c.Serving("a.B") }
+func (c *roundRobin) Order() []gossip.Place { return c.Serving("a.B") }
 
-func (c *inTurn) Serving(service string) (places []gossip.Place) {
+func (c *roundRobin) Serving(service string) (places []gossip.Place) {
 	for _, p := range c.peers {
 		places = append(places, gossip.Place{ID: p.id, Offers: []view.Offer{{Name: service, Flags: c.flags}}})
 	}
 	return places
 }
 
-func (c *inTurn) Connect(Selection) (*grpc.ClientConn, error) {
+func (c *roundRobin) Connect(Selection) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(c.open))
 }
 
-func (c *inTurn) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *roundRobin) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	p := c.peers[int(c.next.Add(1)-1)%len(c.peers)]
 	ctx.Value(reachKey{}).(*reach).picked(p.id)
 	return p.conn.NewStream(ctx, desc, method, opts...)
@@ -179,9 +180,10 @@ func serveForward(t *testing.T, rule config.Passage, network Network) string {
 // forwardTo serves a forward to peers, and dials it.
 func forwardTo(t *testing.T, peers ...fakePeer) *grpc.ClientConn {
 	t.Helper()
-	return dialPeer(t, pki.ID{}, serveForward(t, config.Passage{Service: "a.B", Address: "127.0.0.1:0"}, &inTurn{peers: peers})).conn
+	return dialPeer(t, pki.ID{}, serveForward(t, config.Passage{Service: "a.B", Address: "127.0.0.1:0"}, &roundRobin{peers: peers})).conn
 }
 
+// say streams words to /a.B/Say, and returns the response and the peer IDs in its header and trailer.
 func say(conn *grpc.ClientConn, words ...string) (answer string, by []string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -204,8 +206,9 @@ func say(conn *grpc.ClientConn, words ...string) (answer string, by []string, er
 	return out.GetValue(), slices.Concat(head.Get(PeerID), s.Trailer().Get(PeerID)), err
 }
 
-// A call goes on to the next peer if and only if the one before cannot have seen it, with all that its caller had sent.
-func TestForwardGoesOn(t *testing.T) {
+// A call fails over to the next peer, with all messages sent so far, if and only if the previous peer cannot have
+// processed it.
+func TestForwardFailsOverOnlyUnseenCalls(t *testing.T) {
 	refuse := func(f *http2.Framer, stream uint32) { _ = f.WriteRSTStream(stream, http2.ErrCodeRefusedStream) }
 	leave := func(f *http2.Framer, stream uint32) { _ = f.WriteGoAway(0, http2.ErrCodeNo, nil) }
 	breaks := func(f *http2.Framer, stream uint32) { _ = f.WriteRSTStream(stream, http2.ErrCodeInternal) }
@@ -215,17 +218,17 @@ func TestForwardGoesOn(t *testing.T) {
 		return status.Error(codes.Unavailable, "no backend")
 	}
 	for _, c := range []struct {
-		name  string
-		first func(t *testing.T, tries *atomic.Int32) fakePeer
-		goes  bool
-		code  codes.Code
-		tries int32 // at the first
+		name      string
+		first     func(t *testing.T, tries *atomic.Int32) fakePeer
+		failsOver bool
+		code      codes.Code
+		tries     int32 // attempts at the first peer
 	}{
 		{"has no backend", func(t *testing.T, n *atomic.Int32) fakePeer { return answering(t, first, n, unsent) }, true, codes.OK, 1},
 		{"refuses every stream", func(t *testing.T, n *atomic.Int32) fakePeer { return raw(t, first, n, refuse) }, true, codes.OK, 2},
-		{"goes away below every stream", func(t *testing.T, n *atomic.Int32) fakePeer { return raw(t, first, n, leave) }, true, codes.OK, 2},
+		{"sends GOAWAY with last stream 0", func(t *testing.T, n *atomic.Int32) fakePeer { return raw(t, first, n, leave) }, true, codes.OK, 2},
 		{"breaks the stream", func(t *testing.T, n *atomic.Int32) fakePeer { return raw(t, first, n, breaks) }, false, codes.Internal, 1},
-		{"says that it refused", func(t *testing.T, n *atomic.Int32) fakePeer { return answering(t, first, n, lie) }, false, codes.Unavailable, 1},
+		{"imitates the error of a refused stream", func(t *testing.T, n *atomic.Int32) fakePeer { return answering(t, first, n, lie) }, false, codes.Unavailable, 1},
 		{"is too busy", func(t *testing.T, n *atomic.Int32) fakePeer {
 			return answering(t, first, n, func(any, grpc.ServerStream) error { return status.Error(codes.ResourceExhausted, "no") })
 		}, false, codes.ResourceExhausted, 1},
@@ -235,19 +238,20 @@ func TestForwardGoesOn(t *testing.T) {
 			conn := forwardTo(t, c.first(t, &atFirst), answering(t, second, &atSecond, echoAll))
 			got, by, err := say(conn, "one ", "two ", strings.Repeat("x", 100_000))
 			if status.Code(err) != c.code || atFirst.Load() != c.tries {
-				t.Errorf("%v after %d tries at the first", err, atFirst.Load())
+				t.Errorf("got %v after %d attempts at the first peer, want %s after %d", err, atFirst.Load(), c.code, c.tries)
 			}
-			if c.goes && (got != "one two "+strings.Repeat("x", 100_000) || !slices.Equal(by, []string{second.String()}) || atSecond.Load() != 1) {
-				t.Errorf("%d bytes by %q, %d calls", len(got), by, atSecond.Load())
+			if c.failsOver && (got != "one two "+strings.Repeat("x", 100_000) || !slices.Equal(by, []string{second.String()}) || atSecond.Load() != 1) {
+				t.Errorf("got %d bytes from %q and %d calls at the second peer, want the whole request echoed by it in 1 call",
+					len(got), by, atSecond.Load())
 			}
-			if !c.goes && (!slices.Equal(by, []string{first.String()}) || atSecond.Load() != 0) {
-				t.Errorf("seen by %q, %d calls at the second", by, atSecond.Load())
+			if !c.failsOver && (!slices.Equal(by, []string{first.String()}) || atSecond.Load() != 0) {
+				t.Errorf("handled by %q with %d calls at the second peer, want only the first peer", by, atSecond.Load())
 			}
 		})
 	}
 }
 
-func TestListenerClosesOneConnectionTooMany(t *testing.T) {
+func TestListenerClosesConnectionsOverTheLimit(t *testing.T) {
 	inner := listen(t)
 	l := &clientListener{Listener: inner, gate: newGate(nil), calls: inflight.NewTracker(inflight.Config{}), slots: make(chan struct{}, 1)}
 	dial := func() net.Conn {
@@ -270,19 +274,19 @@ func TestListenerClosesOneConnectionTooMany(t *testing.T) {
 		next <- c
 	}()
 	if _, err := over.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the second was not closed: %v", err)
+		t.Errorf("the second connection was not closed: got %v, want io.EOF", err)
 	}
 	_ = first.Close()
-	_ = first.Close() // gives one place, not two
+	_ = first.Close() // closing twice must release only one slot
 	dial()
 	c := <-next
 	defer c.Close()
 	if n := len(l.slots); n != 1 {
-		t.Errorf("%d places are taken", n)
+		t.Errorf("%d slots are taken, want 1", n)
 	}
 }
 
-func TestWhatPasses(t *testing.T) {
+func TestWhichMetadataIsForwarded(t *testing.T) {
 	for key, want := range map[string]bool{
 		"a": true, "a-bin": true, "authorization": true, "x-g2g-peer-id": true, "g2gpeer": true, "grpc": true, "grpc-trace-bin": true,
 		"grpc-status-details-bin": true, "grpc-retry-pushback-ms": true,
@@ -291,11 +295,11 @@ func TestWhatPasses(t *testing.T) {
 		"g2g-peer-id": false, "G2G-PEER-ID": false, "g2g-peer-id-bin": false, "g2g_peer_id": false, "G2g_peer-id": false, "g2g-": false, "g2g-x": false,
 	} {
 		if passes(key) != want {
-			t.Errorf("%q passes: %t", key, !want)
+			t.Errorf("passes(%q) = %t, want %t", key, !want, want)
 		}
 	}
 	if out := strip(metadata.Pairs("a", "1", "a", "2", "g2g-peer-id", "x")); len(out) != 1 || !slices.Equal(out.Get("a"), []string{"1", "2"}) {
-		t.Errorf("got %v", out)
+		t.Errorf("strip returned %v, want only the two values of a", out)
 	}
 }
 
@@ -306,7 +310,7 @@ func TestServiceOf(t *testing.T) {
 		"": "", "/": "", "//": "", "//x": "", "/a.B": "", "/a.B/": "", "a.B/C": "", "//a.B/C": "", "/a.B//C": "", "/a.B/C/": "", "/a.B/../x": "", "/a.B/C/D": "",
 	} {
 		if got := serviceOf(method); got != want {
-			t.Errorf("%q: %q, want %q", method, got, want)
+			t.Errorf("serviceOf(%q) = %q, want %q", method, got, want)
 		}
 	}
 }

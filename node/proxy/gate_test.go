@@ -34,7 +34,7 @@ func TestGateMatchesSources(t *testing.T) {
 		conn, _ := net.Pipe()
 		addr := net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(from), 1))
 		if got := g.admit(connFrom{conn, addr}) != nil; got != want {
-			t.Errorf("%s: admitted = %v", from, got)
+			t.Errorf("%s: admitted = %v, want %v", from, got, want)
 		}
 	}
 	if conn, _ := net.Pipe(); g.admit(conn) != nil {
@@ -54,7 +54,7 @@ func TestForwardServesOnlyItsSources(t *testing.T) {
 	peer, _, _ := tcpRoute(t, second, config.Passage{Address: backend.Addr().String()})
 	for _, protocol := range []string{config.ProtocolTCP, config.ProtocolGRPC} {
 		f := NewForwards(ForwardsConfig{
-			Listen: net.Listen, Network: &inTurn{peers: []fakePeer{peer}, flags: view.OfferTCP},
+			Listen: net.Listen, Network: &roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP},
 			Calls: inflight.NewTracker(inflight.Config{}), Log: slog.New(slog.DiscardHandler),
 		})
 		t.Cleanup(f.Close)

@@ -55,7 +55,8 @@ func TestErrorTextsOfGRPC(t *testing.T) {
 		t.Errorf("dialError does not recognize %v", err)
 	}
 
-	// TestForwardGoesOn provokes the first two refusals. The last needs a race inside gRPC, so look for it in the source.
+	// TestForwardFailsOverOnlyUnseenCalls provokes the first two refusals. The last needs a race inside gRPC,
+	// so look for it in the source.
 	dir := testutil.Must(exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "google.golang.org/grpc").Output())
 	source := testutil.Must(os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "internal", "transport", "transport.go")))
 	for _, text := range refusals[1:] {

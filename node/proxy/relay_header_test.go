@@ -37,11 +37,13 @@ func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 		in, seen := new(headerRecorder), &reach{backend: true, header: make(chan struct{}, 1)}
 		Reach().HandleRPC(seen.watch(t.Context()), &stats.OutHeader{})
 		go newRelay(in, new(inflight.Call), "/test.Service/Method", 1).relayResponse(answeredCall{}, nil, seen)
-		if synctest.Wait(); in.sent {
+		synctest.Wait()
+		if in.sent {
 			t.Error("the header was passed on before gRPC reported its compression")
 		}
 		Reach().HandleRPC(seen.watch(t.Context()), &stats.InHeader{Compression: "gzip"})
-		if synctest.Wait(); !in.sent {
+		synctest.Wait()
+		if !in.sent {
 			t.Error("the header was not passed on")
 		}
 	})

@@ -52,13 +52,14 @@ func tcpRoute(t *testing.T, id pki.ID, rule config.Passage) (fakePeer, *grpc.Ser
 	return dialPeer(t, id, l.Addr().String()), server, calls
 }
 
+// newTunnel starts a tunnel for a route. Its forward tries the peers in before first.
 func newTunnel(t *testing.T, rule config.Passage, before ...fakePeer) *tunnel {
 	u := &tunnel{T: t, backend: listen(t)}
 	rule.Address = u.backend.Addr().String()
 	var peer fakePeer
 	peer, u.server, u.calls = tcpRoute(t, second, rule)
 	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP},
-		&inTurn{peers: append(before, peer), flags: view.OfferTCP})
+		&roundRobin{peers: append(before, peer), flags: view.OfferTCP})
 	return u
 }
 
@@ -154,7 +155,7 @@ func TestBrokenTunnelIsNeverACleanEnd(t *testing.T) {
 			_ = writer.Close()
 		}
 		if _, err := io.ReadAll(reader); !errors.As(err, new(*net.OpError)) || err.(*net.OpError).Timeout() { //nolint:errorlint // not wrapped
-			t.Fatalf("round %d: the read ended with %v", i, err)
+			t.Fatalf("round %d: the read ended with %v, want a reset", i, err)
 		}
 	}
 }
@@ -177,7 +178,7 @@ func TestResetThatAWriteConsumed(t *testing.T) {
 		err = s.write(net.Buffers{make([]byte, 1)})
 	}
 	if err := s.send(nil); !isSocketError(err) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a socket error", err)
 	}
 }
 
@@ -188,7 +189,7 @@ func TestTunnelEndsWhenItsClientIsGone(t *testing.T) {
 	_, _ = client.Write([]byte("goodbye"))
 	_ = client.Close()
 	if got, err := io.ReadAll(server); string(got) != "goodbye" || err != nil {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("got %q, %v; want \"goodbye\"", got, err)
 	}
 	for err := error(nil); err == nil; {
 		_, err = server.Write(make([]byte, 1000))
@@ -222,11 +223,12 @@ func TestBreakUnblocksAWriter(t *testing.T) {
 			_, err = io.Copy(io.Discard, client)
 		}
 		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("the client got %v; the link broke: %t", err, breakLink)
+			t.Errorf("the client got %v, want a reset (link broken: %t)", err, breakLink)
 		}
 	}
 }
 
+// A tunnel skips providers that are down or deny the call, without losing the client's first bytes.
 func TestTunnelFailsOverBeforeItReads(t *testing.T) {
 	down, _, _ := tcpRoute(t, first, config.Passage{Address: "127.0.0.1:0"})
 	denies, _, _ := tcpRoute(t, pki.ID{3}, config.Passage{Address: listen(t).Addr().String(), Allow: config.Allow()})
@@ -234,17 +236,18 @@ func TestTunnelFailsOverBeforeItReads(t *testing.T) {
 	_, _ = client.Write([]byte("hello"))
 	_ = client.CloseWrite()
 	if got, err := io.ReadAll(server); string(got) != "hello" || err != nil {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("got %q, %v; want \"hello\"", got, err)
 	}
 }
 
+// With ProxyProtocol, the backend first gets a PROXY protocol v2 header with the caller's node ID and mode.
 func TestProxyHeader(t *testing.T) {
 	client, server := newTunnel(t, config.Passage{ProxyProtocol: true}).open()
 	_, _ = client.Write([]byte("data"))
 	_ = client.CloseWrite()
 	got, err := io.ReadAll(server)
 	if err != nil || len(got) < 28 {
-		t.Fatalf("got %q, %v", got, err)
+		t.Fatalf("got %q, %v; want a header of at least 28 bytes", got, err)
 	}
 	id, mode := pki.ID{9}.String(), pki.Member{}.Mode().String()
 	want := "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00" + string(rune(12+3+len(id)+3+len(mode))) + "\x7f\x00\x00\x01\x7f\x00\x00\x01" + string(got[24:28]) +
