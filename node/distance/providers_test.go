@@ -10,7 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// No round-robin probes help here, as on a node that is always busy.
+// Provider probes alone keep the providers measured, as on a node that is too busy for round-robin probes.
 func TestProvidersStayMeasuredInAFullView(t *testing.T) {
 	const length = 3 * time.Hour
 	d := tracker(view.MaxServers, Config{})
@@ -59,7 +59,8 @@ func TestMeasuredProviderIsGroupedAtOnce(t *testing.T) {
 	d.Round(start)
 	d.measured(start, 0, providerSamples, time.Millisecond)
 	if pings := d.PingProviders(start, d.cfg.View.IDs()[:1], false); len(pings) > 0 || d.NextRound().Sub(start) > providerDelay {
-		t.Errorf("%d probes, and a round in %s", len(pings), d.NextRound().Sub(start))
+		t.Errorf("got %d probes and the next round in %s, want none and a round within %s",
+			len(pings), d.NextRound().Sub(start), providerDelay)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-// tracker is one of a view with so many peers, that are all alive.
+// tracker returns a Tracker whose view holds the given number of live peers.
 func tracker(peers int, cfg Config) *Tracker {
 	cfg.View, cfg.Random = view.New(pki.ID{}), rand.New(rand.NewPCG(1, 0))
 	t := New(cfg, start)
@@ -31,6 +31,7 @@ func peer(i int) (id pki.ID) {
 	return id
 }
 
+// join adds peer i to the view as a live server.
 func (t *Tracker) join(i int, now time.Time) *view.Entry {
 	c := &view.Contact{ID: peer(i), Name: fmt.Sprint("n", i), Mode: pki.Server, Sequence: 1, NotAfter: now.Add(72 * time.Hour).Unix()}
 	e, _ := t.cfg.View.Put(now, c)
@@ -40,7 +41,7 @@ func (t *Tracker) join(i int, now time.Time) *view.Entry {
 	return e
 }
 
-// measured takes so many round trips of one length to a peer.
+// measured records n round trips of the given RTT to peer i.
 func (t *Tracker) measured(now time.Time, i, n int, rtt time.Duration) {
 	t.Answered(now, peer(i), slices.Repeat([]time.Duration{rtt}, n))
 }
@@ -52,8 +53,8 @@ func ids(places []Place) (out []pki.ID) {
 	return out
 }
 
-// whom asks for round trips now and says of whom.
-func (t *Tracker) whom(now time.Time) (out []pki.ID) {
+// probe runs the pings that are due, answers each with an RTT of 1 ms, and returns the peers that were pinged.
+func (t *Tracker) probe(now time.Time) (out []pki.ID) {
 	for _, p := range t.Pings(now, nil, false, nil) {
 		out = append(out, p.To)
 		t.Answered(now, p.To, slices.Repeat([]time.Duration{time.Millisecond}, p.Count))
@@ -68,36 +69,36 @@ func TestOnlyPeersOfTheViewAreKept(t *testing.T) {
 	d.measured(start, 0, latency.Enough, time.Millisecond)
 	d.Round(start)
 	if paths := d.Paths(start); len(paths) != 1 || len(d.paths) != 1 || paths[peer(0)].Group != "A" {
-		t.Errorf("%d paths kept, told %v", len(d.paths), paths)
+		t.Errorf("got %d stored paths and Paths = %v, want only peer 0, in group A", len(d.paths), paths)
 	}
 }
 
-// A peer that visited this node is measured, and not visited before the others.
-func TestVisitorsNeedNotBeVisited(t *testing.T) {
+// A peer that probed this node counts as measured, so other peers are probed first.
+func TestPeerThatProbedUsIsProbedLast(t *testing.T) {
 	d := tracker(2, Config{})
 	d.Visited(start, peer(0), slices.Repeat([]time.Duration{time.Millisecond}, latency.Enough))
 	if n := d.Estimate(start, d.cfg.View.Get(peer(0))).N; n != latency.Enough {
-		t.Errorf("%d round trips of the visitor are known", n)
+		t.Errorf("got %d round trips for the peer that probed this node, want %d", n, latency.Enough)
 	}
 	if d.Connected(start, peer(0)) {
-		t.Error("a connection that the visitor made counts as one from here")
+		t.Error("an inbound connection counts as an outbound one")
 	}
-	if got := d.whom(start); !slices.Equal(got, []pki.ID{peer(1)}) {
-		t.Errorf("%v are visited", got)
+	if got := d.probe(start); !slices.Equal(got, []pki.ID{peer(1)}) {
+		t.Errorf("probed %v, want only the unmeasured peer", got)
 	}
 	if !d.Connected(start, peer(1)) {
-		t.Error("there is no connection to a peer that was just visited")
+		t.Error("Connected is false for a peer that was just probed")
 	}
 }
 
-// All peers are visited in turn, the one measured longest ago first, and a newcomer before those that were measured.
-func TestPeersAreVisitedInTurn(t *testing.T) {
+// Peers are probed in turn, least recently measured first. A new peer goes before all that have been measured.
+func TestPeersAreProbedRoundRobin(t *testing.T) {
 	const peers = 100
 	d, now := tracker(peers, Config{}), start
 	next := func() pki.ID {
 		for {
 			now = now.Add(time.Second)
-			if who := d.whom(now); len(who) > 0 {
+			if who := d.probe(now); len(who) > 0 {
 				return who[0]
 			}
 		}
@@ -107,23 +108,23 @@ func TestPeersAreVisitedInTurn(t *testing.T) {
 		first = append(first, next())
 	}
 	if all := slices.Clone(first); len(slices.Compact(slices.SortedFunc(slices.Values(all), pki.ID.Compare))) != peers {
-		t.Fatal("a peer was visited twice before all were visited once")
+		t.Fatal("a peer was probed twice before all were probed once")
 	}
 	if got := next(); got != first[0] {
-		t.Error("the second cycle does not begin as the first did")
+		t.Errorf("the second cycle begins with %v, want %v", got, first[0])
 	}
 	d.Visited(now, first[1], []time.Duration{time.Millisecond})
 	if got := next(); got != first[2] {
-		t.Error("a peer that visited this node since is visited, or another is out of turn")
+		t.Errorf("probed %v, want %v, skipping the peer that has just probed this node", got, first[2])
 	}
 	d.join(peers, now)
 	if got := next(); got != peer(peers) {
-		t.Error("a newcomer waits for peers that were measured")
+		t.Errorf("probed %v, want the new peer", got)
 	}
 }
 
-// Active peers are asked regularly, one other is visited and an unreachable one is tried. A busy node does so seldom.
-func TestWhoIsAsked(t *testing.T) {
+// Active peers are pinged regularly, along with one other peer and one unreachable peer. A busy node pings less often.
+func TestPingScheduleOfActiveAndOtherPeers(t *testing.T) {
 	d := tracker(8, Config{})
 	active := []pki.ID{peer(0), peer(1), peer(2), peer(3), peer(4), peer(5)}
 	for _, id := range active {
@@ -133,47 +134,49 @@ func TestWhoIsAsked(t *testing.T) {
 	yes := func(pki.ID) bool { return true }
 	asked := func(after time.Duration, busy bool) int { return len(d.Pings(start.Add(after), active, busy, yes)) }
 	if n := asked(0, true); n != activeAtOnce+2 {
-		t.Errorf("%d are asked at first", n)
+		t.Errorf("at the start: got %d pings, want %d", n, activeAtOnce+2)
 	}
 	if n := asked(busySpacing-1, true); n != 0 {
-		t.Errorf("a busy node asks %d soon after", n)
+		t.Errorf("busy, before busySpacing: got %d pings, want 0", n)
 	}
 	if n := asked(busySpacing-1, false); n != len(active)-activeAtOnce {
-		t.Errorf("%d are asked then", n)
+		t.Errorf("not busy: got %d pings, want the remaining %d active peers", n, len(active)-activeAtOnce)
 	}
 	for _, id := range d.cfg.View.IDs() {
 		d.Answered(start, id, nil)
 	}
 	if n := asked(activeSpacing-1, false); n != 2 {
-		t.Errorf("%d are asked before active peers are due", n)
+		t.Errorf("before active peers are due: got %d pings, want 2", n)
 	}
 	if n := asked(activeSpacing, false); n != activeAtOnce {
-		t.Errorf("%d are asked when active peers are due", n)
+		t.Errorf("when active peers are due: got %d pings, want %d", n, activeAtOnce)
 	}
 }
 
-// Groups cost as much as there are peers. So many peers are regrouped seldom, but sooner where one can have a group of its own now.
-func TestManyPeersAreRegroupedSeldom(t *testing.T) {
+// The cost of grouping grows with the number of peers, so large views are regrouped less often. A new peer with enough
+// measurements still causes an earlier round.
+func TestRegroupingSlowsWithMorePeers(t *testing.T) {
 	for _, peers := range []int{3, 40, 200} {
 		d := tracker(peers, Config{Rebuild: time.Minute})
 		for i := range peers - 1 {
 			d.measured(start, i, latency.Enough, time.Millisecond)
 		}
 		d.Round(start)
-		// until plays rounds until so many peers have a group, and says how long that took.
+		// until runs rounds until the only group has want members, and returns how long that took.
 		until := func(now time.Time, want int) time.Duration {
 			for began := now; ; {
 				d.Changed()
 				now = d.NextRound()
-				if d.Round(now); !d.Changed() {
-					t.Fatal("a round makes no new order")
+				d.Round(now)
+				if !d.Changed() {
+					t.Fatal("a round did not rebuild the order")
 				}
 				if groups := d.Groups(); len(groups) == 1 && len(groups[0].Members) == want {
 					return now.Sub(began)
 				}
 			}
 		}
-		d.measured(start, peers-1, 1, time.Millisecond) // too few to hurry
+		d.measured(start, peers-1, 1, time.Millisecond) // too few samples to cause an early round
 		long := until(start, peers)
 		if want := time.Duration(1+peers/32) * time.Minute; long != want {
 			t.Errorf("%d peers are grouped again after %s, want %s", peers, long, want)
@@ -182,25 +185,25 @@ func TestManyPeersAreRegroupedSeldom(t *testing.T) {
 		d.join(peers, now)
 		d.measured(now, peers, latency.Enough, time.Millisecond)
 		if took := until(now, peers+1); took >= long {
-			t.Errorf("of %d peers one more has a group after %s", peers, took)
+			t.Errorf("with %d peers, a new one was grouped after %s, want less than %s", peers, took, long)
 		}
 	}
 }
 
-func TestStacksStayAsTheyCame(t *testing.T) {
+func TestStacksAreNotShuffled(t *testing.T) {
 	d := tracker(6, Config{Stacks: true})
 	want := []pki.ID{peer(0), peer(1), peer(2), peer(3), peer(4), peer(5)}
 	if got := ids(d.Order(start)); !slices.Equal(got, want) {
-		t.Errorf("unmeasured peers are ordered %v", got)
+		t.Errorf("unmeasured peers: got order %v, want %v", got, want)
 	}
 	for i := range want {
 		d.measured(start, i, latency.Enough, time.Millisecond)
 	}
-	slices.Reverse(want) // the last that came is popped first
+	slices.Reverse(want) // the last peer added is popped first
 	for range 3 {
 		d.Round(start)
 		if got := ids(d.Order(start)); !slices.Equal(got, want) {
-			t.Errorf("a group is ordered %v", got)
+			t.Errorf("measured peers: got order %v, want %v", got, want)
 		}
 	}
 }
@@ -211,17 +214,17 @@ func TestOrderFollowsTheView(t *testing.T) {
 	d.Round(start)
 	places := d.Order(start)
 	if len(places) != 3 || places[0].ID != peer(0) || places[0].Group != "A" || places[1].Rank != order.Unmeasured {
-		t.Errorf("the order is %+v", places)
+		t.Errorf("got order %+v, want peer 0 in group A and then two unmeasured peers", places)
 	}
-	told := []string{d.Moves(), d.Moves()}
+	moves := []string{d.Moves(), d.Moves()}
 	d.cfg.View.Get(peer(1)).Unreachable = true
 	d.PeersChanged()
-	told = append(told, d.Moves())
-	if want := []string{"peers in query order: 3; added: n0, n1, n2", "", "peers in query order: 2; removed: n1"}; !slices.Equal(told, want) {
-		t.Errorf("told %q, want %q", told, want)
+	moves = append(moves, d.Moves())
+	if want := []string{"peers in query order: 3; added: n0, n1, n2", "", "peers in query order: 2; removed: n1"}; !slices.Equal(moves, want) {
+		t.Errorf("Moves returned %q, want %q", moves, want)
 	}
 	if len(d.Order(start)) != 2 || !d.Changed() || d.Changed() {
-		t.Error("an unreachable peer is still in the order, or that it changed is not told once")
+		t.Error("an unreachable peer is still in the order, or Changed was not true exactly once")
 	}
 }
 

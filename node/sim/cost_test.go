@@ -9,11 +9,11 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A spent is what was done in a while, a node and a second.
-type spent struct{ turns, messages, bytes, allocated float64 }
+// An idleCost is the work done per node and second.
+type idleCost struct{ turns, messages, bytes, allocated float64 }
 
-// spend has a network that has come together do nothing for a while, and counts what it does in the while after that.
-func spend(t testing.TB, nodes int, settle, long time.Duration) spent {
+// measureIdle lets a joined network settle, and measures what it does during the following period.
+func measureIdle(t testing.TB, nodes int, settle, period time.Duration) idleCost {
 	t.Helper()
 	w, err := newWorld(plan(fmt.Sprintf("nodes %d\njoined\nlength 10m", nodes)), 1)
 	if err != nil {
@@ -23,19 +23,20 @@ func spend(t testing.TB, nodes int, settle, long time.Duration) spent {
 	w.phase("measured")
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	w.run(settle + long)
+	w.run(settle + period)
 	runtime.ReadMemStats(&after)
-	per, c := 1/(float64(nodes)*long.Seconds()), w.count()
-	return spent{per * float64(c.turns), per * float64(c.messages), per * float64(c.bytes), per * float64(after.TotalAlloc-before.TotalAlloc)}
+	per, c := 1/(float64(nodes)*period.Seconds()), w.count()
+	return idleCost{per * float64(c.turns), per * float64(c.messages), per * float64(c.bytes), per * float64(after.TotalAlloc-before.TotalAlloc)}
 }
 
-// TestCostGrowsNoFasterThanTheView: with four times the nodes, all of which fit into a view, a node does about as much as before, and
-// each step takes four times the memory at most. Memory stands for time, which no test can rely on.
+// With four times as many nodes, which all fit in a view, each node does about as many steps and sends about as many
+// messages. Bytes sent and allocated grow at most fourfold. Allocation stands in for CPU time, which is too noisy to
+// test.
 func TestCostGrowsNoFasterThanTheView(t *testing.T) {
 	testenv.Long(t)
-	const calm, long = 45 * time.Second, 5 * time.Second
-	small, large := spend(t, 40, calm, long), spend(t, 160, calm, long)
-	t.Logf("a node and second: %.1f, then %.1f", small, large)
+	const settle, period = 45 * time.Second, 5 * time.Second
+	small, large := measureIdle(t, 40, settle, period), measureIdle(t, 160, settle, period)
+	t.Logf("per node and second: %.1f with 40 nodes, %.1f with 160", small, large)
 	for _, c := range []struct {
 		what         string
 		small, large float64
@@ -52,8 +53,8 @@ func TestCostGrowsNoFasterThanTheView(t *testing.T) {
 	}
 }
 
-// BenchmarkNode is what a second of one node takes once the network is calm, below and above the limit of a view. It is what to look at
-// for where the time goes: go test ./node/sim -run - -bench Node -benchtime 1x -cpuprofile cpu.
+// BenchmarkNode measures one simulated second of one node in a settled network, below and above the view's size limit.
+// To profile it: go test ./node/sim -run - -bench Node -benchtime 1x -cpuprofile cpu.
 func BenchmarkNode(b *testing.B) {
 	for _, nodes := range []int{100, 300, 1000} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {

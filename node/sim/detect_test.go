@@ -46,7 +46,8 @@ func TestDistantSuspendedNode(t *testing.T) {
 		for seed := range testenv.ByTier[uint64](3, 5, 15) {
 			known = append(known, outcomeOf(play(t, p, seed+1)).known)
 		}
-		if slices.Sort(known); known[len(known)/2] > c.median {
+		slices.Sort(known)
+		if known[len(known)/2] > c.median {
 			t.Errorf("%s: detected after %.1f s, want a median of at most %g s", c.name, known, c.median)
 		}
 	}

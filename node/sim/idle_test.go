@@ -40,7 +40,8 @@ func TestIdleNetworks(t *testing.T) {
 		t.Logf("%d nodes: %d B/s; mean age %.1f s; threshold %.1f s, and %.1f s after a change; oldest age %.2f, %.2f and %.2f of it",
 			nodes, payload, mean.Seconds(), limit.Seconds(), tight.Seconds(), slowing, idle, waking)
 		if payload > 500 || max(slowing, idle, waking) > 1 || tight > limit/3 {
-			t.Errorf("%d nodes are outside the bounds", nodes)
+			t.Errorf("%d nodes: got %d B/s, ages up to %.2f thresholds, threshold %s after a change; want at most 500, 1 and %s",
+				nodes, payload, max(slowing, idle, waking), tight, limit/3)
 		}
 	}
 }

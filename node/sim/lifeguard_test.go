@@ -9,40 +9,42 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// number reads a variable of the environment.
-func number(name string, otherwise int) int {
+// envInt returns the positive integer in an environment variable, or otherwise if there is none.
+func envInt(name string, otherwise int) int {
 	if n, err := strconv.Atoi(os.Getenv(name)); err == nil && n > 0 {
 		return n
 	}
 	return otherwise
 }
 
-// found plays an experiment, with LIFEGUARD_SEEDS with more seeds than one. All healthy members must hold all others dead in time, and no
-// member a healthy one.
-func found(t *testing.T, e Experiment, within time.Duration) {
+// expectDetection runs an experiment, with as many seeds as LIFEGUARD_SEEDS says. Every healthy member must declare
+// every anomalous one dead in time, and no healthy member may be declared dead.
+func expectDetection(t *testing.T, e Experiment, within time.Duration) {
 	t.Helper()
-	for seed := range number("LIFEGUARD_SEEDS", 1) {
+	for seed := range envInt("LIFEGUARD_SEEDS", 1) {
 		o, err := e.Play(uint64(seed) + 1)
 		if err != nil || len(o.Full) != e.Anomalous || o.Full[e.Anomalous-1] > within || o.False > 0 {
-			t.Errorf("seed %d: %+v, %v", seed+1, o, err)
+			t.Errorf("seed %d: got %+v, %v; want %d members detected within %s and no false deaths",
+				seed+1, o, err, e.Anomalous, within)
 		}
 	}
 }
 
-// The last member knows of the last one a while after most do (TestOutcomes): a peer that only cannot be called has time to show that it lives.
-func TestBlockedOnesAreFound(t *testing.T) {
-	found(t, Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s"}, 6500*time.Millisecond)
+// The bound is for the last observer, and so is looser than that of TestOutcomes. A peer that merely cannot be called
+// gets time to show that it is alive.
+func TestBlockedNodesAreDetected(t *testing.T) {
+	expectDetection(t, Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s"}, 6500*time.Millisecond)
 }
 
-// Zombies answer everything and do no work.
-func TestZombiesAreFound(t *testing.T) {
-	found(t, Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Lasts: 15 * time.Second, Interval: "1s", Stall: true}, 9*time.Second)
+// A zombie answers every call but makes no progress.
+func TestZombiesAreDetected(t *testing.T) {
+	expectDetection(t, Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Lasts: 15 * time.Second, Interval: "1s", Stall: true}, 9*time.Second)
 }
 
-// TestWhoWasSilentConvictsNobody has some members blocked in a network whose ages do not fit into one answer. When they are back, each of the
-// first answers that they get lacks some peer: that is no sign against it.
-func TestWhoWasSilentConvictsNobody(t *testing.T) {
+// Some members are blocked in a network whose heartbeat ages do not fit in one response. When they resume, each of the
+// first responses that they get omits some peers. That must not count as evidence against those peers.
+func TestUnblockedNodesCauseNoFalseDeaths(t *testing.T) {
 	testenv.Long(t)
 	e := Experiment{Nodes: 112, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s"}
-	found(t, e, e.Lasts)
+	expectDetection(t, e, e.Lasts)
 }

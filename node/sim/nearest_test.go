@@ -39,11 +39,11 @@ func TestGroupsOnAGlobe(t *testing.T) {
 	for _, n := range w.nodes {
 		groups := n.machine.Snapshot(n.clock()).Groups
 		if len(groups) < 2 {
-			t.Errorf("%s has %d groups", n.name, len(groups))
+			t.Errorf("%s has %d groups, want at least 2", n.name, len(groups))
 		}
 		for _, g := range groups {
 			if near, far := g.Members[0].Distance, g.Members[len(g.Members)-1].Distance; far > 3*near+20*time.Millisecond {
-				t.Errorf("%s has a group from %s to %s", n.name, near, far)
+				t.Errorf("%s has a group that is too wide: %s to %s", n.name, near, far)
 			}
 		}
 	}
@@ -57,7 +57,8 @@ func (s scale) useService(caller *member) (pinned [2]int) {
 		var ids []pki.ID
 		for _, e := range m.Entries() {
 			if slices.Contains(e.Serves, lateService) {
-				if ids = append(ids, e.ID); e.Pinned {
+				ids = append(ids, e.ID)
+				if e.Pinned {
 					pinned[s.members[e.ID].region]++
 				}
 			}

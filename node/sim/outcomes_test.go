@@ -10,27 +10,27 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A trouble is done to a network half a minute after it came together, and lasts for half a minute more.
-type trouble struct {
+// A faultCase is a fault that a one-minute run applies, mostly after 30 s, with its bounds for each network size.
+type faultCase struct {
 	what    string
 	lines   string
-	wanted  float64 // seconds until 99 % of those that list a peer know that it is gone; 0 where all live
+	wanted  float64 // target for bounds.known; 0 if there is none
 	bounded [4]bounds
 }
 
-// bounds are what each run keeps, whatever its seed. They are what holds today: where known is above what is wanted, or healthy above none,
-// the row shows what is still to be mended.
+// bounds are the limits that every run must meet, whatever its seed. They describe current behavior. Where known exceeds
+// the target, or healthy exceeds 0, the detector falls short of its goal.
 type bounds struct {
-	known    float64 // seconds until 99 % know; 0 where nothing bounds it
-	healthy  int     // false verdicts of nodes that were well themselves
-	harmed   int     // false verdicts of the others
-	messages float64 // a node and second
+	known    float64 // seconds until 99% of the observers detect the failure; 0 for no bound
+	healthy  int     // false deaths declared by healthy nodes
+	harmed   int     // false deaths declared by affected nodes
+	messages float64 // per node and second
 }
 
 // A size is a network that each fault is applied to.
 type size struct {
 	nodes, view, seeds int
-	column             int // of trouble.bounded
+	column             int // index into faultCase.bounded
 }
 
 // sizes returns the networks of the current tier. Those of 100 and 400 nodes are larger than their views.
@@ -41,7 +41,7 @@ func sizes() []size {
 	return testenv.ByTier(nil, long, soak)
 }
 
-var troubles = []trouble{
+var faultCases = []faultCase{
 	{"nothing", "", 0, [4]bounds{{0, 0, 0, 7}, {0, 0, 0, 7}, {0, 0, 0, 6}, {0, 0, 0, 6}}},
 	{"1 % of messages lost", "loss 1%", 0, [4]bounds{{0, 1, 0, 8}, {0, 1, 0, 9}, {0, 4, 0, 9}, {0, 1, 0, 7}}},
 	{"killed", "at 30s kill 10%", 2, [4]bounds{{2, 0, 0, 8}, {2, 0, 0, 9}, {2, 0, 0, 11}, {2, 0, 0, 9}}},
@@ -54,13 +54,14 @@ var troubles = []trouble{
 	{"port rejects", "at 30s reject 5%", 0, [4]bounds{{0, 0, 0, 10}, {0, 0, 0, 12}, {0, 80, 0, 25}, {0, 5, 0, 9}}},
 }
 
-// TestOutcomes is the specification of failure detection: what comes of a fault, by its outcome alone. With -v it prints the table that
-// docs/internals/benchmarks.md refers to. OUTCOMES_SEEDS is how many seeds each row is played with.
+// TestOutcomes is the specification of failure detection: it bounds the outcome of each fault, whatever the mechanism.
+// With -v it prints the table that docs/internals/benchmarks.md refers to. OUTCOMES_SEEDS sets the number of seeds per
+// row.
 func TestOutcomes(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	t.Log("| fault | nodes | 99 % know after, s | wanted | false verdicts by the healthy | by others | messages |")
-	for _, f := range troubles {
+	for _, f := range faultCases {
 		for _, s := range sizes() {
 			t.Run(fmt.Sprintf("%s/%d", f.what, s.nodes), func(t *testing.T) {
 				t.Parallel()
@@ -70,22 +71,22 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// play plays one row, and holds each run to the bounds.
-func (f trouble) play(t *testing.T, s size, b bounds) {
+// play runs one row of the table, and checks each run against the bounds.
+func (f faultCase) play(t *testing.T, s size, b bounds) {
 	var worst bounds
 	p := plan(fmt.Sprintf("nodes %d\njoined\nlength 1m\n%s", s.nodes, f.lines))
 	p.View = s.view
-	for seed := range number("OUTCOMES_SEEDS", s.seeds) {
+	for seed := range envInt("OUTCOMES_SEEDS", s.seeds) {
 		got := outcomeOf(play(t, p, uint64(seed)+1))
 		if b.known > 0 && got.known > b.known || got.healthy > b.healthy || got.harmed > b.harmed || got.messages > b.messages {
-			t.Errorf("seed %d: %+v, the bounds are %+v", seed+1, got, b)
+			t.Errorf("seed %d: got %+v, want at most %+v", seed+1, got, b)
 		}
 		worst = bounds{max(worst.known, got.known), max(worst.healthy, got.healthy), max(worst.harmed, got.harmed), max(worst.messages, got.messages)}
 	}
 	t.Logf("\n| %s | %d | %.1f | %g | %d | %d | %.1f |", f.what, s.nodes, worst.known, f.wanted, worst.healthy, worst.harmed, worst.messages)
 }
 
-// outcomeOf is what a run gave. What was not known at the end took for ever.
+// outcomeOf summarizes a run. A failure that is still undetected at the end counts as one hour.
 func outcomeOf(r *Report) bounds {
 	b := bounds{healthy: r.False.DeadHealthy, harmed: r.False.Dead - r.False.DeadHealthy, messages: r.Cost[len(r.Cost)-1].MessagesS}
 	for _, d := range r.Detection {

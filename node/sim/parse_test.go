@@ -42,7 +42,7 @@ func TestScenarioErrors(t *testing.T) {
 	} {
 		plans, err := Parse("f", text)
 		if err == nil || plans != nil || err.Error() != want {
-			t.Errorf("%.40q: %v\nwant %s", text, err, want)
+			t.Errorf("%.40q: got %v\nwant %s", text, err, want)
 		}
 	}
 }
@@ -60,19 +60,19 @@ at 1m stop $P for 3s every 4s
 at 90s skew region y -5s 1%
 `))
 	if len(plans) != 2 || plans[0].Label != "P=10%" || plans[1].Label != "P=3" {
-		t.Fatalf("%+v", plans)
+		t.Fatalf("got %+v, want the plans P=10%% and P=3", plans)
 	}
 	p := plans[1]
 	if p.Nodes != 50 || p.RTT[0][1] != 80*time.Millisecond || p.RTT[1][0] != 80*time.Millisecond || p.RTT[1][1] != 2*time.Millisecond || p.RTT[0][0] != time.Millisecond {
-		t.Errorf("%+v", p)
+		t.Errorf("got %+v, want 50 nodes and the scenario's RTTs", p)
 	}
 	stop := Action{At: time.Minute, Verb: "stop", Who: Selection{Count: 3, Region: -1}, Text: "stop 3 for 3s every 4s", For: 3 * time.Second, Every: 4 * time.Second}
 	skew := Action{At: 90 * time.Second, Verb: "skew", Who: Selection{Region: 1}, Text: "skew region y -5s 1%", Offset: -5 * time.Second, Amount: 0.01}
 	if p.Actions[0] != stop || p.Actions[1] != skew {
-		t.Errorf("%+v", p.Actions)
+		t.Errorf("got actions %+v, want %+v and %+v", p.Actions, stop, skew)
 	}
 	if share := plans[0].Actions[0].Who.Share; share != 0.1 {
-		t.Errorf("share %v", share)
+		t.Errorf("got share %v, want 0.1", share)
 	}
 }
 
@@ -91,7 +91,7 @@ func FuzzScenario(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		plans, err := Parse("f", text)
 		if (err == nil) != (len(plans) > 0) {
-			t.Errorf("%d plans, %v", len(plans), err)
+			t.Errorf("got %d plans and error %v, want either plans or an error", len(plans), err)
 		}
 	})
 }

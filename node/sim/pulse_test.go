@@ -9,8 +9,8 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// shownAlive plays a plan, and gives in which part of the looks from a time on each of those that nothing was done to holds those that
-// something was done to for alive.
+// shownAlive runs a plan, and returns the fraction of polls, from the given time on, in which an unaffected node lists a
+// flapping node as alive.
 func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 	t.Helper()
 	w := testutil.Must(newWorld(p, seed))
@@ -39,13 +39,14 @@ func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 	return float64(alive) / float64(polls)
 }
 
-// Who is stopped for three seconds of every four falls for too short a time to be found dead by everybody. It is not shown as well for that.
-func TestStoppedInTurnsIsShownLate(t *testing.T) {
+// A node that is paused for three of every four seconds is never silent long enough for all peers to declare it dead. It
+// must not be shown as alive either.
+func TestRepeatedlyPausedNodeIsShownLate(t *testing.T) {
 	testenv.Long(t)
 	for seed := range uint64(3) {
 		p := plan("nodes 32\nlength 100s\nstart 3s\nregion all 1\nat 40s stop 1 for 3s every 4s")
 		if alive := shownAlive(t, p, seed+1, 52*time.Second); alive > 0.1 {
-			t.Errorf("seed %d: shown as alive in %.0f %% of the looks", seed+1, 100*alive)
+			t.Errorf("seed %d: shown as alive in %.0f%% of the polls, want at most 10%%", seed+1, 100*alive)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Events come in the order of their times, those of one time in the order in which they were put.
+// Events are taken in order of time, and those with the same time in the order in which they were added.
 func TestQueueKeepsTheOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var q queue
@@ -28,6 +28,6 @@ func TestQueueKeepsTheOrder(t *testing.T) {
 		}
 	}
 	if len(got) != len(put) {
-		t.Errorf("%d of %d", len(got), len(put))
+		t.Errorf("took %d events, want %d", len(got), len(put))
 	}
 }

@@ -17,9 +17,10 @@ import (
 	"github.com/g2g-net/g2g/node/wire"
 )
 
+// plan parses a scenario that must be valid, and returns its first plan.
 func plan(text string) Plan { return testutil.Must(Parse("test", text))[0] }
 
-// play runs a plan in which nothing wrong may happen.
+// play runs a plan, and fails the test if any of the simulator's checks fails.
 func play(t *testing.T, p Plan, seed uint64) *Report {
 	t.Helper()
 	r, err := Run(t.Context(), p, seed, nil)
@@ -32,17 +33,17 @@ func play(t *testing.T, p Plan, seed uint64) *Report {
 	return r
 }
 
-// settled tells whether the network became whole again after everything that was done to it.
-func settled(t *testing.T, r *Report) {
+// expectSettled checks that the network converged again after each action.
+func expectSettled(t *testing.T, r *Report) {
 	t.Helper()
 	for _, s := range r.Settled {
 		if s.TookS == nil {
-			t.Errorf("not whole again after %q: %s", s.After, s.Still)
+			t.Errorf("the network did not converge after %q: %s", s.After, s.Still)
 		}
 	}
 }
 
-// everything happens in this scenario.
+// everything is a scenario that combines many kinds of faults.
 const everything = `
 nodes 24
 length 5m
@@ -76,28 +77,29 @@ func TestSameSeedSameReport(t *testing.T) {
 	}
 	reports[2] = bytes.Replace(reports[2], []byte(`"seed":8`), []byte(`"seed":7`), 1)
 	if !bytes.Equal(reports[0], reports[1]) {
-		t.Errorf("one seed gave two reports:\n%s\n%s", reports[0], reports[1])
+		t.Errorf("the same seed gave different reports:\n%s\n%s", reports[0], reports[1])
 	}
 	if bytes.Equal(reports[0], reports[2]) {
-		t.Error("two seeds gave one report")
+		t.Error("different seeds gave the same report")
 	}
 }
 
-// First anything may break and nothing wrong may happen; then it heals and must become whole.
+// No invariant is violated while the faults last, and the network converges once they end.
 func TestEverythingHeals(t *testing.T) {
 	r := play(t, plan(everything), 3)
 	if last := r.Settled[len(r.Settled)-1]; last.TookS == nil {
-		t.Errorf("not whole again after %q: %s", last.After, last.Still)
+		t.Errorf("the network did not converge after %q: %s", last.After, last.Still)
 	}
 	if n := r.Overlay[len(r.Overlay)-1]; n.Nodes != 27 || n.Reach != 1 {
-		t.Errorf("at the end: %+v", n)
+		t.Errorf("at the end: got %+v, want 27 nodes with full reach", n)
 	}
 }
 
-// What one machine sends the other keeps: nobody may write to it. Every message is compared with what it was when it left.
-func TestMessagesStayAsTheyWereSent(t *testing.T) {
+// In the simulator, sender and receiver share a message's memory, so neither may modify it. Each message is compared
+// with its encoding at the time of sending.
+func TestMessagesAreNotModifiedAfterSending(t *testing.T) {
 	w := testutil.Must(newWorld(plan("nodes 20\nlength 1m\nstart 1s\nat 20s kill 20%\nat 40s restart all"), 1))
-	w.spare = nil // whose part it is to write to them once they are over
+	w.spare = nil // recycling would overwrite delivered messages
 	var messages []gossip.Message
 	var sent [][]byte
 	encode := func(m gossip.Message) []byte {
@@ -108,7 +110,7 @@ func TestMessagesStayAsTheyWereSent(t *testing.T) {
 	}
 	w.run(time.Minute)
 	if len(messages) < 1000 {
-		t.Fatalf("only %d messages", len(messages))
+		t.Fatalf("got %d messages, want at least 1000", len(messages))
 	}
 	for i, m := range messages {
 		if !bytes.Equal(sent[i], encode(m)) {
@@ -117,8 +119,8 @@ func TestMessagesStayAsTheyWereSent(t *testing.T) {
 	}
 }
 
-// That messages are made in memory of others, which are over, changes nothing.
-func TestMemoryIsUsedAgain(t *testing.T) {
+// Reusing the memory of delivered messages does not change the result of a run.
+func TestRecyclingMessagesChangesNothing(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	var reports [2][]byte
@@ -135,73 +137,74 @@ func TestMemoryIsUsedAgain(t *testing.T) {
 	}
 }
 
-func TestKilledOnesAreFound(t *testing.T) {
+func TestKilledNodesAreDetected(t *testing.T) {
 	r := play(t, plan("nodes 12\nlength 2m\nstart 1s\nat 30s kill 25%"), 1)
-	settled(t, r)
+	expectSettled(t, r)
 	d := r.Detection[0]
 	if d.Nodes != 3 || d.Dead.Cases != 27 || d.Dead.Never != 0 || d.First.Cases != 3 || d.First.Max == nil || *d.First.Median > *d.Dead.Max {
-		t.Errorf("%+v", d)
+		t.Errorf("got detection %+v, want all 3 nodes detected by each of the 9 survivors", d)
 	}
 	if r.False.Dead != 0 {
-		t.Errorf("%d false verdicts", r.False.Dead)
+		t.Errorf("got %d false deaths, want 0", r.False.Dead)
 	}
 }
 
-// Clocks that are wrong change no verdict.
+// Clock offset and drift change no verdict.
 func TestWrongClocksChangeNothing(t *testing.T) {
 	r := play(t, plan("nodes 12\nlength 2m\nstart 1s\nat 0s skew all -2m\nat 0s skew 50% 2m 1%\nat 30s kill 25%"), 1)
-	settled(t, r)
+	expectSettled(t, r)
 	if d := r.Detection[0]; d.Dead.Never != 0 || r.False.Dead != 0 {
-		t.Errorf("%+v, %+v", d, r.False)
+		t.Errorf("got detection %+v and false verdicts %+v, want every crash detected and no false deaths", d, r.False)
 	}
 }
 
-// A network larger than a view is one, too: everybody is held and reached by somebody, though nobody holds all.
+// A network larger than a view is still connected: every node is in some views and can be reached, although no view
+// holds all.
 func TestLargerThanAView(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	p := plan("nodes 260\nlength 20s\nstart 6s")
 	r := play(t, p, 1)
-	settled(t, r)
+	expectSettled(t, r)
 	if o := r.Overlay[0]; o.ActiveComponents != 1 || o.ViewComponents != 1 || o.ActiveMin < 1 || o.InMean < float64(p.enoughPeers()) || o.InMean > view.MaxServers {
-		t.Errorf("%+v", o)
+		t.Errorf("got %+v, want one component, and every node in enough views", o)
 	}
 }
 
-// Where view.size has room for all, all are listed.
+// If view.size exceeds the size of the network, every node lists all others.
 func TestLargerViews(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	r := play(t, plan("nodes 300\nview 400\nlength 25s\nstart 6s"), 1)
-	settled(t, r)
+	expectSettled(t, r)
 	if o := r.Overlay[0]; o.InMean < 299 {
-		t.Errorf("%+v", o)
+		t.Errorf("got %+v, want every node in 299 views", o)
 	}
 }
 
-// Active links go both ways, whoever is let go for newcomers and whatever is lost, but for those that are just being made: so what each
-// tells its active peers reaches everybody.
+// Active links are symmetric, apart from those being set up, despite message loss and peers being replaced by new ones.
+// Gossip to active peers therefore reaches every node.
 func TestActiveLinksGoBothWays(t *testing.T) {
 	testenv.Long(t)
 	r := play(t, plan("nodes 60\nlength 41s\nstart 8s\nloss 1%\nat 20s measure\nat 30s measure\nat 40s measure"), 1)
 	for _, o := range r.Overlay {
 		if o.OneSided > 3 || o.Reach != 1 {
-			t.Errorf("%+v", o)
+			t.Errorf("got %+v, want at most 3 one-sided links and full reach", o)
 		}
 		t.Logf("%.0f s: %d of %.0f links are one-sided", o.AtS, o.OneSided, o.ActiveMean*float64(o.Nodes))
 	}
 }
 
-// Whose signature loop stalls is found out, whatever it answers, and nobody else.
-func TestStalledOnesAreFound(t *testing.T) {
+// A node whose signature loop stalls is declared dead although it answers calls, and no other node is.
+func TestStalledNodesAreDetected(t *testing.T) {
 	r := play(t, plan("nodes 12\nlength 2m\nstart 1s\nat 40s stall 2\nat 80s continue all"), 1)
-	settled(t, r)
+	expectSettled(t, r)
 	if d := r.Detection[0]; d.Nodes != 2 || d.Dead.Cases != 20 || d.Dead.Never != 0 || *d.Dead.Max > 9 || r.False.Dead != 0 {
-		t.Errorf("%+v, %+v", d, r.False)
+		t.Errorf("got detection %+v and false verdicts %+v, want both nodes detected within 9 s and no false deaths", d, r.False)
 	}
 }
 
-// Every member is told a broadcast once, whatever was done to it: the world looks for that.
+// Every member receives a broadcast exactly once, despite the scenario's faults. The simulator's own checks verify that.
 func TestBroadcastsReachEachOnce(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -219,6 +222,6 @@ func TestRunIsInterrupted(t *testing.T) {
 		}
 	})
 	if r != nil || !errors.Is(err, context.Canceled) {
-		t.Errorf("%v, %v", r, err)
+		t.Errorf("Run returned %v, %v; want no report and context.Canceled", r, err)
 	}
 }

@@ -58,6 +58,7 @@ func TestScale(t *testing.T) {
 	})
 }
 
+// scale holds the steps of TestScale.
 type scale struct {
 	*testing.T
 	*fleet
@@ -99,6 +100,7 @@ func (s scale) payload(do func()) (perSecond int) {
 	return perSecond
 }
 
+// idle checks the gossip payload of the idle network, and logs how evenly nodes appear in views.
 func (s scale) idle(late []*member) {
 	const period = 20 * time.Second
 	limit := 1500
@@ -147,6 +149,7 @@ func (s scale) queries() {
 	}
 }
 
+// lookups has a number of nodes run the same lookup at once. All must succeed within 3 s.
 func (s scale) lookups(what string, callers int, l wire.Lookup) {
 	const limit = 3 * time.Second
 	var all sync.WaitGroup
@@ -212,7 +215,7 @@ func (s scale) missingService() {
 	})
 }
 
-// until waits until nothing is missing.
+// until polls missing until it returns 0, and fails the test if that takes longer than limit.
 func (s scale) until(what string, limit time.Duration, missing func() int) {
 	began := time.Now()
 	for n := missing(); n > 0; n = missing() {
@@ -249,7 +252,7 @@ func (s scale) revocation(revoker *member) {
 	sign()
 	if err := revoker.loop(s.Context(), func(now time.Time, m *gossip.Machine) {
 		if _, err := m.Rotate(now); err != nil || m.RevokeLeaves(now) != nil {
-			s.Error("cannot revoke")
+			s.Error("rotating or revoking the certificates failed")
 		}
 	}); err != nil {
 		s.Fatal(err)

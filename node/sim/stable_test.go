@@ -22,7 +22,7 @@ const (
 // TestStableNetwork prints detection times, false deaths and idle cost over STABLE_SEEDS seeds. It
 // compares versions of the protocol; TestOutcomes asserts the bounds.
 func TestStableNetwork(t *testing.T) {
-	seeds := uint64(number("STABLE_SEEDS", testenv.ByTier(0, 0, 1)))
+	seeds := uint64(envInt("STABLE_SEEDS", testenv.ByTier(0, 0, 1)))
 	if seeds == 0 {
 		t.Skip("set STABLE_SEEDS")
 	}
@@ -61,7 +61,7 @@ func TestDistantNetworkFallsQuiet(t *testing.T) {
 	t.Parallel()
 	r := play(t, plan("nodes 32\njoined\nlength 90s\nregion a 0.5\nregion b 0.5\nrtt a a 200ms\nrtt b b 200ms\nrtt a b 400ms"), 1)
 	if got := outcomeOf(r).messages; got > 10 {
-		t.Errorf("%.1f messages per node and second", got)
+		t.Errorf("got %.1f messages per node and second, want at most 10", got)
 	}
 }
 

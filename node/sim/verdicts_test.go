@@ -91,7 +91,7 @@ func (v *verdictTally) String() string {
 func TestVerdicts(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	seeds := number("VERDICTS_SEEDS", testenv.ByTier(1, 1, 30))
+	seeds := envInt("VERDICTS_SEEDS", testenv.ByTier(1, 1, 30))
 	for _, fault := range verdictFaults {
 		for _, network := range verdictNetworks {
 			t.Run(fault.name+"/"+network.name, func(t *testing.T) {

@@ -41,27 +41,28 @@ func TestLinkRecovers(t *testing.T) {
 		link.TimedOut()
 	}
 	if link.Batch() != MinBatch {
-		t.Errorf("the batch is %d bytes after timeouts", link.Batch())
+		t.Errorf("the batch is %d bytes after timeouts, want MinBatch", link.Batch())
 	}
-	for range 20 { // the route has become longer, but no narrower
+	for range 20 { // the latency has grown, but the bandwidth is the same
 		link.Received(link.Batch(), 100, 600*time.Millisecond)
 	}
 	if link.Batch() != MaxBatch || link.Enlarge(MaxBatch) {
-		t.Errorf("the batch is %d bytes on a fast link", link.Batch())
+		t.Errorf("the batch is %d bytes on a fast link, want MaxBatch and no further growth", link.Batch())
 	}
-	if link.Received(40<<10, 40<<10, 5*time.Second); link.Batch() < 40<<10 {
+	link.Received(40<<10, 40<<10, 5*time.Second)
+	if link.Batch() < 40<<10 {
 		t.Errorf("a batch of %d bytes does not hold the last item", link.Batch())
 	}
 }
 
-// Asking for more room in vain does not cause a large batch on a link that may be slow.
+// Enlarging a request that then returns nothing does not leave a large batch size on a link that may be slow.
 func TestEnlargingIsTemporary(t *testing.T) {
 	var link Link
-	for room := link.Batch(); link.Enlarge(room); link.Received(0, 0, time.Millisecond) {
-		room = link.Batch()
+	for size := link.Batch(); link.Enlarge(size); link.Received(0, 0, time.Millisecond) {
+		size = link.Batch()
 	}
 	if link.Batch() != firstBatch {
-		t.Errorf("the batch is %d bytes after empty responses", link.Batch())
+		t.Errorf("the batch is %d bytes after empty responses, want %d", link.Batch(), firstBatch)
 	}
 }
 
@@ -84,14 +85,17 @@ func TestBulkBatches(t *testing.T) {
 		pauses                      bool
 	}{{100 << 20, MaxBulk, MaxBulk, false}, {4 << 20, 400 << 10, 900 << 10, false}, {16_000, MinBatch, 6 << 10, true}, {100 << 20, MaxBulk, MaxBulk, false}} {
 		if paused := run(c.bytesPerSecond); link.Batch() < c.least || link.Batch() > c.most || (paused > 0) != c.pauses {
-			t.Errorf("at %d B/s: the batch is %d bytes, with a pause of %s", c.bytesPerSecond, link.Batch(), paused)
+			t.Errorf("at %d B/s: the batch is %d bytes with a pause of %s, want %d to %d bytes and a pause: %t",
+				c.bytesPerSecond, link.Batch(), paused, c.least, c.most, c.pauses)
 		}
 	}
-	if link.Limit = BulkLimit(256 << 10); link.Batch() != MaxBatch {
-		t.Errorf("the batch is %d bytes at the default rate", link.Batch())
+	link.Limit = BulkLimit(256 << 10)
+	if link.Batch() != MaxBatch {
+		t.Errorf("the batch is %d bytes at the default rate, want MaxBatch", link.Batch())
 	}
 	link.Limit = MaxBulk
-	if link.Received(25, 100, 100*time.Millisecond); link.Batch() != MaxBatch {
-		t.Errorf("the batch is %d bytes after the sync has ended", link.Batch())
+	link.Received(25, 100, 100*time.Millisecond)
+	if link.Batch() != MaxBatch {
+		t.Errorf("the batch is %d bytes after the sync has ended, want MaxBatch", link.Batch())
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// How long a peer is left alone after a transfer, whatever others do.
-func TestRests(t *testing.T) {
+// The time until a peer is asked again depends on how its earlier transfers ended, and on changes of its data signature.
+func TestBackoffAfterTransfers(t *testing.T) {
 	peer := Candidate{ID: pki.ID{1}, Distance: 0.2, Hash: 1}
 	backoff := func(c *Chooser, from time.Time, p Candidate) time.Duration {
 		for d := time.Duration(0); ; d += time.Second {
@@ -41,7 +41,7 @@ func TestRests(t *testing.T) {
 				c.Busy(now, peer)
 			}
 		}, 8 * time.Second},
-		{"it is busy after a long time without news", func(c *Chooser) {
+		{"it is busy after many transfers without new data", func(c *Chooser) {
 			for range 100 {
 				c.Ended(now, peer, 100, 0)
 			}
@@ -53,8 +53,8 @@ func TestRests(t *testing.T) {
 				c.Part(now, peer, 100, 0)
 			}
 		}, 0},
-		{"all parts together had nothing new", func(c *Chooser) { c.Part(now, peer, 100, 0); c.Ended(now, peer, 100, 50) }, time.Second},
-		{"it says for ever that there is more to come", func(c *Chooser) {
+		{"all parts together had little new", func(c *Chooser) { c.Part(now, peer, 100, 0); c.Ended(now, peer, 100, 50) }, time.Second},
+		{"it always claims that there is more to come", func(c *Chooser) {
 			for range 4 * (maxParts + 1) {
 				c.Part(now, peer, 100, 0)
 			}
@@ -63,22 +63,23 @@ func TestRests(t *testing.T) {
 		chooser := NewChooser(rand.New(rand.NewPCG(1, 1)))
 		c.do(chooser)
 		if got := backoff(chooser, now, peer); got != c.want {
-			t.Errorf("%s: it rests for %s, want %s", c.what, got, c.want)
+			t.Errorf("%s: got backoff %s, want %s", c.what, got, c.want)
 		}
 	}
 	c := NewChooser(rand.New(rand.NewPCG(1, 1)))
 	c.Ended(now, peer, 100, 0)
 	if far := (Candidate{ID: peer.ID, Distance: 0.5}); backoff(c, now, far) != 0 {
-		t.Error("a peer whose data have become others goes on resting")
+		t.Error("a peer whose data has diverged further is still backed off")
 	}
 	for range 100 {
 		c.Ended(now, peer, 100, 0)
 	}
 	if other := (Candidate{ID: peer.ID, Distance: 0.1, Hash: 1}); backoff(c, now, other) != time.Minute {
-		t.Errorf("a peer with other data that are no farther rests for %s", backoff(c, now, other))
+		t.Errorf("a peer with changed data that is no farther away has a backoff of %s, want 1m", backoff(c, now, other))
 	}
-	if c.Misbehaved(now, peer); backoff(c, now, Candidate{ID: peer.ID, Distance: 1}) != time.Hour {
-		t.Error("another signature ends the rest of a peer that misbehaved")
+	c.Misbehaved(now, peer)
+	if backoff(c, now, Candidate{ID: peer.ID, Distance: 1}) != time.Hour {
+		t.Error("a new data signature ended the backoff of a peer that misbehaved")
 	}
 	same, unhashed := Candidate{ID: peer.ID, Same: true, Hash: 1}, Candidate{ID: peer.ID, Same: true}
 	for what, test := range map[string]struct {
@@ -92,25 +93,26 @@ func TestRests(t *testing.T) {
 	} {
 		c := NewChooser(rand.New(rand.NewPCG(1, 1)))
 		if got := backoff(c, now, test.before); got != 0 {
-			t.Errorf("%s: the first transfer waits for %s", what, got)
+			t.Errorf("%s: the first transfer waits for %s, want 0", what, got)
 		}
 		for range 100 {
 			c.Ended(now, test.before, 100, 0)
 		}
 		if got := backoff(c, now, test.after); got != test.want {
-			t.Errorf("%s: it rests for %s, want %s", what, got, test.want)
+			t.Errorf("%s: got backoff %s, want %s", what, got, test.want)
 		}
 	}
 }
 
-// The attack: a peer seems to be far away, and always has news. No peer is asked twice in a row while another is due.
-func TestNobodyIsAskedTwiceInARow(t *testing.T) {
+// A peer could monopolize transfers by appearing very divergent and always having new data. So no peer is asked twice in
+// a row while another is due.
+func TestNoPeerIsAskedTwiceInARow(t *testing.T) {
 	c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
 	both, last := []Candidate{{ID: pki.ID{1}, Distance: 1}, {ID: pki.ID{2}, Distance: 0.001}}, pki.ID{}
 	for range 100 {
 		next, _ := c.Next(now, both)
 		if next.ID == last {
-			t.Fatal("it was asked twice in a row")
+			t.Fatalf("peer %v was asked twice in a row", last)
 		}
 		last = next.ID
 		c.Ended(now, next, 100, 100)
@@ -128,7 +130,7 @@ func TestDirectPeersComeFirst(t *testing.T) {
 	}
 	c.Ended(now, direct, 100, 0)
 	if next, _ := c.Next(now, []Candidate{direct, relayed}); next != relayed {
-		t.Error("the relayed peer was not chosen after that")
+		t.Error("the relayed peer was not chosen once the direct one had no new data")
 	}
 }
 
@@ -151,7 +153,7 @@ func TestLeaderDoesNotStarveOthers(t *testing.T) {
 			chooser.Part(now, next, fresh, fresh)
 		}
 		if asked > c.want || asked < c.want-5 {
-			t.Errorf("%+v: it got %d of 100 requests", c, asked)
+			t.Errorf("%+v: the leading peer got %d of 100 requests, want %d or up to 5 fewer", c, asked, c.want)
 		}
 	}
 }

@@ -13,33 +13,34 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A trader is a simulated node with samples, each of which is a number that stands for the same values everywhere.
-type trader struct {
-	id             pki.ID
-	held           map[int]bool
-	sum            signature.Sum
-	said           signature.Signature // as its peers know it
-	hash, saidHash uint64
-	chooser        *Chooser
-	links          map[pki.ID]*Link
-	peers          []*trader
-	next           time.Duration // transfer
-	sent           int           // bytes
-	liar           bool
+// A simNode is a simulated node. It holds samples as indexes into a table of values that all nodes share.
+type simNode struct {
+	id                  pki.ID
+	held                map[int]bool
+	sum                 signature.Sum
+	published           signature.Signature // as its peers know it
+	hash, publishedHash uint64
+	chooser             *Chooser
+	links               map[pki.ID]*Link
+	peers               []*simNode
+	next                time.Duration // time of the next transfer
+	sent                int           // bytes
+	liar                bool
 }
 
-// What the simulation takes for a transfer: as a node does it with samples of 100 values.
+// These parameters match a real node that replicates samples of 100 values.
 const (
-	sampleBytes  = 43 + 4*100
-	rateOfAll    = 256 << 10 // bytes a second
-	roundTrip    = 50 * time.Millisecond
-	tellEvery    = 2 * time.Second // that peers hear of a signature
-	samplesOfAll = 4000
+	sampleBytes    = 43 + 4*100
+	bytesPerSecond = 256 << 10
+	roundTrip      = 50 * time.Millisecond
+	publishEvery   = 2 * time.Second // how often peers learn a node's data signature
+	totalSamples   = 4000
 )
 
-// market makes nodes that hold a part each of samples that were sorted by one value, with up to 12 active peers.
-func market(random *rand.Rand, nodes, liars int) (all []*trader, values [][]float32) {
-	values = make([][]float32, samplesOfAll)
+// newNetwork returns nodes with up to 12 active peers each. The samples are sorted by their first value, and each node
+// starts with one contiguous part.
+func newNetwork(random *rand.Rand, nodes, liars int) (all []*simNode, values [][]float32) {
+	values = make([][]float32, totalSamples)
 	for i := range values {
 		values[i] = make([]float32, 100)
 		for k := range values[i] {
@@ -48,8 +49,8 @@ func market(random *rand.Rand, nodes, liars int) (all []*trader, values [][]floa
 	}
 	slices.SortFunc(values, func(a, b []float32) int { return int(math.Copysign(1, float64(a[0]-b[0]))) })
 	for i := range nodes {
-		t := &trader{id: pki.ID{byte(i >> 8), byte(i)}, held: map[int]bool{}, links: map[pki.ID]*Link{}, chooser: NewChooser(random), liar: i < liars}
-		for k := i * samplesOfAll / nodes; k < (i+1)*samplesOfAll/nodes; k++ {
+		t := &simNode{id: pki.ID{byte(i >> 8), byte(i)}, held: map[int]bool{}, links: map[pki.ID]*Link{}, chooser: NewChooser(random), liar: i < liars}
+		for k := i * totalSamples / nodes; k < (i+1)*totalSamples/nodes; k++ {
 			t.take(k, values)
 		}
 		all = append(all, t)
@@ -64,7 +65,8 @@ func market(random *rand.Rand, nodes, liars int) (all []*trader, values [][]floa
 	return all, values
 }
 
-func (t *trader) take(k int, values [][]float32) {
+// take adds sample k to the node's data.
+func (t *simNode) take(k int, values [][]float32) {
 	t.held[k] = true
 	t.hash ^= signature.Mix(uint64(k))
 	if err := t.sum.Add(values[k]); err != nil {
@@ -72,34 +74,35 @@ func (t *trader) take(k int, values [][]float32) {
 	}
 }
 
-func (t *trader) tell() {
-	t.said, t.saidHash = t.sum.Signature(), t.hash
-	if t.liar { // whatever its data are, it seems to be far away
-		for i := range t.said.Mean {
-			t.said.Mean[i] += 100
+// publish makes the node's current data signature visible to its peers.
+func (t *simNode) publish() {
+	t.published, t.publishedHash = t.sum.Signature(), t.hash
+	if t.liar { // a liar always appears very divergent
+		for i := range t.published.Mean {
+			t.published.Mean[i] += 100
 		}
 	}
 }
 
-// step has a node do what is due at a time, as node/transfer.go does.
-func (t *trader) step(now time.Duration, values [][]float32) {
-	var givers []Candidate
+// step chooses a peer and runs one transfer, as a real node does.
+func (t *simNode) step(now time.Duration, values [][]float32) {
+	var candidates []Candidate
 	for _, p := range t.peers {
-		distance, _ := signature.Distance(t.said, p.said)
-		givers = append(givers, Candidate{ID: p.id, Distance: distance, Same: t.saidHash == p.saidHash, Hash: p.saidHash})
+		distance, _ := signature.Distance(t.published, p.published)
+		candidates = append(candidates, Candidate{ID: p.id, Distance: distance, Same: t.publishedHash == p.publishedHash, Hash: p.publishedHash})
 	}
 	at := time.Unix(0, 0).Add(now)
-	with, ok := t.chooser.Next(at, givers)
+	with, ok := t.chooser.Next(at, candidates)
 	if !ok {
 		t.next = now + time.Second
 		return
 	}
-	i := slices.IndexFunc(t.peers, func(p *trader) bool { return p.id == with.ID })
+	i := slices.IndexFunc(t.peers, func(p *simNode) bool { return p.id == with.ID })
 	link, bytes, fresh := t.links[with.ID], 39+4*min(len(t.held), 1000), 0
 	if t.hash == t.peers[i].hash && !t.peers[i].liar { // only the manifests are compared
 		bytes = 39 + 4*len(t.peers)
 	}
-	for k := range samplesOfAll {
+	for k := range totalSamples {
 		if t.peers[i].liar || fresh+sampleBytes > link.Batch() {
 			break
 		}
@@ -112,11 +115,11 @@ func (t *trader) step(now time.Duration, values [][]float32) {
 	t.sent += bytes
 	link.Received(fresh, sampleBytes, roundTrip)
 	t.chooser.Ended(at, with, bytes, fresh)
-	t.next = now + max(roundTrip, time.Duration(bytes)*time.Second/rateOfAll)
+	t.next = now + max(roundTrip, time.Duration(bytes)*time.Second/bytesPerSecond)
 }
 
-// meanDistance is over all pairs of honest nodes.
-func meanDistance(all []*trader) (mean float64) {
+// meanDistance returns the mean divergence over all pairs of honest nodes.
+func meanDistance(all []*simNode) (mean float64) {
 	n := 0
 	for i, a := range all {
 		for _, b := range all[:i] {
@@ -129,12 +132,12 @@ func meanDistance(all []*trader) (mean float64) {
 	return mean / float64(n)
 }
 
-// trade runs nodes until a time after their mean distance has fallen to a tenth. It returns when that was, and the bytes a node sent until then, and a
-// second in the last minute of three.
-func trade(t *testing.T, seed uint64, nodes, liars int) (alike time.Duration, until, later int) {
+// simulate runs the nodes until their mean divergence has fallen to a tenth, and then for three more minutes. It returns
+// the time to converge, the bytes per node until then, and the bytes per node and second in the last minute.
+func simulate(t *testing.T, seed uint64, nodes, liars int) (converged time.Duration, until, later int) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(seed, 1))
-	all, values := market(random, nodes, liars)
+	all, values := newNetwork(random, nodes, liars)
 	sent := func() (n int) {
 		for _, a := range all {
 			n += a.sent
@@ -143,10 +146,10 @@ func trade(t *testing.T, seed uint64, nodes, liars int) (alike time.Duration, un
 	}
 	first, before := meanDistance(all), 0
 	const step = 10 * time.Millisecond
-	for now := time.Duration(0); now < alike+3*time.Minute; now += step {
-		if now%tellEvery == 0 {
+	for now := time.Duration(0); now < converged+3*time.Minute; now += step {
+		if now%publishEvery == 0 {
 			for _, a := range all {
-				a.tell()
+				a.publish()
 			}
 		}
 		for _, a := range all {
@@ -154,17 +157,17 @@ func trade(t *testing.T, seed uint64, nodes, liars int) (alike time.Duration, un
 				a.step(now, values)
 			}
 		}
-		if alike == 0 && now%(200*time.Millisecond) == 0 && meanDistance(all) < first/10 {
-			alike, until = now, sent()
+		if converged == 0 && now%(200*time.Millisecond) == 0 && meanDistance(all) < first/10 {
+			converged, until = now, sent()
 		}
-		if alike != 0 && now == alike+2*time.Minute {
+		if converged != 0 && now == converged+2*time.Minute {
 			before = sent()
 		}
-		if alike == 0 && now > 2*time.Minute {
-			t.Fatalf("%d nodes, %d of them liars: still apart after %s", nodes, liars, now)
+		if converged == 0 && now > 2*time.Minute {
+			t.Fatalf("%d nodes, %d of them liars: not converged after %s", nodes, liars, now)
 		}
 	}
-	return alike, until, (sent() - before) / 60
+	return converged, until, (sent() - before) / 60
 }
 
 // Nodes converge quickly, send little more than the data itself, and stay quiet between polls once they
@@ -178,10 +181,11 @@ func TestPolicy(t *testing.T) {
 		if testenv.Quick() && c.nodes > 4 {
 			continue
 		}
-		alike, until, later := trade(t, 1, c.nodes, c.liars)
-		fmt.Printf("%5d  %5d  %18.1f  %20.2f  %16d\n", c.nodes, c.liars, alike.Seconds(), float64(until)/1e6, later)
-		if alike > c.most || later > 200 || c.liars == 0 && later > 0 {
-			t.Errorf("%d nodes, %d liars: %s to a tenth, %d B/s later", c.nodes, c.liars, alike, later)
+		converged, until, later := simulate(t, 1, c.nodes, c.liars)
+		fmt.Printf("%5d  %5d  %18.1f  %20.2f  %16d\n", c.nodes, c.liars, converged.Seconds(), float64(until)/1e6, later)
+		if converged > c.most || later > 200 || c.liars == 0 && later > 0 {
+			t.Errorf("%d nodes, %d liars: converged in %s, then sent %d B/s; want at most %s, and 200 B/s or none without liars",
+				c.nodes, c.liars, converged, later, c.most)
 		}
 	}
 }
