@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Each input has two readings. The warning names the option for the second.
+// Each input has two interpretations. The warning names the option that selects the second.
 func TestAmbiguousTables(t *testing.T) {
 	for _, c := range []struct{ text, taken, option, other string }{
 		{"gate 4\t5\t9\ngate 6\t8\t2\n", "[[5 9] [8 2]]", "--sep space", "[[4 5 9] [6 8 2]]"},
@@ -25,17 +25,17 @@ func TestAmbiguousTables(t *testing.T) {
 	} {
 		got, r, err := read(c.text, Options{})
 		if err != nil || fmt.Sprint(got) != c.taken || len(r.Warnings) != 1 || !strings.HasSuffix(r.Warnings[0], "use "+c.option) {
-			t.Errorf("%q: %v, %q, %v", c.text, got, r.Warnings, err)
+			t.Errorf("%q: got %v, warnings %q, %v; want %s and the advice %s", c.text, got, r.Warnings, err, c.taken, c.option)
 			continue
 		}
 		o, _ := follow(Options{}, r.Warnings[0])
 		if got, r, err := read(c.text, o); err != nil || r.Bad > 0 || fmt.Sprint(got) != c.other || r.Warnings != nil {
-			t.Errorf("%q with %s: %v, %+v, %v", c.text, c.option, got, r, err)
+			t.Errorf("%q with %s: got %v, %+v, %v; want %s", c.text, c.option, got, r, err, c.other)
 		}
 	}
 }
 
-func TestTablesWithOneReading(t *testing.T) {
+func TestUnambiguousTablesHaveNoWarning(t *testing.T) {
 	for text, o := range map[string]Options{
 		"gate 4\t0.5\t1\ngate 6\t1500\t2.5\n":         {},
 		"Data of 2024\nx\ty\n0.5\t1\n1500\t2.5\n":     {},
@@ -53,13 +53,13 @@ func TestTablesWithOneReading(t *testing.T) {
 		"x,y\n0.5,1\n1500,2.5\n":                      {Order: []string{"X", "z"}},
 	} {
 		if got, r, err := read(text, o); err != nil || r.Bad > 0 || fmt.Sprint(got) != "[[0.5 1] [1500 2.5]]" || r.Warnings != nil {
-			t.Errorf("%q: %v, %+v, %v", text, got, r, err)
+			t.Errorf("%q: got %v, %+v, %v; want [[0.5 1] [1500 2.5]] without warnings", text, got, r, err)
 		}
 	}
 }
 
 // None of these may pass for a table with another separator or other quoting.
-func TestDamagedTablesAreFaults(t *testing.T) {
+func TestDamagedTablesAreErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"a;1,5;2,5\nb;x;2,5;3,5\nc;1,5;2,5\n":   "4 columns, but other rows have 3",
 		"a\t1,234.5\nb\t2,345.5\n":              "is not a number",
@@ -68,7 +68,7 @@ func TestDamagedTablesAreFaults(t *testing.T) {
 		"0.5\t1\ta b\n0.5\t1\ta b\n1.5\t2\t\"b": "unterminated quoted field",
 	} {
 		if _, r, err := read(text, Options{}); err != nil || r.Bad == 0 || !strings.Contains(r.Faults[0].Why, want) {
-			t.Errorf("%q: %+v, %v", text, r, err)
+			t.Errorf("%q: got %+v, %v; want a bad row with %q", text, r, err, want)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestHeaderWithTooFewNames(t *testing.T) {
 		",x,y\n48,0.5,1\n17,2,3\n":             "[]",
 	} {
 		if _, r, err := read(text, Options{}); err != nil || fmt.Sprint(r.Warnings) != want {
-			t.Errorf("%q: %q, %v", text, r.Warnings, err)
+			t.Errorf("%q: got warnings %q, %v; want %s", text, r.Warnings, err, want)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestColumnsAreMatchedByName(t *testing.T) {
 	} {
 		got, r, err := read(text, Options{Order: []string{"x", "y", "z"}})
 		if err != nil || !strings.HasPrefix(fmt.Sprint(got, r.Warnings), want) {
-			t.Errorf("%q: %v, %q, %v", text, got, r.Warnings, err)
+			t.Errorf("%q: got %v, %q, %v; want the prefix %s", text, got, r.Warnings, err, want)
 		}
 	}
 }

@@ -22,6 +22,7 @@ func encode(order binary.ByteOrder, values any) string {
 	return string(b)
 }
 
+// npyFile returns a NumPy .npy file with the given header fields and raw values.
 func npyFile(version byte, dtype, fortran, shape, values string) string {
 	if dtype[0] != '[' {
 		dtype = "'" + dtype + "'"
@@ -34,6 +35,7 @@ func npyFile(version byte, dtype, fortran, shape, values string) string {
 	return npyMagic + string([]byte{version, 0}) + length + header + values
 }
 
+// fvecsFile returns an .fvecs file with the given rows.
 func fvecsFile(rows ...[]float32) (file string) {
 	for _, row := range rows {
 		file += encode(binary.LittleEndian, int32(len(row))) + encode(binary.LittleEndian, row)
@@ -114,7 +116,7 @@ func TestLargeFortranArray(t *testing.T) {
 	file := npyFile(1, "|u1", "True", fmt.Sprintf("(%d, %d)", rows, width), string(values))
 	got, _, err := read(file, Options{Columns: "1,2,4096"})
 	if err != nil || len(got) != rows {
-		t.Fatalf("%d rows, %v", len(got), err)
+		t.Fatalf("got %d rows, %v; want %d", len(got), err, rows)
 	}
 	for r, sample := range got {
 		if want := []float32{float32(value(r, 0)), float32(value(r, 1)), float32(value(r, width-1))}; !reflect.DeepEqual(sample, want) {
@@ -122,7 +124,7 @@ func TestLargeFortranArray(t *testing.T) {
 		}
 	}
 	if _, _, err := readStream(file, Options{}); err == nil || !strings.Contains(err.Error(), "cannot be read from a pipe") {
-		t.Errorf("stream: %v", err)
+		t.Errorf("reading from a pipe: got %v, want a refusal", err)
 	}
 }
 
@@ -135,7 +137,7 @@ func TestBinaryInputIsStreamed(t *testing.T) {
 	} {
 		in := io.MultiReader(strings.NewReader(start), iotest.ErrReader(errors.New("read too far")))
 		if _, err := Read(in, Options{}, func([]float32) error { return enough }); !errors.Is(err, enough) {
-			t.Errorf("%.10q: %v", start, err)
+			t.Errorf("%.10q: got %v, want the callback's error", start, err)
 		}
 	}
 }
@@ -155,7 +157,7 @@ func TestBinaryInputCutAnywhereIsRefused(t *testing.T) {
 			_, _, fromStream := readStream(file[:n], Options{})
 			for _, err := range []error{fromFile, fromStream} {
 				if _, ok := errors.AsType[*Refusal](err); !ok {
-					t.Errorf("%s cut at %d: %v", name, n, err)
+					t.Errorf("%s cut at %d: got %v, want a Refusal", name, n, err)
 				}
 			}
 		}
@@ -200,11 +202,11 @@ func TestBinaryRefusals(t *testing.T) {
 	}
 }
 
-func TestBinaryFaultsNameTheRow(t *testing.T) {
+func TestBinaryErrorsNameTheRow(t *testing.T) {
 	values := encode(binary.LittleEndian, []float64{1, 2, 3, math.NaN(), 1e300, 4})
 	got, r, err := read(npyFile(1, "<f8", "False", "(3, 2)", values), Options{})
 	const want = "[row 2, column 2: NaN is not finite row 3, column 1: 1e+300 is too large for a float32]"
 	if err != nil || len(got) != 1 || fmt.Sprint(r.Faults) != want {
-		t.Errorf("%v, %v, %v", got, r.Faults, err)
+		t.Errorf("got %v, %v, %v; want one sample and %s", got, r.Faults, err, want)
 	}
 }

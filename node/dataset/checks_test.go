@@ -58,7 +58,7 @@ func TestWrappedVectorsKeepTheirSeparator(t *testing.T) {
 	cell := `"[` + strings.Repeat(strings.Repeat("0.5 ", 6)+"\n ", 3) + `0.25 0.75]"`
 	got, _, err := read(withCells(cell, cell), Options{})
 	if err != nil || len(got) != 2 || len(got[1]) != 20 || got[1][19] != 0.75 {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("got %v, %v; want two vectors of 20 values", got, err)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestWrongInputIsRefused(t *testing.T) {
 	}
 }
 
-func TestDamagedVectorsAreFaults(t *testing.T) {
+func TestDamagedVectorsAreErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"[[1,2],[3,4],": "the outer JSON array is not closed",
 		withCells("[0.5 ... 0.25]", "[0.5 ... 0.75]"):                             "abbreviated",
@@ -177,17 +177,17 @@ func TestWarnings(t *testing.T) {
 		}
 	}
 	if _, r, err := read("user_id,x\n1,0.5\n", Options{Columns: "1-2"}); err != nil || r.Warnings != nil {
-		t.Errorf("selected columns: %q, %v", r.Warnings, err)
+		t.Errorf("with selected columns: got warnings %q, %v; want none", r.Warnings, err)
 	}
 }
 
 func TestReportNamesColumns(t *testing.T) {
 	_, r, _ := read("x,word,y,z\n0.5,a,1,2\n", Options{})
 	if want := []Column{{1, "x"}, {3, "y"}, {4, "z"}}; !reflect.DeepEqual(r.Columns, want) || r.ColumnRanges() != "1,3-4" || r.Format != FormatTable {
-		t.Errorf("table: %+v", r)
+		t.Errorf("table: got %+v, want the columns %v", r, want)
 	}
 	_, r, _ = read(vectorForms["nested JSON"], Options{})
 	if want := []Column{{3, "_source.vec"}}; !reflect.DeepEqual(r.Columns, want) || r.Format != FormatJSON {
-		t.Errorf("nested JSON: %+v", r)
+		t.Errorf("nested JSON: got %+v, want the columns %v", r, want)
 	}
 }

@@ -33,14 +33,14 @@ func readStream(text string, o Options) (samples [][]float32, r Report, err erro
 	return samples, r, err
 }
 
-// TestFilesThatPeopleHave reads exports of other programs.
-func TestFilesThatPeopleHave(t *testing.T) {
+// The files in testdata have the formats that common programs export.
+func TestReadsExportsOfOtherPrograms(t *testing.T) {
 	three := [][]float32{{0.25, -0.5, 0.75}, {0.5, 0.25, -0.25}, {-0.75, 0.125, 0.5}}
 	header, text, rows := "header in line 1", "text in column 1", "row numbers in column 1"
 	for file, c := range map[string]struct {
 		samples [][]float32
 		leftOut []string
-		fault   string
+		problem string
 	}{
 		"pandas-noindex.csv":      {samples: three, leftOut: []string{header}},
 		"pandas-df-default.csv":   {samples: three, leftOut: []string{header, rows}},
@@ -58,30 +58,31 @@ func TestFilesThatPeopleHave(t *testing.T) {
 		"array-one-line.json":     {samples: three[:2]},
 		"trailing.csv":            {samples: [][]float32{{0.25, 0.5}, {0.5, 0.25}}},
 		"quoted-break.csv":        {samples: [][]float32{{0.25, 0.5}, {0.5, 0.25}}, leftOut: []string{header, "text in column 1 (text)"}},
-		"first-cell-empty.csv":    {fault: "line 2, column 1 (x): missing value", leftOut: []string{header}},
-		"first-cell-NA.csv":       {fault: `line 2, column 1 (x): "NA" is not a number`, leftOut: []string{header}},
-		"semi-one-row.csv":        {fault: `no numeric columns found; line 1 starts with "1;2;3"`},
-		"gz.csv.gz":               {fault: "the input is compressed"},
-		"page1.html":              {fault: "the input is an HTML or XML document, not data"},
+		"first-cell-empty.csv":    {problem: "line 2, column 1 (x): missing value", leftOut: []string{header}},
+		"first-cell-NA.csv":       {problem: `line 2, column 1 (x): "NA" is not a number`, leftOut: []string{header}},
+		"semi-one-row.csv":        {problem: `no numeric columns found; line 1 starts with "1;2;3"`},
+		"gz.csv.gz":               {problem: "the input is compressed"},
+		"page1.html":              {problem: "the input is an HTML or XML document, not data"},
 	} {
 		b, err := os.ReadFile("testdata/" + file)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got, r, err := read(string(b), Options{})
-		fault := ""
+		problem := ""
 		if err != nil {
-			fault = err.Error()
+			problem = err.Error()
 		} else if r.Bad > 0 {
-			fault = r.Faults[0].String()
+			problem = r.Faults[0].String()
 		}
-		if !reflect.DeepEqual(got, c.samples) || !slices.Equal(r.LeftOut, c.leftOut) || fault != c.fault {
-			t.Errorf("%s: %v, left out %q, %s", file, got, r.LeftOut, fault)
+		if !reflect.DeepEqual(got, c.samples) || !slices.Equal(r.LeftOut, c.leftOut) || problem != c.problem {
+			t.Errorf("%s: got %v, left out %q, error %q; want %v, %q, %q",
+				file, got, r.LeftOut, problem, c.samples, c.leftOut, c.problem)
 		}
 	}
 }
 
-// TestRead has the same two samples in each text.
+// Each input holds the same two samples.
 func TestRead(t *testing.T) {
 	two := [][]float32{{1, -2.5}, {0, 1e9}}
 	for name, c := range map[string]struct {
@@ -102,7 +103,7 @@ func TestRead(t *testing.T) {
 		"word2vec":             {text: "2 2\n# 1 -2.5\n\" 0 1e9\n", leftOut: "header in line 1|text in column 1"},
 		"comments":             {text: "# made, by: me\n1,-2.5\n# more\n0,1e9\n", leftOut: "header in line 1|comment lines (1)"},
 		"hashtags":             {text: "a,b,x,y\n#cats,cute,1,-2.5\n#dogs,loud,0,1e9\n", leftOut: "header in line 1|text in column 1 (a)|text in column 2 (b)"},
-		"minus of typesetters": {text: "1,\u22122.5\n0,1e9\n"},
+		"Unicode minus sign":   {text: "1,\u22122.5\n0,1e9\n"},
 		"NumPy's vectors":      {text: "id,v\n7,\"[ 1.\n -2.5]\"\n9,[0 1e9]\n", leftOut: "header in line 1|row numbers in column 1 (id)"},
 		"PostgreSQL's vectors": {text: "v\n\"{1,-2.5}\"\n\"{0,1e9}\"\n", leftOut: "header in line 1"},
 		"JSON lines":           {text: "[1,-2.5]\n\n [0, 1e9]\n"},
@@ -123,16 +124,16 @@ func TestRead(t *testing.T) {
 		}
 		got, r, err := read(c.text, c.options)
 		if err != nil || !reflect.DeepEqual(got, want) || strings.Join(r.LeftOut, "|") != c.leftOut || r.Bad > 0 || r.Samples != len(want) || r.Dimension != 2 {
-			t.Errorf("%s: %v, %+v, %v", name, got, r, err)
+			t.Errorf("%s: got %v, %+v, %v; want %v, leaving out %q", name, got, r, err, want, c.leftOut)
 		}
 	}
 }
 
-// TestReadLosesNoSample: what could be a header, or a column of row numbers, is neither where all numbers are whole.
+// Values that look like a header or like row numbers are data in these inputs, and must not be skipped.
 func TestReadLosesNoSample(t *testing.T) {
 	for text, n := range map[string]int{"0,1,5\n1,0,7\n2,1,2\n": 3, "0\n1\n2\n": 3, "[[0,1,2],[0.5,1,2]]": 2} {
 		if got, r, err := read(text, Options{}); err != nil || len(got) != n || r.LeftOut != nil {
-			t.Errorf("%q: %v, %+v, %v", text, got, r, err)
+			t.Errorf("%q: got %v, %+v, %v; want %d samples and nothing left out", text, got, r, err, n)
 		}
 	}
 }
@@ -169,7 +170,7 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 		}
 	}
 	if _, r, _ := read(strings.Repeat("1,2.5\n", 60)+strings.Repeat("x\n", 1000), Options{}); r.Bad != 1000 || len(r.Faults) != MaxFaults {
-		t.Errorf("%d bad, %d named", r.Bad, len(r.Faults))
+		t.Errorf("got %d bad rows with %d listed, want 1000 with %d", r.Bad, len(r.Faults), MaxFaults)
 	}
 }
 
@@ -193,18 +194,18 @@ func TestReadRefuses(t *testing.T) {
 	} {
 		var refusal *Refusal
 		if got, _, err := read(text, c.options); !errors.As(err, &refusal) || err.Error() != c.want || got != nil {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("%q: got %v, %v; want the refusal %q", text, got, err, c.want)
 		}
 	}
 }
 
-func TestReadPassesErrorsOn(t *testing.T) {
+func TestReadReturnsReaderAndCallbackErrors(t *testing.T) {
 	broken := errors.New("the disk is broken")
 	if _, err := Read(io.MultiReader(strings.NewReader("1\n"), iotest.ErrReader(broken)), Options{}, func([]float32) error { return nil }); !errors.Is(err, broken) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want the reader's error", err)
 	}
 	if _, err := Read(strings.NewReader("1\n2\n"), Options{}, func([]float32) error { return broken }); !errors.Is(err, broken) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want the callback's error", err)
 	}
 }
 
@@ -240,7 +241,7 @@ func FuzzRead(f *testing.F) {
 			return
 		}
 		if err != nil || len(samples) != r.Samples || len(r.Faults) != min(r.Bad, MaxFaults) || r.Samples+r.Bad == 0 {
-			t.Fatalf("%d samples, %+v, %v", len(samples), r, err)
+			t.Fatalf("the report is inconsistent with %d samples: %+v, %v", len(samples), r, err)
 		}
 	})
 }

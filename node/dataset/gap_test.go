@@ -67,6 +67,6 @@ func TestEmptyRowsOfASpreadsheetAreNotEndless(t *testing.T) {
 	empty := strings.Repeat(",\n", 1<<20)
 	text := strings.Repeat("1.5,2\n", sniffRecords) + strings.Repeat(empty+"1.5,2\n", 2) + empty
 	if got, r, err := read(text, Options{}); err != nil || r.Bad > 0 || len(got) != sniffRecords+2 {
-		t.Errorf("%d samples, %v, %v", len(got), r.Faults, err)
+		t.Errorf("got %d samples, bad rows %v, %v; want %d samples", len(got), r.Faults, err, sniffRecords+2)
 	}
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A generated table knows its samples, and the options that state how it was written.
+// A generated table has its text, the samples that it holds, and the options that describe its format.
 type generated struct {
 	text    string
 	samples [][]float32
 	exact   Options
-	clear   bool // it has no second plausible reading
+	clear   bool // it has only one plausible interpretation
 }
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
@@ -33,6 +33,7 @@ var labelPatterns = []string{
 
 const plainLabels = 10
 
+// fillLabel replaces the placeholders of a label pattern with random values.
 func fillLabel(r *rand.Rand, pattern string) string {
 	var label strings.Builder
 	for _, c := range pattern {
@@ -50,6 +51,7 @@ func fillLabel(r *rand.Rand, pattern string) string {
 	return label.String()
 }
 
+// generate returns a random table, varying its separator, header, number format, quoting and labels.
 func generate(r *rand.Rand) (g generated) {
 	separator := pick(r, "\t", ";", ",", " ")
 	header := pick(r, "none", "names", "names", "spaced names", "years")
@@ -114,13 +116,14 @@ func generate(r *rand.Rand) (g generated) {
 	strayQuotes := g.exact.Quoting == QuotingNone && slices.ContainsFunc(patterns, func(i int) bool { return labelPatterns[i] == `"W` })
 	plain := slices.Max(patterns) < plainLabels && (dimension > 1 || numbers != "commas")
 	named := separator != " " && (header == "names" || header == "spaced names" && separator != "\t")
-	// Beside several fractions, the integers in a label are no second reading.
+	// Next to several columns of fractions, integers in a label cause no ambiguity.
 	distinct := numbers == "points" && dimension > 2 && separator != " " &&
 		!slices.ContainsFunc(patterns, func(i int) bool { return strings.Contains(labelPatterns[i], "0") })
 	g.clear = header != "years" && numbers != "thousands" && !strayQuotes && (plain || named || distinct)
 	return g
 }
 
+// generateNumber returns a random number of the given kind, as text and as a value.
 func generateNumber(r *rand.Rand, kind string) (string, float32) {
 	switch kind {
 	case "integers":
@@ -171,8 +174,8 @@ func leadsTo(text string, o Options, want [][]float32) bool {
 	})
 }
 
-// Every table loads exactly, or warns and names the options that load it exactly, or is refused with
-// a cause. A table without a second reading loads exactly and without a warning.
+// Every table loads exactly, or warns and names the options that load it exactly, or is refused with a cause. An
+// unambiguous table loads exactly and without a warning.
 func TestGeneratedTables(t *testing.T) {
 	testenv.Long(t)
 	seeds := testenv.ByTier[uint64](200, 200, 600)
@@ -200,9 +203,11 @@ func TestGeneratedTables(t *testing.T) {
 				}
 			}
 		}
-		if outcomes[outcome]++; g.clear {
-			if outcomes["clear"]++; outcome != "exact" {
-				fail("has one reading, but " + outcome)
+		outcomes[outcome]++
+		if g.clear {
+			outcomes["clear"]++
+			if outcome != "exact" {
+				fail("is unambiguous, but the outcome is " + outcome)
 			}
 		}
 		if got, r, err := read(g.text, g.exact); err == nil && r.Bad == 0 && !reflect.DeepEqual(got, g.samples) {

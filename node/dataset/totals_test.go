@@ -8,6 +8,7 @@ import (
 	"testing"
 )
 
+// warningsOf reads a table that must be valid, and returns its warnings, one per line.
 func warningsOf(t *testing.T, text string) string {
 	t.Helper()
 	_, r, err := read(text, Options{})
@@ -49,6 +50,7 @@ func TestRowsOfTotals(t *testing.T) {
 	}
 }
 
+// A column of spreadsheet serial dates (days since 1900) gets a warning, but other numbers of that size do not.
 func TestSerialDates(t *testing.T) {
 	for column, want := range map[string]bool{
 		"measured 45355 45428 45481 45619":            true,
@@ -65,7 +67,7 @@ func TestSerialDates(t *testing.T) {
 		cells := strings.Fields(column)
 		got := warningsOf(t, cells[0]+",rain\n"+strings.Join(cells[1:], ",1.5\n")+",2.5\n")
 		if strings.Contains(got, "column 1 ("+cells[0]+") looks like a date") != want {
-			t.Errorf("%s: warned %q", column, got)
+			t.Errorf("%s: got warnings %q, want one about dates: %t", column, got, want)
 		}
 	}
 }
@@ -96,7 +98,8 @@ func TestRandomTablesRarelyLookLikeSpreadsheets(t *testing.T) {
 				warned++
 			}
 		}
-		if t.Logf("%s: %d of %d tables cause a warning", name, warned, tables); warned > tables/500 {
+		t.Logf("%s: %d of %d tables cause a warning", name, warned, tables)
+		if warned > tables/500 {
 			t.Fail()
 		}
 	}

@@ -18,8 +18,8 @@ import (
 // noDebugInfo makes linking much faster.
 const noDebugInfo = "-ldflags=-s -w"
 
-// Two processes of the program find each other, and one that is stopped and started again is the same member.
-func TestProgramStartsCallsAndComesBack(t *testing.T) {
+// Two processes of the example find and call each other. One that is restarted rejoins without a token.
+func TestProgramJoinsCallsAndRestarts(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedPrograms(t, "go")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -30,23 +30,23 @@ func TestProgramStartsCallsAndComesBack(t *testing.T) {
 	buildG2G(ctx, t, g2g)
 
 	alder, birch := filepath.Join(dir, "alder"), filepath.Join(dir, "birch")
-	first := begin(ctx, t, program, alder, "FOUND=forest")
+	first := startProgram(ctx, t, program, alder, "FOUND=forest")
 	output(ctx, t, g2g, "wait", "--dir", alder, "--for", "joined")
 	token := strings.TrimSpace(output(ctx, t, g2g, "nominate", "--dir", alder))
-	second := begin(ctx, t, program, birch, "TOKEN="+token)
-	first.answered(t)
-	second.answered(t)
+	second := startProgram(ctx, t, program, birch, "TOKEN="+token)
+	first.expectAnswer(t)
+	second.expectAnswer(t)
 	if peers := output(ctx, t, "go", "run", "./admin", alder); !strings.HasSuffix(peers, " alive\n") {
-		t.Errorf("the admin API lists %q", peers)
+		t.Errorf("the admin API lists %q, want a live peer", peers)
 	}
-	second.end(t)
-	second = begin(ctx, t, program, birch, "")
-	second.answered(t)
-	second.end(t)
-	first.end(t)
+	second.stop(t)
+	second = startProgram(ctx, t, program, birch, "")
+	second.expectAnswer(t)
+	second.stop(t)
+	first.stop(t)
 }
 
-// Four caches agree on who keeps which key. When one dies, the keys that it did not keep stay where they are.
+// Four caches agree on the owners of each key. When one dies, the keys that it did not own stay where they are.
 func TestRing(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedPrograms(t, "go")
@@ -59,14 +59,14 @@ func TestRing(t *testing.T) {
 	names, variable := []string{"ash", "birch", "cedar", "elm"}, "FOUND=forest"
 	var caches []process
 	for _, name := range names {
-		caches = append(caches, begin(ctx, t, program, filepath.Join(dir, name), variable, keys...))
+		caches = append(caches, startProgram(ctx, t, program, filepath.Join(dir, name), variable, keys...))
 		output(ctx, t, g2g, "wait", "--dir", filepath.Join(dir, name), "--for", "joined")
 		variable = "TOKEN=" + strings.TrimSpace(output(ctx, t, g2g, "nominate", "--dir", filepath.Join(dir, name)))
 	}
 	before := caches[0].owners(t, len(keys), names)
 	for _, c := range caches[1:] {
 		if got := c.owners(t, len(keys), names); !maps.Equal(got, before) {
-			t.Errorf("%s has %v, %s %v", c.Args[1], got, caches[0].Args[1], before)
+			t.Errorf("%s has the owners %v, but %s has %v", c.Args[1], got, caches[0].Args[1], before)
 		}
 	}
 	if err := caches[3].Process.Kill(); err != nil {
@@ -75,32 +75,33 @@ func TestRing(t *testing.T) {
 	_ = caches[3].Wait()
 	for key, now := range caches[0].owners(t, len(keys), names[:3]) {
 		if was := before[key]; now != was && !strings.Contains(was, "elm") {
-			t.Errorf("%s was at %s, and is at %s", key, was, now)
+			t.Errorf("key %s moved from %s to %s, although the dead cache did not own it", key, was, now)
 		}
 	}
 	for _, c := range caches[:3] {
-		c.end(t)
+		c.stop(t)
 	}
 }
 
-// owners reads what a ring tells until it has exactly these members.
+// owners reads a cache's output until it lists every key and names exactly the given members. It returns the owners by
+// key.
 func (p process) owners(t *testing.T, keys int, members []string) map[string]string {
 	t.Helper()
 	for all := map[string]string{}; p.lines.Scan(); {
-		_, told, _ := strings.Cut(p.lines.Text(), ": ")
-		key, names, _ := strings.Cut(told, " is at ")
+		_, line, _ := strings.Cut(p.lines.Text(), ": ")
+		key, names, _ := strings.Cut(line, " is at ")
 		all[key] = names
 		if len(all) < keys {
 			continue
 		}
-		said := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(strings.Join(slices.Collect(maps.Values(all)), " ")))
-		slices.Sort(said)
-		if slices.Equal(slices.Compact(said), members) {
+		named := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(strings.Join(slices.Collect(maps.Values(all)), " ")))
+		slices.Sort(named)
+		if slices.Equal(slices.Compact(named), members) {
 			return all
 		}
 		clear(all)
 	}
-	t.Fatalf("%s ended", p.Args[1])
+	t.Fatalf("%s exited before it listed the expected owners", p.Args[1])
 	return nil
 }
 
@@ -110,7 +111,8 @@ type process struct {
 	lines *bufio.Scanner
 }
 
-func begin(ctx context.Context, t *testing.T, program, dir, variable string, more ...string) process {
+// startProgram starts a program with its data directory and one more environment variable.
+func startProgram(ctx context.Context, t *testing.T, program, dir, variable string, more ...string) process {
 	t.Helper()
 	c := exec.CommandContext(ctx, program, append([]string{dir}, more...)...)
 	c.Env, c.Stderr = append(os.Environ(), variable), os.Stderr
@@ -124,14 +126,16 @@ func begin(ctx context.Context, t *testing.T, program, dir, variable string, mor
 	return process{c, bufio.NewScanner(out)}
 }
 
-func (p process) answered(t *testing.T) {
+// expectAnswer checks that the next line of output reports a successful call to a peer.
+func (p process) expectAnswer(t *testing.T) {
 	t.Helper()
 	if !p.lines.Scan() || p.lines.Text() != "a peer answers: SERVING <nil>" {
-		t.Fatalf("%s printed %q", p.Args[1], p.lines.Text())
+		t.Fatalf("%s printed %q, want a peer's answer", p.Args[1], p.lines.Text())
 	}
 }
 
-func (p process) end(t *testing.T) {
+// stop interrupts the process, and checks that it exits successfully.
+func (p process) stop(t *testing.T) {
 	t.Helper()
 	if err := p.Process.Signal(os.Interrupt); err != nil {
 		t.Error(err)
@@ -141,6 +145,7 @@ func (p process) end(t *testing.T) {
 	}
 }
 
+// output runs a command that must succeed, and returns its standard output.
 func output(ctx context.Context, t *testing.T, name string, args ...string) string {
 	t.Helper()
 	c := exec.CommandContext(ctx, name, args...)

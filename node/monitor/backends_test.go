@@ -51,7 +51,7 @@ func TestReadinessWaitsForBackends(t *testing.T) {
 			h := monitor.Handler(n)
 			awaitOK(t, h, "/readyz")
 			if code, body := get(t, h, backendsPath); code != http.StatusServiceUnavailable || body != "a route's backend is not ready\n" {
-				t.Errorf("before the backend has started: %d %s", code, body)
+				t.Errorf("before the backend has started: got %d %s, want 503", code, body)
 			}
 			started.Store(true)
 			awaitOK(t, h, backendsPath)
@@ -64,12 +64,13 @@ func TestReadinessWaitsForBackends(t *testing.T) {
 	}
 }
 
+// awaitOK polls path until it returns 200, for at most 30 s.
 func awaitOK(t *testing.T, h http.Handler, path string) {
 	t.Helper()
 	ticks, end := time.Tick(20*time.Millisecond), time.Now().Add(30*time.Second)
 	for code, body := get(t, h, path); code != http.StatusOK; code, body = get(t, h, path) {
 		if (<-ticks).After(end) {
-			t.Fatalf("%s gives %d %s", path, code, body)
+			t.Fatalf("%s still returns %d %s, want 200", path, code, body)
 		}
 	}
 }

@@ -31,7 +31,7 @@ import (
 
 var _ monitor.Source = (*node.Node)(nil)
 
-// A source shows what a test puts in; nil is a node that does not answer.
+// A source returns the snapshot that a test has stored. Without one, it acts like a node that does not respond.
 type source struct {
 	picture atomic.Pointer[admin.Picture]
 	asked   atomic.Int32
@@ -60,7 +60,7 @@ func peer(mode pki.Mode, state view.State) gossip.Peer {
 	return gossip.Peer{Entry: view.Entry{Contact: &view.Contact{Mode: mode}, State: state}}
 }
 
-// memberPicture is of a node with four peers.
+// memberPicture returns the snapshot of a member with four peers.
 func memberPicture() admin.Picture {
 	p := admin.Picture{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
 	p.Leaf.NotAfter = time.Unix(1_800_000_000, 0)
@@ -175,11 +175,11 @@ func TestCollector(t *testing.T) {
 	if err != nil || len(problems) > 0 {
 		t.Errorf("promlint: %v, %v", problems, err)
 	}
-	// A node that hangs leaves the program's other metrics alone.
+	// A node that hangs does not make the whole collection fail.
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(monitor.Collector(&source{}))
 	if families, err := registry.Gather(); err != nil || len(families) != 4 {
-		t.Errorf("of a node that hangs: %d families, %v; want the counters", len(families), err)
+		t.Errorf("with a node that hangs: got %d metric families, %v; want the 4 counters", len(families), err)
 	}
 }
 
@@ -208,38 +208,38 @@ func TestHealth(t *testing.T) {
 		{"a member", &member, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
 		{"a first node", &alone, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
 		{"no member yet", &admin.Picture{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
-		{"one that stops", &leaving, 200, 503, "the node is shutting down", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
+		{"shutting down", &leaving, 200, 503, "the node is shutting down", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"evicted", &evicted, 200, 503, "the node is no longer a member of its network", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"unreachable", &blocked, 200, 503, "peers cannot connect to the node", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
-		{"one that hangs", nil, 503, 503, "the node is not responding", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 503},
+		{"not responding", nil, 503, 503, "the node is not responding", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 503},
 	} {
 		s := &source{}
 		s.picture.Store(c.picture)
 		h := monitor.Handler(s)
 		if code, _ := get(t, h, "/healthz"); code != c.alive {
-			t.Errorf("%s: /healthz gives %d, want %d", c.what, code, c.alive)
+			t.Errorf("%s: /healthz returned %d, want %d", c.what, code, c.alive)
 		}
 		if code, body := get(t, h, "/readyz"); code != c.ready || body != c.why+"\n" {
-			t.Errorf("%s: /readyz gives %d, %q", c.what, code, body)
+			t.Errorf("%s: /readyz returned %d %q, want %d %q", c.what, code, body, c.ready, c.why)
 		}
 		if code, body := get(t, h, "/metrics"); code != c.metricsStatus || strings.Contains(body, "node-") || strings.Contains(body, "192.0.2.7") {
-			t.Errorf("%s: /metrics gives %d\n%s", c.what, code, body)
+			t.Errorf("%s: /metrics returned %d, want %d without node names or addresses:\n%s", c.what, code, c.metricsStatus, body)
 		}
 		client := healthClient(t, h)
 		got, err := client.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 		if err != nil || got.GetStatus() != c.health {
-			t.Errorf("%s: gRPC gives %v, %v", c.what, got, err)
+			t.Errorf("%s: the gRPC health check returned %v, %v; want %v", c.what, got, err, c.health)
 		}
 		if _, err := client.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{Service: "g2g"}); status.Code(err) != codes.NotFound {
-			t.Errorf("%s: another service: %v", c.what, err)
+			t.Errorf("%s: health check of an unknown service: got %v, want NotFound", c.what, err)
 		}
 		if n := s.asked.Load(); n > 5 {
-			t.Errorf("%s: five questions at about the same time asked the node %d times", c.what, n)
+			t.Errorf("%s: five requests took %d snapshots, want at most 5", c.what, n)
 		}
 	}
 }
 
-// healthClient asks a server that speaks HTTP/2 without TLS, as that of g2g serve.
+// healthClient serves h over HTTP/2 without TLS, as g2g serve does, and returns a gRPC health client for it.
 func healthClient(t *testing.T, h http.Handler) grpc_health_v1.HealthClient {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -275,7 +275,7 @@ func TestWatch(t *testing.T) {
 	} {
 		got, err := watch.Recv()
 		if err != nil || got.GetStatus() != want {
-			t.Fatalf("%v, %v; want %v", got, err, want)
+			t.Fatalf("Watch sent %v, %v; want %v", got, err, want)
 		}
 		s.show(memberPicture())
 	}
@@ -288,6 +288,6 @@ func TestWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := unknown.Recv(); err != nil || got.GetStatus() != grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("Watch of an unknown service: got %v, %v; want SERVICE_UNKNOWN", got, err)
 	}
 }

@@ -36,6 +36,7 @@ See [Monitoring](../monitoring.md) for alert rules and health checks, and [Event
 | --- | --- | --- | --- |
 `
 
+// withServices adds an unhealthy route, a failing forward and their statistics to a snapshot.
 func withServices(p admin.Picture) admin.Picture {
 	p.Routes = []admin.Rule{{Passage: config.Passage{Service: "a.B"}, Health: "unhealthy"}}
 	p.ServiceStats = []admin.ServiceStats{{

@@ -86,6 +86,8 @@ func rerunWithCodec(t *testing.T, kind string) {
 	}
 }
 
+// A program may replace gRPC's global "proto" codec. Its services then use that codec, and the node's own RPCs still
+// work.
 func TestProgramWithItsOwnCodecs(t *testing.T) {
 	testenv.Medium(t)
 	t.Parallel()
@@ -128,7 +130,7 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 		for _, subtype := range []string{"", "json"} {
 			var answer string
 			if err := conn.Invoke(ctx, "/test.Echo/Say", &name, &answer, grpc.CallContentSubtype(subtype), wait); err != nil || answer != name {
-				t.Errorf("%s, subtype %q: %q, %v", name, subtype, answer, err)
+				t.Errorf("%s, subtype %q: got %q, %v; want the request echoed", name, subtype, answer, err)
 			}
 		}
 	}
@@ -204,7 +206,7 @@ func TestServerOptionWithReflectionAndStats(t *testing.T) {
 		var header metadata.MD
 		ctx := metadata.AppendToOutgoingContext(ctx, "trace", trace)
 		if _, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true), grpc.Header(&header)); status.Code(err) != code {
-			t.Errorf("%s: %v", trace, err)
+			t.Errorf("%s: got %v, want %s", trace, err, code)
 		}
 		return fmt.Sprint(header["seen"])
 	}
@@ -239,8 +241,9 @@ func TestServerOptionWithReflectionAndStats(t *testing.T) {
 		for _, s := range answer.GetListServicesResponse().GetService() {
 			names = append(names, s.GetName())
 		}
-		if slices.Sort(names); !slices.Equal(names, want) {
-			t.Errorf("%s lists %q", service, names)
+		slices.Sort(names)
+		if !slices.Equal(names, want) {
+			t.Errorf("%s lists %q, want %q", service, names, want)
 		}
 	}
 }

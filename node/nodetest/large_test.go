@@ -67,6 +67,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 	})
 }
 
+// A fleet is a network of complete nodes on an in-memory network.
 type fleet struct {
 	*testing.T
 	net     *memnet.Network
@@ -155,6 +156,7 @@ func (f *fleet) reachesAll(from *node.Node) {
 	}
 }
 
+// lists reports whether n is one of the others, or has one of them in its view.
 func (f *fleet) lists(n *node.Node, others ...*node.Node) bool {
 	peers, _ := n.Peers(f.Context())
 	return slices.ContainsFunc(others, func(o *node.Node) bool {
@@ -162,15 +164,16 @@ func (f *fleet) lists(n *node.Node, others ...*node.Node) bool {
 	})
 }
 
-// strangers returns count nodes other than the founder that list none of the given ones.
-func (f *fleet) strangers(count int, to ...*node.Node) []*node.Node {
+// nodesNotListing returns count nodes other than the founder that have none of the given ones in their view.
+func (f *fleet) nodesNotListing(count int, to ...*node.Node) []*node.Node {
 	out := slices.DeleteFunc(slices.Clone(f.nodes[1:]), func(n *node.Node) bool { return f.lists(n, to...) })
 	if len(out) < count {
-		f.Fatalf("only %d nodes do not list the late ones", len(out))
+		f.Fatalf("only %d nodes lack the given members in their view, want %d", len(out), count)
 	}
 	return out[:count]
 }
 
+// calls reaches the stock nodes by service, name, ID and ping, from nodes that do not list them.
 func (f *fleet) calls(stock []*node.Node) {
 	ctx, cancel := context.WithTimeout(f.Context(), 3*time.Second)
 	defer cancel()
@@ -200,7 +203,7 @@ func (f *fleet) calls(stock []*node.Node) {
 	}
 	each := viewSize()/16 - 1
 	var all sync.WaitGroup
-	callers := f.strangers(each*len(ways), stock...)
+	callers := f.nodesNotListing(each*len(ways), stock...)
 	for what, try := range ways {
 		for _, n := range callers[:each] {
 			all.Go(func() {
@@ -213,13 +216,13 @@ func (f *fleet) calls(stock []*node.Node) {
 	}
 	all.Wait()
 	if _, err := f.nodes[0].Dial(f.Context(), "nobody"); !errors.Is(err, node.ErrNoPeer) {
-		f.Errorf("dial a name that does not exist: %v", err)
+		f.Errorf("dial a name that does not exist: got %v, want ErrNoPeer", err)
 	}
 }
 
 // forward calls through a forward that allows one provider, on a node that lists none of them.
 func (f *fleet) forward(stock []*node.Node) {
-	n, allowed := f.strangers(1, stock...)[0], stock[1].ID().String()
+	n, allowed := f.nodesNotListing(1, stock...)[0], stock[1].ID().String()
 	cfg := f.configs[n]
 	cfg.Forwards = []config.Passage{{Service: stockService, Address: anyLoopback, Allow: config.Allow(allowed)}}
 	if err := n.Reload(f.Context(), cfg); err != nil {
@@ -233,7 +236,7 @@ func (f *fleet) forward(stock []*node.Node) {
 	defer conn.Close()
 	var header metadata.MD
 	if err := callStock(f.Context(), conn, grpc.Header(&header)); err != nil || !slices.Equal(header["g2g-peer-id"], []string{allowed}) {
-		f.Errorf("call through a forward: %v, headers %v", err, header)
+		f.Errorf("call through a forward: got %v with headers %v, want an answer from the allowed provider", err, header)
 	}
 }
 
@@ -262,11 +265,11 @@ func (f *fleet) roles() {
 		r.RegisterService(&desc, health.NewServer())
 	}})
 	time.Sleep(2 * time.Second)
-	n := f.strangers(20, provider)[19]
+	n := f.nodesNotListing(20, provider)[19]
 	cfg := f.configs[n]
 	cfg.Forwards = []config.Passage{{Service: service, Address: anyLoopback, Allow: config.Allow("role:db")}}
 	if err := n.Reload(f.Context(), cfg); err != nil || len(n.Serving(service)) < 8 {
-		f.Fatalf("%d impostors are listed: %v", len(n.Serving(service)), err)
+		f.Fatalf("%d impostors are listed, want at least 8; Reload returned %v", len(n.Serving(service)), err)
 	}
 	conn, err := grpc.NewClient("passthrough:///"+n.Info().Forwards[0],
 		grpc.WithContextDialer(f.net.Host("127.0.0.1").Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -299,7 +302,7 @@ func (f *fleet) tunnel(provider *node.Node) {
 	if err := provider.Reload(f.Context(), cfg); err != nil {
 		f.Fatal(err)
 	}
-	n := f.strangers(1, provider)[0]
+	n := f.nodesNotListing(1, provider)[0]
 	cfg = f.configs[n]
 	rule.Address, rule.Wait = anyLoopback, true
 	cfg.Forwards = []config.Passage{rule}
@@ -312,7 +315,7 @@ func (f *fleet) tunnel(provider *node.Node) {
 	}
 	defer conn.Close()
 	if got, err := io.ReadAll(io.LimitReader(conn, 5)); string(got) != "hello" {
-		f.Errorf("read %q through a tunnel: %v", got, err)
+		f.Errorf("read %q through a tunnel, error %v; want hello", got, err)
 	}
 }
 
@@ -324,9 +327,9 @@ func (f *fleet) listen(provider *node.Node) {
 	}
 	defer l.Close()
 	peers := []string{provider.ID().String(), provider.Info().Name, "*"}
-	for i, n := range f.strangers(len(peers), provider) {
+	for i, n := range f.nodesNotListing(len(peers), provider) {
 		if _, complete, err := n.Members(f.Context()); complete || err != nil {
-			f.Errorf("the members are complete: %t, %v", complete, err)
+			f.Errorf("Members returned complete=%t, %v; want an incomplete list", complete, err)
 		}
 		conn, err := n.DialContext(f.Context(), "tcp", peers[i]+":ledger")
 		if err != nil {
@@ -342,7 +345,7 @@ func (f *fleet) listen(provider *node.Node) {
 
 // listings checks what a node learns about a member outside its view, and then stops that member.
 func (f *fleet) listings(late *node.Node) {
-	asker := f.strangers(1, late)[0]
+	asker := f.nodesNotListing(1, late)[0]
 	if err := late.Close(); err != nil {
 		f.Fatal(err)
 	}
@@ -412,7 +415,7 @@ func (f *fleet) tokenRevocation(token node.Token) {
 	for _, n := range f.nodes[1:] {
 		if !f.lists(inviter, n) {
 			if err := inviter.Evict(f.Context(), n.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
-				f.Errorf("an eviction without authority: %v", err)
+				f.Errorf("eviction without authority: got %v, want ErrNotAbove", err)
 			}
 			break
 		}

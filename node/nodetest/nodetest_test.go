@@ -12,7 +12,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A program's test: five nodes that serve, one of which calls the others.
+// This is how an application tests with nodetest. Five nodes offer a service, and one of them calls it while the others
+// stop.
 func TestFiveNodes(t *testing.T) {
 	nodes := nodetest.Start(t, 5, func(_ int, _ *node.Config, opt *node.Options) {
 		opt.Services = func(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, health.NewServer()) }
@@ -22,10 +23,10 @@ func TestFiveNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	for _, n := range nodes[:4] { // the last of them leaves one that answers
+	for _, n := range nodes[:4] { // the last call is made with one other node left
 		answer, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{})
 		if err != nil || answer.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-			t.Errorf("%v, %v", answer, err)
+			t.Errorf("health check: got %v, %v; want SERVING", answer, err)
 		}
 		if err := n.Close(); err != nil {
 			t.Error(err)

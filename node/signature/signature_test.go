@@ -10,15 +10,15 @@ import (
 	"testing"
 )
 
-func chance(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 7)) }
+func seededRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 7)) }
 
-// samples draws n samples around a centre, of which some values are large, tiny or zero.
-func samples(r *rand.Rand, n, dimension int, centre float64) [][]float32 {
+// samples returns n random samples around a center. Some of their values are large, tiny or zero.
+func samples(r *rand.Rand, n, dimension int, center float64) [][]float32 {
 	all := make([][]float32, n)
 	for i := range all {
 		v := make([]float32, dimension)
 		for k := range v {
-			v[k] = float32(centre + r.NormFloat64()*math.Exp(2*r.NormFloat64()))
+			v[k] = float32(center + r.NormFloat64()*math.Exp(2*r.NormFloat64()))
 		}
 		v[r.IntN(dimension)] = 0
 		all[i] = v
@@ -36,7 +36,7 @@ func sumOf(t *testing.T, all [][]float32) (s Sum) {
 	return s
 }
 
-// near tells whether two signatures are one but for the rounding of their means.
+// near reports whether two signatures are equal, apart from rounding in their means.
 func near(a, b Signature) bool {
 	same := a.Dimension == b.Dimension && a.Count == b.Count && slices.Equal(a.Histogram, b.Histogram) && len(a.Mean) == len(b.Mean)
 	for i := range a.Mean {
@@ -46,9 +46,9 @@ func near(a, b Signature) bool {
 	return same
 }
 
-// TestMergeIsRecomputation: however samples are split, ordered and merged, the signature is that of all of them.
+// However samples are split, ordered and merged, the result is the signature of all of them.
 func TestMergeIsRecomputation(t *testing.T) {
-	r := chance(1)
+	r := seededRand(1)
 	for range 200 {
 		all := samples(r, 1+r.IntN(60), 1+r.IntN(20), r.NormFloat64()*10)
 		whole := sumOf(t, all)
@@ -66,7 +66,7 @@ func TestMergeIsRecomputation(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !near(merged.Signature(), whole.Signature()) || !merged.SameSamples(whole) {
-			t.Fatalf("merged %+v\nwhole  %+v", merged.Signature(), whole.Signature())
+			t.Fatalf("the merged signature differs:\ngot  %+v\nwant %+v", merged.Signature(), whole.Signature())
 		}
 		if err := whole.Signature().Check(); err != nil {
 			t.Fatal(err)
@@ -74,7 +74,7 @@ func TestMergeIsRecomputation(t *testing.T) {
 	}
 }
 
-// TestSignatureIsMeanAndHistogram: against an obvious computation.
+// The mean and the histogram bins match a direct computation.
 func TestSignatureIsMeanAndHistogram(t *testing.T) {
 	s := sumOf(t, [][]float32{{1, -2, 0}, {3, -4, 0.5}, {5, 0.001, 1000}}).Signature()
 	if want := []float32{3, -1.9996667, 333.5}; !slices.Equal(s.Mean, want) || s.Count != 3 || s.Dimension != 3 {
@@ -94,10 +94,10 @@ func TestSignatureIsMeanAndHistogram(t *testing.T) {
 			}
 		}
 		if got := bin(x); got != want {
-			t.Errorf("%v is counted in bin %d, not %d", x, got, want)
+			t.Errorf("bin(%v) = %d, want %d", x, got, want)
 		}
 		if got := bin(-x); x != 0 && got != Bins-1-want {
-			t.Errorf("%v is counted in bin %d, not %d", -x, got, Bins-1-want)
+			t.Errorf("bin(%v) = %d, want %d", -x, got, Bins-1-want)
 		}
 	}
 }
@@ -116,12 +116,12 @@ func TestSamplesAreRefused(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 		if !reflect.DeepEqual(s, base) {
-			t.Errorf("%s: the sum has changed", want)
+			t.Errorf("%s: the refused sample changed the sum", want)
 		}
 	}
 	s := base.Clone()
 	if err := s.Merge(sumOf(t, [][]float32{{1}})); err == nil || !reflect.DeepEqual(s, base) {
-		t.Errorf("a sum of another dimension: %v", err)
+		t.Errorf("merging a sum of another dimension: got %v, want an error and an unchanged sum", err)
 	}
 }
 
@@ -149,12 +149,12 @@ func TestSignaturesAreRefused(t *testing.T) {
 		}
 	}
 	if s, err := Of(nil, nil, 0); err != nil || !s.Equal(Signature{}) {
-		t.Errorf("without samples: %+v, %v", s, err)
+		t.Errorf("without samples: got %+v, %v; want the zero signature", s, err)
 	}
 }
 
-// some draws a signature of a dimension, often one that is close to another.
-func some(r *rand.Rand, dimension, bins int) Signature {
+// randomSignature returns a signature with the given numbers of dimensions and bins, at a random scale.
+func randomSignature(r *rand.Rand, dimension, bins int) Signature {
 	s := Signature{Dimension: dimension, Mean: make([]float32, dimension), Histogram: make([]float32, bins), Count: 1 + r.Uint64N(1000)}
 	scale := math.Exp(6 * r.NormFloat64())
 	for i := range s.Mean {
@@ -167,26 +167,26 @@ func some(r *rand.Rand, dimension, bins int) Signature {
 	return s
 }
 
-// TestDistanceIsAMetric: never negative, at most 1, none to itself, the same both ways, and no way round is shorter.
+// Distance lies between 0 and 1, is 0 from a signature to itself, is symmetric and obeys the triangle inequality.
 func TestDistanceIsAMetric(t *testing.T) {
-	r := chance(2)
+	r := seededRand(2)
 	const rounding = 1e-12
 	distance := func(a, b Signature) float64 {
 		d, ok := Distance(a, b)
 		if !ok || d < 0 || d > 1 || math.IsNaN(d) {
-			t.Fatalf("distance %v, %t of\n%+v\n%+v", d, ok, a, b)
+			t.Fatalf("Distance = %v, %t; want a value from 0 to 1, for\n%+v\n%+v", d, ok, a, b)
 		}
 		return d
 	}
 	for range 3000 {
 		dimension, bins := 1+r.IntN(300), 1+r.IntN(MaxBins)
-		a, b, c := some(r, dimension, bins), some(r, dimension, bins), some(r, dimension, bins)
+		a, b, c := randomSignature(r, dimension, bins), randomSignature(r, dimension, bins), randomSignature(r, dimension, bins)
 		if r.IntN(2) == 0 {
 			a, b, c = a.Short(), b.Short(), c.Short()
 		}
 		ab, bc, ac := distance(a, b), distance(b, c), distance(a, c)
 		if distance(a, a) != 0 || ab != distance(b, a) || ac > ab+bc+rounding {
-			t.Fatalf("ab %v, bc %v, ac %v", ab, bc, ac)
+			t.Fatalf("identity, symmetry or the triangle inequality fails: ab %v, bc %v, ac %v", ab, bc, ac)
 		}
 		scaled := a
 		scaled.Histogram, scaled.Count = slices.Clone(a.Histogram), a.Count+1
@@ -194,61 +194,61 @@ func TestDistanceIsAMetric(t *testing.T) {
 			scaled.Histogram[i] *= 2
 		}
 		if d := distance(a, scaled); d > rounding {
-			t.Fatalf("the same shares of other counts are %v apart", d)
+			t.Fatalf("histograms with the same proportions have distance %v, want 0", d)
 		}
 		moved := a
 		moved.Mean = slices.Clone(a.Mean)
 		moved.Mean[0] = moved.Mean[0]*1.5 + 1
 		if distance(a, moved) == 0 {
-			t.Fatal("different means are not apart")
+			t.Fatal("signatures with different means have distance 0")
 		}
 	}
 	one := func(mean, a, b float32) Signature { return Signature{1, []float32{mean}, []float32{a, b}, 1} }
 	if d := distance(one(0, 1, 0), one(1, 1, 0)); d != 0.25 {
-		t.Errorf("a difference of 1 in the mean is %v", d)
+		t.Errorf("means that differ by 1 have distance %v, want 0.25", d)
 	}
 	if d := distance(one(-math.MaxFloat32, 1, 0), one(math.MaxFloat32, 0, 1)); d != 1 {
-		t.Errorf("nothing in common is %v", d)
+		t.Errorf("signatures with nothing in common have distance %v, want 1", d)
 	}
 }
 
 func TestIncomparable(t *testing.T) {
-	a := some(chance(3), 200, 4)
+	a := randomSignature(seededRand(3), 200, 4)
 	for name, b := range map[string]Signature{
-		"dimensions": some(chance(3), 201, 4),
-		"bins":       some(chance(3), 200, 5),
+		"dimensions": randomSignature(seededRand(3), 201, 4),
+		"bins":       randomSignature(seededRand(3), 200, 5),
 		"no samples": {},
 		"forms":      a.Short(),
 	} {
 		if d, ok := Distance(a, b); ok || d != 0 {
-			t.Errorf("%s: %v, %t", name, d, ok)
+			t.Errorf("%s: Distance = %v, %t; want 0, false", name, d, ok)
 		}
 	}
 	if _, ok := Distance(Signature{}, Signature{}); ok {
-		t.Error("two without samples can be compared")
+		t.Error("two empty signatures are comparable")
 	}
 }
 
-// TestShortKeepsDistances: a mean that fits stays, a longer one is projected so that differences stay about as they are.
+// Short keeps a mean that fits, and projects a longer one so that distances are roughly preserved.
 func TestShortKeepsDistances(t *testing.T) {
-	r := chance(4)
-	if a := some(r, ShortMean, 3); !a.Short().Equal(a) || a.Short().IsShort() {
+	r := seededRand(4)
+	if a := randomSignature(r, ShortMean, 3); !a.Short().Equal(a) || a.Short().IsShort() {
 		t.Error("a mean that fits was changed")
 	}
 	var ratios []float64
 	for range 300 {
-		a, b := some(r, MaxDimension, 3), some(r, MaxDimension, 3)
+		a, b := randomSignature(r, MaxDimension, 3), randomSignature(r, MaxDimension, 3)
 		x, y := a.Short(), b.Short()
 		if len(x.Mean) != ShortMean || !x.IsShort() || !x.Short().Equal(x) || x.check(ShortMean) != nil {
-			t.Fatalf("%d coordinates", len(x.Mean))
+			t.Fatalf("the short form is invalid or unstable: %d coordinates, want %d", len(x.Mean), ShortMean)
 		}
 		ratios = append(ratios, meanDifference(x, y)/meanDifference(a, b))
 	}
 	slices.Sort(ratios)
 	if low, high := ratios[len(ratios)/20], ratios[len(ratios)*19/20]; low < 0.8 || high > 1.2 {
-		t.Errorf("nine in ten differences are kept to %.2f to %.2f of themselves", low, high)
+		t.Errorf("90%% of the differences are scaled by %.2f to %.2f, want 0.8 to 1.2", low, high)
 	}
-	huge := some(r, MaxDimension, 3)
+	huge := randomSignature(r, MaxDimension, 3)
 	for i := range huge.Mean {
 		huge.Mean[i] = math.MaxFloat32
 	}
@@ -258,11 +258,11 @@ func TestShortKeepsDistances(t *testing.T) {
 }
 
 func TestStatementsRoundTrip(t *testing.T) {
-	r := chance(5)
+	r := seededRand(5)
 	for _, s := range []Statement{
 		{1, 1, Signature{}},
-		{1, 2, some(r, 1, 1)},
-		{math.MaxUint64, math.MaxUint64, some(r, MaxMean, MaxBins)},
+		{1, 2, randomSignature(r, 1, 1)},
+		{math.MaxUint64, math.MaxUint64, randomSignature(r, MaxMean, MaxBins)},
 	} {
 		b := s.AppendBinary(nil)
 		got, err := Parse(b)
@@ -276,24 +276,24 @@ func TestStatementsRoundTrip(t *testing.T) {
 			t.Errorf("short: %v, %d bytes\ngot  %+v\nwant %+v", err, len(b), got, s)
 		}
 	}
-	full := Statement{1, 1, some(r, MaxMean, 2)}
+	full := Statement{1, 1, randomSignature(r, MaxMean, 2)}
 	if _, err := ParseShort(full.AppendBinary(nil)); err == nil {
-		t.Error("a full mean was taken for a short one")
+		t.Error("ParseShort accepted a full mean")
 	}
 	full.Signature = full.Short()
 	if _, err := Parse(full.AppendBinary(nil)); err == nil {
-		t.Error("a short mean was taken for a full one")
+		t.Error("Parse accepted a short mean")
 	}
-	wide := Statement{1, 1, some(r, MaxDimension, 2).Short()}
+	wide := Statement{1, 1, randomSignature(r, MaxDimension, 2).Short()}
 	if got, err := Parse(wide.AppendBinary(nil)); err != nil || !reflect.DeepEqual(got, wide) {
-		t.Errorf("one that has no full form: %v", err)
+		t.Errorf("a signature too wide for a full form did not round-trip: %v", err)
 	}
 }
 
 func TestStatementsOrder(t *testing.T) {
 	a, b, c := Statement{Incarnation: 1, Version: 9}, Statement{Incarnation: 2, Version: 1}, Statement{Incarnation: 2, Version: 2}
 	if !b.Newer(a) || !c.Newer(b) || a.Newer(b) || b.Newer(b) || b.Newer(c) {
-		t.Error("the later incarnation goes first, then the higher version")
+		t.Error("Newer must compare the incarnation first, and then the version")
 	}
 }
 
@@ -324,7 +324,7 @@ func TestStatementsAreRefused(t *testing.T) {
 }
 
 func TestSumsRoundTrip(t *testing.T) {
-	for _, s := range []Sum{{}, sumOf(t, samples(chance(6), 20, 30, 1))} {
+	for _, s := range []Sum{{}, sumOf(t, samples(seededRand(6), 20, 30, 1))} {
 		b := s.AppendBinary(nil)
 		got, err := ParseSum(b)
 		if err != nil || !reflect.DeepEqual(got, s) {
@@ -332,23 +332,23 @@ func TestSumsRoundTrip(t *testing.T) {
 		}
 		for n := range b {
 			if _, err := ParseSum(b[:n]); err == nil {
-				t.Errorf("%d of %d bytes are a sum", n, len(b))
+				t.Errorf("ParseSum accepted the first %d of %d bytes", n, len(b))
 			}
 		}
 	}
 }
 
 func FuzzStatement(f *testing.F) {
-	r := chance(8)
+	r := seededRand(8)
 	f.Add(Statement{1, 1, Signature{}}.AppendBinary(nil))
-	f.Add(Statement{3, 4, some(r, 200, 64)}.AppendBinary(nil))
-	f.Add(Statement{3, 4, some(r, 200, 64).Short()}.AppendBinary(nil))
+	f.Add(Statement{3, 4, randomSignature(r, 200, 64)}.AppendBinary(nil))
+	f.Add(Statement{3, 4, randomSignature(r, 200, 64).Short()}.AppendBinary(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, read := range []func([]byte) (Statement, error){Parse, ParseShort} {
 			s, err := read(b)
 			if err != nil {
 				if !reflect.DeepEqual(s, Statement{}) {
-					t.Fatalf("the error comes with %+v", s)
+					t.Fatalf("got the value %+v with an error", s)
 				}
 				continue
 			}
@@ -356,7 +356,7 @@ func FuzzStatement(f *testing.F) {
 				t.Fatalf("got  %x\nwant %x", again, b)
 			}
 			if d, ok := Distance(s.Signature, s.Signature); ok && d != 0 || ok != (s.Count > 0) {
-				t.Fatalf("distance %v, %t to itself", d, ok)
+				t.Fatalf("the distance to itself is %v, %t; want 0, and comparable only with samples", d, ok)
 			}
 		}
 	})
@@ -370,7 +370,7 @@ func FuzzSum(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := ParseSum(b)
 		if err == nil && !bytes.Equal(s.AppendBinary(nil), b) {
-			t.Fatalf("it encodes to other bytes than %x", b)
+			t.Fatalf("the sum does not encode back to its input %x", b)
 		}
 	})
 }

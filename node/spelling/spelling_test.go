@@ -26,8 +26,8 @@ func TestDistance(t *testing.T) {
 	}
 }
 
-// Distance against the definition, on all pairs of short words.
-func TestDistanceIsTheLeast(t *testing.T) {
+// Distance agrees with the recursive definition on all pairs of words of up to four letters a, b and c.
+func TestDistanceMatchesItsDefinition(t *testing.T) {
 	words := []string{""}
 	for i := 0; len(words) < 121; i++ {
 		words = append(words, words[i]+"a", words[i]+"b", words[i]+"c")

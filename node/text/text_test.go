@@ -10,25 +10,25 @@ import (
 func TestPlain(t *testing.T) {
 	const want = "añ,1\n\nb,2\n"
 	for name, given := range map[string]string{
-		"plain":             want,
-		"byte order mark":   "\ufeff" + want,
-		"Windows":           "\ufeffañ,1\r\n\r\nb,2\r\n",
-		"old Mac":           "añ,1\r\rb,2\r",
-		"UTF-16, low first": "\xff\xfea\x00\xf1\x00,\x001\x00\r\x00\n\x00\r\x00\n\x00b\x00,\x002\x00\r\x00\n\x00",
-		"UTF-16":            "\xfe\xff\x00a\x00\xf1\x00,\x001\x00\n\x00\n\x00b\x00,\x002\x00\n",
+		"plain":                 want,
+		"byte order mark":       "\ufeff" + want,
+		"Windows":               "\ufeffañ,1\r\n\r\nb,2\r\n",
+		"old Mac":               "añ,1\r\rb,2\r",
+		"UTF-16, little-endian": "\xff\xfea\x00\xf1\x00,\x001\x00\r\x00\n\x00\r\x00\n\x00b\x00,\x002\x00\r\x00\n\x00",
+		"UTF-16":                "\xfe\xff\x00a\x00\xf1\x00,\x001\x00\n\x00\n\x00b\x00,\x002\x00\n",
 	} {
 		if got := string(Plain([]byte(given))); got != want {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("%s: Plain returned %q, want %q", name, got, want)
 		}
 		for _, r := range []io.Reader{strings.NewReader(given), iotest.OneByteReader(strings.NewReader(given))} {
 			if got, err := io.ReadAll(NewReader(r)); err != nil || string(got) != want {
-				t.Errorf("%s: %q, %v", name, got, err)
+				t.Errorf("%s: NewReader gave %q, %v; want %q", name, got, err, want)
 			}
 		}
 	}
 	long := strings.Repeat("0.25,\r\n", 10_000)
 	if got := string(Plain([]byte(long))); got != strings.ReplaceAll(long, "\r", "") {
-		t.Error("a long text is another one")
+		t.Error("Plain did more to a long text than remove its carriage returns")
 	}
 }
 

@@ -30,7 +30,7 @@ func TestProvisionalGroups(t *testing.T) {
 			}
 		}
 		if got := ProvisionalGroups(s); got != c.want {
-			t.Errorf("%s: got %t", name, got)
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}
 	if ProvisionalGroups(network()) {
@@ -53,7 +53,7 @@ func TestGroupsMergedByNoiseAreProvisional(t *testing.T) {
 		})
 		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[0].MedianMs = "A", new(c.near), new(c.near+c.noise)
 		if got := ProvisionalGroups(s); got != c.want {
-			t.Errorf("%s: got %t", name, got)
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}
 }

@@ -42,6 +42,7 @@ func pod(joined, age time.Duration) (*adminpb.Snapshot, Local) {
 	return s, Local{TokenExpiry: issued.Add(90 * day)}
 }
 
+// wantKinds checks the kinds of the findings, in order, and whether they leave the node ready.
 func wantKinds(t *testing.T, name string, findings []*adminpb.Finding, ready bool, want ...Kind) {
 	t.Helper()
 	var got []Kind

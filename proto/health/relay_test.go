@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// wantText checks that the text or advice of every finding contains each of parts.
 func wantText(t *testing.T, name string, findings []*adminpb.Finding, parts ...string) {
 	t.Helper()
 	for _, f := range findings {

@@ -37,6 +37,7 @@ var build = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("go", "build", "-C", "../../..", "-ldflags=-s", "-o", bin, ".").CombinedOutput()
 })
 
+// await polls done until it returns true, and fails the test after the timeout.
 func await(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for tick, deadline := time.Tick(50*time.Millisecond), time.After(timeout); !done(); {
@@ -145,6 +146,7 @@ func (p *process) output() string {
 	return strings.TrimSpace(string(text))
 }
 
+// prints waits until the process has printed text.
 func (p *process) prints(text string) {
 	p.t.Helper()
 	await(p.t, text, func() bool { return strings.Contains(p.output(), text) })
@@ -161,11 +163,12 @@ func (p *process) wait() int {
 	select {
 	case <-p.exited:
 	case <-time.After(timeout):
-		p.t.Fatalf("%s hangs", p.cmd)
+		p.t.Fatalf("%s did not exit in time", p.cmd)
 	}
 	return p.cmd.ProcessState.ExitCode()
 }
 
+// succeeds waits for exit status 0, and returns the output.
 func (p *process) succeeds() string {
 	p.t.Helper()
 	if code := p.wait(); code != 0 {
@@ -174,6 +177,7 @@ func (p *process) succeeds() string {
 	return p.output()
 }
 
+// fails waits for exit status 1, and checks that the output contains why.
 func (p *process) fails(why string) {
 	p.t.Helper()
 	if code := p.wait(); code != 1 || !strings.Contains(p.output(), why) {

@@ -60,6 +60,7 @@ func (p *process) count() int {
 
 func (p *process) leads() bool { return p.last(stateLine) == "leader" }
 
+// highest returns the highest count that any voter has printed.
 func (c *cluster) highest() (count int) {
 	for _, p := range c.voters {
 		count = max(count, p.count())
@@ -73,6 +74,7 @@ func (c *cluster) commits(voters ...*process) {
 	c.reach(c.highest()+2, voters...)
 }
 
+// reach waits until each of the voters has printed at least count.
 func (c *cluster) reach(count int, voters ...*process) {
 	c.Helper()
 	for _, p := range voters {

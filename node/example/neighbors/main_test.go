@@ -89,8 +89,9 @@ func TestInterruptCleansUp(t *testing.T) {
 	}
 	cmd.Process.Signal(os.Interrupt)
 	io.Copy(stderr, errPipe)
-	if cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(stderr.String(), "interrupted") {
-		t.Errorf("%v: %s", cmd.ProcessState, stderr)
+	cmd.Wait()
+	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(stderr.String(), "interrupted") {
+		t.Errorf("got %v and output %s, want exit status 1 and \"interrupted\"", cmd.ProcessState, stderr)
 	}
 }
 
@@ -105,7 +106,7 @@ func TestStaleHitsLowerRecall(t *testing.T) {
 func TestReadCSV(t *testing.T) {
 	for _, header := range []string{"", "word,x,y\n", ",0,1\n"} {
 		if records, err := readCSV(strings.NewReader(header + csvRows(10))); err != nil || len(records) != 10 {
-			t.Errorf("header %q: got %d records, %v", header, len(records), err)
+			t.Errorf("header %q: got %d records, %v; want 10", header, len(records), err)
 		}
 	}
 	for input, want := range map[string]string{

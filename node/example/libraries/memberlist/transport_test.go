@@ -42,19 +42,19 @@ func newTransport(t *testing.T, n *node.Node, allow ...string) *g2gmemberlist.Tr
 	return transport
 }
 
-// A witness counts what the instances of memberlist report.
-type witness struct{ leaves, pings atomic.Int64 }
+// An eventCounter counts the leaves and completed pings that memberlist reports.
+type eventCounter struct{ leaves, pings atomic.Int64 }
 
-func (*witness) NotifyJoin(*memberlist.Node)    {}
-func (*witness) NotifyUpdate(*memberlist.Node)  {}
-func (w *witness) NotifyLeave(*memberlist.Node) { w.leaves.Add(1) }
-func (*witness) AckPayload() []byte             { return nil }
+func (*eventCounter) NotifyJoin(*memberlist.Node)    {}
+func (*eventCounter) NotifyUpdate(*memberlist.Node)  {}
+func (w *eventCounter) NotifyLeave(*memberlist.Node) { w.leaves.Add(1) }
+func (*eventCounter) AckPayload() []byte             { return nil }
 
-func (w *witness) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) { w.pings.Add(1) }
+func (w *eventCounter) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) { w.pings.Add(1) }
 
 func TestMemberlistSurvivesRotationsAndDropsEvicted(t *testing.T) {
 	t.Parallel()
-	nodes, w := nodetest.Start(t, 4), new(witness)
+	nodes, w := nodetest.Start(t, 4), new(eventCounter)
 	var lists []*memberlist.Memberlist
 	for _, n := range nodes {
 		cfg := memberlist.DefaultLANConfig()
@@ -67,6 +67,7 @@ func TestMemberlistSurvivesRotationsAndDropsEvicted(t *testing.T) {
 		t.Cleanup(func() { list.Shutdown() })
 		lists = append(lists, list)
 	}
+	// see waits until the first count lists each have count members.
 	see := func(count int) {
 		t.Helper()
 		for _, list := range lists[:count] {
@@ -86,7 +87,7 @@ func TestMemberlistSurvivesRotationsAndDropsEvicted(t *testing.T) {
 		await(t, "pings", func() bool { return w.pings.Load() >= want })
 	}
 	if leaves := w.leaves.Load(); leaves != 0 {
-		t.Fatalf("%d leave events during the rotations", leaves)
+		t.Fatalf("got %d leave events during the rotations, want 0", leaves)
 	}
 
 	if err := nodes[0].Evict(t.Context(), nodes[3].ID(), "test"); err != nil {
@@ -135,7 +136,8 @@ func TestSerfQueryReachesEveryNode(t *testing.T) {
 		}
 		var names []string
 		for response := range query.ResponseCh() { // Serf removes duplicates
-			if names = append(names, response.From); len(names) == len(nodes) {
+			names = append(names, response.From)
+			if len(names) == len(nodes) {
 				break
 			}
 		}
@@ -145,6 +147,7 @@ func TestSerfQueryReachesEveryNode(t *testing.T) {
 	}
 }
 
+// answer responds to every Serf query until the test ends.
 func answer(t *testing.T, events <-chan serf.Event) {
 	for {
 		select {
@@ -164,20 +167,20 @@ func TestTransportAuthenticatesAndRestarts(t *testing.T) {
 	to, largest := g2gmemberlist.Address(nodes[0].ID()), bytes.Repeat([]byte{7}, 65535)
 	newTransport(t, nodes[0], "*").Shutdown() // frees the services
 	receiver := newTransport(t, nodes[0], nodes[1].ID().String())
-	sender, stranger := newTransport(t, nodes[1], "*"), newTransport(t, nodes[2], "*")
+	sender, disallowed := newTransport(t, nodes[1], "*"), newTransport(t, nodes[2], "*")
 
-	if _, err := stranger.DialTimeout(to, timeout); !errors.Is(err, node.ErrRefused) {
-		t.Errorf("a stream from a member that is not allowed: %v", err)
+	if _, err := disallowed.DialTimeout(to, timeout); !errors.Is(err, node.ErrRefused) {
+		t.Errorf("a stream from a member that is not allowed: got %v, want ErrRefused", err)
 	}
-	stranger.WriteTo([]byte("refused"), to)
-	await(t, "the refused queue to go", func() bool { _, queues := stranger.Queued(to); return queues == 0 })
+	disallowed.WriteTo([]byte("refused"), to)
+	await(t, "the refused queue to be removed", func() bool { _, queues := disallowed.Queued(to); return queues == 0 })
 	if _, err := sender.WriteTo(largest, to); err != nil {
 		t.Fatal(err)
 	}
 	select {
 	case p := <-receiver.PacketCh():
 		if !bytes.Equal(p.Buf, largest) || p.From.String() != g2gmemberlist.Address(nodes[1].ID()) {
-			t.Errorf("received %d bytes from %s", len(p.Buf), p.From)
+			t.Errorf("received %d bytes from %s, want 65535 from node-1", len(p.Buf), p.From)
 		}
 	case <-time.After(timeout):
 		t.Fatal("no packet arrived")
@@ -188,7 +191,7 @@ func TestTransportAuthenticatesAndRestarts(t *testing.T) {
 	}
 	for _, address := range []string{"", "node-0", "127.0.0.1:7946", to + "0", "[fc" + to[len("[fd"):], to[:len(to)-1]} {
 		if _, err := sender.DialTimeout(address, timeout); err == nil || errors.Is(err, node.ErrNoPeer) {
-			t.Errorf("dial %q: %v", address, err)
+			t.Errorf("dial %q: got %v, want an error about the address", address, err)
 		}
 	}
 }
@@ -208,7 +211,7 @@ func TestWriteToIsBounded(t *testing.T) {
 		}
 	}
 	if packets, _ := transport.Queued(to); packets != g2gmemberlist.MaxQueued {
-		t.Errorf("%d packets are queued", packets)
+		t.Errorf("%d packets are queued, want %d", packets, g2gmemberlist.MaxQueued)
 	}
 
 	for i := range g2gmemberlist.MaxQueues - 1 {
@@ -219,6 +222,6 @@ func TestWriteToIsBounded(t *testing.T) {
 	}
 	transport.Shutdown()
 	if _, err := transport.WriteTo(nil, to); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("after Shutdown: %v", err)
+		t.Errorf("WriteTo after Shutdown: got %v, want net.ErrClosed", err)
 	}
 }

@@ -99,7 +99,7 @@ func TestSearchOverNetwork(t *testing.T) {
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-deadline:
-			t.Fatalf("got %+v, %v", r, err)
+			t.Fatalf("no search reached all stores in time; the last returned %+v, %v", r, err)
 		}
 	}
 }

@@ -55,18 +55,19 @@ func randomRecords(random *rand.Rand, count, dimension int) []Record {
 }
 
 // pull runs one transfer as a node does, and returns how many records were sent and how many were new.
-func pull(t *testing.T, to, from *Store, room int) (sent, fresh int) {
+func pull(t *testing.T, to, from *Store, limit int) (sent, fresh int) {
 	t.Helper()
 	have, err := to.Have(t.Context(), node.ID{})
 	check(t, err)
 	if len(have) > 4096 {
-		t.Fatalf("Have returned %d bytes", len(have))
+		t.Fatalf("Have returned %d bytes, want at most 4096", len(have))
 	}
-	items, err := from.Offer(t.Context(), node.ID{}, have, room)
+	items, err := from.Offer(t.Context(), node.ID{}, have, limit)
 	check(t, err)
 	for _, item := range items {
-		if room -= len(item) + 4; room < 0 {
-			t.Fatal("Offer exceeded room")
+		limit -= len(item) + 4
+		if limit < 0 {
+			t.Fatal("Offer exceeded the size limit")
 		}
 	}
 	if len(items) == 0 {
@@ -121,7 +122,7 @@ func TestConverges(t *testing.T) {
 					}
 				}
 			}
-			for range 50 { // a ring with the smallest room
+			for range 50 { // transfer around a ring, with the smallest size limit
 				for i, s := range stores {
 					pull(t, s, stores[(i+1)%len(stores)], 2048)
 				}
@@ -142,7 +143,7 @@ func TestConverges(t *testing.T) {
 
 func TestTransfersSendOnlyMissingRecords(t *testing.T) {
 	testenv.Long(t)
-	for _, c := range []struct{ records, room, maxTransfers int }{
+	for _, c := range []struct{ records, batchBytes, maxTransfers int }{
 		{1000, 2 << 10, 40},
 		{4000, 56 << 10, 10},
 		{50_000, 56 << 10, 100}, // far beyond filterCapacity
@@ -154,7 +155,7 @@ func TestTransfersSendOnlyMissingRecords(t *testing.T) {
 		converge := func(limit int) {
 			t.Helper()
 			for transfers := 0; to.hash != from.hash; transfers++ {
-				if sent, fresh := pull(t, to, from, c.room); sent != fresh || transfers == limit {
+				if sent, fresh := pull(t, to, from, c.batchBytes); sent != fresh || transfers == limit {
 					t.Fatalf("%+v: transfer %d sent %d records, of which %d were new", c, transfers, sent, fresh)
 				}
 			}
@@ -221,7 +222,7 @@ func TestInvalidInputChangesNothing(t *testing.T) {
 		}
 		_, err := accept(t, s, item, item[:size])
 		if err == nil || errors.Is(err, node.ErrBusy) {
-			t.Errorf("Accept of %d bytes returned %v", size, err)
+			t.Errorf("Accept of a record cut to %d bytes returned %v, want an error other than ErrBusy", size, err)
 		}
 	}
 	if _, err := s.Accept(t.Context(), node.ID{}, [][]byte{item}); err == nil {
@@ -233,7 +234,7 @@ func TestInvalidInputChangesNothing(t *testing.T) {
 		}
 	}
 	if len(s.entries) != 0 {
-		t.Errorf("store has %d records", len(s.entries))
+		t.Errorf("the store has %d records, want 0", len(s.entries))
 	}
 }
 
