@@ -56,11 +56,11 @@ func TestEveryEventIsExplained(t *testing.T) {
 				t.Errorf("docs/reference/events.md has no row for the event %s", kind)
 			}
 			if kind != string(admin.KindGap) && !slices.Contains(gossip.Kinds(), gossip.Kind(kind)) {
-				t.Errorf("gossip.Kinds lacks %s, so nobody counts it", kind)
+				t.Errorf("gossip.Kinds lacks %s, so it has no counter", kind)
 			}
 		}
 	}
 	if found < 20 {
-		t.Errorf("only %d kinds of events found: the rule has gone blind", found)
+		t.Errorf("found only %d event kinds, want at least 20: this check no longer matches the code", found)
 	}
 }

@@ -66,6 +66,6 @@ func TestPageHasEveryCall(t *testing.T) {
 		}
 	}
 	if len(calls) < 25 {
-		t.Errorf("%d calls", len(calls))
+		t.Errorf("found only %d RPCs in admin.proto, want at least 25", len(calls))
 	}
 }

@@ -115,7 +115,7 @@ message B {
 	}
 	for _, message := range []string{"B", "Missing"} {
 		if _, err := fieldTable(proto, message); err == nil {
-			t.Errorf("message %s: no error", message)
+			t.Errorf("message %s: got no error, want one", message)
 		}
 	}
 }

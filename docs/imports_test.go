@@ -142,6 +142,7 @@ func layer(pkg string) int {
 	return ioLayer
 }
 
+// mayImport reports whether pkg matches an entry of importers.
 func mayImport(importers []string, pkg string) bool {
 	return slices.ContainsFunc(importers, func(r string) bool {
 		return r == pkg || strings.HasSuffix(r, "/") && strings.HasPrefix(pkg, r)
@@ -157,29 +158,29 @@ func inside(pkg, other string) bool {
 func imports(s source) []string {
 	var complaints []string
 	for _, spec := range s.file.Imports {
-		if why := refuse(s, importPath(spec)); why != "" {
-			complaints = append(complaints, s.complain(spec, "%s imports %s: %s", place(s.pkg()), importPath(spec), why))
+		if why := importRefusal(s, importPath(spec)); why != "" {
+			complaints = append(complaints, s.complain(spec, "%s imports %s: %s", displayName(s.pkg()), importPath(spec), why))
 		}
 	}
 	return complaints
 }
 
-func place(pkg string) string {
+func displayName(pkg string) string {
 	if pkg == "" {
 		return "main"
 	}
 	return pkg
 }
 
-// refuse returns why a file may not import a package, or "".
-func refuse(s source, target string) string {
+// importRefusal returns why a file may not import a package, or "".
+func importRefusal(s source, target string) string {
 	pkg := s.pkg()
 	ours, isOurs := strings.CutPrefix(target, module+"/")
 	switch {
 	case s.test() && ours == "node/testenv":
 		return ""
 	case isOurs && inside(pkg, "pki") && !inside(ours, "pki"):
-		return "pki imports nothing of ours"
+		return "pki may import no other package of this module"
 	case s.test(), ours == "node/testenv" && slices.Contains(testOnly, pkg):
 		return ""
 	case inside(target, protobuf) && !mayImport(importers[protobuf], pkg):
@@ -204,34 +205,34 @@ func refuse(s source, target string) string {
 	case inside(ours, pkg) || inside(pkg, ours):
 		return ""
 	case layer(ours) >= layer(pkg):
-		return "imports point from cmd down to pki"
+		return "a package may import only lower layers"
 	}
 	return ""
 }
 
-func TestImportsPointOneWay(t *testing.T) { keep(t, imports) }
+func TestImportsFollowTheLayers(t *testing.T) { checkRepository(t, imports) }
 
-func TestImportsRuleBites(t *testing.T) {
+func TestImportsRuleRejectsViolations(t *testing.T) {
 	file := func(pkg string, imports ...string) string {
 		return "package " + pkg + "\nimport \"" + strings.Join(imports, "\"\nimport \"") + "\"\n"
 	}
 	ours := module + "/"
 	nodeImporters := "only these may: " + strings.Join(importers["node"], ", ")
-	bites(t, imports, []sample{
+	checkSamples(t, imports, []sample{
 		{"pki/id.go", file("pki", "crypto/sha256"), nil},
-		{"pki/id.go", file("pki", ours+"proto/gossippb"), []string{"pki/id.go:2: pki imports " + ours + "proto/gossippb: pki imports nothing of ours"}},
-		{"pki/id_test.go", file("pki", ours+"node/view"), []string{"pki/id_test.go:2: pki imports " + ours + "node/view: pki imports nothing of ours"}},
-		{"node/view/view.go", file("view", ours+"pki", ours+"node/gossip"), []string{"node/view/view.go:3: node/view imports " + ours + "node/gossip: imports point from cmd down to pki"}},
+		{"pki/id.go", file("pki", ours+"proto/gossippb"), []string{"pki/id.go:2: pki imports " + ours + "proto/gossippb: pki may import no other package of this module"}},
+		{"pki/id_test.go", file("pki", ours+"node/view"), []string{"pki/id_test.go:2: pki imports " + ours + "node/view: pki may import no other package of this module"}},
+		{"node/view/view.go", file("view", ours+"pki", ours+"node/gossip"), []string{"node/view/view.go:3: node/view imports " + ours + "node/gossip: a package may import only lower layers"}},
 		{"node/gossip/m.go", file("gossip", ours+"proto/gossippb"), []string{"node/gossip/m.go:2: node/gossip imports " + ours + "proto/gossippb: only these may: node/wire, node/transport"}},
 		{"node/gossip/m.go", file("gossip", "google.golang.org/protobuf/proto"), []string{"node/gossip/m.go:2: node/gossip imports google.golang.org/protobuf/proto: protobuf types stop at wire, transport, admin and tui"}},
 		{"node/transport/t.go", file("transport", ours+"node/wire", ours+"proto/gossippb"), nil},
-		{"node/transport/t.go", file("transport", ours+"node/store"), []string{"node/transport/t.go:2: node/transport imports " + ours + "node/store: imports point from cmd down to pki"}},
-		{"node/metrics/m.go", file("metrics", ours+"node/transport"), []string{"node/metrics/m.go:2: node/metrics imports " + ours + "node/transport: imports point from cmd down to pki"}},
+		{"node/transport/t.go", file("transport", ours+"node/store"), []string{"node/transport/t.go:2: node/transport imports " + ours + "node/store: a package may import only lower layers"}},
+		{"node/metrics/m.go", file("metrics", ours+"node/transport"), []string{"node/metrics/m.go:2: node/metrics imports " + ours + "node/transport: a package may import only lower layers"}},
 		{"node/admin/a.go", file("admin", ours+"node"), []string{"node/admin/a.go:2: node/admin imports " + ours + "node: " + nodeImporters}},
 		{"node/node.go", file("node", ours+"node/transport", ours+"node/admin", ours+"node/store"), nil},
 		{"node/node.go", file("node", ours+"node/sim"), []string{"node/node.go:2: node imports " + ours + "node/sim: only these may: cmd/internal/sim"}},
-		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/internal/driver", ours+"node/internal/subsystem/dialer"), []string{"node/internal/subsystem/certs/a.go:3: node/internal/subsystem/certs imports " + ours + "node/internal/subsystem/dialer: imports point from cmd down to pki"}},
-		{"node/internal/driver/a.go", file("driver", ours+"node/internal/subsystem/certs"), []string{"node/internal/driver/a.go:2: node/internal/driver imports " + ours + "node/internal/subsystem/certs: imports point from cmd down to pki"}},
+		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/internal/driver", ours+"node/internal/subsystem/dialer"), []string{"node/internal/subsystem/certs/a.go:3: node/internal/subsystem/certs imports " + ours + "node/internal/subsystem/dialer: a package may import only lower layers"}},
+		{"node/internal/driver/a.go", file("driver", ours+"node/internal/subsystem/certs"), []string{"node/internal/driver/a.go:2: node/internal/driver imports " + ours + "node/internal/subsystem/certs: a package may import only lower layers"}},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node: " + nodeImporters}},
 		{"node/node_test.go", file("node", ours+"node/sim"), nil},
 		{"node/node.go", file("node", ours+"node/monitor"), []string{"node/node.go:2: node imports " + ours + "node/monitor: only these may: cmd/internal/serve"}},
@@ -241,9 +242,9 @@ func TestImportsRuleBites(t *testing.T) {
 		{"cmd/internal/serve/a.go", file("serve", ours+"node", ours+"cmd/internal/local"), nil},
 		{"cmd/peers.go", file("cmd", ours+"node", ours+"tui"), []string{"cmd/peers.go:2: cmd imports " + ours + "node: " + nodeImporters}},
 		{"cmd/internal/api/a.go", file("api", ours+"node"), []string{"cmd/internal/api/a.go:2: cmd/internal/api imports " + ours + "node: " + nodeImporters}},
-		{"cmd/internal/cli/a.go", file("cli", ours+"cmd/internal/api"), []string{"cmd/internal/cli/a.go:2: cmd/internal/cli imports " + ours + "cmd/internal/api: imports point from cmd down to pki"}},
-		{"cmd/internal/demo/a.go", file("demo", ours+"cmd/internal/serve"), []string{"cmd/internal/demo/a.go:2: cmd/internal/demo imports " + ours + "cmd/internal/serve: imports point from cmd down to pki"}},
-		{"cmd/internal/top/a.go", file("top", ours+"cmd/internal/complete", ours+"cmd/internal/members"), []string{"cmd/internal/top/a.go:3: cmd/internal/top imports " + ours + "cmd/internal/members: imports point from cmd down to pki"}},
+		{"cmd/internal/cli/a.go", file("cli", ours+"cmd/internal/api"), []string{"cmd/internal/cli/a.go:2: cmd/internal/cli imports " + ours + "cmd/internal/api: a package may import only lower layers"}},
+		{"cmd/internal/demo/a.go", file("demo", ours+"cmd/internal/serve"), []string{"cmd/internal/demo/a.go:2: cmd/internal/demo imports " + ours + "cmd/internal/serve: a package may import only lower layers"}},
+		{"cmd/internal/top/a.go", file("top", ours+"cmd/internal/complete", ours+"cmd/internal/members"), []string{"cmd/internal/top/a.go:3: cmd/internal/top imports " + ours + "cmd/internal/members: a package may import only lower layers"}},
 		{"cmd/internal/clitest/a.go", file("clitest", ours+"cmd"), []string{"cmd/internal/clitest/a.go:2: cmd/internal/clitest imports " + ours + "cmd: only main may"}},
 		{"cmd/a.go", file("cmd", ours+"cmd/internal/clitest"), []string{"cmd/a.go:2: cmd imports " + ours + "cmd/internal/clitest: only tests may"}},
 		{neighbors + "/a.go", file("main", ours+"node", ours+"node/signature"), []string{neighbors + "/a.go:3: " + neighbors + " imports " + ours + "node/signature: the example uses only the public API"}},

@@ -34,13 +34,13 @@ func unmapped(page string, names []string) (complaints []string) {
 	}
 	for _, name := range names {
 		if rows[name] != 1 {
-			complaints = append(complaints, name+" has not one row")
+			complaints = append(complaints, name+" needs exactly one row")
 		}
 	}
 	return complaints
 }
 
-func TestIndexIsWhole(t *testing.T) {
+func TestEveryGossipToGossipNameIsMapped(t *testing.T) {
 	page, err := os.ReadFile("internals/requirements.md")
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestIndexIsWhole(t *testing.T) {
 		t.Error(complaint)
 	}
 	got := unmapped("## Mapping from gossip-to-gossip\n| `A`, `B` | x | `TestA` |\n| `C` | not yet | not yet |\n| `A` | y | `TestB` |\n", []string{"A", "B", "C", "D"})
-	if want := []string{"C names no test", "A has not one row", "D has not one row"}; !slices.Equal(got, want) {
+	if want := []string{"C names no test", "A needs exactly one row", "D needs exactly one row"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -33,11 +33,11 @@ func jsonTags(s source) []string {
 	return complaints
 }
 
-func TestJSONViewsTagEveryField(t *testing.T) { keep(t, jsonTags) }
+func TestJSONViewsTagEveryField(t *testing.T) { checkRepository(t, jsonTags) }
 
 func TestJSONTagRuleRejectsViolations(t *testing.T) {
 	want := []string{"cmd/a.go:1: B has no JSON tag"}
-	bites(t, jsonTags, []sample{
+	checkSamples(t, jsonTags, []sample{
 		{"cmd/a.go", "package a; type v struct { A int `json:\"a\"`; B int }", want},
 		{"cmd/a.go", "package a; type v struct { api.PeerView; B int }", want},
 		{"cmd/a.go", "package a; type v struct { A int `json:\"a\"`; B int `json:\"-\"`; c int }", nil},

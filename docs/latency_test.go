@@ -51,6 +51,7 @@ func TestWorkedExample(t *testing.T) {
 	}
 }
 
+// workedExample returns the text of the example, and checks its figures against package latency.
 func workedExample(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Peer | Measurements, sorted (ms) | RTT (ms) | Jitter (ms) | ln(RTT + offset) |\n")
@@ -69,7 +70,7 @@ func workedExample(t *testing.T) string {
 		peers = append(peers, latency.Peer{ID: id, Estimate: s.Estimate(time.Unix(0, 0))})
 		sorted := slices.Sorted(slices.Values(p.rtts))
 		if got := float64(peers[i].Distance) / 1e6; math.Abs(got-sorted[0]) > 1e-9 {
-			t.Errorf("%s: distance %g, the 20th percentile of five is the least, %g", p.name, got, sorted[0])
+			t.Errorf("%s: got distance %g, want %g: the 20th percentile of five samples is the lowest", p.name, got, sorted[0])
 		}
 		spreads = append(spreads, (sorted[3]-sorted[0])/2)
 		rows[i] = fmt.Sprintf("| %s | %s | %g | %.4g |", p.name, strings.Trim(fmt.Sprint(sorted), "[]"), sorted[0], spreads[i])
@@ -81,7 +82,7 @@ func workedExample(t *testing.T) string {
 	}
 	near := slices.SortedFunc(slices.Values(peers), func(a, b latency.Peer) int { return int(a.Distance - b.Distance) })
 	if got := float64(latency.WaitingOf(near)) / 1e6; math.Abs(got-waiting) > 1e-5 {
-		t.Errorf("waiting %g, by hand %g", got, waiting)
+		t.Errorf("WaitingOf = %g, want %g from the page's formula", got, waiting)
 	}
 	fmt.Fprintf(&b, "\nThe three nearest peers are ann, bob and cleo. Their median jitter is %.4g ms, "+
 		"so the offset is %.4g ms.\n", waiting*latency.Floor, waiting)
@@ -99,7 +100,7 @@ func workedExample(t *testing.T) string {
 	}
 	groups, _ := latency.NewGrouping(nil).Update(peers)
 	if len(groups) != best {
-		t.Errorf("%d groups, by hand %d", len(groups), best)
+		t.Errorf("got %d groups, want %d from the page's formula", len(groups), best)
 	}
 	fmt.Fprintf(&b, "\nThe BIC is lowest for %d groups:\n", best)
 	b.WriteString("\n| Group | Mean RTT (ms) | Members |\n| --- | --- | --- |\n")
@@ -133,6 +134,7 @@ func bestCut(x []float64, k int) (ends []int, cost float64) {
 	return ends, cost
 }
 
+// squares returns the sum of the squared deviations from the mean.
 func squares(x []float64) (sum float64) {
 	mean := 0.0
 	for _, v := range x {
@@ -144,6 +146,7 @@ func squares(x []float64) (sum float64) {
 	return sum
 }
 
+// criterionRow writes the table row for a split into k groups, and returns its BIC.
 func criterionRow(b *strings.Builder, x []float64, k int, ends []int, cost float64) float64 {
 	n := float64(len(x))
 	v := max(min(cost/n, 0.15*0.15), latency.Floor*latency.Floor)

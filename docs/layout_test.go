@@ -36,7 +36,7 @@ func misplaced(files []string) []string {
 }
 
 // Untracked files, such as logs and binaries, are not part of the repository.
-func TestTopLevelHasOnlyItsRooms(t *testing.T) {
+func TestTopLevelHasOnlyAllowedEntries(t *testing.T) {
 	if !exists(".git") {
 		testenv.Missing(t, "the source tree is not a git clone")
 	}
@@ -69,7 +69,7 @@ func TestCIRunsTheTestsAsTheReadmeSays(t *testing.T) {
 	}
 }
 
-func TestLayoutRuleBites(t *testing.T) {
+func TestLayoutRuleRejectsViolations(t *testing.T) {
 	got := misplaced([]string{
 		".ci/run", "LICENSE", "Makefile", "cmd/a.go", "cmd/b.go", "docs/a.md", "go.mod", "go.sum", "internal/a/b.go", "main.go", "node/a.go", "pki/a.go",
 		"proto/a.proto", "tui/a.go",

@@ -27,7 +27,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-var update = flag.Bool("update", false, "rewrite what the pages have from the code")
+var update = flag.Bool("update", false, "regenerate the generated parts of the manual")
 
 // userLimits are the limits that a user can meet. The literal values belong to internal packages;
 // TestInternalLimitsAreDocumented checks those.

@@ -100,7 +100,7 @@ func (m manual) broken(exists func(string) bool) (complaints []string) {
 	return complaints
 }
 
-func TestLinksOfThePagesHold(t *testing.T) {
+func TestLinksAreNotBroken(t *testing.T) {
 	for _, complaint := range readManual(t).broken(exists) {
 		t.Error(complaint)
 	}
@@ -161,7 +161,7 @@ func TestPagesNameTestsThatExist(t *testing.T) {
 	}
 }
 
-func TestLinksRuleBites(t *testing.T) {
+func TestLinksRuleRejectsViolations(t *testing.T) {
 	m := manual{
 		indexPage:     "# A\n[x](a.md) [x](a.md#b--c-d) [y](a.md#e) ![z](z.svg) <img src=\"y.svg\"> [w](https://example.org/x.md)\n```sh\n[n](none.md)\n```\n",
 		"docs/a.md":   "# A\n## B & `c` d\n```sh\n# e\n```\n[x](#a) [y](../LICENSE) [z](c/b.md)\n## A\n[x](#a-1)",

@@ -33,12 +33,12 @@ func holdsMachine(s source) []string {
 }
 
 func TestOnlyTheDriverHoldsTheMachine(t *testing.T) {
-	keep(t, holdsMachine)
+	checkRepository(t, holdsMachine)
 	with := func(field string) string {
 		return `package a; import "` + module + `/node/gossip"; type a struct { f ` + field + ` }`
 	}
 	const complaint = ":1: only driver.Loop may hold the state machine"
-	bites(t, holdsMachine, []sample{
+	checkSamples(t, holdsMachine, []sample{
 		{"node/a.go", with("*gossip.Machine"), []string{"node/a.go" + complaint}},
 		{"node/internal/subsystem/certs/a.go", with("[]*gossip.Machine"), []string{"node/internal/subsystem/certs/a.go" + complaint}},
 		{"node/internal/subsystem/certs/a.go", with("func(*gossip.Machine)"), nil},

@@ -60,7 +60,7 @@ func TestManualIsShortAndCurrent(t *testing.T) {
 	}
 }
 
-func TestManualRuleBites(t *testing.T) {
+func TestManualRuleRejectsViolations(t *testing.T) {
 	long := strings.Repeat("word ", maxGuideWords+1)
 	got := manual{
 		"docs/a.md":           long,

@@ -38,7 +38,7 @@ func audience(s source) []string {
 
 func TestOnlyPublicPackagesAreMeantForPrograms(t *testing.T) {
 	documented := map[string]bool{}
-	keep(t, func(s source) []string {
+	checkRepository(t, func(s source) []string {
 		if s.importable() {
 			documented[s.pkg()] = documented[s.pkg()] || s.file.Doc != nil
 		}
@@ -51,10 +51,10 @@ func TestOnlyPublicPackagesAreMeantForPrograms(t *testing.T) {
 	}
 }
 
-func TestAudienceRuleBites(t *testing.T) {
+func TestAudienceRuleRejectsViolations(t *testing.T) {
 	const plain, warning = "// Package a adds.\n", "// " + notForPrograms + "\n"
 	missing := []string{"node/a/a.go:1: the first paragraph must say: " + notForPrograms}
-	bites(t, audience, []sample{
+	checkSamples(t, audience, []sample{
 		{"node/a/a.go", plain + "package a", missing},
 		{"node/a/a.go", plain + "//\n" + warning + "package a", missing},
 		{"node/a/a.go", plain + warning + "package a", nil},

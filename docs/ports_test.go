@@ -23,7 +23,7 @@ func ports(s source) []string {
 	var complaints []string
 	ast.Inspect(s.file, func(n ast.Node) bool {
 		for _, address := range listened(n) {
-			complaints = append(complaints, s.complain(address, "listens on the fixed port of %s: use port 0 and ask which it became", address.Value))
+			complaints = append(complaints, s.complain(address, "listens on the fixed port of %s: use port 0 and read the assigned port", address.Value))
 		}
 		return true
 	})
@@ -107,10 +107,10 @@ func afterFlag(args []ast.Expr) []*ast.BasicLit {
 
 func flagListens(flag string) bool { return flag == "--listen" || flag == "--register" }
 
-func TestNoTestUsesAFixedPort(t *testing.T) { keep(t, ports) }
+func TestNoTestUsesAFixedPort(t *testing.T) { checkRepository(t, ports) }
 
-func TestPortsRuleBites(t *testing.T) {
-	const why = ": listens on the fixed port of \"%\": use port 0 and ask which it became"
+func TestPortsRuleRejectsViolations(t *testing.T) {
+	const why = ": listens on the fixed port of \"%\": use port 0 and read the assigned port"
 	problem := func(address string) []string {
 		return []string{"cmd/a_test.go:2" + strings.Replace(why, "%", address, 1)}
 	}
@@ -134,5 +134,5 @@ func TestPortsRuleBites(t *testing.T) {
 		}
 		samples = append(samples, s)
 	}
-	bites(t, ports, samples)
+	checkSamples(t, ports, samples)
 }

@@ -80,22 +80,22 @@ func TestProtocolPageQuotesTheRefusals(t *testing.T) {
 	texts := literals(t)
 	refusals := quoted(protocolPage(t))
 	if len(refusals) < 40 {
-		t.Errorf("only %d refusals found on the page: the rule has gone blind", len(refusals))
+		t.Errorf("found only %d refusals on the page, want at least 40: this check no longer matches the page", len(refusals))
 	}
 	for _, text := range refusals {
 		if !inCode(text, texts) {
-			t.Errorf("docs/internals/protocol.md quotes %q, which no code says", text)
+			t.Errorf("docs/internals/protocol.md quotes %q, which is not in the code", text)
 		}
 	}
 }
 
-func TestRefusalsRuleBites(t *testing.T) {
+func TestRefusalsRuleRejectsViolations(t *testing.T) {
 	got := quoted("a `x`\n<!-- refusals -->\n| code | text |\n| A | `no … here` | when `y` |\n| `gone` | |\n<!-- /refusals -->\n| B | `z` | |\n")
 	if !slices.Equal(got, []string{"no … here", "gone"}) {
-		t.Errorf("quoted: %q", got)
+		t.Errorf("quoted returned %q, want the two messages between the markers", got)
 	}
 	if texts := []string{"there is no %s here"}; !inCode("no … here", texts) || inCode("no … gone", texts) {
-		t.Error("said does not tell the one from the other")
+		t.Error("inCode must accept the message that is in the code, and reject the other")
 	}
 }
 
@@ -113,7 +113,7 @@ func TestProtocolPageNamesEveryDomain(t *testing.T) {
 		}
 	}
 	if found < 15 {
-		t.Errorf("only %d domains found in the code: the rule has gone blind", found)
+		t.Errorf("found only %d domains, want at least 15: this check no longer matches the code", found)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestProtocolPageNamesEveryMessage(t *testing.T) {
 	word := regexp.MustCompile(`(?m)^(?:service|message) (\w+)|^  rpc (\w+)|^ +(?:repeated )?\w+ (\w+) = [1-9]`)
 	found := word.FindAllStringSubmatch(string(proto), -1)
 	if len(found) < 60 {
-		t.Errorf("only %d names found in gossip.proto: the rule has gone blind", len(found))
+		t.Errorf("found only %d names in gossip.proto, want at least 60: this check no longer matches the file", len(found))
 	}
 	for _, m := range found {
 		name := m[1] + m[2] + m[3]

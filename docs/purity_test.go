@@ -75,13 +75,13 @@ func importProblem(target string) string {
 	case target == limiter:
 		return ""
 	case !ours && strings.Contains(first, "."):
-		return "the machine stands on the standard library only"
+		return "the state machine may use only the standard library"
 	case target == "net/netip" || target == "net/url" || target == "log/slog": // slog only for its values, through which secrets are redacted
 		return ""
 	case target == "crypto/rand":
-		return "chance is an argument"
+		return "pass randomness as an argument"
 	case slices.ContainsFunc(effects, func(e string) bool { return inside(target, e) }):
-		return "the machine has no effects"
+		return "the state machine must have no side effects"
 	}
 	return ""
 }
@@ -114,7 +114,7 @@ func impure(n ast.Node, names map[string]string) string {
 // impureName returns why a name from another package is not pure, or "".
 func impureName(n *ast.SelectorExpr, names map[string]string) string {
 	if names["rate"] == limiter && slices.Contains(clocked, n.Sel.Name) {
-		return n.Sel.Name + " of a limiter reads a clock: time is an argument"
+		return n.Sel.Name + " of a limiter reads a clock: pass the time as an argument"
 	}
 	pkg, ok := n.X.(*ast.Ident)
 	if !ok {
@@ -124,15 +124,15 @@ func impureName(n *ast.SelectorExpr, names map[string]string) string {
 	switch names[pkg.Name] {
 	case "time":
 		if slices.Contains(clocks, name) {
-			return "time." + name + ": time is an argument"
+			return "time." + name + ": pass the time as an argument"
 		}
 	case "math/rand", "math/rand/v2":
 		if !slices.Contains(seeded, name) {
-			return "rand." + name + " draws from the global source: chance is an argument"
+			return "rand." + name + " draws from the global source: pass randomness as an argument"
 		}
 	case "log/slog":
 		if !strings.HasSuffix(name, "Value") && name != "LogValuer" {
-			return "slog." + name + ": the machine logs nothing"
+			return "slog." + name + ": the state machine must not log"
 		}
 	case "fmt":
 		if strings.HasPrefix(name, "Print") || strings.HasPrefix(name, "Scan") {
@@ -143,7 +143,7 @@ func impureName(n *ast.SelectorExpr, names map[string]string) string {
 }
 
 func TestMachineIsPure(t *testing.T) {
-	keep(t, purity)
+	checkRepository(t, purity)
 	sources, err := tree()
 	if err != nil {
 		t.Fatal(err)
@@ -155,40 +155,40 @@ func TestMachineIsPure(t *testing.T) {
 	}
 }
 
-func TestPurityRuleBites(t *testing.T) {
+func TestPurityRuleRejectsViolations(t *testing.T) {
 	const file = "pki/a.go"
 	of := func(lines ...string) string { return "package a; " + strings.Join(lines, "\n") }
-	bites(t, purity, []sample{
+	checkSamples(t, purity, []sample{
 		{"node/node.go", of(`import "os"`), nil},
 		{"pki/a_test.go", of(`import "os"`), nil},
 		{file, of(`import ("crypto/tls"; "io"; "net/netip"; "` + module + `/pki/vector")`), nil},
 		{"node/view/a.go", of(`import "` + module + `/node/stale"`), nil},
 		{"node/view/a.go", of(`import "` + module + `/node/wire"`), []string{"node/view/a.go:1: imports " + module + "/node/wire: the state machine may import only pure packages"}},
-		{file, of(`import "golang.org/x/net/trace"`), []string{"pki/a.go:1: imports golang.org/x/net/trace: the machine stands on the standard library only"}},
-		{file, of(`import "golang.org/x/time/rate"`, `func f(l *rate.Limiter, t time.Time) { l.AllowN(t, 1)`, `l.Allow() }`), []string{"pki/a.go:3: Allow of a limiter reads a clock: time is an argument"}},
-		{file, of(`import "crypto/rand"`), []string{"pki/a.go:1: imports crypto/rand: chance is an argument"}},
-		{file, of(`import "net"`), []string{"pki/a.go:1: imports net: the machine has no effects"}},
-		{file, of(`import "net/http"`), []string{"pki/a.go:1: imports net/http: the machine has no effects"}},
-		{file, of(`import "os"`), []string{"pki/a.go:1: imports os: the machine has no effects"}},
-		{file, of(`import "sync/atomic"`), []string{"pki/a.go:1: imports sync/atomic: the machine has no effects"}},
-		{file, of(`import "context"`), []string{"pki/a.go:1: imports context: the machine has no effects"}},
-		{file, of(`import "log"`), []string{"pki/a.go:1: imports log: the machine has no effects"}},
+		{file, of(`import "golang.org/x/net/trace"`), []string{"pki/a.go:1: imports golang.org/x/net/trace: the state machine may use only the standard library"}},
+		{file, of(`import "golang.org/x/time/rate"`, `func f(l *rate.Limiter, t time.Time) { l.AllowN(t, 1)`, `l.Allow() }`), []string{"pki/a.go:3: Allow of a limiter reads a clock: pass the time as an argument"}},
+		{file, of(`import "crypto/rand"`), []string{"pki/a.go:1: imports crypto/rand: pass randomness as an argument"}},
+		{file, of(`import "net"`), []string{"pki/a.go:1: imports net: the state machine must have no side effects"}},
+		{file, of(`import "net/http"`), []string{"pki/a.go:1: imports net/http: the state machine must have no side effects"}},
+		{file, of(`import "os"`), []string{"pki/a.go:1: imports os: the state machine must have no side effects"}},
+		{file, of(`import "sync/atomic"`), []string{"pki/a.go:1: imports sync/atomic: the state machine must have no side effects"}},
+		{file, of(`import "context"`), []string{"pki/a.go:1: imports context: the state machine must have no side effects"}},
+		{file, of(`import "log"`), []string{"pki/a.go:1: imports log: the state machine must have no side effects"}},
 		{file, of(`import "log/slog"`, `func (secret) LogValue() slog.Value { return slog.StringValue("redacted") }`), nil},
-		{file, of(`import "log/slog"`, `func f() { slog.Info("x") }`), []string{"pki/a.go:2: slog.Info: the machine logs nothing"}},
+		{file, of(`import "log/slog"`, `func f() { slog.Info("x") }`), []string{"pki/a.go:2: slog.Info: the state machine must not log"}},
 		{file, of(`import . "time"`), []string{"pki/a.go:1: a dot import hides where names come from"}},
 		{file, of(`import "time"`, `var limit = 3 * time.Second`), nil},
-		{file, of(`import "time"`, `var a = time.Now()`), []string{"pki/a.go:2: time.Now: time is an argument"}},
-		{file, of(`import clock "time"`, `var now = clock.Now`), []string{"pki/a.go:2: time.Now: time is an argument"}},
+		{file, of(`import "time"`, `var a = time.Now()`), []string{"pki/a.go:2: time.Now: pass the time as an argument"}},
+		{file, of(`import clock "time"`, `var now = clock.Now`), []string{"pki/a.go:2: time.Now: pass the time as an argument"}},
 		{file, of(`import "time"`, `func f(t time.Time) { time.Since(t)`, `time.Until(t)`, `time.Sleep(1)`, `time.AfterFunc(1, nil) }`), []string{
-			"pki/a.go:2: time.Since: time is an argument",
-			"pki/a.go:3: time.Until: time is an argument",
-			"pki/a.go:4: time.Sleep: time is an argument",
-			"pki/a.go:5: time.AfterFunc: time is an argument",
+			"pki/a.go:2: time.Since: pass the time as an argument",
+			"pki/a.go:3: time.Until: pass the time as an argument",
+			"pki/a.go:4: time.Sleep: pass the time as an argument",
+			"pki/a.go:5: time.AfterFunc: pass the time as an argument",
 		}},
-		{file, of(`import "time"`, `type a struct { t *time.Timer }`), []string{"pki/a.go:2: time.Timer: time is an argument"}},
+		{file, of(`import "time"`, `type a struct { t *time.Timer }`), []string{"pki/a.go:2: time.Timer: pass the time as an argument"}},
 		{file, of(`import "math/rand/v2"`, `func f(r *rand.Rand) int { return r.IntN(3) }`), nil},
-		{file, of(`import "math/rand/v2"`, `var a = rand.IntN(3)`), []string{"pki/a.go:2: rand.IntN draws from the global source: chance is an argument"}},
-		{file, of(`import "math/rand"`, `var a = rand.Perm`), []string{"pki/a.go:2: rand.Perm draws from the global source: chance is an argument"}},
+		{file, of(`import "math/rand/v2"`, `var a = rand.IntN(3)`), []string{"pki/a.go:2: rand.IntN draws from the global source: pass randomness as an argument"}},
+		{file, of(`import "math/rand"`, `var a = rand.Perm`), []string{"pki/a.go:2: rand.Perm draws from the global source: pass randomness as an argument"}},
 		{file, of(`type a struct { c chan int }`), []string{"pki/a.go:1: a channel"}},
 		{file, of(`func f(c <-chan int) {`, `<-c }`), []string{"pki/a.go:1: a channel", "pki/a.go:2: a receive"}},
 		{file, of(`func f() {`, `go f()`, `select {} }`), []string{"pki/a.go:2: a go statement", "pki/a.go:3: a select"}},

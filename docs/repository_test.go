@@ -117,8 +117,8 @@ func walk(visit func(name string) error) error {
 // A rule finds what is wrong with one file.
 type rule func(source) []string
 
-// keep applies a rule to every file of the repository.
-func keep(t *testing.T, r rule) {
+// checkRepository applies a rule to every file of the repository.
+func checkRepository(t *testing.T, r rule) {
 	t.Helper()
 	sources, err := tree()
 	if err != nil {
@@ -140,8 +140,8 @@ type sample struct {
 	want       []string
 }
 
-// bites checks that a rule produces the expected complaints for each sample.
-func bites(t *testing.T, r rule, samples []sample) {
+// checkSamples checks that a rule produces the expected complaints for each sample.
+func checkSamples(t *testing.T, r rule, samples []sample) {
 	t.Helper()
 	for _, c := range samples {
 		s, err := parse(c.path, c.text)
@@ -149,7 +149,7 @@ func bites(t *testing.T, r rule, samples []sample) {
 			t.Fatalf("%s: %v", c.path, err)
 		}
 		if got := r(s); !slices.Equal(got, c.want) {
-			t.Errorf("of\n%s\n got  %q\n want %q", c.text, got, c.want)
+			t.Errorf("complaints for\n%s\n got  %q\n want %q", c.text, got, c.want)
 		}
 	}
 }

@@ -87,7 +87,7 @@ func TestEveryRequirementHasItsRow(t *testing.T) {
 	}
 }
 
-func TestRequirementsRuleBites(t *testing.T) {
+func TestRequirementsRuleRejectsViolations(t *testing.T) {
 	page := "| C1 | a | `cmd/a.go` | `TestA`, `TestB` |\n| C2 | b | `node.Node` | nothing |\n| C3 | c | [x](y.md) | not yet |\n| C3 | c | d | not yet |\n"
 	got := uncovered(page, []string{"C1", "C2", "C3", "C4"})
 	want := []string{`C2 names no test, nor says "not yet"`, "C3 has 2 rows", "C4 has 0 rows"}

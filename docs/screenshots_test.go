@@ -31,7 +31,7 @@ var screenshots = []struct {
 }
 
 // The screenshots must match what `g2g top --replay` shows for the recordings in tui/testdata.
-func TestPictures(t *testing.T) {
+func TestScreenshotsAreCurrent(t *testing.T) {
 	for _, p := range screenshots {
 		got := drawing(screen(t, p.recording, p.theme, p.size), p.size, p.theme)
 		if *update {
@@ -41,7 +41,7 @@ func TestPictures(t *testing.T) {
 			continue
 		}
 		if want, err := os.ReadFile(p.file); err != nil || !bytes.Equal(got, want) {
-			t.Errorf("%s is another now: go test ./docs -run TestPictures -update (%v)", p.file, err)
+			t.Errorf("%s is out of date (%v): run go test ./docs -run TestScreenshotsAreCurrent -update", p.file, err)
 		}
 	}
 }

@@ -19,13 +19,13 @@ func scriptProblem(line string) string {
 		return ""
 	}
 	if slices.Contains(words, "sleep") {
-		return "sleeps on the wall clock: wait for the thing itself"
+		return "sleeps on the wall clock: wait for a condition"
 	}
 	runs := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(listeningCommands, w) })
 	for i, word := range words {
 		flag, joined, _ := strings.Cut(word, "=")
 		if runs && (flagListens(flag) && fixed.MatchString(joined) || i > 0 && flagListens(words[i-1]) && fixed.MatchString(word)) {
-			return "listens on a fixed port: use port 0 and ask which it became"
+			return "listens on a fixed port: use port 0 and read the assigned port"
 		}
 	}
 	return ""
@@ -57,7 +57,7 @@ func TestScriptsNeitherSleepNorUseAFixedPort(t *testing.T) {
 	}
 }
 
-func TestScriptRuleBites(t *testing.T) {
+func TestScriptRuleRejectsViolations(t *testing.T) {
 	for line, bad := range map[string]bool{
 		"exec sleep 1":                             true,
 		"# no sleep here":                          false,
@@ -69,7 +69,7 @@ func TestScriptRuleBites(t *testing.T) {
 		"stderr 'g2g: error: listen on :7401: .*'": false,
 	} {
 		if got := scriptProblem(line) != ""; got != bad {
-			t.Errorf("%q: fault %v, want %v", line, got, bad)
+			t.Errorf("%q: rejected is %v, want %v", line, got, bad)
 		}
 	}
 }

@@ -42,17 +42,17 @@ func TestEveryThreatHasItsTest(t *testing.T) {
 	}
 	rows := threats(string(page))
 	if len(rows) < 30 {
-		t.Errorf("only %d rows were found", len(rows))
+		t.Errorf("found only %d rows in threats.md, want at least 30", len(rows))
 	}
 	for _, complaint := range untested(rows, tests(t)) {
 		t.Error(complaint)
 	}
 }
 
-func TestThreatsRuleBites(t *testing.T) {
+func TestThreatsRuleRejectsViolations(t *testing.T) {
 	const page = "| who | Test |\n| --- | --- |\n| a | `TestA` |\n| b | `TestB` |\n| c | |\n\n| who | other |\n| --- | --- |\n| d | |\n"
 	got := untested(threats(page), map[string]bool{"TestA": true})
 	if len(got) != 2 || !strings.HasPrefix(got[0], "| b |") || !strings.HasPrefix(got[1], "| c |") {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want complaints about the rows b and c", got)
 	}
 }

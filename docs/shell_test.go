@@ -61,7 +61,7 @@ func TestCommandsCanBePastedIntoZsh(t *testing.T) {
 	}
 }
 
-func TestZshRuleBites(t *testing.T) {
+func TestZshRuleRejectsViolations(t *testing.T) {
 	got := manual{
 		"bad.md":  "```sh\n# On db\ng2g peers # list them\ng2g route add $services\ng2g forward add db?role=a\n```",
 		"fine.md": "```sh\necho 'a # b' \"$all\"\ncat <<'EOF'\n# a script\nEOF\n```\n# A heading",

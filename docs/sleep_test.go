@@ -15,7 +15,7 @@ func noSleep(s source) []string {
 	var complaints []string
 	ast.Inspect(s.file, func(n ast.Node) bool {
 		for _, nap := range sleeps(n, names) {
-			complaints = append(complaints, s.complain(nap, "sleeps on the wall clock: wait for the thing itself, or use testing/synctest"))
+			complaints = append(complaints, s.complain(nap, "sleeps on the wall clock: wait for a condition, or use testing/synctest"))
 		}
 		return true
 	})
@@ -77,11 +77,11 @@ func fromTime(expr ast.Expr, name string, names map[string]string) bool {
 	return ok && names[pkg.Name] == "time"
 }
 
-func TestNoTestSleeps(t *testing.T) { keep(t, noSleep) }
+func TestNoTestSleeps(t *testing.T) { checkRepository(t, noSleep) }
 
-func TestPatienceRuleBites(t *testing.T) {
-	const why = "sleeps on the wall clock: wait for the thing itself, or use testing/synctest"
-	bites(t, noSleep, []sample{
+func TestSleepRuleRejectsViolations(t *testing.T) {
+	const why = "sleeps on the wall clock: wait for a condition, or use testing/synctest"
+	checkSamples(t, noSleep, []sample{
 		{"cmd/a.go", "package a; import \"time\"\nfunc f() { time.Sleep(1) }", nil},
 		{"cmd/a_test.go", "package a; import \"time\"\nfunc f() { time.Sleep(1) }", []string{"cmd/a_test.go:2: " + why}},
 		{"cmd/a_test.go", "package a; import t \"time\"\nvar f = t.Sleep", []string{"cmd/a_test.go:2: " + why}},
