@@ -20,11 +20,11 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// fakeAcceptor answers a joiner as the test wants, and keeps what it was sent.
+// fakeAcceptor is a Registration server whose responses the test controls. It records the requests that it receives.
 type fakeAcceptor struct {
 	gossippb.UnimplementedRegistrationServer
 	welcome func() *gossippb.RegisterWelcome
-	// decide answers a claim; nil refuses.
+	// decide responds to a claim. If it is nil, every claim is refused.
 	decide func(c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error)
 
 	mu   sync.Mutex
@@ -62,27 +62,28 @@ func (f *fakeAcceptor) Register(s gossippb.Registration_RegisterServer) error {
 	}
 }
 
-// sawHellosOnly tells that no joiner has sent anything else.
-func (f *fakeAcceptor) sawHellosOnly(t *testing.T, n int) {
+// expectOnlyHellos checks that the acceptor has received exactly n requests, and that all of them were hellos.
+func (f *fakeAcceptor) expectOnlyHellos(t *testing.T, n int) {
 	t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, req := range f.seen {
 		if req.GetHello() == nil {
-			t.Errorf("it was sent %v", req)
+			t.Errorf("the fake acceptor received %v, want only hellos", req)
 		}
 	}
 	if len(f.seen) != n {
-		t.Errorf("it was sent %d messages, not %d", len(f.seen), n)
+		t.Errorf("the fake acceptor received %d requests, want %d", len(f.seen), n)
 	}
 }
 
-// welcomes is what an honest acceptor with the attacker's genesis and chain would show.
-func (a *attacker) welcomes() *gossippb.RegisterWelcome {
-	return a.welcomesWith(wire.Envelope(a.contact().Sealed))
+// honestWelcome returns the welcome that an honest acceptor with the attacker's genesis and chain would send.
+func (a *attacker) honestWelcome() *gossippb.RegisterWelcome {
+	return a.welcomeWith(wire.Envelope(a.contact().Sealed))
 }
 
-func (a *attacker) welcomesWith(contact *gossippb.Envelope) *gossippb.RegisterWelcome {
+// welcomeWith returns a welcome that carries the given member record.
+func (a *attacker) welcomeWith(contact *gossippb.Envelope) *gossippb.RegisterWelcome {
 	nonce := make([]byte, pki.NonceSize)
 	_, _ = rand.Read(nonce)
 	return &gossippb.RegisterWelcome{
@@ -90,18 +91,18 @@ func (a *attacker) welcomesWith(contact *gossippb.Envelope) *gossippb.RegisterWe
 	}
 }
 
-// The attack: somebody who is no server-mode member of the token's network waits for joiners at an address that he has got into
-// a token, or taken over. The joiner finds out before it has said anything but hello.
-func TestFakeAcceptor(t *testing.T) {
+// An attacker that is not a server-mode member of the token's network waits for joiners, at an address that it has
+// taken over or slipped into a token. The joiner detects this before it has sent anything but a hello.
+func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		token := f.newToken(gossip.NominateRequest{})
 		nw.settle()
-		theirs := wire.Envelope(n1.self.Contact().Sealed) // anybody can get it at a Registration port
-		other := nw.other(f)
-		stranger, client, server := nw.unauthenticatedAttacker("10.0.9.2", f), nw.admittedAttacker("10.0.9.3", f, pki.Client), nw.admittedAttacker("10.0.9.4", f, pki.Server)
+		memberRecord := wire.Envelope(n1.self.Contact().Sealed) // public: any Registration port hands it out
+		other := nw.foreignFounder(f)
+		outsider, client, server := nw.unauthenticatedAttacker("10.0.9.2", f), nw.admittedAttacker("10.0.9.3", f, pki.Client), nw.admittedAttacker("10.0.9.4", f, pki.Server)
 		joiner := nw.startUnjoined(2)
 		root := joiner.rootChain(f.founderKey(), f.genesis())
 		for _, c := range []struct {
@@ -112,23 +113,23 @@ func TestFakeAcceptor(t *testing.T) {
 			hellos  int
 			reason  string
 		}{
-			{"without a network", stranger, bare, (*attacker).welcomes, 0, "is a member of another network"},
-			{"of another network", other, nil, (*attacker).welcomes, 0, "is a member of another network"},
-			{"of another network, in a leaf for this one", other, disguised(f, other), (*attacker).welcomes, 1,
+			{"without a network", outsider, withoutNetwork, (*attacker).honestWelcome, 0, "is a member of another network"},
+			{"of another network", other, nil, (*attacker).honestWelcome, 0, "is a member of another network"},
+			{"of another network, with a certificate for this one", other, withNetworkOf(f, other), (*attacker).honestWelcome, 1,
 				"register: refused: read welcome: the remote node and the token belong to different networks"},
-			{"with a chain of another network", stranger, wearing(other.chain), (*attacker).welcomes, 1, "read welcome: read member record of"},
-			{"with a chain of another network, and a member's contact", stranger, wearing(other.chain), showing(theirs), 1,
+			{"with a chain of another network", outsider, withChain(other.chain), (*attacker).honestWelcome, 1, "read welcome: read member record of"},
+			{"with a chain of another network, and a member's record", outsider, withChain(other.chain), sendingRecord(memberRecord), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: verify chain: link 1: belongs to network"},
-			{"without a chain", stranger, nil, (*attacker).welcomes, 1, "missing admission chain"},
-			{"without a chain, with a member's contact", stranger, nil, showing(theirs), 1,
+			{"without a chain", outsider, nil, (*attacker).honestWelcome, 1, "missing admission chain"},
+			{"without a chain, with a member's record", outsider, nil, sendingRecord(memberRecord), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
-			{"with a member's chain", stranger, wearing(n1.self.Member().Chain()), showing(theirs), 1,
+			{"with a member's chain", outsider, withChain(n1.self.Member().Chain()), sendingRecord(memberRecord), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: the chain is " + n1.ID().Short() + "'s"},
-			{"in client mode", client, nil, (*attacker).welcomes, 1, "register: refused: read welcome: the remote node is in client mode and cannot admit nodes"},
-			{"in client mode, with a member's contact", client, nil, showing(theirs), 1, "register: refused: the remote node is in client mode and cannot admit nodes"},
-			{"with another member's contact", server, nil, showing(theirs), 1,
+			{"in client mode", client, nil, (*attacker).honestWelcome, 1, "register: refused: read welcome: the remote node is in client mode and cannot admit nodes"},
+			{"in client mode, with a member's record", client, nil, sendingRecord(memberRecord), 1, "register: refused: the remote node is in client mode and cannot admit nodes"},
+			{"with another member's record", server, nil, sendingRecord(memberRecord), 1,
 				"register: refused: the remote node sent the member record of " + n1.ID().Short() + ", but its certificate belongs to " + server.ID().Short()},
-			{"with a forged contact", server, nil, showing(forged(theirs)), 1, "register: refused: read welcome: read member record: invalid signature"},
+			{"with a forged member record", server, nil, sendingRecord(forged(memberRecord)), 1, "register: refused: read welcome: read member record: invalid signature"},
 			{"with no welcome", server, nil, func(*attacker) *gossippb.RegisterWelcome { return nil }, 1, "read welcome: the remote node chose protocol version 0"},
 		} {
 			t.Log(c.what)
@@ -140,31 +141,31 @@ func TestFakeAcceptor(t *testing.T) {
 			check := expectUnchanged(f, n1, joiner)
 			_, err := joiner.Join(context.Background(), token, at)
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.reason) {
-				t.Errorf("%s: %v\nwant %s", c.what, err, c.reason)
+				t.Errorf("%s: Join: got %v, want ErrRefused with %q", c.what, err, c.reason)
 			}
 			check()
-			fake.sawHellosOnly(t, c.hellos)
+			fake.expectOnlyHellos(t, c.hellos)
 
-			// Neither does the fake get the founder key to sign, or see a chain that it has signed.
+			// The fake acceptor can neither get the founder key to sign nor see a chain that the key has signed.
 			if _, found, _ := joiner.enroller.JoinRoot(context.Background(), at, nil); found.Founder == f.genesis().Founder {
 				t.Errorf("%s: the fake passed as a server of the founder key's network", c.what)
 			}
 			if _, _, err := joiner.enroller.JoinRoot(context.Background(), at, root.Bytes()); !errors.Is(err, ErrRefused) {
-				t.Errorf("%s: join as a root: %v", c.what, err)
+				t.Errorf("%s: JoinRoot: got %v, want ErrRefused", c.what, err)
 			}
 			check()
-			fake.sawHellosOnly(t, c.hellos+2)
-			c.who.mint(1, time.Hour)
+			fake.expectOnlyHellos(t, c.hellos+2)
+			c.who.mint(1, time.Hour) // restore its honest certificate for the next case
 		}
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
-			t.Errorf("at the nominator itself: %v", err)
+			t.Errorf("joining at the real nominator: %v", err)
 		}
 		stopAll([]*testNode{f, n1, joiner})
 	})
 }
 
-// other is the founder of another network, unknown to the nodes of this test network.
-func (nw *testNetwork) other(of *testNode) *attacker {
+// foreignFounder returns an attacker that has founded another network, which the test network's nodes do not know.
+func (nw *testNetwork) foreignFounder(of *testNode) *attacker {
 	nw.t.Helper()
 	a := nw.unauthenticatedAttacker("10.0.9.9", of)
 	founder, err := pki.NewIdentity(rand.Reader)
@@ -181,8 +182,8 @@ func (nw *testNetwork) other(of *testNode) *attacker {
 	return a
 }
 
-// leafOf mints one that says what the test wants: a stranger may write any network and chain into his leaf.
-func (a *attacker) leafOf(network pki.NetworkID, chain pki.Chain) {
+// mintFor gives the attacker a certificate that names the given network and chain. Anyone can put any values there.
+func (a *attacker) mintFor(network pki.NetworkID, chain pki.Chain) {
 	leaf, err := pki.MintLeaf(rand.Reader, a.identity, network, chain, 1, time.Now(), time.Hour)
 	if err != nil {
 		a.nw.t.Fatal(err)
@@ -190,22 +191,27 @@ func (a *attacker) leafOf(network pki.NetworkID, chain pki.Chain) {
 	a.leaf.Store(leaf)
 }
 
-func bare(a *attacker) { a.leafOf(pki.NetworkID{}, pki.Chain{}) }
+// withoutNetwork gives the attacker a certificate that names no network and has no chain.
+func withoutNetwork(a *attacker) { a.mintFor(pki.NetworkID{}, pki.Chain{}) }
 
-func wearing(chain pki.Chain) func(*attacker) {
-	return func(a *attacker) { a.leafOf(a.genesis.Network(), chain) }
+// withChain returns a function that puts chain into an attacker's certificate.
+func withChain(chain pki.Chain) func(*attacker) {
+	return func(a *attacker) { a.mintFor(a.genesis.Network(), chain) }
 }
 
-func disguised(as *testNode, a *attacker) func(*attacker) {
-	return func(*attacker) { a.leafOf(as.genesis().Network(), a.chain) }
+// withNetworkOf returns a function that gives the attacker a certificate with its own chain but the network of a node.
+func withNetworkOf(as *testNode, a *attacker) func(*attacker) {
+	return func(*attacker) { a.mintFor(as.genesis().Network(), a.chain) }
 }
 
-func showing(contact *gossippb.Envelope) func(*attacker) *gossippb.RegisterWelcome {
-	return func(a *attacker) *gossippb.RegisterWelcome { return a.welcomesWith(contact) }
+// sendingRecord returns a function that builds an attacker's welcome with the given member record.
+func sendingRecord(contact *gossippb.Envelope) func(*attacker) *gossippb.RegisterWelcome {
+	return func(a *attacker) *gossippb.RegisterWelcome { return a.welcomeWith(contact) }
 }
 
+// forged returns a copy of e with one bit of its signature flipped.
 func forged(e *gossippb.Envelope) *gossippb.Envelope {
-	seal := append([]byte(nil), e.GetSeal()...)
-	seal[0] ^= 1
-	return &gossippb.Envelope{Key: e.GetKey(), Payload: e.GetPayload(), Seal: seal}
+	signature := append([]byte(nil), e.GetSeal()...)
+	signature[0] ^= 1
+	return &gossippb.Envelope{Key: e.GetKey(), Payload: e.GetPayload(), Seal: signature}
 }

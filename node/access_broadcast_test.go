@@ -8,7 +8,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A server that was cut off briefly first meets two clients, which hold the records that it has missed.
+// A server that was briefly cut off first reconnects to two clients, which hold the records that it has missed. It must
+// apply those records before it authorizes the clients' broadcasts.
 func TestBroadcastsOfClientsWaitForTheirOffers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -27,7 +28,8 @@ func TestBroadcastsOfClientsWaitForTheirOffers(t *testing.T) {
 		m.isolate(x, former, heir)
 		m.advance(40 * time.Second)
 		if obeyed, heard := m.hasRun(x, removed), m.hasRun(x, granted); obeyed || !heard {
-			m.t.Errorf("it ran the broadcast of the former holder: %t, of the new one: %t", obeyed, heard)
+			m.t.Errorf("the server ran the broadcast of the former role holder: %t, of the new one: %t; want false, true",
+				obeyed, heard)
 		}
 	})
 }

@@ -24,7 +24,8 @@ type modelRemoval struct {
 	alone   bool // it is not one command, so it combines with no fault
 }
 
-// modelRemovals give their victims the role, and return the removal. That is zero if the network is too small.
+// modelRemovals maps each kind of removal to a function that gives its victims the role and returns the removal. The
+// result is zero if the network is too small.
 var modelRemovals = map[string]func(*removalModel) modelRemoval{
 	"remove the role": func(m *removalModel) modelRemoval {
 		x := m.give(m.pick(m.isOrdinary))
@@ -99,6 +100,7 @@ func (m *removalModel) changeRoles(operator *removalMember, req access.RoleReque
 	return err
 }
 
+// setRole has operator grant or remove the role of x, and records that intent.
 func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 	req := access.RoleRequest{Peer: x.id, KeepMayGrant: granted}
 	if token, pod := x.chain.StandingToken(); pod {
@@ -110,6 +112,7 @@ func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 	testutil.NoError(m.t, m.changeRoles(operator, req))
 }
 
+// rule evicts or vouches on the first member.
 func (m *removalModel) rule(req gossip.RuleRequest) admin.Ruled {
 	done, err := adminBackend{m.first.Node}.Rule(m.t.Context(), admin.RuleRequest{RuleRequest: req})
 	m.note("%s is evicted: %t", done.Name, !req.Vouch)
@@ -117,6 +120,7 @@ func (m *removalModel) rule(req gossip.RuleRequest) admin.Ruled {
 	return done
 }
 
+// reinstate vouches for x if it is evicted, and returns the command's warnings.
 func (m *removalModel) reinstate(x *removalMember) (warnings []string) {
 	if !x.evicted {
 		return nil
@@ -127,7 +131,8 @@ func (m *removalModel) reinstate(x *removalMember) (warnings []string) {
 
 // give makes x a member with the role. A vouch alone must suffice if it had the role when it was evicted.
 func (m *removalModel) give(x *removalMember) *removalMember {
-	if m.reinstate(x); !x.granted || x == m.first {
+	m.reinstate(x)
+	if !x.granted || x == m.first {
 		m.setRole(m.first, x, true)
 	}
 	return x
@@ -141,6 +146,7 @@ func (m *removalModel) evict(members ...*removalMember) {
 	}
 }
 
+// eviction gives x the role, and returns the removal that evicts it. The result is zero if x is nil.
 func (m *removalModel) eviction(x *removalMember) modelRemoval {
 	if x == nil {
 		return modelRemoval{}

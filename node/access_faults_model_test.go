@@ -24,6 +24,7 @@ var modelFaults = map[string]func(*removalModel, modelRemoval){
 	"outage":               (*removalModel).outage,
 }
 
+// withoutFault applies a removal, and checks that a random member enforces it as soon as it has reported it.
 func (m *removalModel) withoutFault(r modelRemoval) {
 	if r.alone {
 		r.apply()
@@ -36,7 +37,8 @@ func (m *removalModel) withoutFault(r modelRemoval) {
 // applyUntilReported applies a removal, and returns as soon as x has reported it. It returns how x did so.
 func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how string) {
 	victim, before, lists := r.victims[0], x.events.Ring.Latest(), m.random.IntN(2) == 0
-	if r.apply(); x == m.first {
+	r.apply()
+	if x == m.first {
 		return "its command"
 	}
 	kind := gossip.KindRoles
@@ -58,6 +60,7 @@ func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how
 	return ""
 }
 
+// listsRemoval reports whether the listings of x show the victim as evicted or without the role.
 func (m *removalModel) listsRemoval(x, victim *removalMember) bool {
 	if victim.evicted {
 		audit := testutil.Must(adminBackend{x.Node}.Audit(m.t.Context(), false))

@@ -49,12 +49,14 @@ func (l *modelLinks) attach(tn *testNode) {
 	}
 }
 
+// reaches reports whether one host can dial another.
 func (l *modelLinks) reaches(from, to string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return to == "127.0.0.1" || l.side[from] == l.side[to]
 }
 
+// track wraps a connection between nodes so that l can break or pause it.
 func (l *modelLinks) track(inner net.Conn, host string) net.Conn {
 	c := &modelConn{Conn: inner, links: l, host: host, peer: hostPart(inner.RemoteAddr().String()), closed: make(chan struct{})}
 	if c.peer == "127.0.0.1" { // a backend, or the client of a forward
@@ -128,6 +130,7 @@ func (l modelListener) Accept() (net.Conn, error) {
 	return l.links.track(c, l.host), nil
 }
 
+// A modelConn is a connection whose reads block while its host is frozen or either end is silenced.
 type modelConn struct {
 	net.Conn
 	links      *modelLinks

@@ -33,7 +33,7 @@ type modelLists struct {
 	doubtful  bool                  // a command warned that lists refuse it, or may have undone or dropped one of its evictions
 	rejoined  bool
 	namesRole bool     // its list has an entry for modelRole
-	names     []string // all that it has had
+	names     []string // every name that it has had
 }
 
 func (l modelLists) list() AllowList {
@@ -57,6 +57,7 @@ func (m *accessModel) withRules(tn *testNode) {
 	tn.onStart = func(n *Node) { _ = handleFor(n, n.cfg.Load().Routes[0].Allow) } // checkLists notices a failure
 }
 
+// handleFor installs the "deploy" query handler with the given allow list.
 func handleFor(n *Node, list AllowList) error {
 	return n.SetQueryHandlers(map[string]AllowList{"deploy": list}, whoAsks)
 }
@@ -85,6 +86,7 @@ func (m *accessModel) editList(target *modelMember) {
 	m.applyList(x)
 }
 
+// applyList applies the member's list to its route, forward, Go service and query handler.
 func (m *accessModel) applyList(x *modelMember) {
 	x.changeRules(func(p *config.Passage) { p.Allow = x.list() })
 	testutil.NoError(m.t, x.SetAllow("test.Echo", x.list()))
@@ -106,6 +108,7 @@ func (m *accessModel) rename() {
 	x.reload(x.cfg)
 }
 
+// holders returns the members that have ever had the name.
 func (m *accessModel) holders(name string) []*modelMember {
 	return m.choices(func(x *modelMember) bool { return slices.Contains(x.names, name) })
 }
@@ -144,7 +147,7 @@ func (m *accessModel) rejoin() {
 	m.editList(x)
 }
 
-// noteReport records what a command said, and checks that it named every member that was not there to hear.
+// noteReport records what a command reported, and checks that its warnings name every stopped server.
 func (m *accessModel) noteReport(req gossip.RuleRequest, done admin.Ruled) {
 	evicts := false
 	for _, listed := range done.Members {
@@ -162,7 +165,7 @@ func (m *accessModel) noteReport(req gossip.RuleRequest, done admin.Ruled) {
 	}
 	words := strings.FieldsFunc(strings.Join(done.Warnings, " "), func(r rune) bool { return strings.ContainsRune(" ,;:", r) })
 	for _, x := range m.members {
-		_, member := m.judge(x.chain)
+		_, member := m.verify(x.chain)
 		named := slices.ContainsFunc(x.names, func(name string) bool { return slices.Contains(words, name) })
 		if evicts && member && !x.running && x.chain.Mode() == pki.Server && !named {
 			m.t.Errorf("%s is stopped, but the warnings do not name it: %q", x.name, done.Warnings)
@@ -205,6 +208,7 @@ func (m *accessModel) checkLists() {
 	}
 }
 
+// allows reports whether the model expects the list of server to admit x.
 func (m *accessModel) allows(server, x *modelMember) bool {
 	return server.entries[x] != "" && (!x.reported || server.again[x]) || server.namesRole && m.holds(x)
 }

@@ -35,13 +35,14 @@ type modelMember struct {
 	running bool
 }
 
+// An accessModel runs random operations on real nodes and predicts who has access. See TestAccessModel.
 type accessModel struct {
 	*testNetwork
 	backend   *backend
 	random    *rand.Rand
 	members   []*modelMember // the first is never evicted, stopped or restored
-	tokens    []string       // the standing ones
-	newcomers []pki.Chain    // for each of those, a node that nobody knows
+	tokens    []string       // the standing tokens
+	newcomers []pki.Chain    // for each standing token, the chain of a node that no member has seen
 	trace     []string
 	grants    map[grantKey]modelGrant
 
@@ -138,14 +139,17 @@ func (m *accessModel) isFull(err error) bool {
 	return m.tableLimit != 0 && errors.Is(err, records.ErrFull)
 }
 
+// forgetsSoon configures a node to forget dead peers after a minute.
 func forgetsSoon(tn *testNode) { tn.cfg.Dead.Keep = time.Minute }
 
 func isRunning(x *modelMember) bool { return x.running }
 
+// note adds a line to the trace, which is logged if the test fails.
 func (m *accessModel) note(format string, args ...any) {
 	m.trace = append(m.trace, fmt.Sprintf(format, args...))
 }
 
+// enroll adds a node that has joined to the model.
 func (m *accessModel) enroll(tn *testNode) {
 	m.members = append(m.members, &modelMember{
 		testNode: tn, id: tn.ID(), chain: tn.self.Member().Chain(), stolen: tn.self.Leaf(), running: true,
@@ -157,11 +161,12 @@ func (m *accessModel) enroll(tn *testNode) {
 	}
 }
 
+// choices returns the members for which ok is true.
 func (m *accessModel) choices(ok func(*modelMember) bool) []*modelMember {
 	return slices.DeleteFunc(slices.Clone(m.members), func(x *modelMember) bool { return !ok(x) })
 }
 
-// pick returns a random member that passes the test, or nil.
+// pick returns a random member for which ok is true, or nil.
 func (m *accessModel) pick(ok func(*modelMember) bool) *modelMember {
 	list := m.choices(ok)
 	if len(list) == 0 {
@@ -170,17 +175,21 @@ func (m *accessModel) pick(ok func(*modelMember) bool) *modelMember {
 	return list[m.random.IntN(len(list))]
 }
 
-func (m *accessModel) judge(c pki.Chain) (ends int64, ok bool) {
+// verify checks a chain against the first member's revocation records. It returns when the chain's access ends, and
+// whether it has access.
+func (m *accessModel) verify(c pki.Chain) (ends int64, ok bool) {
 	ends, err := m.members[0].self.Trust().Rulings.Judge(c)
 	return ends, err == nil
 }
 
 // isActive reports whether x is running and has access.
 func (m *accessModel) isActive(x *modelMember) bool {
-	_, ok := m.judge(x.chain)
+	_, ok := m.verify(x.chain)
 	return ok && x.running
 }
 
+// step performs one random operation, waits for the network to settle, and checks the invariants. The first steps
+// always admit members and fill allow lists.
 func (m *accessModel) step(step int) {
 	other := m.pick(func(x *modelMember) bool { return x != m.members[0] })
 	switch n := m.random.IntN(23); {
@@ -219,6 +228,7 @@ func (m *accessModel) step(step int) {
 	}
 }
 
+// admit joins a new member through a random issuer.
 func (m *accessModel) admit() {
 	issuer := m.pick(func(x *modelMember) bool {
 		return m.isActive(x) && x.chain.MayNominate() && len(x.cfg.Gossip.Advertise) == 0
@@ -240,7 +250,7 @@ func (m *accessModel) admit() {
 		chain := testutil.Must(token.Admit(issuer.self.Member().Genesis, testutil.Identity("newcomer").Key(), time.Now()))
 		m.tokens, m.newcomers = append(m.tokens, text), append(m.newcomers, chain)
 	} else if i := m.random.IntN(2*len(m.tokens) + 1); i < len(m.tokens) {
-		if _, ok := m.judge(m.newcomers[i]); ok {
+		if _, ok := m.verify(m.newcomers[i]); ok {
 			token = parsed(m.t, m.tokens[i])
 		}
 	}
@@ -297,14 +307,16 @@ func (m *accessModel) settleDown() {
 	}
 	for _, x := range unsettled {
 		s := x.gossipSnapshot()
-		m.t.Errorf("%s does not settle: evicted %q, isolated %t, %d records", x.name, s.Evicted, s.Isolated, len(s.Rulings))
+		m.t.Errorf("%s did not converge: evicted %q, isolated %t, %d revocation records",
+			x.name, s.Evicted, s.Isolated, len(s.Rulings))
 	}
 }
 
+// randomRequest returns a request that evicts the target, revokes its token, or vouches for it.
 func (m *accessModel) randomRequest(target *modelMember) gossip.RuleRequest {
 	req := gossip.RuleRequest{Peer: target.id, KeepOthers: m.random.IntN(2) == 0}
 	token, _ := target.chain.Token(target.chain.Depth() - 1)
-	if _, ok := m.judge(target.chain); !ok && m.random.IntN(4) > 0 {
+	if _, ok := m.verify(target.chain); !ok && m.random.IntN(4) > 0 {
 		return gossip.RuleRequest{Peer: target.id, Vouch: true}
 	}
 	if m.random.IntN(3) == 0 && !token.IsZero() {
@@ -333,7 +345,7 @@ func (m *accessModel) change(target *modelMember) {
 	}
 	m.note("%s, about %s: vouch %t, token %q, keep %t: %v", operator.name, target.name, req.Vouch, req.Token, req.KeepOthers, err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !errors.Is(err, ErrUnreachable) && !m.isFull(err) {
-		m.t.Errorf("unexpected error: %v", err)
+		m.t.Errorf("evicting or vouching for %s: %v", target.name, err)
 	}
 	m.settleDown()
 	if err == nil {
@@ -345,7 +357,7 @@ func (m *accessModel) change(target *modelMember) {
 	}
 	for i, c := range chains {
 		endedAt, denied := before.Judge(c)
-		ends, has := m.judge(c)
+		ends, has := m.verify(c)
 		had, id := denied == nil, c.Subject().ID()
 		previewed := err == nil && slices.ContainsFunc(preview.Members, func(p access.Member) bool {
 			return p.ID == id && (p.Action == access.Evict) == !has

@@ -38,7 +38,7 @@ type removalModel struct {
 	random  *rand.Rand
 	trace   []string
 	joined  int
-	patient bool     // whether the programs are
+	patient bool     // whether the nodes are configured with patient
 	ran     sync.Map // of handlerRun
 
 	members  []*removalMember
@@ -127,6 +127,7 @@ func (m *removalModel) note(format string, args ...any) {
 	m.trace = append(m.trace, time.Now().Format("04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
+// build starts the given number of servers, two laptops and a pod, and waits for them to converge.
 func (m *removalModel) build(servers int) {
 	m.first = m.enroll(m.startFounder(m.configure("first")))
 	m.give(m.first)
@@ -181,7 +182,7 @@ func (m *removalModel) enroll(tn *testNode) *removalMember {
 	return x
 }
 
-// pick returns a random member that passes the test and is not among the exceptions, or nil.
+// pick returns a random member for which ok is true and that is not among the exceptions, or nil.
 func (m *removalModel) pick(ok func(*removalMember) bool, except ...*removalMember) *removalMember {
 	list := lists.Filter(m.members, func(x *removalMember) bool { return ok(x) && !slices.Contains(except, x) })
 	if len(list) == 0 {
@@ -286,6 +287,7 @@ func (m *removalModel) closeSessions() {
 	m.sessions = nil
 }
 
+// carriesData reports whether a ping on the session is answered within a second.
 func (s modelSession) carriesData() bool {
 	defer time.AfterFunc(time.Second, func() { _ = s.conn.Close() }).Stop()
 	return s.ping() == nil
@@ -321,6 +323,7 @@ func (m *removalModel) broadcast(from *removalMember) (name string) {
 	return name
 }
 
+// hasRun reports whether x has accepted the named broadcast.
 func (m *removalModel) hasRun(x *removalMember, broadcast string) bool {
 	_, ran := m.ran.Load(handlerRun{x.name, broadcast})
 	return ran
@@ -357,6 +360,7 @@ func (m *removalModel) checkRefused(when string, observers ...*removalMember) {
 	}
 }
 
+// forwardsTo reports whether the forward of x passes any of three calls to provider.
 func (m *removalModel) forwardsTo(x, provider *removalMember) bool {
 	conn := m.dialForward(x.Info().Forwards[0])
 	defer conn.Close()

@@ -47,7 +47,7 @@ func (m *accessModel) granted(c pki.Chain) (result modelGrant) {
 		if !ok && above.Nominator == link.Nominator {
 			g, ok = m.grants[grantKey{signer: link.Nominator, token: token}]
 		}
-		if _, member := m.judge(signer); ok {
+		if _, member := m.verify(signer); ok {
 			may := i == 0 || member && m.granted(signer).mayGrant
 			result = modelGrant{g.holds && may, g.mayGrant && may && !standing && c.MayNominate()}
 			break
@@ -57,8 +57,9 @@ func (m *accessModel) granted(c pki.Chain) (result modelGrant) {
 	return result
 }
 
+// holds reports whether the model expects x to hold the role.
 func (m *accessModel) holds(x *modelMember) bool {
-	_, member := m.judge(x.chain)
+	_, member := m.verify(x.chain)
 	return member && m.granted(x.chain).holds
 }
 
@@ -87,13 +88,13 @@ func (m *accessModel) changeRoles() {
 	done, err := m.at(operator).changeRoles(req)
 	m.note("%s sets the roles of %s to %q, may grant %q unless %t: %v", operator.name, target.name, req.Roles, req.MayGrant, req.KeepMayGrant, err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !m.isFull(err) {
-		m.t.Errorf("unexpected error: %v", err)
+		m.t.Errorf("changing the roles of %s: %v", target.name, err)
 	}
 	if m.record(done); err == nil && m.isActive(target) && m.holds(target) == req.Roles.IsZero() {
 		m.t.Error("the request succeeded without effect")
 	}
 	absent := m.pick(func(x *modelMember) bool {
-		_, member := m.judge(x.chain)
+		_, member := m.verify(x.chain)
 		affected := slices.ContainsFunc(done.Members, func(c access.Member) bool { return c.ID == x.id })
 		return member && !x.running && !affected && x.chain.Mode() == pki.Server
 	})
@@ -120,12 +121,13 @@ func (m *accessModel) checkRoles() {
 	for _, observer := range m.choices(m.isActive) {
 		for _, x := range m.members {
 			if got := observer.self.RolesOf(x.chain); got.IsZero() == m.holds(x) {
-				m.t.Errorf("%s sees %s with the roles %q", observer.name, x.name, got)
+				m.t.Errorf("%s sees %s with the roles %q; want the role held: %t", observer.name, x.name, got, m.holds(x))
 			}
 		}
 	}
 }
 
+// grantsHash returns a hash of the node's grants that does not depend on their order.
 func (tn *testNode) grantsHash() (hash uint64) {
 	testutil.NoError(tn.nw.t, tn.loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
 		for _, g := range machine.Roles().All() {

@@ -20,8 +20,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// ask relays a joiner's claim to the nominator, as an honest acceptor does.
-func (a *attacker) ask(nominator *testNode, c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
+// relayClaim passes a joiner's claim to the nominator, as an honest acceptor does.
+func (a *attacker) relayClaim(nominator *testNode, c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
 	resp, err := a.gossip(nominator).Claim(context.Background(), &gossippb.ClaimRequest{
 		TokenKey: c.GetTokenKey(), Mode: c.GetMode(), Contact: c.GetContact(), TokenSeal: c.GetTokenSeal(), IdentitySeal: c.GetIdentitySeal(),
 		Exporter: exporter[:], Nonce: welcome.GetNonce(),
@@ -32,16 +32,16 @@ func (a *attacker) ask(nominator *testNode, c *gossippb.RegisterClaim, welcome *
 	return &gossippb.RegisterAdmitted{Chain: resp.GetChain()}, nil
 }
 
-// The attack: a server-mode member, whom joiners may rightly come to, answers with an admission that the token's nominator did
-// not seal, or one that is somebody else's, in another mode or of another network. The joiner believes the nominator's seal
-// and nothing else, stays without a network, and its token stays good.
+// A malicious server-mode member acts as the acceptor. It returns an admission that the token's nominator did not sign,
+// or one for another node, mode or network. The joiner trusts only the nominator's signature, so it does not join, and
+// its token stays valid.
 func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		token := f.newToken(gossip.NominateRequest{})
 		nw.settle()
-		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.other(f)
+		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.foreignFounder(f)
 		joiner := nw.startUnjoined(2)
 		root, rootChain := nw.root(f)
 		server := pki.Nomination{Mode: pki.Server, MayNominate: true}
@@ -53,23 +53,23 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 			}
 			return chain.Bytes()
 		}
-		theirs := joiner.self.Identity.Key()
-		flipped := admit(root, rootChain, theirs, server)
+		joinerKey := joiner.self.Identity.Key()
+		flipped := admit(root, rootChain, joinerKey, server)
 		flipped[len(flipped)-1] ^= 1
 		for _, c := range []struct {
 			what, reason string
 			chain        []byte
 		}{
-			{"of its own sealing", "the admission was signed by " + mallory.ID().Short() + ", which did not issue the token", admit(mallory.identity, mallory.chain, theirs, server)},
-			{"its own", "the admission chain belongs to another node (" + mallory.ID().Short() + ")", mallory.chain.Bytes()},
+			{"signed by the acceptor", "the admission was signed by " + mallory.ID().Short() + ", which did not issue the token", admit(mallory.identity, mallory.chain, joinerKey, server)},
+			{"the acceptor's own", "the admission chain belongs to another node (" + mallory.ID().Short() + ")", mallory.chain.Bytes()},
 			{"another member's", "the admission chain belongs to another node (" + n1.ID().Short() + ")", n1.self.Member().Chain().Bytes()},
-			{"in another mode", "the admission chain grants client mode, but server mode was requested", admit(root, rootChain, theirs, pki.Nomination{Mode: pki.Client})},
-			{"with a bent seal", "verify chain: link 2: invalid signature", flipped},
+			{"in another mode", "the admission chain grants client mode, but server mode was requested", admit(root, rootChain, joinerKey, pki.Nomination{Mode: pki.Client})},
+			{"with a corrupt signature", "verify chain: link 2: invalid signature", flipped},
 			{"of another network", "verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + f.genesis().Network().String(),
-				admit(other.identity, other.chain, theirs, server)},
+				admit(other.identity, other.chain, joinerKey, server)},
 			{"none", "parse chain: truncated input: 0 bytes left, need 1", nil},
 		} {
-			fake := &fakeAcceptor{welcome: mallory.welcomes}
+			fake := &fakeAcceptor{welcome: mallory.honestWelcome}
 			fake.decide = func(*gossippb.RegisterClaim, *gossippb.RegisterWelcome, [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
 				return &gossippb.RegisterAdmitted{Chain: c.chain}, nil
 			}
@@ -83,9 +83,10 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 	})
 }
 
-// The attack: an acceptor has the nominator decide, and keeps the admission, bends what goes with it or goes away. The use is the
-// joiner's: it joins elsewhere with the same token, counted once. The acceptor can do nothing with what it kept.
-func TestAcceptorKeepsTheAdmission(t *testing.T) {
+// An acceptor gets the nominator's decision, and then withholds the admission or corrupts the rest of its response. The
+// token's use belongs to the joiner, which joins elsewhere with the same token and is counted once. The withheld
+// admission is useless to anyone else.
+func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -105,44 +106,46 @@ func TestAcceptorKeepsTheAdmission(t *testing.T) {
 				return &gossippb.RegisterAdmitted{Chain: kept.Load().GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
 			},
 		} {
-			fake := &fakeAcceptor{welcome: mallory.welcomes}
+			fake := &fakeAcceptor{welcome: mallory.honestWelcome}
 			fake.decide = func(c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
-				admitted, err := mallory.ask(f, c, welcome, exporter)
-				if kept.Store(admitted); err != nil {
+				admitted, err := mallory.relayClaim(f, c, welcome, exporter)
+				kept.Store(admitted)
+				if err != nil {
 					return nil, err
 				}
 				return answer()
 			}
 			check := expectUnchanged(joiner)
 			if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil || kept.Load() == nil {
-				t.Errorf("joined at a false acceptor, or the nominator refused: %v", err)
+				t.Errorf("Join: got %v, want an error, after the nominator has admitted the joiner", err)
 			}
 			check()
 		}
+		// Another node can use neither the token nor the withheld admission.
 		thief := nw.startUnjoined(3)
 		nw.settle()
 		thief.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+joiner.ID().String(), f, n1)
-		stranger := nw.unauthenticatedAttacker("10.0.9.2", f)
+		outsider := nw.unauthenticatedAttacker("10.0.9.2", f)
 		stolen, err := pki.VerifyChain(kept.Load().GetChain(), f.genesis())
 		if err != nil {
 			t.Fatal(err)
 		}
-		wearing(stolen)(stranger)
-		_, err = stranger.gossip(f).Join(context.Background(), &gossippb.JoinRequest{})
+		withChain(stolen)(outsider)
+		_, err = outsider.gossip(f).Join(context.Background(), &gossippb.JoinRequest{})
 		expectErrorContains(t, err, "not a member of this network: the chain is "+joiner.ID().Short()+"'s")
 		if _, err := joiner.Join(context.Background(), token, n1.Info().Register); err != nil {
 			t.Error(err)
 		}
 		if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
-			t.Errorf("used %d, version %d", n.Used, n.Version)
+			t.Errorf("nomination: got %d uses and version %d, want 1 and 2", n.Used, n.Version)
 		}
 		stopAll([]*testNode{f, n1, joiner, thief})
 	})
 }
 
-// The attack: a tarpit stands at the first address of the token, takes the connection and never says a word. The joiner gives
-// it a while and goes on to the next.
-func TestTarpitDoesNotKeepAJoiner(t *testing.T) {
+// The first two addresses of a token accept connections and never respond. The joiner times out on each and moves on to
+// the next.
+func TestJoinerSkipsUnresponsiveAddresses(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		silent, err := nw.net.Host("10.0.9.1").Listen(":0")
@@ -159,13 +162,13 @@ func TestTarpitDoesNotKeepAJoiner(t *testing.T) {
 			t.Error(err)
 		}
 		if took := time.Since(began); took > 30*time.Second {
-			t.Errorf("it took %s", took)
+			t.Errorf("Join took %s, want at most 30s", took)
 		}
 		stopAll([]*testNode{f, joiner})
 	})
 }
 
-// silentAcceptor takes a hello and says nothing.
+// silentAcceptor accepts a registration stream and never responds.
 type silentAcceptor struct {
 	gossippb.UnimplementedRegistrationServer
 }
@@ -175,8 +178,8 @@ func (silentAcceptor) Register(s grpc.BidiStreamingServer[gossippb.RegisterReque
 	return s.Context().Err()
 }
 
-// Where too many join at once a joiner waits for its turn by itself.
-func TestJoinsWhereTooManyDo(t *testing.T) {
+// A joiner that exceeds the registration rate limit waits and retries by itself.
+func TestJoinRetriesWhenRateLimited(t *testing.T) {
 	runNetwork(t, 0, func(nw *testNetwork) {
 		f := nw.startFounder()
 		joiner := nw.newNode(1)
@@ -191,7 +194,7 @@ func TestJoinsWhereTooManyDo(t *testing.T) {
 			t.Fatal(err)
 		}
 		if time.Since(before) < enroll.CrowdedPause/2 {
-			t.Error("it was not refused at first")
+			t.Error("Join returned too soon to have been rate limited")
 		}
 		stopAll([]*testNode{f, joiner})
 	})

@@ -23,6 +23,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// admissions returns the node's listing of the members that match peer, or of all members if peer is empty.
 func (tn *testNode) admissions(peer string) admin.Admissions {
 	return testutil.Must(adminBackend{tn.Node}.Admissions(context.Background(), peer))
 }
@@ -50,22 +51,24 @@ func TestAbsentMember(t *testing.T) {
 			got := a.admissions(laptop.name)
 			if len(got.Members) != 1 || got.Members[0].ID != id || got.Members[0].State != access.Absent ||
 				got.Gap != "" || len(got.Incomplete) > 0 {
-				t.Errorf("%s lists %+v", a.name, got)
+				t.Errorf("%s lists %+v, want only the absent laptop and no gaps", a.name, got)
 			}
 		}
 		for _, a := range nodes[1:] {
 			if err := a.Evict(ctx, id, ""); !errors.Is(err, gossip.ErrNotAbove) || !strings.Contains(err.Error(), "run this on n0") {
-				t.Errorf("evicting at %s: %v", a.name, err)
+				t.Errorf("evicting at %s: got %v, want ErrNotAbove with advice to run it on n0", a.name, err)
 			}
 		}
 		testutil.NoError(t, root.Evict(ctx, id, ""))
 		laptop.start()
 		nw.advance(time.Second)
-		laptop.refusedBy("evicted by", nodes...)
+		laptop.expectRefusedBy("evicted by", nodes...)
 		laptop.stop()
 		testutil.NoError(t, root.Vouch(ctx, id))
 		laptop.start()
-		nw.waitFor(time.Minute, "it is back", func() bool { return peerStates([]*testNode{sibling}, laptop)[0] == view.Alive })
+		nw.waitFor(time.Minute, "the sibling sees the laptop alive", func() bool {
+			return peerStates([]*testNode{sibling}, laptop)[0] == view.Alive
+		})
 		stopAll(append(nodes, laptop))
 	})
 }
@@ -93,7 +96,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 				got := root.admissions("")
 				if !slices.ContainsFunc(got.Members, func(m access.Member) bool { return m.ID == claimedID }) ||
 					len(got.Incomplete) != 1 || !strings.Contains(got.Incomplete[0], "this node") {
-					t.Errorf("listed %+v", got)
+					t.Errorf("got %+v, want the claimed member and a note that this node's list is incomplete", got)
 				}
 				root.stop()
 			}
@@ -102,7 +105,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			root.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
 			root.start()
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
-				t.Errorf("evicting an unknown ID: %v", err)
+				t.Errorf("evicting an unknown ID: got %v, want ErrNotAbove", err)
 			}
 			revoke := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, text).ID().String(), KeepOthers: true}}
 			testutil.NoError(t, root.Evict(ctx, claimedID, ""))
@@ -110,11 +113,11 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 				t.Errorf("Evict did not log its warnings: %s", logged)
 			}
 			if _, err := (adminBackend{root.Node}).Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
-				t.Errorf("revoking on an isolated node: %v", err)
+				t.Errorf("revoking on an isolated node: got %v, want ErrUnreachable", err)
 			}
 			revoke.Force = true
 			if ruled := testutil.Must(adminBackend{root.Node}.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
-				t.Errorf("warnings: %q", ruled.Warnings)
+				t.Errorf("forced revocation: got warnings %q, want 3", ruled.Warnings)
 			}
 			if testutil.Must(adminBackend{root.Node}.Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")
@@ -128,22 +131,22 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 	}
 }
 
-// A node that has been told of its eviction admits nobody, because no member would accept them.
-// Nor can it deliver an eviction by the founder key.
+// A node that has learned of its eviction admits nobody, because no member would accept them. Nor can it deliver an
+// eviction by the founder key.
 func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		token := nodes[1].newToken(gossip.NominateRequest{})
 		nodes[0].evictAndWait(nodes[1], nodes[0])
-		nw.waitFor(time.Minute, "it is told", func() bool { return nodes[1].gossipSnapshot().Evicted != "" })
+		nw.waitFor(time.Minute, "the node learns of its eviction", func() bool { return nodes[1].gossipSnapshot().Evicted != "" })
 		late, err := nw.joinWithToken(2, token.Reveal(), nodes[1])
 		if !errors.Is(err, ErrRefused) {
-			t.Errorf("joining: %v", err)
+			t.Errorf("joining at the evicted node: got %v, want ErrRefused", err)
 		}
 		founder := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, founder.Vouch = range []bool{false, true} {
 			if _, err := (adminBackend{nodes[1].Node}).Rule(context.Background(), founder); !errors.Is(err, gossip.ErrNotAbove) {
-				t.Errorf("with the founder key, vouch %t: %v", founder.Vouch, err)
+				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", founder.Vouch, err)
 			}
 		}
 		stopAll(append(nodes, late))
@@ -168,11 +171,11 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 			signed = append(signed, testutil.Must(r.Seal(root.founderKey(), plan.Network)).AppendBinary(nil))
 		}
 		if _, err := rule(ctx, admin.RuleRequest{Sealed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
-			t.Errorf("with one record: %v", err)
+			t.Errorf("submitting only part of the plan: got %v, want ErrNotAbove", err)
 		}
 		testutil.Must(rule(ctx, admin.RuleRequest{Sealed: signed}))
 		nw.advance(time.Second)
-		stolen.refusedBy("evicted by the founder key", root, c)
+		stolen.expectRefusedBy("evicted by the founder key", root, c)
 		stopAll(nodes)
 	})
 }
@@ -201,7 +204,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		testutil.Must(root.Revoke(ctx, id))
 		nw.advance(time.Minute)
 		pod.start()
-		pod.refusedBy("was evicted", nodes...)
+		pod.expectRefusedBy("was evicted", nodes...)
 		stopAll(append(nodes, pod))
 	})
 }
@@ -224,7 +227,7 @@ func TestRejoinedCallerIsNoticed(t *testing.T) {
 		defer pool.Close()
 		testutil.NoError(t, caller.call(root, pool))
 		if err := b.Evict(context.Background(), identity.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
-			t.Errorf("evicting it again: %v", err)
+			t.Errorf("evicting it again: got %v, want ErrNotAbove", err)
 		}
 		stopAll([]*testNode{root, b})
 	})

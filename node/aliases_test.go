@@ -75,6 +75,7 @@ func docPatterns(typ reflect.Type) (patterns []string) {
 	return patterns
 }
 
+// packageDoc parses this package's documentation, including its examples.
 func packageDoc(t *testing.T) *doc.Package {
 	t.Helper()
 	names, err := filepath.Glob("*.go")

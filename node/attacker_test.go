@@ -19,12 +19,13 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// attacker speaks the protocol by hand, with whatever identity, chain and leaf the test gives him. It is a transport.Source.
+// attacker speaks the protocol directly, with whatever identity, chain and certificate the test gives it. It implements
+// transport.Source.
 type attacker struct {
 	nw       *testNetwork
 	identity *pki.Identity
 	genesis  pki.Genesis // of the network under attack: anybody can read it at a Registration port
-	chain    pki.Chain   // zero for a stranger
+	chain    pki.Chain   // zero if it is not a member
 	host     *memnet.Host
 	leaf     atomic.Pointer[pki.Leaf]
 	registry *transport.Registry
@@ -35,7 +36,8 @@ func (a *attacker) Leaf() *pki.Leaf   { return a.leaf.Load() }
 func (a *attacker) Trust() *pki.Trust { return &pki.Trust{Genesis: a.genesis} }
 func (a *attacker) ID() pki.ID        { return a.identity.ID() }
 
-// unauthenticatedAttacker has an identity, knows the network, and is no member. His leaf says that he is of the network, which anybody's can.
+// unauthenticatedAttacker returns an attacker that has an identity and knows the network, but is not a member. Its
+// certificate names the network, as anyone's can.
 func (nw *testNetwork) unauthenticatedAttacker(ip string, of *testNode) *attacker {
 	nw.t.Helper()
 	identity := testutil.RandomIdentity()
@@ -46,8 +48,8 @@ func (nw *testNetwork) unauthenticatedAttacker(ip string, of *testNode) *attacke
 	return a
 }
 
-// admittedAttacker is an admitted stranger: the founder's key, which the test reads from the founder's folder, admits him directly. No
-// node has heard of him.
+// admittedAttacker returns an attacker with an admission that the test signs with the identity key of the given node.
+// No node has heard of it yet.
 func (nw *testNetwork) admittedAttacker(ip string, of *testNode, mode pki.Mode) *attacker {
 	nw.t.Helper()
 	a := nw.unauthenticatedAttacker(ip, of)
@@ -61,12 +63,12 @@ func (nw *testNetwork) admittedAttacker(ip string, of *testNode, mode pki.Mode) 
 	return a
 }
 
-// root is the identity and the chain of a node whose folder the test reads while it runs.
+// root returns the identity and the admission chain of a running node.
 func (nw *testNetwork) root(of *testNode) (*pki.Identity, pki.Chain) {
 	return of.self.Identity, of.self.Member().Chain()
 }
 
-// mint gives the attacker an honest leaf of his own.
+// mint gives the attacker a new, honest certificate.
 func (a *attacker) mint(epoch uint64, life time.Duration) {
 	a.nw.t.Helper()
 	leaf, err := pki.MintLeaf(rand.Reader, a.identity, a.genesis.Network(), a.chain, epoch, time.Now(), life)
@@ -76,7 +78,7 @@ func (a *attacker) mint(epoch uint64, life time.Duration) {
 	a.leaf.Store(leaf)
 }
 
-// to is a connection to the node's Gossip port.
+// to returns a connection to the victim's Gossip port.
 func (a *attacker) to(victim *testNode) *grpc.ClientConn {
 	a.nw.t.Helper()
 	conn, err := a.pool.Conn(victim.ID(), []string{victim.Info().Gossip})
@@ -90,7 +92,8 @@ func (a *attacker) gossip(victim *testNode) gossippb.GossipClient {
 	return gossippb.NewGossipClient(a.to(victim))
 }
 
-// contact seals one of the attacker's own. Change may put anything into it that the gate at home would let through.
+// contact returns a member record signed by the attacker. The change functions may modify it in any way that
+// wire.SealContact accepts.
 func (a *attacker) contact(change ...func(*view.Contact)) *view.Contact {
 	a.nw.t.Helper()
 	c := view.Contact{
@@ -110,20 +113,21 @@ func (a *attacker) contact(change ...func(*view.Contact)) *view.Contact {
 	return out
 }
 
-// serve starts a Registration port with the attacker's leaf and gives its address. It ends with the test.
+// serve starts a Registration server with the attacker's certificate, and returns its address.
 func (a *attacker) serve(service gossippb.RegistrationServer) string {
 	server := transport.NewRegistrationServer(transport.ServerConfig{Source: a, Registry: a.registry})
 	gossippb.RegisterRegistrationServer(server, service)
 	return a.listen(server)
 }
 
-// serveGossip does so with a Gossip port.
+// serveGossip starts a Gossip server with the attacker's certificate, and returns its address.
 func (a *attacker) serveGossip(service gossippb.GossipServer) string {
 	server := transport.NewGossipServer(transport.ServerConfig{Source: a, Registry: a.registry})
 	gossippb.RegisterGossipServer(server, service)
 	return a.listen(server)
 }
 
+// listen runs server on the attacker's host until the test ends, and returns its address.
 func (a *attacker) listen(server *grpc.Server) string {
 	a.nw.t.Helper()
 	l, err := a.host.Listen(":0")
@@ -142,14 +146,14 @@ func (a *attacker) listen(server *grpc.Server) string {
 	return l.Addr().String()
 }
 
-// registration is an attacker's stream at a Registration port, and what it was welcomed with.
+// registration is an attacker's stream to a Registration port, with the welcome that it received.
 type registration struct {
 	gossippb.Registration_RegisterClient
 	welcome  *gossippb.RegisterWelcome
 	exporter [pki.ExporterSize]byte
 }
 
-// register begins a registration by hand and says hello.
+// register opens a registration stream, sends a hello and reads the welcome.
 func (a *attacker) register(at string) registration {
 	a.nw.t.Helper()
 	conn, _, err := transport.DialRegistration(context.Background(), a.host.Dial, at, a.genesis.Network().Pin())
@@ -175,6 +179,7 @@ func (a *attacker) register(at string) registration {
 	return r
 }
 
+// ask sends a request and returns the response.
 func (r registration) ask(req *gossippb.RegisterRequest) (*gossippb.RegisterResponse, error) {
 	if err := r.Send(req); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
@@ -182,13 +187,13 @@ func (r registration) ask(req *gossippb.RegisterRequest) (*gossippb.RegisterResp
 	return r.Recv()
 }
 
-// say sends a claim.
-func (r registration) say(c *gossippb.RegisterClaim) error {
+// sendClaim sends a claim and returns the server's error.
+func (r registration) sendClaim(c *gossippb.RegisterClaim) error {
 	_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: c}})
 	return err
 }
 
-// claim seals, with a token and an identity, what this connection asks for.
+// claim returns a claim that is bound to this connection, and signed with the token and the attacker's identity.
 func (r registration) claim(a *attacker, token pki.Token, contact *view.Contact) *gossippb.RegisterClaim {
 	a.nw.t.Helper()
 	acceptor, err := pki.KeyFrom(r.welcome.GetContact().GetKey())

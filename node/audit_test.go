@@ -17,24 +17,25 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A trail holds a node's log at the default level, across restarts.
-type trail struct {
+// A logCapture holds a node's log at the default level, across restarts.
+type logCapture struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *trail) Write(b []byte) (int, error) {
+func (l *logCapture) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *trail) attach(tn *testNode) {
+// attach makes a node write its log to l.
+func (l *logCapture) attach(tn *testNode) {
 	tn.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(l, nil)) }
 }
 
 // want checks how many lines match the patterns, in order.
-func (l *trail) want(t *testing.T, count int, patterns ...string) {
+func (l *logCapture) want(t *testing.T, count int, patterns ...string) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -43,10 +44,12 @@ func (l *trail) want(t *testing.T, count int, patterns ...string) {
 	}
 }
 
+// Every node logs each grant, eviction and vouch once, with its signer, even if it was offline when the record was
+// signed.
 func TestAuditOfSignedRecords(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		var signer, online, late trail
+		var signer, online, late logCapture
 		t, root := nw.t, nw.startFounder(signer.attach)
 		witness, db := nw.joinServer(1, root, online.attach), nw.joinServer(2, root, late.attach)
 		nw.settle()
@@ -54,8 +57,8 @@ func TestAuditOfSignedRecords(t *testing.T) {
 		laptop := nw.joinClient(3, root) // db never sees it
 		id, by := laptop.ID(), "signer="+root.ID().String()+" signer_name=n0"
 		nw.settle()
-		root.grants(id, "app")
-		root.grants(id)
+		root.assignRoles(id, "app")
+		root.assignRoles(id)
 		root.evictAndWait(laptop, root)
 		for range 2 {
 			db.start()
@@ -65,11 +68,11 @@ func TestAuditOfSignedRecords(t *testing.T) {
 		testutil.NoError(t, root.Vouch(t.Context(), id))
 		root.newToken(NominateRequest{Standing: true, Label: `x" signer=me`, Roles: roleSet("web")})
 		nw.settle()
-		for _, l := range []*trail{&signer, &online, &late} {
+		for _, l := range []*logCapture{&signer, &online, &late} {
 			l.want(t, 1, "grant signed", "name=n3", `roles=""`, by)
 			l.want(t, 1, "eviction signed", id.String(), `name=n3 reason="laptop stolen"`, by)
 		}
-		for _, l := range []*trail{&signer, &online} {
+		for _, l := range []*logCapture{&signer, &online} {
 			l.want(t, 1, "grant signed", "name=n3", "roles=app", by)
 			l.want(t, 1, "vouch signed", id.String(), by)
 			l.want(t, 1, "grant signed", `token=\w+ label="x\\" signer=me" roles=web`, by)
@@ -84,9 +87,11 @@ func TestAuditOfSignedRecords(t *testing.T) {
 	})
 }
 
+// A provider logs tunnels, calls and queries with the caller's identity and roles, and summarizes the entries that
+// exceed the limit.
 func TestAuditOfUse(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		var log trail
+		var log logCapture
 		t, b := nw.t, nw.backend()
 		defer b.close()
 		db := nw.startFounder(log.attach, withEcho, routing(b))
@@ -95,7 +100,7 @@ func TestAuditOfUse(t *testing.T) {
 		go acknowledge(l)
 		testutil.NoError(t, errors.Join(db.HandleQuery("open", emptyAnswer), db.HandleSignedQuery("own", emptyAnswer, db.ID())))
 		nw.settle()
-		db.grants(web.ID(), "web")
+		db.assignRoles(web.ID(), "web")
 		who := "peer=" + web.ID().String() + " name=n1"
 
 		held := testutil.Must(web.DialContext(t.Context(), "tcp", l.Addr().String()))
@@ -114,7 +119,7 @@ func TestAuditOfUse(t *testing.T) {
 		_ = forward.Close()
 		testutil.Must(web.Query(t.Context(), Query{Name: "open"}))
 		testutil.Must(web.Query(t.Context(), Query{Name: "own"}))
-		db.grants(web.ID(), "other")
+		db.assignRoles(web.ID(), "other")
 		testutil.NoError(t, callEcho(echo, 0))
 		stopAll([]*testNode{web, db})
 
@@ -129,9 +134,10 @@ func TestAuditOfUse(t *testing.T) {
 	})
 }
 
+// The audit entry of a relayed call names the real caller, and shows that it came through a relay.
 func TestAuditThroughARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
-		var log trail
+		var log logCapture
 		caller, provider := n.edges[0], n.edges[1]
 		provider.stop()
 		log.attach(provider)
@@ -143,9 +149,10 @@ func TestAuditThroughARelay(t *testing.T) {
 	})
 }
 
+// A node logs a warning whenever a rule changes from a restricted allow list to one that allows every member.
 func TestOpeningARuleWarns(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		var log trail
+		var log logCapture
 		t, n, ops := nw.t, nw.startFounder(log.attach, withEcho, forwarding), Allow("role:ops")
 		l := testutil.Must(n.Listen("pg", ops))
 		on := func(event string, list AllowList) config.Handler {

@@ -27,6 +27,7 @@ func (s *slowArchive) Write(p []byte) (int, error) {
 	return s.Buffer.Write(p)
 }
 
+// onlineBackup returns a backup of the running node.
 func (tn *testNode) onlineBackup() []byte {
 	tn.nw.t.Helper()
 	archive := &slowArchive{nw: tn.nw}
@@ -42,6 +43,7 @@ func (tn *testNode) restore(archive []byte) {
 	testutil.NoError(tn.nw.t, err)
 }
 
+// A backup is taken while the node loads samples, broadcasts, rotates its certificate and admits members.
 func TestBackupUnderLoadRestoresAWorkingMember(t *testing.T) {
 	testenv.Medium(t)
 	const initial, batch, rounds = 1500, 100, 4
@@ -143,7 +145,7 @@ func TestRestoreRepeatsNoBroadcast(t *testing.T) {
 		nw.advance(time.Second)
 		testutil.NoError(t, f.Broadcast(context.Background(), "after", nil))
 		n1.start()
-		heard := n1.heard()
+		heard := n1.collectBroadcasts()
 		nw.advance(time.Minute)
 		if got := heard(); len(got) != 1 || got[0] != "after=" {
 			t.Errorf("the restored node delivered %q, want only the later broadcast", got)

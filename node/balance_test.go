@@ -27,7 +27,8 @@ type worker struct {
 
 // handle answers say with one message, and any other method with two.
 func (w *worker) handle(_ any, s grpc.ServerStream) error {
-	if w.calls.Add(1); w.failing.Load() {
+	w.calls.Add(1)
+	if w.failing.Load() {
 		return status.Error(codes.Internal, "broken")
 	}
 	w.busy <- struct{}{}
@@ -39,11 +40,14 @@ func (w *worker) handle(_ any, s grpc.ServerStream) error {
 	return s.SendMsg(text("done"))
 }
 
+// accept serves "pool": it writes one byte to each connection and then drains it. While failing, it closes them at
+// once.
 func (w *worker) accept(l net.Listener) {
 	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 		go func() {
 			defer conn.Close()
-			if w.calls.Add(1); !w.failing.Load() {
+			w.calls.Add(1)
+			if !w.failing.Load() {
 				_, _ = conn.Write([]byte{1})
 				_, _ = io.Copy(io.Discard, conn)
 			}
@@ -110,6 +114,7 @@ func (ws *workers) load(clients, each int, call func()) (shares [4]int) {
 	return shares
 }
 
+// call returns a function that makes one call to method and reads all of its responses.
 func (ws *workers) call(conn *grpc.ClientConn, method string) func() {
 	return func() {
 		s, err := conn.NewStream(ws.t.Context(), &grpc.StreamDesc{ServerStreams: method != say}, method)
@@ -167,11 +172,12 @@ func TestTunnelsAreBalanced(t *testing.T) {
 			chans.Sleep(ws.t.Context(), 20*time.Millisecond) // virtual
 		}
 		if s := ws.load(40, 1, dial); s[0] < 45 || s[1] < 45 {
-			t.Errorf("a new pool has the shares %v", s)
+			t.Errorf("a new pool has the shares %v, want at least 45%% for each near replica", s)
 		}
 		ws.all[0].failing.Store(true)
 		if s := ws.load(1, 40, dial); s[0] > 30 || s[1] < 60 {
-			t.Errorf("while the first replica fails, the shares are %v", s)
+			t.Errorf("while the first replica fails, the shares are %v, want at most 30%% for it and at least 60%% for the second",
+				s)
 		}
 		for len(open) > 0 {
 			_ = (<-open).Close()
@@ -192,7 +198,7 @@ func TestConnectionModeAvoidsAFailingReplica(t *testing.T) {
 		}
 		ws.load(1, 30, connect)
 		if s := ws.load(1, 30, connect); s[0] > 20 || s[1] < 70 {
-			t.Errorf("the shares are %v", s)
+			t.Errorf("the shares are %v, want at most 20%% for the failing replica and at least 70%% for the second", s)
 		}
 	})
 }

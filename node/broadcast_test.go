@@ -10,8 +10,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// heard gathers the broadcasts that a node tells of from now on.
-func (tn *testNode) heard() func() []string {
+// collectBroadcasts starts to record the broadcasts that the node delivers. The returned function stops recording and
+// returns them as "name=payload".
+func (tn *testNode) collectBroadcasts() func() []string {
 	ctx, cancel := context.WithCancel(context.Background())
 	var names []string
 	done := make(chan struct{})
@@ -27,7 +28,8 @@ func (tn *testNode) heard() func() []string {
 	return func() []string { cancel(); <-done; return names }
 }
 
-// Every member gets a broadcast once: also one in client mode, one that was away, and one that joins within ten minutes.
+// Every member receives a broadcast once, including one in client mode, one that was offline, and one that joins within
+// ten minutes.
 func TestBroadcastReachesEachOnce(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -40,7 +42,7 @@ func TestBroadcastReachesEachOnce(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2}, 2)
 		nw.advance(5 * time.Second)
 		n2.stop()
-		heard := map[*testNode]func() []string{f: f.heard(), n1: n1.heard(), client: client.heard()}
+		heard := map[*testNode]func() []string{f: f.collectBroadcasts(), n1: n1.collectBroadcasts(), client: client.collectBroadcasts()}
 		if err := n1.Broadcast(context.Background(), "deploy", []byte("v2")); err != nil {
 			t.Fatal(err)
 		}
@@ -49,28 +51,29 @@ func TestBroadcastReachesEachOnce(t *testing.T) {
 		}
 		nw.advance(10 * time.Second)
 		n2.start()
-		heard[n2] = n2.heard()
+		heard[n2] = n2.collectBroadcasts()
 		late := nw.joinServer(4, n1)
-		heard[late] = late.heard()
+		heard[late] = late.collectBroadcasts()
 		nw.advance(20 * time.Second)
 		for n, names := range heard {
 			if got := names(); len(got) != 2 {
-				t.Errorf("%s heard %q", n.name, got)
+				t.Errorf("%s received %q, want each of the two broadcasts once", n.name, got)
 			}
 		}
 		stopAll([]*testNode{f, n1, n2, client, late})
 	})
 }
 
-// The fault: the disk fills up just when a node says something. Members hear it, so it is no error, for whoever gets one says it again.
-func TestBroadcastThatFindsTheDiskFull(t *testing.T) {
+// The disk fills up just as a node broadcasts. Members receive the broadcast, so it must not return an error: the
+// caller would retry and send a duplicate.
+func TestBroadcastOnFullDiskIsDeliveredOnce(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n := nw.joinServer(1, f)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
 		nw.advance(10 * time.Second)
-		heard := f.heard()
-		full, undo := n.fills(syscall.ENOSPC)
+		heard := f.collectBroadcasts()
+		full, undo := n.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
 		for n.Broadcast(context.Background(), "deploy", nil) != nil {
@@ -79,14 +82,14 @@ func TestBroadcastThatFindsTheDiskFull(t *testing.T) {
 		}
 		nw.advance(5 * time.Second)
 		if got := heard(); len(got) != 1 {
-			t.Errorf("heard %q", got)
+			t.Errorf("the peer received %q, want one broadcast", got)
 		}
 		full.Store(false)
 		stopAll([]*testNode{f, n})
 	})
 }
 
-// Tags are seen by peers at once, and choose among those that serve.
+// Peers see a change of tags promptly. An invalid key and the removal of a missing tag are errors.
 func TestTags(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -96,16 +99,16 @@ func TestTags(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := n1.SetTags(context.Background(), map[string]string{"rack=7": ""}); err == nil {
-			t.Error("a key with = is taken: peers see another tag than the node")
+			t.Error("SetTags accepted a key that contains =, which peers would parse as a different tag")
 		}
-		nw.waitFor(time.Second, "the other sees them", func() bool { return len(f.peer(n1.ID()).Tags) == 2 })
+		nw.waitFor(time.Second, "the peer sees both tags", func() bool { return len(f.peer(n1.ID()).Tags) == 2 })
 		if err := n1.RemoveTags(context.Background(), "role"); err != nil {
 			t.Fatal(err)
 		}
 		if err := n1.RemoveTags(context.Background(), "role"); err == nil {
-			t.Error("a tag that is not there was removed")
+			t.Error("RemoveTags succeeded for a tag that is not set")
 		}
-		nw.waitFor(3*time.Second, "one is gone", func() bool { return len(f.peer(n1.ID()).Tags) == 1 })
+		nw.waitFor(3*time.Second, "the peer sees one tag", func() bool { return len(f.peer(n1.ID()).Tags) == 1 })
 		stopAll([]*testNode{f, n1})
 	})
 }

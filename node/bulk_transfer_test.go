@@ -23,8 +23,10 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// maxRate configures a data.rate of 64 MiB/s.
 func maxRate(tn *testNode) { tn.cfg.Data.Rate = 64 << 20 }
 
+// setRate changes the data.rate of the running node.
 func (tn *testNode) setRate(limit config.Bytes) {
 	cfg := tn.cfg
 	cfg.Data.Rate = limit
@@ -44,6 +46,7 @@ func (tn *testNode) loadLarge(n int) {
 	}
 }
 
+// replication returns a snapshot in which only the replication fields are set.
 func (tn *testNode) replication() admin.Picture {
 	p := admin.Picture{Now: time.Now()}
 	tn.replicator.Describe(&p)
@@ -62,31 +65,32 @@ func TestRaisingTheDataRate(t *testing.T) {
 		f.loadLarge(total)
 		nw.advance(15 * time.Second)
 		if in, out := n.replication(), f.replication(); !in.TakeLimited || in.GiveLimited || out.GiveLimited || in.DataExpected != total {
-			t.Errorf("with a limited receiver: %+v, and the sender %+v", in, out)
+			t.Errorf("want only the receiver to report a limit: receiver %+v, sender %+v", in, out)
 		}
 		f.setRate(64 << 10)
 		n.setRate(64 << 20)
 		nw.advance(15 * time.Second)
 		if in, out := n.replication(), f.replication(); in.TakeLimited || !out.GiveLimited || in.TakeRate < 40<<10 || in.TakeRate > 80<<10 {
-			t.Errorf("with a limited sender: %+v, and the sender %+v", in, out)
+			t.Errorf("want only the sender to report a limit, at about 64 KiB/s: receiver %+v, sender %+v", in, out)
 		}
 		f.setRate(64 << 20)
 		start := n.sampleCount()
 		if took := nw.waitFor(time.Minute, "4 MB arrive", func() bool { return n.sampleCount() > start+1000 }); took > 4*time.Second {
-			t.Errorf("4 MB took %s", took) // 15 s in batches of one message
+			t.Errorf("4 MB took %s, want at most 4s", took) // 15 s in batches of one message
 		}
-		full, undo := n.fills(syscall.ENOSPC)
+		full, undo := n.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
 		nw.advance(5 * time.Second)
 		if got := n.eventDetails(gossip.KindMisbehaved); len(got) > 0 || n.sampleCount() == total {
-			t.Errorf("on a full disk: %d samples, %q", n.sampleCount(), got)
+			t.Errorf("on a full disk: got %d samples and misbehavior events %q, want a paused transfer and no events",
+				n.sampleCount(), got)
 		}
 		full.Store(false)
 		nw.waitForSamples(time.Minute, []*testNode{f, n}, total)
 		nw.advance(15 * time.Second)
 		if in, out := n.replication(), f.replication(); in.TakeLimited || out.GiveLimited || in.DataExpected != 0 {
-			t.Errorf("afterward: %+v, and the sender %+v", in, out)
+			t.Errorf("after the transfer, want no limit and no expected data: receiver %+v, sender %+v", in, out)
 		}
 		stopAll([]*testNode{f, n})
 	})
@@ -109,7 +113,7 @@ func TestLinkTurnsSlow(t *testing.T) {
 		before := n.sampleCount()
 		nw.advance(20 * time.Second)
 		if got := n.sampleCount() - before; got < 15 || before == total { // the link can carry 78
-			t.Errorf("%d samples arrived, after %d", got, before)
+			t.Errorf("%d samples arrived over the slow link, after %d before it; want at least 15", got, before)
 		}
 		link.SetLimit(rate.Inf)
 		nw.waitForSamples(30*time.Second, nodes, total)
@@ -123,15 +127,15 @@ func TestLinkTurnsSlow(t *testing.T) {
 	})
 }
 
-// A bulkGiver sends the same message a number of times, and announces more after each.
-type bulkGiver struct {
+// A bulkSender sends the same message a number of times, and announces more after each.
+type bulkSender struct {
 	gossippb.UnimplementedGossipServer
 	items [][]byte
 	times int
 	pause time.Duration
 }
 
-func (g *bulkGiver) Transfer(stream gossippb.Gossip_TransferServer) error {
+func (g *bulkSender) Transfer(stream gossippb.Gossip_TransferServer) error {
 	for range g.times {
 		if err := stream.Send(&gossippb.TransferResponse{Items: g.items, More: true}); err != nil {
 			return err
@@ -148,20 +152,20 @@ func (g *bulkGiver) Transfer(stream gossippb.Gossip_TransferServer) error {
 func TestBulkResponseLimits(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		for why, g := range map[string]*bulkGiver{
+		for why, g := range map[string]*bulkSender{
 			"more than the requested maximum": {items: [][]byte{make([]byte, transport.MaxRoom)}, times: 100},
 			"more than 16384 items":           {items: make([][]byte, 10_000), times: 2},
 			"deadline exceeded":               {times: 5, pause: time.Second},
 			"EOF":                             {items: [][]byte{{1}}, times: 2},
 		} {
-			giver, asker := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.admittedAttacker("10.0.9.2", f, pki.Server)
-			conn, err := asker.pool.Conn(giver.ID(), []string{giver.serveGossip(g)})
+			sender, requester := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.admittedAttacker("10.0.9.2", f, pki.Server)
+			conn, err := requester.pool.Conn(sender.ID(), []string{sender.serveGossip(g)})
 			if err != nil {
 				t.Fatal(err)
 			}
 			err = transport.AskTransfer(context.Background(), conn, nil, transfers.MaxBulk, func([][]byte) error { return nil })
 			if err == nil || !strings.Contains(err.Error(), why) {
-				t.Errorf("got %v, want %s", err, why)
+				t.Errorf("AskTransfer: got %v, want an error that contains %q", err, why)
 			}
 		}
 		stopAll([]*testNode{f})
@@ -210,7 +214,7 @@ func TestBulkRequestLimits(t *testing.T) {
 		for i, want := range []codes.Code{codes.OK, codes.ResourceExhausted, codes.OK} {
 			nw.advance(transport.TransferTime * 2 / 3)
 			if _, _, err := ask(); status.Code(err) != want {
-				t.Errorf("unread call %d: %v", i+1, err)
+				t.Errorf("unread call %d: got %v, want %s", i+1, err, want)
 			}
 		}
 		stopAll([]*testNode{f})
@@ -221,15 +225,16 @@ func TestBulkRequestLimits(t *testing.T) {
 func TestItemsGetNoBulkRequests(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var most atomic.Int64
-		f := nw.trader0(&traded{offer: func(_ []byte, room int) ([][]byte, error) { most.Store(int64(room)); return nil, nil }})
+		f := nw.startFounderWithItems(&fakeItems{offer: func(_ []byte, room int) ([][]byte, error) { most.Store(int64(room)); return nil, nil }})
 		f.setRate(64 << 20)
 		nw.advance(time.Second)
 		_, done, err := f.replicator.Give(context.Background(), pki.ID{1}, nil, transfers.MaxBulk)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if done(false); most.Load() != transport.MaxRoom {
-			t.Errorf("the application was asked for %d bytes", most.Load())
+		done(false)
+		if most.Load() != transport.MaxRoom {
+			t.Errorf("the application was asked for %d bytes, want %d", most.Load(), transport.MaxRoom)
 		}
 		stopAll([]*testNode{f})
 	})

@@ -26,7 +26,7 @@ import (
 
 const benchOwn, benchRouted = "test.Own", "test.Routed"
 
-// benchService answers what it was sent.
+// benchService registers a service that echoes its request.
 func benchService(r grpc.ServiceRegistrar, name string) {
 	r.RegisterService(&grpc.ServiceDesc{ServiceName: name, Methods: []grpc.MethodDesc{{
 		MethodName: "Call",
@@ -44,7 +44,7 @@ func benchService(r grpc.ServiceRegistrar, name string) {
 	}}}, nil)
 }
 
-// benchServer serves it on loopback, by gRPC alone.
+// benchServer serves benchService on loopback with plain gRPC, and returns its address.
 func benchServer(b *testing.B, creds credentials.TransportCredentials) (at string) {
 	b.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -72,7 +72,7 @@ func benchDial(b *testing.B, at string, creds credentials.TransportCredentials) 
 	return conn
 }
 
-// staticTLS is mutual TLS as it is without g2g: one certificate for both ends, which never changes.
+// staticTLS returns a mutual TLS configuration that does not use g2g: both ends share one fixed certificate.
 func staticTLS(b *testing.B) *tls.Config {
 	b.Helper()
 	public, key, err := ed25519.GenerateKey(rand.Reader)
@@ -136,8 +136,8 @@ type benchWay struct {
 	method string
 }
 
-// benchWays are the ways to call a service of another node's host, with both hosts on this machine: by gRPC alone over mutual TLS and
-// in the clear, over the node's connection, and over that to a route, without and with a forward.
+// benchWays returns the ways to call a service, with both hosts on this machine: plain gRPC with mutual TLS and without
+// TLS, a Go service over the nodes' connection, and a route over that connection, without and with a forward.
 func benchWays(b *testing.B) []benchWay {
 	b.Helper()
 	static := credentials.NewTLS(staticTLS(b))
@@ -179,8 +179,8 @@ func (w benchWay) call(b *testing.B, message *wrapperspb.BytesValue) {
 	}
 }
 
-// BenchmarkCalls compares the ways by the time of a call, 100 bytes there and back, one call after the other: one of each way a
-// round, so that a busy machine is busy for all.
+// BenchmarkCalls compares the latency of sequential 100-byte calls. Each iteration makes one call in each way, so that
+// load on the machine affects all of them equally.
 func BenchmarkCalls(b *testing.B) {
 	ways := benchWays(b)
 	message := wrapperspb.Bytes(make([]byte, 100))
@@ -198,7 +198,7 @@ func BenchmarkCalls(b *testing.B) {
 	report(b, spent)
 }
 
-// BenchmarkCallsAtOnce compares them by the time that 64 callers need for 256 calls, each way in turn.
+// BenchmarkCallsAtOnce compares the time that 64 concurrent callers need for 256 calls, in each way in turn.
 func BenchmarkCallsAtOnce(b *testing.B) {
 	ways := benchWays(b)
 	message := wrapperspb.Bytes(make([]byte, 100))
@@ -264,7 +264,7 @@ func medianMicros(times []time.Duration) float64 {
 	return float64(times[len(times)/2]) / float64(time.Microsecond)
 }
 
-// report gives medians in microseconds, and their ratios.
+// report reports the median times in microseconds, and their ratios.
 func report(b *testing.B, spent map[string][]time.Duration) {
 	of := func(way string) float64 { return medianMicros(spent[way]) }
 	for _, way := range []string{"mTLS", "secured", "direct", "routed", "proxied"} {
@@ -273,5 +273,5 @@ func report(b *testing.B, spent map[string][]time.Duration) {
 	b.ReportMetric(of("secured")/of("mTLS"), "secured/mTLS")
 	b.ReportMetric(of("routed")/of("direct"), "routed/direct")
 	b.ReportMetric(of("proxied")/of("direct"), "proxied/direct")
-	b.ReportMetric(0, "ns/op") // of a round of all ways: it says nothing
+	b.ReportMetric(0, "ns/op") // the time of an iteration covers all ways, so it is meaningless
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// states are how a node lists its peers, by name.
+// states formats the name, mode and state of each of the node's peers, sorted by name.
 func (tn *testNode) states() string {
 	tn.nw.t.Helper()
 	peers, err := tn.Peers(context.Background())
@@ -38,7 +38,7 @@ func (tn *testNode) states() string {
 	return strings.Join(out, ", ")
 }
 
-// status is what the node tells its operator of itself.
+// status returns the node's own status from the admin API.
 func (tn *testNode) status() *adminpb.Self {
 	tn.nw.t.Helper()
 	l, err := tn.host.Listen(":0")
@@ -64,16 +64,16 @@ func (tn *testNode) status() *adminpb.Self {
 	return s.GetSelf()
 }
 
-// mute fails the test where the node opens a port.
-func mute(tn *testNode) {
+// forbidListen fails the test if the node opens a port.
+func forbidListen(tn *testNode) {
 	tn.bind = func(address string) (net.Listener, error) {
 		tn.nw.t.Errorf("%s listens at %s", tn.name, address)
 		return tn.host.Listen(address)
 	}
 }
 
-// A client-mode member sees the server-mode members and calls the services of their programs. It has no listener, counts
-// nowhere, and may do nothing else.
+// A client-mode member sees the server-mode members and calls their services. It opens no port, and servers leave it
+// out of their query order, active peers and network size.
 func TestClientModeMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var caller Caller
@@ -81,20 +81,22 @@ func TestClientModeMember(t *testing.T) {
 		n1 := nw.joinServer(1, f)
 		servers := []*testNode{f, n1}
 		nw.waitForAlivePeers(10*time.Second, servers, 1)
-		guest := nw.joinClient(2, n1, mute, withEcho)
-		nw.waitFor(5*time.Second, "the client sees both servers", func() bool { return guest.states() == "n0 server alive, n1 server alive" })
+		client := nw.joinClient(2, n1, forbidListen, withEcho)
+		nw.waitFor(5*time.Second, "the client sees both servers", func() bool {
+			return client.states() == "n0 server alive, n1 server alive"
+		})
 		counted := func(want uint32) func() bool {
 			return func() bool { return f.status().GetClients() == want && n1.status().GetClients() == want }
 		}
 		nw.waitFor(5*time.Second, "both servers count the client", counted(1))
 		if got := f.states(); got != "n1 server alive, n2 client alive" {
-			t.Errorf("the founder lists %s", got)
+			t.Errorf("the founder lists %q, want n1 as an alive server and n2 as an alive client", got)
 		}
-		if err := callEcho(guest.dialPeer("n0"), 10*time.Millisecond); err != nil || caller != (Caller{ID: guest.ID(), Mode: pki.Client}) {
-			t.Errorf("%v, called by %v", err, caller)
+		if err := callEcho(client.dialPeer("n0"), 10*time.Millisecond); err != nil || caller != (Caller{ID: client.ID(), Mode: pki.Client}) {
+			t.Errorf("echo call: got error %v and caller %v, want success with the client as the caller", err, caller)
 		}
-		if info := guest.Info(); info.Gossip != "" || info.Register != "" || !info.Member {
-			t.Errorf("%+v", info)
+		if info := client.Info(); info.Gossip != "" || info.Register != "" || !info.Member {
+			t.Errorf("Info = %+v, want a member without addresses", info)
 		}
 		nw.advance(time.Minute)
 		for _, a := range servers {
@@ -102,31 +104,33 @@ func TestClientModeMember(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if slices.ContainsFunc(p.Gossip.Order, func(o gossip.Place) bool { return o.ID == guest.ID() }) || len(p.Gossip.Order) != 1 {
-				t.Errorf("%s has the order %v", a.name, p.Gossip.Order)
+			if slices.ContainsFunc(p.Gossip.Order, func(o gossip.Place) bool { return o.ID == client.ID() }) || len(p.Gossip.Order) != 1 {
+				t.Errorf("%s has the query order %v, want only the other server", a.name, p.Gossip.Order)
 			}
-			if a.alivePeers() != 1 || p.Gossip.Bound.N != 2 || slices.Contains(p.Gossip.Active, guest.ID()) || !p.Gossip.Converged {
-				t.Errorf("%s: %d alive, %d judged by, active %v, converged %t", a.name, a.alivePeers(), p.Gossip.Bound.N, p.Gossip.Active, p.Gossip.Converged)
+			if a.alivePeers() != 1 || p.Gossip.Bound.N != 2 || slices.Contains(p.Gossip.Active, client.ID()) || !p.Gossip.Converged {
+				t.Errorf("%s: got %d alive peers, network size %d, active peers %v, converged %t; want 1, 2, no client, true",
+					a.name, a.alivePeers(), p.Gossip.Bound.N, p.Gossip.Active, p.Gossip.Converged)
 			}
 		}
-		guest.stop()
-		took := nw.waitFor(time.Second, "its goodbye is heard", counted(0))
+		client.stop()
+		took := nw.waitFor(time.Second, "the servers see the client leave", counted(0))
 		t.Logf("gone after %s: %s", took, f.states())
-		guest.start()
-		nw.waitFor(5*time.Second, "it is back", func() bool {
-			return counted(1)() && guest.states() == "n0 server alive, n1 server alive" && callEcho(guest.dialPeer("n0"), 0) == nil
+		client.start()
+		nw.waitFor(5*time.Second, "the client has reconnected", func() bool {
+			return counted(1)() && client.states() == "n0 server alive, n1 server alive" && callEcho(client.dialPeer("n0"), 0) == nil
 		})
-		stopAll([]*testNode{guest, f, n1})
+		stopAll([]*testNode{client, f, n1})
 	})
 }
 
-// Everything in the table that is not for clients is refused to them by name, and what is in the node's own packages beside.
-func TestClientModeMemberIsRefusedByName(t *testing.T) {
+// A client is refused every method that transport.Table reserves for servers, and any other method under "/g2g.". The
+// error names the method.
+func TestClientModeMemberIsRefusedServerMethods(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
-		guest := nw.joinClient(1, f)
-		nw.waitFor(5*time.Second, "the client sees the founder", func() bool { return guest.states() == "n0 server alive" })
-		conn := guest.dialPeer("n0")
+		client := nw.joinClient(1, f)
+		nw.waitFor(5*time.Second, "the client sees the founder", func() bool { return client.states() == "n0 server alive" })
+		conn := client.dialPeer("n0")
 		methods := []string{"/g2g.gossip.v1.Gossip/Other", "/g2g.admin.v1.Admin/Show", "/g2g.other.Service/Call"}
 		for _, rule := range transport.Table() {
 			if !rule.Client {
@@ -134,7 +138,7 @@ func TestClientModeMemberIsRefusedByName(t *testing.T) {
 			}
 		}
 		if len(methods) < 3+4 {
-			t.Errorf("only %v are refused", methods)
+			t.Errorf("the restricted methods are %v, want at least 4 from the table", methods)
 		}
 		for _, method := range methods {
 			want := "refused " + method + ": not allowed in client mode"
@@ -156,6 +160,6 @@ func TestClientModeMemberIsRefusedByName(t *testing.T) {
 		if err := callEcho(conn, 0); err != nil {
 			t.Errorf("after all refusals: %v", err)
 		}
-		stopAll([]*testNode{guest, f})
+		stopAll([]*testNode{client, f})
 	})
 }

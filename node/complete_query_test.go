@@ -43,7 +43,8 @@ func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 		nodes[3].kill()
 		r, err := nodes[0].Query(context.Background(), Query{})
 		if err != nil || r.Coverage != fanout.Partial || len(r.Missed) != 1 || r.Missed[0].Name != "n3" || len(r.Reached) != 5 {
-			t.Errorf("right after a crash: %v, %s, missed %v", err, r.Coverage, r.Missed)
+			t.Errorf("right after a crash: got %v, coverage %s, missed %v; want partial coverage that misses n3",
+				err, r.Coverage, r.Missed)
 		}
 		nw.waitForAlivePeers(30*time.Second, slices.Concat(nodes[:3], nodes[4:]), 4) // a member that still lists n3 reports it as missed
 		nodes[0].mustReach(5)
@@ -57,7 +58,8 @@ func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 		stopAll(nodes)
 		nodes[0].start()
 		if r, err := nodes[0].Query(context.Background(), Query{}); err != nil || r.Coverage != fanout.Unknown || len(r.Answers) != 1 {
-			t.Errorf("on an isolated node: %v, %s, %d answers", err, r.Coverage, len(r.Answers))
+			t.Errorf("on an isolated node: got %v, coverage %s, %d answers; want unknown coverage and 1 answer",
+				err, r.Coverage, len(r.Answers))
 		}
 		nodes[0].stop()
 	})
@@ -81,7 +83,8 @@ func TestOneSlowHandler(t *testing.T) {
 		for _, a := range nodes {
 			r, err := a.Query(context.Background(), Query{Name: "load"})
 			if want := []fanout.Member{{ID: nodes[7].ID(), Name: "n7", Reason: fanout.Timeout}}; err != nil || len(r.Answers) != 7 || !slices.Equal(r.Missed, want) {
-				t.Errorf("from %s: %v, %d answers, missed %v", a.name, err, len(r.Answers), r.Missed)
+				t.Errorf("query from %s: got %v, %d answers, missed %v; want 7 answers and a timeout for n7",
+					a.name, err, len(r.Answers), r.Missed)
 			}
 		}
 		nw.advance(3 * time.Second)
@@ -89,6 +92,8 @@ func TestOneSlowHandler(t *testing.T) {
 	})
 }
 
+// Sequential queries are not limited. Concurrent ones beyond the limit wait for their turn, and fail with ErrBusy if
+// their budget is too short for that.
 func TestQueriesUnderLoad(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -109,12 +114,14 @@ func TestQueriesUnderLoad(t *testing.T) {
 					var r Answers
 					r, errs[i] = nodes[0].Query(context.Background(), Query{Name: "slow", Budget: budget})
 					if (errs[i] == nil) != (len(r.Answers) == 1) || errs[i] != nil && !errors.Is(errs[i], ErrBusy) {
-						t.Errorf("%d answers, missed %v: %v", len(r.Answers), r.Missed, errs[i])
+						t.Errorf("got %d answers, missed %v, error %v; want either one answer or ErrBusy",
+							len(r.Answers), r.Missed, errs[i])
 					}
 				})
 			}
-			if all.Wait(); (errors.Join(errs...) != nil) != wantBusy {
-				t.Errorf("with a budget of %s: %v", budget, errors.Join(errs...))
+			all.Wait()
+			if (errors.Join(errs...) != nil) != wantBusy {
+				t.Errorf("with a budget of %s: got %v, want ErrBusy: %t", budget, errors.Join(errs...), wantBusy)
 			}
 			nw.advance(2 * time.Second)
 		}
@@ -122,7 +129,8 @@ func TestQueriesUnderLoad(t *testing.T) {
 	})
 }
 
-// An evicted node says so, whether it was running or stopped at the time.
+// Queries, listings and broadcasts on an evicted node fail with ErrRefused, whether it was running or stopped when it
+// was evicted.
 func TestQueryOnAnEvictedNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(4)
@@ -138,10 +146,10 @@ func TestQueryOnAnEvictedNode(t *testing.T) {
 			_, err := tn.Query(context.Background(), Query{})
 			_, listErr := tn.AllPeers(context.Background(), nil)
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no longer a member") || !errors.Is(listErr, ErrRefused) {
-				t.Errorf("%s: %v; %v", tn.name, err, listErr)
+				t.Errorf("%s: Query returned %v and AllPeers %v, want ErrRefused from both", tn.name, err, listErr)
 			}
 			if err := tn.Broadcast(context.Background(), "deploy", nil); !errors.Is(err, ErrRefused) || errors.Is(err, ErrInvalid) {
-				t.Errorf("%s broadcasts: %v", tn.name, err)
+				t.Errorf("Broadcast on %s: got %v, want ErrRefused and not ErrInvalid", tn.name, err)
 			}
 		}
 		check(running)
@@ -158,7 +166,7 @@ func TestAllPeers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(6)
-		guest := nw.joinClient(9, nodes[0], func(tn *testNode) { tn.cfg.Tags = []string{"role=laptop"} })
+		client := nw.joinClient(9, nodes[0], func(tn *testNode) { tn.cfg.Tags = []string{"role=laptop"} })
 		nw.advance(2 * time.Minute)
 		nodes[5].stop()
 		nw.advance(time.Second)
@@ -169,16 +177,17 @@ func TestAllPeers(t *testing.T) {
 				got = append(got, fmt.Sprint(p.Name, " ", p.Mode, " ", p.State))
 			}
 			if err != nil || list.Coverage != fanout.Complete || len(got) != 6 || got[4] != "n5 server left" || got[5] != "n9 client alive" {
-				t.Errorf("%s: %v, %s, %q", a.name, err, list.Coverage, got)
+				t.Errorf("AllPeers on %s: got %v, %s, %q; want a complete list of 6, with n5 left and n9 alive",
+					a.name, err, list.Coverage, got)
 			}
 			if list, err := a.AllPeers(context.Background(), map[string]string{"role": "laptop"}); err != nil || len(list.Peers) != 1 {
-				t.Errorf("%s, by tag: %v, %+v", a.name, err, list)
+				t.Errorf("AllPeers by tag on %s: got %v, %+v; want one peer", a.name, err, list)
 			}
 		}
 		if _, err := nodes[0].AllPeers(context.Background(), map[string]string{"": "x"}); !errors.Is(err, ErrInvalid) {
-			t.Errorf("with an invalid tag: %v", err)
+			t.Errorf("AllPeers with an invalid tag: got %v, want ErrInvalid", err)
 		}
-		stopAll(append(nodes[:5], guest))
+		stopAll(append(nodes[:5], client))
 	})
 }
 
@@ -204,7 +213,8 @@ func TestFleetJoinsFromOneAddress(t *testing.T) {
 					}
 				})
 			}
-			if all.Wait(); !t.Failed() {
+			all.Wait()
+			if !t.Failed() {
 				nw.waitForAlivePeers(time.Minute, nodes[:1], count)
 			}
 			for _, a := range nodes[1:] {
@@ -253,25 +263,25 @@ func TestRevokedTokenKeepsUnlistedMembers(t *testing.T) {
 		nodes := nw.startServers(2)
 		token := nodes[0].newToken(NominateRequest{Standing: true, Mode: pki.Client, Life: time.Hour})
 		nw.advance(time.Second)
-		guest, blocked := nw.newNode(2), nodes[0].Info().Gossip
-		dial := guest.dial
-		guest.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		client, blocked := nw.newNode(2), nodes[0].Info().Gossip
+		dial := client.dial
+		client.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if address == blocked {
 				return nil, net.ErrClosed
 			}
 			return dial(ctx, address)
 		}
-		guest.start()
-		testutil.Must(guest.Join(context.Background(), token, nodes[1].Info().Register))
+		client.start()
+		testutil.Must(client.Join(context.Background(), token, nodes[1].Info().Register))
 		nw.advance(5 * time.Second)
 		if peers := testutil.Must(nodes[0].Peers(context.Background())); len(peers) != 1 {
-			t.Fatalf("the issuer lists %v", peers)
+			t.Fatalf("the issuer lists %v, want only the other server", peers)
 		}
-		guest.mustReach(3) // itself, and the issuer through its only peer
+		client.mustReach(3) // itself, and the issuer through its only peer
 		testutil.Must(nodes[0].Revoke(context.Background(), token.ID().String()))
 		nw.advance(5 * time.Second)
-		guest.mustReach(3)
-		stopAll(append(nodes, guest))
+		client.mustReach(3)
+		stopAll(append(nodes, client))
 	})
 }
 
@@ -288,7 +298,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		_, err := founder.Revoke(context.Background(), token.ID().String())
 		_, keepErr := adminBackend{founder.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
 		if !errors.Is(err, ErrUnreachable) || !errors.Is(keepErr, ErrUnreachable) {
-			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v", err, keepErr)
+			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v; want ErrUnreachable from both", err, keepErr)
 		}
 		founder.stop()
 		founder.start()

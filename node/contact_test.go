@@ -18,68 +18,70 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// push sends heartbeats and member records to the victim in a Push call.
 func (a *attacker) push(victim *testNode, beats []byte, contacts ...*gossippb.Envelope) error {
 	_, err := a.gossip(victim).Push(context.Background(), &gossippb.PushRequest{Contacts: contacts, Beats: beats})
 	return err
 }
 
-// invalid wants a message to be refused as a whole, with the reason.
-func invalid(t *testing.T, err error, reason string) {
+// expectInvalid checks that a whole message was refused as InvalidArgument, for the given reason.
+func expectInvalid(t *testing.T, err error, reason string) {
 	t.Helper()
 	if status.Code(err) != codes.InvalidArgument || status.Convert(err).Message() != reason {
 		t.Errorf("got  %v\nwant %s", err, reason)
 	}
 }
 
-// The attack: a server-mode member tells of others what they never said: contacts with a bent seal, sealed by itself in their
-// name, of another network, or with a chain that was not given to them; and it introduces itself with somebody else's.
-func TestMemberForgesContacts(t *testing.T) {
+// A server-mode member forges the records of others: with a corrupt signature, signed with its own key, from another
+// network, or with another node's chain. It also introduces itself with another member's record.
+func TestForgedMemberRecordsAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.settle()
-		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.other(f)
+		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.foreignFounder(f)
 		real := n1.self.Contact()
-		theirs := wire.Envelope(real.Sealed)
-		// The same payload, sealed by mallory.
+		genuine := wire.Envelope(real.Sealed)
+		// The same payload, signed by mallory.
 		envelope, err := mallory.identity.Seal(pki.DomainContact, mallory.genesis.Network(), real.Sealed.Payload)
 		if err != nil {
 			t.Fatal(err)
 		}
-		// A stranger's contact, to which mallory lends its own chain, and one that is past its life.
-		stranger := nw.unauthenticatedAttacker("10.0.9.2", f)
-		lent := stranger.bent(func(pb *gossippb.Contact) { pb.Chain = mallory.chain.Bytes() })
+		// A non-member's record that carries mallory's chain, and a record that has expired.
+		outsider := nw.unauthenticatedAttacker("10.0.9.2", f)
+		lent := outsider.malformedRecord(func(pb *gossippb.Contact) { pb.Chain = mallory.chain.Bytes() })
 		expired := mallory.contact(func(c *view.Contact) { c.NotAfter = time.Now().Add(-time.Hour).Unix() })
 		check := expectUnchanged(f, n1)
 		for _, c := range []struct {
 			contact *gossippb.Envelope
 			reason  string
 		}{
-			{forged(theirs), "read member record: invalid signature"},
+			{forged(genuine), "read member record: invalid signature"},
 			{wire.Envelope(envelope), "read member record: the key in the record does not match the signing key"},
 			{wire.Envelope(other.contact().Sealed), "read member record: invalid signature"},
-			{wire.Envelope(stranger.contact().Sealed), "read member record of " + stranger.ID().Short() + ": missing admission chain"},
-			{lent, "read member record of " + stranger.ID().Short() + ": the admission chain belongs to another node (" + mallory.ID().Short() + ")"},
+			{wire.Envelope(outsider.contact().Sealed), "read member record of " + outsider.ID().Short() + ": missing admission chain"},
+			{lent, "read member record of " + outsider.ID().Short() + ": the admission chain belongs to another node (" + mallory.ID().Short() + ")"},
 		} {
-			invalid(t, mallory.push(f, nil, theirs, c.contact), "read push: "+c.reason)
+			expectInvalid(t, mallory.push(f, nil, genuine, c.contact), "read push: "+c.reason)
 			_, err := mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: c.contact})
-			invalid(t, err, "read join: "+c.reason)
+			expectInvalid(t, err, "read join: "+c.reason)
 		}
-		// Past its life a contact is left out: the clock that says so may be this node's, and wrong.
-		if err := mallory.push(f, nil, theirs, wire.Envelope(expired.Sealed)); err != nil {
-			t.Errorf("a push with an expired contact: %v", err)
+		// An expired record in a push is skipped without an error, because the receiver's own clock may be wrong.
+		if err := mallory.push(f, nil, genuine, wire.Envelope(expired.Sealed)); err != nil {
+			t.Errorf("a push with an expired member record: %v", err)
 		}
 		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: wire.Envelope(expired.Sealed)})
-		invalid(t, err, "read join: read member record of "+mallory.ID().Short()+": the record expired 1h ago")
-		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: theirs})
-		invalid(t, err, "read join: the contact is not the caller's")
+		expectInvalid(t, err, "read join: read member record of "+mallory.ID().Short()+": the record expired 1h ago")
+		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: genuine})
+		expectInvalid(t, err, "read join: the contact is not the caller's")
 		check()
 		stopAll([]*testNode{f, n1})
 	})
 }
 
-// bent is the attacker's contact after a change that the gate at home would not let through, with a seal that fits.
-func (a *attacker) bent(change func(*gossippb.Contact)) *gossippb.Envelope {
+// malformedRecord returns the attacker's member record, validly signed, after a change that wire.SealContact would
+// reject.
+func (a *attacker) malformedRecord(change func(*gossippb.Contact)) *gossippb.Envelope {
 	a.nw.t.Helper()
 	var pb gossippb.Contact
 	if err := proto.Unmarshal(a.contact().Sealed.Payload, &pb); err != nil {
@@ -97,9 +99,9 @@ func (a *attacker) bent(change func(*gossippb.Contact)) *gossippb.Envelope {
 	return wire.Envelope(envelope)
 }
 
-// The attack: a member replays old contacts and beats of a peer, to bring back its old addresses while it lives, and the peer
-// itself when it is long gone.
-func TestReplayedContactsBringNobodyBack(t *testing.T) {
+// A member replays a peer's old records and heartbeats. This neither restores the old addresses of a live peer nor
+// revives a dead or forgotten one.
+func TestReplayedMemberRecordsReviveNobody(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -110,43 +112,45 @@ func TestReplayedContactsBringNobodyBack(t *testing.T) {
 		old := wire.Envelope(n2.self.Contact().Sealed)
 		id := n2.ID()
 		n2.stop()
-		n2.start() // a new contact
+		n2.start() // signs a new member record
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
 		sequence := f.peer(id).Sequence
 		if err := mallory.push(f, nil, old); err != nil {
 			t.Error(err)
 		}
 		if p := f.peer(id); p.Sequence != sequence || p.State != view.Alive {
-			t.Errorf("sequence %d, %s", p.Sequence, p.State)
+			t.Errorf("after replaying an old record: got sequence %d and state %s, want %d and alive",
+				p.Sequence, p.State, sequence)
 		}
-		last, beat := wire.Envelope(n2.self.Contact().Sealed), mallory.lastBeat(f, n2)
+		last, heartbeat := wire.Envelope(n2.self.Contact().Sealed), mallory.lastHeartbeat(f, n2)
 		n2.kill()
 		nw.waitFor(time.Minute, "n2 is dead", func() bool { return f.peer(id) != nil && f.peer(id).State == view.Dead })
-		if err := mallory.push(f, beat, last); err != nil {
+		if err := mallory.push(f, heartbeat, last); err != nil {
 			t.Error(err)
 		}
 		if p := f.peer(id); p.State != view.Dead {
-			t.Errorf("a replayed beat made it %s", p.State)
+			t.Errorf("after replaying a heartbeat: got state %s, want dead", p.State)
 		}
 		nw.advance(view.Forget + time.Minute)
 		if p := f.peer(id); p != nil {
-			t.Fatalf("it is still listed: %s", p.State)
+			t.Fatalf("the dead peer is still listed as %s, want it forgotten", p.State)
 		}
-		for contact, beat := range map[*gossippb.Envelope][]byte{old: nil, last: beat} {
-			if err := mallory.push(f, beat, contact); err != nil {
+		for contact, heartbeat := range map[*gossippb.Envelope][]byte{old: nil, last: heartbeat} {
+			if err := mallory.push(f, heartbeat, contact); err != nil {
 				t.Error(err)
 			}
 			nw.settle()
 			if f.alivePeers() != 1 || f.peer(id) != nil {
-				t.Errorf("a replay brought it back: %d alive", f.alivePeers())
+				t.Errorf("a replay revived the forgotten peer: got %d alive peers, want 1", f.alivePeers())
 			}
 		}
 		stopAll([]*testNode{f, n1})
 	})
 }
 
-// lastBeat asks the victim, as an exchange does, for the newest beat of a peer, and turns it into one for a push.
-func (a *attacker) lastBeat(victim, of *testNode) []byte {
+// lastHeartbeat fetches a peer's newest heartbeat from the victim with an exchange, and returns it in the form that a
+// push carries.
+func (a *attacker) lastHeartbeat(victim, of *testNode) []byte {
 	a.nw.t.Helper()
 	c := of.self.Contact()
 	asked := wire.Encode(gossip.ExchangeRequest{Salt: 1, Digest: []view.Version{{Hash: view.SaltedHash(1, of.ID()), Contact: uint32(c.Sequence)}}})
@@ -159,34 +163,34 @@ func (a *attacker) lastBeat(victim, of *testNode) []byte {
 			return b[:24]
 		}
 	}
-	a.nw.t.Fatalf("no beat of %s", of.name)
+	a.nw.t.Fatalf("the exchange returned no heartbeat of %s", of.name)
 	return nil
 }
 
-// The attack: a member makes up beats, to keep a peer alive that has stopped, or to run ahead of one that lives. Only the peer
-// itself knows the next rung of its ladder; the liar is named to the operator.
-func TestMemberMakesUpBeats(t *testing.T) {
+// A member forges a peer's future heartbeats, which could keep a stopped peer alive or get ahead of a live one. Only
+// the peer knows the next link of its hash chain, so they are rejected, and the operator gets an event.
+func TestForgedHeartbeatsAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
-		beat := mallory.lastBeat(f, n1)
+		heartbeat := mallory.lastHeartbeat(f, n1)
 		id := n1.ID()
 		before := f.peer(id).BeatSequence
-		sequence := binary.BigEndian.Uint16(beat[4:])
+		sequence := binary.BigEndian.Uint16(heartbeat[4:])
 		contact := wire.Envelope(n1.self.Contact().Sealed)
 		for _, ahead := range []uint16{1, 100, view.LadderLength - sequence} {
-			binary.BigEndian.PutUint16(beat[4:], sequence+ahead)
-			if err := mallory.push(f, beat, contact); err != nil {
+			binary.BigEndian.PutUint16(heartbeat[4:], sequence+ahead)
+			if err := mallory.push(f, heartbeat, contact); err != nil {
 				t.Error(err)
 			}
 		}
-		if after := f.peer(id).BeatSequence; after > before+1 { // its own next may have come
-			t.Errorf("it went from %d to %d", before, after)
+		if after := f.peer(id).BeatSequence; after > before+1 { // the peer's real next heartbeat may have arrived
+			t.Errorf("the heartbeat sequence went from %d to %d, want an increase of at most 1", before, after)
 		}
 		if got := f.eventDetails(gossip.KindMisbehaved); len(got) != 1 || got[0] != "sent a heartbeat for n1 that failed hash chain verification" {
-			t.Errorf("the operator is told %q", got)
+			t.Errorf("got misbehavior events %q, want one about the forged heartbeat", got)
 		}
 		stopAll([]*testNode{f, n1})
 	})

@@ -64,7 +64,8 @@ func TestDataModel(t *testing.T) {
 					nw.advance(time.Duration(m.random.IntN(3000)) * time.Millisecond)
 				}
 				m.settle()
-				if nw.advance(30 * time.Second); m.problem() != "" {
+				nw.advance(30 * time.Second)
+				if m.problem() != "" {
 					t.Errorf("after settling, %s", m.problem())
 				}
 				stopAll(m.nodes())
@@ -194,6 +195,7 @@ func (m *dataModel) evictAndPurge() {
 	m.evicted, target.purged = target, true
 }
 
+// held returns the values of the samples that a node stores.
 func (m *dataModel) held(o *dataOrigin) valueSet {
 	values := valueSet{}
 	for _, sample := range testutil.Must(o.DrawData(context.Background(), 1000)) {
@@ -224,6 +226,7 @@ func (m *dataModel) problem() string {
 	return ""
 }
 
+// settle waits until the members match the model on two consecutive checks.
 func (m *dataModel) settle() {
 	m.t.Helper()
 	m.waitForAlivePeers(2*time.Minute, m.nodes(), len(m.members())-1)

@@ -10,8 +10,9 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// The fault: a node dies at night, and in the morning no peer lists it as dead: the alarm has ended by itself.
-func TestDeadAreKeptAsLongAsWanted(t *testing.T) {
+// A dead peer stays listed for dead.keep. Otherwise, the alarm for a node that dies at night would clear by itself
+// before the morning.
+func TestDeadPeersAreListedForDeadKeep(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -27,15 +28,15 @@ func TestDeadAreKeptAsLongAsWanted(t *testing.T) {
 		expectErrorContains(t, errors.New(f.eventDetails(gossip.KindForgotten)[0]), "no longer tracked after being dead for 10m")
 		nw.advance(15 * time.Minute)
 		if p := keeps.peer(id); p == nil || p.State != view.Dead || f.peer(id) != nil {
-			t.Errorf("after 26 minutes %+v is listed", p)
+			t.Errorf("after 26 minutes: got %+v, want a dead peer that only the node with the longer dead.keep lists", p)
 		}
 		dies.start()
 		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, keeps, dies}, 2)
 		nw.advance(10 * time.Second)
 		dies.kill()
 		nw.advance(32 * time.Minute)
-		if told := keeps.eventDetails(gossip.KindForgotten); keeps.peer(id) != nil || len(told) != 1 {
-			t.Errorf("after 32 minutes it is listed, or the events are %q", told)
+		if events := keeps.eventDetails(gossip.KindForgotten); keeps.peer(id) != nil || len(events) != 1 {
+			t.Errorf("after 32 minutes: want the peer forgotten with one event, got events %q", events)
 		}
 		stopAll([]*testNode{f, keeps})
 	})

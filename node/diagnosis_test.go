@@ -30,6 +30,7 @@ func (tn *testNode) diagnosis() (kinds []health.Kind, ready bool) {
 	return kinds, health.Blocking(findings) == nil
 }
 
+// awaitFindings waits until the node reports exactly the given findings.
 func (tn *testNode) awaitFindings(limit time.Duration, want ...health.Kind) {
 	tn.nw.t.Helper()
 	deadline := time.Now().Add(limit)
@@ -177,7 +178,8 @@ func TestDirectLimitPredictsTheVerdict(t *testing.T) {
 		healthy := seen()
 		nw.waitFor(time.Minute, "the stall is detected", func() bool { return seen().Verdict != nil })
 		if v := seen().Verdict; (v.Limit - healthy.DirectLimit).Abs() > 250*time.Millisecond {
-			t.Errorf("got %+v, after thresholds of %s direct and %s via gossip", v, healthy.DirectLimit, healthy.Limit)
+			t.Errorf("got verdict %+v, want a limit near the direct threshold of %s (via gossip: %s)",
+				v, healthy.DirectLimit, healthy.Limit)
 		}
 	})
 }

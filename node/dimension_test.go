@@ -42,7 +42,7 @@ func TestPeerOfAnotherDimensionIsReported(t *testing.T) {
 		replace(b, 3)
 		wantAfter(time.Minute, "warning")
 		if last.Peer != b.ID() || !strings.Contains(last.Detail, "dimension 3 but this node's has 2") {
-			t.Errorf("got %+v", last)
+			t.Errorf("got event %+v, want one about the peer that names both dimensions", last)
 		}
 		replace(b, 2)
 		wantAfter(time.Minute, "info")

@@ -45,9 +45,10 @@ func runDirectNetwork(t *testing.T, f func(*directNetwork), changes ...func(*tes
 	})
 }
 
+// plugIn moves a node to a public address, and makes its direct dials go through open.
 func (d *directNetwork) plugIn(tn *testNode) {
 	d.hosts++
-	tn.rehouse(fmt.Sprintf("198.51.100.%d", d.hosts))
+	tn.changeAddress(fmt.Sprintf("198.51.100.%d", d.hosts))
 	edit := tn.editOptions
 	tn.editOptions = func(o *Options) {
 		o.dialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
@@ -66,7 +67,8 @@ func (d *directNetwork) open(ctx context.Context, tn *testNode, from, to netip.A
 	slices.SortFunc(pair[:], netip.AddrPort.Compare)
 	stored, _ := d.meet.LoadOrStore(pair, make(chan net.Conn))
 	meet := stored.(chan net.Conn)
-	if d.dials.Add(1); d.blocked.Load() {
+	d.dials.Add(1)
+	if d.blocked.Load() {
 		meet = nil
 	}
 	l := testutil.Must(tn.host.Listen(":0"))
@@ -99,19 +101,19 @@ func TestConnectionsLeaveTheRelay(t *testing.T) {
 		d.expectPath(d.relay, "this node is the peer's relay")
 		d.advance(time.Minute)
 		if s := d.relay.Node.relays.Hub.Stats(); s.Connections != 0 {
-			t.Errorf("the relay has %d connections", s.Connections)
+			t.Errorf("the relay has %d connections, want 0", s.Connections)
 		}
 		if paths := d.db.adminSnapshot().Relaying.Paths; paths["direct"] < 2 || paths["failed"]+paths["unsupported"] > 0 {
-			t.Errorf("the paths are %v", paths)
+			t.Errorf("got path counts %v, want at least 2 direct, and none failed or unsupported", paths)
 		}
 		if rtt := d.laptop.peer(d.db.ID()).Path.Distance; rtt != 10*time.Millisecond {
-			t.Errorf("the RTT is %s", rtt)
+			t.Errorf("RTT: got %s, want 10ms", rtt)
 		}
 		d.relay.setRate(32 << 10)
 		d.db.loadLarge(1500)
 		d.waitFor(time.Minute, "the transfer begins", func() bool { return d.laptop.sampleCount() > 300 })
 		if took := d.waitForSamples(time.Minute, d.edges, 1500); took > time.Second {
-			t.Errorf("the rest took %s", took) // 2 s in batches of one message
+			t.Errorf("the remaining samples took %s, want at most 1s", took) // 2 s in batches of one message
 		}
 	}, maxRate)
 }
@@ -132,7 +134,7 @@ func TestDirectConnectionOutlivesItsRelay(t *testing.T) {
 				d.advance(5 * time.Second)
 				service := d.laptop.newClient("test.Echo?role=db")
 				defer service.Close()
-				streams := []chan error{d.laptop.talk(d.db), client.talk(d.db)}
+				streams := []chan error{d.laptop.openStream(d.db), client.openStream(d.db)}
 				testutil.NoError(d.t, callEcho(service, time.Second))
 				fail(d)
 				for range 15 {
@@ -160,19 +162,20 @@ func TestDirectConnectionEnds(t *testing.T) {
 		"caller evicted":      func(d *directNetwork) { d.relay.evictAndWait(d.laptop) },
 		"edge evicted":        func(d *directNetwork) { d.relay.evictAndWait(d.db) },
 		"certificate revoked": func(d *directNetwork) { testutil.Must(d.laptop.Rotate(d.t.Context(), true)) },
-		"role removed":        func(d *directNetwork) { d.relay.grants(d.laptop.ID()) },
+		"role removed":        func(d *directNetwork) { d.relay.assignRoles(d.laptop.ID()) },
 		"relay.use emptied":   func(d *directNetwork) { d.db.changeRelay(func(c *config.Relay) { c.Use = nil }) },
 		"relay.direct off":    func(d *directNetwork) { d.laptop.changeRelay(func(c *config.Relay) { c.Direct = false }) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			runDirectNetwork(t, func(d *directNetwork) {
-				d.relay.grants(d.laptop.ID(), "web")
-				ended := d.laptop.talk(d.db)
+				d.relay.assignRoles(d.laptop.ID(), "web")
+				ended := d.laptop.openStream(d.db)
 				d.expectPath(d.laptop, "")
 				began := time.Now()
 				end(d)
-				if d.waitFor(time.Minute, "the stream ends", func() bool { return len(ended) > 0 }); time.Since(began) > 2*time.Second {
-					t.Errorf("the stream ended after %s", time.Since(began))
+				d.waitFor(time.Minute, "the stream ends", func() bool { return len(ended) > 0 })
+				if time.Since(began) > 2*time.Second {
+					t.Errorf("the stream ended after %s, want at most 2s", time.Since(began))
 				}
 			}, restrict)
 		})
@@ -185,7 +188,7 @@ func TestMovedEdgeReportsItsLostConnections(t *testing.T) {
 		client := d.joinClient(50, d.relay, d.configure)
 		d.others = append(d.others, client)
 		d.advance(5 * time.Second)
-		ofServer, ofClient := d.laptop.talk(d.db), client.talk(d.db)
+		ofServer, ofClient := d.laptop.openStream(d.db), client.openStream(d.db)
 		d.expectPath(client, "")
 		d.lost.Swap(new(atomic.Bool)).Store(true)
 		d.db.self.Member().Registry.CloseFrom([]netip.Addr{netip.MustParseAddrPort(d.db.Info().Gossip).Addr()})
@@ -208,7 +211,7 @@ func TestManyDirectMembersOutliveTheirRelay(t *testing.T) {
 		d.advance(15 * time.Second)
 		streams := map[string]chan error{}
 		for _, edge := range d.edges[2:] {
-			streams[edge.name] = edge.talk(d.db)
+			streams[edge.name] = edge.openStream(d.db)
 		}
 		d.advance(time.Second)
 		d.relay.kill()
@@ -240,7 +243,8 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 				d.laptop.start()
 				d.db.start()
 				d.settle(1)
-				if d.expectPath(d.laptop, who+reason); d.dials.Load() > 0 {
+				d.expectPath(d.laptop, who+reason)
+				if d.dials.Load() > 0 {
 					t.Errorf("%s%s, but there were %d dials", who, reason, d.dials.Load())
 				}
 				tn.cfg, tn.editOptions = cfg, edit
@@ -249,6 +253,7 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 	})
 }
 
+// An edge offers a direct connection only to a caller that is a member.
 func TestOnlyAMemberGetsAnOffer(t *testing.T) {
 	runDirectNetwork(t, func(d *directNetwork) {
 		for member, a := range map[bool]*attacker{
@@ -262,7 +267,7 @@ func TestOnlyAMemberGetsAnOffer(t *testing.T) {
 			}
 			_, _ = transport.Ping(d.t.Context(), a.through(d.relay.Info().Gossip, d.db.ID()))
 			if offered.Load() != member {
-				t.Errorf("member %v, offered %v", member, offered.Load())
+				t.Errorf("caller is a member: %v, but got an offer: %v", member, offered.Load())
 			}
 		}
 	})
@@ -278,8 +283,9 @@ func TestFailedAttemptIsRepeated(t *testing.T) {
 		d.expectPath(d.laptop, failed)
 		d.dials.Store(0)
 		d.laptop.self.Member().Pool.Redial(d.db.ID())
-		if d.expectPath(d.laptop, failed); d.dials.Load() > 0 {
-			t.Errorf("%d dials just after a failure", d.dials.Load())
+		d.expectPath(d.laptop, failed)
+		if d.dials.Load() > 0 {
+			t.Errorf("got %d direct dials just after a failure, want 0", d.dials.Load())
 		}
 		d.blocked.Store(false)
 		for range relaying.DirectEvery / (10 * time.Second) {

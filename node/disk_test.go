@@ -21,31 +21,32 @@ import (
 
 var errDisk = errors.New("the disk is gone")
 
-// A disk is that of one folder. It fails at one step that would change the folder, or the process dies there: then it writes
-// and dials no more, and the folder as it was is put aside.
-type disk struct {
-	t      *testing.T
-	node   *testNode
-	folder string // the node's when the faults began: the folders of others ask too
-	dies   bool
-	at     int // the step, from 1
+// A diskFault makes one write step in a data directory fail, or simulates a crash at that step. After a crash, the node
+// can neither write nor dial, and a copy of the directory preserves its state at that moment.
+type diskFault struct {
+	t    *testing.T
+	node *testNode
+	dir  string // the node's data directory when the fault was injected
+	dies bool   // simulate a crash instead of one failed step
+	at   int    // the step that fails, counted from 1
 
 	mu   sync.Mutex
 	n    int
 	what string // the step that failed; empty while none has
-	left string // the folder as the process that died left it
+	left string // the copy of the data directory at the time of the crash
 	undo func()
 }
 
-// breaks begins to count the steps of a node's folder.
-func (tn *testNode) breaks(at int, dies bool) *disk {
-	d := &disk{t: tn.nw.t, node: tn, folder: tn.dir, dies: dies, at: at}
-	d.undo = store.InjectFaults(d.folder, d.ask)
+// failAtStep injects a fault at the given write step in the node's data directory.
+func (tn *testNode) failAtStep(at int, dies bool) *diskFault {
+	d := &diskFault{t: tn.nw.t, node: tn, dir: tn.dir, dies: dies, at: at}
+	d.undo = store.InjectFaults(d.dir, d.beforeStep)
 	return d
 }
 
-func (d *disk) ask(folder, step string) error {
-	if folder != d.folder {
+// beforeStep counts a write step, and returns errDisk if it must fail.
+func (d *diskFault) beforeStep(dir, step string) error {
+	if dir != d.dir {
 		return nil
 	}
 	d.mu.Lock()
@@ -55,7 +56,7 @@ func (d *disk) ask(folder, step string) error {
 	case d.n == d.at:
 		d.what = step
 		if d.dies {
-			d.left = copyDataDir(d.t, d.folder)
+			d.left = copyDataDir(d.t, d.dir)
 			d.node.offline.Store(true)
 		}
 		return errDisk
@@ -65,8 +66,9 @@ func (d *disk) ask(folder, step string) error {
 	return nil
 }
 
-// mended ends the faults, and gives the node its current data directory. It reports whether any fault occurred.
-func (d *disk) mended() (failed bool) {
+// repair removes the fault. After a crash, it points the node at the copy of its data directory. It reports whether the
+// fault occurred.
+func (d *diskFault) repair() (failed bool) {
 	d.undo()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -77,10 +79,12 @@ func (d *disk) mended() (failed bool) {
 	return d.what != ""
 }
 
-func (d *disk) String() string { return fmt.Sprintf("step %d (%s), dies %t", d.at, d.what, d.dies) }
+func (d *diskFault) String() string {
+	return fmt.Sprintf("step %d (%s), dies %t", d.at, d.what, d.dies)
+}
 
-// during runs the node for as long as a story of it takes. What failed is the story or the node.
-func (tn *testNode) during(story func() error) error {
+// runDuring starts the node, runs the scenario and stops the node. It returns the errors of both.
+func (tn *testNode) runDuring(scenario func() error) error {
 	if err := tn.startAsync(); err != nil {
 		return err
 	}
@@ -91,13 +95,13 @@ func (tn *testNode) during(story func() error) error {
 		tn.cancel()
 		return fmt.Errorf("it did not start: %w", err)
 	}
-	err := story()
+	err := scenario()
 	tn.cancel()
 	return errors.Join(err, <-tn.runErr)
 }
 
-// own reads a node's own numbers off its disk, while it does not run.
-func (tn *testNode) own() gossip.Own {
+// savedCounters reads a stopped node's sequence, incarnation and epochs from its data directory.
+func (tn *testNode) savedCounters() gossip.Own {
 	tn.nw.t.Helper()
 	d, err := store.Open(tn.dir)
 	if err != nil {
@@ -110,25 +114,28 @@ func (tn *testNode) own() gossip.Own {
 	return saved.Own
 }
 
-// heardNothingUnsaved compares what a peer holds of a node that does not run with that node's disk.
-func (tn *testNode) heardNothingUnsaved(id pki.ID, peers ...*testNode) {
+// expectSavedBeforeSent checks that no peer has seen counters of the stopped node that are newer than those on its
+// disk.
+func (tn *testNode) expectSavedBeforeSent(id pki.ID, peers ...*testNode) {
 	tn.nw.t.Helper()
-	own := tn.own()
+	own := tn.savedCounters()
 	for _, p := range peers {
 		if e := p.peer(id); e != nil {
 			c := e.Contact
 			if c.Sequence > own.Sequence || c.Incarnation > own.Incarnation || c.Epoch > own.Epoch || c.MinEpoch > own.MinEpoch {
-				tn.nw.t.Errorf("%s holds sequence %d, incarnation %d, epochs %d and %d; on its disk is %+v", p.name, c.Sequence, c.Incarnation, c.Epoch, c.MinEpoch, own)
+				tn.nw.t.Errorf("%s holds sequence %d, incarnation %d, epochs %d and %d, but the node saved only %+v",
+					p.name, c.Sequence, c.Incarnation, c.Epoch, c.MinEpoch, own)
 			}
 		}
 		if leaf, ok := p.self.Member().Registry.Leaf(id); ok && leaf.Epoch > own.Epoch {
-			tn.nw.t.Errorf("%s was shown a leaf of epoch %d; on its disk is %+v", p.name, leaf.Epoch, own)
+			tn.nw.t.Errorf("%s saw a certificate of epoch %d, but the node saved only %+v", p.name, leaf.Epoch, own)
 		}
 	}
 }
 
-// everyStep tells a story once for each step at which the disk can break, in both ways, until none is left.
-func everyStep(t *testing.T, tell func(nw *testNetwork, step int, dies bool) (broke bool)) {
+// everyStep runs a scenario once for each write step, first with a failed write and then with a crash. It stops when
+// the scenario reports that it finished without reaching the fault.
+func everyStep(t *testing.T, scenario func(nw *testNetwork, step int, dies bool) (broke bool)) {
 	parallel(t)
 	for _, dies := range []bool{false, true} {
 		t.Run(fmt.Sprintf("dies %t", dies), func(t *testing.T) {
@@ -137,41 +144,41 @@ func everyStep(t *testing.T, tell func(nw *testNetwork, step int, dies bool) (br
 				if testenv.Race || testenv.Quick() {
 					stride = 5 // only the full run tries every step
 				}
-				for tell(nw, step, dies) {
+				for scenario(nw, step, dies) {
 					step += stride
 				}
 				t.Logf("%d steps", step-1)
 				if step < 10 {
-					t.Error("too few to be all")
+					t.Errorf("the scenario had only %d write steps, so the fault injection misses some", step-1)
 				}
 			})
 		})
 	}
 }
 
-// said reports a fault that nobody was told. Unlinking a temporary name and sweeping may fail: the next start does it.
-// A node needs no seeds, and tries again to keep them.
-func (d *disk) said(err error) {
+// expectReported checks that err reports the injected fault. Two kinds of failure may be silent: removing a temporary
+// file, which the next start does again, and saving seeds, which the node does not need and retries.
+func (d *diskFault) expectReported(err error) {
 	d.t.Helper()
 	if err == nil && !strings.HasPrefix(d.what, "unlink ") && !strings.Contains(d.what, " seeds") {
-		d.t.Errorf("%s: the fault was kept quiet", d)
+		d.t.Errorf("%s: the fault was not reported", d)
 	}
 	if err != nil && !strings.Contains(err.Error(), errDisk.Error()) {
-		d.t.Errorf("%s: the error does not say so: %v", d, err)
+		d.t.Errorf("%s: got %v, want an error that names the disk fault", d, err)
 	}
 }
 
-// The fault: the disk fails, or the process dies, at each step of founding a network. Founding again goes on with the keys that are
-// there, or says that the network is founded; then the node serves.
-func TestFoundingBreaksAnywhere(t *testing.T) {
+// The disk fails, or the process crashes, at each step of founding a network. A second Found continues with the
+// existing keys, or reports that the network exists. The node then starts as a member.
+func TestFoundingSurvivesDiskFaults(t *testing.T) {
 	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
 		a := nw.newNode(0)
-		a.cfg = config.Default() // its ports are settled, so that there are tokens
-		d := a.breaks(step, dies)
+		a.cfg = config.Default() // with fixed ports, Found issues tokens
+		d := a.failAtStep(step, dies)
 		_, err := Found(a.dir, a.cfg, "test")
-		broke := d.mended()
+		broke := d.repair()
 		if broke {
-			d.said(err)
+			d.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
@@ -187,21 +194,21 @@ func TestFoundingBreaksAnywhere(t *testing.T) {
 		}
 		a.start()
 		if !a.Info().Member || err == nil && (f.ID != a.ID().String() || f.ServerToken == "" || len(a.gossipSnapshot().Nominations) != 2) {
-			t.Errorf("%s: member %t, founded %+v", d, a.Info().Member, f)
+			t.Errorf("%s: got member %t and Found result %+v, want a member with its ID and tokens", d, a.Info().Member, f)
 		}
 		a.stop()
 		for name, data := range keys {
 			if got, err := os.ReadFile(filepath.Join(a.dir, name)); err != nil || string(got) != data {
-				t.Errorf("%s: another %s (%v)", d, name, err)
+				t.Errorf("%s: %s changed after the second Found (read error: %v)", d, name, err)
 			}
 		}
 		return broke
 	})
 }
 
-// The fault: the joiner's disk fails, or the joiner dies, at each step from an empty folder to its goodbye as a member. Started again
-// from what is there it is the member that it was, or it joins with the same token, whose one use is counted once.
-func TestJoiningBreaksAnywhere(t *testing.T) {
+// The joiner's disk fails, or the joiner crashes, at each step from an empty data directory to its shutdown as a
+// member. After a restart, it is the same member, or it joins with the same token, whose single use is counted once.
+func TestJoiningSurvivesDiskFaults(t *testing.T) {
 	testenv.Long(t)
 	var f, acceptor *testNode
 	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
@@ -211,9 +218,9 @@ func TestJoiningBreaksAnywhere(t *testing.T) {
 		}
 		token := f.newToken(gossip.NominateRequest{})
 		joiner := nw.newNode(10 + step)
-		d := joiner.breaks(step, dies)
+		d := joiner.failAtStep(step, dies)
 		var id pki.ID
-		err := joiner.during(func() error {
+		err := joiner.runDuring(func() error {
 			id = joiner.ID()
 			_, err := joiner.Join(context.Background(), token, acceptor.Info().Register)
 			if err == nil {
@@ -221,31 +228,31 @@ func TestJoiningBreaksAnywhere(t *testing.T) {
 			}
 			return err
 		})
-		broke := d.mended()
+		broke := d.repair()
 		if broke {
-			d.said(err)
+			d.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
 		if !id.IsZero() {
-			joiner.heardNothingUnsaved(id, f, acceptor)
+			joiner.expectSavedBeforeSent(id, f, acceptor)
 		}
 		joiner.start()
 		if !id.IsZero() && joiner.ID() != id {
-			t.Errorf("%s: it comes back as another node", d)
+			t.Errorf("%s: the node restarted with a different ID", d)
 		}
 		if !joiner.Info().Member {
 			if err == nil {
 				t.Errorf("%s: its membership is gone", d)
 			}
 			if _, err := joiner.Join(context.Background(), token, acceptor.Info().Register); err != nil {
-				t.Errorf("%s: again: %v", d, err)
+				t.Errorf("%s: joining again: %v", d, err)
 			}
 		}
 		if n := f.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
-			t.Errorf("%s: used %d times", d, n.Used)
+			t.Errorf("%s: the token was used %d times, want once, by the joiner", d, n.Used)
 		}
-		nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+		nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
 			return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
 		})
 		joiner.stop()
@@ -256,9 +263,9 @@ func TestJoiningBreaksAnywhere(t *testing.T) {
 	})
 }
 
-// The fault: the nominator's disk fails, or the nominator dies, at each step while somebody joins by its token. The joiner is admitted
-// for good or not at all, and then joins with the same token once the nominator is back.
-func TestNominatorBreaksAnywhere(t *testing.T) {
+// The nominator's disk fails, or the nominator crashes, at each step while a node joins with its token. The joiner is
+// admitted durably or not at all. In the latter case, it joins with the same token once the nominator is back.
+func TestNominatorSurvivesDiskFaults(t *testing.T) {
 	testenv.Long(t)
 	var acceptor, f *testNode
 	var id pki.ID
@@ -272,42 +279,42 @@ func TestNominatorBreaksAnywhere(t *testing.T) {
 		joiner := nw.startUnjoined(10 + step)
 		var token pki.Token
 		minted := false
-		d := f.breaks(step, dies)
-		var joined error
-		err := f.during(func() error {
+		d := f.failAtStep(step, dies)
+		var joinErr error
+		err := f.runDuring(func() error {
 			var err error
 			if token, _, err = f.Nominate(context.Background(), gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server}); err != nil {
 				return err
 			}
 			minted = true
 			nw.advance(3 * time.Second) // the acceptor hears of it
-			_, joined = joiner.Join(context.Background(), token, acceptor.Info().Register)
+			_, joinErr = joiner.Join(context.Background(), token, acceptor.Info().Register)
 			nw.advance(6 * time.Second)
 			return nil
 		})
-		broke := d.mended()
+		broke := d.repair()
 		if broke {
-			d.said(err)
-		} else if err != nil || joined != nil {
-			t.Fatal(err, joined)
+			d.expectReported(err)
+		} else if err != nil || joinErr != nil {
+			t.Fatalf("without a fault: nominator: %v; joiner: %v", err, joinErr)
 		}
-		f.heardNothingUnsaved(id, acceptor)
+		f.expectSavedBeforeSent(id, acceptor)
 		f.start()
 		nw.waitFor(rejoinTimeout, "the nominator is back", func() bool { return seesAlive(acceptor, f) && seesAlive(f, acceptor) })
 		switch {
 		case !minted:
 			stopAll([]*testNode{joiner, f})
 			return broke
-		case joined != nil: // the acceptor may wait a moment before it dials the nominator again
+		case joinErr != nil: // the acceptor may wait a moment before it dials the nominator again
 			nw.waitFor(10*time.Second, "it joins with the same token", func() bool {
 				_, err := joiner.Join(context.Background(), token, acceptor.Info().Register)
 				return err == nil
 			})
 		}
 		if n := f.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
-			t.Errorf("%s: used %d times", d, n.Used)
+			t.Errorf("%s: the token was used %d times, want once, by the joiner", d, n.Used)
 		}
-		nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+		nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
 			return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
 		})
 		stopAll([]*testNode{joiner, f})
@@ -318,16 +325,16 @@ func TestNominatorBreaksAnywhere(t *testing.T) {
 	})
 }
 
-// promises are what a node said that it has done.
-type promises struct {
+// acknowledged holds the changes that a node has reported as done.
+type acknowledged struct {
 	token           pki.TokenID
 	revoked         bool
 	services        []string
 	epoch, minEpoch uint64
 }
 
-// serve does all that a member keeps on its disk, and takes down what it was told is done.
-func (p *promises) serve(nw *testNetwork, a *testNode) (err error) {
+// serve performs each operation that a member persists, and records those that succeed.
+func (p *acknowledged) serve(nw *testNetwork, a *testNode) (err error) {
 	ctx := context.Background()
 	token, _, err := a.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Client})
 	if err != nil {
@@ -356,21 +363,22 @@ func (p *promises) serve(nw *testNetwork, a *testNode) (err error) {
 	p.services = nil
 	err = a.RemoveService(ctx, "mesh.example:7401")
 	if err == nil {
-		nw.advance(6 * time.Second) // the reserve is saved
+		nw.advance(6 * time.Second) // the address cache is saved
 	}
 	return err
 }
 
-// kept compares them with what the node knows after its next start.
-func (p *promises) kept(d *disk, a *testNode) {
+// expectKept checks that the restarted node still has the acknowledged changes.
+func (p *acknowledged) expectKept(d *diskFault, a *testNode) {
 	a.nw.t.Helper()
 	if !p.token.IsZero() {
 		if n := a.nomination(p.token); p.revoked && n.RevokedAt == 0 {
-			a.nw.t.Errorf("%s: a token that was taken back counts again", d)
+			a.nw.t.Errorf("%s: a revoked token is valid again", d)
 		}
 	}
 	if c := a.self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
-		a.nw.t.Errorf("%s: epochs %d and %d, promised were %d and %d", d, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
+		a.nw.t.Errorf("%s: got epoch %d and minimum epoch %d, want more than %d and at least %d",
+			d, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}
 	list, err := a.Services(context.Background())
 	if err != nil {
@@ -378,15 +386,15 @@ func (p *promises) kept(d *disk, a *testNode) {
 	}
 	for _, s := range p.services {
 		if !slices.ContainsFunc(list, func(e gossip.Service) bool { return e.Address == s && e.Origin == "added" }) {
-			a.nw.t.Errorf("%s: service %s is forgotten", d, s)
+			a.nw.t.Errorf("%s: seed address %s was lost", d, s)
 		}
 	}
 }
 
-// The fault: a member's disk fails, or the member dies, at each step while it starts, nominates, rotates, revokes and says goodbye.
-// Started again from what is there it is the same member, nothing that it promised is forgotten, and nothing that a peer heard of it
-// is ahead of it.
-func TestServingBreaksAnywhere(t *testing.T) {
+// A member's disk fails, or the member crashes, at each step while it starts, nominates, rotates, revokes and leaves.
+// After a restart, it is the same member, has every change that it acknowledged, and is not behind what its peers have
+// seen of it.
+func TestMemberSurvivesDiskFaults(t *testing.T) {
 	testenv.Long(t)
 	var f, n1, n2 *testNode
 	var id pki.ID
@@ -397,27 +405,29 @@ func TestServingBreaksAnywhere(t *testing.T) {
 			id = n2.ID()
 			n2.stop()
 		}
-		var p promises
-		d := n2.breaks(step, dies)
-		err := n2.during(func() error {
+		var p acknowledged
+		d := n2.failAtStep(step, dies)
+		err := n2.runDuring(func() error {
 			nw.advance(2 * time.Second) // it is listed
 			return p.serve(nw, n2)
 		})
-		broke := d.mended()
+		broke := d.repair()
 		if broke {
-			d.said(err)
+			d.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		n2.heardNothingUnsaved(id, f, n1)
+		n2.expectSavedBeforeSent(id, f, n1)
 		n2.start()
 		if n2.ID() != id || !n2.Info().Member {
-			t.Errorf("%s: %s, member %t", d, n2.ID(), n2.Info().Member)
+			t.Errorf("%s: restarted as %s with member = %t, want member %s", d, n2.ID(), n2.Info().Member, id)
 		}
-		p.kept(d, n2)
-		nw.waitFor(rejoinTimeout, "all list it", func() bool { return seesAlive(f, n2) && seesAlive(n1, n2) && seesAlive(n2, f, n1) })
-		if told := n2.eventDetails(gossip.KindClone); len(told) > 0 {
-			t.Errorf("%s: peers knew more than it did: %q", d, told)
+		p.expectKept(d, n2)
+		nw.waitFor(rejoinTimeout, "all members see each other alive", func() bool {
+			return seesAlive(f, n2) && seesAlive(n1, n2) && seesAlive(n2, f, n1)
+		})
+		if events := n2.eventDetails(gossip.KindClone); len(events) > 0 {
+			t.Errorf("%s: peers had newer state than the node's disk: %q", d, events)
 		}
 		n2.stop()
 		if !broke {

@@ -13,7 +13,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// resolver answers for all names after a while, always with the same addresses, the nearest first as the system does.
+// resolver returns a DNS resolver that responds after a delay. It resolves mesh.example to the addresses, in that
+// order, and no other name.
 func resolver(takes time.Duration, addresses ...string) func(context.Context, string) ([]netip.Addr, error) {
 	return func(ctx context.Context, host string) (found []netip.Addr, err error) {
 		select {
@@ -31,7 +32,7 @@ func resolver(takes time.Duration, addresses ...string) func(context.Context, st
 	}
 }
 
-// silentAt has dials to some hosts hear nothing.
+// silentAt makes the node's dials to the given hosts hang.
 func (tn *testNode) silentAt(hosts ...string) {
 	dial := tn.dial
 	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -45,8 +46,8 @@ func (tn *testNode) silentAt(hosts ...string) {
 	}
 }
 
-// A node joins, visits a service, and finds a peer that tells a name for its address, where the first name server is dead, so that a look-up
-// takes longer than a call, and some addresses behind the name are silent.
+// A node joins, contacts a seed address and reaches a peer by name, although a DNS lookup takes longer than a call, as
+// when the first name server is down, and some of the name's addresses do not respond.
 func TestSlowNamesWithSilentAddresses(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		slow := func(tn *testNode) {
@@ -71,7 +72,7 @@ func TestSlowNamesWithSilentAddresses(t *testing.T) {
 		forgetAddresses(t, n)
 		n.cfg.Services = f.cfg.Gossip.Advertise
 		n.start()
-		nw.waitFor(15*time.Second, "the service leads to the founder", func() bool {
+		nw.waitFor(15*time.Second, "the seed address leads to the founder", func() bool {
 			list, err := n.Services(context.Background())
 			return err == nil && list[0].Last == f.ID()
 		})
@@ -80,7 +81,8 @@ func TestSlowNamesWithSilentAddresses(t *testing.T) {
 	})
 }
 
-// Two nodes that know nothing but a name which leads to both of them meet, though each is nearer to itself.
+// Two nodes know only a name that resolves to both of them. They find each other, although each gets its own address
+// first.
 func TestSharedNameLeadsToOthers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		at := func(own, other string) func(*testNode) {
@@ -104,7 +106,7 @@ func TestSharedNameLeadsToOthers(t *testing.T) {
 		if err := n.AddService(context.Background(), "10.0.0.2:7401"); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(2*time.Minute, "a node that is alone finds itself, and says that the other address behind the name fails", func() bool {
+		nw.waitFor(2*time.Minute, "the isolated node reports one seed address as itself and the shared name as failing", func() bool {
 			list, err := n.Services(context.Background())
 			return err == nil && list[0].Self && !list[1].Self && list[1].Error != ""
 		})
@@ -142,8 +144,8 @@ func TestIsolationNamesDNS(t *testing.T) {
 					n.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) { return nil, failure(ctx, host) }
 					n.start()
 					nw.advance(3 * time.Minute)
-					if told := n.eventDetails(gossip.KindIsolated); len(told) != 1 || !strings.HasSuffix(told[0], admin.DNSAdvice) {
-						t.Errorf("got %q", told)
+					if events := n.eventDetails(gossip.KindIsolated); len(events) != 1 || !strings.HasSuffix(events[0], admin.DNSAdvice) {
+						t.Errorf("got isolation events %q, want one that ends with the DNS advice", events)
 					}
 					n.stop()
 				})

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A program that takes Events and then lists Peers misses none that comes, goes or dies, and can tell near from far.
-func TestEventsTellOfPeers(t *testing.T) {
+// Events reports each time that a peer joins, leaves or dies, and Peers then shows its state and latency.
+func TestEventsReportPeerStates(t *testing.T) {
 	runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
@@ -34,7 +34,7 @@ func TestEventsTellOfPeers(t *testing.T) {
 			if len(got) == 2 {
 				peers, err := f.Peers(ctx)
 				if err != nil || len(peers) != 1 || peers[0].State != StateLeft || peers[0].Latency < 40*time.Millisecond || peers[0].Latency > time.Second {
-					t.Errorf("%+v, %v", peers, err)
+					t.Errorf("Peers = %+v, %v; want one peer that has left, with a latency between 40ms and 1s", peers, err)
 				}
 			}
 			if e.Kind == EventDead {
@@ -42,22 +42,22 @@ func TestEventsTellOfPeers(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("told %v, want %v", got, want)
+			t.Errorf("got events %v, want %v", got, want)
 		}
 		f.stop()
 		nw.advance(time.Minute)
 	})
 }
 
-// What a caller may branch on stands in package node.
-func TestErrorsOfNode(t *testing.T) {
+// Errors match the sentinels that package node exports.
+func TestErrorsMatchExportedSentinels(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		if _, err := f.Query(context.Background(), Query{Fanout: 1000}); !errors.Is(err, ErrInvalid) {
-			t.Errorf("a invalid query: %v", err)
+			t.Errorf("invalid query: got %v, want ErrInvalid", err)
 		}
 		if _, err := f.Revoke(context.Background(), "abcdefgh"); !errors.Is(err, ErrNoToken) {
-			t.Errorf("a token that is none of its: %v", err)
+			t.Errorf("revoking an unknown token: got %v, want ErrNoToken", err)
 		}
 		f.stop()
 	})

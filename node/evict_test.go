@@ -23,23 +23,24 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// keyOf is who has the key and the leaf of a node, and calls with them from another machine.
+// keyOf returns a thief that holds the node's key and current certificate.
 func keyOf(of *testNode) thief { return thief{of.self, of.self.Leaf()} }
 
-// refusedBy has the holder of a node's key call others anew, and wants each to say why it does not answer.
-func (tn *testNode) refusedBy(why string, others ...*testNode) {
+// expectRefusedBy calls each of others on a new connection with the node's credentials, and checks that the error
+// contains why.
+func (tn *testNode) expectRefusedBy(why string, others ...*testNode) {
 	tn.nw.t.Helper()
 	pool := transport.NewPool(transport.PoolConfig{Source: keyOf(tn), Registry: transport.NewRegistry(), Dial: tn.host.Dial})
 	defer pool.Close()
 	for _, other := range others {
 		if err := keyOf(tn).call(other, pool); err == nil || !strings.Contains(err.Error(), why) {
-			tn.nw.t.Errorf("%s answers %s: %v", other.name, tn.name, err)
+			tn.nw.t.Errorf("call from %s to %s: got %v, want an error that contains %q", tn.name, other.name, err, why)
 		}
 	}
 }
 
-// talk opens a stream to a peer's program, and tells its end.
-func (tn *testNode) talk(to *testNode) (ended chan error) {
+// openStream opens an echo stream to a peer. The returned channel receives the error that ends it.
+func (tn *testNode) openStream(to *testNode) (ended chan error) {
 	tn.nw.t.Helper()
 	s, err := tn.dialPeer(to.ID().String()).NewStream(context.Background(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, echoStream)
 	if err == nil {
@@ -49,61 +50,66 @@ func (tn *testNode) talk(to *testNode) (ended chan error) {
 		err = s.RecvMsg(new(durationpb.Duration))
 	}
 	if err != nil {
-		tn.nw.t.Fatalf("%s talks to %s: %v", tn.name, to.name, err)
+		tn.nw.t.Fatalf("opening a stream from %s to %s: %v", tn.name, to.name, err)
 	}
 	ended = make(chan error, 1)
 	go func() { ended <- s.RecvMsg(new(durationpb.Duration)) }()
 	return ended
 }
 
-// The attack: a member is evicted, and whoever has its key goes on: on open streams, which end both ways, and with calls to each member there is: one that
-// heard of it, one that was away, one that starts again, one that joins later, one that was set back to a backup. All are members again once it is vouched for.
-func TestEvictedIsShutOut(t *testing.T) {
+// An evicted member keeps using its key. Its open streams end in both directions, and every member refuses its calls:
+// one that saw the eviction, one that was offline, one that has restarted, one that joins later, and one restored from
+// a backup. A vouch reinstates it and its descendant.
+func TestEvictedMemberIsRefusedEverywhere(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f, withEcho)
 		n2 := nw.joinServer(2, n1)
 		n3, n4, n5 := nw.joinServer(3, f), nw.joinServer(4, f), nw.joinServer(5, f)
-		guest := nw.joinClient(6, f)
+		client := nw.joinClient(6, f)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3, n4, n5}, 5)
-		nw.advance(20 * time.Second) // all of it is on disk
+		nw.advance(20 * time.Second) // until the state is on disk
 		n4.stop()
 		n5.stop()
 		n5.dir = n5.backup()
 		if err := n3.Evict(context.Background(), n1.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
-			t.Errorf("sideways: %v", err)
+			t.Errorf("evicting a sibling: got %v, want ErrNotAbove", err)
 		}
-		streams := map[string]chan error{"to it": f.talk(n1), "of it": n1.talk(f), "of who it let in": n2.talk(f), "of a client to it": guest.talk(n1)}
+		streams := map[string]chan error{
+			"to the evicted node": f.openStream(n1), "from the evicted node": n1.openStream(f), "from its descendant": n2.openStream(f),
+			"from a client to the evicted node": client.openStream(n1),
+		}
 		f.evictAndWait(n1, f, n3)
-		nw.waitFor(10*time.Second, "who it let in is out, and a client hears of both", func() bool {
-			return allInState(peerStates([]*testNode{f, n3, guest}, n2), view.Evicted) && allInState(peerStates([]*testNode{guest}, n1), view.Evicted)
+		nw.waitFor(10*time.Second, "the descendant is evicted, and the client knows of both evictions", func() bool {
+			return allInState(peerStates([]*testNode{f, n3, client}, n2), view.Evicted) && allInState(peerStates([]*testNode{client}, n1), view.Evicted)
 		})
 		nw.advance(100 * time.Millisecond)
 		for what, ended := range streams {
 			select {
 			case <-ended:
 			default:
-				t.Fatalf("a stream %s goes on", what)
+				t.Fatalf("the stream %s is still open", what)
 			}
 		}
-		nw.waitFor(2*time.Second, "no program is sent to it", func() bool {
+		nw.waitFor(2*time.Second, "the evicted node is no longer a provider", func() bool {
 			serving := n3.Serving("test.Echo")
 			return len(serving) == 1 && serving[0].ID == f.ID()
 		})
 		const why = "evicted by g2gn1_"
-		n1.refusedBy(why, f, n3)
-		n2.refusedBy("its ancestor n1 was "+why, f, n3)
-		for _, a := range []*testNode{f, n3, guest} {
+		n1.expectRefusedBy(why, f, n3)
+		n2.expectRefusedBy("its ancestor n1 was "+why, f, n3)
+		for _, a := range []*testNode{f, n3, client} {
 			if _, err := a.self.Ping(context.Background(), n1.ID()); err == nil || !strings.Contains(err.Error(), why) {
-				t.Errorf("%s calls the evicted: %v", a.name, err)
+				t.Errorf("ping from %s to the evicted node: got %v, want an error that names the eviction", a.name, err)
 			}
 		}
 
+		// Nodes that were offline, are restored or join later learn of the eviction.
 		n4.start()
 		n5.start()
 		n7 := nw.joinServer(7, n3)
 		honest := []*testNode{f, n3, n4, n5, n7}
-		nw.waitFor(20*time.Second, "who was away, was set back or is new has heard of it", func() bool {
+		nw.waitFor(20*time.Second, "the offline, restored and new nodes have the revocation record", func() bool {
 			for _, a := range honest {
 				if len(a.gossipSnapshot().Rulings) != 1 {
 					return false
@@ -111,11 +117,11 @@ func TestEvictedIsShutOut(t *testing.T) {
 			}
 			return true
 		})
-		n1.refusedBy(why, honest...)
+		n1.expectRefusedBy(why, honest...)
 		stopAll(honest)
 		for _, a := range honest {
 			a.start()
-			n1.refusedBy(why, a) // before it has talked to anybody
+			n1.expectRefusedBy(why, a) // before it has contacted any peer
 		}
 		nw.waitForAlivePeers(20*time.Second, honest, len(honest)-1)
 
@@ -123,29 +129,30 @@ func TestEvictedIsShutOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		nw.waitForAlivePeers(time.Minute, append([]*testNode{n1, n2}, honest...), len(honest)+1)
-		stopAll(append([]*testNode{n1, n2, guest}, honest...))
+		stopAll(append([]*testNode{n1, n2, client}, honest...))
 	})
 }
 
-// The attack: a client-mode member is evicted and goes on calling.
-func TestEvictedClientIsShutOut(t *testing.T) {
+// An evicted client-mode member loses its open stream, and its new calls are refused.
+func TestEvictedClientIsRefused(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f, withEcho)
-		guest := nw.joinClient(2, f)
+		client := nw.joinClient(2, f)
 		nw.settle()
-		ended := guest.talk(n1)
-		if err := f.Evict(context.Background(), guest.ID(), ""); err != nil {
+		ended := client.openStream(n1)
+		if err := f.Evict(context.Background(), client.ID(), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Second, "its stream ends", func() bool { return len(ended) > 0 })
-		guest.refusedBy("evicted by g2gn1_", f, n1)
-		stopAll([]*testNode{f, n1, guest})
+		client.expectRefusedBy("evicted by g2gn1_", f, n1)
+		stopAll([]*testNode{f, n1, client})
 	})
 }
 
-// The attack: a token for several nodes leaked. Evicting it shuts out all that came by it, with those that they let in, and it is good for nobody more.
-func TestEvictedTokenTakesAllAlong(t *testing.T) {
+// A token with several uses has leaked. Evicting the token evicts every node that used it and their descendants, and
+// the token admits nobody else.
+func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		token := f.newToken(gossip.NominateRequest{Uses: 3})
@@ -161,7 +168,9 @@ func TestEvictedTokenTakesAllAlong(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, out := range []*testNode{n1, n2, n4} {
-			nw.waitFor(2*time.Second, out.name+" is out", func() bool { return allInState(peerStates([]*testNode{f, n3}, out), view.Evicted) })
+			nw.waitFor(2*time.Second, out.name+" is evicted", func() bool {
+				return allInState(peerStates([]*testNode{f, n3}, out), view.Evicted)
+			})
 		}
 		late.expectJoinRefused(token, "", "its token "+token.ID().String()+" was evicted by "+f.ID().Short(), f, n3)
 		nw.waitForAlivePeers(time.Second, []*testNode{f, n3}, 1)
@@ -169,8 +178,8 @@ func TestEvictedTokenTakesAllAlong(t *testing.T) {
 	})
 }
 
-// The attack: the machine of the first member is stolen, above which there is the founder key alone. Any member has that key evict it and keep the others: the
-// network goes on without it. What the thief then rules on those below him counts for nothing.
+// The first member's machine is stolen, and only the founder key has authority over it. Through any member, that key
+// can evict it and keep its descendants. The evictions that the thief signs afterward have no effect.
 func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -183,16 +192,18 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sealed, err := key.Seal(pki.DomainRuling, planned.Network, planned.Rulings[0].Payload())
+		signed, err := key.Seal(pki.DomainRuling, planned.Network, planned.Rulings[0].Payload())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (adminBackend{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: [][]byte{sealed.AppendBinary(nil)}}); err != nil {
+		if _, err := (adminBackend{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
-		nw.waitFor(2*time.Second, "the first member is out everywhere", func() bool { return allInState(peerStates(honest, f), view.Evicted) })
-		f.refusedBy("evicted by the founder key", honest...)
+		nw.waitFor(2*time.Second, "every node sees the first member as evicted", func() bool {
+			return allInState(peerStates(honest, f), view.Evicted)
+		})
+		f.expectRefusedBy("evicted by the founder key", honest...)
 		for _, below := range honest {
 			if err := f.Evict(context.Background(), below.ID(), "revenge"); err != nil && !errors.Is(err, gossip.ErrNotAbove) {
 				t.Error(err)
@@ -204,7 +215,8 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 	})
 }
 
-// An evicted node that calls on is listed for as long, so that it can be vouched for by its name. One that is gone is listed no more.
+// An evicted node stays listed while it keeps calling, so that it can be vouched for by name. One that has stopped is
+// forgotten.
 func TestEvictedIsListedWhileItCalls(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -218,13 +230,13 @@ func TestEvictedIsListedWhileItCalls(t *testing.T) {
 		n2.kill()
 		nw.advance(15 * time.Minute)
 		if p := f.peer(n1.ID()); p == nil || p.State != view.Evicted || f.peer(gone) != nil {
-			t.Errorf("it lists the one that calls as %v, the one that is gone as %v", p, f.peer(gone))
+			t.Errorf("the calling node is listed as %v and the stopped one as %v, want evicted and nil", p, f.peer(gone))
 		}
 		stopAll([]*testNode{f, n1})
 	})
 }
 
-// accomplice is a stranger whom the key of a node lets in by hand, with a date of its choice.
+// accomplice returns an attacker whose admission is signed directly with the node's key, and dated at.
 func (tn *testNode) accomplice(ip string, at time.Time) *attacker {
 	tn.nw.t.Helper()
 	out := tn.nw.unauthenticatedAttacker(ip, tn)
@@ -242,8 +254,8 @@ func (a *attacker) ping(victim *testNode) error {
 	return err
 }
 
-// The attack: the thief of a node's key lets others in with dates of long ago, before the eviction and after it. Those are out, also where the ones that the
-// node itself let in were kept; these go on, and let others in.
+// A thief uses a node's key to sign backdated admissions, before and after its eviction. All of them are refused, even
+// if the eviction keeps the node's real descendants. Those stay members and can admit others.
 func TestEvictedKeyAdmitsNobody(t *testing.T) {
 	testenv.Long(t)
 	for _, keep := range []bool{false, true} {
@@ -262,7 +274,9 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keep}}); err != nil {
 				t.Fatal(err)
 			}
-			nw.waitFor(2*time.Second, "the evicted is out everywhere", func() bool { return allInState(peerStates([]*testNode{f, n3}, n1), view.Evicted) })
+			nw.waitFor(2*time.Second, "every node sees the eviction", func() bool {
+				return allInState(peerStates([]*testNode{f, n3}, n1), view.Evicted)
+			})
 			const why = "its ancestor n1 was evicted by g2gn1_"
 			for _, a := range []*attacker{before, n1.accomplice("10.0.9.2", time.Now().Add(-year)), n1.accomplice("10.0.9.3", time.Now())} {
 				for _, victim := range []*testNode{f, n3} {
@@ -271,13 +285,13 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			}
 			joiner := nw.startUnjoined(4)
 			if _, err := joiner.Join(context.Background(), token, f.Info().Register); err == nil {
-				t.Error("a token of the evicted is good")
+				t.Error("a token of the evicted node still admits a joiner")
 			}
 			honest := []*testNode{f, n3}
 			if keep {
 				honest = append(honest, n2, nw.joinServer(5, n2))
 			} else {
-				n2.refusedBy(why, f, n3)
+				n2.expectRefusedBy(why, f, n3)
 			}
 			nw.waitForAlivePeers(time.Minute, honest, len(honest)-1)
 			if !keep {
@@ -288,8 +302,9 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 	}
 }
 
-// The attack: an evicted node joins again with its identity. Who evicted it refuses, and all below; a member elsewhere can let it in.
-func TestEvictedIsNotAdmitted(t *testing.T) {
+// An evicted node tries to join again with the same identity. The evicting node and its descendants refuse it, but a
+// member of another branch can admit it.
+func TestEvictedIdentityRejoinsOnlyInAnotherBranch(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
@@ -315,10 +330,10 @@ func TestEvictedIsNotAdmitted(t *testing.T) {
 			expectErrorContains(t, err, "evicted by "+n1.ID().Short()+": laptop stolen; with a new identity it can join")
 		}
 		if n1.nomination(fresh.ID()).Used+n3.nomination(below.ID()).Used != 0 {
-			t.Error("the refusal uses tokens up")
+			t.Error("a refused join consumed a use of its token")
 		}
 		if _, err := n4.Join(context.Background(), n2.newToken(gossip.NominateRequest{}), ""); err != nil {
-			t.Errorf("elsewhere: %v", err)
+			t.Errorf("joining in another branch: %v", err)
 		}
 		nodes := []*testNode{f, n1, n2, n3, n4}
 		t.Log(nw.waitForAlivePeers(20*time.Second, nodes, 4))
@@ -326,8 +341,8 @@ func TestEvictedIsNotAdmitted(t *testing.T) {
 	})
 }
 
-// kept tells whether one is on the disk of a node that does not run.
-func (tn *testNode) kept(id pki.ID, genesis pki.Genesis) bool {
+// hasSavedRevocation reports whether a stopped node's data directory has a revocation record for id.
+func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 	tn.nw.t.Helper()
 	d, err := store.Open(tn.dir)
 	if err != nil {
@@ -340,15 +355,15 @@ func (tn *testNode) kept(id pki.ID, genesis pki.Genesis) bool {
 	return slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == id })
 }
 
-// force evicts an ID that nobody knows.
-func (tn *testNode) force(id pki.ID) error {
+// forceEvict evicts an ID that no member knows.
+func (tn *testNode) forceEvict(id pki.ID) error {
 	_, err := adminBackend{tn.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
 	return err
 }
 
-// The fault: the disk of a node fails, or the node dies, at each step while it evicts. What it said that it did, or told a peer, it has on its disk; and once
-// it is back both hold the same.
-func TestRulingsSurviveKills(t *testing.T) {
+// The disk fails, or the node crashes, at each step of an eviction. A revocation record that the node has acknowledged
+// or sent to a peer is on its disk, and after a restart both nodes agree.
+func TestRevocationRecordsSurviveDiskFaults(t *testing.T) {
 	testenv.Long(t)
 	var f, a *testNode
 	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
@@ -359,27 +374,29 @@ func TestRulingsSurviveKills(t *testing.T) {
 			a.stop()
 		}
 		id := pki.ID{1, byte(step)}
-		d := a.breaks(step, dies)
+		d := a.failAtStep(step, dies)
 		done := false
-		err := a.during(func() error {
-			err := errors.Join(a.force(pki.ID{2, byte(step)}), a.force(id))
+		err := a.runDuring(func() error {
+			err := errors.Join(a.forceEvict(pki.ID{2, byte(step)}), a.forceEvict(id))
 			done = err == nil
 			nw.advance(3 * time.Second)
 			return err
 		})
-		broke := d.mended()
+		broke := d.repair()
 		if broke {
-			d.said(err)
+			d.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		if kept := a.kept(id, f.genesis()); !kept && (done || f.hasRevocation(id)) {
-			t.Errorf("%s: the ruling is not on its disk: done %t, told %t", d, done, f.hasRevocation(id))
+		if kept := a.hasSavedRevocation(id, f.genesis()); !kept && (done || f.hasRevocation(id)) {
+			t.Errorf("%s: the revocation record is not on disk: acknowledged %t, sent to the peer %t", d, done, f.hasRevocation(id))
 		}
 		a.start()
-		nw.waitFor(rejoinTimeout, "both hold the same", func() bool { return seesAlive(f, a) && seesAlive(a, f) && f.hasRevocation(id) == a.hasRevocation(id) })
+		nw.waitFor(rejoinTimeout, "both nodes agree on the revocation record", func() bool {
+			return seesAlive(f, a) && seesAlive(a, f) && f.hasRevocation(id) == a.hasRevocation(id)
+		})
 		if done && !f.hasRevocation(id) {
-			t.Errorf("%s: the ruling is lost", d)
+			t.Errorf("%s: the acknowledged revocation record is lost", d)
 		}
 		a.stop()
 		if !broke {
@@ -390,13 +407,13 @@ func TestRulingsSurviveKills(t *testing.T) {
 }
 
 // If both copies of the revocation records are damaged, the node starts, says so, and gets them from its peers.
-func TestDamagedRulings(t *testing.T) {
+func TestDamagedRevocationRecordsAreFetchedAgain(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		for i := range 5 {
-			if err := f.force(pki.ID{1, byte(i)}); err != nil {
+			if err := f.forceEvict(pki.ID{1, byte(i)}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -404,10 +421,10 @@ func TestDamagedRulings(t *testing.T) {
 		n1.stop()
 		file := filepath.Join(n1.dir, store.RulingsFile)
 		for what, damage := range map[string]func([]byte) []byte{
-			"emptied": func([]byte) []byte { return nil },
-			"cut":     func(b []byte) []byte { return b[:len(b)/2] },
-			"bent":    func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
-			"filled":  func(b []byte) []byte { return append(b, make([]byte, 1000)...) },
+			"emptied":     func([]byte) []byte { return nil },
+			"truncated":   func(b []byte) []byte { return b[:len(b)/2] },
+			"bit flipped": func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
+			"padded":      func(b []byte) []byte { return append(b, make([]byte, 1000)...) },
 		} {
 			b, err := os.ReadFile(file)
 			if err == nil {
@@ -419,10 +436,12 @@ func TestDamagedRulings(t *testing.T) {
 			}
 			log := n1.logged()
 			n1.start()
-			nw.waitFor(rejoinTimeout, "it holds all again", func() bool { return len(n1.gossipSnapshot().Rulings) == 5 })
+			nw.waitFor(rejoinTimeout, "the node has all revocation records again", func() bool {
+				return len(n1.gossipSnapshot().Rulings) == 5
+			})
 			n1.stop()
 			if !strings.Contains(log.String(), "rulings.db is damaged after ") {
-				t.Errorf("%s: it says nothing: %s", what, log)
+				t.Errorf("%s: the log does not report the damage: %s", what, log)
 			}
 		}
 		f.stop()

@@ -13,22 +13,23 @@ import (
 	"github.com/g2g-net/g2g/node/transport"
 )
 
-// scissors cut the connections of a dialler, or of a listener, after a number of reads and writes in all.
-type scissors struct {
-	left atomic.Int64 // negative: they are open, and count
+// A connCutter breaks a dialer's connections after a total number of reads and writes.
+type connCutter struct {
+	left atomic.Int64 // operations until the cut; negative if disabled
 	used atomic.Int64
 }
 
-// off lets everything through again.
-func (s *scissors) off() { s.left.Store(-1) }
+// off disables the cut.
+func (s *connCutter) off() { s.left.Store(-1) }
 
-func (s *scissors) at(n int) {
+// at schedules the cut after n more reads and writes.
+func (s *connCutter) at(n int) {
 	s.left.Store(int64(n))
 	s.used.Store(0)
 }
 
-// snip tells whether this read or write is one too many.
-func (s *scissors) snip() bool {
+// shouldCut counts a read or write, and reports whether it must fail.
+func (s *connCutter) shouldCut() bool {
 	s.used.Add(1)
 	for {
 		left := s.left.Load()
@@ -41,14 +42,15 @@ func (s *scissors) snip() bool {
 	}
 }
 
+// A cuttable is a connection that a connCutter can break.
 type cuttable struct {
 	net.Conn
-	by *scissors
+	by *connCutter
 }
 
 func (c *cuttable) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.by.snip() {
+	if c.by.shouldCut() {
 		_ = c.Close()
 		return 0, net.ErrClosed
 	}
@@ -56,15 +58,15 @@ func (c *cuttable) Read(b []byte) (int, error) {
 }
 
 func (c *cuttable) Write(b []byte) (int, error) {
-	if c.by.snip() {
+	if c.by.shouldCut() {
 		_ = c.Close()
 		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)
 }
 
-// wrap cuts what the dialler opens to one host.
-func (s *scissors) wrap(dial transport.Dialer, host string) transport.Dialer {
+// wrap returns a dialer whose connections to host are subject to the cut. An empty host matches all.
+func (s *connCutter) wrap(dial transport.Dialer, host string) transport.Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, address)
 		if err != nil || host != "" && conn.RemoteAddr().(*net.TCPAddr).IP.String() != host {
@@ -74,15 +76,16 @@ func (s *scissors) wrap(dial transport.Dialer, host string) transport.Dialer {
 	}
 }
 
-// The fault: the joiner, the acceptor or the nominator loses its connection after every single read and write of a registration, or
-// the joiner is killed there and starts again. Joining again with the same token works, and the token of one use is used once.
-func TestRegistrationIsCutAnywhere(t *testing.T) {
+// A connection breaks after each read and write of a registration in turn, between joiner and acceptor or between
+// acceptor and nominator. In some cases, nodes then crash and restart. Joining again with the same token works, and its
+// single use is counted once.
+func TestRegistrationSurvivesACutAtEachStep(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
 	for _, c := range []struct {
 		what    string
 		nominee bool // the acceptor's connection to the nominator is cut, not the joiner's to the acceptor
-		restart bool // the joiner is killed and starts again in between
+		restart bool // the joiner is killed and restarted before it tries again
 		lose    bool // so is the nominator
 	}{
 		{"joiner", false, false, false},
@@ -92,7 +95,7 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-				cut := &scissors{}
+				cut := &connCutter{}
 				cut.off()
 				f := nw.startFounder()
 				acceptor := nw.newNode(1)
@@ -103,8 +106,8 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 				if _, err := acceptor.Join(context.Background(), f.newToken(gossip.NominateRequest{}), ""); err != nil {
 					t.Fatal(err)
 				}
-				failed, whole := 0, false
-				for step := 0; !whole; step++ {
+				failed, completed := 0, false
+				for step := 0; !completed; step++ {
 					token := f.newToken(gossip.NominateRequest{Label: fmt.Sprint("step ", step)})
 					nw.settle()
 					joiner := nw.newNode(10 + step)
@@ -114,13 +117,14 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 					joiner.start()
 					cut.at(step)
 					_, err := joiner.Join(context.Background(), token, acceptor.Info().Register)
-					whole = cut.left.Load() > 0
+					completed = cut.left.Load() > 0
 					cut.off()
 					if err != nil {
 						failed++
 					}
 					if (err == nil) != joiner.isMemberOnDisk() {
-						t.Errorf("step %d: %v, and the folder says member: %t", step, err, joiner.isMemberOnDisk())
+						t.Errorf("step %d: Join returned %v, but the data directory has member = %t",
+							step, err, joiner.isMemberOnDisk())
 					}
 					if c.restart {
 						joiner.kill()
@@ -132,16 +136,17 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 						nw.settle()
 					}
 					if !joiner.Info().Member {
-						nw.advance(6 * time.Second) // the acceptor's way to the nominator is there again
+						nw.advance(6 * time.Second) // until the acceptor has reconnected to the nominator
 						if _, err := joiner.Join(context.Background(), token, acceptor.Info().Register); err != nil {
-							t.Errorf("step %d: again: %v", step, err)
+							t.Errorf("step %d: joining again: %v", step, err)
 						}
 					}
 					n := f.nomination(token.ID())
 					if n.Used != 1 || n.Version != 2 || n.Users[0].Joiner != joiner.ID() {
-						t.Errorf("step %d: used %d, version %d", step, n.Used, n.Version)
+						t.Errorf("step %d: got %d uses and version %d, want 1 use by the joiner and version 2",
+							step, n.Used, n.Version)
 					}
-					nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+					nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
 						return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
 					})
 					joiner.stop()
@@ -153,9 +158,9 @@ func TestRegistrationIsCutAnywhere(t *testing.T) {
 	}
 }
 
-// The fault: at every moment of a registration its operator gives up, or the acceptor is killed. Joining again with the same token
-// works, at the acceptor or at another one, and the use is counted once.
-func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
+// At each moment of a registration, the operator cancels it or the acceptor is killed. Joining again with the same
+// token works, at the same acceptor or another one, and the use is counted once.
+func TestRegistrationSurvivesAnAbortAtAnyTime(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
 	for _, killed := range []bool{false, true} {
@@ -187,7 +192,8 @@ func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
 						failed++
 					}
 					if member := joiner.Info().Member; (err == nil) != member || joiner.isMemberOnDisk() != member {
-						t.Errorf("after %s: %v, member %t, folder %t", moment, err, member, joiner.isMemberOnDisk())
+						t.Errorf("abort after %s: Join returned %v, but the node has member = %t and its data directory %t",
+							moment, err, member, joiner.isMemberOnDisk())
 					}
 					if killed {
 						acceptor.start()
@@ -195,13 +201,13 @@ func TestRegistrationIsGivenUpAnywhere(t *testing.T) {
 					}
 					if err != nil {
 						if _, err := joiner.Join(context.Background(), token, at); err != nil {
-							t.Errorf("after %s: again: %v", moment, err)
+							t.Errorf("abort after %s: joining again: %v", moment, err)
 						}
 					}
 					if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
-						t.Errorf("after %s: used %d, version %d", moment, n.Used, n.Version)
+						t.Errorf("abort after %s: got %d uses and version %d, want 1 and 2", moment, n.Used, n.Version)
 					}
-					nw.waitFor(20*time.Second, "all list the joiner", func() bool {
+					nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
 						return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
 					})
 					joiner.stop()

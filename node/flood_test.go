@@ -26,16 +26,17 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// maxGrowth bounds by how much no flood may make a node's heap grow, in bytes.
+// maxGrowth is the most that a flood may grow the heap, in bytes.
 const maxGrowth = 64 << 20
 
-// flooded measures the heap, after a collection, whenever it is asked, and keeps the highest growth.
-type flooded struct {
+// A heapMeter tracks the largest growth of the heap since its creation.
+type heapMeter struct {
 	t      *testing.T
 	before uint64
 	most   int64
 }
 
+// heapNow returns the size of the heap after a garbage collection.
 func heapNow() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -43,22 +44,24 @@ func heapNow() uint64 {
 	return m.HeapAlloc
 }
 
-func measure(t *testing.T) *flooded { return &flooded{t: t, before: heapNow()} }
+func newHeapMeter(t *testing.T) *heapMeter { return &heapMeter{t: t, before: heapNow()} }
 
-func (f *flooded) look() { f.most = max(f.most, int64(heapNow())-int64(f.before)) }
+// sample measures the heap now.
+func (f *heapMeter) sample() { f.most = max(f.most, int64(heapNow())-int64(f.before)) }
 
-func (f *flooded) done(what string) {
+// done takes a last sample, and fails the test if the heap has grown by more than maxGrowth.
+func (f *heapMeter) done(what string) {
 	f.t.Helper()
-	f.look()
+	f.sample()
 	f.t.Logf("%s: the heap grew by %d KiB at most, the attacker's end included", what, f.most>>10)
 	if f.most > maxGrowth {
-		f.t.Errorf("the heap grew by %d MiB", f.most>>20)
+		f.t.Errorf("the heap grew by %d MiB, want at most %d", f.most>>20, maxGrowth>>20)
 	}
 }
 
-// invented are contacts, each newer than the one before, of a member that does not exist: the attacker may nominate, and so
-// makes as many as it likes. The newest is about as large as one may be.
-func (a *attacker) invented(n int) (contacts []*gossippb.Envelope) {
+// inventedRecords returns n successive member records of a node that does not exist, which the attacker admits itself.
+// The newest is close to the maximum size.
+func (a *attacker) inventedRecords(n int) (contacts []*gossippb.Envelope) {
 	identity := testutil.RandomIdentity()
 	chain, err := a.chain.Admit(a.identity, identity.Key(), pki.Nomination{Mode: pki.Server, MayNominate: true}, time.Now())
 	if err != nil {
@@ -85,9 +88,9 @@ func (a *attacker) invented(n int) (contacts []*gossippb.Envelope) {
 	return contacts
 }
 
-// The attack: a server-mode member that may nominate pushes 100,000 records of members that do not exist, with good seals, good
-// chains and addresses. The node keeps as many as its bounds allow, no honest one makes place, and members still connect, both
-// ways.
+// A server-mode member that may nominate pushes 100,000 records of members that do not exist, with valid signatures,
+// chains and addresses. The node stays within its limits and keeps its honest peers, and members still connect in both
+// directions.
 func TestMemberPushesInventedRecords(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
@@ -100,14 +103,14 @@ func TestMemberPushesInventedRecords(t *testing.T) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		mallory := nw.founded("10.0.9.1", f)
-		heap := measure(t)
+		mallory := nw.rootAttacker("10.0.9.1", f)
+		heap := newHeapMeter(t)
 		for range rounds {
 			var all sync.WaitGroup
 			for range workers {
 				all.Go(func() {
 					for range records / rounds / workers / each {
-						for contacts := range slices.Chunk(mallory.invented(each), gossip.MaxPushed) {
+						for contacts := range slices.Chunk(mallory.inventedRecords(each), gossip.MaxPushed) {
 							if err := mallory.push(f, nil, contacts...); err != nil {
 								t.Error(err)
 							}
@@ -116,22 +119,22 @@ func TestMemberPushesInventedRecords(t *testing.T) {
 				})
 			}
 			all.Wait()
-			heap.look()
+			heap.sample()
 		}
 		heap.done(fmt.Sprintf("%d invented records", records))
 		if n := len(f.gossipSnapshot().Peers); n > view.MaxServers+view.MaxClients+view.MaxFallen {
-			t.Errorf("%d peers are listed", n)
+			t.Errorf("got %d peers, want at most %d", n, view.MaxServers+view.MaxClients+view.MaxFallen)
 		}
 		n2 := nw.joinServer(2, n1)
-		nw.waitFor(time.Minute, "the honest ones list each other", func() bool {
+		nw.waitFor(time.Minute, "the honest nodes see each other alive", func() bool {
 			return seesAlive(f, n1, n2) && seesAlive(n1, f, n2) && seesAlive(n2, f, n1)
 		})
 		stopAll([]*testNode{f, n1, n2})
 	})
 }
 
-// founded is a member that the founder key itself admitted.
-func (nw *testNetwork) founded(ip string, of *testNode) *attacker {
+// rootAttacker returns an attacker that the founder key has admitted as a root.
+func (nw *testNetwork) rootAttacker(ip string, of *testNode) *attacker {
 	nw.t.Helper()
 	a := nw.unauthenticatedAttacker(ip, of)
 	var err error
@@ -142,20 +145,20 @@ func (nw *testNetwork) founded(ip string, of *testNode) *attacker {
 	return a
 }
 
-// The attack: a member sends one message of 1 GB, to each method of the Gossip port. The node reads the length and no more.
+// A member sends a message of 1 GiB to each method of the Gossip port. The node rejects it after reading its length.
 func TestMemberSendsAHugeMessage(t *testing.T) {
 	serial(t)
 	runNetwork(t, 0, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
-		heap := measure(t)
+		heap := newHeapMeter(t)
 		for _, method := range gossipMethods() {
 			err := mallory.to(f).Invoke(context.Background(), method, huge(1<<30), &emptypb.Empty{}, grpc.ForceCodecV2(hugeCodec{}), grpc.MaxCallSendMsgSize(1<<31-1))
 			if status.Code(err) != codes.ResourceExhausted {
-				t.Errorf("%s: %v", method, err)
+				t.Errorf("%s: got %v, want ResourceExhausted", method, err)
 			}
-			heap.look()
+			heap.sample()
 		}
 		heap.done("5 messages of 1 GB")
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
@@ -163,7 +166,7 @@ func TestMemberSendsAHugeMessage(t *testing.T) {
 	})
 }
 
-// huge is a message of so many bytes, which the sender has in memory once a mebibyte.
+// huge is a message of that many bytes. hugeCodec encodes it by repeating one buffer of 1 MiB.
 type huge int
 
 type hugeCodec struct{}
@@ -180,16 +183,17 @@ func (hugeCodec) Marshal(v any) (out mem.BufferSlice, err error) {
 
 func (hugeCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 
-// The attack: a stranger opens 5,000 connections to both ports from a thousand addresses: some never begin the handshake, some stop
-// in its middle, some finish it and stay. The node drops them, stays small, and new members join all the same.
-func TestStrangerOpensConnections(t *testing.T) {
+// An unauthenticated client opens 5,000 connections to the two ports from many addresses. Some never start the
+// handshake, some stop in the middle, and some finish it and stay idle. The node's heap stays small, and new members
+// still join.
+func TestConnectionFloodDoesNotBlockJoins(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		heap := measure(t)
+		heap := newHeapMeter(t)
 		var open []net.Conn
 		defer func() {
 			for _, c := range open {
@@ -209,10 +213,10 @@ func TestStrangerOpensConnections(t *testing.T) {
 				_ = conn.SetDeadline(time.Now().Add(time.Second))
 				_ = tls.Client(conn, &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, InsecureSkipVerify: true}).Handshake()
 			case i%3 == 0:
-				_, _ = conn.Write([]byte{22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3}) // the head of a handshake
+				_, _ = conn.Write([]byte{22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3}) // the start of a TLS ClientHello
 			}
 			if i%1000 == 999 {
-				heap.look()
+				heap.sample()
 			}
 		}
 		n2 := nw.joinServer(2, f)
@@ -222,15 +226,16 @@ func TestStrangerOpensConnections(t *testing.T) {
 	})
 }
 
-// The attack: a stranger leaves 200 connections half-open at each port and renews them for a minute. Members connect all the while.
-func TestStrangerLeavesConnectionsHalfOpen(t *testing.T) {
+// For a minute, an unauthenticated client keeps 200 connections to each port stuck in the handshake. Members still
+// join.
+func TestHalfOpenConnectionsDoNotBlockJoins(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		heap := measure(t)
+		heap := newHeapMeter(t)
 		info := f.Info()
 		nodes := []*testNode{f, n1}
 		for round := range 6 {
@@ -243,7 +248,7 @@ func TestStrangerLeavesConnectionsHalfOpen(t *testing.T) {
 				_, _ = conn.Write([]byte{22, 3, 1, 2, 0})
 				open = append(open, conn)
 			}
-			heap.look()
+			heap.sample()
 			nodes = append(nodes, nw.joinServer(2+round, f))
 			nw.advance(10 * time.Second)
 			for _, c := range open {

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// forget asks the network, through this node, to forget a peer.
 func (tn *testNode) forget(id pki.ID) admin.Forgotten {
 	t := tn.nw.t
 	t.Helper()
@@ -21,6 +22,7 @@ func (tn *testNode) forget(id pki.ID) admin.Forgotten {
 	return f
 }
 
+// untilListedAs waits until each observer lists the peer in the given state.
 func (nw *testNetwork) untilListedAs(state view.State, id pki.ID, observers ...*testNode) {
 	for _, a := range observers {
 		nw.waitFor(time.Minute, "the peer is "+state.String(), func() bool {
@@ -30,7 +32,7 @@ func (nw *testNetwork) untilListedAs(state view.State, id pki.ID, observers ...*
 	}
 }
 
-func TestForgetRemovesOnlyFallenPeers(t *testing.T) {
+func TestForgetRemovesOnlyDeadOrDepartedPeers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		b, c := nw.joinServer(1, f), nw.joinServer(2, f)
@@ -47,18 +49,18 @@ func TestForgetRemovesOnlyFallenPeers(t *testing.T) {
 			stop.do()
 			nw.untilListedAs(stop.state, id, f, b)
 			if got := b.forget(id); got.Forgot != 2 || len(got.Failed) != 0 || got.Coverage != fanout.Complete {
-				t.Errorf("forget: %+v", got)
+				t.Errorf("forget: got %+v, want both nodes to forget the peer", got)
 			}
 			nw.advance(time.Minute)
 			if got := f.forget(id); got.Unlisted != 2 || len(got.Failed) != 0 {
-				t.Errorf("second forget: %+v", got)
+				t.Errorf("second forget: got %+v, want the peer unlisted on both nodes", got)
 			}
 			list, err := f.AllPeers(nw.t.Context(), nil)
 			if err != nil || len(list.Peers) != 1 || f.peer(id) != nil || b.peer(id) != nil {
 				t.Errorf("the %s peer is still listed: %+v, %v", stop.state, list, err)
 			}
 			if events := f.eventDetails(gossip.KindForgotten); len(events) != round+1 {
-				t.Errorf("events: %q", events)
+				t.Errorf("got events %q, want %d", events, round+1)
 			}
 			c.start()
 		}
@@ -85,7 +87,7 @@ func TestClientsCannotClearAlerts(t *testing.T) {
 		}
 		f.forget(id)
 		if got := client.forget(id); len(got.Failed) != 0 {
-			t.Errorf("after the servers forgot the peer: %+v", got)
+			t.Errorf("after the servers forgot the peer: got %+v, want no failures", got)
 		}
 	})
 }
@@ -102,12 +104,13 @@ func TestShortDeadKeep(t *testing.T) {
 		nw.advance(10 * time.Second)
 		dies.kill()
 		nw.untilListedAs(view.Dead, id, brief)
-		if took := nw.waitFor(35*time.Second, "it is unlisted", func() bool { return brief.peer(id) == nil }); took < 25*time.Second {
-			t.Errorf("unlisted after %s", took)
+		if took := nw.waitFor(35*time.Second, "the dead peer is forgotten", func() bool { return brief.peer(id) == nil }); took < 25*time.Second {
+			t.Errorf("the peer was forgotten after %s, want at least 25s", took)
 		}
 		nw.advance(time.Minute)
 		if brief.peer(id) != nil || f.peer(id) == nil || len(brief.eventDetails(gossip.KindForgotten)) != 1 {
-			t.Errorf("listed again, or the events are %q", brief.eventDetails(gossip.KindForgotten))
+			t.Errorf("want only the node with the short dead.keep to forget the peer, with one event; got events %q",
+				brief.eventDetails(gossip.KindForgotten))
 		}
 		stopAll([]*testNode{f, brief})
 	})

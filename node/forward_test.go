@@ -21,20 +21,21 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// outcome is what became of one call through a forward.
+// outcome is the result of one call through a forward.
 type outcome struct {
 	err error
 	by  string // the ID of the peer that answered, or may have seen it; empty for none
 }
 
-// stream makes a call each millisecond, and notes what becomes of each.
-type stream struct {
+// A callLoad makes a call each millisecond, and records the outcomes.
+type callLoad struct {
 	all   sync.WaitGroup
 	mu    sync.Mutex
 	calls map[string]outcome
 }
 
-func (s *stream) run(nw *testNetwork, conn grpc.ClientConnInterface, n int) {
+// run starts n calls.
+func (s *callLoad) run(nw *testNetwork, conn grpc.ClientConnInterface, n int) {
 	if s.calls == nil {
 		s.calls = map[string]outcome{}
 	}
@@ -44,18 +45,19 @@ func (s *stream) run(nw *testNetwork, conn grpc.ClientConnInterface, n int) {
 		s.calls[id] = outcome{}
 		s.mu.Unlock()
 		s.all.Go(func() {
-			var head, trail metadata.MD
-			_, err := ask(context.Background(), conn, say, id, grpc.Header(&head), grpc.Trailer(&trail))
+			var head, trailer metadata.MD
+			_, err := ask(context.Background(), conn, say, id, grpc.Header(&head), grpc.Trailer(&trailer))
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.calls[id] = outcome{err, strings.Join(append(head.Get("g2g-peer-id"), trail.Get("g2g-peer-id")...), " and ")}
+			s.calls[id] = outcome{err, strings.Join(append(head.Get("g2g-peer-id"), trailer.Get("g2g-peer-id")...), " and ")}
 		})
 		nw.advance(time.Millisecond)
 	}
 }
 
-// check holds the calls to what a forward promises, and returns how many failed.
-func (s *stream) check(t *testing.T, lost string, backends map[string]*backend) (failed int) {
+// check waits for the calls, and returns how many failed. No call may arrive twice, and only calls that went to the
+// lost peer may fail.
+func (s *callLoad) check(t *testing.T, lost string, backends map[string]*backend) (failed int) {
 	t.Helper()
 	s.all.Wait()
 	arrived := map[string][]string{}
@@ -74,7 +76,7 @@ func (s *stream) check(t *testing.T, lost string, backends map[string]*backend) 
 		case o.err != nil:
 			failed++
 			if status.Code(o.err) != codes.Unavailable || o.by != lost || len(at) == 1 && at[0] != lost {
-				t.Errorf("%s: %v, seen by %q, arrived at %v", id, o.err, o.by, at)
+				t.Errorf("%s: got %v via %q, arrived at %v; want only Unavailable from the lost peer", id, o.err, o.by, at)
 			}
 			if len(at) == 0 {
 				unseen++
@@ -85,8 +87,9 @@ func (s *stream) check(t *testing.T, lost string, backends map[string]*backend) 
 	return failed
 }
 
-// inPair is a program that calls a service which two peers serve.
-func inPair(t *testing.T, f func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend)) {
+// runWithTwoProviders runs f with a connection to a forward whose service has two providers, first and second in query
+// order.
+func runWithTwoProviders(t *testing.T, f func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend)) {
 	t.Helper()
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b0, b1 := nw.backend(), nw.backend()
@@ -94,7 +97,7 @@ func inPair(t *testing.T, f func(nw *testNetwork, conn *grpc.ClientConn, first, 
 		n1 := nw.joinServer(1, n0, routing(b1))
 		own := nw.joinServer(2, n0, func(tn *testNode) { forwarding(tn); tn.cfg.Order.Rebuild = time.Hour })
 		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
-		nw.advance(20 * time.Second) // both are measured, and the order stands
+		nw.advance(20 * time.Second) // until both are measured and the order is stable
 		first, second := n0, n1
 		if own.Serving(backendName)[0].ID != n0.ID() {
 			first, second = n1, n0
@@ -113,13 +116,13 @@ func inPair(t *testing.T, f func(nw *testNetwork, conn *grpc.ClientConn, first, 
 	})
 }
 
-// The preferred peer dies under 1,000 calls a second. The calls that were on a connection to it fail, and say so; every other is
-// answered by the next peer, and none is sent twice.
+// The preferred peer dies under 1,000 calls a second. The calls in flight to it fail and name it. The next peer answers
+// all others, and no call is sent twice.
 func TestForwardWhosePreferredPeerDies(t *testing.T) {
 	testenv.Medium(t)
-	inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
+	runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 		lost := first.ID().String()
-		var s stream
+		var s callLoad
 		s.run(nw, conn, 200)
 		killed := make(chan struct{})
 		go func() { defer close(killed); first.kill() }()
@@ -127,18 +130,18 @@ func TestForwardWhosePreferredPeerDies(t *testing.T) {
 		<-killed
 		failed := s.check(t, lost, backends)
 		if failed == 0 || failed > 40 { // 5 ms one way and a call each millisecond
-			t.Errorf("%d calls failed", failed)
+			t.Errorf("%d calls failed, want 1 to 40", failed)
 		}
 		if n := len(backends[second.ID().String()].all()); n < 150 {
-			t.Errorf("the next peer was called %d times", n)
+			t.Errorf("the next peer got %d calls, want at least 150", n)
 		}
 	})
 }
 
-// A peer that says goodbye costs no call at all.
+// No call fails when the preferred peer leaves gracefully.
 func TestForwardWhosePreferredPeerLeaves(t *testing.T) {
-	inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
-		var s stream
+	runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
+		var s callLoad
 		s.run(nw, conn, 100)
 		halted := make(chan struct{})
 		lost := first.ID().String()
@@ -146,35 +149,35 @@ func TestForwardWhosePreferredPeerLeaves(t *testing.T) {
 		s.run(nw, conn, 300)
 		<-halted
 		if failed := s.check(t, lost, backends); failed != 0 {
-			t.Errorf("%d calls failed", failed)
+			t.Errorf("%d calls failed, want 0", failed)
 		}
 		if n := len(backends[second.ID().String()].all()); n < 100 {
-			t.Errorf("the next peer was called %d times", n)
+			t.Errorf("the next peer got %d calls, want at least 100", n)
 		}
 	})
 }
 
-// When no peer can be reached a call fails, without a word of any that could have seen it.
-func TestForwardWhosePeersAreAllAway(t *testing.T) {
-	inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
+// When no peer is reachable, a call fails, and its trailer names no peer as having seen it.
+func TestForwardWhosePeersAreAllDown(t *testing.T) {
+	runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 		first.kill()
 		second.kill()
-		var trail metadata.MD
+		var trailer metadata.MD
 		for range 10 {
-			_, err := ask(context.Background(), conn, say, "hello", grpc.Trailer(&trail))
+			_, err := ask(context.Background(), conn, say, "hello", grpc.Trailer(&trailer))
 			if status.Code(err) != codes.Unavailable || !strings.HasPrefix(status.Convert(err).Message(), "forward test.Backend: no") {
-				t.Error(err)
+				t.Errorf("got %v, want Unavailable from the forward", err)
 			}
-			if trail.Get("g2g-peer-id") != nil {
-				t.Errorf("trailers %v", trail)
+			if trailer.Get("g2g-peer-id") != nil {
+				t.Errorf("got trailer %v, want no g2g-peer-id", trailer)
 			}
 			nw.advance(100 * time.Millisecond)
 		}
 	})
 }
 
-// A port that is taken ends the start, with the name of the service.
-func TestForwardAtAPortThatIsTaken(t *testing.T) {
+// If a forward's port is in use, Run fails with an error that names the service.
+func TestForwardPortInUse(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(0)
 		local(a)
@@ -187,59 +190,60 @@ func TestForwardAtAPortThatIsTaken(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := <-a.runErr; err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
-			t.Errorf("got %v", err)
+			t.Errorf("Run: got %v, want an error that names the forward", err)
 		}
 		_ = l.Close()
 	})
 }
 
-// silent is a connection over which nothing comes or goes any more, once it is hushed, and which nobody closes.
-type silent struct {
+// A blackHoleConn drops all data in both directions once dropping is set. It does not see the other side's close
+// either.
+type blackHoleConn struct {
 	net.Conn
-	hushed *atomic.Bool
-	closed context.Context //nolint:containedctx // ended by the own side's close
-	close  context.CancelFunc
+	dropping *atomic.Bool
+	closed   context.Context //nolint:containedctx // canceled by Close
+	close    context.CancelFunc
 }
 
-func (s silent) Write(b []byte) (int, error) {
-	if s.hushed.Load() {
+func (s blackHoleConn) Write(b []byte) (int, error) {
+	if s.dropping.Load() {
 		return len(b), nil
 	}
 	return s.Conn.Write(b)
 }
 
-func (s silent) Read(b []byte) (int, error) {
+func (s blackHoleConn) Read(b []byte) (int, error) {
 	for {
 		n, err := s.Conn.Read(b)
 		switch {
-		case !s.hushed.Load():
+		case !s.dropping.Load():
 			return n, err
-		case err != nil: // nor does the other side's close come
+		case err != nil: // the other side's close is dropped too
 			<-s.closed.Done()
 			return 0, net.ErrClosed
 		}
 	}
 }
 
-func (s silent) Close() error {
+func (s blackHoleConn) Close() error {
 	s.close()
 	return s.Conn.Close()
 }
 
-// A cable is cut: nobody closes the connection. New calls go elsewhere as soon as that is noticed, and a call without a deadline that was
-// on it ends.
+// A connection stops carrying data without being closed, as when a cable is cut. New calls go to another peer once that
+// is detected, and a call in flight ends although it has no deadline.
 func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b0, b1 := nw.backend(), nw.backend()
 		n0 := nw.startFounder(routing(b0))
 		n1 := nw.joinServer(1, n0, routing(b1))
-		var hushed sync.Map // by the dialled address
+		var dropping sync.Map // by dialed address
 		own := nw.joinServer(2, n0, func(tn *testNode) {
 			forwarding(tn)
 			tn.cfg.Order.Rebuild = time.Hour
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				on, _ := hushed.LoadOrStore(address, &atomic.Bool{})
+				on, _ := dropping.LoadOrStore(address, &atomic.Bool{})
 				if on.(*atomic.Bool).Load() {
 					<-ctx.Done()
 					return nil, ctx.Err()
@@ -249,7 +253,7 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 					return nil, err
 				}
 				closed, end := context.WithCancel(context.Background())
-				return silent{c, on.(*atomic.Bool), closed, end}, nil
+				return blackHoleConn{c, on.(*atomic.Bool), closed, end}, nil
 			}
 		})
 		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
@@ -263,11 +267,11 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 		}()
 		nw.advance(time.Second)
 		for _, address := range first.Addresses {
-			on, _ := hushed.Load(address)
+			on, _ := dropping.Load(address)
 			on.(*atomic.Bool).Store(true)
 		}
 		began := time.Now()
-		took := nw.waitFor(10*time.Second, "a call is answered by the other", func() bool {
+		took := nw.waitFor(10*time.Second, "the other provider answers a call", func() bool {
 			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 			defer cancel()
 			_, err := ask(ctx, conn, say, "hello")
@@ -277,7 +281,7 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 		case err := <-ended:
 			t.Logf("calls are answered again after %s; the one that was on the connection ended after %s: %v", took, time.Since(began), err)
 			if status.Code(err) != codes.Unavailable {
-				t.Error(err)
+				t.Errorf("the call in flight: got %v, want Unavailable", err)
 			}
 		case <-time.After(time.Minute):
 			t.Error("a call on a dead connection has not ended after a minute")
@@ -289,11 +293,11 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 	})
 }
 
-// A node that stops lets the calls end that go through it, for as long as stop.timeout; then it cuts them, and stops.
-func TestStopOfANodeThatCarriesCalls(t *testing.T) {
+// A stopping node waits up to stop.timeout for the calls that pass through it. It then cancels them and exits.
+func TestStopDrainsProxiedCalls(t *testing.T) {
 	testenv.Medium(t)
 	for _, stops := range []string{"the forward's", "the route's"} {
-		inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
+		runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 			own := first
 			if stops == "the forward's" {
 				own = nw.joinServer(3, second, forwarding)
@@ -322,7 +326,8 @@ func TestStopOfANodeThatCarriesCalls(t *testing.T) {
 				t.Errorf("%s node: a call that takes 300 ms: %v", stops, err)
 			}
 			if err := <-long; status.Code(err) != codes.Unavailable && status.Code(err) != codes.Canceled || time.Since(began) < 4*time.Second || time.Since(began) > 7*time.Second {
-				t.Errorf("%s node: a call that never ends, %s after the stop: %v", stops, time.Since(began), err)
+				t.Errorf("%s node: the endless call ended %s after the stop with %v, want Unavailable or Canceled after about 5s",
+					stops, time.Since(began), err)
 			}
 		})
 	}

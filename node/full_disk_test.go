@@ -17,18 +17,18 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// fills has the disk of a node take no writes while full is set.
-func (tn *testNode) fills(why error) (full *atomic.Bool, undo func()) {
-	full, folder := new(atomic.Bool), tn.dir
-	return full, store.InjectFaults(folder, func(at, _ string) error {
-		if at == folder && full.Load() {
-			return errors.New("file resize error: " + why.Error()) // as bbolt says it, without the system's error in it
+// injectFullDisk makes writes to the node's data directory fail with why while full is set.
+func (tn *testNode) injectFullDisk(why error) (full *atomic.Bool, undo func()) {
+	full, dir := new(atomic.Bool), tn.dir
+	return full, store.InjectFaults(dir, func(at, _ string) error {
+		if at == dir && full.Load() {
+			return errors.New("file resize error: " + why.Error()) // like bbolt, which does not wrap the system's error
 		}
 		return nil
 	})
 }
 
-// severities are those of a node's events of a kind.
+// severities returns the severities of the node's events of one kind, each followed by a space.
 func (tn *testNode) severities(kind gossip.Kind) (all string) {
 	for _, e := range tn.events.Ring.Since(0, time.Now()) {
 		if e.Kind == kind {
@@ -38,13 +38,15 @@ func (tn *testNode) severities(kind gossip.Kind) (all string) {
 	return all
 }
 
-func (tn *testNode) knows(token pki.Token) bool {
+// hasNomination reports whether the node knows the token's nomination.
+func (tn *testNode) hasNomination(token pki.Token) bool {
 	return slices.ContainsFunc(tn.gossipSnapshot().Nominations, func(n tokens.Sealed) bool { return n.TokenID() == token.ID() })
 }
 
-// The fault: logs fill the disk of a member, then others nominate, join and leave. It stays a member. What it would have to keep before it is
-// said it refuses, and says why. When there is room it saves what it learned, and the tokens of before are good again.
-func TestMemberLivesOnAFullDisk(t *testing.T) {
+// A member's disk fills up, and it stays a member. It refuses, with the cause, every request that must be saved before
+// it is acknowledged. When space is available again, it saves what it has learned from its peers, and its tokens work
+// again.
+func TestMemberSurvivesAFullDisk(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
 	for _, why := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
@@ -54,20 +56,22 @@ func TestMemberLivesOnAFullDisk(t *testing.T) {
 				a := nw.joinServer(1, f)
 				token, open := a.newToken(gossip.NominateRequest{}), a.newToken(gossip.NominateRequest{})
 				nw.waitForAlivePeers(10*time.Second, []*testNode{f, a}, 1)
-				full, undo := a.fills(why)
+				full, undo := a.injectFullDisk(why)
 				defer undo()
 				full.Store(true)
 				learned := f.newToken(gossip.NominateRequest{})
-				if err := f.force(pki.ID{2}); err != nil {
+				if err := f.forceEvict(pki.ID{2}); err != nil {
 					t.Fatal(err)
 				}
-				nw.waitFor(20*time.Second, "it learns of a nomination and a ruling", func() bool { return a.knows(learned) && a.hasRevocation(pki.ID{2}) })
+				nw.waitFor(20*time.Second, "the node learns of a nomination and a revocation record", func() bool {
+					return a.hasNomination(learned) && a.hasRevocation(pki.ID{2})
+				})
 
-				a.refusesWhatMustLast(open.ID(), why)
+				a.expectDurableRequestsFail(open.ID(), why)
 				joiner := nw.startUnjoined(2)
 				for _, at := range []string{"", f.Info().Register} {
 					if _, err := joiner.Join(context.Background(), token, at); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "the disk of the token's nominator takes no writes") {
-						t.Errorf("join at %q: %v", at, err)
+						t.Errorf("join at %q: got %v, want ErrRefused because of the nominator's disk", at, err)
 					}
 				}
 				nw.advance(time.Minute)
@@ -75,18 +79,19 @@ func TestMemberLivesOnAFullDisk(t *testing.T) {
 
 				full.Store(false)
 				if _, err := joiner.Join(context.Background(), token, ""); err != nil {
-					t.Errorf("the token is not good again at once: %v", err)
+					t.Errorf("joining right after space is available again: %v", err)
 				}
-				if told := a.severities(gossip.KindDisk); told != "error info " || a.status().GetDiskError() != "" {
-					t.Errorf("events %q, and it says %q", told, a.status().GetDiskError())
+				if severities := a.severities(gossip.KindDisk); severities != "error info " || a.status().GetDiskError() != "" {
+					t.Errorf("got disk events %q and disk error %q, want an error event, an info event and no disk error",
+						severities, a.status().GetDiskError())
 				}
 				a.stop()
-				if !a.kept(pki.ID{2}, f.genesis()) {
-					t.Error("the ruling that it learned on the full disk is not saved")
+				if !a.hasSavedRevocation(pki.ID{2}, f.genesis()) {
+					t.Error("the revocation record that arrived while the disk was full is not saved")
 				}
 				a.start()
-				if !a.knows(learned) {
-					t.Error("what it learned on the full disk is forgotten")
+				if !a.hasNomination(learned) {
+					t.Error("the nomination that arrived while the disk was full is lost after a restart")
 				}
 				stopAll([]*testNode{f, a, joiner})
 			})
@@ -94,44 +99,50 @@ func TestMemberLivesOnAFullDisk(t *testing.T) {
 	}
 }
 
-func (tn *testNode) refusesWhatMustLast(open pki.TokenID, why error) {
+// expectDurableRequestsFail checks that each request that needs the disk fails with ErrNoRoom and the cause, and leaves
+// the nominations unchanged. open is an unused token of the node.
+func (tn *testNode) expectDurableRequestsFail(open pki.TokenID, why error) {
 	t, ctx, held := tn.nw.t, context.Background(), len(tn.gossipSnapshot().Nominations)
 	_, _, nominate := tn.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server})
 	_, revoke := tn.Revoke(ctx, open.String())
 	_, rotate := tn.Rotate(ctx, true)
-	for what, err := range map[string]error{"nominate": nominate, "revoke": revoke, "revoke leaves": rotate, "add a service": tn.AddService(ctx, "mesh.example:7401"), "evict": tn.force(pki.ID{1})} {
+	for what, err := range map[string]error{
+		"nominate": nominate, "revoke": revoke, "revoke certificates": rotate,
+		"add a seed address": tn.AddService(ctx, "mesh.example:7401"), "evict": tn.forceEvict(pki.ID{1}),
+	} {
 		if !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), why.Error()) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want ErrNoRoom with the cause %q", what, err, why)
 		}
 	}
 	if n := len(tn.gossipSnapshot().Nominations); n != held || tn.nomination(open).RevokedAt != 0 {
-		t.Errorf("it holds %d nominations, and held %d: a refusal changed something", n, held)
+		t.Errorf("a refused request changed the nominations: got %d, want %d with the token not revoked", n, held)
 	}
 	if _, err := tn.Rotate(ctx, false); err != nil {
-		t.Errorf("a new leaf needs no disk: %v", err)
+		t.Errorf("a plain rotation must not need the disk: %v", err)
 	}
-	if said := tn.status().GetDiskError(); !strings.Contains(said, why.Error()) {
-		t.Errorf("its picture says %q", said)
+	if diskErr := tn.status().GetDiskError(); !strings.Contains(diskErr, why.Error()) {
+		t.Errorf("status: got disk error %q, want %q", diskErr, why)
 	}
 }
 
-// The request that finds the disk full is refused, too, and what it changed is saved when there is room, without a further request.
+// The first request that hits a full disk is refused too. Its change is saved once space is available, without another
+// request.
 func TestRequestFindsTheDiskFull(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		full, undo := f.fills(syscall.ENOSPC)
+		full, undo := f.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
 		if err := f.AddService(context.Background(), "mesh.example:7401"); !errors.Is(err, ErrNoRoom) {
-			t.Error(err)
+			t.Errorf("AddService: got %v, want ErrNoRoom", err)
 		}
 		full.Store(false)
-		nw.waitFor(10*time.Second, "it saves by itself", func() bool { return f.status().GetDiskError() == "" })
+		nw.waitFor(10*time.Second, "the disk error clears", func() bool { return f.status().GetDiskError() == "" })
 		stopAll([]*testNode{f})
 	})
 }
 
-// The fault: a machine starts again while its disk is full, and another program has the node's port.
+// A node restarts while its disk is full and another program has taken its port.
 func TestMemberStartsOnAFullDisk(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -143,13 +154,13 @@ func TestMemberStartsOnAFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		full, undo := a.fills(syscall.ENOSPC)
+		full, undo := a.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
 		a.start()
 		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, a}, 1)
 		if a.Info().Gossip == at {
-			t.Error("the port was not taken")
+			t.Error("the node kept its old port, so the test shows nothing")
 		}
 		stopAll([]*testNode{f, a})
 		_ = taken.Close()

@@ -36,6 +36,7 @@ func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
 	})
 }
 
+// rule plans and applies an eviction or a vouch, and returns the plan.
 func (o operatorAt) rule(ctx context.Context, req admin.RuleRequest) (admin.Ruled, error) {
 	req.Founder = o.founder != nil
 	plan, err := adminBackend{o.Node}.Rule(ctx, req)
@@ -46,6 +47,7 @@ func (o operatorAt) rule(ctx context.Context, req admin.RuleRequest) (admin.Rule
 	return plan, err
 }
 
+// changeRoles plans and applies a change of roles, and returns the plan.
 func (o operatorAt) changeRoles(req access.RoleRequest) (admin.Ruled, error) {
 	req.Founder = o.founder != nil
 	plan, err := adminBackend{o.Node}.ChangeRoles(context.Background(), admin.RolesRequest{RoleRequest: req})
@@ -101,16 +103,16 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 					return err
 				}
 				if err := evict(app); !errors.Is(err, records.ErrFull) {
-					t.Errorf("evict at a full table: %v", err)
+					t.Errorf("evict at a full table: got %v, want ErrFull", err)
 				}
 				planned := operatorAt{root.testNode, root.founderKey()}.signRulings(pki.Ruling{Node: app.ID(), Out: true, Version: 1})
 				if _, err := (adminBackend{root.Node}).Rule(nw.t.Context(), admin.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
-					t.Errorf("a record that was planned before the table filled up: %v", err)
+					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
 				testutil.NoError(t, evict(ops))
 				root.roleToken("web", time.Hour)
 				nw.advance(30 * time.Second)
-				laptop.refusedBy("evicted by", root.testNode, app, deep)
+				laptop.expectRefusedBy("evicted by", root.testNode, app, deep)
 				for _, tn := range []*testNode{root.testNode, app, deep} {
 					if tn.self.RolesOf(app.self.Member().Chain()) != web || tn.self.RolesOf(deep.self.Member().Chain()) != web {
 						t.Errorf("%s sees a member without its role", tn.name)
@@ -122,6 +124,7 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 	}
 }
 
+// Once the tables are seven-eighths full, tokens that need a record are refused, although the tables still have space.
 func TestTokensLeaveHeadroom(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		tn := nw.startFounder(withSmallTables)
@@ -139,7 +142,7 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		_, errs[3] = adminBackend{tn.Node}.ChangeRoles(nw.t.Context(), admin.RolesRequest{Signed: o.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {
-				t.Errorf("request %d: %v", i, err)
+				t.Errorf("request %d: got %v, want ErrFull", i, err)
 			}
 		}
 		if len(tn.gossipSnapshot().Nominations) != before {
@@ -163,7 +166,7 @@ func TestOnlyAUsedTokenKeepsItsGrant(t *testing.T) {
 		nw.advance(2 * time.Minute)
 		testutil.NoError(t, root.loop.Do(nw.t.Context(), func(_ time.Time, machine *gossip.Machine) {
 			if set := machine.Roles(); len(set.All()) != 1 || set.Of(chain).Roles != web {
-				t.Errorf("%d grants remain, and the member holds %q", len(set.All()), set.Of(chain).Roles)
+				t.Errorf("%d grants remain, and the member holds %q; want 1 grant and web", len(set.All()), set.Of(chain).Roles)
 			}
 		}))
 	})

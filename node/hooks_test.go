@@ -20,15 +20,15 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 )
 
-// logged has the node log to a buffer, which may be read once the node has ended.
+// logged makes the node log to a buffer, which may be read once the node has stopped.
 func (tn *testNode) logged() *bytes.Buffer {
 	b := new(bytes.Buffer)
 	tn.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(b, nil)) }
 	return b
 }
 
-// What next does wrong is an error, and the next load works.
-func TestLoadsOutliveTheirReader(t *testing.T) {
+// If the callback of LoadData panics or exits its goroutine, that load fails, and the next one works.
+func TestLoadDataSurvivesItsCallback(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var log *bytes.Buffer
 		f := nw.startFounder(func(tn *testNode) { log = tn.logged() })
@@ -38,12 +38,13 @@ func TestLoadsOutliveTheirReader(t *testing.T) {
 		}
 		calls := 0
 		if _, err := load(func() ([][]float32, bool, error) {
-			if calls++; calls == 2 {
+			calls++
+			if calls == 2 {
 				panic("no such file")
 			}
 			return [][]float32{{1, 2}}, true, nil
 		}); err == nil || !strings.Contains(err.Error(), "no such file") {
-			t.Errorf("a panic: %v", err)
+			t.Errorf("load with a panicking callback: got %v, want an error with the panic value", err)
 		}
 		ended := make(chan struct{})
 		go func() {
@@ -52,20 +53,20 @@ func TestLoadsOutliveTheirReader(t *testing.T) {
 		}()
 		<-ended
 		if n, err := load(func() ([][]float32, bool, error) { return [][]float32{{3, 4}, {5, 6}}, false, nil }); n != 2 || err != nil {
-			t.Errorf("samples that come with the end: %d, %v", n, err)
+			t.Errorf("load of a single, final batch: got %d samples and %v, want 2", n, err)
 		}
 		if stat, err := f.DataStat(context.Background()); stat.Count != 2 || err != nil {
-			t.Errorf("%+v, %v", stat, err)
+			t.Errorf("DataStat = %+v, %v; want 2 samples", stat, err)
 		}
 		f.stop()
 		if !strings.Contains(log.String(), "hooks_test.go") {
-			t.Errorf("logged %s", log)
+			t.Errorf("the log lacks the panic's stack trace: %s", log)
 		}
 	})
 }
 
-// Whatever function of a program panics, its node lives, and works again when the function does.
-func TestNodesOutliveTheirProgram(t *testing.T) {
+// A node survives a panic in any application callback, and works again once the callback does.
+func TestNodeSurvivesPanickingCallbacks(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var broken atomic.Bool
 		fails := func() {
@@ -84,7 +85,7 @@ func TestNodesOutliveTheirProgram(t *testing.T) {
 				o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 					fails()
 					c, err := dial(ctx, address)
-					return brittle{c, fails}, err
+					return panickyConn{c, fails}, err
 				}
 				o.Stalled = func() bool { fails(); return false }
 				o.Services = (&echoService{onCaller: func(Caller) { fails() }}).register
@@ -95,10 +96,10 @@ func TestNodesOutliveTheirProgram(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := f.Query(context.Background(), fanout.Query{Name: "break"}); err != nil || len(r.Answers) != 1 || r.Answers[0].Error != "internal error" {
-			t.Errorf("%+v, %v", r, err)
+			t.Errorf("query to a panicking handler: got %+v, %v; want one answer with an internal error", r, err)
 		}
 		if err := n1.Ping(context.Background(), f.ID(), 1, func(time.Duration, error) error { panic("no ears") }); err == nil || !strings.Contains(err.Error(), "no ears") {
-			t.Errorf("a panic of tell: %v", err)
+			t.Errorf("Ping with a panicking callback: got %v, want an error with the panic value", err)
 		}
 		broken.Store(true)
 		if err := callEcho(f.dialPeer("n1"), 0); err == nil {
@@ -113,19 +114,19 @@ func TestNodesOutliveTheirProgram(t *testing.T) {
 		stopAll([]*testNode{f, n1})
 		for _, what := range []string{"Options.Dial", "connection from Options.Dial or Options.Listen", "Options.Stalled", echoUnary, "query break", "Ping callback"} {
 			if !strings.Contains(log.String(), what) {
-				t.Errorf("the log has nothing of %s", what)
+				t.Errorf("the log does not mention %s", what)
 			}
 		}
 	})
 }
 
-// brittle is a connection whose reads panic now and then.
-type brittle struct {
+// panickyConn is a connection that calls fails, which may panic, before each read.
+type panickyConn struct {
 	net.Conn
 	fails func()
 }
 
-func (b brittle) Read(p []byte) (int, error) {
+func (b panickyConn) Read(p []byte) (int, error) {
 	b.fails()
 	return b.Conn.Read(p)
 }
@@ -134,12 +135,12 @@ type reader func([]byte) (int, error)
 
 func (r reader) Read(b []byte) (int, error) { return r(b) }
 
-// deafLog is a log handler that panics at each record.
-type deafLog struct{ slog.Handler }
+// panickyLog is a log handler that panics at each record.
+type panickyLog struct{ slog.Handler }
 
-func (deafLog) Handle(context.Context, slog.Record) error { panic("the log is full") }
+func (panickyLog) Handle(context.Context, slog.Record) error { panic("the log is full") }
 
-// A folder that cannot be opened for a panic is free again.
+// A panic or nil value in an option becomes an error, and releases the data directory.
 func TestOptionsThatPanic(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -160,19 +161,19 @@ func TestOptionsThatPanic(t *testing.T) {
 				t.Errorf("got %v, want %s", err, what)
 			}
 		}
-		f.editOptions = func(o *Options) { o.Log = slog.New(deafLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
+		f.editOptions = func(o *Options) { o.Log = slog.New(panickyLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
 		f.resolve = func(context.Context, string) ([]netip.Addr, error) { panic("no names") }
 		f.start()
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		if _, err := f.dialer.Dial(context.Background(), "mesh.example:7401"); err == nil || !strings.Contains(err.Error(), "Options.Resolve panicked") {
-			t.Errorf("a resolver that panics: %v", err)
+			t.Errorf("dial with a panicking resolver: got %v, want an error that names Options.Resolve", err)
 		}
 		stopAll([]*testNode{f, n1})
 	})
 }
 
-// A program's interceptors know the caller, and see calls of its own services only.
+// An application's interceptors know the caller, and see only calls to its own services.
 func TestInterceptorsKnowTheCaller(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var seen []string
@@ -200,7 +201,7 @@ func TestInterceptorsKnowTheCaller(t *testing.T) {
 			err = s.RecvMsg(nil)
 		}
 		if err == nil || !strings.Contains(err.Error(), "enough") {
-			t.Errorf("the stream: %v", err)
+			t.Errorf("stream: got %v, want the interceptor's error", err)
 		}
 		if want := []string{echoUnary + " by " + n1.ID().String(), echoStream + " by " + n1.ID().String()}; !slices.Equal(seen, want) {
 			t.Errorf("got %q, want %q", seen, want)

@@ -81,17 +81,17 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 		logged.expect(t, "stolen")
 		restart(b, Options{Token: a.newToken(NominateRequest{}).Reveal()})
 		if err := b.Membership(); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "stolen") {
-			t.Errorf("right after the start of an evicted node: %v", err)
+			t.Errorf("Membership right after the start of an evicted node: got %v, want ErrRefused with the reason", err)
 		}
 		logged.expect(t, "instead of using the token", "stolen")
 		testutil.NoError(t, b.Close())
 		if err := b.Membership(); !errors.Is(err, ErrStopped) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("Membership after Close: got %v, want ErrStopped", err)
 		}
 
 		testutil.NoError(t, c.startWith(ctx, Options{Unjoined: true}))
 		if err := c.Membership(); !errors.Is(err, ErrNoNetwork) {
-			t.Errorf("before a join: %v", err)
+			t.Errorf("Membership before a join: got %v, want ErrNoNetwork", err)
 		}
 		c.cfg.Services = []string{a.Info().Gossip}
 		restart(c, Options{Found: "forest"})
@@ -112,7 +112,7 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
 		defer cancel()
 		if err := nw.newNode(3).startWith(short, Options{Token: token}); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("with no member up: %v", err)
+			t.Errorf("Start with no member running: got %v, want ErrUnreachable", err)
 		}
 		logged.expect(t, "cannot reach any member to join")
 	})
@@ -149,7 +149,7 @@ func TestStartExplainsAFailedJoin(t *testing.T) {
 		}
 		fails(1200*time.Millisecond, token, "", ErrUnreachable, "the cable is unplugged")
 		if err := fails(500*time.Millisecond, token, "", ErrUnreachable, token.Addresses[0]); errors.Is(err, ErrRefused) {
-			t.Errorf("an address that does not respond: %v", err)
+			t.Errorf("an address that does not respond: got %v, which must not be ErrRefused", err)
 		}
 		joiner.dial = dial
 		fails(time.Hour, token, "", ErrRefused, "the token expired")

@@ -22,7 +22,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// interceptor ends the joiner's TLS with a leaf of its own, begins its own at the real acceptor, carries every byte and reads along.
+// An interceptor records the plaintext that a joiner sends through an attacker, which terminates the joiner's TLS and
+// opens its own connection to the real acceptor.
 type interceptor struct {
 	mu  sync.Mutex
 	saw bytes.Buffer // what the joiner sent, in the clear
@@ -34,14 +35,15 @@ func (r *interceptor) Write(b []byte) (int, error) {
 	return r.saw.Write(b)
 }
 
-// sent tells whether the joiner said something in the clear.
+// sent reports whether the joiner's plaintext contains what.
 func (r *interceptor) sent(what []byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return bytes.Contains(r.saw.Bytes(), what)
 }
 
-// relayTo listens with the attacker's leaf before the real acceptor, until the test ends.
+// relayTo starts intercepting connections to acceptor with the attacker's certificate, until the test ends. It also
+// returns the address that joiners must dial.
 func (a *attacker) relayTo(acceptor string) (*interceptor, string) {
 	a.nw.t.Helper()
 	l, err := a.host.Listen(":0")
@@ -66,6 +68,7 @@ func (a *attacker) relayTo(acceptor string) (*interceptor, string) {
 	return r, l.Addr().String()
 }
 
+// carry copies between a joiner's connection and the acceptor, and records the joiner's plaintext in r.
 func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
 	careless := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, InsecureSkipVerify: true}
 	out, err := a.host.Dial(context.Background(), acceptor)
@@ -82,21 +85,21 @@ func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
 	both.Wait()
 }
 
-// The attack: a relay between joiner and acceptor ends the TLS of both, with a leaf of its own: as a member of the same network,
-// and as a stranger who writes the network into his leaf. The joiner finds another node than the one whose contact it is
-// shown, and says nothing but hello.
+// An attacker between joiner and acceptor terminates TLS with its own certificate, first as a member and then as a
+// non-member whose certificate names the network. The joiner sees that the certificate does not match the member
+// record, and sends nothing but a hello.
 func TestRelayThatTerminatesTLS(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		token := f.newToken(gossip.NominateRequest{})
-		member, stranger := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", f)
+		member, outsider := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", f)
 		joiner := nw.startUnjoined(1)
 		for _, c := range []struct {
 			who    *attacker
 			reason string
 		}{
 			{member, fmt.Sprintf("register: refused: the remote node sent the member record of %s, but its certificate belongs to %s", f.ID().Short(), member.ID().Short())},
-			{stranger, "register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
+			{outsider, "register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
 		} {
 			r, at := c.who.relayTo(f.Info().Register)
 			joiner.expectJoinRefused(token, at, c.reason, f)
@@ -118,8 +121,8 @@ func TestRelayThatTerminatesTLS(t *testing.T) {
 	})
 }
 
-// The attack: a member takes a registration as an acceptor may, and uses what it was sent to register elsewhere: as it is, and
-// with its own contact in it. Both seals name the connection they were made for.
+// A member acts as an acceptor, and replays the joiner's claim elsewhere, unchanged and with another member record.
+// Both signatures of a claim are bound to the connection that it was made for.
 func TestReplayedRegistration(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -129,10 +132,10 @@ func TestReplayedRegistration(t *testing.T) {
 		nw.settle()
 		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		accomplice := nw.unauthenticatedAttacker("10.0.9.2", f)
-		var caught *gossippb.RegisterClaim
-		fake := &fakeAcceptor{welcome: mallory.welcomes}
+		var captured *gossippb.RegisterClaim
+		fake := &fakeAcceptor{welcome: mallory.honestWelcome}
 		fake.decide = func(c *gossippb.RegisterClaim, _ *gossippb.RegisterWelcome, _ [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
-			caught = c
+			captured = c
 			return nil, errors.New("nothing comes back")
 		}
 		joiner := nw.startUnjoined(2)
@@ -140,17 +143,17 @@ func TestReplayedRegistration(t *testing.T) {
 		if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil {
 			t.Error("joined at a fake acceptor")
 		}
-		bent := proto.Clone(caught).(*gossippb.RegisterClaim)
-		bent.Contact = wire.Envelope(accomplice.contact().Sealed)
-		for what, claim := range map[string]*gossippb.RegisterClaim{"as it was": caught, "with another contact": bent} {
+		altered := proto.Clone(captured).(*gossippb.RegisterClaim)
+		altered.Contact = wire.Envelope(accomplice.contact().Sealed)
+		for what, claim := range map[string]*gossippb.RegisterClaim{"unchanged": captured, "with another member record": altered} {
 			for _, at := range []*testNode{f, n1} {
-				err := accomplice.register(at.Info().Register).say(claim)
+				err := accomplice.register(at.Info().Register).sendClaim(claim)
 				if err == nil || !strings.HasSuffix(err.Error(), pki.ErrUniform) {
-					t.Errorf("%s, at %s: %v", what, at.name, err)
+					t.Errorf("%s, at %s: got %v, want the uniform refusal", what, at.name, err)
 				}
 			}
 		}
-		nw.claimBy(mallory, f, caught, "the token's seal does not fit this connection")
+		nw.expectClaimRefused(mallory, f, captured, "the token's seal does not fit this connection")
 		check()
 		if _, err := joiner.Join(context.Background(), token, n1.Info().Register); err != nil {
 			t.Error(err)
@@ -159,20 +162,20 @@ func TestReplayedRegistration(t *testing.T) {
 	})
 }
 
-// claimBy asks a nominator to decide on a claim that was caught, over a connection that was never the joiner's.
-func (nw *testNetwork) claimBy(a *attacker, nominator *testNode, c *gossippb.RegisterClaim, refusal string) {
+// expectClaimRefused submits a captured claim to the nominator, without its connection's binding, and checks the
+// refusal.
+func (nw *testNetwork) expectClaimRefused(a *attacker, nominator *testNode, c *gossippb.RegisterClaim, refusal string) {
 	nw.t.Helper()
 	resp, err := a.gossip(nominator).Claim(context.Background(), &gossippb.ClaimRequest{
 		TokenKey: c.GetTokenKey(), Mode: c.GetMode(), Contact: c.GetContact(), TokenSeal: c.GetTokenSeal(), IdentitySeal: c.GetIdentitySeal(),
 		Exporter: make([]byte, pki.ExporterSize), Nonce: make([]byte, pki.NonceSize),
 	})
 	if err != nil || resp.GetRefusal() != refusal || len(resp.GetChain()) > 0 || resp.GetProven() {
-		nw.t.Errorf("%v, %v", resp, err)
+		nw.t.Errorf("Claim = %v, %v; want only the refusal %q", resp, err, refusal)
 	}
 }
 
-// The attack: an acceptor's own words are sent back to it: its contact as the joiner's, and a claim that another acceptor's
-// joiner made. Nothing that an acceptor says has the form of a joiner's word.
+// An attacker sends an acceptor's own member record back to it, in a claim and in a ready message. Neither is accepted.
 func TestReflectedRegistration(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -182,7 +185,7 @@ func TestReflectedRegistration(t *testing.T) {
 		r := mallory.register(f.Info().Register)
 		claim := r.claim(mallory, token, mallory.contact())
 		claim.Contact = r.welcome.GetContact()
-		expectErrorContains(t, r.say(claim), "InvalidArgument desc = read claim: read member record of "+f.ID().Short()+": a joining node must not already have an admission chain")
+		expectErrorContains(t, r.sendClaim(claim), "InvalidArgument desc = read claim: read member record of "+f.ID().Short()+": a joining node must not already have an admission chain")
 		r = mallory.register(f.Info().Register)
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: &gossippb.RegisterReady{Contact: r.welcome.GetContact()}}})
 		expectErrorContains(t, err, "InvalidArgument desc = register: the claim follows the hello")
@@ -191,9 +194,9 @@ func TestReflectedRegistration(t *testing.T) {
 	})
 }
 
-// The attack: a member that a joiner comes to asks another acceptor for admission in the joiner's place, forwards that one's nonce
-// to the joiner, and the joiner's claim to it. The seals name another connection and another acceptor.
-func TestRelayOfAClaim(t *testing.T) {
+// A malicious acceptor opens a registration at a real one, passes that nonce to the joiner, and forwards the joiner's
+// claim. The claim is refused, because its signatures name another connection and another acceptor.
+func TestForwardedClaimIsRefused(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		token := f.newToken(gossip.NominateRequest{})
@@ -201,12 +204,12 @@ func TestRelayOfAClaim(t *testing.T) {
 		var toReal registration
 		fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome {
 			toReal = mallory.register(f.Info().Register)
-			welcome := mallory.welcomes()
+			welcome := mallory.honestWelcome()
 			welcome.Nonce = toReal.welcome.GetNonce()
 			return welcome
 		}}
 		fake.decide = func(c *gossippb.RegisterClaim, _ *gossippb.RegisterWelcome, _ [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
-			return nil, toReal.say(c)
+			return nil, toReal.sendClaim(c)
 		}
 		joiner := nw.startUnjoined(1)
 		joiner.expectJoinRefused(token, mallory.serve(fake), pki.ErrUniform, f)

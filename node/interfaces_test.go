@@ -23,17 +23,18 @@ func ips(texts ...string) (out []netip.Addr) {
 	return out
 }
 
-// everywhere is a listener on all interfaces.
-type everywhere struct{ net.Listener }
+// wildcardListener is a listener that reports being bound to all interfaces.
+type wildcardListener struct{ net.Listener }
 
-func (e everywhere) Addr() net.Addr {
+func (e wildcardListener) Addr() net.Addr {
 	a := *e.Listener.Addr().(*net.TCPAddr)
 	a.IP = net.IPv6unspecified
 	return &a
 }
 
-// A node whose host gets another address while it runs tells it within seconds, in tokens as well. One that has none for a while stays with the last.
-func TestOtherAddressIsTold(t *testing.T) {
+// When its host's addresses change, a running node advertises the new ones within seconds, also in tokens. While the
+// host has none, the node keeps the last ones.
+func TestNewHostAddressIsAdvertised(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var now atomic.Pointer[[]netip.Addr]
 		at := func(texts ...string) { list := ips(texts...); now.Store(&list) }
@@ -43,34 +44,34 @@ func TestOtherAddressIsTold(t *testing.T) {
 			bind := tn.bind
 			tn.bind = func(address string) (net.Listener, error) {
 				l, err := bind(address)
-				return everywhere{l}, err
+				return wildcardListener{l}, err
 			}
 			tn.hosts = func() []netip.Addr { return *now.Load() }
 		})
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
 		_, port, _ := net.SplitHostPort(n.Info().Gossip)
-		tells := func(hosts ...string) func() bool {
+		advertises := func(hosts ...string) func() bool {
 			var want []string
 			for _, h := range hosts {
 				want = append(want, net.JoinHostPort(h, port))
 			}
 			return func() bool { p := f.peer(n.ID()); return p != nil && slices.Equal(p.Addresses, want) }
 		}
-		nw.waitFor(time.Second, "the address of the start", tells("10.0.0.2"))
+		nw.waitFor(time.Second, "the peer sees the initial address", advertises("10.0.0.2"))
 		at("10.0.0.2", "10.3.0.2")
 		// Other changes to the member record must not hide this one.
 		testutil.NoError(nw.t, n.SetTags(nw.t.Context(), map[string]string{"zone": "eu"}))
 		testutil.NoError(nw.t, n.Reload(nw.t.Context(), n.cfg))
-		nw.waitFor(5*time.Second, "one more", tells("10.0.0.2", "10.3.0.2"))
+		nw.waitFor(5*time.Second, "the peer sees both addresses", advertises("10.0.0.2", "10.3.0.2"))
 		at()
 		nw.advance(10 * time.Second)
 		at("10.0.0.2")
-		nw.waitFor(5*time.Second, "the first alone", tells("10.0.0.2"))
+		nw.waitFor(5*time.Second, "the peer sees only the first address", advertises("10.0.0.2"))
 		if hosts := n.dialer.TokenAddresses(); len(hosts) != 1 || hosts[0][:9] != "10.0.0.2:" {
-			t.Errorf("tokens carry %v", hosts)
+			t.Errorf("token addresses: got %v, want only 10.0.0.2", hosts)
 		}
-		if told := n.eventDetails("address"); len(told) != 2 {
-			t.Errorf("told %s", fmt.Sprint(told))
+		if events := n.eventDetails("address"); len(events) != 2 {
+			t.Errorf("got address events %s, want 2", fmt.Sprint(events))
 		}
 		stopAll([]*testNode{f, n})
 	})
@@ -152,7 +153,8 @@ func TestStreamSurvivesABriefLossOfItsAddress(t *testing.T) {
 		gone.Store(true)
 		nw.waitFor(10*time.Second, "the node misses the address", func() bool { return missed.Load() > 0 })
 		gone.Store(false)
-		if nw.advance(10 * time.Second); ended.Load() {
+		nw.advance(10 * time.Second)
+		if ended.Load() {
 			t.Error("a brief loss ended the stream")
 		}
 		gone.Store(true)

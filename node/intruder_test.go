@@ -25,7 +25,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// gossipMethods are the full names of all that the Gossip port serves.
+// gossipMethods returns the full names of the Gossip service's unary methods.
 func gossipMethods() (names []string) {
 	for _, m := range gossippb.Gossip_ServiceDesc.Methods {
 		names = append(names, "/"+gossippb.Gossip_ServiceDesc.ServiceName+"/"+m.MethodName)
@@ -33,8 +33,9 @@ func gossipMethods() (names []string) {
 	return names
 }
 
-// denied calls a method with an empty message and wants the refusal.
-func (a *attacker) denied(victim *testNode, method, reason string) {
+// expectDenied calls a method with an empty message. It checks that the victim denies it for the given reason and
+// closes the connection.
+func (a *attacker) expectDenied(victim *testNode, method, reason string) {
 	a.nw.t.Helper()
 	err := a.to(victim).Invoke(context.Background(), method, &emptypb.Empty{}, &emptypb.Empty{})
 	if status.Code(err) != codes.PermissionDenied || status.Convert(err).Message() != "refused "+method+": "+reason {
@@ -46,16 +47,16 @@ func (a *attacker) denied(victim *testNode, method, reason string) {
 	}
 }
 
-// The attack: somebody who is no member calls the Gossip port, with every leaf that a stranger can make. No method answers.
-func TestStrangersAtTheGossipPort(t *testing.T) {
+// A non-member calls the Gossip port with every kind of certificate that it can make. Every method refuses it.
+func TestGossipPortRefusesNonMembers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.settle()
-		other := nw.other(f)
-		other.genesis = f.genesis() // so that his own connection does not refuse the victim
-		theirs := n1.self.Member().Chain()
+		other := nw.foreignFounder(f)
+		other.genesis = f.genesis() // so that the attacker's side of the handshake accepts the victim
+		memberChain := n1.self.Member().Chain()
 		check := expectUnchanged(f, n1)
 		for _, c := range []struct {
 			what   string
@@ -63,11 +64,11 @@ func TestStrangersAtTheGossipPort(t *testing.T) {
 			leaf   func(a *attacker)
 			reason string
 		}{
-			{"without a network", nw.unauthenticatedAttacker("10.0.9.1", f), bare, "its leaf is for another network"},
+			{"without a network", nw.unauthenticatedAttacker("10.0.9.1", f), withoutNetwork, "its leaf is for another network"},
 			{"without a chain", nw.unauthenticatedAttacker("10.0.9.2", f), nil, "parse chain: truncated input: 0 bytes left, need 1"},
-			{"of another network", nw.other(f), nil, "its leaf is for another network"},
-			{"with a chain of another network", other, wearing(other.chain), "verify chain: link 1: belongs to network"},
-			{"with a member's chain", nw.unauthenticatedAttacker("10.0.9.3", f), wearing(theirs), "the chain is " + n1.ID().Short() + "'s"},
+			{"of another network", nw.foreignFounder(f), nil, "its leaf is for another network"},
+			{"with a chain of another network", other, withChain(other.chain), "verify chain: link 1: belongs to network"},
+			{"with a member's chain", nw.unauthenticatedAttacker("10.0.9.3", f), withChain(memberChain), "the chain is " + n1.ID().Short() + "'s"},
 		} {
 			if c.leaf != nil {
 				c.leaf(c.who)
@@ -78,7 +79,7 @@ func TestStrangersAtTheGossipPort(t *testing.T) {
 			}
 			for _, method := range gossipMethods() {
 				t.Log(c.what, method)
-				c.who.denied(f, method, "not a member of this network: "+c.reason)
+				c.who.expectDenied(f, method, "not a member of this network: "+c.reason)
 			}
 		}
 		check()
@@ -88,7 +89,7 @@ func TestStrangersAtTheGossipPort(t *testing.T) {
 
 func chainNetwork(a *attacker) string { return a.chain.Links()[0].Network.String() }
 
-// The attack: a client-mode member does what server-mode members alone may do.
+// A client-mode member is refused what only server-mode members may do.
 func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -98,20 +99,20 @@ func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 		check := expectUnchanged(f, n1)
 		for _, rule := range transport.Table() {
 			if !rule.Client && !rule.Anonymous {
-				client.denied(f, rule.Method, "not allowed in client mode")
+				client.expectDenied(f, rule.Method, "not allowed in client mode")
 			}
 		}
 		hint := wire.Encode(gossip.ExchangeRequest{Hints: []gossip.Hint{{ID: n1.ID(), Incarnation: 1 << 40, Sequence: 1}}})
 		_, err := client.gossip(f).Exchange(context.Background(), hint.(*gossippb.ExchangeRequest))
 		expectErrorContains(t, err, "read exchange: a client-mode member hints at nobody")
-		// The Registration port has nothing for members either.
+		// The Registration port does not serve Gossip methods either.
 		conn, _, err := transport.DialRegistration(context.Background(), client.host.Dial, f.Info().Register, client.genesis.Network().Pin())
 		if err != nil {
 			t.Fatal(err)
 		}
 		err = conn.Invoke(context.Background(), gossippb.Gossip_Join_FullMethodName, &emptypb.Empty{}, &emptypb.Empty{})
 		if status.Code(err) != codes.PermissionDenied && status.Code(err) != codes.Unimplemented {
-			t.Errorf("Join at the Registration port: %v", err)
+			t.Errorf("Join at the Registration port: got %v, want PermissionDenied or Unimplemented", err)
 		}
 		_ = conn.Close()
 		check()
@@ -119,15 +120,15 @@ func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 	})
 }
 
-// The attack: a leaf key was stolen and its owner has raised its lowest accepted epoch since. The leaf is refused by every node
-// that has heard of it, also on a connection that was open before.
+// A certificate's key is stolen, and its owner then raises its minimum epoch. A node that learns of this refuses the
+// certificate, and closes connections that are already open.
 func TestRevokedEpochIsRefused(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		nw.settle()
 		thief := nw.unauthenticatedAttacker("10.0.9.1", f)
-		thief.leaf.Store(n1.self.Leaf()) // certificate and key, as from its memory
+		thief.leaf.Store(n1.self.Leaf()) // certificate and key, as if read from the node's memory
 		if _, err := thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Fatalf("before the revocation: %v", err)
 		}
@@ -148,7 +149,7 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 		_ = d.Close()
 		n1.start()
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		nw.waitFor(100*time.Millisecond, "the thief hears that his open connection was closed", func() bool {
+		nw.waitFor(100*time.Millisecond, "the thief's open connection is closed", func() bool {
 			return len(thief.registry.Chains()) == 0
 		})
 		_, err = thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{})
@@ -157,9 +158,9 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 	})
 }
 
-// forge makes a certificate with somebody's leaf key and extensions, and a life of the forger's choice. A change may bend the
-// identity extension.
-func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, bend func(vouch []byte)) *pki.Leaf {
+// forge returns a certificate with the key and extensions of an existing one, and a different validity period. If
+// tamper is not nil, it modifies the identity extension.
+func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, tamper func(vouch []byte)) *pki.Leaf {
 	a.nw.t.Helper()
 	old, err := x509.ParseCertificate(of.Certificate.Certificate[0])
 	if err != nil {
@@ -172,8 +173,8 @@ func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, bend func(
 	for _, e := range old.Extensions {
 		if e.Id.String() == "2.25.1793266418.1" || e.Id.String() == "2.25.1793266418.2" {
 			value := append([]byte(nil), e.Value...)
-			if bend != nil && e.Id.String() == "2.25.1793266418.1" {
-				bend(value)
+			if tamper != nil && e.Id.String() == "2.25.1793266418.1" {
+				tamper(value)
 			}
 			template.ExtraExtensions = append(template.ExtraExtensions, pkix.Extension{Id: e.Id, Value: value})
 		}
@@ -185,9 +186,9 @@ func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, bend func(
 	return &pki.Leaf{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: of.Certificate.PrivateKey}}
 }
 
-// The attack: a member's leaf is shown after its life, re-dated by whoever stole its key, with a seal that does not fit, or with a
-// signature that is not by its own key. The handshake refuses it, both where it is shown by a caller and where by an acceptor.
-func TestForgedLeaves(t *testing.T) {
+// The handshake rejects a member's certificate that has expired, has been re-dated by a thief of its key, has an
+// invalid identity signature, or is not signed by its own key. This holds whether a caller or an acceptor presents it.
+func TestForgedCertificatesAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
@@ -200,8 +201,8 @@ func TestForgedLeaves(t *testing.T) {
 			t.Fatal(err)
 		}
 		now, live := time.Now(), n1.self.Leaf()
-		seal := func(b []byte) { b[len(b)-1] ^= 1 }
-		epoch := func(b []byte) { b[1+32+32+7]++ }
+		flipSignature := func(b []byte) { b[len(b)-1] ^= 1 }
+		raiseEpoch := func(b []byte) { b[1+32+32+7]++ }
 		check := expectUnchanged(f, n1, joiner)
 		for _, c := range []struct {
 			what, reason string
@@ -210,33 +211,33 @@ func TestForgedLeaves(t *testing.T) {
 			{"expired", "invalid certificate: expired at ", expired},
 			{"re-dated", "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed",
 				thief.forge(expired, now.Add(-time.Hour), now.Add(time.Hour), nil)},
-			{"badly sealed", "identity extension: invalid signature", thief.forge(live, now.Add(-time.Hour), now.Add(time.Hour), seal)},
-			{"of a newer epoch", "identity extension: invalid signature", thief.forge(expired, now.Add(-49*time.Hour), now.Add(time.Hour), epoch)},
+			{"with a corrupt identity signature", "identity extension: invalid signature", thief.forge(live, now.Add(-time.Hour), now.Add(time.Hour), flipSignature)},
+			{"of a newer epoch", "identity extension: invalid signature", thief.forge(expired, now.Add(-49*time.Hour), now.Add(time.Hour), raiseEpoch)},
 			{"not signed by its own key", "the certificate is not signed by its own key", unsigned(live)},
 		} {
 			thief.leaf.Store(c.leaf)
 			for _, method := range gossipMethods() {
 				err := thief.to(f).Invoke(context.Background(), method, &emptypb.Empty{}, &emptypb.Empty{})
 				if status.Code(err) != codes.Unavailable {
-					t.Errorf("%s, %s: %v", c.what, method, err)
+					t.Errorf("%s, %s: got %v, want Unavailable", c.what, method, err)
 				}
 			}
-			fake := &fakeAcceptor{welcome: thief.welcomes}
+			fake := &fakeAcceptor{welcome: thief.honestWelcome}
 			_, err := joiner.Join(context.Background(), token, thief.serve(fake))
 			expectErrorContains(t, err, c.reason)
-			fake.sawHellosOnly(t, 0)
+			fake.expectOnlyHellos(t, 0)
 			thief.pool.Keep(func(id pki.ID) bool { return id != f.ID() })
 		}
 		check()
 		thief.leaf.Store(live)
 		if _, err := thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
-			t.Errorf("the leaf as it is: %v", err)
+			t.Errorf("with the unmodified certificate: %v", err)
 		}
 		stopAll([]*testNode{f, n1, joiner})
 	})
 }
 
-// unsigned breaks a certificate's own signature, which the TLS stack does not look at.
+// unsigned returns a copy of a certificate with a corrupt self-signature, which the TLS stack does not check.
 func unsigned(leaf *pki.Leaf) *pki.Leaf {
 	der := append([]byte(nil), leaf.Certificate.Certificate[0]...)
 	der[len(der)-1] ^= 1

@@ -15,7 +15,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The fault: the link of a node goes down, or all others have moved, and its log says nothing. It says so once, and why, and once that it is over.
+// A node's link goes down, and later its only peer stays down. The node reports its isolation once for each cause, and
+// once more when it has reconnected.
 func TestIsolatedNodeSaysWhy(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -39,11 +40,13 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 		nw.advance(5 * time.Minute)
 		f.start()
 		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, n}, 1)
-		nw.waitFor(10*time.Second, "it says that it is over", func() bool { return len(n.eventDetails(gossip.KindIsolated)) == 3 })
-		told := n.eventDetails(gossip.KindIsolated)
-		expectErrorContains(t, errors.New(told[0]), "cannot reach any peer: Error while dialing: dial tcp: network is unreachable; check this machine's network connection")
-		expectErrorContains(t, errors.New(told[1]), "g2g seeds add")
-		expectErrorContains(t, errors.New(told[2]), "reconnected to a peer")
+		nw.waitFor(10*time.Second, "the node reports that it has reconnected", func() bool {
+			return len(n.eventDetails(gossip.KindIsolated)) == 3
+		})
+		events := n.eventDetails(gossip.KindIsolated)
+		expectErrorContains(t, errors.New(events[0]), "cannot reach any peer: Error while dialing: dial tcp: network is unreachable; check this machine's network connection")
+		expectErrorContains(t, errors.New(events[1]), "g2g seeds add")
+		expectErrorContains(t, errors.New(events[2]), "reconnected to a peer")
 		stopAll([]*testNode{f, n})
 	})
 }
@@ -86,7 +89,7 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 
 		_, _, err := n.dialer.DialRegistration(nw.t.Context(), f.newToken(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
 		if !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrCrowded) {
-			t.Errorf("a join would be retried or reported as refused: %v", err)
+			t.Errorf("DialRegistration: got %v, want ErrUnreachable and not ErrCrowded", err)
 		}
 		expectErrorContains(t, err, "TCP connected, but the TLS handshake timed out")
 		expectErrorContains(t, err, "MTU")

@@ -20,10 +20,10 @@ import (
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
-// bands are the round trips of the test: from a region, the others lie at all of these distances.
+// bands are the round-trip times between regions. Each region has one region at each of these distances.
 var bands = [4]time.Duration{300 * time.Microsecond, 15 * time.Millisecond, 80 * time.Millisecond, 200 * time.Millisecond}
 
-// A map of regions says how far hosts are from each other. Regions a and b lie at bands[a xor b]: every node has all four.
+// regions places hosts in four regions. The RTT between regions a and b is bands[a^b].
 type regions struct {
 	mu     sync.Mutex
 	of     map[netip.Addr]int
@@ -31,6 +31,7 @@ type regions struct {
 	random *rand.Rand
 }
 
+// latency returns a one-way delay with jitter.
 func (m *regions) latency(from, to netip.Addr) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -73,8 +74,8 @@ func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(nw 
 	})
 }
 
-// wrong says what is not true about a node's groups, or nothing.
-func (m *regions) wrong(a *testNode, nodes []*testNode) string {
+// mismatch describes how a node's latency groups differ from the regions, or returns "".
+func (m *regions) mismatch(a *testNode, nodes []*testNode) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	want := map[time.Duration][]string{}
@@ -95,7 +96,8 @@ func (m *regions) wrong(a *testNode, nodes []*testNode) string {
 		got = append(got, strings.Join(names, " "))
 	}
 	for _, band := range slices.Backward(bands[:]) {
-		if slices.Sort(want[band]); len(want[band]) > 0 {
+		slices.Sort(want[band])
+		if len(want[band]) > 0 {
 			wanted = append(wanted, strings.Join(want[band], " "))
 		}
 	}
@@ -103,32 +105,34 @@ func (m *regions) wrong(a *testNode, nodes []*testNode) string {
 		return fmt.Sprintf("%s has the groups %q, want %q", a.name, got, wanted)
 	}
 	if len(s.Order) != len(nodes)-1 {
-		return fmt.Sprintf("%s has %d places", a.name, len(s.Order))
+		return fmt.Sprintf("%s has %d peers in its query order, want %d", a.name, len(s.Order), len(nodes)-1)
 	}
 	return ""
 }
 
-func (m *regions) allRight(nw *testNetwork, limit time.Duration, nodes []*testNode) time.Duration {
+// waitForGroups waits until every node's latency groups match the regions, and returns the time that this took.
+func (m *regions) waitForGroups(nw *testNetwork, limit time.Duration, nodes []*testNode) time.Duration {
 	nw.t.Helper()
 	began := time.Now()
 	for {
-		var wrong string
+		var problem string
 		for _, a := range nodes {
-			if wrong = m.wrong(a, nodes); wrong != "" {
+			if problem = m.mismatch(a, nodes); problem != "" {
 				break
 			}
 		}
-		if wrong == "" {
+		if problem == "" {
 			return time.Since(began)
 		}
 		if time.Since(began) > limit {
-			nw.t.Fatalf("not within %s: %s", limit, wrong)
+			nw.t.Fatalf("after %s, %s", limit, problem)
 		}
 		time.Sleep(2 * time.Second) // virtual
 	}
 }
 
-// minutes is for how much virtual time a long test runs: TEST_MINUTES, else few, so that the suite stays quick.
+// minutes returns the virtual duration of a long test: TEST_MINUTES if that is set, and otherwise few, which keeps the
+// suite quick.
 func minutes(few int) time.Duration {
 	if n, err := strconv.Atoi(os.Getenv("TEST_MINUTES")); err == nil && n > 0 {
 		few = n
@@ -136,12 +140,13 @@ func minutes(few int) time.Duration {
 	return time.Duration(few) * time.Minute
 }
 
-// TestGroupsAreTheRegions: 24 nodes in four regions, round trips that scatter by 10 %.
+// With 24 nodes in four regions and 10% jitter, the latency groups match the regions, stay stable, and follow a node
+// that moves.
 func TestGroupsAreTheRegions(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	inRegions(t, 24, .10, func(i int) int { return i % 4 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
-		t.Logf("every node has the true groups %s after the last join", m.allRight(nw, time.Minute, nodes))
+		t.Logf("every node has the true groups %s after the last join", m.waitForGroups(nw, time.Minute, nodes))
 		seen := make([]uint64, len(nodes))
 		for i, a := range nodes {
 			seen[i] = a.regroupings(0)
@@ -149,18 +154,18 @@ func TestGroupsAreTheRegions(t *testing.T) {
 		nw.advance(minutes(2))
 		for i, a := range nodes {
 			if n := a.regroupings(seen[i]); n > 0 {
-				t.Errorf("%s regrouped %d times and nobody had moved", a.name, n)
+				t.Errorf("%s regrouped %d times although no node had moved", a.name, n)
 			}
 		}
-		m.allRight(nw, 0, nodes)
+		m.waitForGroups(nw, 0, nodes)
 
 		far := nodes[5] // from region 1 to region 2: 200 ms further from those it was among
 		m.move(far, 2)
-		t.Logf("a node that moved is regrouped by all after %s", m.allRight(nw, 6*time.Minute, nodes))
+		t.Logf("a node that moved is regrouped by all after %s", m.waitForGroups(nw, 6*time.Minute, nodes))
 	})
 }
 
-// regroupings counts events beyond those seen.
+// regroupings returns the number of the node's regrouping events, less those already seen.
 func (tn *testNode) regroupings(seen uint64) (n uint64) {
 	for _, e := range tn.events.Ring.Since(0, time.Now()) {
 		if e.Kind == gossip.KindRegrouped {
@@ -173,15 +178,15 @@ func (tn *testNode) regroupings(seen uint64) (n uint64) {
 func TestOneSiteIsOneGroup(t *testing.T) {
 	testenv.Long(t)
 	inRegions(t, 8, .10, func(int) int { return 0 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
-		m.allRight(nw, time.Minute, nodes)
+		m.waitForGroups(nw, time.Minute, nodes)
 		nw.advance(minutes(2))
-		m.allRight(nw, 0, nodes)
+		m.waitForGroups(nw, 0, nodes)
 	})
 }
 
-// TestNoSampleHasAHandshake: over a network whose round trips are all the same, every sample is exactly that, also where connections were made,
-// rotated and closed in between, and none is of the node itself.
-func TestNoSampleHasAHandshake(t *testing.T) {
+// On a network without jitter, every RTT sample equals the network's RTT, even while connections are opened, rotated
+// and closed. No node measures itself.
+func TestRTTSamplesExcludeHandshakes(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	inRegions(t, 20, 0, func(i int) int { return i % 2 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
@@ -203,7 +208,7 @@ func TestNoSampleHasAHandshake(t *testing.T) {
 					t.Errorf("%s measures itself", a.name)
 				}
 				if p.Path.N < latency.Enough {
-					t.Errorf("%s measured %s %d times", a.name, p.Name, p.Path.N)
+					t.Errorf("%s measured %s %d times, want at least %d", a.name, p.Name, p.Path.N, latency.Enough)
 				}
 				for _, s := range p.Path.Samples {
 					if want := bands[of[p.Name]]; s.RTT != want {

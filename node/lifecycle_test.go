@@ -14,8 +14,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// uses are all methods that can say that the node is stopped.
-var uses = map[string]func(context.Context, *Node) error{
+// stoppableMethods calls each method that can return ErrStopped.
+var stoppableMethods = map[string]func(context.Context, *Node) error{
 	"AddService":    func(ctx context.Context, n *Node) error { return n.AddService(ctx, "mesh.example:7401") },
 	"RemoveService": func(ctx context.Context, n *Node) error { return n.RemoveService(ctx, "mesh.example:7401") },
 	"Services":      func(ctx context.Context, n *Node) error { _, err := n.Services(ctx); return err },
@@ -53,17 +53,18 @@ var uses = map[string]func(context.Context, *Node) error{
 	"Run":           func(ctx context.Context, n *Node) error { return n.Run(ctx) },
 }
 
-// Close stops a node that runs and waits for it: the folder is free, Run has returned, and every method says that the node is stopped.
+// Close stops a running node and waits for it: the data directory is released, Run has returned, and every method
+// returns ErrStopped.
 func TestCloseStopsTheNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		a := nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Source = "application" })
 		changes := a.Events(ctx)
 		if err := a.Run(ctx); !errors.Is(err, ErrRunning) {
-			t.Errorf("a second Run: %v", err)
+			t.Errorf("a second Run: got %v, want ErrRunning", err)
 		}
 		if _, err := a.Peers(ctx); err != nil {
-			t.Errorf("after a second Run: %v", err)
+			t.Errorf("Peers after a second Run: %v", err)
 		}
 		for range 2 {
 			if err := a.Close(); err != nil {
@@ -74,23 +75,23 @@ func TestCloseStopsTheNode(t *testing.T) {
 			t.Errorf("Run: %v", err)
 		}
 		for range changes {
-			continue // it ends
+			continue // the sequence must end
 		}
-		for name, use := range uses {
+		for name, use := range stoppableMethods {
 			if err := use(ctx, a.Node); !errors.Is(err, ErrStopped) {
-				t.Errorf("%s of a stopped node: %v", name, err)
+				t.Errorf("%s on a stopped node: got %v, want ErrStopped", name, err)
 			}
 		}
 		if err := a.Leave(ctx); err != nil {
 			t.Errorf("Leave of a stopped node: %v", err)
 		}
-		a.start() // in the same folder
+		a.start() // in the same data directory
 		a.stop()
 	})
 }
 
-// A node that never ran is ended by Close or Leave at once, and does not run after that.
-func TestEndOfANodeThatNeverRan(t *testing.T) {
+// Close and Leave release a node that never ran, and it cannot be run afterward.
+func TestCloseOrLeaveBeforeRun(t *testing.T) {
 	for name, end := range map[string]func(*Node) error{
 		"Close": (*Node).Close,
 		"Leave": func(n *Node) error { return n.Leave(context.Background()) },
@@ -109,11 +110,11 @@ func TestEndOfANodeThatNeverRan(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := n.Run(t.Context()); !errors.Is(err, ErrStopped) {
-			t.Errorf("Run after %s: %v", name, err)
+			t.Errorf("Run after %s: got %v, want ErrStopped", name, err)
 		}
 		again, err := Open(dir, DefaultConfig(), nil)
 		if err != nil {
-			t.Fatalf("after %s: %v", name, err)
+			t.Fatalf("Open after %s: %v", name, err)
 		}
 		if err := errors.Join(again.Close(), n.Close()); err != nil {
 			t.Error(err)
@@ -121,8 +122,8 @@ func TestEndOfANodeThatNeverRan(t *testing.T) {
 	}
 }
 
-// Info may be asked at any time; the race detector watches.
-func TestInfoWhileItStarts(t *testing.T) {
+// Info is safe to call while the node starts. The race detector does the checking.
+func TestInfoDuringStart(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
 		a.stop()
@@ -136,8 +137,8 @@ func TestInfoWhileItStarts(t *testing.T) {
 	})
 }
 
-// A stop lets the calls of a program that are under way end, each kind of them. Who watches the node is told that it leaves.
-func TestStopLetsCallsEnd(t *testing.T) {
+// A stopping node lets unary and streaming application calls finish. Meanwhile, its snapshot shows that it is leaving.
+func TestStopLetsCallsFinish(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f)
@@ -162,10 +163,10 @@ func TestStopLetsCallsEnd(t *testing.T) {
 		began := time.Now()
 		f.stop()
 		if !<-leaving {
-			t.Error("while calls end it does not show that it leaves")
+			t.Error("the snapshot does not show Leaving while calls finish")
 		}
 		if took := time.Since(began); took < takes-2*time.Second || took > takes+2*time.Second {
-			t.Errorf("it stopped after %s", took)
+			t.Errorf("the node stopped after %s, want about %s", took, takes)
 		}
 		for _, ended := range []chan error{unary, stream} {
 			if err := <-ended; err != nil {
@@ -176,8 +177,8 @@ func TestStopLetsCallsEnd(t *testing.T) {
 	})
 }
 
-// A handler whose stream would last learns that its node stops, and does not hold it up.
-func TestStreamsThatLastEndWithTheNode(t *testing.T) {
+// The handler of a long-lived stream learns from Stopping that its node stops, and so does not delay the shutdown.
+func TestLongLivedStreamsEndOnStopping(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var f *testNode
 		f = nw.startFounder(func(tn *testNode) {
@@ -202,10 +203,10 @@ func TestStreamsThatLastEndWithTheNode(t *testing.T) {
 		began := time.Now()
 		f.stop()
 		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("it stopped after %s", took)
+			t.Errorf("the node stopped after %s, want at most 5s", took)
 		}
 		if err := s.RecvMsg(new(durationpb.Duration)); !errors.Is(err, io.EOF) {
-			t.Errorf("the stream ended with %v", err)
+			t.Errorf("the stream ended with %v, want io.EOF", err)
 		}
 		n1.stop()
 	})

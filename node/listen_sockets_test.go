@@ -82,7 +82,7 @@ func TestListenAndDialWithSidecars(t *testing.T) {
 			testutil.Must(io.WriteString(end, c.what))
 			testutil.NoError(t, end.(interface{ CloseWrite() error }).CloseWrite())
 			if got, err := io.ReadAll(ends[1-i]); err != nil || string(got) != c.what {
-				t.Errorf("%s: end %d read %q, %v", c.what, 1-i, got, err)
+				t.Errorf("%s: end %d read %q, %v; want the text that the other end wrote", c.what, 1-i, got, err)
 			}
 		}
 		_, _ = ends[0].Close(), ends[1].Close()

@@ -35,7 +35,7 @@ var streamData = []byte(strings.Repeat(streamText, 1<<15))
 
 func streamBytes(offset, n int) []byte { return streamData[offset%len(streamText):][:n] }
 
-// errorKind names what a program can tell about an error.
+// errorKind classifies an error by the properties that an application can test for.
 func errorKind(err error) string {
 	op, wrapped := errors.AsType[*net.OpError](err)
 	switch {
@@ -53,6 +53,7 @@ func errorKind(err error) string {
 	return err.Error()
 }
 
+// write sends the next n bytes of the stream, with a deadline.
 func (e *connEnd) write(n int, within time.Duration) error {
 	_ = e.SetWriteDeadline(time.Now().Add(within))
 	n, err := e.Write(streamBytes(e.written, n))
@@ -68,7 +69,8 @@ func (e *connEnd) readUpTo(n int, within time.Duration) error {
 		if !bytes.Equal(buffer[:got], streamBytes(e.read, got)) {
 			return errors.New("wrong data")
 		}
-		if e.read, n = e.read+got, n-got; err != nil {
+		e.read, n = e.read+got, n-got
+		if err != nil {
 			return err
 		}
 	}
@@ -221,7 +223,8 @@ func (nw *testNetwork) writeToClosedEnd(ends func() (closer, writer *connEnd), u
 		err = writer.write(size, time.Second)
 	}
 	if errorKind(err) != "write: broken" {
-		nw.t.Errorf("with %d bytes unread, the last write of %s returned %v", closer.written, writer.LocalAddr(), err)
+		nw.t.Errorf("with %d bytes unread, the last write of %s returned %v, want a broken connection",
+			closer.written, writer.LocalAddr(), err)
 	}
 	err = writer.readUpTo(closer.written+1, time.Minute)
 	whole, cut := writer.read == closer.written && errors.Is(err, io.EOF), errorKind(err) == "read: broken"
@@ -248,7 +251,8 @@ func TestSlowReaderThatWritesGetsEverything(t *testing.T) {
 				err = reader.readUpTo(8000, time.Minute)
 				_ = reader.write(10, time.Second)
 			}
-			if _ = reader.Close(); reader.read != closer.written || !errors.Is(err, io.EOF) {
+			_ = reader.Close()
+			if reader.read != closer.written || !errors.Is(err, io.EOF) {
 				t.Errorf("round %d: read %d of %d bytes, and then %v", round, reader.read, closer.written, err)
 			}
 		}

@@ -33,6 +33,7 @@ func (tn *testNode) connect(address string, l net.Listener) (dialed, accepted ne
 	return dialed, testutil.Must(l.Accept())
 }
 
+// expectDial checks that dialing address fails with want, and that the error contains text.
 func (tn *testNode) expectDial(address string, want error, text string) {
 	tn.nw.t.Helper()
 	conn, err := tn.DialContext(context.Background(), "tcp", address)
@@ -93,7 +94,8 @@ func TestCloseDeliversWrittenData(t *testing.T) {
 				}
 				nw.advance(pause)
 				if got, err := io.ReadAll(reader); err != nil || !bytes.Equal(got, source) {
-					t.Errorf("round %d (pause %s, talks %t): read %d bytes, %v", round, pause, talks, len(got), err)
+					t.Errorf("round %d (pause %s, reader writes: %t): read %d bytes, %v; want all that was written",
+						round, pause, talks, len(got), err)
 				}
 			})
 			testutil.Must(writer.Write(source))
@@ -101,7 +103,8 @@ func TestCloseDeliversWrittenData(t *testing.T) {
 			if round >= 100 {
 				from.stop()
 				from.start()
-				if nw.waitForAlivePeers(time.Minute, nodes, 1); from == nodes[0] {
+				nw.waitForAlivePeers(time.Minute, nodes, 1)
+				if from == nodes[0] {
 					l = testutil.Must(from.Listen("sink", Allow("*")))
 				}
 			}
@@ -127,13 +130,15 @@ func TestBrokenConnectionIsNotEOF(t *testing.T) {
 	})
 }
 
+// HTTP requests and an open connection keep working while both nodes rotate their certificates. The handler sees the
+// caller's current roles.
 func TestHTTPThroughRotations(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		short := func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute }
 		server := nw.startFounder(short)
 		client := nw.joinServer(1, server, short)
-		server.grants(client.ID(), "web")
+		server.assignRoles(client.ID(), "web")
 		web := &http.Server{ConnContext: ConnContext, Handler: http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 			caller, _ := CallerFrom(r.Context())
 			fmt.Fprint(out, r.RemoteAddr, " ", caller.ID, " ", caller.Roles)
@@ -151,14 +156,15 @@ func TestHTTPThroughRotations(t *testing.T) {
 			}
 			if i == 201 { // the connection stays open
 				roles = "ops"
-				server.grants(client.ID(), roles)
+				server.assignRoles(client.ID(), roles)
 			}
 			request := testutil.Must(http.NewRequestWithContext(nw.t.Context(), http.MethodPost, "http://n0/", nil)) // never retried
 			request.Close = i%3 == 0
 			response, err := transport.RoundTrip(request)
 			testutil.NoError(t, err)
 			got, want := testutil.Must(io.ReadAll(response.Body)), fmt.Sprintf("%[1]s:0 %[1]s %s", client.ID(), roles)
-			if _ = response.Body.Close(); string(got) != want {
+			_ = response.Body.Close()
+			if string(got) != want {
 				t.Fatalf("request %d: got %q, want %q", i, got, want)
 			}
 			nw.advance(400 * time.Millisecond)
@@ -181,7 +187,8 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 		caller, ok := CallerOf(accepted)
 		if want := (Addr{ID: server.ID(), Service: "db"}); dialed.RemoteAddr() != want || accepted.LocalAddr() != want ||
 			accepted.RemoteAddr() != (Addr{ID: client.ID()}) || dialed.LocalAddr() != accepted.RemoteAddr() || !ok || caller.ID != client.ID() {
-			t.Errorf("%s connected to %s, and the caller is %v", accepted.RemoteAddr(), dialed.RemoteAddr(), caller)
+			t.Errorf("wrong addresses or caller: %s connected to %s, and the caller is %v",
+				accepted.RemoteAddr(), dialed.RemoteAddr(), caller)
 		}
 		if _, ok := CallerOf(dialed); ok {
 			t.Error("a dialed connection has a caller")
@@ -191,14 +198,14 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 		expectContains(t, "the reason for the reset", fmt.Sprint(err), "which accepts role:web")
 		nw.expectReset("after SetAllow", dialed, accepted)
 		if err := server.SetAllow("db", AllowList{}); !errors.Is(err, ErrInvalid) {
-			t.Errorf("SetAllow without a list: %v", err)
+			t.Errorf("SetAllow without a list: got %v, want ErrInvalid", err)
 		}
 
-		root.grants(client.ID(), "web")
-		root.grants(other.ID(), "web")
-		root.grants(server.ID(), "db")
+		root.assignRoles(client.ID(), "web")
+		root.assignRoles(other.ID(), "web")
+		root.assignRoles(server.ID(), "db")
 		dialed, accepted = client.connect("[role:db]:db", l)
-		root.grants(server.ID())
+		root.assignRoles(server.ID())
 		nw.expectReset("after the provider lost its role", dialed, accepted)
 
 		dialed, accepted = client.connect("*:db", l)
@@ -206,7 +213,7 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 		testutil.NoError(t, l.Close())
 		nw.advance(time.Hour / 30)
 		nw.expectExchange("after the listener was closed", dialed, accepted)
-		root.grants(client.ID())
+		root.assignRoles(client.ID())
 		nw.expectReset("after the caller lost its role", dialed, accepted)
 		testutil.NoError(t, root.Evict(nw.t.Context(), other.ID(), "stolen"))
 		nw.expectReset("after the caller was evicted", evicted, fromEvicted)
@@ -230,7 +237,8 @@ func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
 		for i, caller := range []*testNode{unlisted, evicted, unlisted, evicted, kept} {
 			conn := testutil.Must(caller.DialContext(nw.t.Context(), "tcp", "n0:db"))
 			testutil.Must(io.WriteString(conn, caller.name))
-			if testutil.NoError(t, conn.Close()); i < 2 {
+			testutil.NoError(t, conn.Close())
+			if i < 2 {
 				accepted = append(accepted, testutil.Must(l.Accept()))
 			}
 		}
@@ -239,11 +247,11 @@ func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
 		testutil.NoError(t, root.Evict(nw.t.Context(), evicted.ID(), "stolen"))
 		for _, conn := range accepted {
 			if got, err := io.ReadAll(conn); len(got) > 0 || !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("read %q, %v", got, err)
+				t.Errorf("a revoked caller's connection: read %q, %v; want no data and a reset", got, err)
 			}
 		}
 		if got, err := io.ReadAll(testutil.Must(l.Accept())); string(got) != kept.name || err != nil {
-			t.Errorf("accepted a connection with %q, %v", got, err)
+			t.Errorf("Accept: got a connection with %q, %v; want the allowed caller's", got, err)
 		}
 		nw.advance(30 * time.Second)
 		evicted.expectDial("n0:db", ErrRefused, "evicted by")
@@ -306,16 +314,16 @@ func TestIdleConnectionsDoNotDelayClose(t *testing.T) {
 		stopped, began := nodes[0].Node, time.Now()
 		nodes[0].stop()
 		if took := time.Since(began); took > time.Second/2 {
-			t.Errorf("the node took %s to stop", took)
+			t.Errorf("the node took %s to stop, want at most 500ms", took)
 		}
 		nw.expectReset("after the stop", conns...)
 		if _, err := listeners[0].Accept(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("Accept: %v", err)
+			t.Errorf("Accept after the stop: got %v, want net.ErrClosed", err)
 		}
 		_, listened := stopped.Listen("b", Allow("*"))
 		_, dialed := stopped.DialContext(nw.t.Context(), "tcp", listeners[1].Addr().String())
 		if !errors.Is(listened, ErrStopped) || !errors.Is(dialed, ErrStopped) {
-			t.Errorf("on a stopped node: %v; %v", listened, dialed)
+			t.Errorf("on a stopped node: Listen returned %v and DialContext %v, want ErrStopped from both", listened, dialed)
 		}
 	})
 }
@@ -334,7 +342,7 @@ func TestTransferFinishesBeforeClose(t *testing.T) {
 		}()
 		nodes[0].stop()
 		if got, err := io.ReadAll(dialed); len(got) != 10 || err != nil {
-			t.Errorf("read %d bytes, %v", len(got), err)
+			t.Errorf("read %d bytes, %v; want 10", len(got), err)
 		}
 		_ = dialed.Close()
 	})
@@ -400,7 +408,7 @@ func TestDialWaitsForTheRolesOfAProvider(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		a := nodes[1]
-		nodes[0].grants(a.ID(), "web")
+		nodes[0].assignRoles(a.ID(), "web")
 		stopAll(nodes)
 		a.start() // with no peer to fetch grants from
 		l := testutil.Must(a.Listen("a", Allow("role:web")))
@@ -422,7 +430,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		testutil.Must(laptop.Join(nw.t.Context(), root.newToken(gossip.NominateRequest{Mode: pki.Client}), ""))
 		_, accepted := early.Accept()
 		if _, listened := laptop.Listen("late", Allow("*")); !errors.Is(listened, ErrNoPort) || !errors.Is(accepted, ErrNoPort) {
-			t.Errorf("in client mode: %v; %v", accepted, listened)
+			t.Errorf("in client mode: Accept returned %v and Listen %v, want ErrNoPort from both", accepted, listened)
 		}
 		l := testutil.Must(root.Listen(net.JoinHostPort("", "80"), Allow("*")))
 		for service, want := range map[string]error{
@@ -434,7 +442,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		}
 		for _, list := range []AllowList{{}, Allow("n1")} {
 			if _, err := root.Listen("open", list); !errors.Is(err, ErrInvalid) {
-				t.Errorf("listen with %v: %v", list, err)
+				t.Errorf("Listen with the allow list %v: got %v, want ErrInvalid", list, err)
 			}
 		}
 		cfg := root.cfg
@@ -463,7 +471,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		var err error
 		for i := 0; err == nil; i++ {
 			if _, err = root.Listen(fmt.Sprint("s", i), Allow("*")); i > view.MaxServes {
-				t.Fatal("there is no limit")
+				t.Fatal("Listen accepted more than view.MaxServes services")
 			}
 		}
 		testutil.NoError(t, l.Close())
@@ -472,6 +480,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 	})
 }
 
+// Dials to a listener that never accepts fill its backlog of 1,024 connections, and then fail.
 func TestListenerThatDoesNotAccept(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 0, func(nw *testNetwork) {
@@ -488,7 +497,7 @@ func TestListenerThatDoesNotAccept(t *testing.T) {
 		defer cancel()
 		_, err := peer.DialContext(ctx, "tcp", "n0:a")
 		if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() || !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a dial with a deadline: %v", err)
+			t.Errorf("a dial with a deadline: got %v, want a timeout", err)
 		}
 		testutil.NoError(t, l.Close())
 		nw.expectReset("after the listener was closed", conns...)
@@ -528,7 +537,8 @@ func TestMembers(t *testing.T) {
 			for _, m := range members {
 				names = append(names, m.Name)
 			}
-			if slices.Sort(names); err != nil || complete != wantComplete || !slices.Equal(names, want) {
+			slices.Sort(names)
+			if err != nil || complete != wantComplete || !slices.Equal(names, want) {
 				t.Errorf("%s lists %q, complete %t, %v; want %q, %t", a.name, names, complete, err, want, wantComplete)
 			}
 		}
@@ -548,7 +558,7 @@ func TestMembers(t *testing.T) {
 		testutil.NoError(t, root.Evict(nw.t.Context(), nodes[2].ID(), "stolen"))
 		nw.advance(30 * time.Second)
 		if _, _, err := nodes[2].Members(nw.t.Context()); !errors.Is(err, ErrRefused) {
-			t.Errorf("on an evicted node: %v", err)
+			t.Errorf("Members on an evicted node: got %v, want ErrRefused", err)
 		}
 		stopAll([]*testNode{laptop, nodes[2], nodes[1]})
 		nw.advance(10 * time.Second)
@@ -563,7 +573,7 @@ func TestDialAfterARestart(t *testing.T) {
 	runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		caller, provider := nodes[0], nodes[1]
-		nodes[0].grants(provider.ID(), "db")
+		nodes[0].assignRoles(provider.ID(), "db")
 		go acceptAndClose(testutil.Must(provider.Listen("a", Allow("*"))))
 		for _, address := range []string{"n1:a", "role:db:a"} {
 			dial := func() error {

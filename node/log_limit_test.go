@@ -11,9 +11,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The attack: a stranger has himself refused as often as the limits on registrations allow, so that the operator's list of events is full
-// of it and what was told before is gone. He is listed some times, then once in a while with the number of the others; a refusal of
-// somebody who holds a token is listed beside it.
+// An unauthenticated client provokes refusals as fast as the registration limits allow, to push older events out of the
+// list. After a burst, its refusals are suppressed and counted. The refusal of a real token is still listed.
 func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -30,9 +29,10 @@ func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 		expectErrorContains(t, mallory.claimAt(f.Info().Register, f.newToken(gossip.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
 		nw.advance(eventlog.Spacing)
 		expectErrorContains(t, mallory.claimAt(f.Info().Register, guess, mallory.contact()), pki.ErrUniform)
-		told := f.eventDetails(gossip.KindRefused)
-		if n := len(told); n != eventlog.Burst+2 || !strings.Contains(told[n-2], "the token is for node") || !strings.HasSuffix(told[n-1], " (20 similar events suppressed)") {
-			t.Errorf("%d refusals are listed, the last of them %q", n, told[max(0, n-2):])
+		events := f.eventDetails(gossip.KindRefused)
+		if n := len(events); n != eventlog.Burst+2 || !strings.Contains(events[n-2], "the token is for node") || !strings.HasSuffix(events[n-1], " (20 similar events suppressed)") {
+			t.Errorf("got %d refusal events that end with %q, want %d that end with the real token's and a summary",
+				n, events[max(0, n-2):], eventlog.Burst+2)
 		}
 		stopAll([]*testNode{f})
 	})

@@ -47,7 +47,7 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		})
 		found, err := lookup.NewFinder(directory, engine, n.self.DoWithOrder).Find(ctx, wire.Lookup{Tags: outdated.Tags})
 		if len(outdated.Tags) != 1 || !errors.Is(err, lookup.ErrNotFound) {
-			t.Errorf("found %d members with %v: %v", len(found), outdated.Tags, err)
+			t.Errorf("Find returned %d members with the tags %v and error %v, want ErrNotFound", len(found), outdated.Tags, err)
 		}
 		stopAll(nodes)
 	})

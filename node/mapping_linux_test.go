@@ -16,7 +16,7 @@ import (
 func TestNodeStopsIfSamplesCannotBeReopened(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
-		_, err := a.loads([]float32{1}, []float32{2})
+		_, err := a.loadInTwoBatches([]float32{1}, []float32{2})
 		testutil.NoError(t, err)
 		defer store.InjectFaults(a.dir, func(path, step string) error {
 			if path == a.dir && step == "reopen "+store.SamplesFile {
@@ -32,7 +32,7 @@ func TestNodeStopsIfSamplesCannotBeReopened(t *testing.T) {
 			samples[i] = []float32{float32(i)}
 		}
 		const want = "cannot reopen samples.db"
-		if _, err := a.loads(samples...); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := a.loadInTwoBatches(samples...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("load: got %v, want %q", err, want)
 		}
 		select {

@@ -12,9 +12,9 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// The attack: a server-mode member that holds a token of f brings its claim to another member, which knows the nomination by
-// gossip, and asks that one to decide, as it is or with its own pin in the token. Only the nominator counts uses, so nobody else may
-// admit.
+// A server-mode member takes a claim for the founder's token to another member, which knows the nomination from gossip,
+// and asks it to decide. It tries the token unchanged and with that member as its nominator. Only the nominator counts
+// uses, so no other node may admit.
 func TestOnlyTheNominatorDecides(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -23,12 +23,12 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 		nw.settle() // the nomination is synced
 		mallory, joiner := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", f)
 		contact := joiner.contact()
-		bent := token
-		bent.Nominator = n1.ID().Pin()
+		altered := token
+		altered.Nominator = n1.ID().Pin()
 		for _, c := range []struct {
 			token  pki.Token
 			reason string
-		}{{token, "the token's seal does not fit this connection"}, {bent, "no nomination of this node stands behind the token"}} {
+		}{{token, "the token's seal does not fit this connection"}, {altered, "no nomination of this node stands behind the token"}} {
 			binding := wire.Bind(f.genesis().Network(), mallory.ID(), [pki.ExporterSize]byte{1}, [pki.NonceSize]byte{2}, c.token.ID(), contact)
 			tokenSeal, identitySeal, err := c.token.Claim(joiner.identity, binding)
 			if err != nil {
@@ -40,11 +40,11 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(resp.GetChain()) > 0 || resp.GetRefusal() != c.reason || resp.GetProven() {
-				t.Errorf("another member than the nominator decided: %v", resp)
+				t.Errorf("Claim at a node that is not the nominator: got %v, want only the refusal %q", resp, c.reason)
 			}
 		}
 		if used := n1.nomination(token.ID()).Used; used != 0 {
-			t.Errorf("it counted %d uses", used)
+			t.Errorf("the token has %d uses, want 0", used)
 		}
 		mallory.pool.Close()
 		nw.advance(time.Second) // the close arrives
@@ -52,16 +52,16 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 	})
 }
 
-// The attack: a joiner that was admitted says that it is ready with the contact of another member, to have the acceptor dial
-// that one and spread what it likes in its name.
-func TestReadyIsWhoWasAdmitted(t *testing.T) {
+// An admitted joiner sends another member's record in its ready message, so that the acceptor would dial that member
+// and act in its name. The acceptor refuses.
+func TestReadyMustComeFromTheAdmittedNode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		token := f.newToken(gossip.NominateRequest{})
 		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
 		r := mallory.register(f.Info().Register)
-		if err := r.say(r.claim(mallory, token, mallory.contact())); err != nil {
+		if err := r.sendClaim(r.claim(mallory, token, mallory.contact())); err != nil {
 			t.Fatalf("an honest claim: %v", err)
 		}
 		other := n1.self.Contact()
@@ -69,7 +69,7 @@ func TestReadyIsWhoWasAdmitted(t *testing.T) {
 			Ready: &gossippb.RegisterReady{Contact: wire.Envelope(other.Sealed)},
 		}})
 		if err == nil || !strings.Contains(err.Error(), "register: another node is ready than was admitted") {
-			t.Errorf("ready with another's contact: %v", err)
+			t.Errorf("ready with another member's record: got %v, want a refusal", err)
 		}
 		nw.advance(time.Second)
 		stopAll([]*testNode{f, n1})

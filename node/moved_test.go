@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// move starts a node again at another port: its old one is taken meanwhile.
+// move restarts a node at another port by occupying its old one. The returned function frees the old port.
 func (tn *testNode) move() (free func()) {
 	tn.nw.t.Helper()
 	at := tn.Info().Gossip
@@ -24,27 +24,27 @@ func (tn *testNode) move() (free func()) {
 	return func() { _ = taken.Close() }
 }
 
-// TestAllOthersMoved: while a node is away all others rotate ten times and move to other ports. When it starts again, nobody is where
-// it knew them. It comes back by itself: where it kept its own port the others find it through their reserves, also if it had said
-// goodbye; where it moved as well, through a service.
-func TestAllOthersMoved(t *testing.T) {
+// While a node is down, all others rotate their certificates ten times and move to other ports, so that all of its
+// addresses are stale. It still rejoins. If it kept its port, the others find it through their address caches, even if
+// it had left gracefully. If it moved too, it finds them through a seed address.
+func TestNodeRejoinsAfterAllPeersMoved(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	for _, c := range []struct {
-		name           string
-		goodbye, moves bool
-		away           time.Duration
+		name          string
+		leaves, moves bool
+		away          time.Duration
 	}{
 		{name: "killed", away: time.Minute},
-		{name: "said goodbye", goodbye: true, away: time.Minute},
-		{name: "was away for long", away: shorter(time.Hour)},
+		{name: "left gracefully", leaves: true, away: time.Minute},
+		{name: "down for a long time", away: shorter(time.Hour)},
 		{name: "moved as well", moves: true, away: time.Minute},
 	} {
-		t.Run(c.name, func(t *testing.T) { allOthersMoved(t, c.goodbye, c.moves, c.away) })
+		t.Run(c.name, func(t *testing.T) { allOthersMoved(t, c.leaves, c.moves, c.away) })
 	}
 }
 
-func allOthersMoved(t *testing.T, goodbye, moves bool, away time.Duration) {
+func allOthersMoved(t *testing.T, leaves, moves bool, away time.Duration) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 6; i++ {
@@ -54,7 +54,7 @@ func allOthersMoved(t *testing.T, goodbye, moves bool, away time.Duration) {
 		nw.advance(10 * time.Second) // the addresses are on disk
 		gone, others := nodes[3], append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
 		was := gone.Info().Gossip
-		if goodbye {
+		if leaves {
 			gone.stop()
 		} else {
 			gone.kill()
@@ -72,16 +72,16 @@ func allOthersMoved(t *testing.T, goodbye, moves bool, away time.Duration) {
 			frees = append(frees, a.move())
 			nw.waitForAlivePeers(20*time.Second, others, 4)
 		}
-		nw.advance(time.Minute) // nobody has started just now
+		nw.advance(time.Minute) // so that no node has only just started
 		if moves {
-			stop := nw.lead(gone, was, others)
+			stop := nw.moveWithSeed(gone, was, others)
 			defer stop()
 		}
 		gone.start()
 		if (gone.Info().Gossip != was) != moves {
-			t.Fatalf("it is at %s, and was at %s", gone.Info().Gossip, was)
+			t.Fatalf("the node is at %s and was at %s, want moved = %t", gone.Info().Gossip, was, moves)
 		}
-		t.Logf("back after %s", nw.waitForAlivePeers(time.Minute, nodes, 5))
+		t.Logf("rejoined after %s", nw.waitForAlivePeers(time.Minute, nodes, 5))
 		stopAll(nodes)
 		for _, free := range frees {
 			free()
@@ -90,8 +90,9 @@ func allOthersMoved(t *testing.T, goodbye, moves bool, away time.Duration) {
 	})
 }
 
-// lead takes the port of a node that is away, and gives it a service that leads to the others.
-func (nw *testNetwork) lead(gone *testNode, was string, others []*testNode) (stop func()) {
+// moveWithSeed occupies the port of a stopped node, and gives it a seed address: a load balancer in front of the
+// others.
+func (nw *testNetwork) moveWithSeed(gone *testNode, was string, others []*testNode) (stop func()) {
 	nw.t.Helper()
 	taken, err := gone.host.Listen(was)
 	if err != nil {

@@ -40,7 +40,7 @@ func TestNewCallerFindsTheNearestProviders(t *testing.T) {
 				testutil.NoError(nw.t, callEcho(conn, 0))
 			}
 			if n := served[region].Load(); n < 18 {
-				nw.t.Errorf("%s: %d of 20 calls went to the nearest group", what, n)
+				nw.t.Errorf("%s: %d of 20 calls went to the nearest group, want at least 18", what, n)
 			}
 		}
 		atHome := func(tn *testNode) { m.move(tn, home) }

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
-// forgetAddresses leaves a node that does not run with nothing but its admission.
+// forgetAddresses clears the address cache of a stopped node.
 func forgetAddresses(t *testing.T, a *testNode) {
 	t.Helper()
 	d, err := store.Open(a.dir)
@@ -27,7 +27,7 @@ func forgetAddresses(t *testing.T, a *testNode) {
 	}
 }
 
-// runLoadBalancer leads each connection to the next backend, as a TCP load balancer does, until stop.
+// runLoadBalancer runs a round-robin TCP load balancer at address until stop is called.
 func runLoadBalancer(t *testing.T, nw *testNetwork, address string, backends []string) (stop func()) {
 	t.Helper()
 	ip, _, err := net.SplitHostPort(address)
@@ -73,8 +73,8 @@ func pipeTo(c net.Conn, dial func(context.Context, string) (net.Conn, error), ba
 	both.Wait()
 }
 
-// translate puts a node behind an address translator: its dials come from the outside address, and with a forwarded port
-// what reaches that is led to the node. Nobody can reach its own address.
+// translate puts a node behind a NAT. Its dials come from the outside address. If forwarded is set, it accepts
+// connections only at the outside address, as with a forwarded port.
 func translate(nw *testNetwork, a *testNode, outside string, forwarded bool) {
 	out := nw.net.Host(outside)
 	bind := a.bind
@@ -89,20 +89,20 @@ func translate(nw *testNetwork, a *testNode, outside string, forwarded bool) {
 			return l, err
 		}
 		public, err := out.Listen(":" + port)
-		return both{l, public}, err
+		return forwardedListener{l, public}, err
 	}
 }
 
-// both is a listener that also accepts what another one does, and ends with it.
-type both struct {
+// A forwardedListener reports a node's private address, but accepts at its public one.
+type forwardedListener struct {
 	net.Listener
 	public net.Listener
 }
 
-// Accept takes only what comes through the translator, as the node's own address is out of reach.
-func (b both) Accept() (net.Conn, error) { return b.public.Accept() }
+// Accept returns only connections that come through the NAT, because the private address is unreachable.
+func (b forwardedListener) Accept() (net.Conn, error) { return b.public.Accept() }
 
-func (b both) Close() error {
+func (b forwardedListener) Close() error {
 	_ = b.public.Close()
 	return b.Listener.Close()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestGrow founds a network and joins four more by tokens of different members: every node lists the other four.
+// Four nodes join a new network, each with a token from the previous one. Every node then lists the other four.
 func TestGrow(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := []*testNode{nw.startFounder()}
@@ -19,9 +19,8 @@ func TestGrow(t *testing.T) {
 	})
 }
 
-// TestPushedContactIsListed holds the bound on how long a newcomer waits: all of 16 others list it within a second of its
-// first beat, at a latency of 20 ms.
-func TestPushedContactIsListed(t *testing.T) {
+// At an RTT of 20 ms, all 16 members list a new one within a second of its join.
+func TestNewMemberIsListedWithinASecond(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 10*time.Millisecond, func(nw *testNetwork) {
 		nodes := []*testNode{nw.startFounder()}

@@ -21,8 +21,9 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// The fault: the nominator is down when its token is shown to another member. Who knows the nomination says so; who does
-// not says what everybody is told. Nothing is used up, and the token is good once the nominator is back.
+// A token is presented to another member while its nominator is down. If the acceptor knows the nomination, it says
+// that the nominator is unreachable. Otherwise, it gives the uniform refusal. No use is consumed, and the token works
+// once the nominator is back.
 func TestNominatorNotReachable(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -31,19 +32,19 @@ func TestNominatorNotReachable(t *testing.T) {
 		nw.settle()
 		unknown := f.newToken(gossip.NominateRequest{})
 		id := f.ID()
-		f.stop() // before a sync could tell of the second token
+		f.stop() // before the second nomination can spread
 		joiner := nw.startUnjoined(2)
 		check := expectUnchanged(n1, joiner)
 		_, err := joiner.Join(context.Background(), known, n1.Info().Register)
 		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "register: refused: its nominator n0 ("+id.Short()+") cannot be reached: ") {
-			t.Errorf("whose nomination is known: %v", err)
+			t.Errorf("joining with a known nomination: got %v, want ErrRefused because the nominator is unreachable", err)
 		}
 		check()
 		joiner.expectJoinRefused(unknown, n1.Info().Register, pki.ErrUniform, n1)
 		f.start()
 		for _, token := range []pki.Token{known, unknown} {
 			if n := f.nomination(token.ID()); n.Used != 0 || n.Version != 1 {
-				t.Errorf("used %d, version %d", n.Used, n.Version)
+				t.Errorf("got %d uses and version %d, want 0 and 1", n.Used, n.Version)
 			}
 		}
 		nw.settle() // n1 dials it again
@@ -54,8 +55,8 @@ func TestNominatorNotReachable(t *testing.T) {
 	})
 }
 
-// A token names a nominator that the acceptor has never heard of: it asks at the addresses in the token who is there, and then
-// that very node over mutual TLS.
+// A token names a nominator that the acceptor does not know. The acceptor finds it at the addresses in the token, and
+// then calls it over mutual TLS.
 func TestNominatorUnknownToTheAcceptor(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -66,23 +67,23 @@ func TestNominatorUnknownToTheAcceptor(t *testing.T) {
 		f.stop()
 		n1.start()
 		if n1.peer(n2.ID()) != nil {
-			t.Fatal("n1 has heard of n2")
+			t.Fatal("setup: n1 already knows n2")
 		}
 		joiner := nw.startUnjoined(3)
 		joined, err := joiner.Join(context.Background(), token, n1.Info().Register)
 		if err != nil || joined.Nominator != n2.ID() || joined.Acceptor != n1.ID() {
-			t.Errorf("%+v, %v", joined, err)
+			t.Errorf("Join = %+v, %v; want nominator n2 and acceptor n1", joined, err)
 		}
 		if n := n2.nomination(token.ID()); n.Used != 1 {
-			t.Errorf("used %d", n.Used)
+			t.Errorf("the token has %d uses, want 1", n.Used)
 		}
 		stopAll([]*testNode{n1, n2, joiner})
 	})
 }
 
-// The attack: a member that did not make the token answers at the addresses that stand in it. It is not asked: the acceptor
-// wants the node that the token's pin names.
-func TestSomebodyElseAtTheNominatorsAddress(t *testing.T) {
+// A member that did not issue the token listens at the token's address. The acceptor does not ask it to decide, because
+// it is not the node that the token's pin names.
+func TestImpostorAtTheNominatorsAddress(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
@@ -90,18 +91,18 @@ func TestSomebodyElseAtTheNominatorsAddress(t *testing.T) {
 		at := mallory.serveGossip(decider)
 		fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome {
 			contact := mallory.contact(func(c *view.Contact) { c.Addresses = []string{at} })
-			return mallory.welcomesWith(wire.Envelope(contact.Sealed))
+			return mallory.welcomeWith(wire.Envelope(contact.Sealed))
 		}}
 		n1 := nw.joinServer(1, f)
 		n1.stop()
 		token := f.newToken(gossip.NominateRequest{Addresses: []string{mallory.serve(fake)}})
 		f.stop()
-		n1.start() // it has heard of nobody yet
+		n1.start() // it knows no peers yet
 		joiner := nw.startUnjoined(3)
 		joiner.expectJoinRefused(token, n1.Info().Register, pki.ErrUniform, n1)
-		fake.sawHellosOnly(t, 1)
+		fake.expectOnlyHellos(t, 1)
 		if n := decider.asked.Load(); n != 0 {
-			t.Errorf("it was asked to decide %d times", n)
+			t.Errorf("the impostor was asked to decide %d times, want 0", n)
 		}
 		stopAll([]*testNode{n1, joiner})
 	})
@@ -118,12 +119,13 @@ func (f *falseNominator) Claim(context.Context, *gossippb.ClaimRequest) (*gossip
 	return &gossippb.ClaimResponse{Refusal: "refused by somebody else", Proven: true}, nil
 }
 
-// The attack: a stranger makes an acceptor knock at its own host's services, under their addresses and under a name of them, to
-// find out what is there. None of them sees a byte. What stands at addresses of others sees the handshake and a hello.
-func TestStrangerSendsTheAcceptorAround(t *testing.T) {
+// An unauthenticated client presents a token with loopback and link-local addresses, and a name that resolves to
+// loopback, to make the acceptor probe its own host. The acceptor sends no byte to any of them. It still tries other
+// addresses.
+func TestTokenAddressesCannotProbeTheAcceptorsHost(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		knocks := &knocks{}
-		f := nw.startFounder(func(tn *testNode) { tn.dial = knocks.over(nw, tn.dial) })
+		dials := &dialRecorder{}
+		f := nw.startFounder(func(tn *testNode) { tn.dial = dials.wrap(nw, tn.dial) })
 		inner, err := nw.net.Host("127.0.0.1").Listen(":0")
 		if err != nil {
 			t.Fatal(err)
@@ -141,39 +143,39 @@ func TestStrangerSendsTheAcceptorAround(t *testing.T) {
 		}
 		expectErrorContains(t, mallory.claimAt(f.Info().Register, token, mallory.contact()), pki.ErrUniform)
 		want := []string{addresses[3] + ": 0 bytes", addresses[4] + ": refused"}
-		if got := knocks.list(); !slices.Equal(got, want) {
-			t.Errorf("it dialled %q, want %q", got, want)
+		if got := dials.list(); !slices.Equal(got, want) {
+			t.Errorf("the acceptor dialed %q, want %q", got, want)
 		}
 		stopAll([]*testNode{f})
 	})
 }
 
-// knocks counts what is sent over each connection that is dialled to a host outside of the test network's nodes.
-type knocks struct {
+// A dialRecorder records a node's dials, and how many bytes it sends on each connection.
+type dialRecorder struct {
 	mu    sync.Mutex
-	conns []*knock
+	conns []*recordedDial
 }
 
-type knock struct {
+type recordedDial struct {
 	net.Conn
 	address string
 	refused bool
 	written atomic.Int64
 }
 
-func (k *knock) Write(b []byte) (int, error) {
+func (k *recordedDial) Write(b []byte) (int, error) {
 	k.written.Add(int64(len(b)))
 	return k.Conn.Write(b)
 }
 
-// over dials as before, and knows where localhost is.
-func (ks *knocks) over(nw *testNetwork, dial transport.Dialer) transport.Dialer {
+// wrap returns a dialer that records each dial, and resolves localhost to 127.0.0.1.
+func (r *dialRecorder) wrap(nw *testNetwork, dial transport.Dialer) transport.Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, strings.Replace(address, "localhost", "127.0.0.1", 1))
-		k := &knock{Conn: conn, address: address, refused: err != nil}
-		ks.mu.Lock()
-		defer ks.mu.Unlock()
-		ks.conns = append(ks.conns, k)
+		k := &recordedDial{Conn: conn, address: address, refused: err != nil}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.conns = append(r.conns, k)
 		if err != nil {
 			return nil, err
 		}
@@ -181,10 +183,10 @@ func (ks *knocks) over(nw *testNetwork, dial transport.Dialer) transport.Dialer 
 	}
 }
 
-func (ks *knocks) list() (out []string) {
-	ks.mu.Lock()
-	defer ks.mu.Unlock()
-	for _, k := range ks.conns {
+func (r *dialRecorder) list() (out []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, k := range r.conns {
 		what := fmt.Sprintf("%d bytes", k.written.Load())
 		if k.refused {
 			what = "refused"

@@ -11,7 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A node knows who serves what, in query order, and is told when that is another.
+// Serving lists the providers of a service in query order, and OrderReplaced signals a change.
 func TestServing(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
@@ -26,26 +26,28 @@ func TestServing(t *testing.T) {
 			slices.Sort(names)
 			return names
 		}
-		nw.waitFor(10*time.Second, "both are known to serve it", func() bool { return slices.Equal(serving(), []string{"n0", "n1"}) })
+		nw.waitFor(10*time.Second, "both providers are known", func() bool { return slices.Equal(serving(), []string{"n0", "n1"}) })
 		if len(n2.Order()) != 2 || len(n2.Serving("test.Ech")) != 0 || len(n1.Serving("test.Echo")) != 1 {
-			t.Errorf("%d places, %v", len(n2.Order()), n1.Serving("test.Echo"))
+			t.Errorf("n2 has %d peers in its order, and n1 sees the providers %v; want 2 peers, 1 provider and no match for a prefix",
+				len(n2.Order()), n1.Serving("test.Echo"))
 		}
 		replaced := n2.OrderReplaced()
 		n1.stop()
 		select {
 		case <-replaced:
 		case <-time.After(time.Second):
-			t.Error("nobody is told that a peer has left the order")
+			t.Error("OrderReplaced did not signal that a peer has left")
 		}
 		if got := serving(); !slices.Equal(got, []string{"n0"}) {
-			t.Errorf("%v after one has left", got)
+			t.Errorf("after n1 has left: got providers %v, want only n0", got)
 		}
 		stopAll([]*testNode{f, n2})
 	})
 }
 
-// While many come one after the other the order is made for those who look at it, not for each of them; in the end all are in it.
-func TestOrderIsPublishedNowAndThen(t *testing.T) {
+// While peers come up in quick succession, the query order is published at most once per OrderSpacing. The last order
+// includes all of them.
+func TestOrderPublicationIsRateLimited(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := []*testNode{nw.startFounder()}
@@ -54,15 +56,15 @@ func TestOrderIsPublishedNowAndThen(t *testing.T) {
 		}
 		nw.waitForAlivePeers(10*time.Second, nodes, len(nodes)-1)
 		stopAll(nodes)
-		seen, waiting := nodes[0], nodes[1:]
-		seen.start()
+		observer, waiting := nodes[0], nodes[1:]
+		observer.start()
 		var at []time.Time
-		replaced, next, done := seen.OrderReplaced(), time.NewTicker(membership.OrderSpacing/4), time.After(5*time.Second)
+		replaced, next, done := observer.OrderReplaced(), time.NewTicker(membership.OrderSpacing/4), time.After(5*time.Second)
 		defer next.Stop()
 		for more := true; more; {
 			select {
 			case <-replaced:
-				at, replaced = append(at, time.Now()), seen.OrderReplaced()
+				at, replaced = append(at, time.Now()), observer.OrderReplaced()
 			case <-next.C:
 				if len(waiting) > 0 {
 					waiting[0].start()
@@ -74,11 +76,12 @@ func TestOrderIsPublishedNowAndThen(t *testing.T) {
 		}
 		for i := 1; i < len(at); i++ {
 			if apart := at[i].Sub(at[i-1]); apart < membership.OrderSpacing {
-				t.Errorf("two orders are %s apart", apart)
+				t.Errorf("two orders are %s apart, want at least %s", apart, membership.OrderSpacing)
 			}
 		}
-		if len(at) < 2 || len(seen.Order()) != len(nodes)-1 {
-			t.Errorf("%d orders, %d places in the last", len(at), len(seen.Order()))
+		if len(at) < 2 || len(observer.Order()) != len(nodes)-1 {
+			t.Errorf("got %d orders with %d peers in the last, want at least 2 orders and all peers",
+				len(at), len(observer.Order()))
 		}
 		stopAll(nodes)
 	})

@@ -99,8 +99,10 @@ func (n *outageNetwork) addCaller(changes ...func(*testNode)) *testNode {
 	}}, changes...)...)
 }
 
+// patient sets Options.Patient, so that the node's sessions outlast a peer's outage.
 func patient(tn *testNode) { tn.editOptions = func(o *Options) { o.Patient = true } }
 
+// impatient turns patience off, both in the options and for forwards.
 func impatient(tn *testNode) {
 	tn.editOptions = nil
 	tn.cfg.Proxy.Patient = false

@@ -97,7 +97,7 @@ func TestMemberBehindASlowProxy(t *testing.T) {
 		testutil.NoError(t, callEcho(edge.dialPeer(vm.name), 0))
 		testutil.NoError(t, callEcho(vm.dialPeer(edge.name), 0))
 		if seeds, _ := edge.dialer.Seeds(nw.t.Context()); len(seeds) != 1 || seeds[0].Error != "" {
-			t.Errorf("the seeds are %+v", seeds)
+			t.Errorf("got seeds %+v, want one without an error", seeds)
 		}
 		stopAll([]*testNode{edge, vm})
 		proxy.stop()
@@ -105,7 +105,9 @@ func TestMemberBehindASlowProxy(t *testing.T) {
 	})
 }
 
-func TestProxyIsNoWitness(t *testing.T) {
+// A node behind a proxy checks a peer's address only if it can resolve the address itself. If the proxy is down, the
+// check is inconclusive and the peer stays alive.
+func TestReachabilityCheckThroughAProxy(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		proxy := nw.connectProxy(0)
 		vm := nw.startFounder()
@@ -118,18 +120,18 @@ func TestProxyIsNoWitness(t *testing.T) {
 		testutil.NoError(t, reach(vm.Info().Gossip))
 		expectErrorContains(t, reach("localhost.example:443"), "refusing to dial loopback address")
 		if err := reach("vm.example:443"); !errors.Is(err, transport.ErrBusy) {
-			t.Errorf("a name that only the proxy resolves: %v", err)
+			t.Errorf("a name that only the proxy resolves: got %v, want ErrBusy", err)
 		}
 		proxy.mu.Lock()
 		if slices.ContainsFunc(proxy.asked, func(a string) bool { return !strings.HasPrefix(a, "10.0.0.1:") }) {
-			t.Errorf("the proxy was asked for %v", proxy.asked)
+			t.Errorf("the proxy was asked for %v, want only the peer's IP address", proxy.asked)
 		}
 		proxy.mu.Unlock()
 
 		proxy.stop()
 		nw.advance(30 * time.Second)
 		if err := reach(vm.Info().Gossip); !errors.Is(err, transport.ErrBusy) {
-			t.Errorf("while the proxy is down: %v", err)
+			t.Errorf("while the proxy is down: got %v, want ErrBusy", err)
 		}
 		if dead := n.eventDetails(gossip.KindDead); len(dead) > 0 { // the peer's own calls still arrive
 			t.Errorf("the proxy's outage killed the peer: %v", dead)

@@ -25,20 +25,20 @@ func TestProgramsServeAndCall(t *testing.T) {
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		for _, peer := range []string{"n0", f.ID().String(), f.ID().Short()} {
 			if err := callEcho(n1.dialPeer(peer), 0); err != nil || caller != (Caller{ID: n1.ID(), Mode: pki.Server}) {
-				t.Errorf("%s: %v, called by %v", peer, err, caller)
+				t.Errorf("call to %s: got error %v and caller %v, want success with n1 as the caller", peer, err, caller)
 			}
 		}
 		if err := callEcho(f.dialPeer("n1"), 0); status.Code(err) != codes.Unimplemented {
-			t.Errorf("a peer without services: %v", err)
+			t.Errorf("call to a peer without services: got %v, want Unimplemented", err)
 		}
 		peers, err := n1.Peers(context.Background())
 		if err != nil || len(peers) != 1 || peers[0].ID != f.ID() || peers[0].Name != "n0" || peers[0].Mode != pki.Server || peers[0].State != "alive" ||
 			peers[0].Addresses[0] != f.Info().Gossip {
-			t.Errorf("%+v, %v", peers, err)
+			t.Errorf("Peers = %+v, %v; want only n0, as an alive server", peers, err)
 		}
 		clients := n1.Clients()
 		if len(clients) != 1 || clients[0].ID != f.ID() || clients[0].State != connectivity.Ready || clients[0].Calls < 4 || clients[0].Failures != 0 {
-			t.Errorf("%+v", clients)
+			t.Errorf("Clients = %+v, want one ready connection to n0 with at least 4 calls and no failures", clients)
 		}
 		stopAll([]*testNode{f, n1})
 	})
@@ -48,7 +48,7 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f, func(tn *testNode) { tn.cfg.Name = "n1" })
-		guest := nw.joinClient(3, f)
+		client := nw.joinClient(3, f)
 		nw.waitFor(10*time.Second, "the founder knows all", func() bool {
 			peers, err := f.Peers(context.Background())
 			return err == nil && len(peers) == 3
@@ -64,11 +64,11 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 			{"", ErrNoPeer, []string{`dial "": no such peer`}},
 			{"g2gn1_", ErrNoPeer, []string{`dial "g2gn1_": no such peer`}},
 			{"n0", ErrNoPort, []string{`dial "n0": member cannot be called: a node cannot dial itself`}},
-			{guest.ID().String(), ErrNoPort, []string{"member cannot be called: client-mode members do not accept connections"}},
+			{client.ID().String(), ErrNoPort, []string{"member cannot be called: client-mode members do not accept connections"}},
 		} {
 			_, err := f.Dial(context.Background(), c.peer)
 			if !errors.Is(err, c.is) {
-				t.Errorf("%q: %v", c.peer, err)
+				t.Errorf("Dial(%q): got %v, want %v", c.peer, err, c.is)
 				continue
 			}
 			for _, has := range c.has {
@@ -83,15 +83,15 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 		lone := nw.newNode(4)
 		lone.start()
 		if _, err := lone.Dial(context.Background(), "n1"); !errors.Is(err, ErrNoNetwork) || lone.Clients() != nil {
-			t.Errorf("without a network: %v", err)
+			t.Errorf("Dial before joining: got %v, want ErrNoNetwork and no clients", err)
 		}
-		stopAll([]*testNode{f, n1, n2, guest, lone})
+		stopAll([]*testNode{f, n1, n2, client, lone})
 	})
 }
 
-// A machine is replaced: it is back under its old name with another identity, while the others still list the old one. Its name is good for
-// the new one, also on a node that has the name itself.
-func TestDialMeansTheLivingPeer(t *testing.T) {
+// A machine is replaced by one with the same name and a new identity, while peers still list the old one as dead.
+// Dialing the name reaches the live node, even from a node that has the same name.
+func TestDialByNamePrefersTheLivePeer(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		web := func(tn *testNode) { tn.cfg.Name = "web"; withEcho(tn) }
 		f := nw.startFounder()
@@ -104,21 +104,21 @@ func TestDialMeansTheLivingPeer(t *testing.T) {
 			return f.peer(was).State.Fallen() && twin.peer(was).State.Fallen()
 		})
 		if err := callEcho(f.dialPeer("web"), 0); err != nil {
-			t.Errorf("beside a dead one: %v", err)
+			t.Errorf("call to a name that a dead peer also has: %v", err)
 		}
 		next := nw.joinServer(3, f, web)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, twin, next}, 2)
 		if err := callEcho(twin.dialPeer("web"), 0); err != nil {
-			t.Errorf("from one that has the name too: %v", err)
+			t.Errorf("call from a node with the same name: %v", err)
 		}
 		if _, err := f.Dial(context.Background(), "web"); !errors.Is(err, ErrAmbiguous) || strings.Contains(err.Error(), was.String()) {
-			t.Errorf("two living ones have the name: %v", err)
+			t.Errorf("Dial of a name that two live peers have: got %v, want ErrAmbiguous without the dead peer", err)
 		}
 		stopAll([]*testNode{f, twin, next})
 	})
 }
 
-func TestServicesOfTheNodeAreItsOwn(t *testing.T) {
+func TestReservedServiceNamesAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(1)
 		_, err := OpenWith(a.dir, a.cfg, Options{Services: func(r grpc.ServiceRegistrar) {
@@ -130,9 +130,9 @@ func TestServicesOfTheNodeAreItsOwn(t *testing.T) {
 	})
 }
 
-// What a program dials is good for as long as its node runs: while the peer is away, when it is back at another port, and after
-// the connection was closed because nobody used it.
-func TestDialledConnectionFollowsThePeer(t *testing.T) {
+// A connection from Dial stays usable while its node runs: after the peer restarts at another port, and after an idle
+// timeout.
+func TestDialedConnectionFollowsThePeer(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f)
@@ -145,7 +145,7 @@ func TestDialledConnectionFollowsThePeer(t *testing.T) {
 		at := f.Info().Gossip
 		f.stop()
 		if err := callEcho(conn, 0); status.Code(err) != codes.Unavailable {
-			t.Errorf("while the peer is away: %v", err)
+			t.Errorf("call while the peer is down: got %v, want Unavailable", err)
 		}
 		taken, err := f.host.Listen(at)
 		if err != nil {
@@ -157,12 +157,12 @@ func TestDialledConnectionFollowsThePeer(t *testing.T) {
 		_ = taken.Close()
 		nw.advance(2 * membership.IdleConnection)
 		if err := callEcho(conn, 0); err != nil {
-			t.Errorf("after a rest: %v", err)
+			t.Errorf("call after the idle timeout: %v", err)
 		}
 		n1.cancel()
 		nw.advance(5 * time.Second)
 		if err := callEcho(conn, 0); status.Code(err) != codes.Unavailable {
-			t.Errorf("of a node that has stopped: %v", err)
+			t.Errorf("call from a stopped node: got %v, want Unavailable", err)
 		}
 		stopAll([]*testNode{f, n1})
 	})

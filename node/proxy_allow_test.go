@@ -35,6 +35,7 @@ func (tn *testNode) changeRules(f func(*config.Passage)) {
 	tn.reload(tn.cfg)
 }
 
+// allow sets the allow list of all the node's routes and forwards to the given members.
 func (tn *testNode) allow(members ...*testNode) {
 	tn.nw.t.Helper()
 	var ids []string
@@ -44,21 +45,22 @@ func (tn *testNode) allow(members ...*testNode) {
 	tn.changeRules(func(p *config.Passage) { p.Allow = Allow(ids...) })
 }
 
+// serviceStats returns the statistics of the node's only service.
 func (tn *testNode) serviceStats() admin.ServiceStats {
 	tn.nw.t.Helper()
 	p, err := tn.Picture(context.Background())
 	if err != nil || len(p.ServiceStats) != 1 {
-		tn.nw.t.Fatalf("%+v, %v", p.ServiceStats, err)
+		tn.nw.t.Fatalf("got service stats %+v, %v; want exactly one entry", p.ServiceStats, err)
 	}
 	return p.ServiceStats[0]
 }
 
 func TestRouteAllowsOnlyItsList(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
-		guest := p.joinClient(2, p.far)
-		defer guest.stop()
-		p.waitFor(10*time.Second, "the guest knows the route", func() bool { return len(guest.Serving(backendName)) == 1 })
-		kept, ended := p.chat(p.conn), p.chat(guest.dialPeer("n0"))
+		client := p.joinClient(2, p.far)
+		defer client.stop()
+		p.waitFor(10*time.Second, "the client knows the route", func() bool { return len(client.Serving(backendName)) == 1 })
+		kept, ended := p.chat(p.conn), p.chat(client.dialPeer("n0"))
 		p.expectCode("without a list", errors.Join(kept.ping(), ended.ping()), codes.OK)
 
 		p.far.allow(p.own)
@@ -67,15 +69,15 @@ func TestRouteAllowsOnlyItsList(t *testing.T) {
 		p.expectCall(p.conn, codes.OK)
 
 		p.far.allow()
-		heard := len(p.backend.all())
+		before := len(p.backend.all())
 		for range 100 {
 			p.expectCall(p.conn, codes.PermissionDenied)
 		}
-		if stats := p.far.serviceStats(); stats.Denied != 102 || stats.Errors["PermissionDenied"] != 102 || len(p.backend.all()) != heard {
-			t.Errorf("%+v, and the backend got %d more calls", stats, len(p.backend.all())-heard)
+		if stats := p.far.serviceStats(); stats.Denied != 102 || stats.Errors["PermissionDenied"] != 102 || len(p.backend.all()) != before {
+			t.Errorf("got stats %+v and %d more backend calls, want 102 denials and no calls", stats, len(p.backend.all())-before)
 		}
 		if events := len(p.far.eventDetails(gossip.KindDenied)); events != eventlog.Burst {
-			t.Errorf("%d events", events)
+			t.Errorf("got %d denial events, want %d", events, eventlog.Burst)
 		}
 	})
 }
@@ -102,7 +104,7 @@ func TestForwardUsesOnlyAllowedProviders(t *testing.T) {
 		own.allow()
 		nw.expectCall(conn, codes.PermissionDenied)
 		if len(fake.all()) != 1 || own.serviceStats().Denied != 3 || len(own.eventDetails(gossip.KindDenied)) != 3 {
-			t.Errorf("the impostor got %q; %+v", fake.all(), own.serviceStats())
+			t.Errorf("the impostor got %q and the stats are %+v, want 1 call and 3 denials", fake.all(), own.serviceStats())
 		}
 		_ = conn.Close()
 		stopAll([]*testNode{own, impostor})
@@ -161,7 +163,7 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 			nw.expectCall(forward, codes.OK)
 		}
 		if got := fake.all(); len(got) != 1 {
-			t.Errorf("the thief got %q", got)
+			t.Errorf("the thief's backend got %q, want only the call from before the eviction", got)
 		}
 
 		server.allow(thief)
@@ -179,7 +181,7 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 }
 
 func TestDeniedCallGoesToAnotherProvider(t *testing.T) {
-	inPair(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
+	runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
 		first.allow()
 		caller := nw.joinServer(3, second)
 		defer caller.stop()
@@ -192,7 +194,8 @@ func TestDeniedCallGoesToAnotherProvider(t *testing.T) {
 			nw.advance(time.Second)
 		}
 		if first.serviceStats().Denied == 0 || len(backends[second.ID().String()].all()) != 40 {
-			t.Errorf("%+v", first.serviceStats())
+			t.Errorf("the first provider has the stats %+v, want some denials there and all 40 calls at the second",
+				first.serviceStats())
 		}
 	})
 }
@@ -230,7 +233,7 @@ func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 		_, opened := OpenWith(nw.t.TempDir(), f.cfg, Options{Services: new(echoService).register, Allow: map[string]AllowList{"test.Ecco": Allow()}})
 		for _, err := range []error{opened, f.SetAllow("test.Ecco", Allow()), f.SetAllow("test.Echo", Allow("n1"))} {
 			if !errors.Is(err, ErrInvalid) {
-				t.Errorf("got %v", err)
+				t.Errorf("an unknown service or invalid list: got %v, want ErrInvalid", err)
 			}
 		}
 		stopAll([]*testNode{caller, f})

@@ -86,7 +86,7 @@ func TestCallsToAWithdrawnBackend(t *testing.T) {
 		expectContains(t, "the error", fmt.Sprint(err), "no available peer serves test.Backend (the backend behind n0 is unhealthy)")
 		p.expectCall(program, codes.Unavailable)
 		if got := p.backend.all(); len(got) > 0 {
-			t.Errorf("the backend got %q", got)
+			t.Errorf("the withdrawn backend got %q, want no calls", got)
 		}
 		time.AfterFunc(5*time.Second, func() { p.backend.health.SetServingStatus("", serving) })
 		_, err = ask(context.Background(), program, say, "hello", grpc.WaitForReady(true))
@@ -168,9 +168,9 @@ func TestRouteLeavesASilentConnection(t *testing.T) {
 				stream := nw.chat(conn)
 				defer stream.finish()
 				testutil.NoError(nw.t, stream.ping())
-				hushed := latest.Load()
-				hushed.Store(true)
-				defer hushed.Store(false)
+				dropping := latest.Load()
+				dropping.Store(true)
+				defer dropping.Store(false)
 				nw.waitFor(4*time.Second, "calls use a new connection", func() bool {
 					ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 					defer cancel()
@@ -178,7 +178,7 @@ func TestRouteLeavesASilentConnection(t *testing.T) {
 					return err == nil
 				})
 				if running := far.serviceStats().Running; running != 1 {
-					t.Errorf("%d calls are left on the old connection", running)
+					t.Errorf("%d calls are running on the old connection, want 1", running)
 				}
 				b.server.Stop()
 			})
@@ -243,6 +243,7 @@ func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 	})
 }
 
+// A response is compressed between the nodes only if the backend compressed it.
 func TestResponseKeepsItsCompression(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		large := text(strings.Repeat("x", 200<<10))
@@ -272,7 +273,8 @@ func TestResponseKeepsItsCompression(t *testing.T) {
 				got, err := ask(context.Background(), p.conn, say, response, grpc.UseCompressor(request))
 				read := p.own.self.Member().Registry.Traffic().Socket.Read - before
 				if got != large.GetValue() || (read < 100<<10) != (response == "gzip") {
-					t.Errorf("request %s, response %s: %d bytes between the nodes, %v", request, response, read, err)
+					t.Errorf("request %s, response %s: %d bytes between the nodes, error %v; want compression only for a gzip response",
+						request, response, read, err)
 				}
 			}
 		}
@@ -286,8 +288,8 @@ func TestForwardOutlastsTheSignalToStop(t *testing.T) {
 		b := n.backend()
 		defer b.close()
 		far, own := n.addEdge(allowing(routing(b), "role:web")), n.addEdge(allowing(forwarding, "role:db"))
-		n.public[0].grants(far.ID(), "db")
-		n.public[0].grants(own.ID(), "web")
+		n.public[0].assignRoles(far.ID(), "db")
+		n.public[0].assignRoles(own.ID(), "web")
 		for _, c := range []struct {
 			name        string
 			calls       int // -1 for no client
@@ -312,7 +314,7 @@ func TestForwardOutlastsTheSignalToStop(t *testing.T) {
 			}
 			own.stop()
 			if took := time.Since(began); took < c.least || took > c.most {
-				t.Errorf("with %s, the node stopped after %s", c.name, took)
+				t.Errorf("with %s, the node stopped after %s, want between %s and %s", c.name, took, c.least, c.most)
 			}
 			_ = conn.Close()
 			own.start()

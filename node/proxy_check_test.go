@@ -26,11 +26,11 @@ func (tn *testNode) expectChecks(service string, want ...health.Cause) {
 	tn.nw.t.Helper()
 	_, forwards, err := tn.Node.services.Check(context.Background(), service)
 	if err != nil || len(forwards) != 1 || len(*forwards[0].Checks) != len(want) {
-		tn.nw.t.Fatalf("%+v, %v", forwards, err)
+		tn.nw.t.Fatalf("Check = %+v, %v; want one forward with %d checks", forwards, err, len(want))
 	}
 	for i, c := range *forwards[0].Checks {
 		if c.Cause != want[i] || c.Cause == "" && c.Message != "" {
-			tn.nw.t.Errorf("provider %d: %+v, want %q", i, c, want[i])
+			tn.nw.t.Errorf("provider %d: got %+v, want the cause %q", i, c, want[i])
 		}
 	}
 }
@@ -41,7 +41,7 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 		expect := func(when string, want health.Cause) {
 			t.Helper()
 			if got := p.own.forwardFailure(); got != want {
-				t.Errorf("%s: %q, want %q", when, got, want)
+				t.Errorf("%s: got the cause %q, want %q", when, got, want)
 			}
 		}
 		deny := func() {
@@ -49,21 +49,21 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 			p.expectCall(p.conn, codes.PermissionDenied)
 			expect("after a denial", health.CauseDenied)
 		}
-		p.backend.sick.Store(true)
+		p.backend.unavailable.Store(true)
 		p.expectCall(p.conn, codes.Unavailable)
 		expect("after an error of the application", "")
-		p.backend.sick.Store(false)
+		p.backend.unavailable.Store(false)
 
 		if got := p.own.adminSnapshot().Forwards[0].InUse; got != p.far.ID().String() {
-			t.Errorf("the providers in use are %q", got)
+			t.Errorf("providers in use: got %q, want %s", got, p.far.ID())
 		}
 
 		deny()
 		if got := p.far.adminSnapshot().Routes[0].Denied; got != p.own.ID().String() {
-			t.Errorf("the denied callers are %q", got)
+			t.Errorf("denied callers: got %q, want %s", got, p.own.ID())
 		}
 		if findings := admin.Findings(p.own.adminSnapshot()); len(findings) != 1 || findings[0].GetKind() != "forward" || findings[0].GetUnready() {
-			t.Errorf("findings: %v", findings)
+			t.Errorf("got findings %v, want one about the forward that leaves the node ready", findings)
 		}
 		p.advance(10 * time.Minute)
 		expect("while the denial lasts", health.CauseDenied)
@@ -71,14 +71,15 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 			t.Errorf("after ten minutes without calls, the rules still report %q", ids)
 		}
 		if own, far := p.own.serviceStats(), p.far.serviceStats(); own.Refused != 1 || own.Denied != 0 || own.Calls != 2 || far.Denied != 1 || far.Calls != 2 {
-			t.Errorf("caller: %+v\nprovider: %+v", own, far)
+			t.Errorf("want 2 calls on each side, with 1 refused at the caller and denied at the provider\ncaller: %+v\nprovider: %+v",
+				own, far)
 		}
 		if findings := admin.Findings(p.own.adminSnapshot()); len(findings) > 0 {
-			t.Errorf("the forward has been idle for minutes: %v", findings)
+			t.Errorf("after minutes without calls: got findings %v, want none", findings)
 		}
 		p.expectCall(p.conn, codes.PermissionDenied)
 		if findings := admin.Findings(p.own.adminSnapshot()); len(findings) != 1 {
-			t.Errorf("after another call: %v", findings)
+			t.Errorf("after another denied call: got findings %v, want one", findings)
 		}
 		p.far.allow(p.own)
 		p.waitFor(31*time.Second, "the failure ends without a call", func() bool { return p.own.forwardFailure() == "" })
@@ -109,8 +110,8 @@ func TestCheckTestsEachProvider(t *testing.T) {
 		p.own.expectChecks(backendName, "", "")
 		p.far.allow()
 		p.own.expectChecks(backendName, "", health.CauseDenied)
-		if cause, heard := p.own.forwardFailure(), p.backend.all(); cause != "" || len(heard) > 0 {
-			t.Errorf("the forward fails with %q, and the backend got %q", cause, heard)
+		if cause, calls := p.own.forwardFailure(), p.backend.all(); cause != "" || len(calls) > 0 {
+			t.Errorf("the forward fails with %q, and the backend got %q; want neither", cause, calls)
 		}
 		p.backend.close()
 		p.own.expectChecks(backendName, health.CauseBackend, health.CauseDenied)
@@ -135,7 +136,7 @@ func TestCheckOfGoService(t *testing.T) {
 		}
 		caller.expectChecks("test.Echo", "")
 		if stats := provider.serviceStats(); stats.Calls+stats.Denied != 0 {
-			t.Errorf("%+v", stats)
+			t.Errorf("got stats %+v, want checks not to count as calls", stats)
 		}
 	})
 }

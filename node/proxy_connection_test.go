@@ -38,14 +38,15 @@ func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
 		p.own.changeRules(byConnection)
 		p.expectMode(p.conn, p.backend, true)
 		for _, roles := range []string{"app", "app,ops", "app"} {
-			p.far.grants(p.own.ID(), strings.Split(roles, ",")...)
-			var head, trail metadata.MD
+			p.far.assignRoles(p.own.ID(), strings.Split(roles, ",")...)
+			var head, trailer metadata.MD
 			forged := metadata.AppendToOutgoingContext(p.t.Context(), "g2g-peer-id", "forged", "g2g_peer_roles", "admin")
-			_, err := ask(forged, p.conn, say, "hello", grpc.Header(&head), grpc.Trailer(&trail))
+			_, err := ask(forged, p.conn, say, "hello", grpc.Header(&head), grpc.Trailer(&trailer))
 			md := p.backend.last()
-			got := slices.Concat(md["g2g-peer-id"], md["g2g-peer-mode"], md["g2g-peer-roles"], md["g2g_peer_roles"], head["g2g-peer-id"], trail["g2g-peer-name"])
+			got := slices.Concat(md["g2g-peer-id"], md["g2g-peer-mode"], md["g2g-peer-roles"], md["g2g_peer_roles"], head["g2g-peer-id"], trailer["g2g-peer-name"])
 			if err != nil || !slices.Equal(got, []string{p.own.ID().String(), "server", roles, p.far.ID().String()}) {
-				t.Errorf("%q, %v", got, err)
+				t.Errorf("got identity metadata %q, %v; want the caller's ID, mode and roles %q, and the provider's ID",
+					got, err, roles)
 			}
 		}
 
@@ -59,7 +60,7 @@ func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
 		p.expectCode("a stream beside them", open.ping(), codes.OK)
 		for _, a := range []*testNode{p.own, p.far} {
 			if s := a.serviceStats(); s.Calls != 8 || len(s.Errors) != 3 || s.Running != 1 || s.Timed != 0 {
-				t.Errorf("%+v", s)
+				t.Errorf("%s: got stats %+v, want 8 calls, 3 kinds of error, 1 running and none timed", a.name, s)
 			}
 		}
 
@@ -70,7 +71,7 @@ func TestConnectionModeKeepsIdentityAndHidesServices(t *testing.T) {
 
 		p.far.changeRules(func(r *config.Passage) { r.Allow = Allow("role:app") })
 		p.expectCode("with the role", open.ping(), codes.OK)
-		p.far.grants(p.own.ID())
+		p.far.assignRoles(p.own.ID())
 		p.advance(time.Second)
 		p.expectCode("without it", open.ping(), codes.Unavailable)
 		p.expectCall(p.conn, codes.PermissionDenied)
@@ -82,7 +83,7 @@ func TestConnectionModeFallsBackAndReturns(t *testing.T) {
 		p.own.changeRules(byConnection)
 		p.expectMode(p.conn, p.backend, false)
 		if got := p.own.adminSnapshot().Forwards[0].Fallback; !strings.Contains(got, "provider n0") {
-			t.Errorf("fallback: %q", got)
+			t.Errorf("fallback reason: got %q, want one that names provider n0", got)
 		}
 		ctx := metadata.AppendToOutgoingContext(p.t.Context(), "g2g-connection", "true")
 		_, err := ask(ctx, p.own.dialPeer("n0"), "/"+backendName+"/g2g.Tunnel", "")
@@ -117,7 +118,8 @@ func TestConnectionModeDrains(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var actors [3]*testNode
 			twoProviders(t, func(i int, b *backend, a *testNode) {
-				if actors[i] = a; b == nil {
+				actors[i] = a
+				if b == nil {
 					byConnection(&a.cfg.Forwards[0])
 					return
 				}
@@ -129,7 +131,7 @@ func TestConnectionModeDrains(t *testing.T) {
 				nw.expectCall(conn, codes.OK)
 				i := slices.IndexFunc(backends, func(b *backend) bool { return len(b.all()) > 0 })
 				nw.expectMode(conn, backends[i], true)
-				var s stream
+				var s callLoad
 				var moved atomic.Bool
 				go func() { moved.Store(conn.WaitForStateChange(nw.t.Context(), connectivity.Ready)) }()
 				byID := map[string]*backend{actors[0].ID().String(): backends[0], actors[1].ID().String(): backends[1]}
@@ -141,10 +143,10 @@ func TestConnectionModeDrains(t *testing.T) {
 					nw.advance(100 * time.Millisecond)
 				}
 				if moved := moved.Load(); s.check(t, "", byID) > 0 || !moved {
-					t.Errorf("calls failed, or the client did not move (%t)", moved)
+					t.Errorf("want no failed calls and a new connection; the client reconnected: %t", moved)
 				}
 				if s := own.serviceStats(); len(s.Errors) > 0 {
-					t.Errorf("%+v", s)
+					t.Errorf("got stats %+v, want no errors", s)
 				}
 				if actors[i].Node == nil {
 					actors[i].start()
@@ -166,7 +168,7 @@ func TestConnectionModeWhenTheForwardStops(t *testing.T) {
 		p.advance(time.Second)
 		p.expectMode(p.conn, p.backend, true)
 		if err := <-stopped; err != nil || time.Since(began) < 6*time.Second || time.Since(began) > 7*time.Second {
-			t.Errorf("after %s: %v", time.Since(began), err)
+			t.Errorf("Close returned %v after %s, want nil after 6 to 7s", err, time.Since(began))
 		}
 	})
 }

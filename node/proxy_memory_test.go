@@ -69,7 +69,7 @@ func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
 			}
 			for _, options := range [][]grpc.CallOption{nil, {grpc.UseCompressor(gzip.Name)}} {
 				if got, err := ask(p.t.Context(), p.conn, say, request, options...); err != nil || got != "you said "+request {
-					t.Errorf("got %d bytes: %v", len(got), err)
+					t.Errorf("echo of a large request: got %d bytes, %v", len(got), err)
 				}
 			}
 			for _, tn := range scarce {
@@ -113,7 +113,8 @@ func TestIdleCallsLeaveTheBudgetFree(t *testing.T) {
 		open := testutil.Must(conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, talk))
 		testutil.NoError(t, open.SendMsg(text(strings.Repeat("x", 300<<10))))
 		testutil.NoError(t, open.RecvMsg(text("")))
-		if nw.advance(time.Second); !budget.Fits(memory/8 - 308<<10) {
+		nw.advance(time.Second)
+		if !budget.Fits(memory/8 - 308<<10) {
 			t.Error("an idle stream has reserved more than its last request")
 		}
 		cancel()

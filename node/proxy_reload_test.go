@@ -80,12 +80,12 @@ func TestFailedReloadKeepsAllRules(t *testing.T) {
 		cfg.Routes = []config.Passage{{Service: "a.B", Address: "127.0.0.1:9"}}
 		cfg.Forwards = []config.Passage{{Service: "a.C", Address: "127.0.0.1:0"}, {Service: "a.D", Address: p.backend.at}}
 		if err := p.own.Reload(context.Background(), cfg); err == nil || !strings.Contains(err.Error(), "forward a.D") {
-			t.Fatalf("got %v", err)
+			t.Fatalf("Reload: got %v, want an error about forward a.D", err)
 		}
 		p.advance(5 * time.Second)
 		p.expectCall(p.conn, codes.OK)
 		if _, err := bound[0].Accept(); !errors.Is(err, net.ErrClosed) || len(p.far.Serving("a.B")) > 0 || len(p.own.Info().Forwards) != 1 {
-			t.Errorf("part of the change remains: %v", err)
+			t.Errorf("part of the failed reload remains; Accept on its listener returned %v", err)
 		}
 	})
 }
@@ -103,11 +103,12 @@ func TestDrainingRouteFollowsTheNewAllowList(t *testing.T) {
 		p.far.allow()
 		p.expectCode("once excluded", stream.ping(), codes.PermissionDenied)
 		if got := next.all(); len(got) != 1 {
-			t.Errorf("the new backend got %q", got)
+			t.Errorf("the new backend got %q, want one call", got)
 		}
 	})
 }
 
+// forwardHealth returns the status that the forward's health service reports for service.
 func (p *proxyFixture) forwardHealth(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
 	p.t.Helper()
 	reply, err := grpc_health_v1.NewHealthClient(p.conn).Check(p.t.Context(), &grpc_health_v1.HealthCheckRequest{Service: service})
@@ -123,16 +124,16 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		for _, name := range []string{"", backendName} { // the server's status counts until the service has its own
 			if got := p.forwardHealth(name); got != serving {
-				t.Errorf("the forward reports %s", got)
+				t.Errorf("the forward reports %s, want SERVING", got)
 			}
 			p.backend.health.SetServingStatus(name, notServing)
 			p.waitFor(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 			p.far.awaitFindings(time.Second, findings.Backend)
-			heard := len(p.backend.all())
+			before := len(p.backend.all())
 			p.expectCall(p.conn, codes.Unavailable)
 			p.expectCall(p.own.dialPeer("n0"), codes.Unavailable)
-			if got := p.forwardHealth(name); got != notServing || len(p.backend.all()) != heard {
-				t.Errorf("the forward reports %s, and the backend got %q", got, p.backend.all())
+			if got := p.forwardHealth(name); got != notServing || len(p.backend.all()) != before {
+				t.Errorf("the forward reports %s, and the backend got %q; want NOT_SERVING and no new calls", got, p.backend.all())
 			}
 			p.backend.health.SetServingStatus(name, serving)
 			p.waitFor(3*time.Second, "the route is back", func() bool { return len(p.own.Serving(backendName)) == 1 })
@@ -149,7 +150,7 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 			}
 		}
 		if len(records) < 3 || len(records) > 13 {
-			t.Errorf("a flapping backend caused %d member records in a minute", len(records))
+			t.Errorf("a flapping backend caused %d member records in a minute, want 3 to 13", len(records))
 		}
 		p.far.changeRules(func(r *config.Passage) { r.NoHealthCheck = true })
 		p.advance(20 * time.Second)
@@ -192,7 +193,7 @@ func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
 			p.backend.open(p.testNetwork, p.backend.at)
 			p.expectCode("a call that waits", <-answered, codes.OK)
 			if got := len(p.backend.all()); got != i+1 {
-				t.Errorf("%d calls were delivered", got)
+				t.Errorf("the backend got %d calls, want %d", got, i+1)
 			}
 		}
 	})

@@ -46,6 +46,7 @@ func (nw *testNetwork) expectCode(what string, err error, want codes.Code) {
 	}
 }
 
+// expectCall makes one unary call to the backend, and checks its status code.
 func (nw *testNetwork) expectCall(conn grpc.ClientConnInterface, want codes.Code) {
 	nw.t.Helper()
 	ctx, cancel := context.WithTimeout(nw.t.Context(), 10*time.Second)
@@ -95,7 +96,7 @@ func TestCompressedCalls(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		before := p.own.self.Member().Registry.Traffic().Socket
 		if got, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 1<<20), grpc.UseCompressor(gzip.Name)); err != nil || len(got) < 1<<20 {
-			t.Fatalf("%d bytes, %v", len(got), err)
+			t.Fatalf("compressed call: got %d bytes, %v", len(got), err)
 		}
 		if after := p.own.self.Member().Registry.Traffic().Socket; after.Written-before.Written+after.Read-before.Read > 100<<10 {
 			t.Errorf("the call was not compressed between the nodes: %+v, then %+v", before, after)
@@ -113,7 +114,7 @@ func TestMessageLimitOfEachNode(t *testing.T) {
 		conn := p.dialForward(p.own.Info().Forwards[0])
 		defer conn.Close()
 		if _, err := ask(context.Background(), conn, say, strings.Repeat("x", 5<<20)); err == nil || !strings.Contains(err.Error(), "proxy.max_message on both nodes") {
-			t.Errorf("got %v", err)
+			t.Errorf("a message above the provider's limit: got %v, want an error that names proxy.max_message", err)
 		}
 	})
 }
@@ -131,14 +132,14 @@ func TestStreamsLastAsLongAsTheMembership(t *testing.T) {
 		nw.waitFor(20*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
 		conn := nw.dialForward(own.Info().Forwards[0])
 		chats := []chat{nw.chat(conn), nw.chat(own.dialPeer("n0"))}
-		_, until := own.ends()
+		_, until := own.membershipPeriod()
 		for time.Now().Unix() < until {
 			if err := errors.Join(chats[0].ping(), chats[1].ping()); err != nil {
 				t.Fatalf("%d s before the membership ends: %v", until-time.Now().Unix(), err)
 			}
 			nw.advance(30 * time.Second)
 		}
-		nw.advance(6 * time.Minute) // clocks may differ by five
+		nw.advance(6 * time.Minute) // clocks may differ by five minutes
 		for _, c := range chats {
 			nw.expectCode("after the membership", c.ping(), codes.Unavailable)
 		}
@@ -173,7 +174,7 @@ func TestManyForwardsToOnePeer(t *testing.T) {
 func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		b, hushed := nw.backend(), new(atomic.Bool)
+		b, dropping := nw.backend(), new(atomic.Bool)
 		far := nw.startFounder(routing(b), func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute })
 		own := nw.joinServer(1, far, func(tn *testNode) {
 			dial := tn.dial
@@ -182,35 +183,35 @@ func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 				if err != nil {
 					return nil, err
 				}
-				return vanishing{c, hushed}, nil
+				return vanishing{c, dropping}, nil
 			}
 		})
 		stream := nw.chat(own.dialPeer("n0"))
 		nw.expectCode("at first", stream.ping(), codes.OK)
 		nw.advance(2 * membership.SilentCaller)
 		nw.expectCode("an idle stream", stream.ping(), codes.OK)
-		hushed.Store(true)
+		dropping.Store(true)
 		nw.waitFor(2*membership.SilentCaller, "the provider ends the stream", func() bool { return far.Node.services.Calls.Running(inflight.Server) == 0 })
 		stopAll([]*testNode{far, own})
 		b.close()
 	})
 }
 
-// A vanishing connection drops what is written to it once it is hushed, and its close too.
+// A vanishing connection drops its writes and its close once dropping is set.
 type vanishing struct {
 	net.Conn
-	hushed *atomic.Bool
+	dropping *atomic.Bool
 }
 
 func (v vanishing) Write(b []byte) (int, error) {
-	if v.hushed.Load() {
+	if v.dropping.Load() {
 		return len(b), nil
 	}
 	return v.Conn.Write(b)
 }
 
 func (v vanishing) Close() error {
-	if v.hushed.Load() {
+	if v.dropping.Load() {
 		return v.SetDeadline(time.Now())
 	}
 	return v.Conn.Close()
@@ -220,6 +221,6 @@ func TestTunnelsSeeThroughGuardedConnections(t *testing.T) {
 	inner := new(net.TCPConn)
 	guarded, _ := guardConn(inner, nil, nil)
 	if got := guarded.(interface{ Unwrap() net.Conn }).Unwrap(); got != net.Conn(inner) {
-		t.Errorf("got %T", got)
+		t.Errorf("Unwrap returned a %T, want the inner connection", got)
 	}
 }

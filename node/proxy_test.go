@@ -25,19 +25,19 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// backend is a program that knows nothing of nodes: a plaintext gRPC server on the hosts' loopback address.
+// backend is an application that knows nothing of g2g: a plaintext gRPC server on the loopback address.
 type backend struct {
 	at     string
 	server *grpc.Server
 	served chan error
 
-	mu    sync.Mutex
-	heard []string    // what arrived
-	with  metadata.MD // of the last call
-	ended atomic.Int32
+	mu       sync.Mutex
+	requests []string    // the first message of each call
+	lastMD   metadata.MD // of the last call
+	ended    atomic.Int32
 
-	sick    atomic.Bool // it answers that it is unavailable
-	refused atomic.Int32
+	unavailable atomic.Bool // while set, Say fails with Unavailable
+	refused     atomic.Int32
 
 	health  *health.Server // nil if it has no health service
 	streams uint32         // per connection; 0 for no limit
@@ -50,11 +50,11 @@ const (
 
 func text(s string) *wrapperspb.StringValue { return wrapperspb.String(s) }
 
-// hear takes a call down, and says something of it back in headers and trailers.
-func (b *backend) hear(s grpc.ServerStream, what string) {
+// record notes a call, and sets response headers and trailers, including forged g2g ones.
+func (b *backend) record(s grpc.ServerStream, what string) {
 	md, _ := metadata.FromIncomingContext(s.Context())
 	b.mu.Lock()
-	b.heard, b.with = append(b.heard, what), md
+	b.requests, b.lastMD = append(b.requests, what), md
 	b.mu.Unlock()
 	_ = s.SetHeader(metadata.Pairs("head", "1", "head", "2", "head-bin", "\x00\xff", "g2g-peer-id", "a liar"))
 	s.SetTrailer(metadata.Pairs("trail", what[:min(len(what), 100)], "g2g-peer-name", "a liar"))
@@ -63,16 +63,17 @@ func (b *backend) hear(s grpc.ServerStream, what string) {
 	}
 }
 
+// say answers one message. Certain requests make it fail, pause or block instead.
 func (b *backend) say(_ any, s grpc.ServerStream) error {
 	in := text("")
 	if err := s.RecvMsg(in); err != nil {
 		return err
 	}
-	if b.sick.Load() {
+	if b.unavailable.Load() {
 		b.refused.Add(1)
 		return status.Error(codes.Unavailable, "sick")
 	}
-	b.hear(s, in.GetValue())
+	b.record(s, in.GetValue())
 	switch in.GetValue() {
 	case "fail":
 		st, err := status.New(codes.FailedPrecondition, "not now: é\n").WithDetails(durationpb.New(time.Hour), text("why"))
@@ -96,12 +97,13 @@ func (b *backend) say(_ any, s grpc.ServerStream) error {
 	return s.SendMsg(text("you said " + in.GetValue()))
 }
 
+// count streams the words of the request, and then fails with OutOfRange.
 func (b *backend) count(_ any, s grpc.ServerStream) error {
 	in := text("")
 	if err := s.RecvMsg(in); err != nil {
 		return err
 	}
-	b.hear(s, in.GetValue())
+	b.record(s, in.GetValue())
 	for _, word := range strings.Fields(in.GetValue()) {
 		if err := s.SendMsg(text(word)); err != nil {
 			return err
@@ -110,8 +112,9 @@ func (b *backend) count(_ any, s grpc.ServerStream) error {
 	return status.Error(codes.OutOfRange, "no more words")
 }
 
+// talk answers each message of a stream.
 func (b *backend) talk(_ any, s grpc.ServerStream) error {
-	b.hear(s, "talk")
+	b.record(s, "talk")
 	for {
 		in := text("")
 		if err := s.RecvMsg(in); err != nil {
@@ -128,13 +131,13 @@ func (b *backend) talk(_ any, s grpc.ServerStream) error {
 
 // forever neither reads nor answers.
 func (b *backend) forever(_ any, s grpc.ServerStream) error {
-	b.hear(s, "forever")
+	b.record(s, "forever")
 	defer b.ended.Add(1)
 	<-s.Context().Done()
 	return s.Context().Err()
 }
 
-// backend starts one.
+// backend starts a backend on a free loopback port.
 func (nw *testNetwork) backend() *backend {
 	nw.t.Helper()
 	b := &backend{}
@@ -142,6 +145,7 @@ func (nw *testNetwork) backend() *backend {
 	return b
 }
 
+// open starts or restarts the backend at the given address.
 func (b *backend) open(nw *testNetwork, at string) {
 	nw.t.Helper()
 	l, err := nw.net.Host("127.0.0.1").Listen(at)
@@ -165,17 +169,18 @@ func (b *backend) close() {
 	<-b.served
 }
 
-// all is what arrived so far.
+// all returns the requests that have arrived so far.
 func (b *backend) all() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Clone(b.heard)
+	return slices.Clone(b.requests)
 }
 
+// last returns the metadata of the latest call.
 func (b *backend) last() metadata.MD {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.with.Copy()
+	return b.lastMD.Copy()
 }
 
 // local lets a node listen on the loopback address too.
@@ -189,16 +194,18 @@ func local(tn *testNode) {
 	}
 }
 
+// routing configures a node with a route to b.
 func routing(b *backend) func(*testNode) {
 	return func(tn *testNode) { tn.cfg.Routes = []config.Passage{{Service: backendName, Address: b.at}} }
 }
 
+// forwarding configures a node with a forward to the backend's service.
 func forwarding(tn *testNode) {
 	local(tn)
 	tn.cfg.Forwards = []config.Passage{{Service: backendName, Address: "127.0.0.1:0"}}
 }
 
-// proxyFixture is a backend that is routed by one node, and a program that calls it over another.
+// A proxyFixture has a backend behind a route on the node far, and a client connection to a forward on the node own.
 type proxyFixture struct {
 	*testNetwork
 	backend  *backend
@@ -206,11 +213,13 @@ type proxyFixture struct {
 	conn     *grpc.ClientConn
 }
 
+// runProxy runs f on a proxyFixture with a default backend.
 func runProxy(t *testing.T, f func(p *proxyFixture)) {
 	t.Helper()
 	runProxyTo(t, &backend{}, f)
 }
 
+// runProxyTo runs f on a proxyFixture with the backend b.
 func runProxyTo(t *testing.T, b *backend, f func(p *proxyFixture)) {
 	t.Helper()
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -218,7 +227,9 @@ func runProxyTo(t *testing.T, b *backend, f func(p *proxyFixture)) {
 		p := &proxyFixture{testNetwork: nw, backend: b}
 		p.far = nw.startFounder(routing(p.backend))
 		p.own = nw.joinServer(1, p.far, forwarding)
-		nw.waitFor(10*time.Second, "the peer that serves it is in the order", func() bool { return len(p.own.Serving(backendName)) == 1 })
+		nw.waitFor(10*time.Second, "the provider is in the query order", func() bool {
+			return len(p.own.Serving(backendName)) == 1
+		})
 		p.conn = nw.dialForward(p.own.Info().Forwards[0])
 		f(p)
 		_ = p.conn.Close()
@@ -234,24 +245,27 @@ func ask(ctx context.Context, conn grpc.ClientConnInterface, method, what string
 	return out.GetValue(), err
 }
 
-func TestPassageCarriesEveryKindOfCall(t *testing.T) {
+func TestProxyCarriesEveryKindOfCall(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
-		var head, trail metadata.MD
-		got, err := ask(ctx, p.conn, say, "hello", grpc.Header(&head), grpc.Trailer(&trail))
+		var head, trailer metadata.MD
+		// A unary call, with headers and trailers.
+		got, err := ask(ctx, p.conn, say, "hello", grpc.Header(&head), grpc.Trailer(&trailer))
 		if err != nil || got != "you said hello" {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf("unary call: got %q, %v", got, err)
 		}
-		if !slices.Equal(head.Get("head"), []string{"1", "2"}) || !slices.Equal(head.Get("head-bin"), []string{"\x00\xff"}) || !slices.Equal(trail.Get("trail"), []string{"hello"}) {
-			t.Errorf("headers %v, trailers %v", head, trail)
+		if !slices.Equal(head.Get("head"), []string{"1", "2"}) || !slices.Equal(head.Get("head-bin"), []string{"\x00\xff"}) || !slices.Equal(trailer.Get("trail"), []string{"hello"}) {
+			t.Errorf("got headers %v and trailers %v, want the backend's", head, trailer)
 		}
-		if !slices.Equal(head.Get("g2g-peer-id"), []string{p.far.ID().String()}) || trail.Get("g2g-peer-name") != nil {
-			t.Errorf("who answered: %v, %v", head, trail)
+		if !slices.Equal(head.Get("g2g-peer-id"), []string{p.far.ID().String()}) || trailer.Get("g2g-peer-name") != nil {
+			t.Errorf("got headers %v and trailers %v, want the provider's ID and none of the backend's forged values",
+				head, trailer)
 		}
 		if md := p.backend.last(); !slices.Equal(md.Get("g2g-peer-id"), []string{p.own.ID().String()}) || !slices.Equal(md.Get("g2g-peer-mode"), []string{"server"}) {
-			t.Errorf("who called: %v", md)
+			t.Errorf("the backend got the metadata %v, want the caller's ID and mode", md)
 		}
 
+		// A server stream that ends with an error.
 		s, err := p.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, count)
 		if err := errors.Join(err, s.SendMsg(text("one two three")), s.CloseSend()); err != nil {
 			t.Fatal(err)
@@ -264,9 +278,10 @@ func TestPassageCarriesEveryKindOfCall(t *testing.T) {
 			}
 		}
 		if !slices.Equal(words, []string{"one", "two", "three"}) || status.Code(err) != codes.OutOfRange {
-			t.Errorf("%q, then %v", words, err)
+			t.Errorf("server stream: got %q, then %v; want three words, then OutOfRange", words, err)
 		}
 
+		// A bidirectional stream.
 		s, err = p.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, talk)
 		if err != nil {
 			t.Fatal(err)
@@ -274,53 +289,53 @@ func TestPassageCarriesEveryKindOfCall(t *testing.T) {
 		for _, word := range []string{"a", "", strings.Repeat("long ", 200_000)} { // each answer is waited for
 			in := text("")
 			if err := errors.Join(s.SendMsg(text(word)), s.RecvMsg(in)); err != nil || in.GetValue() != "re: "+word {
-				t.Errorf("%d bytes came back, %v", len(in.GetValue()), err)
+				t.Errorf("bidirectional stream: got %d bytes, %v; want the reply to %d bytes", len(in.GetValue()), err, len(word))
 			}
 		}
 		bye := text("")
 		if err := errors.Join(s.CloseSend(), s.RecvMsg(bye)); err != nil || bye.GetValue() != "bye" || !errors.Is(s.RecvMsg(bye), io.EOF) {
-			t.Errorf("%q, %v", bye.GetValue(), err)
+			t.Errorf("after CloseSend: got %q, %v; want bye and then EOF", bye.GetValue(), err)
 		}
 	})
 }
 
-func TestPassageCarriesErrorsDeadlinesAndTheEndOfACall(t *testing.T) {
+func TestProxyCarriesErrorsDeadlinesAndCancellation(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
-		var trail metadata.MD
-		_, err := ask(ctx, p.conn, say, "fail", grpc.Trailer(&trail))
+		var trailer metadata.MD
+		_, err := ask(ctx, p.conn, say, "fail", grpc.Trailer(&trailer))
 		s := status.Convert(err)
-		if s.Code() != codes.FailedPrecondition || s.Message() != "not now: é\n" || len(s.Details()) != 2 || !slices.Equal(trail.Get("trail"), []string{"fail"}) {
-			t.Errorf("%v with %v, trailers %v", s, s.Details(), trail)
+		if s.Code() != codes.FailedPrecondition || s.Message() != "not now: é\n" || len(s.Details()) != 2 || !slices.Equal(trailer.Get("trail"), []string{"fail"}) {
+			t.Errorf("got status %v with details %v and trailers %v, want the backend's unchanged", s, s.Details(), trailer)
 		}
 		if d, ok := s.Details()[0].(*durationpb.Duration); !ok || d.AsDuration() != time.Hour {
-			t.Errorf("details %v", s.Details())
+			t.Errorf("got details %v, want a duration of 1h first", s.Details())
 		}
-		if !slices.Equal(trail.Get("g2g-peer-id"), nil) {
-			t.Errorf("trailers %v", trail)
+		if !slices.Equal(trailer.Get("g2g-peer-id"), nil) {
+			t.Errorf("got trailers %v, want no g2g-peer-id", trailer)
 		}
 
 		short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		began := time.Now()
 		_, err = ask(short, p.conn, say, "wait")
 		if took := time.Since(began); status.Code(err) != codes.DeadlineExceeded || took != 300*time.Millisecond {
-			t.Errorf("after %s: %v", took, err)
+			t.Errorf("got %v after %s, want DeadlineExceeded after 300ms", err, took)
 		}
-		p.waitFor(time.Second, "the backend is told of the deadline", func() bool { return p.backend.ended.Load() == 1 })
+		p.waitFor(time.Second, "the deadline reaches the backend", func() bool { return p.backend.ended.Load() == 1 })
 		cancel()
 
 		ctx, cancel = context.WithCancel(ctx)
 		time.AfterFunc(100*time.Millisecond, cancel)
 		if _, err = ask(ctx, p.conn, say, "wait"); status.Code(err) != codes.Canceled {
-			t.Error(err)
+			t.Errorf("canceled call: got %v, want Canceled", err)
 		}
-		took := p.waitFor(time.Second, "the backend is told that nobody waits", func() bool { return p.backend.ended.Load() == 2 })
-		t.Logf("told after %s", took)
+		took := p.waitFor(time.Second, "the cancellation reaches the backend", func() bool { return p.backend.ended.Load() == 2 })
+		t.Logf("the cancellation took %s", took)
 	})
 }
 
-// Whatever a caller says of who it is, in whatever spelling, the backend is told by its own node alone.
-func TestPassageStripsForgedIdentity(t *testing.T) {
+// Identity metadata from a caller is removed, in every spelling. The backend sees only what its own node adds.
+func TestProxyStripsForgedIdentity(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		forged := metadata.Pairs("g2g-peer-id", "forged", "G2G-Peer-Mode", "forged", "g2g-peer-id-bin", "forged", "g2g-peer-name", "forged",
 			"g2g_peer_id", "forged", "g2g-peer_id", "forged", "g2g-", "forged", "grpc-internal-x", "forged",
@@ -336,7 +351,7 @@ func TestPassageStripsForgedIdentity(t *testing.T) {
 			for key, values := range md {
 				for _, value := range values {
 					if strings.Contains(value, "forged") {
-						t.Errorf("%s: %s: %q came through", name, key, value)
+						t.Errorf("%s: the backend got the forged %s: %q", name, key, value)
 					}
 					if strings.Contains(value, "KEPT") {
 						kept++
@@ -344,14 +359,15 @@ func TestPassageStripsForgedIdentity(t *testing.T) {
 				}
 			}
 			if kept != 3 || !slices.Equal(md.Get("g2g-peer-id"), []string{p.own.ID().String()}) || !slices.Equal(md.Get("g2g-peer-mode"), []string{"server"}) {
-				t.Errorf("%s: %q", name, map[string][]string(md))
+				t.Errorf("%s: the backend got %q, want the 3 ordinary values and the caller's real ID and mode",
+					name, map[string][]string(md))
 			}
 		}
 	})
 }
 
-// What is not exactly a method of the service goes nowhere, and the node's own methods are never a backend's.
-func TestPassageTakesItsServiceOnly(t *testing.T) {
+// Only well-formed methods of the configured service are passed on. The node's own methods never reach a backend.
+func TestProxyPassesOnlyItsService(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		direct := p.own.dialPeer("n0")
 		for _, method := range []string{
@@ -362,13 +378,13 @@ func TestPassageTakesItsServiceOnly(t *testing.T) {
 			for name, conn := range map[string]grpc.ClientConnInterface{"forward": p.conn, "route": direct} {
 				_, err := ask(context.Background(), conn, method, "stray")
 				if code := status.Code(err); code != codes.Unimplemented && code != codes.Internal {
-					t.Errorf("%s %q: %v", name, method, err)
+					t.Errorf("%s %q: got %v, want Unimplemented or Internal", name, method, err)
 				}
 			}
 		}
 		for _, method := range []string{"/g2g.gossip.v1.Gossip/Push", "/g2g.gossip.v1.Gossip/Nothing", "/g2g.admin.v1.Admin/Show", "//g2g.gossip.v1.Gossip/Push", "/g2g/x"} {
 			if _, err := ask(context.Background(), p.conn, method, "stray"); status.Code(err) != codes.Unimplemented {
-				t.Errorf("forward %q: %v", method, err)
+				t.Errorf("forward %q: got %v, want Unimplemented", method, err)
 			}
 			if _, err := ask(context.Background(), direct, method, "stray"); err == nil {
 				t.Errorf("route %q: no error", method)
@@ -376,7 +392,7 @@ func TestPassageTakesItsServiceOnly(t *testing.T) {
 			p.advance(time.Second) // a refused connection is closed
 		}
 		if got := p.backend.all(); len(got) != 0 {
-			t.Errorf("the backend heard %q", got)
+			t.Errorf("the backend got %q, want no calls", got)
 		}
 		if _, err := ask(context.Background(), p.conn, say, "hello"); err != nil {
 			t.Error(err)
@@ -384,19 +400,20 @@ func TestPassageTakesItsServiceOnly(t *testing.T) {
 	})
 }
 
-// A backend that is away fails calls at once, without a word of where it is; when it is back it is called.
-func TestRouteWhileItsBackendIsAway(t *testing.T) {
+// While a backend is down, calls fail at once with an error that does not reveal its address. They work again when it
+// returns.
+func TestRouteWhileItsBackendIsDown(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		at := p.backend.at
 		p.backend.close()
 		for range 3 {
 			_, err := ask(context.Background(), p.conn, say, "hello")
 			if s := status.Convert(err); s.Code() != codes.Unavailable || s.Message() != "route test.Backend: the backend behind this node cannot be reached" {
-				t.Error(err)
+				t.Errorf("got %v, want Unavailable without the backend's address", err)
 			}
 		}
 		p.backend.open(p.testNetwork, at)
-		took := p.waitFor(5*time.Second, "it is called again", func() bool {
+		took := p.waitFor(5*time.Second, "calls reach the backend again", func() bool {
 			_, err := ask(context.Background(), p.conn, say, "hello")
 			return err == nil
 		})
@@ -404,18 +421,20 @@ func TestRouteWhileItsBackendIsAway(t *testing.T) {
 	})
 }
 
-func TestPassageIsForMembersOnly(t *testing.T) {
+// A client-mode member can use a forward, but its routes are not offered. A node that has not joined and a non-member
+// can call nothing.
+func TestProxyIsForMembersOnly(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b := nw.backend()
 		f := nw.startFounder(routing(b))
-		guest := nw.joinClient(1, f, forwarding, routing(b))
-		nw.waitFor(10*time.Second, "a client-mode member knows who serves it", func() bool { return len(guest.Serving(backendName)) == 1 })
-		conn := nw.dialForward(guest.Info().Forwards[0])
+		client := nw.joinClient(1, f, forwarding, routing(b))
+		nw.waitFor(10*time.Second, "the client knows the provider", func() bool { return len(client.Serving(backendName)) == 1 })
+		conn := nw.dialForward(client.Info().Forwards[0])
 		if _, err := ask(context.Background(), conn, say, "guest"); err != nil || !slices.Equal(b.last().Get("g2g-peer-mode"), []string{"client"}) {
-			t.Errorf("%v, %v", err, b.last())
+			t.Errorf("call from a client: got %v and metadata %v, want success in client mode", err, b.last())
 		}
 		if got := f.Serving(backendName); len(got) != 0 {
-			t.Errorf("a client-mode member is asked for services: %+v", got)
+			t.Errorf("a client-mode member is listed as a provider: %+v", got)
 		}
 		lone := nw.newNode(2)
 		forwarding(lone)
@@ -423,23 +442,23 @@ func TestPassageIsForMembersOnly(t *testing.T) {
 		nobody := nw.dialForward(lone.Info().Forwards[0])
 		_, err := ask(context.Background(), nobody, say, "alone")
 		if s := status.Convert(err); s.Code() != codes.Unavailable || s.Message() != "forward test.Backend: "+ErrNoNetwork.Error() {
-			t.Errorf("without a network: %v", err)
+			t.Errorf("call before joining: got %v, want Unavailable with ErrNoNetwork", err)
 		}
-		for _, method := range []string{say, "/test.Backend/Nothing", "/test.Other/Say"} { // a stranger learns nothing of what is served
-			stranger := nw.unauthenticatedAttacker("10.0.9.1", f)
-			stranger.genesis = f.genesis()
-			stranger.denied(f, method, "not a member of this network: parse chain: truncated input: 0 bytes left, need 1")
+		for _, method := range []string{say, "/test.Backend/Nothing", "/test.Other/Say"} { // a non-member cannot learn which services exist
+			outsider := nw.unauthenticatedAttacker("10.0.9.1", f)
+			outsider.genesis = f.genesis()
+			outsider.expectDenied(f, method, "not a member of this network: parse chain: truncated input: 0 bytes left, need 1")
 		}
 		if got := b.all(); !slices.Equal(got, []string{"guest"}) {
-			t.Errorf("the backend heard %q", got)
+			t.Errorf("the backend got %q, want only the client's call", got)
 		}
 		_, _ = conn.Close(), nobody.Close()
-		stopAll([]*testNode{guest, lone, f})
+		stopAll([]*testNode{client, lone, f})
 		b.close()
 	})
 }
 
-// A backend that never reads holds its callers up, and nobody else; what waits for it is bounded.
+// A backend that never reads blocks only its own callers, and the data buffered for it is bounded.
 func TestBackendThatNeverReads(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -458,36 +477,36 @@ func TestBackendThatNeverReads(t *testing.T) {
 			})
 		}
 		p.advance(time.Minute)
-		t.Logf("%d KiB were taken from 8 callers", sent.Load()>>10)
+		t.Logf("8 callers sent %d KiB", sent.Load()>>10)
 		if sent.Load() > 8*(12<<20) {
-			t.Errorf("%d bytes were taken for a backend that reads none", sent.Load())
+			t.Errorf("the callers sent %d bytes to a backend that reads none, want at most 12 MiB each", sent.Load())
 		}
 		cancel()
 		all.Wait()
-		p.waitFor(time.Second, "the backend is rid of them", func() bool { return p.backend.ended.Load() == 8 })
+		p.waitFor(time.Second, "the backend's calls have ended", func() bool { return p.backend.ended.Load() == 8 })
 		if _, err := ask(context.Background(), p.conn, say, "hello"); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-func TestPassageBounds(t *testing.T) {
+func TestProxySizeLimits(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
 		if _, err := ask(ctx, p.conn, say, strings.Repeat("x", 4<<20)); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "proxy.max_message") {
-			t.Errorf("a message over the bound: %v", err)
+			t.Errorf("a message over the limit: got %v, want ResourceExhausted that names proxy.max_message", err)
 		}
 		flood := metadata.NewOutgoingContext(ctx, metadata.Pairs("flood", strings.Repeat("x", 40<<10)))
 		for name, conn := range map[string]grpc.ClientConnInterface{"forward": p.conn, "route": p.own.dialPeer("n0")} {
 			if _, err := ask(flood, conn, say, "hello"); err == nil {
-				t.Errorf("%s: 40 KiB of headers were taken", name)
+				t.Errorf("%s: 40 KiB of headers were accepted", name)
 			}
 		}
 		if got := p.backend.all(); len(got) != 0 {
-			t.Errorf("the backend heard %d calls", len(got))
+			t.Errorf("the backend got %d calls, want 0", len(got))
 		}
 		if _, err := ask(ctx, p.conn, say, "flood"); err == nil {
-			t.Error("40 KiB of trailers were brought back")
+			t.Error("40 KiB of trailers were accepted")
 		}
 		if _, err := ask(ctx, p.conn, say, "hello"); err != nil {
 			t.Error(err)
@@ -495,7 +514,7 @@ func TestPassageBounds(t *testing.T) {
 	})
 }
 
-func TestRoutesThatDoNotGoWithTheProgram(t *testing.T) {
+func TestRouteConflictsWithAGoService(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(1)
 		a.cfg.Routes = []config.Passage{{Service: "test.Echo", Address: "127.0.0.1:9"}}
@@ -506,8 +525,8 @@ func TestRoutesThatDoNotGoWithTheProgram(t *testing.T) {
 	})
 }
 
-// Messages of the node's own services, of the program's and of routes go by one codec.
-func TestRoutesBesideServicesOfTheProgram(t *testing.T) {
+// A node can have routes and Go services at once. They share one codec with the node's own services.
+func TestRoutesAlongsideGoServices(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b := nw.backend()
 		f := nw.startFounder(routing(b), withEcho)
@@ -517,7 +536,7 @@ func TestRoutesBesideServicesOfTheProgram(t *testing.T) {
 			t.Error(err)
 		}
 		if got, err := ask(context.Background(), n1.dialPeer("n0"), say, "hello"); err != nil || got != "you said hello" {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf("routed call: got %q, %v", got, err)
 		}
 		stopAll([]*testNode{n1, f})
 		b.close()

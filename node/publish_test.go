@@ -18,8 +18,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// loads brings samples in, in two batches.
-func (tn *testNode) loads(samples ...[]float32) (admin.Loaded, error) {
+// loadInTwoBatches loads the samples, half of them in each batch.
+func (tn *testNode) loadInTwoBatches(samples ...[]float32) (admin.Loaded, error) {
 	batches := [][][]float32{samples[:len(samples)/2], samples[len(samples)/2:]}
 	return tn.LoadData(context.Background(), func() ([][]float32, bool, error) {
 		if len(batches) == 0 {
@@ -31,8 +31,8 @@ func (tn *testNode) loads(samples ...[]float32) (admin.Loaded, error) {
 	})
 }
 
-// of is what the node knows of a peer; nil where it lists none.
-func (tn *testNode) of(t *testing.T, id pki.ID) *gossip.Peer {
+// peerRecord returns the node's record of a peer, or nil if it has none.
+func (tn *testNode) peerRecord(t *testing.T, id pki.ID) *gossip.Peer {
 	t.Helper()
 	p, err := tn.Picture(context.Background())
 	if err != nil {
@@ -46,6 +46,7 @@ func (tn *testNode) of(t *testing.T, id pki.ID) *gossip.Peer {
 	return nil
 }
 
+// sequence returns the sequence number of the node's own data signature, which advances with each heartbeat.
 func (tn *testNode) sequence(t *testing.T) uint64 {
 	t.Helper()
 	s, err := tn.ShowSignature(context.Background(), pki.ID{})
@@ -55,22 +56,24 @@ func (tn *testNode) sequence(t *testing.T) uint64 {
 	return s.Sequence
 }
 
-func TestDamagedDataStopTheBeat(t *testing.T) {
+// A node stops its heartbeats once a stored sample is corrupt.
+func TestCorruptSamplesStopHeartbeats(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
-		loaded, err := a.loads([]float32{1, 2}, []float32{1, 2}, []float32{3, 12345.678})
+		loaded, err := a.loadInTwoBatches([]float32{1, 2}, []float32{1, 2}, []float32{3, 12345.678})
 		if err != nil || loaded.Added != 2 || loaded.Duplicates != 1 || loaded.Stat.Count != 2 {
-			t.Fatalf("%+v, %v", loaded, err)
+			t.Fatalf("LoadData = %+v, %v; want 2 samples added and 1 duplicate", loaded, err)
 		}
 		before := a.sequence(t)
 		nw.advance(5 * time.Second)
 		if after := a.sequence(t); after < before+4 || after > before+6 {
-			t.Errorf("in 5 s the beat went from %d to %d", before, after)
+			t.Errorf("in 5s, the heartbeat sequence went from %d to %d, want about 5 more", before, after)
 		}
 		s, err := a.ShowSignature(context.Background(), pki.ID{})
 		if err != nil || s.Count != 2 || s.Mean[0] != 2 {
-			t.Fatalf("%+v, %v", s, err)
+			t.Fatalf("ShowSignature = %+v, %v; want 2 samples with a first mean of 2", s, err)
 		}
+		// Corrupt one coordinate in the file, while the node runs.
 		file := filepath.Join(a.dir, store.SamplesFile)
 		b, err := os.ReadFile(file)
 		if err != nil {
@@ -98,12 +101,13 @@ func TestDamagedDataStopTheBeat(t *testing.T) {
 		before = a.sequence(t)
 		nw.advance(10 * time.Second)
 		if after := a.sequence(t); after != before {
-			t.Errorf("with a sample that is not what was loaded the beat goes from %d to %d", before, after)
+			t.Errorf("with a corrupt sample, the heartbeat sequence went from %d to %d, want no change", before, after)
 		}
 	})
 }
 
-// TestApplicationPublishes: a node whose signature is an application's is what the application makes it.
+// If the application is the source of a node's data signature, the node sends heartbeats only when the application
+// publishes, and peers see the published values.
 func TestApplicationPublishes(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
@@ -113,12 +117,12 @@ func TestApplicationPublishes(t *testing.T) {
 			samples[i] = make([]float32, 300)
 			samples[i][i] = float32(i)
 		}
-		if _, err := a.loads(samples...); err != nil {
+		if _, err := a.loadInTwoBatches(samples...); err != nil {
 			t.Fatal(err)
 		}
 		nw.advance(5 * time.Second)
-		if b.sequence(t) != 0 || a.of(t, b.ID()) != nil {
-			t.Error("it was taken for alive before its application published")
+		if b.sequence(t) != 0 || a.peerRecord(t, b.ID()) != nil {
+			t.Error("the node sent a heartbeat or was listed before its application published")
 		}
 		mean, histogram := make([]float64, 300), make([]float64, 64)
 		mean[0], histogram[0] = 3, 1
@@ -131,17 +135,17 @@ func TestApplicationPublishes(t *testing.T) {
 			publish()
 			nw.advance(time.Second)
 		}
-		peer := a.of(t, b.ID())
+		peer := a.peerRecord(t, b.ID())
 		if peer == nil || !peer.Comparable || peer.Distance <= 0 || len(peer.Summary.Mean) != 128 {
-			t.Fatalf("%+v", peer)
+			t.Fatalf("got peer %+v, want a comparable signature with a positive divergence and a summary of 128 means", peer)
 		}
 		s, err := a.ShowSignature(context.Background(), b.ID())
 		if err != nil || s.IsShort() || len(s.Mean) != 300 || s.Mean[0] != 3 || s.Count != 9 || !s.Comparable || math.Abs(s.Distance-peer.Distance) > 0.1 {
-			t.Errorf("%+v, %v", s, err)
+			t.Errorf("ShowSignature = %+v, %v; want the full published signature", s, err)
 		}
 		nw.advance(8 * time.Second)
-		if peer := a.of(t, b.ID()); peer.Age < 8*time.Second {
-			t.Errorf("8 s after its last publication it is %s old", peer.Age)
+		if peer := a.peerRecord(t, b.ID()); peer.Age < 8*time.Second {
+			t.Errorf("8s after the last publication, the staleness is %s, want at least 8s", peer.Age)
 		}
 		for _, refused := range []func() error{
 			func() error {
@@ -155,15 +159,15 @@ func TestApplicationPublishes(t *testing.T) {
 			func() error { _, err := a.Publish(context.Background(), mean, histogram, 9); return err },
 		} {
 			if err := refused(); !errors.Is(err, admin.ErrInvalid) {
-				t.Errorf("got %v", err)
+				t.Errorf("invalid Publish: got %v, want ErrInvalid", err)
 			}
 		}
 		publish()
 		if _, err := b.Publish(context.Background(), mean, histogram, 9); !errors.Is(err, admin.ErrBusy) {
-			t.Errorf("at the same moment: %v", err)
+			t.Errorf("second Publish at the same time: got %v, want ErrBusy", err)
 		}
 		if _, err := a.ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, admin.ErrInvalid) {
-			t.Errorf("nobody: %v", err)
+			t.Errorf("ShowSignature of an unknown peer: got %v, want ErrInvalid", err)
 		}
 	})
 }
@@ -174,7 +178,7 @@ func TestContentHashReachesPeers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
 		b := nw.joinServer(1, a, func(b *testNode) { b.cfg.Signature.Source = config.SourceApplication })
-		if _, err := b.loads([]float32{1, 2}, []float32{3, 4}); err != nil {
+		if _, err := b.loadInTwoBatches([]float32{1, 2}, []float32{3, 4}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, one := context.Background(), []float64{1}

@@ -56,7 +56,8 @@ func TestFloodUsesOpenConnections(t *testing.T) {
 		nw.advance(30 * time.Second)
 		for origin, want := range map[*testNode]int{servers[0]: 8, client: 9} {
 			if r := origin.floodQuery(Query{}); r.Coverage != fanout.Complete || len(r.Answers) != want {
-				t.Errorf("query from %s: %s with %d answers", origin.name, r.Coverage, len(r.Answers))
+				t.Errorf("query from %s: got %s with %d answers, want complete with %d",
+					origin.name, r.Coverage, len(r.Answers), want)
 			}
 		}
 		if opened := applicationConnections(append(servers, client), servers...); opened != 0 {
@@ -64,7 +65,7 @@ func TestFloodUsesOpenConnections(t *testing.T) {
 		}
 		servers[7].kill()
 		if r := servers[0].floodQuery(Query{}); r.Coverage != fanout.Partial || len(r.Missed) != 1 || r.Missed[0].Name != "n7" {
-			t.Errorf("without n7: %s, missed %v", r.Coverage, r.Missed)
+			t.Errorf("without n7: got %s, missed %v; want partial coverage that misses n7", r.Coverage, r.Missed)
 		}
 	})
 }
@@ -76,7 +77,8 @@ func TestFloodAvoidsRelayedGossipConnections(t *testing.T) {
 		n.advance(2 * time.Minute) // idle connections close
 		r := n.public[0].floodQuery(Query{})
 		if opened := applicationConnections(n.public, n.edges...); r.Coverage != fanout.Complete || len(r.Answers) != 4 || opened == 0 {
-			t.Errorf("%s with %d answers, and %d connections to the edge", r.Coverage, len(r.Answers), opened)
+			t.Errorf("got %s with %d answers and %d application connections to the edge, want complete with 4 and at least one connection",
+				r.Coverage, len(r.Answers), opened)
 		}
 	})
 }
@@ -100,7 +102,7 @@ func TestHeavyFloodsLeaveTheGossipConnection(t *testing.T) {
 				for range c.queries {
 					all.Go(func() {
 						if r := origin.floodQuery(Query{Name: "ask", Question: make([]byte, c.question), Budget: fanout.MaxBudget}); len(r.Answers) != 1 {
-							t.Errorf("missed %v", r.Missed)
+							t.Errorf("the query missed %v, want one answer", r.Missed)
 						}
 					})
 					nw.advance(time.Microsecond)

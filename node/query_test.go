@@ -21,7 +21,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// answers are the bodies and names of a result, ordered.
+// answers formats the names and bodies of a result's answers, sorted.
 func answers(r fanout.Result) string {
 	var out []string
 	for _, a := range r.Answers {
@@ -31,7 +31,8 @@ func answers(r fanout.Result) string {
 	return strings.Join(out, ", ")
 }
 
-// A question gets to every node, over nodes that ask in turn, in time: also to those that were never called before, and past those that die.
+// A query reaches every node within its budget, through nodes that pass it on. This includes nodes that were never
+// called before, and holds when a node has just died.
 func TestQuery(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := []*testNode{nw.startFounder(withEcho)}
@@ -42,11 +43,11 @@ func TestQuery(t *testing.T) {
 		began := time.Now()
 		r, err := nodes[1].Query(context.Background(), fanout.Query{Fanout: 3}) // each tries up to six peers, so chance leaves none out
 		if got, want := answers(r), "n0, n1, n2, n3, n4, n5, n6"; err != nil || got != want || time.Since(began) > fanout.DefaultBudget {
-			t.Errorf("%v, %s, want %s, after %s: %+v", err, got, want, time.Since(began), r)
+			t.Errorf("Query returned %v and the answers %q, want %q; it took %s: %+v", err, got, want, time.Since(began), r)
 		}
 		for i, a := range r.Answers {
 			if (a.Hops == 0) != (i == 0) || a.Elapsed > time.Since(began) || a.Hops > 0 && a.Elapsed < 5*time.Millisecond {
-				t.Errorf("%+v", a)
+				t.Errorf("answer %d has an implausible hop count or elapsed time: %+v", i, a)
 			}
 		}
 		for _, i := range []int{2, 4} { // the others pass it on
@@ -54,37 +55,39 @@ func TestQuery(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		guest := nw.joinClient(9, nodes[0])
-		nw.waitFor(30*time.Second, "the guest has its query order", func() bool { return len(guest.Order()) == 7 })
-		r, err = guest.Query(context.Background(), fanout.Query{Name: "double", Question: []byte("ab")})
+		client := nw.joinClient(9, nodes[0])
+		nw.waitFor(30*time.Second, "the client has its query order", func() bool { return len(client.Order()) == 7 })
+		r, err = client.Query(context.Background(), fanout.Query{Name: "double", Question: []byte("ab")})
 		if got := answers(r); err != nil || got != "n2 abab, n4 abab" {
-			t.Errorf("%v, %s: %+v", err, got, r)
+			t.Errorf("query from the client: got %v and the answers %q, want abab from n2 and n4: %+v", err, got, r)
 		}
 		nodes[3].kill()
 		began = time.Now()
 		r, err = nodes[1].Query(context.Background(), fanout.Query{})
 		if got, want := answers(r), "n0, n1, n2, n4, n5, n6"; err != nil || got != want || time.Since(began) > fanout.DefaultBudget {
-			t.Errorf("%v, %s, want %s, after %s: %+v", err, got, want, time.Since(began), r)
+			t.Errorf("with n3 dead, Query returned %v and the answers %q, want %q; it took %s: %+v",
+				err, got, want, time.Since(began), r)
 		}
-		nw.advance(time.Minute) // all are measured, and the order says so
+		nw.advance(time.Minute) // until the order includes every peer's latency
 		r, err = nodes[1].Query(context.Background(), fanout.Query{Name: "map", Links: true})
 		if err != nil || len(r.Answers) != 6 || !r.Answers[0].Unknown || len(r.Answers[0].Links) < 2 || r.Answers[0].Links[0].Latency != 10*time.Millisecond {
-			t.Errorf("%v: %+v", err, r)
+			t.Errorf("query for links: got %v and %+v, want 6 answers with links of 10ms", err, r)
 		}
 		lone := nw.newNode(10)
 		lone.start()
 		if _, err := lone.Query(context.Background(), fanout.Query{}); !errors.Is(err, ErrNoNetwork) {
-			t.Errorf("without a network: %v", err)
+			t.Errorf("Query before joining: got %v, want ErrNoNetwork", err)
 		}
 		if _, err := nodes[1].Query(context.Background(), fanout.Query{Budget: -time.Second}); !errors.Is(err, fanout.ErrQuery) {
-			t.Errorf("a time that is over: %v", err)
+			t.Errorf("Query with a negative budget: got %v, want ErrQuery", err)
 		}
-		stopAll(append(slices.Delete(nodes, 3, 4), guest, lone))
+		stopAll(append(slices.Delete(nodes, 3, 4), client, lone))
 	})
 }
 
-// An embedding of 1,536 numbers as a question, and ten results with their features as an answer of each node, over two hops: also on ports that
-// serve no programs. Who gives no room gets one message of short answers.
+// Large payloads (an embedding of 1,536 numbers, and the maximum) and answers of 200 KiB pass over two hops, even
+// through nodes without application services. A request without a Room field, as from an older version, gets one
+// message with only the short answers.
 func TestLongQueries(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -108,11 +111,12 @@ func TestLongQueries(t *testing.T) {
 		for _, q := range [][]byte{question, make([]byte, fanout.MaxQuestion)} {
 			r, err := nodes[1].Query(context.Background(), fanout.Query{Name: "nearest", Question: q, Fanout: 3})
 			if err != nil || len(r.Answers) != 7 || r.LeftOut != 0 || r.Short != 0 || r.Answers[6].Hops < 2 {
-				t.Fatalf("%v: %d answers, %d left out, %d short", err, len(r.Answers), r.LeftOut, r.Short)
+				t.Fatalf("got %v and %d answers, %d left out, %d short; want 7 whole answers over at least two hops",
+					err, len(r.Answers), r.LeftOut, r.Short)
 			}
 			for _, a := range r.Answers {
 				if want := bytes.Repeat(q[:1024], size/1024); a.Name != "n6" && !bytes.Equal(a.Body, want) {
-					t.Errorf("%s: %d bytes, error %q", a.Name, len(a.Body), a.Error)
+					t.Errorf("answer of %s: got %d bytes and error %q, want %d bytes", a.Name, len(a.Body), a.Error, size)
 				}
 			}
 		}
@@ -121,21 +125,22 @@ func TestLongQueries(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _ = stream.Recv() // it is taken
+		_, _ = stream.Recv() // the acceptance
 		step, err := stream.Recv()
 		if _, end := stream.Recv(); err != nil || !errors.Is(end, io.EOF) || len(step.GetAnswers().GetAnswers()) != 7 {
-			t.Errorf("%v, then %v: %d answers", err, end, len(step.GetAnswers().GetAnswers()))
+			t.Errorf("got %v, then %v, with %d answers; want one message with 7 answers, then EOF",
+				err, end, len(step.GetAnswers().GetAnswers()))
 		}
 		for _, a := range step.GetAnswers().GetAnswers() {
 			if got, want := fmt.Sprintf("%d %s", len(a.GetBody()), a.GetError()), "0 answer is too large to return through a node that runs an older g2g version"; got != want && (a.GetName() != "n6" || got != "1000 ") {
-				t.Errorf("%s: %s", a.GetName(), got)
+				t.Errorf("answer of %s: got %q, want %q", a.GetName(), got, want)
 			}
 		}
 		stopAll(nodes)
 	})
 }
 
-// Answers that their asker does not read are held no longer than a second after its time.
+// If the caller does not read its answers, they are dropped at most a second after the query's budget has ended.
 func TestUnreadAnswers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -161,13 +166,13 @@ func TestUnreadAnswers(t *testing.T) {
 			messages++
 		}
 		if status.Code(err) != codes.DeadlineExceeded || messages < 10 {
-			t.Errorf("%d messages, then %v", messages, err)
+			t.Errorf("got %d messages, then %v; want at least 10, then DeadlineExceeded", messages, err)
 		}
 		stopAll(nodes)
 	})
 }
 
-// What no honest node sends is refused, with the reason, and costs nothing else.
+// A malformed query is refused with the reason, and does not affect later queries.
 func TestHostileQueries(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
@@ -202,13 +207,13 @@ func TestHostileQueries(t *testing.T) {
 		}
 		r, err := n1.Query(context.Background(), fanout.Query{})
 		if err != nil || len(r.Answers) != 2 {
-			t.Errorf("afterwards: %v, %+v", err, r)
+			t.Errorf("query after the refusals: got %v and %+v, want 2 answers", err, r)
 		}
 		stopAll([]*testNode{f, n1})
 	})
 }
 
-// A peer that brings many queries at once is refused the rest, with the reason.
+// A peer's concurrent queries beyond MaxRunningPeer are refused with ResourceExhausted.
 func TestFloodOfQueries(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
@@ -237,11 +242,11 @@ func TestFloodOfQueries(t *testing.T) {
 			ended[status.Code(<-results)]++
 		}
 		if ended[codes.ResourceExhausted] != n-fanout.MaxRunningPeer {
-			t.Errorf("ended with %v", ended)
+			t.Errorf("got status counts %v, want %d ResourceExhausted", ended, n-fanout.MaxRunningPeer)
 		}
 		var none pki.ID
 		if r, err := f.Query(context.Background(), fanout.Query{}); err != nil || len(r.Answers) != 2 || r.Answers[1].ID == none {
-			t.Errorf("afterwards: %v, %+v", err, r)
+			t.Errorf("query after the flood: got %v and %+v, want 2 answers", err, r)
 		}
 		stopAll([]*testNode{f, n1})
 	})

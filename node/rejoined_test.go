@@ -98,7 +98,7 @@ func TestFormerNamesAreFound(t *testing.T) {
 		for _, a := range nodes {
 			got := a.admissions(thief.name).Members
 			if len(got) != 2 || got[0].Name != "build-l" || !slices.Contains(got[0].Former(), thief.name) || got[1].ID != decoy.ID() {
-				t.Errorf("%s finds %+v", a.cfg.Name, got)
+				t.Errorf("%s finds %+v, want the renamed node by its former name, and then the decoy", a.cfg.Name, got)
 			}
 		}
 		stopAll(nodes)
@@ -127,7 +127,7 @@ func TestClientLearnsThatItsServersAreEvicted(t *testing.T) {
 
 // An evicted node that is cut off evicts its kept child. The vouch for it cannot list that, so it must
 // not deliver it.
-func TestVouchDiscardsWhatWasSignedMeanwhile(t *testing.T) {
+func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
@@ -148,7 +148,8 @@ func TestVouchDiscardsWhatWasSignedMeanwhile(t *testing.T) {
 		nw.waitForAlivePeers(5*time.Minute, []*testNode{root, b, child}, 2)
 		nw.advance(time.Minute)
 		if !b.self.Trust().Rulings.Names(earlier.ID()) || len(child.eventDetails(gossip.KindEvicted)) != 2 {
-			t.Errorf("the child saw %q", child.eventDetails(gossip.KindEvicted))
+			t.Errorf("want the earlier eviction to stand and no new one; the child saw the evictions %q",
+				child.eventDetails(gossip.KindEvicted))
 		}
 		expectContains(t, "its warning", strings.Join(b.eventDetails(gossip.KindVouched), "\n"), "discarded the record about "+child.name)
 		b.evictAndWait(child, root)
@@ -156,7 +157,7 @@ func TestVouchDiscardsWhatWasSignedMeanwhile(t *testing.T) {
 	})
 }
 
-// What peers report without proof neither gets an ID refused, nor takes the place of its real former names.
+// Admission records that peers report without proof neither get an ID refused nor replace its real former names.
 func TestUnprovenAdmissionsChangeNothing(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
@@ -172,7 +173,7 @@ func TestUnprovenAdmissionsChangeNothing(t *testing.T) {
 		nw.waitFor(time.Minute, "the record arrives", func() bool { return root.self.Trust().Rulings.Names(victim.ID()) })
 		testutil.NoError(t, root.self.Authorize(Allow(victim.ID().String()), victim.self.Member().Chain()))
 		if got := root.admissions("fake").Members; len(got) > 0 {
-			t.Errorf("%+v", got)
+			t.Errorf("a search for the unproven name found %+v, want nothing", got)
 		}
 		stopAll(nodes)
 	})

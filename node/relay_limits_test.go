@@ -38,6 +38,7 @@ import (
 
 func pathThrough(relay string) []string { return view.Paths(nil, []view.Relay{{Address: relay}}) }
 
+// through returns a connection to an edge through the relay at the given address.
 func (a *attacker) through(relay string, edge pki.ID) *grpc.ClientConn {
 	a.nw.t.Helper()
 	conn, err := a.pool.Conn(edge, pathThrough(relay))
@@ -76,16 +77,16 @@ func (a *attacker) attach(relay *testNode, contact *view.Contact) (grpc.BidiStre
 func TestWhoMayUseARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		pub := n.public[0]
-		member, client, stranger := n.admittedAttacker("10.9.0.1", pub, pki.Server), n.admittedAttacker("10.9.0.2", pub, pki.Client), n.unauthenticatedAttacker("10.9.0.3", pub)
+		member, client, outsider := n.admittedAttacker("10.9.0.1", pub, pki.Server), n.admittedAttacker("10.9.0.2", pub, pki.Client), n.unauthenticatedAttacker("10.9.0.3", pub)
 		_, err := client.attach(pub, client.contact())
 		n.expectCode("a client as an edge", err, codes.PermissionDenied)
-		_, err = stranger.attach(pub, stranger.contact())
-		n.expectCode("a stranger as an edge", err, codes.PermissionDenied)
+		_, err = outsider.attach(pub, outsider.contact())
+		n.expectCode("a non-member as an edge", err, codes.PermissionDenied)
 		_, err = member.attach(pub, n.edges[0].self.Contact())
 		n.expectCode("a member with another's record", err, codes.InvalidArgument)
 
-		_, err = transport.Ping(n.t.Context(), stranger.through(pub.Info().Gossip, n.edges[0].ID()))
-		n.expectCode("a stranger's call through the relay", err, codes.PermissionDenied)
+		_, err = transport.Ping(n.t.Context(), outsider.through(pub.Info().Gossip, n.edges[0].ID()))
+		n.expectCode("a non-member's call through the relay", err, codes.PermissionDenied)
 		if _, err = transport.Ping(n.t.Context(), member.through(pub.Info().Gossip, n.edges[0].ID())); err != nil {
 			t.Errorf("a member's call through the relay: %v", err)
 		}
@@ -163,7 +164,7 @@ func TestRelayCannotClaimLoopback(t *testing.T) {
 	})
 }
 
-// stillOpen opens count silent connections, and returns how many the other end keeps.
+// stillOpen opens count silent connections, and returns how many the other end keeps open.
 func (n *natNetwork) stillOpen(from, to string, count int) (open int) {
 	var conns []net.Conn
 	for range count {
@@ -190,15 +191,15 @@ func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
 			n.t.Fatal(err)
 		}
 		if open := n.stillOpen("10.66.0.1", edge.Info().Gossip, 10); open != transport.MaxUnprovenPerAddress {
-			t.Errorf("the edge keeps %d connections from the invented address", open)
+			t.Errorf("the edge keeps %d connections from the invented address, want %d", open, transport.MaxUnprovenPerAddress)
 		}
 	})
 }
 
 // The edge is driven by hand, so it does not close its connections itself.
-func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
+func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 	parallel(t)
-	for name, oust := range map[string]func(n *natNetwork, edge *attacker){
+	for name, removeAccess := range map[string]func(n *natNetwork, edge *attacker){
 		"evicted": func(n *natNetwork, edge *attacker) {
 			if err := n.public[0].Evict(n.t.Context(), edge.ID(), ""); err != nil {
 				n.t.Fatal(err)
@@ -222,11 +223,13 @@ func TestRelayClosesConnectionsOfAnEdgeThatIsOut(t *testing.T) {
 				edge.mint(epoch, time.Hour)
 				n.advance(time.Second)
 				n.holdConnection(edge, pub)
-				if n.advance(20 * time.Second); pub.adminSnapshot().Relaying.Connections != 1 {
+				n.advance(20 * time.Second)
+				if pub.adminSnapshot().Relaying.Connections != 1 {
 					n.t.Fatal("the proven connection was closed")
 				}
-				oust(n, edge)
-				if n.advance(100 * time.Millisecond); pub.adminSnapshot().Relaying.Connections != 0 {
+				removeAccess(n, edge)
+				n.advance(100 * time.Millisecond)
+				if pub.adminSnapshot().Relaying.Connections != 0 {
 					t.Error("the connection is still open")
 				}
 			})
@@ -282,7 +285,7 @@ func TestFullRelay(t *testing.T) {
 		pub.awaitRelayEvent(0, "this node is full")
 		n.advance(30 * time.Second)
 		if kinds, ready := edge.diagnosis(); ready || !slices.Contains(kinds, health.Unreachable) {
-			t.Errorf("the edge has the findings %v", kinds)
+			t.Errorf("the edge has the findings %v, want it unready and unreachable", kinds)
 		}
 		n.expectNoAlarm(gossip.KindDead)
 		last.Close()
@@ -304,6 +307,7 @@ func serveBulk(received *atomic.Int64) func(*testNode) {
 	}
 }
 
+// pour sends 32 KiB messages until the stream fails.
 func pour(s interface{ SendMsg(any) error }) (err error) {
 	for chunk := wrapperspb.Bytes(make([]byte, 32<<10)); err == nil; {
 		err = s.SendMsg(chunk)
@@ -311,6 +315,7 @@ func pour(s interface{ SendMsg(any) error }) (err error) {
 	return err
 }
 
+// sink counts the bytes of received messages until the stream fails.
 func sink(s interface{ RecvMsg(any) error }, received *atomic.Int64) (err error) {
 	for chunk := new(wrapperspb.BytesValue); err == nil; received.Add(int64(len(chunk.GetValue()))) {
 		err = s.RecvMsg(chunk)
@@ -343,7 +348,8 @@ func TestCallsBesideARelayedTransfer(t *testing.T) {
 				worst = max(worst, time.Since(start))
 			}
 			stop()
-			if t.Logf("%s: a call took up to %s", method, worst); worst > 1500*time.Millisecond {
+			t.Logf("%s: a call took up to %s", method, worst)
+			if worst > 1500*time.Millisecond {
 				t.Fail()
 			}
 		}
@@ -389,7 +395,8 @@ func TestSaturatedRelay(t *testing.T) {
 			}
 		}
 		if got := float64(pub.adminSnapshot().Relaying.Bytes-before) / 300 / rate; got < 0.95 || got > 1.05 || received.Load() < 500*rate*3/4 {
-			t.Errorf("the relay carried %.2f times its rate, and %d bytes arrived", got, received.Load())
+			t.Errorf("the relay carried %.2f times its rate, and %d bytes arrived; want 0.95 to 1.05, mostly payload",
+				got, received.Load())
 		}
 		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
 		n.expectThrottled(pub, busy, laptop)
@@ -409,7 +416,7 @@ func (n *natNetwork) expectThrottled(relay *testNode, others ...*testNode) {
 	for _, a := range others {
 		a.awaitRelayEvent(0, "raise relay.rate on "+relay.name)
 		if !slices.ContainsFunc(a.findings(), func(s string) bool { return strings.Contains(s, "raise relay.rate on "+relay.name) }) {
-			n.t.Errorf("%s has the findings %q", a.name, a.findings())
+			n.t.Errorf("%s has the findings %q, want advice to raise relay.rate", a.name, a.findings())
 		}
 	}
 }
@@ -447,21 +454,22 @@ func TestManyCallersAtOnce(t *testing.T) {
 		calls.Wait()
 		n.advance(20 * time.Second)
 		if open := pub.adminSnapshot().Relaying.Connections; open < len(callers) {
-			t.Errorf("%d connections are open", open)
+			t.Errorf("the relay has %d connections, want at least %d", open, len(callers))
 		}
 		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
 	})
 }
 
-// The server name is visible on the wire, so anybody can ask a relay for an edge.
-func TestStrangerFloodsAnEdge(t *testing.T) {
+// The server name is visible on the wire, so anyone can ask a relay for an edge. Unauthenticated connections are rate
+// limited, and a member still gets through.
+func TestRelayLimitsUnauthenticatedCallers(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		pub, edge := n.public[0], n.edges[0]
-		stranger, member := n.unauthenticatedAttacker("10.9.0.1", pub), n.admittedAttacker("10.9.0.2", pub, pki.Client)
+		outsider, member := n.unauthenticatedAttacker("10.9.0.1", pub), n.admittedAttacker("10.9.0.2", pub, pki.Client)
 		config := &tls.Config{ServerName: relay.ServerName(edge.ID(), false), InsecureSkipVerify: true}
 		passed, began := 0, time.Now()
 		for range 100 {
-			conn, err := stranger.host.Dial(n.t.Context(), pub.Info().Gossip)
+			conn, err := outsider.host.Dial(n.t.Context(), pub.Info().Gossip)
 			if err != nil {
 				n.t.Fatal(err)
 			}

@@ -116,7 +116,8 @@ func (n *siteNetwork) awaitCalls(when string, limit time.Duration, callers, prov
 	for _, from := range callers {
 		for _, to := range providers {
 			for from != to && (from.peer(to.ID()) == nil || callEcho(from.dialPeer(to.name), 0) != nil) {
-				if n.advance(time.Second); time.Since(began) > limit {
+				n.advance(time.Second)
+				if time.Since(began) > limit {
 					n.t.Fatalf("%s, %s cannot call %s, which has %+v", when, from.name, to.name, to.gossipSnapshot().Relay)
 				}
 			}
@@ -134,7 +135,8 @@ func TestPodsFollowTheirCallers(t *testing.T) {
 		n.awaitCalls("with one VM", 30*time.Second, n.nodes, n.nodes)
 		for _, pod := range pods {
 			if events := pod.eventDetails(gossip.KindRelay); len(events) != 1 || !slices.Equal(pod.relayNames(), []string{first.name}) {
-				t.Errorf("%s has the relays %v after %q", pod.name, pod.relayNames(), events)
+				t.Errorf("%s has the relays %v after the events %q, want only the VM and one event",
+					pod.name, pod.relayNames(), events)
 			}
 		}
 		if testenv.Quick() {
@@ -180,7 +182,7 @@ func TestJoinSaysThatTheGossipPortIsMissing(t *testing.T) {
 		n.awaitCalls("with a VM", 30*time.Second, []*testNode{vm}, []*testNode{pod})
 		n.route("10.1.0.1:7401", vm.cfg.Gossip.Listen, "home")
 		if joined := n.join(n.start("home"), "home", pod, pki.Client); joined.Advice != "" {
-			t.Errorf("with a relay in reach, the advice is %q", joined.Advice)
+			t.Errorf("with a reachable relay: got the advice %q, want none", joined.Advice)
 		}
 	})
 }
@@ -251,7 +253,8 @@ func TestCallsOutliveTheTwinOfTheirRelay(t *testing.T) {
 		n.advance(time.Second)
 		twin.kill()
 		if err := <-result; err != nil || len(caller.eventDetails(gossip.KindDead)) == 0 {
-			t.Errorf("the call ended with %v; deaths: %q", err, caller.eventDetails(gossip.KindDead))
+			t.Errorf("the call ended with %v, and the death events are %q; want success and the twin's death",
+				err, caller.eventDetails(gossip.KindDead))
 		}
 	})
 }

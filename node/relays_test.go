@@ -57,6 +57,7 @@ func runNATNetwork(t *testing.T, n natNetwork, public, edges int, f func(*natNet
 	})
 }
 
+// all returns the running nodes.
 func (n *natNetwork) all() []*testNode {
 	return slices.DeleteFunc(slices.Concat(n.public, n.edges, n.others), func(tn *testNode) bool { return tn.Node == nil })
 }
@@ -69,6 +70,7 @@ func (n *natNetwork) close() {
 	n.advance(2 * time.Minute) // for the connections whose close was dropped
 }
 
+// configure makes a node serve test.Echo, and puts its connections under the control of n.frozen.
 func (n *natNetwork) configure(tn *testNode) {
 	withEcho(tn)
 	frozen, dial, bind := new(atomic.Bool), tn.dial, tn.bind
@@ -95,7 +97,7 @@ func (n *natNetwork) configure(tn *testNode) {
 
 type vanishingListener struct {
 	net.Listener
-	hushed *atomic.Bool
+	dropping *atomic.Bool
 }
 
 func (l vanishingListener) Accept() (net.Conn, error) {
@@ -103,14 +105,16 @@ func (l vanishingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return vanishing{conn, l.hushed}, nil
+	return vanishing{conn, l.dropping}, nil
 }
 
+// hide configures a node as an edge, with an advertised address that leads nowhere.
 func (n *natNetwork) hide(tn *testNode) {
 	n.configure(tn)
 	tn.cfg.Gossip.Advertise = []string{fmt.Sprintf("192.168.%d.2:7401", len(n.edges))}
 }
 
+// addEdge joins a new edge.
 func (n *natNetwork) addEdge(changes ...func(*testNode)) *testNode {
 	n.t.Helper()
 	a := n.joinServer(100+len(n.edges), n.public[0], func(tn *testNode) {
@@ -184,10 +188,10 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 		n.waitFor(5*time.Second, "the client knows all providers", func() bool { return len(laptop.Serving("test.Echo")) == 3 })
 		for _, from := range []*testNode{pub, a, laptop} {
 			if err := callEcho(from.dialPeer(b.name), 0); err != nil || n.relayBetween(from, b) != pub {
-				t.Errorf("%s calls %s: %v", from.name, b.name, err)
+				t.Errorf("call from %s to %s: got %v, want success through the relay", from.name, b.name, err)
 			}
 			if r, err := from.Query(n.t.Context(), Query{RequireAll: true}); err != nil || len(r.Answers) < 3 {
-				t.Errorf("a query of %s has %d answers: %v", from.name, len(r.Answers), err)
+				t.Errorf("query from %s: got %d answers and %v, want at least 3", from.name, len(r.Answers), err)
 			}
 		}
 		if err := b.SetTags(n.t.Context(), map[string]string{"role": "db"}); err != nil {
@@ -203,11 +207,11 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 		n.waitForSamples(time.Minute, []*testNode{pub, a, b}, 300)
 		for _, node := range n.all() {
 			if kinds, ready := node.diagnosis(); len(kinds) > 0 || !ready {
-				t.Errorf("%s has the findings %v", node.name, kinds)
+				t.Errorf("%s has the findings %v, want none", node.name, kinds)
 			}
 		}
 		if failures := a.adminSnapshot().Dials[b.ID()].Failures; len(failures) != 1 || failures[0].Address != b.cfg.Gossip.Advertise[0] {
-			t.Errorf("the failed dials are %v", failures)
+			t.Errorf("got the failed dials %v, want only the advertised address", failures)
 		}
 		n.expectNoAlarm(gossip.KindDead)
 	})
@@ -234,7 +238,8 @@ func TestReachableNetworkUsesNoRelay(t *testing.T) {
 		n.advance(90 * time.Second)
 		for _, a := range n.all() {
 			if s := a.gossipSnapshot(); s.Relay.Needed || s.Relay.Pending || len(a.eventDetails(gossip.KindRelay)) > 0 || !s.Contact.OffersRelay {
-				t.Errorf("%s: %+v, events %q", a.name, s.Relay, a.eventDetails(gossip.KindRelay))
+				t.Errorf("%s has the relay state %+v and events %q, want it to offer a relay and need none",
+					a.name, s.Relay, a.eventDetails(gossip.KindRelay))
 			}
 			for _, m := range a.self.Member().Registry.Traffic().Methods {
 				if strings.HasSuffix(m.Method, "/Reach") && m.Asked.Count != 2 {
@@ -280,15 +285,15 @@ func TestRelayFailureKillsNoEdge(t *testing.T) {
 					}
 				}
 				if err := <-running; (err == nil) != (c.outage == 0) {
-					t.Errorf("the call in flight ended with %v", err)
+					t.Errorf("the call in flight ended with %v, want success: %t", err, c.outage == 0)
 				}
 				for _, edge := range n.edges {
 					if names := edge.relayNames(); len(names) != 1 || names[0] == failed.name {
-						t.Errorf("%s has the relays %v", edge.name, names)
+						t.Errorf("%s has the relays %v, want only the remaining one", edge.name, names)
 					}
 					edge.awaitRelayEvent(0, "lost relay "+failed.name)
 				}
-				if n.frozen[failed].Load() { // it hears nothing, so its own verdicts do not count
+				if n.frozen[failed].Load() { // it receives nothing, so its own verdicts do not count
 					failed.kill()
 				}
 				n.expectNoAlarm(gossip.KindDead)
@@ -324,7 +329,7 @@ func TestKilledEdgeIsFound(t *testing.T) {
 		victim, id := n.edges[0], n.edges[0].ID()
 		n.advance(20 * time.Second)
 		victim.kill()
-		took := n.waitFor(10*time.Second, "all find the edge dead", func() bool {
+		took := n.waitFor(10*time.Second, "all nodes see the edge as dead", func() bool {
 			return !slices.ContainsFunc(n.all(), func(tn *testNode) bool { return tn.peer(id).State != view.Dead })
 		})
 		t.Logf("dead everywhere after %s", took)
@@ -338,7 +343,7 @@ func TestReturnToADirectPath(t *testing.T) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		a, b := n.edges[0], n.edges[1]
-		stream := a.talk(b)
+		stream := a.openStream(b)
 		closePort := runLoadBalancer(n.t, n.testNetwork, b.cfg.Gossip.Advertise[0], []string{b.Info().Gossip})
 		b.awaitRelayEvent(2*time.Minute, "peers can connect directly again")
 		n.advance(2 * time.Second)
@@ -364,18 +369,20 @@ func TestNamedRelays(t *testing.T) {
 		edge := n.addEdge(func(tn *testNode) { tn.cfg.Relay.Use = []string{n.public[2].ID().String(), "nobody"} })
 		n.settle(1)
 		if s := edge.gossipSnapshot().Relay; s.Relays[0].Name != "n2" || s.Error != "nobody in relay.use is not a live member" {
-			t.Errorf("%+v", s)
+			t.Errorf("got relay state %+v, want n2 and an error about the unknown name", s)
 		}
-		stream := caller.talk(edge)
+		stream := caller.openStream(edge)
 		closePort := runLoadBalancer(n.t, n.testNetwork, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
 		n.waitFor(relaying.DirectEvery+time.Minute, "the caller connects directly", func() bool {
 			return callEcho(caller.dialPeer(edge.name), 5*time.Second) == nil && n.relayBetween(caller, edge) == nil
 		})
-		if n.advance(time.Minute); len(stream) > 0 || len(edge.relayNames()) != 1 {
+		n.advance(time.Minute)
+		if len(stream) > 0 || len(edge.relayNames()) != 1 {
 			t.Errorf("the stream has ended, or the relays are %v", edge.relayNames())
 		}
 		edge.changeRelay(func(c *config.Relay) { c.Use = []string{config.RelayNone} })
-		if n.advance(time.Second); len(edge.self.Contact().Relays) > 0 || len(n.public[2].adminSnapshot().Relaying.Edges) > 0 {
+		n.advance(time.Second)
+		if len(edge.self.Contact().Relays) > 0 || len(n.public[2].adminSnapshot().Relaying.Edges) > 0 {
 			t.Error("the relay is still in use")
 		}
 		go closePort()
@@ -400,7 +407,7 @@ func TestRelayedCallsSurviveRotations(t *testing.T) {
 		close(l.done)
 		l.callers.Wait()
 		if events := n.edges[0].eventDetails(gossip.KindRelay); l.calls.Load() < 5000 || len(events) != 2 {
-			t.Errorf("%d calls, events %q", l.calls.Load(), events)
+			t.Errorf("got %d calls and the relay events %q, want at least 5000 calls and 2 events", l.calls.Load(), events)
 		}
 		n.expectNoAlarm(gossip.KindLate, gossip.KindDead)
 	})
@@ -412,12 +419,13 @@ func TestEvictedRelayIsDropped(t *testing.T) {
 		use := func(tn *testNode) { tn.cfg.Relay.Use = []string{"n1", "n2"} }
 		a, b := n.addEdge(use), n.addEdge(use)
 		n.settle(2)
-		stream := a.talk(b)
+		stream := a.openStream(b)
 		evicted := n.relayBetween(a, b)
 		n.public[0].evictAndWait(evicted, a, b)
 		n.waitFor(time.Second, "the stream through the relay ends", func() bool { return len(stream) > 0 })
 		if err := callEcho(a.dialPeer(b.name), 0); err != nil || slices.Contains(b.relayNames(), evicted.name) {
-			t.Errorf("%v, relays %v", err, b.relayNames())
+			t.Errorf("after the relay's eviction: got %v and the relays %v, want a successful call and no evicted relay",
+				err, b.relayNames())
 		}
 	})
 }
@@ -438,7 +446,8 @@ func TestRelayedMemberByStandingToken(t *testing.T) {
 		next.Store(new(pub.newStandingToken(time.Hour)))
 		n.advance(10 * time.Minute)
 		if edges := pub.adminSnapshot().Relaying.Edges; len(expiring) == 0 || len(renewed) > 0 || !slices.Equal(edges, []pki.ID{n.edges[1].ID()}) {
-			t.Errorf("%d and %d streams have ended, and the edges are %v", len(expiring), len(renewed), edges)
+			t.Errorf("ended streams: %d to the expired edge and %d to the renewed one, want 1 and 0; the edges are %v",
+				len(expiring), len(renewed), edges)
 		}
 	})
 }
@@ -490,15 +499,15 @@ func TestPickupOverTLS(t *testing.T) {
 				}
 			}
 		}
-		stranger := n.unauthenticatedAttacker("10.9.0.1", pub)
-		_, err := transport.Ping(n.t.Context(), stranger.through(pub.Info().Gossip, firewalled.ID()))
+		outsider := n.unauthenticatedAttacker("10.9.0.1", pub)
+		_, err := transport.Ping(n.t.Context(), outsider.through(pub.Info().Gossip, firewalled.ID()))
 		n.expectCode("a non-member's call", err, codes.PermissionDenied)
-		conn := testutil.Must(stranger.host.Dial(n.t.Context(), pub.Info().Gossip))
+		conn := testutil.Must(outsider.host.Dial(n.t.Context(), pub.Info().Gossip))
 		defer conn.Close()
 		_ = conn.SetDeadline(time.Now().Add(time.Second))
 		_, err = tls.Client(conn, &tls.Config{ServerName: relay.Ticket{1}.ServerName(), NextProtos: []string{"h2"}, InsecureSkipVerify: true}).Read(make([]byte, 1))
 		if !errors.Is(err, io.EOF) {
-			t.Errorf("a pickup with an unknown ticket: %v", err)
+			t.Errorf("a pickup with an unknown ticket: got %v, want EOF", err)
 		}
 	})
 }
@@ -534,8 +543,9 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 		return bytes
 	}
 	with, without := traffic(func(*testNode) {}), traffic(func(tn *testNode) { tn.cfg.Relay = config.Relay{} })
-	if t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1)); with > 1.05*without {
-		t.Error("that is more than 5%")
+	t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1))
+	if with > 1.05*without {
+		t.Error("relay support adds more than 5% to idle traffic")
 	}
 }
 
@@ -578,9 +588,10 @@ func TestOnlyRelayRestarts(t *testing.T) {
 		n.others = append(n.others, laptop)
 		for _, outage := range []time.Duration{time.Second, 20 * time.Second} {
 			n.advance(10 * time.Second)
-			laptop.talk(n.edges[1])
+			laptop.openStream(n.edges[1])
 			began := time.Now()
-			if pub.stop(); time.Since(began) > time.Second {
+			pub.stop()
+			if time.Since(began) > time.Second {
 				t.Errorf("an open stream delayed the restart by %s", time.Since(began))
 			}
 			n.advance(outage)
@@ -598,16 +609,19 @@ func TestOptingOutClosesConnections(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 1, 3, func(n *natNetwork) {
 		pub, caller := n.public[0], n.edges[0]
-		shut, open := caller.talk(n.edges[1]), caller.talk(n.edges[2])
+		shut, open := caller.openStream(n.edges[1]), caller.openStream(n.edges[2])
 		n.edges[1].changeRelay(func(c *config.Relay) { c.Use = nil })
 		pub.changeRelay(func(c *config.Relay) { c.Offer = false })
-		if n.advance(time.Second); len(shut) == 0 || callEcho(pub.dialPeer(n.edges[1].name), 0) == nil {
+		n.advance(time.Second)
+		if len(shut) == 0 || callEcho(pub.dialPeer(n.edges[1].name), 0) == nil {
 			t.Error("the node without relays can still be called")
 		}
-		if n.advance(pub.cfg.Stop.Timeout - 2*time.Second); len(open) > 0 {
+		n.advance(pub.cfg.Stop.Timeout - 2*time.Second)
+		if len(open) > 0 {
 			t.Error("the relay did not wait for the stream")
 		}
-		if n.advance(3 * driver.Period); len(open) == 0 {
+		n.advance(3 * driver.Period)
+		if len(open) == 0 {
 			t.Error("the relay still carries the stream")
 		}
 	})
@@ -620,7 +634,7 @@ func TestRestartedEdgeIsHealthyOnceItCanBeCalled(t *testing.T) {
 		edge.start()
 		n.waitFor(10*time.Second, "the edge is healthy", func() bool { return len(edge.findings()) == 0 })
 		if len(edge.self.Contact().Relays) == 0 {
-			t.Error("it has no relay yet")
+			t.Error("the edge reports healthy before it has a relay")
 		}
 	})
 }

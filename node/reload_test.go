@@ -14,7 +14,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// reloads are the settings that count at once: what each test changes, and how a peer or the operator sees that it did.
+// reloads lists the settings that a reload applies, with a change to each and a check that it has taken effect. An
+// empty entry is covered by the test named beside it.
 var reloads = map[string]struct {
 	change func(*config.Config)
 	seen   func(f, n *testNode) bool
@@ -46,7 +47,7 @@ var reloads = map[string]struct {
 	},
 	"gossip.interval": {
 		func(c *config.Config) { c.Gossip.Interval = 200 * time.Millisecond },
-		func(f, n *testNode) bool { // five exchanges are begun where one was
+		func(f, n *testNode) bool { // five exchanges a second instead of one
 			began := n.loop.Counts().Turns
 			n.nw.advance(10 * time.Second)
 			return n.loop.Counts().Turns-began > 10*8
@@ -55,9 +56,9 @@ var reloads = map[string]struct {
 	"tags":         {func(c *config.Config) { c.Tags = []string{"zone=eu"} }, func(f, n *testNode) bool { return slices.Equal(f.peer(n.ID()).Tags, []string{"zone=eu"}) }},
 	"view.size":    {}, // TestLargerViews in node/sim
 	"data.rate":    {}, // TestDataRate
-	"dead.keep":    {}, // TestDeadAreKeptAsLongAsWanted
-	"stop.timeout": {}, // TestStopOfANodeThatCarriesCalls
-	"log.format":   {}, // cmd's: TestReload there
+	"dead.keep":    {}, // TestDeadPeersAreListedForDeadKeep
+	"stop.timeout": {}, // TestStopDrainsProxiedCalls
+	"log.format":   {}, // TestReload, under cmd
 	"log.level":    {},
 	"proxy.memory": {}, // TestClientThatNeverReads in cmd/e2e
 	"route":        {}, // TestRulesAreAddedAndRemovedByReload
@@ -69,14 +70,14 @@ var reloads = map[string]struct {
 	"relay.use":    {}, // TestNamedRelays
 }
 
-// Every setting that is said to count after a reload does, and is undone by the next one.
-func TestReloadedSettingsCount(t *testing.T) {
+// Every setting that is marked as live takes effect after a reload, and the next reload undoes it.
+func TestReloadAppliesLiveSettings(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
 	for _, key := range config.Keys() {
 		reload, ok := reloads[key.Path]
 		if ok != key.Live {
-			t.Errorf("%s: counts after a reload: %t, and there is a test for it: %t", key.Path, key.Live, ok)
+			t.Errorf("%s: marked as live: %t, but listed in reloads: %t", key.Path, key.Live, ok)
 		}
 		if reload.change == nil {
 			continue
@@ -90,15 +91,15 @@ func TestReloadedSettingsCount(t *testing.T) {
 				cfg := n.cfg
 				reload.change(&cfg)
 				n.reload(cfg)
-				nw.waitFor(30*time.Second, "it counts", func() bool { return reload.seen(f, n) })
+				nw.waitFor(30*time.Second, "the setting takes effect", func() bool { return reload.seen(f, n) })
 				n.reload(n.cfg)
 				nw.advance(2 * time.Second)
 				after := f.peer(n.ID()).Contact
 				if after.Name != before.Name || !slices.Equal(after.Addresses, before.Addresses) || !slices.Equal(after.Services, before.Services) {
-					t.Errorf("undone, it tells %+v, before %+v", after, before)
+					t.Errorf("after undoing the change: got the member record %+v, want one like %+v", after, before)
 				}
 				if f.alivePeers() != 1 || n.alivePeers() != 1 {
-					t.Errorf("%d and %d are alive", f.alivePeers(), n.alivePeers())
+					t.Errorf("the nodes see %d and %d alive peers, want 1 each", f.alivePeers(), n.alivePeers())
 				}
 				stopAll([]*testNode{f, n})
 			})
@@ -106,8 +107,8 @@ func TestReloadedSettingsCount(t *testing.T) {
 	}
 }
 
-// A configuration that is wrong, or that no contact can carry, changes nothing; what waits for a restart waits; a node without a
-// network joins with what was reloaded.
+// A configuration that is invalid, or too large for a member record, changes nothing. Settings that need a restart are
+// not applied. A node that has not joined yet joins with its reloaded settings.
 func TestReloadRefusals(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -123,22 +124,22 @@ func TestReloadRefusals(t *testing.T) {
 		expectErrorContains(t, f.Reload(context.Background(), large), "64 seed addresses use")
 		nw.advance(2 * time.Second)
 		if now := f.self.Contact(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
-			t.Errorf("a refused configuration counts: %+v", now)
+			t.Errorf("a refused configuration changed the member record: %+v", now)
 		}
 		if err := f.AddService(context.Background(), "added.example:7401"); err != nil {
 			t.Error(err)
 		}
-		waits := f.cfg
-		waits.Register.Listen, waits.Leaf.Life, waits.Services = "10.0.0.1:0", time.Hour, []string{"mesh.example:7401"}
-		f.reload(waits)
+		needsRestart := f.cfg
+		needsRestart.Register.Listen, needsRestart.Leaf.Life, needsRestart.Services = "10.0.0.1:0", time.Hour, []string{"mesh.example:7401"}
+		f.reload(needsRestart)
 		if got := f.self.Contact().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
-			t.Errorf("services %v", got)
+			t.Errorf("got seed addresses %v, want the added and the configured one", got)
 		}
 		if _, err := f.Rotate(context.Background(), false); err != nil {
 			t.Error(err)
 		}
 		if leaf := f.self.Leaf().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
-			t.Errorf("leaf.life counts before the restart: %s", leaf.NotAfter.Sub(leaf.NotBefore))
+			t.Errorf("leaf.life took effect without a restart: the certificate lasts %s", leaf.NotAfter.Sub(leaf.NotBefore))
 		}
 		n := nw.startUnjoined(1)
 		cfg := n.cfg
@@ -147,7 +148,7 @@ func TestReloadRefusals(t *testing.T) {
 		if _, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), ""); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(5*time.Second, "it has its new name", func() bool { p := f.peer(n.ID()); return p != nil && p.Name == "renamed" })
+		nw.waitFor(5*time.Second, "the peer sees the new name", func() bool { p := f.peer(n.ID()); return p != nil && p.Name == "renamed" })
 		stopAll([]*testNode{f, n})
 	})
 }

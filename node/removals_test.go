@@ -42,7 +42,8 @@ func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
 				}
 				witness.crash()
 				root.stop()
-				if witness.start(); !witness.hasRevocation(id) {
+				witness.start()
+				if !witness.hasRevocation(id) {
 					t.Error("the eviction is lost")
 				}
 			})
@@ -61,8 +62,10 @@ func TestListingSaysThatARemovalIsNotSaved(t *testing.T) {
 		early := witness.eventDetails(gossip.KindEvicted)
 		witness.slowDisk(0)
 		gap := func() string { return testutil.Must(witness.evictor.Audit(nw.t.Context(), false)).Gap }
-		if nw.advance(time.Second); len(early) > 0 || len(witness.eventDetails(gossip.KindEvicted)) == 0 || gap() != "" {
-			t.Errorf("events before the write: %q, after it: %q, gap %q", early, witness.eventDetails(gossip.KindEvicted), gap())
+		nw.advance(time.Second)
+		if len(early) > 0 || len(witness.eventDetails(gossip.KindEvicted)) == 0 || gap() != "" {
+			t.Errorf("events before the write: %q, after it: %q, gap %q; want events only after it, and no gap",
+				early, witness.eventDetails(gossip.KindEvicted), gap())
 		}
 	})
 }
@@ -80,7 +83,7 @@ func TestFloodOfRecordsCausesFewWrites(t *testing.T) {
 		nw.advance(10 * time.Second)
 		saved := testutil.Must(nodes[1].Node.dir.Rulings(nodes[1].genesis()))
 		if writes := nodes[1].loop.Counts().Saves - before; writes > 12 || len(saved) != count {
-			t.Errorf("%d writes saved %d of %d records", writes, len(saved), count)
+			t.Errorf("%d writes saved %d of %d records, want all in at most 12 writes", writes, len(saved), count)
 		}
 	})
 }
@@ -97,14 +100,16 @@ func TestCallsWaitAfterASuspension(t *testing.T) {
 	}
 }
 
+// removeDuringSuspension blocks one node's event loop while the other end of its calls loses access, and checks that no
+// call then reaches the backend.
 func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	b := nw.backend()
 	defer b.close()
 	root := nw.startFounder()
 	sleeper, removed := nw.joinServer(1, root, allowing(routing(b), list)), nw.joinServer(2, root, allowing(forwarding, list))
 	defer stopAll([]*testNode{removed, sleeper, root})
-	root.grants(sleeper.ID(), "web")
-	root.grants(removed.ID(), "web")
+	root.assignRoles(sleeper.ID(), "web")
+	root.assignRoles(removed.ID(), "web")
 	forward, program := nw.dialForward(removed.Info().Forwards[0]), testutil.Must(removed.NewClientAllowing("g2g:///"+backendName, Allow(list)))
 	defer forward.Close()
 	defer program.Close()

@@ -20,8 +20,9 @@ import (
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
-// withReplicas runs a far peer (40 ms there and back) and some near ones that serve an echo, and a caller that has measured them.
-func withReplicas(t *testing.T, near int, f func(nw *testNetwork, servers []*testNode, caller *testNode, h *heard)) {
+// withReplicas runs f with providers of test.Echo, one far (40 ms RTT) and the given number near, and a caller that has
+// measured them.
+func withReplicas(t *testing.T, near int, f func(nw *testNetwork, servers []*testNode, caller *testNode, h *callLog)) {
 	t.Helper()
 	parallel(t)
 	testutil.Bubble(t, func(t *testing.T) {
@@ -32,8 +33,8 @@ func withReplicas(t *testing.T, near int, f func(nw *testNetwork, servers []*tes
 			}
 			return 300 * time.Microsecond
 		})}
-		servers, caller, h := nw.balanced(1 + near)
-		nw.waitFor(5*time.Minute, "the caller knows who is far", func() bool {
+		servers, caller, h := nw.startEchoProviders(1 + near)
+		nw.waitFor(5*time.Minute, "the caller has grouped the providers by latency", func() bool {
 			order := caller.Near("test.Echo")
 			return order[0].Group == "A" && order[near].Group == "B" && order[near].Name == "n0"
 		})
@@ -47,8 +48,8 @@ func withReplicas(t *testing.T, near int, f func(nw *testNetwork, servers []*tes
 	})
 }
 
-// calls makes some, one after the other, and tells how many each peer got.
-func (h *heard) calls(t *testing.T, conn grpc.ClientConnInterface, n int, first time.Duration) map[string]int {
+// calls makes n sequential calls, and returns how many each provider received.
+func (h *callLog) calls(t *testing.T, conn grpc.ClientConnInterface, n int, first time.Duration) map[string]int {
 	t.Helper()
 	got := map[string]int{}
 	for i := range n {
@@ -61,28 +62,30 @@ func (h *heard) calls(t *testing.T, conn grpc.ClientConnInterface, n int, first 
 	return got
 }
 
-// Calls to a service are spread over near peers, and go to a far one when there is no other. A target can ask for the query order instead.
+// Calls to a service are spread over near providers, and go to a far one only if there is no other. A target can ask
+// for the query order instead.
 func TestCallsGoToTheNearest(t *testing.T) {
 	testenv.Medium(t)
-	withReplicas(t, 5, func(nw *testNetwork, servers []*testNode, caller *testNode, h *heard) {
+	withReplicas(t, 5, func(nw *testNetwork, servers []*testNode, caller *testNode, h *callLog) {
 		near, inOrder := caller.newClient("test.Echo"), caller.newClient("test.Echo?pick=order")
 		if got := h.calls(t, near, 200, time.Millisecond); got["n0"] > 0 || len(got) < 3 {
-			t.Errorf("calls went to %v", got)
+			t.Errorf("calls went to %v, want at least 3 near providers and not n0", got)
 		}
 		if got := h.calls(t, inOrder, 20, 2*time.Millisecond); got["n0"] < 20 {
-			t.Errorf("calls in query order went to %v", got)
+			t.Errorf("calls in query order went to %v, want all at n0", got)
 		}
 		for _, a := range servers[1:] {
 			a.stop()
 		}
 		if got := h.calls(t, near, 10, 3*time.Millisecond); got["n0"] != 10 {
-			t.Errorf("without a near peer calls went to %v", got)
+			t.Errorf("without a near provider, calls went to %v, want all at n0", got)
 		}
 		_, _ = near.Close(), inOrder.Close()
 	})
 }
 
-// withBackends runs three programs beside nodes, and one that calls them: through a forward, and by gRPC with and without retries.
+// withBackends runs f with three routed backends and three ways to call them: a forward, and a Go client with and
+// without retries.
 func withBackends(t *testing.T, f func(nw *testNetwork, backends []*backend, servers []*testNode, conns map[string]*grpc.ClientConn), change ...func(*testNode)) {
 	t.Helper()
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -120,7 +123,7 @@ func withBackends(t *testing.T, f func(nw *testNetwork, backends []*backend, ser
 	})
 }
 
-// failures makes calls, one after the other, and tells how many failed, and the last error.
+// failures makes n sequential calls, and returns the number that failed and the last error.
 func failures(n int, call func() error) (failed int, last error) {
 	for range n {
 		if err := call(); err != nil {
@@ -130,7 +133,8 @@ func failures(n int, call func() error) (failed int, last error) {
 	return failed, last
 }
 
-// While the program behind one route is stopped no call fails, of whatever kind: the node there says that it has not passed the call on.
+// While the backend of one route is stopped, no unary or streaming call fails. Its node reports that it has not passed
+// the call on, so another provider gets it.
 func TestBackendOfARouteIsStopped(t *testing.T) {
 	testenv.Long(t)
 	withBackends(t, func(nw *testNetwork, backends []*backend, _ []*testNode, conns map[string]*grpc.ClientConn) {
@@ -147,14 +151,15 @@ func TestBackendOfARouteIsStopped(t *testing.T) {
 				}
 			}
 			b.open(nw, at)
-			nw.advance(rest)
+			nw.advance(cooldown)
 		}
 	})
 }
 
-// rest is longer than a peer that fails is left alone.
-const rest = time.Minute
+// cooldown is longer than the time for which a failing provider is avoided.
+const cooldown = time.Minute
 
+// countWords makes a server-streaming call, and checks its responses and final status.
 func countWords(ctx context.Context, conn grpc.ClientConnInterface) error {
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, count)
 	if err != nil {
@@ -175,11 +180,12 @@ func countWords(ctx context.Context, conn grpc.ClientConnInterface) error {
 	return nil
 }
 
-// A program that answers Unavailable gets a call now and then, until it is well. Programs with a retry policy notice nothing.
-func TestProgramThatIsUnavailable(t *testing.T) {
+// A backend that returns Unavailable gets only an occasional call until it recovers. Clients with a retry policy see no
+// failure.
+func TestUnavailableBackendIsAvoided(t *testing.T) {
 	testenv.Long(t)
 	withBackends(t, func(nw *testNetwork, backends []*backend, _ []*testNode, conns map[string]*grpc.ClientConn) {
-		backends[0].sick.Store(true)
+		backends[0].unavailable.Store(true)
 		for name, most := range map[string]int{"forward": 8, "plain": 8, "retrying": 0} {
 			call := func() error {
 				nw.advance(50 * time.Millisecond)
@@ -187,14 +193,14 @@ func TestProgramThatIsUnavailable(t *testing.T) {
 				return err
 			}
 			if n, err := failures(500, call); n > most {
-				t.Errorf("%s: %d calls failed in half a minute: %v", name, n, err)
+				t.Errorf("%s: %d of 500 calls failed, want at most %d; last error: %v", name, n, most, err)
 			}
 		}
 		if backends[0].refused.Load() == 0 {
-			t.Error("the program that is sick was never called: the test has shown nothing")
+			t.Error("the unavailable backend was never called, so the test shows nothing")
 		}
-		backends[0].sick.Store(false)
-		nw.advance(rest)
+		backends[0].unavailable.Store(false)
+		nw.advance(cooldown)
 		before := len(backends[0].all())
 		for name, conn := range conns {
 			if n, err := failures(50, func() error { _, err := ask(context.Background(), conn, say, "hello"); return err }); n > 0 {
@@ -202,17 +208,17 @@ func TestProgramThatIsUnavailable(t *testing.T) {
 			}
 		}
 		if n := len(backends[0].all()) - before; n < 20 {
-			t.Errorf("the program is well again, and was called %d times", n)
+			t.Errorf("the recovered backend got %d calls, want at least 20", n)
 		}
 	})
 }
 
-// frozen has a node do nothing any more once it is set, as a process does that was stopped: its connections stand.
-func frozen(tn *testNode) *atomic.Bool {
+// freezable returns a flag that silences all of a node's connections without closing them, as SIGSTOP does.
+func freezable(tn *testNode) *atomic.Bool {
 	frozen := new(atomic.Bool)
 	wrap := func(c net.Conn) net.Conn {
 		closed, end := context.WithCancel(context.Background())
-		return silent{c, frozen, closed, end}
+		return blackHoleConn{c, frozen, closed, end}
 	}
 	dial, bind := tn.dial, tn.bind
 	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -229,6 +235,7 @@ func frozen(tn *testNode) *atomic.Bool {
 	return frozen
 }
 
+// wrapping is a listener that passes each accepted connection through wrap.
 type wrapping struct {
 	net.Listener
 	wrap func(net.Conn) net.Conn
@@ -242,8 +249,8 @@ func (l wrapping) Accept() (net.Conn, error) {
 	return l.wrap(c), nil
 }
 
-// A process is stopped, and all its connections stand. The calls under way there end when the node finds the peer dead, without any deadline, and
-// a retry policy takes them elsewhere.
+// A process is suspended, and its connections stay open. Calls in flight to it end when it is declared dead, although
+// they have no deadline. A retry policy sends them to another provider.
 func TestCallsToAStoppedProcess(t *testing.T) {
 	stopped := map[string]*atomic.Bool{}
 	withBackends(t, func(nw *testNetwork, backends []*backend, servers []*testNode, conns map[string]*grpc.ClientConn) {
@@ -274,9 +281,10 @@ func TestCallsToAStoppedProcess(t *testing.T) {
 			}
 			t.Logf("%s: %d of 20 calls failed, the last ended after %s", name, failed, time.Since(began))
 			if took := time.Since(began); took > 8*time.Second || name == "retrying" && failed > 0 || name != "retrying" && failed == 0 {
-				t.Errorf("%s: %d calls failed, the last ended after %s", name, failed, took)
+				t.Errorf("%s: %d calls failed, and the last ended after %s; want failures only without retries, within 8s",
+					name, failed, took)
 			}
 		}
 		stopped["n1"].Store(false)
-	}, func(tn *testNode) { stopped[tn.name] = frozen(tn) })
+	}, func(tn *testNode) { stopped[tn.name] = freezable(tn) })
 }

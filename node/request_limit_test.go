@@ -14,8 +14,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The attack: a member sends more requests at once than the node lets wait. Its own are refused; those of others find their place.
-func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
+// A member sends more concurrent requests than the node queues for one peer. Its excess requests are refused, and those
+// of other members are still served.
+func TestRequestFloodDoesNotStarveOthers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		hold := make(chan struct{})
@@ -49,7 +50,7 @@ func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := busy.Load(); n != 2*(driver.InboxSize-driver.MaxWaiting) {
-			t.Errorf("%d requests of the flood are refused", n)
+			t.Errorf("%d requests of the flood were refused, want %d", n, 2*(driver.InboxSize-driver.MaxWaiting))
 		}
 		for i := range 20 {
 			ask(pki.ID{3, byte(i)}, receive)
@@ -57,7 +58,7 @@ func TestFloodOfRequestsLeavesPlacesToOthers(t *testing.T) {
 		close(hold)
 		synctest.Wait()
 		if n := answered.Load(); n != 2*driver.MaxWaiting+20 {
-			t.Errorf("%d requests are answered", n)
+			t.Errorf("%d requests were answered, want %d", n, 2*driver.MaxWaiting+20)
 		}
 		stopAll([]*testNode{f})
 	})

@@ -107,7 +107,7 @@ func TestRequireAnswers(t *testing.T) {
 		a.wantUnanswered(Query{}, "", "")
 		a.wantUnanswered(disk, "", "no member matches")
 		if _, err := a.Query(ctx, Query{RequireAnswers: true, Fanout: 2}); !errors.Is(err, ErrInvalid) {
-			t.Errorf("with a fan-out: %v", err)
+			t.Errorf("RequireAnswers with a fan-out: got %v, want ErrInvalid", err)
 		}
 		testutil.NoError(t, errors.Join(nodes[1].SetTags(ctx, web), nodes[2].SetTags(ctx, web), nodes[1].HandleQuery("disk", emptyAnswer)))
 		a.wantUnanswered(disk, "n2 (no handler)", "") // before gossip has spread the tags
@@ -139,7 +139,7 @@ func TestRequireAnswers(t *testing.T) {
 		stopAll([]*testNode{a, nodes[1], nodes[3]})
 		a.start()
 		if r, err := a.Query(ctx, Query{RequireAnswers: true}); !errors.Is(err, ErrIncomplete) || r.Exhaustive || len(r.Unanswered) != 4 {
-			t.Errorf("on an isolated node: %+v, %v", r, err)
+			t.Errorf("on an isolated node: got %+v, %v; want ErrIncomplete with 4 unanswered members", r, err)
 		}
 		a.stop()
 	})

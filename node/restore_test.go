@@ -18,7 +18,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// backup copies the folder of a node that does not run.
+// backup copies a stopped node's data directory, and returns the path of the copy.
 func (tn *testNode) backup() string {
 	tn.nw.t.Helper()
 	to := filepath.Join(tn.nw.t.TempDir(), "backup")
@@ -31,9 +31,9 @@ func (tn *testNode) backup() string {
 	return to
 }
 
-// The attack: a disk is stolen, and the thief runs the node a second time elsewhere. Or a machine is cloned. Both nodes and their peers tell
-// one error, which says where the other one is.
-func TestStolenDiskIsNoticed(t *testing.T) {
+// A copy of a data directory runs elsewhere, as after a theft or the cloning of a machine. Both nodes and their peer
+// report one error, which names the other copy's address.
+func TestClonedDataDirIsDetected(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -47,23 +47,25 @@ func TestStolenDiskIsNoticed(t *testing.T) {
 		clone.start()
 		nw.advance(5 * time.Minute)
 		for a, where := range map[*testNode]string{n1: clone.Info().Gossip, clone: n1.Info().Gossip, f: n1.Info().Gossip} {
-			told, errs := a.eventDetails(gossip.KindClone), a.twinErrors()
-			if len(errs) != 1 || !strings.Contains(errs[0], where) || len(told) > 2 {
-				t.Errorf("%s is told %q, want one error that names %s", a.name, told, where)
+			events, errs := a.eventDetails(gossip.KindClone), a.cloneErrors()
+			if len(errs) != 1 || !strings.Contains(errs[0], where) || len(events) > 2 {
+				t.Errorf("%s has the events %q, want one error that names %s", a.name, events, where)
 			}
 		}
 		stopAll([]*testNode{f, n1, clone})
 	})
 }
 
-// twinErrors are what a node was told of two nodes with one identity, without the warning that a restored backup gives, too.
-func (tn *testNode) twinErrors() []string {
+// cloneErrors returns the node's events about two nodes with one identity, without the warning that a restored backup
+// also causes.
+func (tn *testNode) cloneErrors() []string {
 	return slices.DeleteFunc(slices.Clone(tn.eventDetails(gossip.KindClone)), func(detail string) bool { return strings.HasPrefix(detail, "peers have a newer member record") })
 }
 
-// The fault: a node is started several times in a row, and then a copy of its folder, too. Its peers take no more new contacts of it for a while, so what
-// one of both tells to take the identity back is lost at first. Both and their peers tell the error all the same, whenever the copy starts.
-func TestCopyOfARestartedNodeIsNoticed(t *testing.T) {
+// A node restarts several times in a row, and then a copy of its data directory starts. Peers rate limit its member
+// records, so they drop the first record with which either copy reclaims the identity. Both copies and their peers
+// still report the error, whenever the copy starts.
+func TestCloneOfARestartedNodeIsDetected(t *testing.T) {
 	testenv.Long(t)
 	for _, mode := range []pki.Mode{pki.Server, pki.Client} {
 		for _, later := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, 3 * time.Second} {
@@ -74,7 +76,7 @@ func TestCopyOfARestartedNodeIsNoticed(t *testing.T) {
 					t.Fatal(err)
 				}
 				nw.settle()
-				n1.restarts(4)
+				n1.restartRepeatedly(4)
 				n1.stop()
 				clone := nw.newNode(3)
 				clone.dir, clone.cfg.Name = n1.backup(), n1.cfg.Name
@@ -86,7 +88,9 @@ func TestCopyOfARestartedNodeIsNoticed(t *testing.T) {
 					who = append(who, f, n2)
 				}
 				for _, a := range who {
-					nw.waitFor(30*time.Second, fmt.Sprintf("%s tells of the copy of a %s that starts %s later", a.name, mode, later), func() bool { return len(a.twinErrors()) > 0 })
+					nw.waitFor(30*time.Second, fmt.Sprintf("%s reports the copy of a %s that starts %s later", a.name, mode, later), func() bool {
+						return len(a.cloneErrors()) > 0
+					})
 				}
 				stopAll([]*testNode{f, n1, n2, clone})
 			})
@@ -94,16 +98,17 @@ func TestCopyOfARestartedNodeIsNoticed(t *testing.T) {
 	}
 }
 
-// restarts ends and starts a node so often, as fast as it finds its peers.
-func (tn *testNode) restarts(times int) {
+// restartRepeatedly restarts a node the given number of times, each time as soon as it sees its two peers.
+func (tn *testNode) restartRepeatedly(times int) {
 	for range times {
 		tn.stop()
 		tn.start()
-		tn.nw.waitFor(20*time.Second, "it is back", func() bool { return tn.alivePeers() == 2 })
+		tn.nw.waitFor(20*time.Second, "the restarted node sees its peers", func() bool { return tn.alivePeers() == 2 })
 	}
 }
 
-// The fault: a node that was started several times in a row is set back to a backup. There is no second one, and no error.
+// A node that has restarted several times in a row is restored from a backup. There is no second copy, so no node
+// reports a clone.
 func TestBackupOfARestartedNodeIsNoError(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -113,23 +118,23 @@ func TestBackupOfARestartedNodeIsNoError(t *testing.T) {
 		n1.stop()
 		old := n1.backup()
 		n1.start()
-		n1.restarts(6)
+		n1.restartRepeatedly(6)
 		n1.stop()
 		n1.dir = old
 		n1.start()
 		nw.waitForAlivePeers(20*time.Second, []*testNode{f, n1, n2}, 2)
 		nw.advance(time.Minute)
 		for _, a := range []*testNode{f, n1, n2} {
-			if told := a.twinErrors(); len(told) > 0 {
-				t.Errorf("%s is told %q", a.name, told)
+			if events := a.cloneErrors(); len(events) > 0 {
+				t.Errorf("%s reports a clone: %q", a.name, events)
 			}
 		}
 		stopAll([]*testNode{f, n1, n2})
 	})
 }
 
-// The fault: the folder of a client-mode member runs twice. Peers pass no client's contact on, so each copy hears of the other only by those that both
-// talk to. The one that is left is alive again.
+// Two copies of a client-mode member run. Clients' records are not gossiped, so each copy learns of the other only from
+// a server that both talk to. When one stops, the other is alive again.
 func TestTwoCopiesOfAClient(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -145,23 +150,23 @@ func TestTwoCopiesOfAClient(t *testing.T) {
 		nw.settle()
 		clone.start()
 		for _, a := range []*testNode{n1, clone} {
-			nw.waitFor(time.Minute, a.name+" hears of the other", func() bool {
+			nw.waitFor(time.Minute, a.name+" reports the other copy", func() bool {
 				return slices.ContainsFunc(a.eventDetails(gossip.KindClone), func(detail string) bool {
 					return strings.HasPrefix(detail, "a second node is using this node's identity")
 				})
 			})
 		}
-		clone.offline.Store(true) // it falls silent
+		clone.offline.Store(true) // it does not announce that it leaves
 		clone.stop()
 		nw.advance(time.Minute)
 		if state := f.peer(n1.ID()).State; state != view.Alive {
-			t.Errorf("the one that is left is %s", state)
+			t.Errorf("the remaining copy is %s, want alive", state)
 		}
 		stopAll([]*testNode{f, n1})
 	})
 }
 
-// The attack: who has the disk looks for tokens in it. There are public halves only.
+// A stolen data directory reveals no token, because it holds only their public halves.
 func TestStolenDiskHoldsNoToken(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -171,7 +176,7 @@ func TestStolenDiskHoldsNoToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		seed := string(raw[8+2*pki.PinSize:][:16]) // behind the expiry and the pins of network and nominator
+		seed := string(raw[8+2*pki.PinSize:][:16]) // after the expiry and the pins of network and nominator
 		f.stop()
 		for _, name := range []string{store.StateFile, store.IdentityFile, store.FounderFile, store.ConfigFile} {
 			data, err := os.ReadFile(filepath.Join(f.dir, name))
@@ -185,9 +190,9 @@ func TestStolenDiskHoldsNoToken(t *testing.T) {
 	})
 }
 
-// The fault: a node is set back to a backup of its folder. Its contact goes on from the newest one that its peers hold, and it is
-// listed again within seconds; uses of its tokens that its peers have heard of count.
-func TestRolledBackNodeComesBack(t *testing.T) {
+// A node is restored from an old copy of its data directory. Its member record continues from the newest one that its
+// peers hold, and they list it again within seconds. Uses of its tokens that the peers know of still count.
+func TestRolledBackNodeRejoins(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
@@ -195,7 +200,7 @@ func TestRolledBackNodeComesBack(t *testing.T) {
 		nw.settle()
 		n1.stop()
 		old := n1.backup()
-		for range 3 { // its incarnation and its contact's sequence go on
+		for range 3 { // advances its incarnation and its record's sequence
 			n1.start()
 			nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 			n1.stop()
@@ -206,18 +211,19 @@ func TestRolledBackNodeComesBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		nw.settle()
-		held := f.peer(n1.ID()).Contact
+		before := f.peer(n1.ID()).Contact
 		n1.stop()
 		n1.dir = old
 		n1.start()
 		took := nw.waitForAlivePeers(20*time.Second, []*testNode{f, n1, n2}, 2)
 		t.Logf("listed again after %s", took)
-		if now := f.peer(n1.ID()).Contact; now.Sequence <= held.Sequence || now.Incarnation <= held.Incarnation {
-			t.Errorf("sequence %d after %d, incarnation %d after %d", now.Sequence, held.Sequence, now.Incarnation, held.Incarnation)
+		if now := f.peer(n1.ID()).Contact; now.Sequence <= before.Sequence || now.Incarnation <= before.Incarnation {
+			t.Errorf("got sequence %d after %d and incarnation %d after %d, want both to increase",
+				now.Sequence, before.Sequence, now.Incarnation, before.Incarnation)
 		}
 		nw.settle()
 		if n := n1.nomination(token.ID()); n.Used != 1 {
-			t.Errorf("the use of its token is forgotten: %d", n.Used)
+			t.Errorf("after the restore, the token has %d uses, want 1", n.Used)
 		}
 		thief := nw.startUnjoined(3)
 		thief.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+n2.ID().String(), f, n1, n2)
@@ -225,16 +231,16 @@ func TestRolledBackNodeComesBack(t *testing.T) {
 	})
 }
 
-// TestRestoredWithinTheSecond restores a backup of a node that has rotated many times and then revoked its leaves just now, so that its lowest
-// epoch lies ahead of the clock by which the backup numbers its own. Its peers refuse it, and nobody else tells it why: it begins
-// epochs until one is accepted.
+// A node rotates several times, revokes its certificates, and is restored from a backup within the same second. Its
+// minimum epoch is then ahead of the clock, from which the restored node derives its epoch. Its peers refuse it and it
+// cannot learn why, so it starts new epochs until one is accepted.
 func TestRestoredWithinTheSecond(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
 		b, c := nw.joinServer(1, a), nw.joinServer(2, a)
 		nodes := []*testNode{a, b, c}
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
-		nw.advance(20 * time.Second) // the addresses are on disk, and contacts may change often
+		nw.advance(20 * time.Second) // until the addresses are on disk and the rate limit on member records has recovered
 		b.stop()
 		backup := copyDataDir(t, b.dir)
 		b.start()
@@ -251,26 +257,27 @@ func TestRestoredWithinTheSecond(t *testing.T) {
 		b.dir = backup
 		b.start()
 		if epoch := b.self.Leaf().Claims.Epoch; epoch >= revoked {
-			t.Fatalf("the backup begins with epoch %d, the lowest accepted is %d: nothing is tried", epoch, revoked)
+			t.Fatalf("the restored node starts with epoch %d, and the minimum is %d, so the test shows nothing", epoch, revoked)
 		}
 		t.Logf("alive again after %s", nw.waitForAlivePeers(20*time.Second, nodes, 2))
 		began := b.self.Contact().Epoch
 		nw.advance(time.Minute)
 		if got := b.self.Contact().Epoch; got < revoked || got != began {
-			t.Errorf("epoch %d, then %d; it had revoked up to %d", began, got, revoked)
+			t.Errorf("got epoch %d, and %d a minute later; want a stable one of at least %d", began, got, revoked)
 		}
 		stopAll(nodes)
 	})
 }
 
-// A node that starts again verifies no chain that it verified before it ended, but all contacts, which are new.
+// A restarted node does not verify the chains that it verified before. It verifies all member records, because they are
+// new.
 func TestChainsAreVerifiedOnce(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
 		b, c := nw.joinServer(1, a), nw.joinServer(2, a)
 		nodes := []*testNode{a, b, c}
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
-		nw.advance(20 * time.Second) // the reserve is on disk
+		nw.advance(20 * time.Second) // until the address cache is on disk
 		stopAll(nodes)
 		for _, n := range nodes {
 			n.start()
@@ -278,7 +285,8 @@ func TestChainsAreVerifiedOnce(t *testing.T) {
 		nw.waitForAlivePeers(20*time.Second, nodes, 2)
 		for _, n := range nodes {
 			if counts := n.self.Member().Gate.Counts(); counts.Chains != 0 || counts.Contacts < 2 {
-				t.Errorf("%s verified %d chains and %d contacts", n.name, counts.Chains, counts.Contacts)
+				t.Errorf("%s verified %d chains and %d member records, want 0 and at least 2",
+					n.name, counts.Chains, counts.Contacts)
 			}
 		}
 		stopAll(nodes)

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// thief is somebody who stole the leaf of a node, with its key, out of its memory.
+// A thief has stolen a node's certificate and its key from the node's memory.
 type thief struct {
 	transport.Source
 	stolen *pki.Leaf
@@ -20,7 +20,7 @@ type thief struct {
 
 func (t thief) Leaf() *pki.Leaf { return t.stolen }
 
-// call uses the stolen leaf at a node, on a connection that stays open.
+// call pings the victim with the stolen certificate, on a pooled connection that stays open.
 func (t thief) call(victim *testNode, pool *transport.Pool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -37,10 +37,10 @@ func (t thief) call(victim *testNode, pool *transport.Pool) error {
 	return err
 }
 
-// TestRevokedLeafIsRefused steals the leaf of one of 8 nodes and uses it at every other. When the node rotates with revoke, the
-// stolen leaf is refused everywhere within two seconds, on the thief's open connections and on new ones, while nobody
-// loses the node. A node that starts again holds to it.
-func TestRevokedLeafIsRefused(t *testing.T) {
+// A thief uses the certificate of one of 8 nodes at all others. When the owner rotates with revocation, every node
+// refuses the stolen certificate within two seconds, on open and new connections, and the owner stays alive. A
+// restarted node refuses it too.
+func TestRevokedCertificateIsRefused(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 10*time.Millisecond, func(nw *testNetwork) {
 		nodes := []*testNode{nw.startFounder()}
@@ -49,14 +49,14 @@ func TestRevokedLeafIsRefused(t *testing.T) {
 		}
 		nw.waitForAlivePeers(30*time.Second, nodes, 7)
 		owner := nodes[3]
-		nw.advance(2 * time.Second) // past the second that the first epoch was named after
+		nw.advance(2 * time.Second) // epochs are Unix times, so let the next one differ
 		th := thief{owner.self, owner.self.Leaf()}
 		pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.9").Dial})
 		defer pool.Close()
 		others := append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
 		for _, a := range others {
 			if err := th.call(a, pool); err != nil {
-				t.Fatalf("before: the stolen leaf at %s: %v", a.name, err)
+				t.Fatalf("call to %s with the stolen certificate, before the revocation: %v", a.name, err)
 			}
 		}
 		out, err := owner.Rotate(context.Background(), true)
@@ -64,9 +64,9 @@ func TestRevokedLeafIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if out.MinEpoch != out.Leaf.Epoch || out.Redialled == 0 {
-			t.Errorf("rotated to %+v", out)
+			t.Errorf("Rotate = %+v, want the minimum epoch raised to the new one, and connections redialed", out)
 		}
-		took := nw.waitFor(2*time.Second, "every other refuses the stolen leaf", func() bool {
+		took := nw.waitFor(2*time.Second, "every other node refuses the stolen certificate", func() bool {
 			for _, a := range others {
 				if th.call(a, pool) == nil {
 					return false
@@ -77,16 +77,16 @@ func TestRevokedLeafIsRefused(t *testing.T) {
 		t.Logf("refused by all on open connections after %s", took)
 		fresh := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.10").Dial})
 		for _, a := range others {
-			refused(t, th.call(a, fresh), a)
+			expectRevoked(t, th.call(a, fresh), a)
 		}
 		fresh.Close()
 		nw.waitForAlivePeers(time.Second, nodes, 7)
-		again := others[0]
-		again.stop()
-		again.start()
+		restarted := others[0]
+		restarted.stop()
+		restarted.start()
 		nw.waitForAlivePeers(10*time.Second, nodes, 7)
 		last := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.11").Dial})
-		refused(t, th.call(again, last), again)
+		expectRevoked(t, th.call(restarted, last), restarted)
 		last.Close()
 		pool.Close()
 		nw.advance(time.Second) // the closes arrive
@@ -94,15 +94,16 @@ func TestRevokedLeafIsRefused(t *testing.T) {
 	})
 }
 
-func refused(t *testing.T, err error, by *testNode) {
+// expectRevoked checks that err is a node's refusal of a revoked certificate.
+func expectRevoked(t *testing.T, err error, by *testNode) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), "is revoked") {
-		t.Errorf("the stolen leaf at %s: %v", by.name, err)
+		t.Errorf("call to %s with the stolen certificate: got %v, want it refused as revoked", by.name, err)
 	}
 }
 
-// TestRotationIsTold rotates without revoking: the peers hear of the epoch, and nothing else changes.
-func TestRotationIsTold(t *testing.T) {
+// After a rotation without revocation, peers learn the new epoch, and the node stays alive.
+func TestRotationReachesPeers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
 		b := nw.joinServer(1, a)
@@ -114,21 +115,21 @@ func TestRotationIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 		if out.Leaf.Epoch <= before.Epoch || out.Leaf.Hash == before.Hash || out.MinEpoch != 0 {
-			t.Errorf("from epoch %d to %+v", before.Epoch, out)
+			t.Errorf("Rotate = %+v, want a new certificate with an epoch above %d, and no minimum epoch", out, before.Epoch)
 		}
-		nw.waitFor(2*time.Second, "the peer hears of the epoch", func() bool {
+		nw.waitFor(2*time.Second, "the peer sees the new epoch", func() bool {
 			p, err := a.Picture(context.Background())
 			return err == nil && p.Gossip.Peers[0].Epoch == out.Leaf.Epoch
 		})
 		if got := a.alivePeers(); got != 1 {
-			t.Errorf("%d peers are alive after a rotation", got)
+			t.Errorf("got %d alive peers after a rotation, want 1", got)
 		}
 		stopAll([]*testNode{a, b})
 	})
 }
 
-// TestRestoredBackup starts a node from a folder as it was ten rotations ago: it works again at once, since peers believe the
-// higher numbers that it takes over from them.
+// A node is restored from a backup that is ten revoking rotations old. It rejoins promptly, by continuing from the
+// higher counters that its peers hold.
 func TestRestoredBackup(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
@@ -155,9 +156,9 @@ func TestRestoredBackup(t *testing.T) {
 	})
 }
 
-// TestServices starts six nodes that know nothing but their own admission and one shared address, behind which a balancer leads to
-// one of them in turn, this very node among them: they find each other, nobody lists itself, and the balancer's address is advertised by nobody.
-func TestServices(t *testing.T) {
+// Six nodes know only one seed address: a round-robin load balancer, which sometimes leads a node to itself. They find
+// each other, no node lists itself, and none advertises the load balancer's address.
+func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		const shared = "10.8.0.1:7401"
@@ -182,11 +183,11 @@ func TestServices(t *testing.T) {
 		for range 20 {
 			nw.advance(30 * time.Second)
 			for _, a := range nodes {
-				self += checkService(t, a, shared)
+				self += checkSeed(t, a, shared)
 			}
 		}
 		if self == 0 {
-			t.Error("no visit came home: the balancer did not do its work")
+			t.Error("no node ever reached itself through the load balancer, so the test shows nothing")
 		}
 		stopAll(nodes)
 		stop()
@@ -194,8 +195,9 @@ func TestServices(t *testing.T) {
 	})
 }
 
-// checkService counts visits that came home, and looks for the balancer where it must not be.
-func checkService(t *testing.T, a *testNode, shared string) (self int) {
+// checkSeed checks a node's seed address, and that no peer is listed under it. It returns 1 if the seed's last visit
+// led to the node itself, and otherwise 0.
+func checkSeed(t *testing.T, a *testNode, shared string) (self int) {
 	t.Helper()
 	p, err := a.Picture(context.Background())
 	if err != nil {
@@ -207,13 +209,13 @@ func checkService(t *testing.T, a *testNode, shared string) (self int) {
 		}
 		for _, address := range peer.Addresses {
 			if address == shared {
-				t.Errorf("%s holds the balancer for %s's address", a.name, peer.Name)
+				t.Errorf("%s lists the load balancer as the address of %s", a.name, peer.Name)
 			}
 		}
 	}
 	list, err := a.Services(context.Background())
 	if err != nil || len(list) != 1 || list[0].Address != shared || list[0].Origin != "config" || list[0].Visits == 0 || list[0].Error != "" {
-		t.Errorf("%s: services %+v, %v", a.name, list, err)
+		t.Errorf("%s: got seed addresses %+v, %v; want the configured one, visited without an error", a.name, list, err)
 		return 0
 	}
 	if list[0].Self {
@@ -222,8 +224,8 @@ func checkService(t *testing.T, a *testNode, shared string) (self int) {
 	return 0
 }
 
-// TestServicesOfTheOperator adds a service to a running node and takes it away: peers list it meanwhile, and it survives a restart.
-func TestServicesOfTheOperator(t *testing.T) {
+// Peers list a seed address that is added at run time until it is removed. It survives a restart.
+func TestSeedAddedAtRunTime(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		const shared = "10.8.0.2:7401"
 		a := nw.startFounder()
@@ -239,24 +241,24 @@ func TestServicesOfTheOperator(t *testing.T) {
 				return err == nil && len(list) == want && (want == 0 || list[0].Origin == "peers" && list[0].ToldBy[0] == a.ID())
 			}
 		}
-		nw.waitFor(3*time.Second, "the peer names the service", named(1))
+		nw.waitFor(3*time.Second, "the peer lists the seed address", named(1))
 		a.stop()
 		a.start()
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		nw.waitFor(3*time.Second, "the peer names the service after a restart", named(1))
+		nw.waitFor(3*time.Second, "the peer lists the seed address after a restart", named(1))
 		if err := a.RemoveService(context.Background(), shared); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(3*time.Second, "the peer no longer names it", named(0))
+		nw.waitFor(3*time.Second, "the peer no longer lists the seed address", named(0))
 		if err := a.RemoveService(context.Background(), shared); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
-			t.Errorf("removed twice: %v", err)
+			t.Errorf("removing the seed address again: got %v, want an error", err)
 		}
 		stopAll(nodes)
 	})
 }
 
-// TestObservedAddress puts a node behind a translator: peers see it at another address than it knows. Once one of them has dialled it
-// back there it advertises that address; one at which nobody can reach it, it does not.
+// Peers see a node behind a NAT at an address that it does not know. It advertises that address only after a peer has
+// dialed it back there.
 func TestObservedAddress(t *testing.T) {
 	for _, forwarded := range []bool{true, false} {
 		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -271,12 +273,12 @@ func TestObservedAddress(t *testing.T) {
 			want := outside + port[strings.LastIndexByte(port, ':'):]
 			got := strings.Join(inner.self.Contact().Addresses, " ")
 			if strings.Contains(got, want) != forwarded {
-				t.Errorf("forwarded %t: it advertises %s", forwarded, got)
+				t.Errorf("port forwarded: %t, but the node advertises %s", forwarded, got)
 			}
-			// Its operator can read what failed.
-			told := strings.Join(inner.eventDetails(gossip.KindAddress), "; ")
-			if missed := want + " is not advertised"; forwarded == strings.Contains(told, missed) || strings.Count(told, missed) > 1 {
-				t.Errorf("forwarded %t: it is told %q", forwarded, told)
+			// If the dial back fails, one event says so.
+			events := strings.Join(inner.eventDetails(gossip.KindAddress), "; ")
+			if missed := want + " is not advertised"; forwarded == strings.Contains(events, missed) || strings.Count(events, missed) > 1 {
+				t.Errorf("port forwarded: %t, but the address events are %q", forwarded, events)
 			}
 			if forwarded {
 				nw.waitFor(5*time.Second, "a peer holds the outside address", func() bool {
@@ -290,7 +292,7 @@ func TestObservedAddress(t *testing.T) {
 	}
 }
 
-// A joiner that cannot be dialled back is a member all the same; the operators of both sides are told.
+// A joiner that cannot be dialed back still becomes a member. Both it and the acceptor report the problem.
 func TestDialBackFails(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -300,13 +302,13 @@ func TestDialBackFails(t *testing.T) {
 		n.reload(cfg)
 		joined, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), "")
 		if err != nil || !strings.HasPrefix(joined.Warning, "dial back to [nowhere.example:7401]: ") {
-			t.Errorf("%v, warning %q", err, joined.Warning)
+			t.Errorf("Join: got %v and the warning %q, want a warning about the dial back", err, joined.Warning)
 		}
-		told := strings.Join(f.eventDetails(gossip.KindUnreached), "; ")
-		if !strings.Contains(told, "joined through this node but is not reachable: dial back to [nowhere.example:7401]: ") {
-			t.Errorf("the acceptor is told %q", told)
+		events := strings.Join(f.eventDetails(gossip.KindUnreached), "; ")
+		if !strings.Contains(events, "joined through this node but is not reachable: dial back to [nowhere.example:7401]: ") {
+			t.Errorf("the acceptor has the events %q, want one about the dial back", events)
 		}
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1) // it calls by itself
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1) // the joiner's outgoing calls suffice
 		stopAll([]*testNode{f, n})
 	})
 }
@@ -319,7 +321,7 @@ func TestRevocationReachesAnOfflineNode(t *testing.T) {
 		relay, offline := nodes[0], nodes[1]
 		offline.stop()
 		owners := []*testNode{nodes[2], nw.joinClient(9, relay)}
-		nw.advance(2 * time.Second) // past the second that the first epoch was named after
+		nw.advance(2 * time.Second) // epochs are Unix times, so let the next one differ
 		var thieves []thief
 		for _, owner := range owners {
 			thieves = append(thieves, thief{owner.self, owner.self.Leaf()})
@@ -338,7 +340,7 @@ func TestRevocationReachesAnOfflineNode(t *testing.T) {
 		offline.start()
 		for _, th := range thieves {
 			pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.9").Dial})
-			refused(t, th.call(offline, pool), offline)
+			expectRevoked(t, th.call(offline, pool), offline)
 			pool.Close()
 		}
 		nw.advance(time.Second) // the closes arrive

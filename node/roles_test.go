@@ -32,8 +32,8 @@ import (
 
 func roleSet(names ...string) pki.Roles { return testutil.Must(pki.NewRoles(names...)) }
 
-// grants replaces the roles of a member, and gives the grant time to spread.
-func (tn *testNode) grants(to pki.ID, roles ...string) {
+// assignRoles replaces the roles of a member, and gives the grant time to spread.
+func (tn *testNode) assignRoles(to pki.ID, roles ...string) {
 	tn.nw.t.Helper()
 	g := Grant{Peer: to, Roles: roleSet(roles...)}
 	if to == tn.ID() {
@@ -43,6 +43,7 @@ func (tn *testNode) grants(to pki.ID, roles ...string) {
 	tn.nw.advance(time.Second)
 }
 
+// roleToken returns a standing token that grants one role.
 func (tn *testNode) roleToken(role string, life time.Duration) pki.Token {
 	return tn.newToken(gossip.NominateRequest{Standing: true, Life: life, Roles: roleSet(role)})
 }
@@ -68,6 +69,7 @@ func (tn *testNode) advice() string {
 	return c.String() + "; " + c.RolesCommand
 }
 
+// awaitsRoles reports whether the node is unready because it has not synchronized its grants.
 func (tn *testNode) awaitsRoles() bool {
 	f := health.Blocking(admin.Findings(tn.adminSnapshot()))
 	return f.GetKind() == string(health.Synchronizing)
@@ -82,8 +84,8 @@ func TestOnlyAGrantGivesARole(t *testing.T) {
 		other := nw.joinServer(2, root)
 		defer stopAll([]*testNode{caller, other, root})
 		testutil.NoError(t, caller.SetTags(nw.t.Context(), map[string]string{"role": "web"}))
-		root.grants(other.ID(), "web")
-		root.grants(caller.ID(), "cache")
+		root.assignRoles(other.ID(), "web")
+		root.assignRoles(caller.ID(), "cache")
 		forward := nw.dialForward(caller.Info().Forwards[0])
 		defer forward.Close()
 		claims := metadata.AppendToOutgoingContext(nw.t.Context(), proxy.PeerRoles, "web", inflight.Grants, string(other.self.OwnGrants()))
@@ -94,19 +96,20 @@ func TestOnlyAGrantGivesARole(t *testing.T) {
 		}
 		expectContains(t, "the advice", caller.advice(), "g2g roles set "+caller.ID().String()+" cache web")
 		if got := b.all(); len(got) > 0 {
-			t.Errorf("the backend got %q", got)
+			t.Errorf("the backend got %q, want no calls", got)
 		}
 
-		root.grants(caller.ID(), "cache", "ops")
+		root.assignRoles(caller.ID(), "cache", "ops")
 		for _, conn := range []grpc.ClientConnInterface{forward, caller.dialPeer(root.name)} {
 			testutil.Must(ask(claims, conn, say, "hello"))
 			if md := b.last(); !slices.Equal(md[proxy.PeerRoles], []string{"cache,ops"}) || md[inflight.Grants] != nil {
-				t.Errorf("the backend got %q", md)
+				t.Errorf("the backend got the metadata %q, want the granted roles and no grants", md)
 			}
 		}
 		peers := testutil.Must(other.Peers(nw.t.Context()))
 		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == caller.ID() }); peers[i].Roles != roleSet("cache", "ops") || caller.Info().Roles != peers[i].Roles {
-			t.Errorf("the roles are %q at a peer, and %q at the node itself", peers[i].Roles, caller.Info().Roles)
+			t.Errorf("the roles are %q at a peer and %q at the node itself, want cache and ops",
+				peers[i].Roles, caller.Info().Roles)
 		}
 	})
 }
@@ -120,7 +123,7 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 		impostor, db := nw.joinServer(1, root, routing(fake)), nw.joinServer(2, root, routing(genuine))
 		caller := nw.joinServer(3, root, allowing(forwarding, "role:db"))
 		defer stopAll([]*testNode{caller, impostor, root})
-		root.grants(db.ID(), "db")
+		root.assignRoles(db.ID(), "db")
 		nw.waitFor(10*time.Second, "both are known", func() bool { return len(caller.Serving(backendName)) == 2 })
 		forward := nw.dialForward(caller.Info().Forwards[0])
 		program := testutil.Must(caller.NewClientAllowing("g2g:///"+backendName, Allow("role:db")))
@@ -147,12 +150,12 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 			}
 		}
 
-		root.grants(db.ID())
+		root.assignRoles(db.ID())
 		for s, code := range streams {
 			nw.expectCode("a stream after the removal", s.ping(), code)
 		}
 		expectRefusals(forward, program, named)
-		root.grants(db.ID(), "db")
+		root.assignRoles(db.ID(), "db")
 		for conn := range refusals {
 			nw.expectCall(conn, codes.OK)
 		}
@@ -161,10 +164,11 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 		expectRefusals(forward, program, named)
 		expectContains(t, "the advice", caller.advice(), "which accepts role:db; g2g roles set "+impostor.ID().String()+" db")
 		if got := fake.all(); len(got) > 0 || slices.Contains(genuine.all(), "secret") || impostor.serviceStats().Calls > 0 {
-			t.Errorf("the impostor got %q, and the other %q", got, genuine.all())
+			t.Errorf("the impostor got %q and the real provider %q, want no call to a provider without the role",
+				got, genuine.all())
 		}
 		if _, err := caller.NewClientAllowing("g2g:///"+backendName, Allow("db")); !errors.Is(err, ErrInvalid) {
-			t.Errorf("an invalid list: %v", err)
+			t.Errorf("NewClientAllowing with an invalid list: got %v, want ErrInvalid", err)
 		}
 	})
 }
@@ -188,17 +192,17 @@ func TestRemovalEndsStreamsAndTunnels(t *testing.T) {
 		forward := nw.dialForward(web.Info().Forwards[0])
 		defer forward.Close()
 		for _, loser := range []*testNode{web, db} {
-			root.grants(web.ID(), "web")
-			root.grants(db.ID(), "db")
+			root.assignRoles(web.ID(), "web")
+			root.assignRoles(db.ID(), "db")
 			stream, client := nw.chat(forward), testutil.Must(host.Dial(nw.t.Context(), web.Info().Forwards[1]))
 			server, header := testutil.Must(l.Accept()), make([]byte, 512)
 			if n, _ := server.Read(header); !strings.HasSuffix(string(header[:n]), "\xE2\x00\x03web") {
-				t.Errorf("the PROXY header is %q", header[:n])
+				t.Errorf("got the PROXY header %q, want it to end with the caller's role", header[:n])
 			}
-			root.grants(root.ID(), "unrelated-"+loser.name)
+			root.assignRoles(root.ID(), "unrelated-"+loser.name)
 			testutil.NoError(t, stream.ping())
 
-			root.grants(loser.ID())
+			root.assignRoles(loser.ID())
 			nw.expectCode("the stream", stream.ping(), codes.PermissionDenied)
 			for _, end := range []net.Conn{client, server} {
 				_ = end.SetReadDeadline(time.Now().Add(time.Second))
@@ -231,8 +235,8 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 		root := nw.startFounder()
 		db, web := nw.joinServer(1, root, allowing(routing(b), "role:web")), nw.joinServer(2, root, allowing(forwarding, "role:db"))
 		plain := nw.joinServer(3, root)
-		root.grants(db.ID(), "db")
-		root.grants(web.ID(), "web")
+		root.assignRoles(db.ID(), "db")
+		root.assignRoles(web.ID(), "web")
 		nw.advance(time.Minute)
 		silent := root.Info().Gossip
 		root.stop()
@@ -249,7 +253,8 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 		_, err := ask(nw.t.Context(), web.dialPeer(db.name), say, "early", grpc.Trailer(&trailer))
 		nw.expectCode("a call before the provider has synchronized", err, codes.Unavailable)
 		if stats := db.serviceStats(); !db.awaitsRoles() || trailer[inflight.Unsent] == nil || stats.Denied > 0 || len(db.eventDetails(gossip.KindDenied)) > 0 {
-			t.Errorf("unready: %t, trailer: %v, %+v", db.awaitsRoles(), trailer, stats)
+			t.Errorf("want an unready provider that marks the call unsent, not denied; got unready: %t, trailer: %v, stats: %+v",
+				db.awaitsRoles(), trailer, stats)
 		}
 		expectContains(t, "the test", web.advice(), "unreachable (n1): test.Backend: the node has just started")
 		if _, err := ask(nw.t.Context(), forward, say, "patient"); err != nil || db.awaitsRoles() {
@@ -275,7 +280,7 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 		restart(plain)
 		go func() { _ = plain.Leave(nw.t.Context()) }()
 		if err := plain.AuthorizeBroadcast(sent, Allow("role:web")); !errors.Is(err, ErrStopped) {
-			t.Errorf("a handler that waits while the node stops: %v", err)
+			t.Errorf("AuthorizeBroadcast while the node stops: got %v, want ErrStopped", err)
 		}
 		stopAll([]*testNode{plain, web, db})
 	})
@@ -285,19 +290,19 @@ func TestHandlersCheckTheRolesOfTheSender(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(4)
 		root, ops, guest, web := nodes[0], nodes[1], nodes[2], nodes[3]
-		root.grants(ops.ID(), "ops")
-		root.grants(guest.ID(), "guest")
+		root.assignRoles(ops.ID(), "ops")
+		root.assignRoles(guest.ID(), "guest")
 		var h fanout.Handler = func(ctx context.Context, _ []byte) ([]byte, error) {
 			sender, _ := SenderFrom(ctx)
 			hop, _ := CallerFrom(ctx)
 			return fmt.Append(nil, sender.Roles, " through ", hop.Roles), nil
 		}
 		testutil.NoError(t, web.SetQueryHandlers(map[string]AllowList{"restart": Allow("role:ops")}, h))
-		expectContains(t, "from ops", guest.relays(ops.signed("restart", time.Now()), web), "ops through guest")
-		expectContains(t, "through ops", ops.relays(guest.signed("restart", time.Now()), web), "not in the allow list, which accepts role:ops")
+		expectContains(t, "from ops", guest.relayQuery(ops.signed("restart", time.Now()), web), "ops through guest")
+		expectContains(t, "through ops", ops.relayQuery(guest.signed("restart", time.Now()), web), "not in the allow list, which accepts role:ops")
 		queued := Event{Broadcast: "deploy", sender: new(ops.self.Member().Chain())}
 		testutil.NoError(t, web.AuthorizeBroadcast(queued, Allow("role:ops")))
-		root.grants(ops.ID())
+		root.assignRoles(ops.ID())
 		expectContains(t, "after the removal", fmt.Sprint(web.AuthorizeBroadcast(queued, Allow("role:ops"))), "not in the allow list")
 	})
 }
@@ -306,19 +311,19 @@ func TestHandlersCheckTheRolesOfTheSender(t *testing.T) {
 func TestCallerPresentsItsGrants(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		var deaf atomic.Bool
-		var heard Caller
+		var dialsFail atomic.Bool
+		var seen Caller
 		var leaked bool
 		root := nw.startFounder()
 		db := nw.joinServer(1, root, func(tn *testNode) {
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, to string) (net.Conn, error) {
-				if deaf.Load() {
+				if dialsFail.Load() {
 					return nil, net.ErrClosed
 				}
 				return dial(ctx, to)
 			}
-			tn.services = (&echoService{onCaller: func(c Caller) { heard = c }}).register
+			tn.services = (&echoService{onCaller: func(c Caller) { seen = c }}).register
 			tn.editOptions = func(o *Options) {
 				o.Allow = map[string]AllowList{"test.Echo": Allow("role:web")}
 				o.UnaryInterceptors = append(o.UnaryInterceptors, func(ctx context.Context, in any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
@@ -332,11 +337,11 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 		conns := []grpc.ClientConnInterface{callers[0].dialPeer(db.name), callers[1].dialPeer(db.name)}
 		balanced := callers[1].newClient("test.Echo")
 		defer balanced.Close()
-		deaf.Store(true)
+		dialsFail.Store(true)
 		db.partitioned.Store(true)
 		db.self.Member().Registry.CloseAll()
 		for _, a := range callers {
-			root.grants(a.ID(), "web")
+			root.assignRoles(a.ID(), "web")
 		}
 		nw.advance(20 * time.Second)
 		db.partitioned.Store(false)
@@ -344,24 +349,25 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 			if !db.self.RolesOf(a.self.Member().Chain()).IsZero() {
 				t.Fatal("the provider has the grant already")
 			}
-			if err := callEcho(conns[i], 0); err != nil || heard.Roles != roleSet("web") || leaked {
-				t.Errorf("the first call of %s: %v, with the roles %q; the handler saw the grants: %t", a.name, err, heard.Roles, leaked)
+			if err := callEcho(conns[i], 0); err != nil || seen.Roles != roleSet("web") || leaked {
+				t.Errorf("the first call of %s: %v, with the roles %q; the handler saw the grants: %t",
+					a.name, err, seen.Roles, leaked)
 			}
 		}
 
 		db.partitioned.Store(true)
-		root.grants(callers[1].ID(), "ops", "web")
+		root.assignRoles(callers[1].ID(), "ops", "web")
 		nw.advance(20 * time.Second)
 		db.partitioned.Store(false)
 		nw.waitFor(time.Minute, "a balanced call", func() bool { return callEcho(balanced, 0) == nil })
-		if !heard.Roles.Has("ops") {
-			t.Errorf("a balanced call has the roles %q", heard.Roles)
+		if !seen.Roles.Has("ops") {
+			t.Errorf("a balanced call has the roles %q, want ops among them", seen.Roles)
 		}
 
-		deaf.Store(false)
+		dialsFail.Store(false)
 		nw.advance(time.Minute)
 		replayed := metadata.AppendToOutgoingContext(nw.t.Context(), inflight.Grants, string(callers[0].self.OwnGrants()))
-		root.grants(callers[0].ID())
+		root.assignRoles(callers[0].ID())
 		nw.expectCode("an older grant", conns[0].Invoke(replayed, echoUnary, text(""), text("")), codes.PermissionDenied)
 		garbage := metadata.AppendToOutgoingContext(nw.t.Context(), inflight.Grants, "\xff\xff\x01")
 		nw.expectCode("garbage", conns[0].Invoke(garbage, echoUnary, text(""), text("")), codes.PermissionDenied)
@@ -402,28 +408,29 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 			own, _ := web.self.Member().Chain().StandingToken()
 			return theirs == dbToken.Load().ID() && own == webToken.Load().ID()
 		})
-		root.grants(root.ID(), "unrelated")
+		root.assignRoles(root.ID(), "unrelated")
 		testutil.NoError(t, stream.ping())
 
 		stalled.Store(true)
 		nw.waitFor(time.Minute, "the provider is late", func() bool { return len(web.Serving(backendName)) == 0 })
 		web.Node.services.Recheck()
 		if err := stream.ping(); status.Code(err) == codes.PermissionDenied { // it may have been declared dead by now
-			t.Error(err)
+			t.Errorf("a late provider's stream was denied: %v", err)
 		}
 		stalled.Store(false)
 		nw.advance(time.Minute)
 
 		// The member record has the role, but the chain in the handshake loses it.
-		newLeaf, heard := db.self.Leaf(), len(b.all())
+		newLeaf, before := db.self.Leaf(), len(b.all())
 		network := db.self.Member().Genesis.Network()
 		db.self.SetLeaf(testutil.Must(pki.MintLeaf(rand.Reader, db.self.Identity, network, oldChain, newLeaf.Claims.Epoch, time.Now(), time.Hour)))
 		db.self.Member().Registry.CloseAll()
 		testutil.NoError(t, root.SetRoles(nw.t.Context(), Grant{Token: oldToken.String()}))
 		nw.advance(time.Second)
 		_, err := ask(nw.t.Context(), forward, say, "secret")
-		if expectContains(t, "a call", fmt.Sprint(err), "does not accept the admission chain"); len(b.all()) != heard {
-			t.Errorf("the backend got %q", b.all()[heard:])
+		expectContains(t, "a call", fmt.Sprint(err), "does not accept the admission chain")
+		if len(b.all()) != before {
+			t.Errorf("the backend got %q, want no new calls", b.all()[before:])
 		}
 		db.self.SetLeaf(newLeaf)
 		nw.advance(10 * time.Second)
@@ -435,13 +442,13 @@ func TestRolesThroughARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		root, caller, provider := n.public[0], n.edges[0], n.edges[1]
 		testutil.NoError(t, provider.SetAllow("test.Echo", Allow("role:web")))
-		root.grants(root.ID(), "db", "web") // the roles of the relay do not count
+		root.assignRoles(root.ID(), "db", "web") // the roles of the relay do not count
 		conn := testutil.Must(caller.DialAllowing(n.t.Context(), provider.name, Allow("role:db")))
 		defer conn.Close()
 		n.expectCode("to a provider without its role", callEcho(conn, 0), codes.Unavailable)
-		root.grants(provider.ID(), "db")
+		root.assignRoles(provider.ID(), "db")
 		n.expectCode("from a caller without its role", callEcho(conn, 0), codes.PermissionDenied)
-		root.grants(caller.ID(), "web")
+		root.assignRoles(caller.ID(), "web")
 		n.expectCode("with both roles", callEcho(conn, 0), codes.OK)
 	})
 }
@@ -470,7 +477,8 @@ func TestIdleCostOfGrants(t *testing.T) {
 		return bytes
 	}
 	with, without := traffic("web"), traffic()
-	if t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1)); with > 1.05*without {
-		t.Error("want less than 5%")
+	t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1))
+	if with > 1.05*without {
+		t.Error("grants add more than 5% to idle traffic")
 	}
 }

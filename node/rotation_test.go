@@ -15,13 +15,13 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// load is what programs do all the time: calls of 5 to 500 ms, and streams that never end.
+// A load is a continuous application workload: calls of 5 to 500 ms, and streams that never end.
 type load struct {
 	t               *testing.T
 	calls, failed   atomic.Int64
 	messages, dials atomic.Int64
 	mu              sync.Mutex
-	latest          time.Duration // of a call, beyond its time at the other end
+	latest          time.Duration // the largest delay of a call, beyond the time that its handler takes
 	done            chan struct{}
 	callers         sync.WaitGroup
 }
@@ -35,7 +35,7 @@ func (l *load) ended() bool {
 	}
 }
 
-// call makes one call after the other, without a deadline, a retry or a pause.
+// call makes sequential calls without a deadline, a retry or a pause.
 func (l *load) call(from, to string, conn grpc.ClientConnInterface) {
 	for !l.ended() {
 		takes := 5*time.Millisecond + rand.N(495*time.Millisecond)
@@ -43,7 +43,7 @@ func (l *load) call(from, to string, conn grpc.ClientConnInterface) {
 		err := callEcho(conn, takes)
 		l.calls.Add(1)
 		if err != nil && l.failed.Add(1) <= 10 {
-			l.t.Errorf("%s calls %s: %v after %s of %s", from, to, err, time.Since(began), takes)
+			l.t.Errorf("call from %s to %s: got %v after %s; its handler takes %s", from, to, err, time.Since(began), takes)
 		}
 		l.mu.Lock()
 		l.latest = max(l.latest, time.Since(began)-takes)
@@ -51,7 +51,7 @@ func (l *load) call(from, to string, conn grpc.ClientConnInterface) {
 	}
 }
 
-// stream asks and is answered on one stream, which must last as long as the load.
+// stream exchanges messages on one stream, which must last as long as the load.
 func (l *load) stream(from, to string, conn grpc.ClientConnInterface) {
 	if err := l.converse(conn); err != nil {
 		l.t.Errorf("the stream from %s to %s: %v", from, to, err)
@@ -67,7 +67,7 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 	}
 	for !l.ended() {
 		if err := s.SendMsg(durationpb.New(time.Second)); err != nil {
-			return s.RecvMsg(new(durationpb.Duration)) // tells why
+			return s.RecvMsg(new(durationpb.Duration)) // returns the stream's status
 		}
 		if err := s.RecvMsg(new(durationpb.Duration)); err != nil {
 			return err
@@ -77,8 +77,8 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 	return nil
 }
 
-// The reason for the project: every node calls a service of every other without a pause, while leaves are rotated every few
-// seconds, by schedule and by hand, and connections are renewed all the time. No call fails.
+// This is the project's central promise. Every node calls every other continuously, while certificates are rotated
+// every few seconds, on schedule and on request, and connections are constantly replaced. No call fails.
 func TestRotationCostsNoCall(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -90,7 +90,7 @@ func TestRotationCostsNoCall(t *testing.T) {
 		l := &load{t: t, done: make(chan struct{})}
 		change := func(tn *testNode) {
 			withEcho(tn)
-			tn.cfg.Leaf.Life = time.Minute // the least: a rotation every 40 s, a connection lives for 10 s
+			tn.cfg.Leaf.Life = time.Minute // the minimum: a rotation every 40 s, and a connection lives for 10 s
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				l.dials.Add(1)
@@ -122,18 +122,18 @@ func TestRotationCostsNoCall(t *testing.T) {
 			if leaf, ok := nodes[(i+1)%len(nodes)].self.Member().Registry.Leaf(a.ID()); ok {
 				epochs[leaf.Epoch] = true
 				if age := time.Now().Unix() - int64(leaf.Epoch); age > 30 {
-					t.Errorf("%s still shows a leaf that is %d s old", a.name, age)
+					t.Errorf("%s still presents a certificate that is %d s old, want at most 30 s", a.name, age)
 				}
 			}
 		}
 		nw.waitForAlivePeers(time.Second, nodes, 5)
 		close(l.done)
 		l.callers.Wait()
-		t.Logf("%d calls, %d failed, at most %s late; %d messages on streams; %d connections, %d leaves seen",
+		t.Logf("%d calls, %d failed, at most %s late; %d messages on streams; %d connections, %d certificates seen",
 			l.calls.Load(), l.failed.Load(), l.latest, l.messages.Load(), l.dials.Load(), len(epochs))
 		minutes := int64(long / time.Minute)
 		if l.calls.Load() < 5000*minutes || l.dials.Load() < 300*minutes || l.messages.Load() < 600*minutes || int64(len(epochs)) < 20*minutes {
-			t.Error("too little went on to prove anything")
+			t.Error("too few calls, dials, messages or rotations, so the test shows nothing")
 		}
 		stopAll(nodes)
 	})

@@ -31,7 +31,7 @@ func whoAsks(ctx context.Context, _ []byte) ([]byte, error) {
 	return []byte(caller.ID.String()), nil
 }
 
-// signed returns a query that a sent at the given time, as a relay passes it on.
+// signed returns a query that the node signed at the given time, in the form in which a relay passes it on.
 func (tn *testNode) signed(name string, at time.Time) fanout.Request {
 	r := fanout.Request{Query: fanout.Query{Name: name, Question: []byte("now"), Fanout: 1, Budget: 4 * time.Second}, Hops: fanout.MaxHops}
 	_, _ = rand.Read(r.ID[:])
@@ -41,8 +41,8 @@ func (tn *testNode) signed(name string, at time.Time) fanout.Request {
 	return r
 }
 
-// relays sends a request to a peer, and returns that peer's answer or error.
-func (tn *testNode) relays(r fanout.Request, to *testNode) string {
+// relayQuery sends a request to a peer, and returns that peer's answer or error.
+func (tn *testNode) relayQuery(r fanout.Request, to *testNode) string {
 	tn.nw.t.Helper()
 	response, err := tn.queries.Ask(context.Background(), to.ID(), r, func(bool) {})
 	testutil.NoError(tn.nw.t, err)
@@ -81,14 +81,14 @@ func TestSignedQueries(t *testing.T) {
 		} {
 			r := ops.signed("restart", time.Now())
 			c.change(&r)
-			expectContains(t, what, relay.relays(r, web), c.want)
+			expectContains(t, what, relay.relayQuery(r, web), c.want)
 		}
 		stripped := genuine
 		stripped.Proof = nil
-		expectContains(t, "an unsigned copy", relay.relays(stripped, web), "not signed")
-		expectContains(t, "the genuine query after that copy", relay.relays(genuine, web), ops.ID().String())
+		expectContains(t, "an unsigned copy", relay.relayQuery(stripped, web), "not signed")
+		expectContains(t, "the genuine query after that copy", relay.relayQuery(genuine, web), ops.ID().String())
 		nw.advance(time.Minute)
-		expectContains(t, "replayed", relay.relays(genuine, web), "received before")
+		expectContains(t, "replayed", relay.relayQuery(genuine, web), "received before")
 		for _, damaged := range []bool{false, true} {
 			web.kill()
 			if damaged {
@@ -97,21 +97,21 @@ func TestSignedQueries(t *testing.T) {
 			web.start()
 			handle()
 			nw.waitForAlivePeers(time.Minute, nodes, 3)
-			expectContains(t, "replayed after a restart", relay.relays(genuine, web), "received before")
-			expectContains(t, "new after a restart", relay.relays(ops.signed("restart", time.Now()), web), ops.ID().String())
+			expectContains(t, "replayed after a restart", relay.relayQuery(genuine, web), "received before")
+			expectContains(t, "new after a restart", relay.relayQuery(ops.signed("restart", time.Now()), web), ops.ID().String())
 		}
 
 		open := ops.signed("open", time.Now())
-		expectContains(t, "an open handler", relay.relays(open, web), ops.ID().String())
-		expectContains(t, "an open handler, expired", relay.relays(ops.signed("open", time.Now().Add(-time.Hour)), web), "unknown")
+		expectContains(t, "an open handler", relay.relayQuery(open, web), ops.ID().String())
+		expectContains(t, "an open handler, expired", relay.relayQuery(ops.signed("open", time.Now().Add(-time.Hour)), web), "unknown")
 		open.ID[1], open.Proof = open.ID[1]+1, nil
-		expectContains(t, "an open handler, unsigned", relay.relays(open, web), "unknown")
+		expectContains(t, "an open handler, unsigned", relay.relayQuery(open, web), "unknown")
 		open.ID[1], open.Hops = open.ID[1]+1, 1
-		expectContains(t, "an open handler, unsigned from the sender", relay.relays(open, web), relay.ID().String())
+		expectContains(t, "an open handler, unsigned from the sender", relay.relayQuery(open, web), relay.ID().String())
 
 		root.evictAndWait(ops, web)
 		for _, name := range []string{"restart", "open"} {
-			expectContains(t, "evicted", relay.relays(ops.signed(name, time.Now()), web), "no longer a member")
+			expectContains(t, "evicted", relay.relayQuery(ops.signed(name, time.Now()), web), "no longer a member")
 		}
 		stopAll(nodes)
 	})
@@ -135,12 +135,12 @@ func TestReplacedQueryHandlers(t *testing.T) {
 			t.Error("a handler of HandleQuery was replaced")
 		}
 		genuine := ops.signed("restart", time.Now())
-		expectContains(t, "an unsigned copy", relay.relays(strip(genuine), web), "not signed")
-		expectContains(t, "the genuine query after that copy", relay.relays(genuine, web), "ran")
+		expectContains(t, "an unsigned copy", relay.relayQuery(strip(genuine), web), "not signed")
+		expectContains(t, "the genuine query after that copy", relay.relayQuery(genuine, web), "ran")
 		nw.advance(time.Minute)
-		expectContains(t, "replayed", relay.relays(genuine, web), "received before")
+		expectContains(t, "replayed", relay.relayQuery(genuine, web), "received before")
 		testutil.NoError(t, set("restart", config.Allow(config.AnyMember)))
-		expectContains(t, "open again", relay.relays(strip(ops.signed("restart", time.Now())), web), "ran")
+		expectContains(t, "open again", relay.relayQuery(strip(ops.signed("restart", time.Now())), web), "ran")
 		stopAll(nodes)
 	})
 }
@@ -162,7 +162,7 @@ func TestQueryNamesItsSender(t *testing.T) {
 			q.Name = "whoami"
 			result := testutil.Must(nodes[1].Query(context.Background(), q))
 			if len(result.Answers) < 3 {
-				t.Errorf("fan-out %d, signed %t: %d answers", q.Fanout, q.Signed, len(result.Answers))
+				t.Errorf("fan-out %d, signed %t: got %d answers, want at least 3", q.Fanout, q.Signed, len(result.Answers))
 			}
 			for _, a := range result.Answers {
 				expectContains(t, a.Name, string(a.Body)+a.Error, nodes[1].ID().String())
@@ -170,7 +170,7 @@ func TestQueryNamesItsSender(t *testing.T) {
 		}
 		tooLarge := Query{Signed: true, Question: make([]byte, fanout.MaxQuestion)}
 		if _, err := nodes[1].Query(context.Background(), tooLarge); !errors.Is(err, ErrInvalid) {
-			t.Errorf("no room for the signature: %v", err)
+			t.Errorf("a payload that leaves no space for the signature: got %v, want ErrInvalid", err)
 		}
 		stopAll(nodes)
 	})
@@ -192,14 +192,14 @@ func TestUnsignedQueryThroughAnOldNode(t *testing.T) {
 			r.Proof, r.Hops = nil, hops
 			return r
 		}
-		expectContains(t, "before any eviction", old.relays(unsigned(2), web), "unknown")
+		expectContains(t, "before any eviction", old.relayQuery(unsigned(2), web), "unknown")
 		root.evictAndWait(stolen, web)
 		testutil.NoError(t, root.HandleQuery("open", whoAsks))
 		response := testutil.Must(old.queries.Ask(context.Background(), web.ID(), unsigned(2), func(bool) {}))
 		if len(response.Answers) != 1 || !strings.Contains(response.Answers[0].Error, "does not enforce evictions") {
 			t.Errorf("the query was answered or relayed: %+v", response.Answers)
 		}
-		expectContains(t, "the old node's own query", old.relays(unsigned(1), web), old.ID().String())
+		expectContains(t, "the old node's own query", old.relayQuery(unsigned(1), web), old.ID().String())
 		stopAll(nodes)
 	})
 }
@@ -233,7 +233,7 @@ func TestSenderIsCheckedAgain(t *testing.T) {
 		testutil.NoError(t, web.CheckSender(queued))
 		b.evictAndWait(ops, root, web)
 		if err := web.CheckSender(queued); err == nil || errors.Is(err, ErrEvictedID) {
-			t.Errorf("after the eviction: %v", err)
+			t.Errorf("CheckSender after the eviction: got %v, want an error other than ErrEvictedID", err)
 		}
 
 		ops.stop()
@@ -248,10 +248,10 @@ func TestSenderIsCheckedAgain(t *testing.T) {
 		nw.waitFor(time.Minute, "the second broadcast arrives", func() bool { return len(web.broadcasts()) == 2 && len(root.broadcasts()) == 2 })
 		for _, a := range []*testNode{web, root} { // below the node that evicted it, and above
 			if err := a.CheckSender(a.broadcasts()[1]); !errors.Is(err, ErrEvictedID) {
-				t.Errorf("%s: %v", a.name, err)
+				t.Errorf("CheckSender on %s: got %v, want ErrEvictedID", a.name, err)
 			}
 		}
-		expectContains(t, "its query", root.relays(again.signed("restart", time.Now()), web), ErrEvictedID.Error())
+		expectContains(t, "its query", root.relayQuery(again.signed("restart", time.Now()), web), ErrEvictedID.Error())
 		testutil.NoError(t, b.Vouch(ctx, again.ID()))
 		nw.waitFor(time.Minute, "the ID is trusted again", func() bool { return web.CheckSender(web.broadcasts()[1]) == nil })
 		stopAll(nodes)
@@ -284,9 +284,9 @@ func TestReturningNodeFetchesEvictionsFirst(t *testing.T) {
 				return nil, nil
 			}))
 			nw.waitFor(5*time.Second, "ops reaches web", func() bool { return peerStates([]*testNode{ops}, web)[0] == view.Alive })
-			expectContains(t, "its query", ops.relays(ops.signed("restart", time.Now()), web), "still fetching evictions")
+			expectContains(t, "its query", ops.relayQuery(ops.signed("restart", time.Now()), web), "still fetching evictions")
 			if got := web.broadcasts(); len(got) > 0 || ran.Load() > 0 {
-				t.Errorf("web delivered %+v and ran %d handlers", got, ran.Load())
+				t.Errorf("web delivered %+v and ran %d handlers, want none", got, ran.Load())
 			}
 			web.stop()
 		}
@@ -295,7 +295,7 @@ func TestReturningNodeFetchesEvictionsFirst(t *testing.T) {
 		root.offline.Store(false)
 		nw.advance(time.Minute)
 		if got := web.broadcasts(); len(got) != 1 || got[0].Broadcast != "honest" {
-			t.Errorf("web delivered %+v", got)
+			t.Errorf("web delivered %+v, want only the honest broadcast", got)
 		}
 		stopAll(nodes)
 	})

@@ -21,13 +21,14 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// heard counts the calls that reached each node's program, by what they asked for.
-type heard struct {
+// A callLog records which nodes received each echo call. A call is identified by the delay that it requests.
+type callLog struct {
 	mu sync.Mutex
 	by map[time.Duration][]string
 }
 
-func (h *heard) serve(tn *testNode) {
+// serve configures a node to serve test.Echo and to record its calls.
+func (h *callLog) serve(tn *testNode) {
 	name := tn.name
 	e := &echoService{}
 	tn.services = e.register
@@ -38,15 +39,16 @@ func (h *heard) serve(tn *testNode) {
 	}
 }
 
-func (h *heard) who(in time.Duration) string {
+// who returns the names of the nodes that received a call, separated by spaces.
+func (h *callLog) who(in time.Duration) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return strings.Join(h.by[in], " ")
 }
 
-// balanced makes a network of n nodes that serve an echo, and one more that calls it.
-func (nw *testNetwork) balanced(n int, change ...func(*testNode)) (servers []*testNode, caller *testNode, h *heard) {
-	h = &heard{by: map[time.Duration][]string{}}
+// startEchoProviders starts n providers of test.Echo, and a caller that knows all of them.
+func (nw *testNetwork) startEchoProviders(n int, change ...func(*testNode)) (servers []*testNode, caller *testNode, h *callLog) {
+	h = &callLog{by: map[time.Duration][]string{}}
 	servers = []*testNode{nw.startFounder(h.serve)}
 	for i := 1; i < n; i++ {
 		servers = append(servers, nw.joinServer(i, servers[0], h.serve))
@@ -56,15 +58,16 @@ func (nw *testNetwork) balanced(n int, change ...func(*testNode)) (servers []*te
 			f(tn)
 		}
 	})
-	nw.waitFor(20*time.Second, "the caller knows who serves it", func() bool { return len(caller.Serving("test.Echo")) == n })
+	nw.waitFor(20*time.Second, "the caller knows all providers", func() bool { return len(caller.Serving("test.Echo")) == n })
 	return servers, caller, h
 }
 
-// Calls go to the first of the order, over its place in the client set, and elsewhere when the order is another.
+// With pick=order, calls go to the first provider in the query order, and follow that order when it changes. Idle
+// connections are closed.
 func TestCallsFollowTheOrder(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		servers, caller, h := nw.balanced(3, func(tn *testNode) { tn.cfg.Order.Rebuild = 2 * time.Second })
+		servers, caller, h := nw.startEchoProviders(3, func(tn *testNode) { tn.cfg.Order.Rebuild = 2 * time.Second })
 		conn := caller.newClient("test.Echo?pick=order")
 		asked := map[string]int{}
 		for i := range 20 {
@@ -74,57 +77,57 @@ func TestCallsFollowTheOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 			if i == 0 && h.who(takes) != first {
-				t.Errorf("the first call went to %s, the first of the order is %s", h.who(takes), first)
+				t.Errorf("the first call went to %s, want %s, which is first in the order", h.who(takes), first)
 			}
 			asked[h.who(takes)]++
 			nw.advance(3 * time.Second)
 		}
-		if len(asked) < 2 { // all of one, by chance, once in a billion
-			t.Errorf("asked %v: calls do not follow the order", asked)
+		if len(asked) < 2 { // the chance that one provider is always first is one in a billion
+			t.Errorf("calls went to %v, want more than one provider as the order changes", asked)
 		}
 		if n := caller.lent(); n < 1 || n > 3 {
-			t.Errorf("%d connections are open", n)
+			t.Errorf("%d connections are open, want 1 to 3", n)
 		}
 		nw.advance(3 * time.Minute)
 		if n := caller.lent(); n != 0 || conn.GetState() != connectivity.Idle {
-			t.Errorf("%d connections are open after a rest, %s", n, conn.GetState())
+			t.Errorf("after idling: got %d open connections and the state %s, want 0 and idle", n, conn.GetState())
 		}
 		if err := callEcho(conn, time.Second); err != nil {
-			t.Errorf("after a rest: %v", err)
+			t.Errorf("call after idling: %v", err)
 		}
 		_ = conn.Close()
 		if n := caller.lent(); n != 0 {
-			t.Errorf("%d connections are open after the close", n)
+			t.Errorf("%d connections are open after Close, want 0", n)
 		}
 		stopAll(append(servers, caller))
 	})
 }
 
-// lent counts the places of the client set that connections to services take.
+// lent returns the number of connections that the node's pool has leased to service clients.
 func (tn *testNode) lent() int { return tn.self.Member().Pool.Lent() }
 
-// A program is told which peer a call goes to, whatever the node watches of that call itself.
-func TestProgramIsToldWhoIsCalled(t *testing.T) {
+// The callback of client.WithPicked learns the peer of each call, although the node observes the same calls itself.
+func TestWithPickedReportsThePeer(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		servers, caller, _ := nw.balanced(1)
+		servers, caller, _ := nw.startEchoProviders(1)
 		conn := caller.newClient("test.Echo")
-		var told []pki.ID
-		ctx := client.WithPicked(context.Background(), func(peer pki.ID) { told = append(told, peer) })
+		var picked []pki.ID
+		ctx := client.WithPicked(context.Background(), func(peer pki.ID) { picked = append(picked, peer) })
 		if err := callEchoContext(ctx, conn); err != nil {
 			t.Error(err)
 		}
 		if _, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, echoStream); err != nil {
 			t.Error(err)
 		}
-		if want := []pki.ID{servers[0].ID(), servers[0].ID()}; !slices.Equal(told, want) {
-			t.Errorf("told of %v, want %v", told, want)
+		if want := []pki.ID{servers[0].ID(), servers[0].ID()}; !slices.Equal(picked, want) {
+			t.Errorf("picked peers: got %v, want %v", picked, want)
 		}
 		_ = conn.Close()
 		stopAll(append(servers, caller))
 	})
 }
 
-// A node that is killed in the middle of calls loses none that had not been sent to it, and no call is carried out twice.
+// When a provider is killed under load, only calls that were sent to it fail, and no call runs twice.
 func TestNoCallIsLost(t *testing.T) {
 	parallel(t)
 	for seed := range uint64(2) {
@@ -134,28 +137,31 @@ func TestNoCallIsLost(t *testing.T) {
 	}
 }
 
-// Methods that may be carried out twice, and say so as gRPC has it, lose no call at all.
-func TestNoCallIsLostThatMayBeRepeated(t *testing.T) {
+// With a gRPC retry policy, no call fails when a provider is killed.
+func TestNoCallIsLostWithRetries(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) { callsWhileNodesDie(nw, rand.New(rand.NewPCG(1, 2)), true) })
 }
 
+// repeatable is a gRPC service config that retries unavailable calls to test.Echo.
 const repeatable = `{"loadBalancingConfig":[{"` + client.Policy + `":{}}],"methodConfig":[{"name":[{"service":"test.Echo"}],"retryPolicy":{
 	"maxAttempts":4,"initialBackoff":"0.01s","maxBackoff":"0.1s","backoffMultiplier":2,"retryableStatusCodes":["UNAVAILABLE"]}}]}`
 
-// ordeal is a long run of calls, while nodes die and come back.
-type ordeal struct {
+// A crashRun records the outcome of many calls while providers are killed and restarted.
+type crashRun struct {
 	nw    *testNetwork
-	heard *heard
+	calls *callLog
 	mu    sync.Mutex
-	began map[time.Duration]time.Time // of a call, which is told by how long it takes
+	began map[time.Duration]time.Time // by call, which is identified by its requested delay
 	lost  map[time.Duration]error
 	died  []time.Time
 }
 
+// callsWhileNodesDie makes 600 calls, and kills the busiest provider four times meanwhile. If repeat is set, the client
+// has a retry policy.
 func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, repeat bool) {
-	servers, caller, h := nw.balanced(4)
-	o := &ordeal{nw: nw, heard: h, began: map[time.Duration]time.Time{}, lost: map[time.Duration]error{}}
+	servers, caller, h := nw.startEchoProviders(4)
+	o := &crashRun{nw: nw, calls: h, began: map[time.Duration]time.Time{}, lost: map[time.Duration]error{}}
 	conn := caller.newClient("test.Echo")
 	if repeat {
 		_ = conn.Close()
@@ -171,7 +177,7 @@ func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, repeat bool) {
 		nw.advance(time.Duration(random.IntN(10)) * time.Millisecond)
 		switch i % 150 {
 		case 75:
-			o.kill(servers, caller.inUse())
+			o.kill(servers, caller.busiestPeer())
 		case 149:
 			for _, a := range servers {
 				if a.Node == nil {
@@ -181,12 +187,12 @@ func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, repeat bool) {
 		}
 	}
 	calls.Wait()
-	o.judge(repeat)
+	o.verify(repeat)
 	_ = conn.Close()
 	stopAll(append(servers, caller))
 }
 
-func (o *ordeal) call(conn grpc.ClientConnInterface, takes time.Duration) {
+func (o *crashRun) call(conn grpc.ClientConnInterface, takes time.Duration) {
 	o.mu.Lock()
 	o.began[takes] = time.Now()
 	o.mu.Unlock()
@@ -197,7 +203,7 @@ func (o *ordeal) call(conn grpc.ClientConnInterface, takes time.Duration) {
 	}
 }
 
-func (o *ordeal) kill(servers []*testNode, name string) {
+func (o *crashRun) kill(servers []*testNode, name string) {
 	for _, a := range servers {
 		if a.Node != nil && a.name == name {
 			o.died = append(o.died, time.Now())
@@ -206,36 +212,38 @@ func (o *ordeal) kill(servers []*testNode, name string) {
 	}
 }
 
-func (o *ordeal) judge(repeat bool) {
+// verify checks that only calls to a killed provider failed. With retries none may fail, and without them none may run
+// twice.
+func (o *crashRun) verify(repeat bool) {
 	for takes, err := range o.lost {
-		if who := o.heard.who(takes); who == "" && !o.onTheWay(takes) || status.Code(err) != codes.Unavailable {
-			o.nw.t.Errorf("a call is lost that was not sent to a node that died: %v", err)
+		if who := o.calls.who(takes); who == "" && !o.wasInFlight(takes) || status.Code(err) != codes.Unavailable {
+			o.nw.t.Errorf("a call failed that was not sent to a killed provider: %v", err)
 		}
 	}
 	if repeat {
 		if len(o.lost) > 0 {
-			o.nw.t.Errorf("%d calls are lost that may be repeated: %v", len(o.lost), o.lost)
+			o.nw.t.Errorf("%d calls failed despite the retry policy: %v", len(o.lost), o.lost)
 		}
 		return
 	}
 	for takes := range o.began {
-		if who := o.heard.who(takes); strings.Contains(who, " ") || who == "" && o.lost[takes] == nil {
-			o.nw.t.Errorf("call %s was carried out by %q", takes, who)
+		if who := o.calls.who(takes); strings.Contains(who, " ") || who == "" && o.lost[takes] == nil {
+			o.nw.t.Errorf("call %s ran on %q, want exactly one node", takes, who)
 		}
 	}
-	o.nw.t.Logf("%d of %d calls were cut off with the %d nodes that died", len(o.lost), len(o.began), len(o.died))
+	o.nw.t.Logf("%d of %d calls failed when %d providers were killed", len(o.lost), len(o.began), len(o.died))
 	if len(o.lost) < len(o.died) || len(o.died) == 0 {
-		o.nw.t.Error("no node died in the middle of calls: the test has shown nothing")
+		o.nw.t.Error("no provider was killed during a call, so the test shows nothing")
 	}
 }
 
-// onTheWay tells whether a call was begun so shortly before or after a death that it had gone out, and the caller could not know.
-func (o *ordeal) onTheWay(takes time.Duration) bool {
+// wasInFlight reports whether a call began so close to a provider's death that the caller could not have known of it.
+func (o *crashRun) wasInFlight(takes time.Duration) bool {
 	return slices.ContainsFunc(o.died, func(at time.Time) bool { return o.began[takes].Sub(at).Abs() <= time.Millisecond })
 }
 
-// inUse is who has most calls of the node's under way.
-func (tn *testNode) inUse() (name string) {
+// busiestPeer returns the name of the peer with the most running calls from this node.
+func (tn *testNode) busiestPeer() (name string) {
 	most := 0
 	var id pki.ID
 	for _, c := range tn.Clients() {
@@ -251,7 +259,9 @@ func (tn *testNode) inUse() (name string) {
 	return name
 }
 
-func TestNobodyServesIt(t *testing.T) {
+// NewClient rejects malformed targets. Without a provider, calls fail with Unavailable unless they wait for ready, and
+// after the node has stopped they always fail.
+func TestNewClientErrors(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f)
@@ -272,13 +282,13 @@ func TestNobodyServesIt(t *testing.T) {
 		conn := n1.newClient("test.Other")
 		err := callEchoContext(context.Background(), conn)
 		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no available peer serves test.Other") {
-			t.Errorf("got %v", err)
+			t.Errorf("call to a service without a provider: got %v, want Unavailable that names it", err)
 		}
 		_ = conn.Close()
 		echoes := n1.newClient("test.Echo")
 		f.stop()
 		if err := callEcho(echoes, 0); status.Code(err) != codes.Unavailable {
-			t.Errorf("the only peer has left: %v", err)
+			t.Errorf("call after the only provider has left: got %v, want Unavailable", err)
 		}
 		waiting := make(chan error, 1)
 		go func() { waiting <- callEchoContext(context.Background(), echoes, grpc.WaitForReady(true)) }()
@@ -290,29 +300,29 @@ func TestNobodyServesIt(t *testing.T) {
 				t.Errorf("the call that waits: %v", err)
 			}
 		case <-time.After(time.Minute):
-			t.Error("the call that waits does so still")
+			t.Error("the waiting call is still blocked a minute after the provider returned")
 		}
 		n1.stop()
-		nw.advance(time.Second) // its clients hear of it
+		nw.advance(time.Second) // until its clients notice the stop
 		for _, wait := range []bool{false, true} {
 			if err := callEchoContext(context.Background(), echoes, grpc.WaitForReady(wait)); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), ErrStopped.Error()) {
-				t.Errorf("of a node that has stopped, waiting %v: %v", wait, err)
+				t.Errorf("call from a stopped node, wait for ready %v: got %v, want Unavailable with ErrStopped", wait, err)
 			}
 		}
 		_ = echoes.Close()
 		lone := nw.newNode(4)
 		lone.start()
 		if _, err := lone.NewClient("g2g:///test.Echo"); err == nil || err.Error() != `new client "g2g:///test.Echo": `+ErrNoNetwork.Error() {
-			t.Errorf("without a network: %v", err)
+			t.Errorf("NewClient before joining: got %v, want ErrNoNetwork", err)
 		}
 		stopAll([]*testNode{f, lone})
 	})
 }
 
-// Rotations cost no call, and neither does it when the caller revokes its leaf: these connections show the new one like all others.
+// No balanced call fails when nodes rotate their certificates, even when the caller revokes its old one.
 func TestServicesFollowRotations(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		servers, caller, _ := nw.balanced(2)
+		servers, caller, _ := nw.startEchoProviders(2)
 		conn := caller.newClient("test.Echo")
 		stop := make(chan struct{})
 		var calls sync.WaitGroup

@@ -43,7 +43,7 @@ func TestNoMethodBlocksInSetup(t *testing.T) {
 		"Vouch":     func(ctx context.Context, n *Node) error { return n.Vouch(ctx, ID{1}) },
 		"SetTags":   func(ctx context.Context, n *Node) error { return n.SetTags(ctx, map[string]string{"a": "b"}) },
 	}
-	maps.Copy(calls, uses)
+	maps.Copy(calls, stoppableMethods)
 	delete(calls, "Run")
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(0)

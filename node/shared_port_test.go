@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// onePort makes a node serve gossip and registration on the same port.
 func onePort(tn *testNode) {
 	host, _, _ := net.SplitHostPort(tn.cfg.Gossip.Listen)
 	tn.cfg.Gossip.Listen, tn.cfg.Register.Listen = host+":443", host+":443"
@@ -30,23 +31,23 @@ func TestSharedPortKeepsItsServicesApart(t *testing.T) {
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		testutil.NoError(nw.t, callEcho(n1.dialPeer(f.name), 0))
-		stranger, member := nw.unauthenticatedAttacker("10.0.9.1", f), nw.admittedAttacker("10.0.9.2", f, pki.Server)
+		outsider, member := nw.unauthenticatedAttacker("10.0.9.1", f), nw.admittedAttacker("10.0.9.2", f, pki.Server)
 		const register, notMember = gossippb.Registration_Register_FullMethodName,
 			"not a member of this network: parse chain: truncated input: 0 bytes left, need 1"
-		member.denied(f, register, "not allowed in server mode")
-		stranger.denied(f, register, notMember)
+		member.expectDenied(f, register, "not allowed in server mode")
+		outsider.expectDenied(f, register, notMember)
 
-		anonymous, _, err := transport.DialRegistration(nw.t.Context(), stranger.host.Dial, f.Info().Gossip, f.genesis().Network().Pin())
+		anonymous, _, err := transport.DialRegistration(nw.t.Context(), outsider.host.Dial, f.Info().Gossip, f.genesis().Network().Pin())
 		testutil.NoError(nw.t, err)
 		defer anonymous.Close()
 		methods := append(gossipMethods(), gossippb.Gossip_Relay_FullMethodName, "/test.Echo/Shout")
 		for _, method := range methods {
 			if err := anonymous.Invoke(nw.t.Context(), method, &emptypb.Empty{}, &emptypb.Empty{}); status.Code(err) != codes.Unimplemented {
-				t.Errorf("%s without a certificate: %v", method, err)
+				t.Errorf("%s without a certificate: got %v, want Unimplemented", method, err)
 			}
 		}
 		for _, method := range methods {
-			stranger.denied(f, method, notMember)
+			outsider.expectDenied(f, method, notMember)
 		}
 	})
 }

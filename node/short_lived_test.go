@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
+// cachedAddresses returns the size of the node's address cache.
 func (tn *testNode) cachedAddresses() (n int) {
 	testutil.NoError(tn.nw.t, tn.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) { n = len(m.Reserve()) }))
 	return n
@@ -70,7 +71,7 @@ func TestKilledRunnersLeaveNoTrace(t *testing.T) {
 				nw.keepFindings(time.Minute, nodes)
 				for _, tn := range nodes {
 					if got := tn.cachedAddresses(); got > 3 {
-						t.Errorf("%s keeps %d addresses", tn.name, got)
+						t.Errorf("%s has %d cached addresses, want at most 3", tn.name, got)
 					}
 				}
 				db.stop()
@@ -78,7 +79,9 @@ func TestKilledRunnersLeaveNoTrace(t *testing.T) {
 					nw.keepFindings(3*time.Second, []*testNode{root})
 				}
 				db.start()
-				nw.waitFor(3*time.Second, "roles count again", func() bool { return db.gossipSnapshot().RolesSynchronized })
+				nw.waitFor(3*time.Second, "the restarted node has synchronized its roles", func() bool {
+					return db.gossipSnapshot().RolesSynchronized
+				})
 				nw.keepFindings(time.Minute, nodes)
 			})
 		})

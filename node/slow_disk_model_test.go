@@ -128,7 +128,7 @@ func (m *diskModel) join(s *diskSubject, i int) {
 	})
 }
 
-// crash crashes a node, and compares its disk with what its callers and peers have been told.
+// crash crashes a node, and checks that its disk has everything that it acknowledged to callers or sent to peers.
 func (m *diskModel) crash(s *diskSubject) {
 	t, id, genesis := m.nw.t, s.ID(), s.genesis()
 	synctest.Wait()
@@ -168,7 +168,7 @@ func (m *diskModel) crash(s *diskSubject) {
 	}
 }
 
-// checkSuspicions fails if the observer has doubted a peer although neither had just crashed.
+// checkSuspicions fails if the observer has reported a peer as late or dead although neither had just crashed.
 func (m *diskModel) checkSuspicions(observer *diskSubject) {
 	for _, e := range observer.events.Ring.Since(0, time.Now()) {
 		if e.Kind != gossip.KindLate && e.Kind != gossip.KindDead {
@@ -213,8 +213,8 @@ func (m *diskModel) finish() {
 	}
 }
 
-// Whatever their disks do, nodes stay alive for their peers. A crash loses nothing that a caller or
-// a peer was told of, and no broadcast is delivered twice.
+// However slow their disks are, nodes stay alive for their peers. A crash loses nothing that was acknowledged to a
+// caller or sent to a peer, and no broadcast is delivered twice.
 func TestRandomDiskDelaysAndCrashes(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)

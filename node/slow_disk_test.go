@@ -157,19 +157,20 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 			nw.advance(time.Second)
 			begun := time.Now()
 			testutil.NoError(t, b.SetTags(context.Background(), map[string]string{"last": name}))
-			if b.gossipSnapshot(); time.Since(begun) > 0 {
+			b.gossipSnapshot()
+			if time.Since(begun) > 0 {
 				t.Errorf("the event loop waited %s", time.Since(begun))
 			}
 		}
 		if got, d := b.deliveries(), b.diskDelay(); len(got) > 0 || d < 9*time.Second {
-			t.Errorf("during the first write: delivered %q, disk delay %s", got, d)
+			t.Errorf("during the first write: delivered %q with a disk delay of %s, want nothing and at least 9s", got, d)
 		}
 		nw.waitFor(time.Minute, "the broadcasts are delivered", func() bool { return slices.Equal(b.deliveries(), sent) })
 		if n := disk.count(); n > 7 {
 			t.Errorf("%d fsyncs; want two for the first broadcast and five for all other changes", n)
 		}
 		if got := suspicions(f, a, b); len(got) > 0 {
-			t.Errorf("suspicions: %q", got)
+			t.Errorf("peers were suspected because of a slow disk: %q", got)
 		}
 		b.slowDisk(0)
 		nw.advance(driver.LatencyWindow / 2)
@@ -184,17 +185,18 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 	})
 }
 
+// Nominations, evictions, broadcasts and admissions are neither acknowledged nor sent to peers before they are on disk.
 func TestUnsavedStatementsReachNobody(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f, a, b := nw.threeNodes()
 		token, joiner := f.newToken(gossip.NominateRequest{}), nw.startUnjoined(3)
-		nw.waitFor(10*time.Second, "the token spreads", func() bool { return a.knows(token) })
+		nw.waitFor(10*time.Second, "the token spreads", func() bool { return a.hasNomination(token) })
 		held := len(a.gossipSnapshot().Nominations)
 		f.slowDisk(hung)
 		ctx := context.Background()
 		results := []<-chan error{
 			background(func() error { _, _, err := f.Nominate(ctx, gossip.NominateRequest{}); return err }),
-			background(func() error { return f.force(pki.ID{1}) }),
+			background(func() error { return f.forceEvict(pki.ID{1}) }),
 			background(func() error { return f.Broadcast(ctx, "own", nil) }),
 			background(func() error { return joiner.JoinUntil(ctx, token, a.Info().Register) }),
 		}
@@ -212,7 +214,8 @@ func TestUnsavedStatementsReachNobody(t *testing.T) {
 			}
 		}
 		if got := progress(); got != [4]bool{} || joiner.Info().Member || len(f.eventDetails(gossip.KindAdmitted)) > 2 {
-			t.Errorf("a peer knows of nomination, eviction, broadcast, token use: %v; joined: %t", got, joiner.Info().Member)
+			t.Errorf("before the save, a peer knows of [nomination eviction broadcast token-use] = %v, and joined = %t; want all false",
+				got, joiner.Info().Member)
 		}
 		f.slowDisk(0)
 		nw.waitFor(10*time.Second, "the statements spread", func() bool { return progress() == [4]bool{true, true, true, true} })
@@ -220,7 +223,7 @@ func TestUnsavedStatementsReachNobody(t *testing.T) {
 			testutil.NoError(t, <-result)
 		}
 		if got := suspicions(f, a, b); len(got) > 0 {
-			t.Errorf("suspicions: %q", got)
+			t.Errorf("peers were suspected because of a slow disk: %q", got)
 		}
 		stopAll([]*testNode{f, a, b, joiner})
 	})
@@ -251,13 +254,13 @@ func TestHungDisk(t *testing.T) {
 			t.Errorf("delivered %q; want the expired broadcast", got)
 		}
 		if got := suspicions(f, a); len(got) > 0 {
-			t.Errorf("suspicions: %q", got)
+			t.Errorf("peers were suspected because of a hung disk: %q", got)
 		}
 		if err := a.Close(); !errors.Is(err, driver.ErrFlushTimeout) {
 			t.Errorf("Close: got %v, want %v", err, driver.ErrFlushTimeout)
 		}
 		if len(f.eventDetails(gossip.KindLeft)) == 0 {
-			t.Error("the peer was not told of the graceful leave")
+			t.Error("the peer did not see the graceful leave")
 		}
 		a.slowDisk(0)
 		synctest.Wait()
@@ -282,10 +285,10 @@ func TestStopFlushesSlowDisk(t *testing.T) {
 		b.start()
 		nw.advance(15 * time.Second)
 		if second := b.deliveries(); !slices.Equal(first, []string{"own"}) || !slices.Equal(second, []string{"waiting"}) {
-			t.Errorf("delivered %q before the restart and %q after it", first, second)
+			t.Errorf("delivered %q before the restart and %q after it, want own and then waiting", first, second)
 		}
 		if got := a.deliveries(); !slices.Contains(got, "own") {
-			t.Errorf("a peer received only %q", got)
+			t.Errorf("a peer received %q, want own among them", got)
 		}
 		stopAll([]*testNode{f, a, b})
 	})
@@ -298,13 +301,13 @@ func TestSlowSampleWritesKeepHeartbeats(t *testing.T) {
 		a := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 })
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, a}, 1)
 		a.slowDisk(10 * time.Second)
-		_, err := a.loads([]float32{1}, []float32{2})
+		_, err := a.loadInTwoBatches([]float32{1}, []float32{2})
 		testutil.NoError(t, err)
 		if got := suspicions(f); len(got) > 0 {
-			t.Errorf("suspicions: %q", got)
+			t.Errorf("the node was suspected because of a slow disk: %q", got)
 		}
 		a.slowDisk(hung)
-		loaded := background(func() error { _, err := a.loads([]float32{3}); return err })
+		loaded := background(func() error { _, err := a.loadInTwoBatches([]float32{3}); return err })
 		nw.waitFor(2*time.Minute, "a node whose samples stay locked is dead", func() bool { return f.alivePeers() == 0 })
 		a.slowDisk(0)
 		testutil.NoError(t, <-loaded)
@@ -333,7 +336,7 @@ func TestLearnedAddressesSurviveCrash(t *testing.T) {
 				t.Errorf("%v is not among the saved seed addresses %v", seed, seeds)
 			}
 			a.stop()
-			a.rehouse(ip)
+			a.changeAddress(ip)
 			a.start()
 			at := a.Info().Gossip
 			nw.waitFor(10*time.Second, "the new address spreads", func() bool {

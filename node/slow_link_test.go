@@ -93,7 +93,7 @@ func TestSlowLink(t *testing.T) {
 		f.loadSamples(1, 5000, 0)
 		nw.advance(40 * time.Second)
 		if got := slow.sampleCount(); got < 500 || got > 2000 { // the link can carry 2,600
-			t.Errorf("%d samples arrived", got)
+			t.Errorf("%d samples arrived, want 500 to 2000", got)
 		}
 		for _, n := range nodes {
 			if dead := n.eventDetails(gossip.KindDead); len(dead) > 0 {

@@ -8,9 +8,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// TestMemoryWhilePeersComeAndGo kills one of eight nodes every 1.5 s and starts it again, or a new member in its place. The first node is never
-// touched, and the others are young whenever it is looked: what grows is what the first one keeps of them.
-func TestMemoryWhilePeersComeAndGo(t *testing.T) {
+// One of eight nodes is killed every 1.5 s, and is restarted or replaced by a new member. The first node keeps running,
+// and the others are always young, so any growth of the heap is what the first one retains about them.
+func TestMemoryUnderChurn(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -20,27 +20,28 @@ func TestMemoryWhilePeersComeAndGo(t *testing.T) {
 		}
 		nw.advance(time.Minute) // until all have the connections that they want
 		restarts := 0
-		look := func() int {
+		measure := func() int {
 			heap := int(heapNow())
 			t.Logf("%d restarts: %.1f MB, %d goroutines", restarts, float64(heap)/1e6, runtime.NumGoroutine())
 			return heap
 		}
-		before := look()
+		before := measure()
 		for end := time.Now().Add(minutes(1)); time.Now().Before(end); {
 			k := 1 + restarts%7
 			nodes[k].kill()
-			if restarts++; restarts%30 == 0 {
+			restarts++
+			if restarts%30 == 0 {
 				nodes[k] = nw.joinServer(7+restarts/30, nodes[0])
 			} else {
 				nodes[k].start()
 			}
 			nw.advance(1500 * time.Millisecond)
 			if restarts%100 == 0 {
-				look()
+				measure()
 			}
 		}
-		if grown := look() - before; grown > 1_000_000+1000*restarts { // the latest events are kept, and a day's nominations
-			t.Errorf("it grew by %d bytes", grown)
+		if grown := measure() - before; grown > 1_000_000+1000*restarts { // the latest events are kept, and a day's nominations
+			t.Errorf("the heap grew by %d bytes in %d restarts, want at most 1 MB and 1 KB per restart", grown, restarts)
 		}
 		stopAll(nodes)
 	})

@@ -12,17 +12,17 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// fence parts a test network: a dial from one side to the other waits until its time is over, as it does where packets are lost, and
-// connections that crossed are gone.
+// A fence partitions a test network. While it is up, a dial to the other side hangs until it times out, as when packets
+// are lost.
 type fence struct {
 	up    atomic.Bool
 	sides map[netip.Addr]int
 
 	mu      sync.Mutex
-	crosses []net.Conn // between the sides, as they were dialled
+	crosses []net.Conn // the connections between the sides
 }
 
-// around puts a node behind the fence, before it starts.
+// around assigns a node to one side of the fence. Call it before the node starts.
 func (f *fence) around(a *testNode, side int) {
 	here := netip.MustParseAddrPort(a.cfg.Gossip.Listen).Addr()
 	f.sides[here] = side
@@ -54,7 +54,8 @@ func (f *fence) around(a *testNode, side int) {
 	}
 }
 
-// raise ends all connections: those within a side come back at once. Handshakes may be under way that no registry knows of yet.
+// raise starts the partition and closes all connections; those within a side reconnect at once. It closes the crossing
+// ones itself, because a registry does not know of connections that are still in their handshake.
 func (f *fence) raise(nodes []*testNode) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -68,7 +69,7 @@ func (f *fence) raise(nodes []*testNode) {
 	f.crosses = nil
 }
 
-// fenced makes a network of n nodes, the last behind of them on the other side of the fence.
+// fenced starts n nodes, of which the last behind are on the far side of the fence.
 func fenced(nw *testNetwork, n, behind int) (*fence, []*testNode) {
 	f := &fence{sides: map[netip.Addr]int{}}
 	nodes := []*testNode{nw.startFounder(func(tn *testNode) { f.around(tn, 0) })}
@@ -86,15 +87,14 @@ func fenced(nw *testNetwork, n, behind int) (*fence, []*testNode) {
 // halfSize is the number of nodes on each side of a split. The cost of a test grows with its square.
 func halfSize() int { return testenv.ByTier(4, 4, 8) }
 
-// TestCutOffNodeComesBack cuts one of 16 nodes off for ten minutes, and TestHalvesBecomeWhole splits a network in halves, until each side
-// holds the other for dead and has forgotten it: within three seconds of healing all list all again.
-func TestCutOffNodeComesBack(t *testing.T) {
+// One of 16 nodes is cut off for ten minutes. Within three seconds of the healing, all nodes see each other again.
+func TestCutOffNodeRejoins(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	splitAndHeal(t, 16, 1, shorter(10*time.Minute))
 }
 
-// shorter is a time of a network's life that the race detector gets through.
+// shorter shortens a virtual duration under the race detector, which is much slower.
 func shorter(d time.Duration) time.Duration {
 	if testenv.Race {
 		return d / 10
@@ -102,7 +102,9 @@ func shorter(d time.Duration) time.Duration {
 	return d
 }
 
-func TestHalvesBecomeWhole(t *testing.T) {
+// A network is split in halves: briefly, until each side sees the other as dead, and until it has forgotten it. Within
+// three seconds of the healing, all nodes see each other again.
+func TestPartitionHeals(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	for _, cut := range []time.Duration{5 * time.Second, time.Minute, shorter(15 * time.Minute)} {
@@ -110,6 +112,7 @@ func TestHalvesBecomeWhole(t *testing.T) {
 	}
 }
 
+// splitAndHeal cuts off the last behind of size nodes for the given time, and checks that the network then heals.
 func splitAndHeal(t *testing.T, size, behind int, cut time.Duration) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f, nodes := fenced(nw, size, behind)
@@ -127,14 +130,14 @@ func splitAndHeal(t *testing.T, size, behind int, cut time.Duration) {
 			}
 		}
 		f.up.Store(false)
-		t.Logf("whole after %s", nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1))
+		t.Logf("healed after %s", nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1))
 		stopAll(nodes)
 	})
 }
 
-// TestCutAgainAndAgain splits the same network three times for 40 seconds each, as a bad line does: it is whole within three seconds
-// every time, since a peer that falls every 40 seconds is no flapping one.
-func TestCutAgainAndAgain(t *testing.T) {
+// The network is split three times for 40 seconds each, as by a bad link. It heals within three seconds every time,
+// because a peer that fails every 40 seconds does not count as flapping.
+func TestRepeatedPartitionsHeal(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f, nodes := fenced(nw, 2*halfSize(), halfSize())
@@ -142,7 +145,7 @@ func TestCutAgainAndAgain(t *testing.T) {
 			f.raise(nodes)
 			nw.advance(40 * time.Second)
 			f.up.Store(false)
-			t.Logf("whole after %s", nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1))
+			t.Logf("healed after %s", nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1))
 		}
 		stopAll(nodes)
 	})

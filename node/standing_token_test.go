@@ -19,8 +19,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Thirty generations of pods join by one standing token. In each, every member but one is replaced, and the token's maker is gone for good after the first.
-// All are members, and none stands deeper than the first.
+// Thirty generations of pods join with one standing token. Each generation replaces all members but one, and the
+// token's issuer is gone after the first. All pods become members, and their chains do not get deeper.
 func TestStandingTokenNeedsNoNominator(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -44,7 +44,7 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 			alive = append([]*testNode{last}, nw.joinManyWithToken(3+2*generation, 2, text, last)...)
 			for _, a := range alive {
 				if depth := a.self.Member().Chain().Depth(); depth > 3 {
-					t.Fatalf("generation %d: %s stands at depth %d", generation, a.name, depth)
+					t.Fatalf("generation %d: the chain of %s has depth %d, want at most 3", generation, a.name, depth)
 				}
 			}
 		}
@@ -53,8 +53,8 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 	})
 }
 
-// The attack: a standing token leaked and was revoked, then it is used again, at whichever member. Those that came by it before stay.
-// Once the token is evicted, these are out, too.
+// A leaked standing token is revoked. No member admits anyone with it afterward, but the nodes that already used it
+// stay members. Evicting the token evicts them too.
 func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -72,12 +72,12 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		late := nw.startUnjoined(9)
 		for _, at := range nodes {
 			if err := late.joinVia(text, at); !errors.Is(err, ErrRefused) {
-				t.Errorf("at %s the revoked token lets a node in: %v", at.name, err)
+				t.Errorf("joining at %s with the revoked token: got %v, want ErrRefused", at.name, err)
 			}
 		}
 		nw.advance(time.Minute)
 		if got := nw.waitForAlivePeers(time.Second, nodes, 3); got > 0 {
-			t.Errorf("members by the revoked token were gone for a while: %s", got)
+			t.Errorf("the revoked token's members were not alive for %s", got)
 		}
 		pods[0].stop()
 		pods[0].start()
@@ -85,10 +85,10 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(2*time.Second, "the token's members are out", func() bool {
+		nw.waitFor(2*time.Second, "the token's members are evicted", func() bool {
 			return allInState(peerStates(nodes[:2], pods[0]), view.Evicted) && allInState(peerStates(nodes[:2], pods[1]), view.Evicted)
 		})
-		pods[0].refusedBy("its token "+id.String()+" was evicted by "+f.ID().Short(), f, n1)
+		pods[0].expectRefusedBy("its token "+id.String()+" was evicted by "+f.ID().Short(), f, n1)
 		stopAll(append(nodes, late))
 	})
 }
@@ -114,7 +114,7 @@ func TestRevocationDoesNotExtendMemberships(t *testing.T) {
 			t.Error("a queued broadcast of an expired member would still run")
 		}
 		for _, pod := range pods {
-			pod.refusedBy("its membership ended at ", f)
+			pod.expectRefusedBy("its membership ended at ", f)
 		}
 		stopAll(append(pods, f))
 	})
@@ -156,12 +156,12 @@ func TestTokenIsReplaced(t *testing.T) {
 			nw.advance(time.Minute)
 			logged := string(testutil.Must(os.ReadFile(log.Name())))
 			if n := strings.Count(logged, why); n != 1 || !uses(shorter) {
-				t.Errorf("%q was logged %d times:\n%s", why, n, logged)
+				t.Errorf("%q was logged %d times, want once, and the token unchanged:\n%s", why, n, logged)
 			}
 		}
 		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
 		testutil.Must(adminBackend{f.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: evict}))
-		nw.waitFor(time.Minute, "the pod is told", func() bool { return pod.gossipSnapshot().Evicted != "" })
+		nw.waitFor(time.Minute, "the pod learns of its eviction", func() bool { return pod.gossipSnapshot().Evicted != "" })
 		mounted.Store(new(f.newStandingToken(2 * time.Hour)))
 		nw.waitFor(time.Minute, "the pod of an evicted token recovers", func() bool {
 			return seesAlive(f, pod) && seesAlive(pod, f) && pod.gossipSnapshot().Evicted == ""
@@ -187,8 +187,8 @@ func parsed(t *testing.T, text string) pki.Token {
 	return token
 }
 
-// The fault: a pod's membership ends and nobody put a newer token into its place. It is out, with its open streams; a new pod is not let in before that. One
-// whose token was replaced goes on all the while, as the same node and with its streams.
+// A pod whose token is not renewed loses its membership and its open streams, and the expired token admits no new pod.
+// A pod whose token is renewed keeps its identity and its streams.
 func TestMembershipByAStandingTokenEnds(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -196,80 +196,82 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 		text := f.newStandingToken(3 * time.Minute)
 		var mounted atomic.Pointer[string]
 		mounted.Store(&text)
-		forgotten := nw.joinManyWithToken(1, 1, text, f)[0]
+		expiring := nw.joinManyWithToken(1, 1, text, f)[0]
 		renewed := nw.joinManyWithToken(2, 1, text, f, func(tn *testNode) {
 			tn.editOptions = func(o *Options) { o.Renew = func() (string, error) { return *mounted.Load(), nil } }
 		})[0]
-		nodes := []*testNode{f, forgotten, renewed}
+		nodes := []*testNode{f, expiring, renewed}
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
-		ends, goes := forgotten.talk(f), renewed.talk(f)
+		expiringStream, renewedStream := expiring.openStream(f), renewed.openStream(f)
 		id := renewed.ID()
 		nw.advance(2 * time.Minute)
 		secret := f.newStandingToken(time.Hour)
 		mounted.Store(&secret)
 		nw.advance(90 * time.Second)
-		if _, until := renewed.ends(); until < time.Now().Add(time.Hour).Unix() {
+		if _, until := renewed.membershipPeriod(); until < time.Now().Add(time.Hour).Unix() {
 			t.Errorf("the membership still ends at %s", time.Unix(until, 0))
 		}
 		late, err := nw.joinWithToken(3, text, f)
 		if !errors.Is(err, ErrRefused) {
-			t.Errorf("a pod joins after the token's end: %v", err)
+			t.Errorf("joining with the expired token: got %v, want ErrRefused", err)
 		}
-		if len(goes) > 0 {
-			t.Errorf("the renewal ended a stream: %v", <-goes)
+		if len(renewedStream) > 0 {
+			t.Errorf("the renewal ended a stream: %v", <-renewedStream)
 		}
 		nw.waitForAlivePeers(time.Second, nodes, 2)
 		nw.advance(7 * time.Minute)
-		if len(ends) == 0 || !allInState(peerStates([]*testNode{f, renewed}, forgotten), view.Evicted) {
-			t.Errorf("after its end the pod is %v", peerStates([]*testNode{f, renewed}, forgotten))
+		if len(expiringStream) == 0 || !allInState(peerStates([]*testNode{f, renewed}, expiring), view.Evicted) {
+			t.Errorf("after its membership has ended, peers see the pod as %v; want evicted, with its stream closed",
+				peerStates([]*testNode{f, renewed}, expiring))
 		}
-		forgotten.refusedBy("its membership ended at ", f, renewed)
-		if err := forgotten.Membership(); !errors.Is(err, ErrRefused) || renewed.Membership() != nil {
-			t.Errorf("Membership after its end: %v; after a renewal: %v", err, renewed.Membership())
+		expiring.expectRefusedBy("its membership ended at ", f, renewed)
+		if err := expiring.Membership(); !errors.Is(err, ErrRefused) || renewed.Membership() != nil {
+			t.Errorf("Membership after its end: got %v, want ErrRefused; after a renewal: got %v, want nil",
+				err, renewed.Membership())
 		}
 		if renewed.ID() != id || !seesAlive(f, renewed) || !seesAlive(renewed, f) {
-			t.Error("the pod with the newer token is lost")
+			t.Error("the renewed pod has changed its ID or is not alive")
 		}
 		if err := late.joinVia(secret, renewed); err != nil {
-			t.Errorf("by the newer token: %v", err)
+			t.Errorf("joining with the newer token: %v", err)
 		}
-		id = forgotten.ID()
-		forgotten.stop()
-		if err := forgotten.startWith(context.Background(), Options{Token: secret}); err != nil {
+		id = expiring.ID()
+		expiring.stop()
+		if err := expiring.startWith(context.Background(), Options{Token: secret}); err != nil {
 			t.Fatal(err)
 		}
-		testutil.NoError(t, forgotten.Membership())
+		testutil.NoError(t, expiring.Membership())
 		nw.waitForAlivePeers(20*time.Second, append(nodes, late), 3)
-		if forgotten.ID() != id {
-			t.Error("with the newer token it is another node")
+		if expiring.ID() != id {
+			t.Error("the pod changed its ID when it restarted with the newer token")
 		}
-		if err := forgotten.Close(); err != nil {
+		if err := expiring.Close(); err != nil {
 			t.Error(err)
 		}
 		stopAll([]*testNode{f, renewed, late})
 	})
 }
 
-// Client-mode members join by a standing token of theirs, and by no other.
+// Members that join with a client-mode standing token open no port, and can call servers.
 func TestStandingTokenForClients(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f)
 		text := f.newToken(gossip.NominateRequest{Mode: pki.Client, Life: time.Hour, Standing: true}).Reveal()
-		guests := nw.joinManyWithToken(2, 2, text, n1)
+		clients := nw.joinManyWithToken(2, 2, text, n1)
 		nw.settle()
-		for _, a := range guests {
+		for _, a := range clients {
 			if a.Info().Gossip != "" || callEcho(a.dialPeer("n0"), 0) != nil {
-				t.Errorf("%s listens at %q, and calls: %v", a.name, a.Info().Gossip, callEcho(a.dialPeer("n0"), 0))
+				t.Errorf("%s listens at %q or cannot call the founder; want no port and a successful call", a.name, a.Info().Gossip)
 			}
 		}
-		nw.waitFor(10*time.Second, "the founder lists both", func() bool { return seesAlive(f, guests...) })
-		stopAll(append(guests, f, n1))
+		nw.waitFor(10*time.Second, "the founder lists both", func() bool { return seesAlive(f, clients...) })
+		stopAll(append(clients, f, n1))
 	})
 }
 
-// ends is the time of a node's membership.
-func (tn *testNode) ends() (from, until int64) {
+// membershipPeriod returns the start and end of the node's membership, in Unix seconds.
+func (tn *testNode) membershipPeriod() (from, until int64) {
 	s := tn.gossipSnapshot()
 	return s.MemberFrom, s.MemberUntil
 }

@@ -15,16 +15,17 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Start does what the folder needs: it founds, joins, or comes back; and refuses what nobody asked for.
+// Start founds a network, joins one or resumes its membership, depending on the data directory. It refuses options that
+// are missing or contradict each other or the directory.
 func TestStart(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		a, b := nw.newNode(0), nw.newNode(1)
 		if err := a.startWith(ctx, Options{}); !errors.Is(err, ErrNoNetwork) || a.Node != nil {
-			t.Errorf("an empty folder: %v", err)
+			t.Errorf("Start in an empty data directory without options: got %v, want ErrNoNetwork", err)
 		}
 		if err := a.startWith(ctx, Options{Found: "x", Token: "y"}); !errors.Is(err, ErrInvalid) {
-			t.Errorf("it founds and joins: %v", err)
+			t.Errorf("Start with both Found and Token: got %v, want ErrInvalid", err)
 		}
 		for what, set := range map[string]func(*Node) error{
 			"no set-up":                    func(*Node) error { return errors.New("no set-up") },
@@ -36,13 +37,13 @@ func TestStart(t *testing.T) {
 		}
 		var early *Node
 		if err := a.startWith(ctx, Options{Found: "forest", Setup: func(n *Node) error { early = n; return nil }}); err != nil || early != a.Node {
-			t.Fatal(err)
+			t.Fatalf("Start: got %v, want success with the node that Setup received", err)
 		}
 		token := a.newToken(NominateRequest{}).Reveal()
 		if err := b.startWith(ctx, Options{Token: "g2gs1_nonsense"}); !errors.Is(err, ErrInvalid) {
-			t.Errorf("it joined with a token that is none: %v", err)
+			t.Errorf("Start with a malformed token: got %v, want ErrInvalid", err)
 		}
-		if err := b.startWith(ctx, Options{Token: token + "\n"}); err != nil { // as a file has it
+		if err := b.startWith(ctx, Options{Token: token + "\n"}); err != nil { // as read from a file
 			t.Fatal(err)
 		}
 		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
@@ -51,7 +52,7 @@ func TestStart(t *testing.T) {
 				t.Error(err)
 			}
 			if err := b.startWith(ctx, opt); err != nil {
-				t.Fatalf("it comes back with %+v: %v", opt, err)
+				t.Fatalf("restart with %+v: %v", opt, err)
 			}
 			nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
 		}
@@ -64,7 +65,7 @@ func TestStart(t *testing.T) {
 			t.Error(err)
 		}
 		if err := b.startWith(ctx, Options{Token: foreign}); !errors.Is(err, ErrHasNetwork) {
-			t.Errorf("a member with another network's token: %v", err)
+			t.Errorf("Start of a member with another network's token: got %v, want ErrHasNetwork", err)
 		}
 		if err := a.Close(); err != nil {
 			t.Error(err)
@@ -72,7 +73,7 @@ func TestStart(t *testing.T) {
 	})
 }
 
-// A node that reaches no member tries again until one is up, for as long as its context allows, and takes a refusal for an answer.
+// If no member is reachable, Start retries until one is, or until its context ends. It does not retry after a refusal.
 func TestStartWaitsForTheAcceptor(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a, b := nw.startFounder(), nw.newNode(1)
@@ -83,10 +84,10 @@ func TestStartWaitsForTheAcceptor(t *testing.T) {
 		var log bytes.Buffer
 		opt := Options{Token: token, Log: slog.New(slog.NewJSONHandler(&log, nil))}
 		if err := b.startWith(ctx, opt); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrUnreachable) {
-			t.Errorf("with no member up: %v", err)
+			t.Errorf("Start with no member running: got %v, want DeadlineExceeded and ErrUnreachable", err)
 		}
 		if !regexp.MustCompile(`"after":"[2-4](\.\d+)?s"`).MatchString(log.String()) {
-			t.Errorf("it does not say when it tries again: %s", log.String())
+			t.Errorf("the log does not give the time until the next attempt: %s", log.String())
 		}
 		started := make(chan error, 1)
 		go func() { started <- b.startWith(context.Background(), Options{Token: token}) }()
@@ -97,7 +98,7 @@ func TestStartWaitsForTheAcceptor(t *testing.T) {
 		}
 		c := nw.newNode(2)
 		if err := c.startWith(context.Background(), Options{Token: token}); !errors.Is(err, ErrRefused) {
-			t.Errorf("with a token that was used: %v", err)
+			t.Errorf("Start with a used token: got %v, want ErrRefused", err)
 		}
 		if err := b.Close(); err != nil {
 			t.Error(err)
@@ -106,13 +107,14 @@ func TestStartWaitsForTheAcceptor(t *testing.T) {
 	})
 }
 
-// The first call of a node that has just started waits until a peer is heard of that serves it; one that no peer serves fails within seconds.
+// The first call of a node that has just started waits until it has found a provider. If there is none, the call fails
+// within seconds.
 func TestFirstCallAfterAStart(t *testing.T) {
 	runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
 		n := nw.newNode(1)
 		opt := Options{Token: f.newToken(NominateRequest{}).Reveal()}
-		for range 2 { // it joins, and comes back
+		for range 2 { // it joins, and then restarts
 			if err := n.startWith(context.Background(), opt); err != nil {
 				t.Fatal(err)
 			}
@@ -124,7 +126,7 @@ func TestFirstCallAfterAStart(t *testing.T) {
 				began := time.Now()
 				err = callEchoContext(context.Background(), conn)
 				if status.Code(err) != want || time.Since(began) > 6*time.Second {
-					t.Errorf("%s after %s: %v", target, time.Since(began), err)
+					t.Errorf("%s: got %v after %s, want %s within 6s", target, err, time.Since(began), want)
 				}
 				if err := conn.Close(); err != nil {
 					t.Error(err)
@@ -138,8 +140,8 @@ func TestFirstCallAfterAStart(t *testing.T) {
 	})
 }
 
-// Close ends a start that waits for an acceptor, and a network that was asked for meanwhile is not founded once its asker was told that it is not.
-func TestEndOfAStartThatWaits(t *testing.T) {
+// Close interrupts a Start that waits for an acceptor. A Found or Join that is canceled meanwhile has no effect.
+func TestCloseInterruptsAWaitingStart(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a, b := nw.startFounder(), nw.newNode(1)
 		token := a.newToken(NominateRequest{}).Reveal()
@@ -148,7 +150,7 @@ func TestEndOfAStartThatWaits(t *testing.T) {
 		go func() {
 			started <- b.startWith(context.Background(), Options{Token: token, Setup: func(n *Node) error {
 				if _, err := n.Join(context.Background(), Token{}, "10.0.0.1:1"); !errors.Is(err, ErrInvalid) {
-					t.Errorf("Join before the node runs: %v", err)
+					t.Errorf("Join before the node runs: got %v, want ErrInvalid", err)
 				}
 				opened <- n
 				return nil
@@ -156,20 +158,20 @@ func TestEndOfAStartThatWaits(t *testing.T) {
 		}()
 		n := <-opened
 		<-n.Ready()
-		synctest.Wait() // its first try is under way
-		given, cancel := context.WithCancel(context.Background())
+		synctest.Wait() // until its first attempt to join has begun
+		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
-		if _, err := (adminBackend{n}).Found(given, "late"); !errors.Is(err, context.Canceled) || n.Info().Member {
-			t.Errorf("Found for an asker that has gone: %v", err)
+		if _, err := (adminBackend{n}).Found(canceled, "late"); !errors.Is(err, context.Canceled) || n.Info().Member {
+			t.Errorf("Found with a canceled context: got %v, want context.Canceled and no membership", err)
 		}
-		if _, err := n.Join(given, Token{}, ""); !errors.Is(err, context.Canceled) {
-			t.Errorf("Join for an asker that has gone: %v", err)
+		if _, err := n.Join(canceled, Token{}, ""); !errors.Is(err, context.Canceled) {
+			t.Errorf("Join with a canceled context: got %v, want context.Canceled", err)
 		}
 		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
 		if err := <-started; !errors.Is(err, ErrStopped) {
-			t.Errorf("got %v", err)
+			t.Errorf("Start: got %v, want ErrStopped", err)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// A [[forward]] with tags calls only the peers that have them, also once these change.
+// A [[forward]] with tags calls only the providers that have them, and follows changes of their tags.
 func TestForwardWithTags(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b0, b1 := nw.backend(), nw.backend()
@@ -27,19 +27,19 @@ func TestForwardWithTags(t *testing.T) {
 		conn := nw.dialForward(own.Info().Forwards[0])
 		call := func(id string) error { _, err := ask(context.Background(), conn, say, id); return err }
 		if err := call("nobody"); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), backendName+"?zone=eu") {
-			t.Errorf("without a peer that fits: %v", err)
+			t.Errorf("call without a matching provider: got %v, want Unavailable that names the tags", err)
 		}
 		if err := n1.SetTags(context.Background(), map[string]string{"zone": "eu"}); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(time.Second, "one fits", func() bool { return len(own.Serving(backendName+"?zone=eu")) == 1 })
+		nw.waitFor(time.Second, "one provider matches", func() bool { return len(own.Serving(backendName+"?zone=eu")) == 1 })
 		for range 5 {
 			if err := call("one"); err != nil {
 				t.Error(err)
 			}
 		}
 		if len(b0.all()) != 0 || !slices.Equal(b1.all(), slices.Repeat([]string{"one"}, 5)) {
-			t.Errorf("called %v and %v", b0.all(), b1.all())
+			t.Errorf("the backends got %v and %v, want all 5 calls at the second", b0.all(), b1.all())
 		}
 		_ = conn.Close()
 		stopAll([]*testNode{own, n0, n1})

@@ -15,15 +15,15 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// claimAt registers by hand up to the decision, and goes away.
+// claimAt registers at an address up to the decision on its claim, and never sends the ready message.
 func (a *attacker) claimAt(at string, token pki.Token, contact *view.Contact) error {
 	a.nw.t.Helper()
 	r := a.register(at)
-	return r.say(r.claim(a, token, contact))
+	return r.sendClaim(r.claim(a, token, contact))
 }
 
-// The attack: a token that was good for one admission is used again, by somebody else, at its nominator and at another
-// member. The thief learns who used it, as the rightful joiner would learn of the thief.
+// A thief presents a single-use token that has been used, at its nominator and at other members. The refusal names the
+// node that used it, which is how a rightful joiner would learn of a theft.
 func TestTokenUsedTwice(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -42,8 +42,8 @@ func TestTokenUsedTwice(t *testing.T) {
 	})
 }
 
-// The same joiner asks again, as after a crash between its admission and its own save: it is admitted again and counted once,
-// at the nominator and at another acceptor, also when the token has expired and was revoked meanwhile.
+// A joiner repeats its claim, as after a crash between its admission and its own save. It is admitted again and counted
+// once, at the nominator and at another acceptor, even after the token has expired or been revoked.
 func TestTokenUsedAgainByTheSameNode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -53,7 +53,7 @@ func TestTokenUsedAgainByTheSameNode(t *testing.T) {
 		again := func(at *testNode) {
 			t.Helper()
 			if err := joiner.claimAt(at.Info().Register, token, joiner.contact()); err != nil {
-				t.Errorf("at %s: %v", at.name, err)
+				t.Errorf("claim at %s: %v", at.name, err)
 			}
 		}
 		again(f)
@@ -63,7 +63,7 @@ func TestTokenUsedAgainByTheSameNode(t *testing.T) {
 		again(n1)
 		check()
 		if n := f.nomination(token.ID()); n.Used != 1 || len(n.Users) != 1 || n.Users[0].Joiner != joiner.ID() {
-			t.Errorf("%+v", n)
+			t.Errorf("got nomination %+v, want one use, by the joiner", n)
 		}
 		nw.advance(2 * time.Minute) // the token expires
 		again(f)
@@ -71,15 +71,15 @@ func TestTokenUsedAgainByTheSameNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		again(n1)
-		if n := len(f.savedClaims()); n != 2 { // with n1's own
-			t.Errorf("%d claims are kept", n)
+		if n := len(f.savedClaims()); n != 2 { // including n1's own
+			t.Errorf("got %d saved claims, want 2", n)
 		}
 		stopAll([]*testNode{f, n1})
 	})
 }
 
-// The attack: two joiners use one token at the same moment at two acceptors, neither of which is its nominator. Exactly one
-// is admitted.
+// Two joiners use a single-use token at the same moment, at two acceptors that are not its nominator. Exactly one is
+// admitted.
 func TestTokenUsedAtOnceAtTwoAcceptors(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -102,10 +102,11 @@ func TestTokenUsedAtOnceAtTwoAcceptors(t *testing.T) {
 			err := errors.Join(one, two)
 			reason := fmt.Sprintf("the token is used up: 1 of 1, last by %s", winner.ID())
 			if (one == nil) == (two == nil) || !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), reason) {
-				t.Errorf("round %d: %v\nand %v", round, one, two)
+				t.Errorf("round %d: the joins returned %v and %v, want one success and one refusal", round, one, two)
 			}
 			if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 || !winner.isMemberOnDisk() || loser.isMemberOnDisk() {
-				t.Errorf("round %d: used %d, version %d", round, n.Used, n.Version)
+				t.Errorf("round %d: got %d uses and version %d, want 1 and 2, with only the winner saved as a member",
+					round, n.Used, n.Version)
 			}
 			winner.stop()
 			loser.stop()
@@ -114,8 +115,8 @@ func TestTokenUsedAtOnceAtTwoAcceptors(t *testing.T) {
 	})
 }
 
-// The attacks: a token whose time or permission is over, or that is bent to a purpose it was not made for. Its holder proves
-// it, so he learns the exact reason. Each is tried at the nominator and at another member.
+// A token is refused if it has expired, is revoked, has an altered mode or is meant for another node. Its holder has
+// proved possession, and so gets the exact reason, at the nominator and at another member.
 func TestTokenRefusals(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -127,7 +128,7 @@ func TestTokenRefusals(t *testing.T) {
 		client := f.newToken(gossip.NominateRequest{Mode: pki.Client})
 		server := f.newToken(gossip.NominateRequest{})
 		strict := f.newToken(gossip.NominateRequest{For: rightful})
-		client.Mode, server.Mode = pki.Server, pki.Client // the holder may write on it what he likes
+		client.Mode, server.Mode = pki.Server, pki.Client // a holder can alter its copy of a token
 		nw.advance(2 * time.Minute)
 		if _, err := f.Revoke(context.Background(), revoked.ID().String()); err != nil {
 			t.Fatal(err)
@@ -135,7 +136,7 @@ func TestTokenRefusals(t *testing.T) {
 		nw.settle()
 		for _, c := range []struct {
 			token  pki.Token
-			reason string // %s is a span that grows
+			reason string
 		}{
 			{expired, "the token expired 1m5s ago"},
 			{revoked, "the token was revoked 5s ago"},
@@ -150,8 +151,8 @@ func TestTokenRefusals(t *testing.T) {
 	})
 }
 
-// The attack: a token of another network. Untouched, the joiner itself turns away from an acceptor of a network that the token
-// does not name. With the pin of this network written into it, nobody here knows it: the refusal tells nothing.
+// With a token of another network, the joiner itself rejects the acceptor. If the token is altered to name this
+// network, no member knows it, and the joiner gets the uniform refusal.
 func TestTokenOfAnotherNetwork(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -171,8 +172,8 @@ func TestTokenOfAnotherNetwork(t *testing.T) {
 	})
 }
 
-// The attack: a stranger without a token tries to learn which tokens, nominators and nominations there are. Whatever he names,
-// the refusal is the same until a seal proves that he holds the token.
+// An unauthenticated client probes for tokens, nominators and nominations. Whatever it names, it gets the same refusal,
+// until a signature proves that it holds the token.
 func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -191,20 +192,20 @@ func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
 		contact := mallory.contact()
 		for _, at := range []*testNode{f, n1} {
 			for what, claim := range map[string]func(r registration) error{
-				"a token of the acceptor":     func(r registration) error { return r.say(r.claim(mallory, guess(at.ID()), contact)) },
-				"a token of another member":   func(r registration) error { return r.say(r.claim(mallory, guess(f.ID()), contact)) },
-				"a token of an unknown node":  func(r registration) error { return r.say(r.claim(mallory, guess(mallory.ID()), contact)) },
-				"a real token without a seal": func(r registration) error { return r.say(without(r.claim(mallory, real, contact))) },
+				"a token of the acceptor":           func(r registration) error { return r.sendClaim(r.claim(mallory, guess(at.ID()), contact)) },
+				"a token of another member":         func(r registration) error { return r.sendClaim(r.claim(mallory, guess(f.ID()), contact)) },
+				"a token of an unknown node":        func(r registration) error { return r.sendClaim(r.claim(mallory, guess(mallory.ID()), contact)) },
+				"a real token with a bad signature": func(r registration) error { return r.sendClaim(corruptTokenSignature(r.claim(mallory, real, contact))) },
 				"a real token, a false token key": func(r registration) error {
 					c := r.claim(mallory, guess(f.ID()), contact)
 					key := real.Key()
 					c.TokenKey = key[:]
-					return r.say(c)
+					return r.sendClaim(c)
 				},
 			} {
 				err := claim(mallory.register(at.Info().Register))
 				if err == nil || !strings.HasSuffix(err.Error(), "code = PermissionDenied desc = "+pki.ErrUniform) {
-					t.Errorf("%s, at %s: %v", what, at.name, err)
+					t.Errorf("%s, at %s: got %v, want the uniform refusal", what, at.name, err)
 				}
 				nw.advance(time.Second) // the rate is limited
 			}
@@ -214,14 +215,14 @@ func TestRefusalsAreUniformBeforeTheProof(t *testing.T) {
 	})
 }
 
-// without breaks the token's seal and leaves the identity's.
-func without(c *gossippb.RegisterClaim) *gossippb.RegisterClaim {
+// corruptTokenSignature flips a bit of the token's signature, and leaves the identity's intact.
+func corruptTokenSignature(c *gossippb.RegisterClaim) *gossippb.RegisterClaim {
 	c.TokenSeal[0] ^= 1
 	return c
 }
 
-// The attack: a live token is stolen. The thief becomes one new member, in the token's mode and in the nominator's name, and
-// nobody else; the rightful joiner is told who it was.
+// A thief of a valid token becomes exactly one new member, with the token's mode, nominator and restrictions. The
+// rightful joiner's refusal names the thief.
 func TestStolenTokenMakesOneNewMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -233,14 +234,14 @@ func TestStolenTokenMakesOneNewMember(t *testing.T) {
 		thief, rightful := nw.startUnjoined(2), nw.startUnjoined(3)
 		joined, err := thief.Join(context.Background(), token, n1.Info().Register)
 		if err != nil || joined.Nominator != f.ID() || joined.Mode != pki.Server {
-			t.Fatalf("%+v, %v", joined, err)
+			t.Fatalf("Join = %+v, %v; want server mode with the founder as nominator", joined, err)
 		}
 		nw.settle()
 		if p := f.peer(thief.ID()); p == nil || p.Chain.Depth() != 2 || p.Chain.Links()[1].Token != token.ID() || p.Chain.MayNominate() {
-			t.Errorf("the founder lists %+v", p)
+			t.Errorf("the founder lists the thief as %+v, want a chain with the token and no right to nominate", p)
 		}
 		if _, _, err := thief.Nominate(context.Background(), gossip.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}); !errors.Is(err, ErrRefused) {
-			t.Errorf("the thief nominates: %v", err)
+			t.Errorf("Nominate on the thief: got %v, want ErrRefused", err)
 		}
 		rightful.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+thief.ID().String(), f, n1, thief)
 		stopAll([]*testNode{f, n1, thief, rightful})

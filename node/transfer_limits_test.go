@@ -8,8 +8,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// The fault: a load takes many minutes, and peers whose data cannot be taken meanwhile are left alone for as long afterwards.
-func TestDataComeSoonAfterALongLoad(t *testing.T) {
+// A node cannot fetch samples during a load that takes many minutes. This must not make it back off from its peers for
+// as long afterward.
+func TestReplicationResumesSoonAfterALongLoad(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -39,7 +40,8 @@ func TestDataComeSoonAfterALongLoad(t *testing.T) {
 			t.Error(err)
 		}
 		if took := nw.waitForSamples(time.Hour, []*testNode{f, n}, 201); took > 70*time.Second || before > 0 {
-			t.Errorf("data came %s after the load, and %d B/s in vain during it", took, before)
+			t.Errorf("the samples arrived %s after the load, and %d B/s were fetched during it; want at most 70s and 0",
+				took, before)
 		}
 		stopAll([]*testNode{f, n})
 	})

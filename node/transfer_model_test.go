@@ -20,8 +20,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// An itemSet is a program's durable store. If it moves, it gives away whatever a peer asks for and
-// is slow to delete it.
+// An itemSet is an application's durable store. If moves is set, it offers random items and deletes those that a peer
+// has accepted, after a delay.
 type itemSet struct {
 	nw       *testNetwork
 	mu       sync.Mutex
@@ -120,7 +120,8 @@ func TestMovedItemsSurvive(t *testing.T) {
 				for k := range 50 {
 					s.items[fmt.Sprint(i, "-", k)] = true
 				}
-				if sets = append(sets, s); i == 0 {
+				sets = append(sets, s)
+				if i == 0 {
 					nodes = append(nodes, nw.startFounder(program(0, s, nil)))
 				} else {
 					nodes = append(nodes, nw.joinServer(i, nodes[0], program(float64(i), s, nil)))
@@ -196,7 +197,7 @@ func TestLargeItems(t *testing.T) {
 
 // Both nodes report an Offer that fails or hangs, and the receiver pays for the attempts.
 func TestFailedOffersAreReported(t *testing.T) {
-	for want, items := range map[string]*traded{
+	for want, items := range map[string]*fakeItems{
 		"the index is corrupt": {offer: func([]byte, int) ([][]byte, error) { return nil, errors.New("the index is corrupt") }},
 		"deadline exceeded":    {},
 	} {
@@ -208,11 +209,12 @@ func TestFailedOffersAreReported(t *testing.T) {
 				tn.cfg.Data.Rate = 1 << 10
 			})
 			nw.waitFor(time.Minute, "the receiver warns", func() bool { return receiver.count(want) > 0 })
-			if nw.advance(10 * time.Second); sender.count("data to a peer") != 1 || receiver.count(want) != 1 {
+			nw.advance(10 * time.Second)
+			if sender.count("data to a peer") != 1 || receiver.count(want) != 1 {
 				t.Errorf("%s: each node should warn once", want)
 			}
 			if left := n.replicator.InboundBudget(); left > transport.MaxMessage-(4<<10) {
-				t.Errorf("%s: %.0f bytes of the budget are left", want, left)
+				t.Errorf("%s: %.0f bytes of the budget are left, want the failed attempts charged to it", want, left)
 			}
 			stopAll([]*testNode{f, n})
 		})
@@ -232,21 +234,21 @@ func TestPurgeData(t *testing.T) {
 		nw.waitForSamples(time.Minute, []*testNode{f, retired, away}, 40)
 		for _, origin := range []ID{id, f.ID()} {
 			if _, err := f.PurgeData(ctx, origin); !errors.Is(err, ErrInvalid) {
-				t.Errorf("purging a running node returned %v", err)
+				t.Errorf("purging a running node: got %v, want ErrInvalid", err)
 			}
 		}
 		stopAll([]*testNode{retired, away})
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, local}, 1)
 		if _, err := local.PurgeData(ctx, id); !errors.Is(err, ErrInvalid) {
-			t.Errorf("purging on a node that does not replicate returned %v", err)
+			t.Errorf("purging on a node that does not replicate: got %v, want ErrInvalid", err)
 		}
 		if removed, err := f.PurgeData(ctx, id); removed != 30 || err != nil {
-			t.Errorf("removed %d samples: %v", removed, err)
+			t.Errorf("PurgeData = %d, %v; want 30 samples removed", removed, err)
 		}
 		away.start()
 		nw.waitForSamples(time.Minute, []*testNode{f, away}, 10)
 		if origins, err := away.DataOrigins(ctx); err != nil || !slices.Equal(origins, []DataOrigin{{ID: f.ID(), Count: 10}}) {
-			t.Errorf("the origins are %v: %v", origins, err)
+			t.Errorf("DataOrigins = %v, %v; want only the founder, with 10 samples", origins, err)
 		}
 		if err := f.Evict(ctx, away.ID(), "stolen"); err != nil {
 			t.Error(err)

@@ -27,8 +27,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Nodes that were given different data have all of them after a while, and then exchange none.
-func TestDataGrowAlike(t *testing.T) {
+// Nodes that load different samples end up with all of them, and then stop transferring.
+func TestSamplesConverge(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -37,7 +37,7 @@ func TestDataGrowAlike(t *testing.T) {
 		for i, n := range nodes {
 			n.loadSamples(uint64(i+1), 500, float32(i))
 		}
-		t.Log(nw.waitFor(time.Minute, "all have all samples", func() bool {
+		t.Log(nw.waitFor(time.Minute, "every node has all samples", func() bool {
 			for _, n := range nodes {
 				if n.sampleCount() != 2000 {
 					return false
@@ -47,15 +47,16 @@ func TestDataGrowAlike(t *testing.T) {
 		}))
 		nw.advance(time.Minute)
 		for _, n := range nodes {
-			if taken, given := n.dataRates(); taken+given > 2000 {
-				t.Errorf("%s still takes %d B/s and gives %d B/s", n.name, taken, given)
+			if fetched, sent := n.dataRates(); fetched+sent > 2000 {
+				t.Errorf("after converging, %s still fetches %d B/s and sends %d B/s, want at most 2000 in all",
+					n.name, fetched, sent)
 			}
 		}
 		stopAll(nodes)
 	})
 }
 
-// Some new samples among thousands that all have reach all soon, and so does their deletion, which leaves a node without any.
+// A few new samples among thousands of shared ones reach every node soon. So does a deletion of all samples.
 func TestFewNewSamplesSpread(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -68,11 +69,11 @@ func TestFewNewSamplesSpread(t *testing.T) {
 		nodes[1].loadSamples(2, 3, 0)
 		t.Log(nw.waitForSamples(time.Minute, nodes, 8003))
 		if got := f.eventDetails(gossip.KindDiffering); len(got) == 0 {
-			t.Error("nobody was told that data differ")
+			t.Error("no event reports that the data differs")
 		}
 		nw.advance(time.Minute)
 		if got := nodes[2].eventDetails(gossip.KindAlike); len(got) == 0 || !strings.Contains(got[0], "fetched 8000 items") && !strings.Contains(got[0], "fetched 8003 items") {
-			t.Errorf("told of %q", got)
+			t.Errorf("got events %q, want the first to report the fetched samples", got)
 		}
 		for _, n := range []*testNode{f, nodes[1]} {
 			if _, err := n.Node.dir.Samples().Clear(time.Now(), false); err != nil {
@@ -84,8 +85,8 @@ func TestFewNewSamplesSpread(t *testing.T) {
 	})
 }
 
-// data.rate bounds what a node takes and gives, counts after a reload, and turns both off at 0. Peers then do not ask it, as they never ask nodes that
-// know no transfers: both say nothing of giving.
+// data.rate limits what a node fetches and sends, and takes effect on reload. At 0, the node does neither, and peers do
+// not ask it: like a version without transfers, it does not advertise that it sends data.
 func TestDataRate(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -96,19 +97,19 @@ func TestDataRate(t *testing.T) {
 		n.loadSamples(2, 10, 0)
 		nw.advance(time.Minute)
 		if f.sampleCount() != 3000 || n.sampleCount() != 10 {
-			t.Errorf("%d and %d samples: data were exchanged", f.sampleCount(), n.sampleCount())
+			t.Errorf("with data.rate = 0, the nodes have %d and %d samples, want 3000 and 10", f.sampleCount(), n.sampleCount())
 		}
 		if givers := f.givers(); len(givers) > 0 {
-			t.Errorf("the node would be asked: %v", givers)
+			t.Errorf("the founder would fetch from %v, want nobody", givers)
 		}
 		slow := n.cfg
 		slow.Data.Rate = 10 << 10
 		n.reload(slow)
-		nw.waitFor(time.Minute, "some have come", func() bool { return n.sampleCount() > 10 })
+		nw.waitFor(time.Minute, "some samples have arrived", func() bool { return n.sampleCount() > 10 })
 		before := n.sampleCount()
 		nw.advance(20 * time.Second)
 		if got := (n.sampleCount() - before) * 200 / 20; got < 3<<10 || got > 13<<10 {
-			t.Errorf("it takes %d B/s where 10240 are allowed", got)
+			t.Errorf("the node fetches %d B/s, want 3 to 13 KiB/s at a limit of 10", got)
 		}
 		slow.Data.Rate = 0
 		n.reload(slow)
@@ -116,7 +117,7 @@ func TestDataRate(t *testing.T) {
 		before = n.sampleCount()
 		nw.advance(time.Minute)
 		if got := n.sampleCount(); got != before {
-			t.Errorf("it still takes data: %d, then %d", before, got)
+			t.Errorf("with data.rate = 0 again, the sample count went from %d to %d", before, got)
 		}
 		n.reload(config.Default())
 		nw.waitForSamples(time.Minute, []*testNode{f, n}, 3010)
@@ -124,7 +125,7 @@ func TestDataRate(t *testing.T) {
 	})
 }
 
-// givers are the peers that a node would ask.
+// givers returns the peers from which the node would fetch data.
 func (tn *testNode) givers() (ids []pki.ID) {
 	tn.nw.t.Helper()
 	err := tn.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
@@ -138,7 +139,8 @@ func (tn *testNode) givers() (ids []pki.ID) {
 	return ids
 }
 
-// A node of an older version says nothing of giving, and refuses the method: nobody asks it, and it stays alive.
+// An older version, simulated by data.rate = 0, does not advertise that it sends data. No node fetches from it, and it
+// stays alive.
 func TestOldNodesAreNotAsked(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -152,7 +154,7 @@ func TestOldNodesAreNotAsked(t *testing.T) {
 		nw.advance(time.Minute)
 		for _, a := range []*testNode{f, n} {
 			if slices.Contains(a.givers(), old.ID()) {
-				t.Errorf("%s would ask it", a.name)
+				t.Errorf("%s would fetch from the old node", a.name)
 			}
 		}
 		nw.waitForAlivePeers(time.Second, nodes, 2)
@@ -160,8 +162,8 @@ func TestOldNodesAreNotAsked(t *testing.T) {
 	})
 }
 
-// traded are items of a test's making.
-type traded struct {
+// fakeItems implements Items with functions that the test supplies, and counts its calls.
+type fakeItems struct {
 	have     []byte
 	offer    func(have []byte, room int) ([][]byte, error) // nil for one that never returns
 	accept   func(items [][]byte) (int, error)
@@ -169,8 +171,8 @@ type traded struct {
 	accepted atomic.Int64
 }
 
-func (i *traded) Have(context.Context, pki.ID) ([]byte, error) { return i.have, nil }
-func (i *traded) Offer(ctx context.Context, _ pki.ID, have []byte, room int) ([][]byte, error) {
+func (i *fakeItems) Have(context.Context, pki.ID) ([]byte, error) { return i.have, nil }
+func (i *fakeItems) Offer(ctx context.Context, _ pki.ID, have []byte, room int) ([][]byte, error) {
 	i.asked.Add(1)
 	if i.offer == nil {
 		<-ctx.Done()
@@ -179,16 +181,17 @@ func (i *traded) Offer(ctx context.Context, _ pki.ID, have []byte, room int) ([]
 	return i.offer(have, room)
 }
 
-func (i *traded) Accept(_ context.Context, _ pki.ID, items [][]byte) (int, error) {
+func (i *fakeItems) Accept(_ context.Context, _ pki.ID, items [][]byte) (int, error) {
 	if i.accept == nil {
 		return 0, nil
 	}
 	return i.accept(items)
 }
-func (i *traded) Accepted(pki.ID, [][]byte) { i.accepted.Add(1) }
+func (i *fakeItems) Accepted(pki.ID, [][]byte) { i.accepted.Add(1) }
 
-// trader joins a node whose program says what it likes: its signature has the dimension of load's samples.
-func (nw *testNetwork) trader(i int, f *testNode, items *traded) *testNode {
+// joinWithItems joins a node that replicates items. It publishes a very different data signature, with the dimension
+// that loadSamples uses.
+func (nw *testNetwork) joinWithItems(i int, f *testNode, items *fakeItems) *testNode {
 	nw.t.Helper()
 	a := nw.joinServer(i, f, func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
@@ -210,7 +213,7 @@ func (nw *testNetwork) trader(i int, f *testNode, items *traded) *testNode {
 	return a
 }
 
-// item is a sample as peers send it.
+// item encodes a sample as peers send it.
 func item(version uint16, sample ...float32) []byte {
 	b := binary.BigEndian.AppendUint16([]byte{1}, version)
 	for _, x := range sample {
@@ -219,9 +222,10 @@ func item(version uint16, sample ...float32) []byte {
 	return b
 }
 
-// The attack: a peer that seems to be far away gives garbage, NaN, samples of another length, more than there is room for, nothing without end, or
-// no answer. Nothing of it is taken, what other peers have comes all the same, and the peer is hardly asked again.
-func TestHostileGiver(t *testing.T) {
+// A peer with a very different data signature sends garbage, NaN, samples of another dimension or endless empty
+// progress, or it hangs or panics. Nothing from it is stored, the other peers' samples still arrive, and it is rarely
+// asked again.
+func TestHostileDataSender(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
 	nan := make([]float32, 50)
@@ -229,7 +233,7 @@ func TestHostileGiver(t *testing.T) {
 	var ends atomic.Uint64
 	for what, c := range map[string]struct {
 		offer     func([]byte, int) ([][]byte, error)
-		most      int64 // questions in two minutes after the others are alike
+		most      int64 // requests per node in the two minutes after the others have converged
 		misbehave bool
 	}{
 		"garbage":           {func([]byte, int) ([][]byte, error) { return [][]byte{[]byte("garbage")}, nil }, 0, true},
@@ -245,25 +249,25 @@ func TestHostileGiver(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				f := nw.startFounder()
 				n := nw.joinServer(1, f)
-				items := &traded{offer: c.offer}
-				bad := nw.trader(2, f, items)
+				items := &fakeItems{offer: c.offer}
+				bad := nw.joinWithItems(2, f, items)
 				nw.waitForAlivePeers(time.Minute, []*testNode{f, n, bad}, 2)
 				f.loadSamples(1, 500, 0)
 				n.loadSamples(2, 500, 1)
 				nw.waitForSamples(time.Minute, []*testNode{f, n}, 1000)
 				if items.asked.Load() == 0 {
-					t.Error("it was never asked")
+					t.Error("the hostile peer was never asked, so the test shows nothing")
 				}
 				before := items.asked.Load()
 				nw.advance(2 * time.Minute)
 				if asked := items.asked.Load() - before; asked > 2*c.most { // by two nodes
-					t.Errorf("it was asked %d times more", asked)
+					t.Errorf("the hostile peer got %d more requests, want at most %d", asked, 2*c.most)
 				}
-				if told := len(f.eventDetails(gossip.KindMisbehaved)) > 0; told != c.misbehave {
-					t.Errorf("told of %q", f.eventDetails(gossip.KindMisbehaved))
+				if reported := len(f.eventDetails(gossip.KindMisbehaved)) > 0; reported != c.misbehave {
+					t.Errorf("got misbehavior events %q, want some: %t", f.eventDetails(gossip.KindMisbehaved), c.misbehave)
 				}
 				if f.sampleCount() != 1000 || n.sampleCount() != 1000 {
-					t.Errorf("%d and %d samples", f.sampleCount(), n.sampleCount())
+					t.Errorf("the honest nodes have %d and %d samples, want 1000 each", f.sampleCount(), n.sampleCount())
 				}
 				stopAll([]*testNode{f, n, bad})
 			})
@@ -271,31 +275,32 @@ func TestHostileGiver(t *testing.T) {
 	}
 }
 
-// The attack: peers seem to be far away, and have nothing new. At most every second transfer goes there while another is due.
+// A peer publishes a very different data signature, but has nothing new. While another peer is due, at most every
+// second transfer goes to it.
 func TestFalseSignatureAttractsLittle(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n := nw.joinServer(1, f)
-		liar := &traded{offer: func([]byte, int) ([][]byte, error) { return nil, nil }}
-		bad := nw.trader(2, f, liar)
+		liar := &fakeItems{offer: func([]byte, int) ([][]byte, error) { return nil, nil }}
+		bad := nw.joinWithItems(2, f, liar)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, n, bad}, 2)
 		f.loadSamples(1, 3000, 0)
 		took := nw.waitForSamples(time.Minute, []*testNode{f, n}, 3000)
 		if took > 15*time.Second || liar.asked.Load() > 20 {
-			t.Errorf("after %s, and %d questions to the liar", took, liar.asked.Load())
+			t.Errorf("replication took %s, with %d requests to the lying peer; want at most 15s and 20", took, liar.asked.Load())
 		}
 		stopAll([]*testNode{f, n, bad})
 	})
 }
 
-// The attack: a member asks for data with questions that are none, takes them and never says so, and holds as many calls open as it can. It is refused,
-// gets no more than data.rate, and others still get theirs.
-func TestHostileAsker(t *testing.T) {
+// A member sends invalid transfer requests, never acknowledges what it gets, and holds as many calls open as it can. It
+// is refused, gets no more than data.rate allows, and other members are still served.
+func TestHostileDataRequester(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		items := &traded{offer: func(_ []byte, room int) ([][]byte, error) { return [][]byte{make([]byte, room-4)}, nil }}
-		f := nw.trader0(items)
+		items := &fakeItems{offer: func(_ []byte, room int) ([][]byte, error) { return [][]byte{make([]byte, room-4)}, nil }}
+		f := nw.startFounderWithItems(items)
 		asks := func(a *attacker, have, room int) (gossippb.Gossip_TransferClient, int, error) {
 			stream, err := a.gossip(f).Transfer(context.Background())
 			if err == nil {
@@ -314,67 +319,70 @@ func TestHostileAsker(t *testing.T) {
 		a := members[0]
 		for _, c := range []struct{ have, room int }{{transport.MaxHave + 1, 100}, {0, transfers.MaxBulk + 1}, {0, -1}} {
 			if _, _, err := asks(a, c.have, c.room); status.Code(err) != codes.InvalidArgument {
-				t.Errorf("%+v: %v", c, err)
+				t.Errorf("request %+v: got %v, want InvalidArgument", c, err)
 			}
 		}
 		nw.advance(time.Second)
 		for i, m := range members { // each holds a call open
 			if _, _, err := asks(m, 0, 100); i < replication.MaxSending && err != nil || i >= replication.MaxSending && status.Code(err) != codes.ResourceExhausted {
-				t.Errorf("call %d: %v", i+1, err)
+				t.Errorf("call %d: got %v, want success for the first %d and then ResourceExhausted",
+					i+1, err, replication.MaxSending)
 			}
 			if _, _, err := asks(a, 0, 100); status.Code(err) != codes.ResourceExhausted {
-				t.Errorf("a second call of one member: %v", err)
+				t.Errorf("a second call of one member: got %v, want ResourceExhausted", err)
 			}
 		}
 		nw.advance(transport.TransferTime + time.Second)
 		if items.accepted.Load() > 0 {
-			t.Error("data that nobody confirmed were taken for given")
+			t.Error("Accepted was called for items that nobody acknowledged")
 		}
 		for i, accepted := range []bool{false, true} {
 			stream, _, err := asks(members[4], 0, 100)
 			if err != nil {
-				t.Fatalf("the places are not free again: %v", err)
+				t.Fatalf("the transfer slots were not released: %v", err)
 			}
 			if err := errors.Join(stream.Send(&gossippb.TransferRequest{Accepted: accepted}), stream.CloseSend()); err != nil {
 				t.Error(err)
 			}
 			nw.advance(time.Second)
 			if items.accepted.Load() != int64(i) {
-				t.Errorf("accepted: %t, and the program hears of %d transfers", accepted, items.accepted.Load())
+				t.Errorf("after a response with Accepted = %t, the application saw %d accepted transfers, want %d",
+					accepted, items.accepted.Load(), i)
 			}
 		}
 		got, start := 0, time.Now()
 		for time.Since(start) < 30*time.Second { // as fast as it can
 			stream, n, err := asks(a, 0, transport.MaxRoom)
-			if got += n; err == nil {
+			got += n
+			if err == nil {
 				_ = stream.CloseSend()
 				_, _ = stream.Recv()
 			}
 			nw.advance(10 * time.Millisecond)
 		}
 		if most := 32 * int(f.cfg.Data.Rate); got > most || got < most/2 {
-			t.Errorf("it got %d bytes in 30 s", got)
+			t.Errorf("the member got %d bytes in 30s, want %d to %d", got, most/2, most)
 		}
 		stopAll([]*testNode{f})
 	})
 }
 
-// trader0 is a founder with a program's data.
-func (nw *testNetwork) trader0(items *traded) *testNode {
+// startFounderWithItems starts a founder that replicates items.
+func (nw *testNetwork) startFounderWithItems(items *fakeItems) *testNode {
 	return nw.startFounder(func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
 		tn.editOptions = func(o *Options) { o.Items = items }
 	})
 }
 
-// endless gives more than it was asked for, for as long as it is let.
-type endless struct {
+// An endlessSender sends responses of a fixed size until the stream fails.
+type endlessSender struct {
 	gossippb.UnimplementedGossipServer
 	size  int
 	ended chan error
 }
 
-func (e *endless) Transfer(stream gossippb.Gossip_TransferServer) error {
+func (e *endlessSender) Transfer(stream gossippb.Gossip_TransferServer) error {
 	for {
 		if err := stream.Send(&gossippb.TransferResponse{Items: [][]byte{make([]byte, e.size)}}); err != nil {
 			e.ended <- err
@@ -383,43 +391,45 @@ func (e *endless) Transfer(stream gossippb.Gossip_TransferServer) error {
 	}
 }
 
-// The attack: an answer is larger than what was asked for, or follows another without end. The first is refused, and only one is read.
-func TestGiverSendsTooMuch(t *testing.T) {
+// A peer sends a response that is larger than requested, or an endless series of them. The former is refused, and of
+// the latter only the first is read.
+func TestDataSenderSendsTooMuch(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		for _, c := range []struct {
 			size, taken int
 			why         string
 		}{{100, 1, ""}, {1001, 0, "1001 bytes, more than the requested maximum of 1000"}, {transport.MaxMessage, 0, "larger than max"}} {
-			giver, asker := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.admittedAttacker("10.0.9.2", f, pki.Server)
-			e := &endless{size: c.size, ended: make(chan error, 1)}
-			conn, err := asker.pool.Conn(giver.ID(), []string{giver.serveGossip(e)})
+			sender, requester := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.admittedAttacker("10.0.9.2", f, pki.Server)
+			e := &endlessSender{size: c.size, ended: make(chan error, 1)}
+			conn, err := requester.pool.Conn(sender.ID(), []string{sender.serveGossip(e)})
 			if err != nil {
 				t.Fatal(err)
 			}
 			taken, start := 0, time.Now()
 			err = transport.AskTransfer(context.Background(), conn, nil, 1000, func([][]byte) error { taken++; return nil })
 			if c.why == "" && err != nil || c.why != "" && (err == nil || !strings.Contains(err.Error(), c.why)) || taken != c.taken {
-				t.Errorf("%d bytes: taken %d times, %v", c.size, taken, err)
+				t.Errorf("responses of %d bytes: accepted %d with error %v, want %d with %q", c.size, taken, err, c.taken, c.why)
 			}
-			if <-e.ended; time.Since(start) > transport.TransferTime+time.Second {
-				t.Errorf("it could send for %s", time.Since(start))
+			<-e.ended
+			if time.Since(start) > transport.TransferTime+time.Second {
+				t.Errorf("the peer could send for %s, want at most %s", time.Since(start), transport.TransferTime+time.Second)
 			}
 		}
 		stopAll([]*testNode{f})
 	})
 }
 
-// A panic in a program's Items, and one that says too much, cost transfers and neither the node nor the peer's good name.
+// A panic in an application's Items fails the transfer. The node survives, and does not report its peer as misbehaving.
 func TestItemsThatPanic(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		give := func([]byte, int) ([][]byte, error) { return [][]byte{{1}}, nil }
-		peers := &traded{offer: give}
-		good := nw.trader(1, f, peers)
+		peers := &fakeItems{offer: give}
+		good := nw.joinWithItems(1, f, peers)
 		var panics atomic.Int64
-		bad := nw.trader(2, f, &traded{offer: give, accept: func([][]byte) (int, error) { panics.Add(1); panic("in the program") }})
-		nw.waitFor(time.Minute, "it was given data", func() bool { return panics.Load() > 0 })
+		bad := nw.joinWithItems(2, f, &fakeItems{offer: give, accept: func([][]byte) (int, error) { panics.Add(1); panic("in the program") }})
+		nw.waitFor(time.Minute, "Accept has been called", func() bool { return panics.Load() > 0 })
 		nw.advance(10 * time.Second)
 		if got := bad.eventDetails(gossip.KindMisbehaved); len(got) > 0 {
 			t.Errorf("the peer is blamed: %q", got)
@@ -429,19 +439,19 @@ func TestItemsThatPanic(t *testing.T) {
 	})
 }
 
-// A full disk, or a set that cannot be written, is no fault of the peer that gave data. They come when there is room again.
+// A node whose disk is full does not blame the peer that sent it samples. They arrive once space is available.
 func TestFullDiskBlamesNobody(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n := nw.joinServer(1, f)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
-		full, undo := n.fills(syscall.ENOSPC)
+		full, undo := n.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
 		f.loadSamples(1, 100, 0)
 		nw.advance(20 * time.Second)
 		if got := n.eventDetails(gossip.KindMisbehaved); len(got) > 0 || n.sampleCount() > 0 {
-			t.Errorf("%d samples, %q", n.sampleCount(), got)
+			t.Errorf("on a full disk: got %d samples and misbehavior events %q, want neither", n.sampleCount(), got)
 		}
 		full.Store(false)
 		nw.waitForSamples(time.Minute, []*testNode{f, n}, 100)
@@ -449,18 +459,18 @@ func TestFullDiskBlamesNobody(t *testing.T) {
 	})
 }
 
-// A program whose Have says more than fits is told so in the log, and asks nobody in vain.
-func TestProgramSaysTooMuch(t *testing.T) {
+// If an application's Items.Have returns more than the limit, the node logs it.
+func TestOversizedHaveIsLogged(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		peers := &traded{offer: func([]byte, int) ([][]byte, error) { return [][]byte{{1}}, nil }}
+		peers := &fakeItems{offer: func([]byte, int) ([][]byte, error) { return [][]byte{{1}}, nil }}
 		var log *bytes.Buffer
 		f := nw.startFounder(func(tn *testNode) {
 			log = tn.logged()
 			logs := tn.editOptions
 			tn.cfg.Signature.Source = config.SourceApplication
-			tn.editOptions = func(o *Options) { logs(o); o.Items = &traded{have: make([]byte, transport.MaxHave+1)} }
+			tn.editOptions = func(o *Options) { logs(o); o.Items = &fakeItems{have: make([]byte, transport.MaxHave+1)} }
 		})
-		n := nw.trader(1, f, peers)
+		n := nw.joinWithItems(1, f, peers)
 		for range 10 {
 			if _, err := f.Publish(context.Background(), make([]float64, 50), []float64{63: 1}, 1); err != nil {
 				t.Error(err)
@@ -469,12 +479,12 @@ func TestProgramSaysTooMuch(t *testing.T) {
 		}
 		stopAll([]*testNode{f, n})
 		if !strings.Contains(log.String(), "Items.Have returned 4097 bytes (limit 4096)") {
-			t.Errorf("the log has nothing of it:\n%s", log)
+			t.Errorf("the log does not report the oversized Have:\n%s", log)
 		}
 	})
 }
 
-// A correction of one value, too small for a signature to show, reaches all soon.
+// A correction of one value, too small to show in a data signature, reaches every node soon.
 func TestSmallCorrectionSpreads(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -495,7 +505,7 @@ func TestSmallCorrectionSpreads(t *testing.T) {
 		nw.advance(time.Minute)
 		places[7] = []float32{52.0001, 13}
 		replace()
-		t.Log(nw.waitFor(time.Minute, "all have the correction", func() bool {
+		t.Log(nw.waitFor(time.Minute, "every node has the correction", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *testNode) bool {
 				all, err := n.Node.dir.Samples().Draw(rand.New(rand.NewPCG(1, 1)), len(places))
 				return err != nil || !slices.ContainsFunc(all, func(s []float32) bool { return s[0] == places[7][0] })
@@ -505,7 +515,8 @@ func TestSmallCorrectionSpreads(t *testing.T) {
 	})
 }
 
-// The fault: samples are replaced by those of another model, with another dimension. Peers can no longer compare their copies with the owner's data.
+// An origin replaces its samples with ones of another dimension. The change spreads, although peers can no longer
+// compare their data signatures with the origin's.
 func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -521,7 +532,7 @@ func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
 		t.Log(nw.waitForSamples(time.Minute, nodes, 2))
 		for _, n := range nodes {
 			if got := n.eventDetails(gossip.KindMisbehaved); len(got) > 0 {
-				t.Errorf("%s: %q", n.name, got)
+				t.Errorf("%s reported misbehavior: %q", n.name, got)
 			}
 		}
 		stopAll(nodes)

@@ -12,8 +12,9 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// Who evicted a member vouches for one that this had let in. Nobody but those above can take that back.
-func TestVouchForOneBelow(t *testing.T) {
+// After evicting a member, a node vouches for one of that member's descendants. Only that one is reinstated, and its
+// evicted parent cannot undo that.
+func TestVouchForADescendantOfAnEvictedMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
@@ -23,25 +24,27 @@ func TestVouchForOneBelow(t *testing.T) {
 		if err := f.Evict(context.Background(), n1.ID(), ""); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(10*time.Second, "the evicted one is told", func() bool { return strings.Contains(n2.gossipSnapshot().Evicted, "evicted") })
+		nw.waitFor(10*time.Second, "the evicted member's child learns of the eviction", func() bool {
+			return strings.Contains(n2.gossipSnapshot().Evicted, "evicted")
+		})
 		if err := f.Vouch(context.Background(), n3.ID()); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(time.Minute, "one is back, and knows it", func() bool {
+		nw.waitFor(time.Minute, "the grandchild is reinstated and knows it", func() bool {
 			return peerStates([]*testNode{f}, n3)[0] == view.Alive && n3.gossipSnapshot().Evicted == ""
 		})
 		if s := peerStates([]*testNode{f}, n2)[0]; s != view.Evicted {
-			t.Errorf("the one between is %s", s)
+			t.Errorf("its parent is %s, want evicted", s)
 		}
 		if err := n2.Evict(context.Background(), n3.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
-			t.Errorf("one that is out evicts: %v", err)
+			t.Errorf("Evict by an evicted node: got %v, want ErrNotAbove", err)
 		}
 		stopAll([]*testNode{f, n1, n2, n3})
 	})
 }
 
-// A ruling that cannot count is refused, instead of being made in vain.
-func TestEvictBelowAKeepingRuling(t *testing.T) {
+// An eviction that a higher authority's vouch would override is refused, instead of being signed without effect.
+func TestEvictionCannotOverrideAHigherVouch(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
@@ -51,13 +54,15 @@ func TestEvictBelowAKeepingRuling(t *testing.T) {
 		if err := n1.Evict(ctx, n2.ID(), ""); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(10*time.Second, "it is out", func() bool { return peerStates([]*testNode{f}, n2)[0] == view.Evicted })
+		nw.waitFor(10*time.Second, "the founder sees the eviction", func() bool {
+			return peerStates([]*testNode{f}, n2)[0] == view.Evicted
+		})
 		if err := f.Vouch(ctx, n2.ID()); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(time.Minute, "it is back", func() bool { return peerStates([]*testNode{n1}, n2)[0] == view.Alive })
+		nw.waitFor(time.Minute, "the member is reinstated", func() bool { return peerStates([]*testNode{n1}, n2)[0] == view.Alive })
 		if _, err := (adminBackend{n1.Node}).Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n2.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
-			t.Errorf("evicted again below a ruling that keeps it: %v", err)
+			t.Errorf("evicting again after the founder's vouch: got %v, want ErrNotAbove", err)
 		}
 		stopAll([]*testNode{f, n1, n2})
 	})

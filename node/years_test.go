@@ -51,14 +51,14 @@ func TestTenYears(t *testing.T) {
 				a.replace(i)
 				a.runPods()
 				laptop.start()
-				laptop.refusedBy("evicted", a.machines...)
+				laptop.expectRefusedBy("evicted", a.machines...)
 				laptop.stop()
 			}
 		}
 		last := a.measure()
 		t.Logf("per node, on the first day: %+v; after ten years: %+v", first, last)
 		if last.heap > first.heap+1<<20 || last.disk > 512<<10 || last.traffic > 1200 || last.addresses > len(a.machines) {
-			t.Error("a node has outgrown its bounds")
+			t.Errorf("a node has outgrown its bounds: got %+v, after %+v on the first day", last, first)
 		}
 	})
 }
