@@ -80,8 +80,9 @@ func (l *lab) delayAll(rtt time.Duration) {
 // newDevice creates a TUN device on a host, and returns the file through which this process reads and writes its packets.
 func newDevice(t testing.TB, h *host, name string) *os.File {
 	t.Helper()
-	// The thread enters another namespace. It must return and be unlocked: if it exited, the processes that it⏎// has started
-	// would be killed.⏎runtime.LockOSThread()
+	// The thread enters another namespace. It must return and be unlocked: if it exited, the processes that it
+	// has started would be killed.
+	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	home, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {

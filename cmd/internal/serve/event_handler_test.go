@@ -353,8 +353,8 @@ func TestFailingHandlersAreReported(t *testing.T) {
 			sleep 1000 >/dev/null 2>&1 & echo $! >left`)},
 	)
 	h.setState("dead", 1)
-	// The second run proves that the first has ended. Stopping the node during a run would kill its children.⏎h.setState("alive",
-	// 1)
+	// The second run proves that the first has ended. Stopping the node during a run would kill its children.
+	h.setState("alive", 1)
 	h.waitFor("the second run and both failures", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
 	for _, want := range []string{"missing failed on dead event: ", "handler /bin/sh failed on dead event: exit status 3"} {
 		if !strings.Contains(h.failed(), want) {
