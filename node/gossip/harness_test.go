@@ -44,6 +44,10 @@ type testNetwork struct {
 	strict         bool                       // fail the test if a node reports misbehavior or a clone
 	tableLimit     int                        // see Config
 	afterStep      func(*testNode)            // checks a further invariant, if set
+
+	// These are optional too. onResponse returns the response to deliver.
+	onEffects  func(*testNode, Effects)
+	onResponse func(caller, callee *testNode, req, resp Message) Message
 }
 
 type heartbeatKey struct {
@@ -259,6 +263,9 @@ func (nw *testNetwork) traceHash() string { return hex.EncodeToString(nw.trace.S
 func (tn *testNode) flush() {
 	nw := tn.nw
 	e := tn.Effects()
+	if nw.onEffects != nil {
+		nw.onEffects(tn, e)
+	}
 	tn.save(e.Save)
 	if b := tn.heartbeat.Sequence; b > 0 {
 		nw.heartbeatTimes[heartbeatKey{tn.ID(), tn.own.Incarnation, b}] = tn.published
@@ -382,6 +389,9 @@ func (nw *testNetwork) deliver(a *testNode, s Send) {
 		}
 		b.called++
 		resp := b.Receive(nw.now, a.identity.ID(), s.Request)
+		if nw.onResponse != nil {
+			resp = nw.onResponse(a, b, s.Request, resp)
+		}
 		b.flush()
 		b.checkMessage(resp)
 		if lost() {
