@@ -42,7 +42,8 @@ func (p *activePeers) find(id pki.ID) (int, bool) {
 // linked returns the view's entry for the active peer at index i, or nil.
 func (m *Machine) linked(i int) *view.Entry {
 	l := &m.active.links[i]
-	if l.entry = m.view.Still(l.entry); l.entry == nil {
+	l.entry = m.view.Still(l.entry)
+	if l.entry == nil {
 		l.entry = m.view.Get(m.active.ids[i])
 	}
 	return l.entry
@@ -54,8 +55,10 @@ func (m *Machine) activate(id pki.ID) {
 		return
 	}
 	a := m.peerState(id)
-	a.mutual, a.linked = false, time.Time{}
-	m.active.ids, m.active.links = slices.Insert(m.active.ids, i, id), slices.Insert(m.active.links, i, link{state: a})
+	a.mutual = false
+	a.linked = time.Time{}
+	m.active.ids = slices.Insert(m.active.ids, i, id)
+	m.active.links = slices.Insert(m.active.links, i, link{state: a})
 	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = true
@@ -67,7 +70,8 @@ func (m *Machine) deactivate(id pki.ID) {
 	if !ok {
 		return
 	}
-	m.active.ids, m.active.links = slices.Delete(m.active.ids, i, i+1), slices.Delete(m.active.links, i, i+1)
+	m.active.ids = slices.Delete(m.active.ids, i, i+1)
+	m.active.links = slices.Delete(m.active.links, i, i+1)
 	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = false
@@ -99,10 +103,11 @@ func (m *Machine) resumeLink(now time.Time, e *view.Entry) {
 	if a == nil || a.lost == 0 {
 		return
 	}
-	had := a.lost
+	restarted := a.lost != e.Incarnation
 	a.lost = 0
+	bothServers := e.Mode == pki.Server && m.mode() == pki.Server
 	switch {
-	case had != e.Incarnation || e.Mode != pki.Server || m.mode() != pki.Server || e.State.Fallen() || m.Active(e.ID):
+	case restarted || !bothServers || e.State.Fallen() || m.Active(e.ID):
 	case len(m.active.ids) < MaxActive:
 		m.activate(e.ID)
 		m.scheduleExchange(now, e.ID)
@@ -153,7 +158,8 @@ func (m *Machine) linkClaimed(now time.Time, from pki.ID) (refused bool) {
 
 // linkConfirmed records from an exchange response whether the link is mutual.
 func (m *Machine) linkConfirmed(now time.Time, id pki.ID, resp ExchangeResponse) {
-	if m.peerState(id).mutual = !resp.Passive; resp.Passive {
+	m.peerState(id).mutual = !resp.Passive
+	if resp.Passive {
 		m.linkDropped(now, id)
 	}
 }

@@ -60,13 +60,21 @@ func (r *addressCache) addresses(id pki.ID) []string {
 
 // keep stores a member's addresses, minimum epoch and chain. A full cache takes no new member.
 func (r *addressCache) keep(now time.Time, c *view.Contact) {
-	i, ok := r.find(c.ID)
-	switch {
-	case ok && slices.Equal(r.entries[i].Addresses, c.Addresses) && r.entries[i].MinEpoch >= c.MinEpoch && r.entries[i].Chain == c.Chain.Hash(),
-		len(c.Addresses) == 0, !ok && len(r.entries) >= MaxReserve:
+	if len(c.Addresses) == 0 {
 		return
-	case ok:
-		r.entries[i].Located, r.entries[i].MinEpoch = c.Located(), max(r.entries[i].MinEpoch, c.MinEpoch)
+	}
+	i, cached := r.find(c.ID)
+	switch {
+	case cached:
+		a := &r.entries[i]
+		unchanged := slices.Equal(a.Addresses, c.Addresses) && a.MinEpoch >= c.MinEpoch && a.Chain == c.Chain.Hash()
+		if unchanged {
+			return
+		}
+		a.Located = c.Located()
+		a.MinEpoch = max(a.MinEpoch, c.MinEpoch) // a revocation is never undone
+	case len(r.entries) >= MaxReserve:
+		return
 	default:
 		r.entries = slices.Insert(r.entries, i, Address{Located: c.Located(), Heard: now.Unix(), MinEpoch: c.MinEpoch})
 		r.prefixes = slices.Insert(r.prefixes, i, c.ID.Prefix())
@@ -124,7 +132,8 @@ func (r *addressCache) few() bool {
 // list returns the entries for saving, and marks them as saved. The caller must copy them to keep
 // them.
 func (r *addressCache) list() []Address {
-	r.dirty, r.saved = false, len(r.entries)
+	r.dirty = false
+	r.saved = len(r.entries)
 	return r.entries
 }
 

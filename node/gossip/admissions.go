@@ -59,7 +59,9 @@ func (m *Machine) recordAdmission(r admissions.Record) {
 	if m.cfg.NoAdmissions || !m.admissions.Add(r) {
 		return
 	}
-	if own := m.cfg.Chain; m.laterRoot(r.Chain) && r.Chain.IssuedAt() >= own.IssuedAt() && r.Chain.Subject() != own.Member(0) {
+	own := m.cfg.Chain
+	newRoot := m.laterRoot(r.Chain) && r.Chain.IssuedAt() >= own.IssuedAt() && r.Chain.Subject() != own.Member(0)
+	if newRoot {
 		m.emitEvent(Notice{Kind: KindRoles, Severity: Warning, Peer: r.Chain.Subject().ID(), Name: r.Name,
 			Detail: "joined as a root with the founder key; it may admit members and grant every role"})
 	}
@@ -91,6 +93,7 @@ func admissionOf(c *view.Contact, seen time.Time) admissions.Record {
 	return admissions.Record{Chain: c.Chain, Name: c.Name, Signed: c.Sealed, Seen: seen.UnixMilli()}
 }
 
+// recordMember stores the admission in a member record. See admissions.Record for witnessed.
 func (m *Machine) recordMember(now time.Time, c *view.Contact, witnessed bool) {
 	r := admissionOf(c, now)
 	r.Witnessed = witnessed
@@ -101,7 +104,10 @@ func (m *Machine) recordMember(now time.Time, c *view.Contact, witnessed bool) {
 // Its member record can take seconds to arrive, and does not if the member only makes one call.
 func (m *Machine) Accepted(now time.Time, c pki.Chain) {
 	id := c.Subject().ID()
-	if e := m.view.Get(id); e != nil && e.Chain.Hash() != c.Hash() || e == nil && m.rulings.Set().Names(id) {
+	e := m.view.Get(id)
+	listedWithOtherChain := e != nil && e.Chain.Hash() != c.Hash()
+	namedInRevocation := e == nil && m.rulings.Set().Names(id)
+	if listedWithOtherChain || namedInRevocation {
 		m.recordAdmission(admissions.Record{Chain: c, Seen: now.UnixMilli(), Witnessed: true})
 	}
 }
@@ -129,10 +135,13 @@ func (m *Machine) refreshAdmissions(now time.Time) {
 	m.admissions.Prune(now, m.rulings.Set())
 }
 
+// saveAdmissions saves the table at the end of this turn, if that is urgent or due.
 func (m *Machine) saveAdmissions(now time.Time, urgent bool) {
-	if urgent || m.admissions.Unsaved() && !now.Before(m.admissions.nextSave) {
+	due := m.admissions.Unsaved() && !now.Before(m.admissions.nextSave)
+	if urgent || due {
 		pause := time.Second + time.Duration(m.admissions.Len())*savePausePerAdmission
-		m.admissions.due, m.admissions.nextSave = true, now.Add(pause)
+		m.admissions.due = true
+		m.admissions.nextSave = now.Add(pause)
 	}
 }
 

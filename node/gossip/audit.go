@@ -28,12 +28,17 @@ func (m *Machine) auditGrants(old *roles.Set, taken []roles.Signed) {
 // auditRulings logs the revocation records that are new to this node.
 func (m *Machine) auditRulings(taken []rulings.Sealed) {
 	for _, r := range taken {
-		kind, action, subject := KindVouched, "vouch signed", []any{"peer", r.Node.String(), "name", r.Name}
+		kind := KindVouched
+		action := "vouch signed"
+		subject := []any{"peer", r.Node.String(), "name", r.Name}
 		if !r.Token.IsZero() {
-			action, subject = "token approval signed", []any{"token", r.Token.String(), "label", r.Name}
+			action = "token approval signed"
+			subject = []any{"token", r.Token.String(), "label", r.Name}
 		}
 		if r.Out {
-			kind, action, subject = KindEvicted, "eviction signed", append(subject, "reason", r.Reason)
+			kind = KindEvicted
+			action = "eviction signed"
+			subject = append(subject, "reason", r.Reason)
 		}
 		m.audit(kind, action, "", r.Chain, r.Version, append(subject, "kept", len(r.Kept)))
 	}
@@ -44,8 +49,10 @@ func (m *Machine) audit(kind Kind, action, member string, signer pki.Chain, vers
 	if m.cfg.Terse {
 		return
 	}
-	id, by := signer.Subject().ID(), []any{"signer", "founder key"}
-	if _, name := m.ownerOf(signer.Hash()); !signer.IsZero() {
+	id := signer.Subject().ID()
+	by := []any{"signer", "founder key"}
+	if !signer.IsZero() {
+		_, name := m.ownerOf(signer.Hash())
 		by = []any{"signer", id.String(), "signer_name", name}
 	}
 	by = append(by, "signed", time.UnixMilli(int64(version)).UTC().Format(time.RFC3339)) //nolint:gosec // only displayed
@@ -80,11 +87,13 @@ func (m *Machine) vouchedBy(c pki.Chain) (clause string) {
 	links := c.Links()
 	for i, link := range links {
 		token, _ := c.Token(i)
+		// Any nominator down to this link may have vouched for it. The first is the founder key, whose chain is zero.
 		var signer pki.Chain
 		for j, above := range links[:i+1] {
 			for _, subject := range []pki.Ruling{{Node: link.Subject.ID()}, {Token: token}} {
 				if r, ok := m.rulings.Held(above.Nominator, subject); ok && !r.Out && r.Version > latest {
-					latest, clause = r.Version, m.signedBy(signer)
+					latest = r.Version
+					clause = m.signedBy(signer)
 				}
 			}
 			signer = c.Until(j)
@@ -95,7 +104,8 @@ func (m *Machine) vouchedBy(c pki.Chain) (clause string) {
 
 // reportRoles reports each member in the view whose roles differ from those in the old set.
 func (m *Machine) reportRoles(old *roles.Set) {
-	if m.cfg.Terse || !m.RolesSynchronized() || old.IsEmpty() && m.grants.Set().IsEmpty() {
+	noGrants := old.IsEmpty() && m.grants.Set().IsEmpty()
+	if m.cfg.Terse || !m.RolesSynchronized() || noGrants {
 		return
 	}
 	report := func(peer pki.ID, subject string, c pki.Chain) {

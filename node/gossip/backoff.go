@@ -39,12 +39,12 @@ type peerState struct {
 	broken time.Time // when it was last probed because of that
 	lost   uint64    // its incarnation, if it became unreachable while active
 
-	linked    time.Time    // the first round after it became active; zero until then
-	witnessed time.Time    // when it last tested this node's addresses because it seemed unable to connect
-	called    time.Time    // when it last called this node, other than to join
-	relayed   time.Time    // when its relays last changed
-	followed  bool         // this node has checked whether those relays can call it
-	relay     relayBackoff // as a relay for this node
+	linked   time.Time    // the first round after it became active; zero until then
+	tested   time.Time    // when it last tested this node's addresses because it seemed unable to connect
+	called   time.Time    // when it last called this node, other than to join
+	relayed  time.Time    // when its relays last changed
+	followed bool         // this node has checked whether those relays can call it
+	relay    relayBackoff // as a relay for this node
 
 	summary  summary.Peer
 	gives    bool   // its data may be replicated
@@ -60,6 +60,13 @@ func (m *Machine) peerState(id pki.ID) *peerState {
 	return a
 }
 
+// resetBackoff forgets the failed calls, so that the peer may be dialed at once.
+func (a *peerState) resetBackoff() {
+	a.failures = 0
+	a.delay = 0
+	a.next = time.Time{}
+}
+
 // broughtNothing delays the next early exchange. A digest may list peers that its sender does not
 // forward because they have failed, or that do not fit into this view, so they may never arrive.
 func (a *peerState) broughtNothing() {
@@ -68,7 +75,10 @@ func (a *peerState) broughtNothing() {
 
 // due reports whether the peer may be dialed. A node without active peers uses a shorter backoff.
 func (m *Machine) due(now time.Time, a *peerState) bool {
-	return !now.Before(a.next) || len(m.active.ids) == 0 && now.Sub(a.tried) >= isolatedRetry
+	if !now.Before(a.next) {
+		return true
+	}
+	return len(m.active.ids) == 0 && now.Sub(a.tried) >= isolatedRetry
 }
 
 // sweep drops the state of peers that are in neither the view nor the address cache.

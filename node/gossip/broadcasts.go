@@ -50,7 +50,9 @@ func (m *Machine) broadcastTable() recordTable {
 // IDs were lost, because only delivered broadcasts are saved.
 func (m *Machine) openBroadcasts(now time.Time, saved Tables) {
 	m.broadcasts.Table = broadcasts.New(saved.Heard)
-	if unlisted, _ := m.broadcasts.Take(now, saved.Broadcasts); len(unlisted) > 0 || len(m.broadcasts.Held()) < len(saved.Broadcasts) {
+	unlisted, _ := m.broadcasts.Take(now, saved.Broadcasts)
+	someDropped := len(m.broadcasts.Held()) < len(saved.Broadcasts)
+	if len(unlisted) > 0 || someDropped {
 		m.broadcastsChanged()
 	}
 	m.withholdBroadcasts(now)
@@ -63,13 +65,17 @@ func (m *Machine) withholdBroadcasts(now time.Time) {
 
 // broadcastsChanged saves the delivered IDs now, and the broadcasts themselves when a save is due.
 func (m *Machine) broadcastsChanged() {
-	m.effects.Save.HeardChanged, m.broadcasts.unsaved = true, true
+	m.effects.Save.HeardChanged = true
+	m.broadcasts.unsaved = true
 }
 
 // saveBroadcasts spaces out the saves that are not urgent, because each rewrites a whole file.
 func (m *Machine) saveBroadcasts(now time.Time, urgent bool) {
-	if b := &m.broadcasts; b.unsaved && (urgent || !now.Before(b.nextSave)) {
-		b.unsaved, b.nextSave = false, now.Add(saveSpacing)
+	b := &m.broadcasts
+	due := urgent || !now.Before(b.nextSave)
+	if b.unsaved && due {
+		b.unsaved = false
+		b.nextSave = now.Add(saveSpacing)
 		m.effects.Save.Changed[Broadcasts] = true
 	}
 }
@@ -131,6 +137,7 @@ func (m *Machine) takeBroadcasts(now time.Time, from pki.ID, list []broadcasts.S
 		m.effects.signed.add(Broadcasts, lists.Map(news, broadcasts.Sealed.Hash))
 		m.deliver(now, news)
 	} else {
+		// A peer's broadcast is forwarded now, but delivered only once its sender is known not to be evicted.
 		for _, b := range news {
 			m.broadcasts.held = append(m.broadcasts.held, heldBroadcast{b, from, now})
 		}

@@ -23,12 +23,12 @@ const (
 // suspended or cut off. The first peer that it hears from may be the one that was removed, so it waits
 // for others. Only servers that it knew before count, because an attacker can create new members.
 type catchUp struct {
-	pending    map[pki.ID]witness // nil once the node has caught up
-	anyPeer    bool               // the node knows no peer, so the first one counts
-	confirmed  int                // peers that have nothing more to pull
-	withGrants int                // those of them whose version carries grants
-	since      time.Time          // what a peer sent before this time is outdated; zero after a start
-	deadline   time.Time          // zero before the first contact
+	pending    map[pki.ID]awaitedPeer // nil once the node has caught up
+	anyPeer    bool                   // the node knows no peer, so the first one counts
+	confirmed  int                    // peers that have nothing more to pull
+	withGrants int                    // those of them whose version carries grants
+	since      time.Time              // what a peer sent before this time is outdated; zero after a start
+	deadline   time.Time              // zero before the first contact
 
 	// resumed is when the node started or its suspension ended. It is zero once calls no longer wait.
 	// A node that is only cut off keeps serving, because that can last any length of time.
@@ -39,8 +39,8 @@ type catchUp struct {
 	lastContact, lastTurn time.Time
 }
 
-// A witness is a peer that a returning node waits for.
-type witness struct {
+// An awaitedPeer is a peer that a returning node waits for.
+type awaitedPeer struct {
 	synced  [NumRecordKinds]bool
 	stopped bool // its host has refused a connection
 }
@@ -49,19 +49,29 @@ type witness struct {
 func (m *Machine) startCatchUp(now time.Time) {
 	c, chain := &m.catchUp, m.cfg.Chain
 	m.beginCatchUp(now)
-	c.since, c.resumed, c.lastTurn = time.Time{}, now, now.Round(0)
+	c.since = time.Time{}
+	c.resumed = now
+	c.lastTurn = now.Round(0)
+	// A node with an empty address cache still has its nominator or acceptor to wait for, unless it is the first node.
 	sponsored := chain.Depth() > 1 && m.checkChain(now, chain.Until(chain.Depth()-2)) == nil
-	if len(m.cache.entries) == 0 && (sponsored || m.laterRoot(chain)) {
-		c.anyPeer, c.deadline = true, now.Add(catchUpLimit) // there is at least its sponsor or acceptor
+	othersExist := sponsored || m.laterRoot(chain)
+	if len(m.cache.entries) == 0 && othersExist {
+		c.anyPeer = true
+		c.deadline = now.Add(catchUpLimit)
 	}
 	m.checkCatchUp(now)
 }
 
+// beginCatchUp starts to wait for the members in the address cache.
 func (m *Machine) beginCatchUp(now time.Time) {
 	c := &m.catchUp
-	c.pending, c.confirmed, c.withGrants, c.since, c.deadline = map[pki.ID]witness{}, 0, 0, now, time.Time{}
+	c.pending = map[pki.ID]awaitedPeer{}
+	c.confirmed = 0
+	c.withGrants = 0
+	c.since = now
+	c.deadline = time.Time{}
 	for _, a := range m.cache.entries {
-		c.pending[a.ID] = witness{}
+		c.pending[a.ID] = awaitedPeer{}
 	}
 	m.excuseFormerMembers(now)
 	m.nextCheck = earliest(m.nextCheck, now)
@@ -86,7 +96,8 @@ func (m *Machine) noteTurn(now time.Time) {
 	c, wall := &m.catchUp, now.Round(0)
 	if wall.Sub(c.lastTurn) > records.SuspendedAfter && !m.left {
 		m.beginCatchUp(now)
-		c.resumed, c.lastContact = now, wall
+		c.resumed = now
+		c.lastContact = wall
 	}
 	c.lastTurn = wall
 }
@@ -98,18 +109,22 @@ func (m *Machine) NoteContact(now time.Time) {
 	if !c.lastContact.IsZero() && wall.Sub(c.lastContact) > awayAfter {
 		m.beginCatchUp(now)
 	}
-	if c.lastContact = wall; c.deadline.IsZero() {
+	c.lastContact = wall
+	if c.deadline.IsZero() {
 		c.deadline = now.Add(catchUpLimit)
 	}
 }
 
-// askWitnesses exchanges with a few pending peers, the active ones first, so that calls need not wait
+// askAwaitedPeers exchanges with a few pending peers, the active ones first, so that calls need not wait
 // for the regular exchanges. A node that has just started joins its peers anyway.
-func (m *Machine) askWitnesses(now time.Time) {
-	c, asked := &m.catchUp, 0
-	if c.pending == nil || c.since.IsZero() || c.resumed.IsZero() && c.deadline.IsZero() || m.Overloaded() {
+func (m *Machine) askAwaitedPeers(now time.Time) {
+	c := &m.catchUp
+	justStarted := c.since.IsZero()
+	nothingWaits := c.resumed.IsZero() && c.deadline.IsZero()
+	if c.pending == nil || justStarted || nothingWaits || m.Overloaded() {
 		return
 	}
+	asked := 0
 	for _, id := range slices.Concat(m.active.ids, m.view.IDs()) {
 		if _, pending := c.pending[id]; pending && asked < catchUpQuorum && !m.peerState(id).exchanging && m.due(now, m.peerState(id)) {
 			m.exchange(now, id)
@@ -121,12 +136,17 @@ func (m *Machine) askWitnesses(now time.Time) {
 // syncedWith records that a peer had nothing more to pull of one table at the time asOf.
 func (m *Machine) syncedWith(now, asOf time.Time, id pki.ID, kind RecordKind) {
 	c := &m.catchUp
-	if w, known := c.pending[id]; (known || c.anyPeer) && !asOf.Before(c.since) {
-		w.synced[kind], w.stopped = true, false
-		c.pending[id] = w
-		if !slices.ContainsFunc(accessKinds, func(k RecordKind) bool { return !w.synced[k] }) {
+	peer, known := c.pending[id]
+	counts := known || c.anyPeer
+	if counts && !asOf.Before(c.since) {
+		peer.synced[kind] = true
+		peer.stopped = false
+		c.pending[id] = peer
+		if !slices.ContainsFunc(accessKinds, func(k RecordKind) bool { return !peer.synced[k] }) {
 			delete(c.pending, id)
-			if c.anyPeer = false; m.carries(id, Rulings) {
+			c.anyPeer = false
+			// A version that lacks a table has nothing to pull either, which confirms nothing.
+			if m.carries(id, Rulings) {
 				c.confirmed++
 			}
 			if m.carries(id, Grants) {
@@ -140,7 +160,7 @@ func (m *Machine) syncedWith(now, asOf time.Time, id pki.ID, kind RecordKind) {
 // noteStopped records that a peer is not running.
 func (m *Machine) noteStopped(now time.Time, id pki.ID) {
 	if _, pending := m.catchUp.pending[id]; pending {
-		m.catchUp.pending[id] = witness{stopped: true}
+		m.catchUp.pending[id] = awaitedPeer{stopped: true}
 		m.checkCatchUp(now)
 	}
 }
@@ -152,16 +172,22 @@ func (m *Machine) checkCatchUp(now time.Time) {
 		return
 	}
 	c := &m.catchUp
-	done := len(c.pending) == 0 && !c.anyPeer || c.withGrants >= catchUpQuorum
-	if !c.resumed.IsZero() && (done || now.Sub(c.resumed) >= catchUpLimit) {
+	heardFromAll := len(c.pending) == 0 && !c.anyPeer
+	done := heardFromAll || c.withGrants >= catchUpQuorum
+	callsWait := !c.resumed.IsZero()
+	if callsWait && (done || now.Sub(c.resumed) >= catchUpLimit) {
 		if !done && !m.grants.Set().IsEmpty() {
 			m.emit(KindRoles, Warning, pki.ID{}, "synchronized grants with only %s in %s; the stored grants count, "+
 				"and may include roles that have been removed", counted(c.withGrants, "peer"), catchUpLimit)
 		}
-		c.resumed, c.synchronized, m.effects.Roles = time.Time{}, true, true
+		c.resumed = time.Time{}
+		c.synchronized = true
+		m.effects.Roles = true
 	}
-	if done || !c.deadline.IsZero() && !now.Before(c.deadline) {
-		c.pending, c.anyPeer = nil, false
+	timedOut := !c.deadline.IsZero() && !now.Before(c.deadline)
+	if done || timedOut {
+		c.pending = nil
+		c.anyPeer = false
 	}
 	m.releaseBroadcasts(now)
 }

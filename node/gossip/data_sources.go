@@ -60,7 +60,8 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 		return c, true
 	}
 	c.Distance, ok = m.ownSummary.Distance(e)
-	c.Same = own.Count == e.Summary.Count && slices.Equal(own.Histogram, e.Summary.Histogram) && (held == m.dataHash || held == 0 || m.dataHash == 0)
+	hashesDiffer := held != 0 && m.dataHash != 0 && held != m.dataHash
+	c.Same = own.Count == e.Summary.Count && slices.Equal(own.Histogram, e.Summary.Histogram) && !hashesDiffer
 	if c.Same && m.dataHash == 0 {
 		c.Hash = 0 // it proves nothing without a hash to compare it with
 	}

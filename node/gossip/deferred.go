@@ -126,5 +126,6 @@ func (m *Machine) RestartCall(now time.Time, call uint64) {
 func (m *Machine) PostponeBroadcast(id broadcasts.ID) {
 	b := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: id.Sender, Number: id.Number}}
 	m.broadcasts.held = append(m.broadcasts.held, heldBroadcast{Sealed: b})
-	m.effects.Save.Changed[Broadcasts], m.effects.Save.HeardChanged = true, true
+	m.effects.Save.Changed[Broadcasts] = true
+	m.effects.Save.HeardChanged = true
 }

@@ -57,7 +57,8 @@ func (m *Machine) RevokeLeaves(now time.Time) error {
 	}
 	m.announceToActive(now)
 	m.markChanged(now)
-	if m.takeRevocations(now, m.id, m.ownRecord); !m.revoked.Covers(now, m.ownRecord) {
+	m.takeRevocations(now, m.id, m.ownRecord)
+	if !m.revoked.Covers(now, m.ownRecord) {
 		return errRevocationsFull
 	}
 	return nil

@@ -65,7 +65,8 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	if a.exchanging {
 		return
 	}
-	a.exchanging, a.exchanged = true, now
+	a.exchanging = true
+	a.exchanged = now
 	salt := m.cfg.Random.Uint64()
 	most := view.MaxDigest
 	if e := m.view.Get(to); e != nil && e.Features&view.FeatureDigests != 0 {
@@ -93,6 +94,7 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 	if m.mode() == pki.Client {
 		held = nil // a client gossips only about itself
 	}
+	// Index 0 is this node. A random start gives every peer the same chance if not all heartbeats fit.
 	start := 1
 	if len(held) > 1 {
 		start += m.cfg.Random.IntN(len(held) - 1)
@@ -100,7 +102,8 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 	for k := range len(held) - 1 {
 		i := 1 + (start-1+k)%(len(held)-1)
 		e := held[i]
-		if e.Seen.After(since) && e.Age(now) < m.cfg.Period && (e.State == view.Alive || e.State == view.Late) && e.BeatSequence > 0 {
+		fresh := e.Seen.After(since) && e.Age(now) < m.cfg.Period
+		if fresh && running(e) && e.BeatSequence > 0 {
 			heartbeats = append(heartbeats, indexed(i, e.Contact, e.Beat(now)))
 			if len(heartbeats) == MaxBeats {
 				break
@@ -111,6 +114,7 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 	return append(m.cfg.Spare.heartbeats(len(heartbeats)), heartbeats...)
 }
 
+// receiveExchange applies what an exchange request carries, and returns what its digest lacks.
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
 	m.compareState(now, now.Add(-CallTimeout), from, req.AliveHash, req.Hashes) // the request may have waited in a socket
 	a := m.peerState(from)
@@ -145,6 +149,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	return resp
 }
 
+// answer returns the response to a digest. It starts at a random peer, because not all may fit.
 func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	start := 0
 	if n := len(m.view.Entries()); n > 0 {
@@ -167,7 +172,8 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 		return
 	}
 	a := m.peerState(c.to)
-	if a.lastPulled = now; resp.Idle {
+	a.lastPulled = now
+	if resp.Idle {
 		m.detector.Relax(now, max(m.cfg.Interval, calmAtMost))
 	}
 	m.linkConfirmed(now, c.to, resp)
@@ -206,7 +212,9 @@ func full(contacts []*view.Contact) bool {
 // compareState handles the hashes with which an exchange partner summarizes its state.
 func (m *Machine) compareState(now, asOf time.Time, from pki.ID, alive uint64, hashes Hashes) {
 	if e := m.view.Get(from); e != nil {
-		e.LastExchange, e.AliveHash, e.HashAt = now, alive, now
+		e.LastExchange = now
+		e.AliveHash = alive
+		e.HashAt = now
 		m.compareRecords(now, asOf, e, hashes)
 	}
 }
@@ -236,7 +244,9 @@ func (m *Machine) runEarlyExchanges(now time.Time) {
 	soon := m.early.peers
 	m.early.peers = nil
 	for _, id := range soon {
-		if (m.Overloaded() || m.busy(now) && !m.peerState(id).warm) && len(m.active.ids) >= fewActive {
+		handshakeCanWait := m.busy(now) && !m.peerState(id).warm
+		tooCostly := m.Overloaded() || handshakeCanWait
+		if tooCostly && len(m.active.ids) >= fewActive {
 			continue // the regular exchanges will do
 		}
 		if e := m.view.Get(id); e != nil && e.Mode == pki.Server && !e.State.Fallen() {

@@ -38,7 +38,11 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 	m.admissions.Expect(id, admissions.Record{})
 	m.saveAdmissions(now, true)
 	was := "missing"
-	if inView && m.view.Unlist(e) {
+	unlisted := false
+	if inView {
+		unlisted = m.view.Unlist(e)
+	}
+	if unlisted {
 		was = e.State.String()
 	} else if !missing {
 		return false, nil

@@ -32,7 +32,8 @@ func (m *Machine) grantTable() recordTable {
 		take:    func(now time.Time, from pki.ID, in Records) bool { return m.takeGrants(now, from, in.Grants, false) },
 		collect: m.collectGrants,
 		prune: func(now time.Time) {
-			if old := m.grants.Set(); m.grants.Forget(now) {
+			old := m.grants.Set()
+			if m.grants.Forget(now) {
 				m.effects.Save.Changed[Grants] = true
 				m.rolesChanged(old)
 			}
@@ -98,8 +99,12 @@ func (m *Machine) emptyDiscardedGrants(now time.Time) {
 	}
 	var empty []pki.Grant
 	for _, s := range m.grants.All() {
-		if g := s.Grant; g.Signer == m.cfg.Identity.Key() && !g.Roles.Union(g.MayGrant).IsZero() && m.rulings.Discards(s.SignerChain, g.Version) {
-			g.Roles, g.MayGrant, g.Version = pki.Roles{}, pki.Roles{}, pki.Ruling{Version: g.Version}.Next(now)
+		g := s.Grant
+		givesRoles := !g.Roles.Union(g.MayGrant).IsZero()
+		if g.Signer == m.cfg.Identity.Key() && givesRoles && m.rulings.Discards(s.SignerChain, g.Version) {
+			g.Roles = pki.Roles{}
+			g.MayGrant = pki.Roles{}
+			g.Version = pki.Ruling{Version: g.Version}.Next(now)
 			empty = append(empty, g)
 		}
 	}
@@ -113,10 +118,12 @@ func (m *Machine) emptyDiscardedGrants(now time.Time) {
 func (m *Machine) keepGrant(now time.Time, member pki.Chain) error {
 	token, standing := member.Token(member.Depth() - 1)
 	g := m.grants.Set().Held(pki.Grant{Signer: m.cfg.Identity.Key(), Token: token}).Grant
-	if _, pod := member.StandingToken(); g.Until == 0 || pod || standing || member.Nominator() != m.id {
+	_, memberExpires := member.StandingToken()
+	if g.Until == 0 || memberExpires || standing || member.Nominator() != m.id {
 		return nil
 	}
-	g.Until, g.Version = 0, g.Version+1
+	g.Until = 0
+	g.Version++
 	return m.SignGrants(now, g)
 }
 
@@ -141,22 +148,26 @@ func (m *Machine) TakeCallerGrants(now time.Time, from pki.ID, list []roles.Sign
 
 // rolesChanged publishes a new set, and reports how it differs from the old one.
 func (m *Machine) rolesChanged(old *roles.Set) {
-	m.effects.Roles, m.grants.cache = true, nil
+	m.effects.Roles = true
+	m.grants.cache = nil
 	m.reportRoles(old)
 }
 
 // rolesOf returns the roles that a chain has unless it is evicted itself.
 func (m *Machine) rolesOf(c pki.Chain) roles.Result {
-	r, ok := m.grants.cache[c.Hash()]
-	if ok || c.Depth() > 1 && m.grants.Set().IsEmpty() {
-		return r
+	if cached, ok := m.grants.cache[c.Hash()]; ok {
+		return cached
 	}
+	if c.Depth() > 1 && m.grants.Set().IsEmpty() {
+		return roles.Result{} // without grants, only a root has any authority
+	}
+	// Chains leave the view without notice, so the cache starts over once it has outgrown the view.
 	if m.grants.cache == nil || len(m.grants.cache) > 2*len(m.view.Entries()) {
 		m.grants.cache = map[[sha256.Size]byte]roles.Result{}
 	}
-	r, _ = m.grants.Set().Explain(c)
-	m.grants.cache[c.Hash()] = r
-	return r
+	result, _ := m.grants.Set().Explain(c)
+	m.grants.cache[c.Hash()] = result
+	return result
 }
 
 // Roles returns the immutable set of grants. Effects.Roles reports a change.

@@ -36,8 +36,11 @@ func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, asked bool, heartb
 
 // applyHeartbeat handles one heartbeat of the peer e, which may be nil.
 func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, asked bool, e *view.Entry, b IndexedBeat) view.BeatVerdict {
-	if e == nil || !e.Server() && e.ID != from {
+	if e == nil {
 		return view.Unheld
+	}
+	if !e.Server() && e.ID != from {
+		return view.Unheld // no peer passes on a client's heartbeat
 	}
 	seen := e.Seen
 	var age time.Duration
@@ -75,7 +78,7 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 	m.expect(now, e.Contact)
 	m.admissions.Return(e.ID, e.Server() && m.mode() == pki.Server)
 	if a := m.peerStates[e.ID]; a != nil {
-		a.failures, a.delay, a.next = 0, 0, time.Time{}
+		a.resetBackoff()
 	}
 	detail := "heartbeat received (was " + was.String() + ")"
 	if was == view.Unheard {

@@ -12,8 +12,8 @@ const (
 	inboundQuiet     = 10 * time.Second
 	inboundExchanges = 8
 
-	inboundWitnesses = 2                // peers that must fail to connect
-	inboundRetest    = 30 * time.Second // between two complete tests
+	inboundTesters = 2                // peers that must fail to connect
+	inboundRetest  = 30 * time.Second // between two complete tests
 )
 
 // An inboundCheck finds out whether peers can connect to this node. The absence of calls is not
@@ -34,7 +34,8 @@ type inboundCheck struct {
 // the same host can get past a firewall that blocks every peer.
 func (m *Machine) calledBy(now time.Time, id pki.ID, req Message) {
 	if e := m.view.Get(id); e != nil && e.Server() {
-		m.addresses.inbound, m.pace.calledAt = inboundCheck{since: now}, now
+		m.pace.calledAt = now
+		m.addresses.inbound = inboundCheck{since: now}
 		m.noteCall(now, id, req)
 	}
 }
@@ -42,11 +43,13 @@ func (m *Machine) calledBy(now time.Time, id pki.ID, req Message) {
 // checkInbound sends the next request of the test, if one is due.
 func (m *Machine) checkInbound(now time.Time) {
 	c, addresses := &m.addresses.inbound, m.ownRecord.Addresses
-	if c.since.IsZero() || m.mode() != pki.Server || len(m.active.ids) == 0 || len(addresses) == 0 || len(m.relays.announced) > 0 {
+	expectsCalls := m.mode() == pki.Server && len(m.active.ids) > 0 && len(addresses) > 0 && len(m.relays.announced) == 0
+	if c.since.IsZero() || !expectsCalls {
 		*c = inboundCheck{since: now}
 		return
 	}
-	if c.pending != "" || now.Before(c.next) || now.Sub(c.since) < max(inboundQuiet, inboundExchanges*m.exchangeInterval(now)) {
+	calledRecently := now.Sub(c.since) < max(inboundQuiet, inboundExchanges*m.exchangeInterval(now))
+	if c.pending != "" || now.Before(c.next) || calledRecently {
 		return
 	}
 	c.pending = addresses[c.address%len(addresses)]
@@ -59,28 +62,40 @@ func (m *Machine) inboundTested(now time.Time, peer pki.ID, address, reason stri
 	if address != c.pending {
 		return
 	}
-	if c.pending = ""; reason == "" {
+	c.pending = ""
+	if reason == "" {
 		*c = inboundCheck{since: now, next: now.Add(inboundRetest)}
 		return
 	}
 	if c.address == 0 {
 		c.reason = reason
 	}
-	if c.address++; c.address < len(m.ownRecord.Addresses) {
+	c.address++
+	if c.address < len(m.ownRecord.Addresses) {
 		return
 	}
-	c.peer, c.address = c.peer+1, 0
+	// The peer has failed at every address.
+	c.nextPeer()
 	m.doubtReach(peer)
-	if c.failures++; c.failures >= min(inboundWitnesses, len(m.active.ids)) {
-		c.failed, c.next = true, now.Add(inboundRetest)
+	c.failures++
+	if c.failures >= min(inboundTesters, len(m.active.ids)) {
+		c.failed = true
+		c.next = now.Add(inboundRetest)
 	}
+}
+
+// nextPeer begins to ask another peer, from the first address.
+func (c *inboundCheck) nextPeer() {
+	c.peer++
+	c.address = 0
 }
 
 // inboundUnanswered moves on to another peer when a request fails, which proves nothing about this
 // node's addresses.
 func (m *Machine) inboundUnanswered(address string) {
 	if c := &m.addresses.inbound; address == c.pending {
-		c.pending, c.peer, c.address = "", c.peer+1, 0
+		c.pending = ""
+		c.nextPeer()
 	}
 }
 

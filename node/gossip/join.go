@@ -19,7 +19,9 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 			return resp // it is withdrawn and about to exit
 		}
 	}
-	if m.learn(now, from, req.Contact) == view.Full && (req.Urgent || req.Active && len(m.active.ids) < MaxActive) {
+	verdict := m.learn(now, from, req.Contact)
+	fillsFreeSlot := req.Active && len(m.active.ids) < MaxActive
+	if verdict == view.Full && (req.Urgent || fillsFreeSlot) {
 		m.admitToFullView(now, from, req.Contact)
 	}
 	if req.Beat.Sequence > 0 {
@@ -28,7 +30,9 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 	}
 	if e := m.view.Get(from); e != nil {
 		e.LastExchange = now
-		resp.Active = req.Active && e.Mode == pki.Server && !e.State.Fallen() && m.admitActive(now, from, req.Urgent)
+		if req.Active && e.Mode == pki.Server && !e.State.Fallen() {
+			resp.Active = m.admitActive(now, from, req.Urgent)
+		}
 	}
 	if req.Urgent {
 		resp.Contacts = m.introduce(from) // others learn of peers by exchanges
@@ -90,9 +94,11 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	e.LastExchange = now
 	m.reached(now, c.to)
 	a := m.peerState(c.to)
+	accepted := resp.Active && !e.State.Fallen()
 	switch {
-	case m.mode() == pki.Client || resp.Active && !e.State.Fallen():
-		if m.freeSlotForDirect(now, e); m.Active(c.to) || len(m.active.ids) < m.maxActive() {
+	case accepted || m.mode() == pki.Client: // a client's links are one-way, so it needs no consent
+		m.freeSlotForDirect(now, e)
+		if m.Active(c.to) || len(m.active.ids) < m.maxActive() {
 			m.activate(c.to)
 		} else if m.mode() == pki.Server {
 			m.dropLink(now, c.to) // others came first

@@ -30,7 +30,11 @@ func (m *Machine) Order(now time.Time) []Place { return m.distances.Order(now) }
 
 // Warm reports whether an idle connection to the peer should stay open.
 func (m *Machine) Warm(id pki.ID) bool {
-	return m.Connected(id) || slices.Contains(m.ring.quiet, id) || !m.quiet() && !m.quietPeer(id) && m.distances.Warm(id)
+	if m.Connected(id) || slices.Contains(m.ring.quiet, id) {
+		return true
+	}
+	eitherQuiet := m.quiet() || m.quietPeer(id)
+	return !eitherQuiet && m.distances.Warm(id)
 }
 
 // Timed records the round trips that this node measured during a peer's RTT probe.

@@ -142,7 +142,8 @@ func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 func (m *Machine) failed(now time.Time, c *call, how Failure) {
 	_, probe := c.req.(ProbeRequest)
 	_, join := c.req.(JoinRequest)
-	if _, witnesses := m.detector.Against(c.to); how != Declined && !m.left {
+	if how != Declined && !m.left {
+		_, witnesses := m.detector.Against(c.to)
 		a := m.peerState(c.to)
 		m.detector.Failed(now, liveness.Call{
 			To: c.to, Begun: c.begun, Probe: probe, Slow: join || how == Congested,
@@ -184,8 +185,8 @@ func (m *Machine) receiveProbe(now time.Time, from pki.ID, req ProbeRequest) Mes
 		case view.Unheld, view.FalseLink: // forged or for another member record, so it proves nothing
 		}
 	}
-	resp, low := ProbeResponse{Beat: m.ownIndexedHeartbeat(now)}, uint16(m.ownRecord.Sequence) //nolint:gosec // low bits are meant
-	if req.Contact != low {
+	resp := ProbeResponse{Beat: m.ownIndexedHeartbeat(now)}
+	if req.Contact != uint16(m.ownRecord.Sequence) { //nolint:gosec // low bits are meant
 		resp.Contact = m.ownRecord
 	}
 	return resp
@@ -222,18 +223,21 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bo
 		e := m.view.Get(h.ID)
 		if h.ID == m.ID() {
 			m.wake(now)
-			if e = m.ownEntry(); !h.Stalled {
-				m.doubtReach(from)
+			e = m.ownEntry()
+			if !h.Stalled {
+				m.doubtReach(from) // the peer suspects this node because its calls fail
 			}
 		}
 		if e == nil || !e.Server() || e.BeatSequence == 0 || e.State.Fallen() || e.State == view.Unheard {
 			continue
 		}
-		newer := e.Incarnation > h.Incarnation || e.Incarnation == h.Incarnation && e.BeatSequence > h.Sequence
+		laterInSameChain := e.Incarnation == h.Incarnation && e.BeatSequence > h.Sequence
+		newer := e.Incarnation > h.Incarnation || laterInSameChain
 		if newer {
 			resp.refute(now, i, len(hints), h, e)
 		}
-		if h.ID != m.ID() && !m.left && (!newer || e.Age(now) > m.cfg.Period/2) { // it may have failed since this heartbeat
+		refuted := newer && e.Age(now) <= m.cfg.Period/2 // otherwise, it may have failed since this heartbeat
+		if h.ID != m.ID() && !m.left && !refuted {
 			m.detector.Reported(now, from, e, h, named)
 		}
 	}

@@ -224,7 +224,9 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 		return nil, err
 	}
 	m.takeRevocations(now, m.id, m.ownRecord) // may come from a version that had no table
-	m.nextCheck, m.cache.nextDial, m.nextPrune = now, now, now
+	m.nextCheck = now
+	m.nextPrune = now
+	m.cache.nextDial = now
 	m.nextExchange = now.Add(m.interval(now))
 	m.cache.nextSave = now.Add(saveSpacing) // the cache matches the disk
 	return m, nil
@@ -264,7 +266,11 @@ func (m *Machine) Advance(now time.Time) {
 	m.tick(now)
 	if m.left {
 		m.nextCheck = now.Add(checkInterval)
-		m.nextExchange, m.outbox.next, m.early.next, m.ring = time.Time{}, time.Time{}, time.Time{}, ring{}
+		// A node that has left starts no more calls.
+		m.nextExchange = time.Time{}
+		m.outbox.next = time.Time{}
+		m.early.next = time.Time{}
+		m.ring = ring{}
 		m.detector.Stop()
 		return
 	}
@@ -284,7 +290,9 @@ func (m *Machine) Advance(now time.Time) {
 		m.runEarlyExchanges(now)
 	}
 	if !m.ring.control.IsZero() && !now.Before(m.ring.control) {
-		m.ring.control, m.nextExchange = time.Time{}, now
+		// The ring probe is overdue. An exchange with another peer shows whether the fault is this node's own.
+		m.ring.control = time.Time{}
+		m.nextExchange = now
 	}
 	if !now.Before(m.nextExchange) {
 		m.nextExchange = now.Add(m.interval(now))
@@ -297,7 +305,7 @@ func (m *Machine) Advance(now time.Time) {
 func (m *Machine) check(now time.Time) {
 	round := !now.Before(m.nextRound)
 	m.checkCatchUp(now)
-	m.askWitnesses(now)
+	m.askAwaitedPeers(now)
 	m.evaluate(now)
 	if round {
 		m.probeSuccessor(now)

@@ -33,7 +33,10 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 	verdict := m.view.Judge(now, c)
 	switch verdict {
 	case view.Newer:
-		if e := m.storeRecord(now, c); e.Server() && (from == c.ID || !e.Instead) {
+		e := m.storeRecord(now, c)
+		// A peer that only replaces another in a full view is no news to the network, unless it has sent the record itself.
+		isNews := from == c.ID || !e.Instead
+		if e.Server() && isNews {
 			m.queue(now, c.ID)
 		}
 	case view.Conflict:
@@ -82,6 +85,7 @@ func (m *Machine) enforceMinEpoch(now time.Time, c *view.Contact) {
 
 // storeRecord puts a newer member record into the view.
 func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
+	// Put changes this entry in place, so every comparison with the old record comes first.
 	before := m.view.Get(c.ID)
 	if c.Mode == pki.Server && !routine(before, c) {
 		m.wake(now)
@@ -90,7 +94,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 		m.detector.Repaced(c.ID)
 	}
 	m.watchDuplicate(now, before, c)
-	left := before != nil && before.State == view.Left
+	hadLeft := before != nil && before.State == view.Left
 	moved := before != nil && !slices.Equal(before.Addresses, c.Addresses)
 	if before == nil || moved || !slices.Equal(before.Serves, c.Serves) || !slices.Equal(before.Offers, c.Offers) {
 		m.distances.ContactsChanged() // the order has the same peers, but their details differ
@@ -98,7 +102,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if before != nil && before.Chain.Hash() != c.Chain.Hash() && !m.grants.Set().IsEmpty() {
 		m.effects.Roles = true // its streams may depend on the roles of its previous token
 	}
-	changed := before != nil && before.Mode != c.Mode
+	modeChanged := before != nil && before.Mode != c.Mode
 	if before != nil && !slices.Equal(before.Tags, c.Tags) {
 		m.distances.ContactsChanged()
 		defer m.emit(KindTags, Info, c.ID, "%s", strings.Join(c.Tags, " "))
@@ -115,27 +119,28 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if !dropped.IsZero() {
 		m.forget(now, dropped)
 	}
-	if c.Left && !left {
+	if c.Left && !hadLeft {
 		m.markChanged(now)
 		m.deactivate(c.ID)
 		m.admissions.SetAbsence(c.ID, admissions.Absence{Since: now.UnixMilli()})
 		m.emit(KindLeft, Info, c.ID, "shut down gracefully")
 		m.aliveChanged(now)
 	}
-	if changed {
+	if modeChanged {
 		m.deactivate(c.ID) // a server is joined again
 		m.aliveChanged(now)
 	}
 	if moved {
-		if m.peerState(c.ID).next = (time.Time{}); len(relays) > 0 {
+		m.peerState(c.ID).next = time.Time{} // the backoff was for the old addresses
+		if len(relays) > 0 {
 			m.effects.Rerouted = append(m.effects.Rerouted, c.ID)
 		}
 	}
 	if e.Mode == pki.Server {
 		m.relaysChanged(now, e, relays)
-		met := !m.cache.has(c.ID)
+		firstSeen := !m.cache.has(c.ID)
 		m.cache.keep(now, c)
-		if met && m.cache.few() {
+		if firstSeen && m.cache.few() {
 			m.saveCache(now) // so that the node can rejoin after a crash
 		}
 	}

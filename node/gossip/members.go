@@ -27,7 +27,8 @@ func (m *Machine) evaluate(now time.Time) {
 	}
 }
 
-// maintain does the periodic work that is not urgent.
+// maintain does the periodic work that is not urgent. Several steps draw random numbers, so their order
+// determines the outcome of a seeded run.
 func (m *Machine) maintain(now time.Time) {
 	for _, id := range m.view.Expire(now) {
 		m.forget(now, id)
@@ -101,14 +102,18 @@ func (m *Machine) alive() uint64 {
 		return m.aliveSet.hash
 	}
 	if hash := m.hashAlive(); hash != m.aliveSet.hash {
-		m.aliveSet.hash, m.aliveSet.at = hash, m.aliveSet.changed
+		m.aliveSet.hash = hash
+		m.aliveSet.at = m.aliveSet.changed
 	}
 	m.aliveSet.changed = time.Time{}
 	return m.aliveSet.hash
 }
 
+// hashAlive hashes the IDs of the live servers in sorted order, with this node's own in its place.
 func (m *Machine) hashAlive() uint64 {
-	ids, all, selfPending := m.scratch.ids[:0], m.view.IDs(), m.mode() == pki.Server
+	ids := m.scratch.ids[:0]
+	all := m.view.IDs()
+	selfPending := m.mode() == pki.Server
 	for i, e := range m.view.Entries() {
 		if selfPending && m.id.Compare(all[i]) < 0 {
 			ids = append(ids, m.id[:]...)
@@ -207,8 +212,18 @@ func (m *Machine) takeCandidate(now time.Time) (pki.ID, bool) {
 	return pki.ID{}, false
 }
 
+// joinable reports whether this node may ask a peer to become active. Its state a may be nil.
 func (m *Machine) joinable(now time.Time, e *view.Entry, a *peerState) bool {
-	return e.Server() && !e.State.Fallen() && (e.QuietPace() == 0 || len(m.active.ids) < fewActive) && (a == nil || !a.joining && m.due(now, a))
+	if !e.Server() || e.State.Fallen() {
+		return false
+	}
+	if e.QuietPace() != 0 && len(m.active.ids) >= fewActive {
+		return false // a quiet peer is a last resort
+	}
+	if a == nil {
+		return true
+	}
+	return !a.joining && m.due(now, a)
 }
 
 // drawCandidates draws up to candidatesAtOnce peers that may be joined.
@@ -261,7 +276,10 @@ func (m *Machine) askUnreachable(now time.Time) {
 	m.unreachable = false
 	for _, e := range m.view.Entries() {
 		m.unreachable = m.unreachable || e.Unreachable
-		if e.Unreachable && liveness.Monitored(e) && !m.detector.Suspects(e.ID) && !m.peerState(e.ID).joining && m.due(now, m.peerState(e.ID)) {
+		if !e.Unreachable || !liveness.Monitored(e) || m.detector.Suspects(e.ID) {
+			continue
+		}
+		if a := m.peerState(e.ID); !a.joining && m.due(now, a) {
 			m.sendProbe(now, e)
 			return
 		}
@@ -294,7 +312,8 @@ func (m *Machine) wantActive(now time.Time) int {
 // join introduces this node to a peer.
 func (m *Machine) join(now time.Time, id pki.ID) {
 	a := m.peerState(id)
-	a.joining, a.tried = true, now
+	a.joining = true
+	a.tried = now
 	m.send(now, id, m.Greeting(now))
 	if m.busy(now) {
 		m.lastSend().Timeout = busyTimeout
@@ -318,7 +337,8 @@ func (m *Machine) dialCache(now time.Time) {
 		return
 	}
 	candidates, recent, fallen := m.lost(now, 1)
-	if m.cache.nextDial = now.Add(cacheDialInterval); len(candidates) == 0 {
+	m.cache.nextDial = now.Add(cacheDialInterval)
+	if len(candidates) == 0 {
 		return
 	}
 	switch {
@@ -357,18 +377,24 @@ func (a candidate) compare(b candidate) int {
 // only those in the view count for recent.
 func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bool) {
 	first := make([]candidate, 0, most+1)
-	full, held, all, k := m.view.Full(), m.view.Entries(), m.view.IDs(), 0
+	full := m.view.Full()
+	held, all := m.view.Entries(), m.view.IDs()
+	k := 0
 	for i := range m.cache.entries { // both are sorted, so one pass suffices
 		a := &m.cache.entries[i]
 		for k < len(all) && all[k].Compare(a.ID) < 0 {
 			k++
 		}
-		there := k < len(all) && all[k] == a.ID
-		if there && held[k].State != view.Dead && held[k].State != view.Unheard && !m.awaitsRelay(now, held[k]) {
-			continue
+		inView := k < len(all) && all[k] == a.ID
+		if inView {
+			switch e := held[k]; {
+			case e.State == view.Dead:
+				fallen = true
+			case e.State != view.Unheard && !m.awaitsRelay(now, e):
+				continue
+			}
 		}
-		fallen = fallen || there && held[k].State == view.Dead
-		c := candidate{id: a.ID, outsideView: full && !there, draw: m.cfg.Random.Uint64()}
+		c := candidate{id: a.ID, outsideView: full && !inView, draw: m.cfg.Random.Uint64()}
 		if t := m.peerStates[a.ID]; t != nil {
 			c.tried = t.tried
 			lately := now.Sub(t.tried) < isolatedRetry
@@ -379,7 +405,9 @@ func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bo
 				continue
 			}
 		}
-		recent = recent || (there || !full) && now.Unix()-a.Heard < int64(recentlyLost/time.Second)
+		if !c.outsideView && now.Unix()-a.Heard < int64(recentlyLost/time.Second) {
+			recent = true
+		}
 		at, _ := slices.BinarySearchFunc(first, c, candidate.compare)
 		if at < most {
 			first = slices.Insert(first, at, c)

@@ -117,7 +117,8 @@ func (m *Machine) reportMissing(now time.Time) {
 	a.nextReport = now.Add(missingSpacing)
 	m.watchMembers(now)
 	missing := m.missing(now)
-	if m.pruneCache(now, missing); len(missing) == 0 {
+	m.pruneCache(now, missing)
+	if len(missing) == 0 {
 		if now.Sub(a.lastMissing) > view.Forget {
 			a.Dismiss(now.Add(-view.Forget))
 		}
@@ -138,12 +139,14 @@ func (m *Machine) reportMissing(now time.Time) {
 func (m *Machine) takeAbsences(now time.Time, from pki.ID, reports []admissions.Report) {
 	var newer []admissions.Report
 	for _, r := range reports {
-		switch own := m.admissions.Absence(r.ID); {
+		own := m.admissions.Absence(r.ID)
+		since := min(r.Since, now.UnixMilli()) // a report from the future would override all later ones
+		switch {
 		case r.ID == m.id || running(m.view.Get(r.ID)):
 		case own.Since > r.Since:
 			newer = append(newer, admissions.Report{ID: r.ID, Absence: own})
-		case own.Since < min(r.Since, now.UnixMilli()):
-			m.admissions.SetAbsence(r.ID, admissions.Absence{Silent: r.Silent, Since: min(r.Since, now.UnixMilli())})
+		case own.Since < since:
+			m.admissions.SetAbsence(r.ID, admissions.Absence{Silent: r.Silent, Since: since})
 		}
 	}
 	if len(newer) > 0 && m.view.Get(from) != nil {
@@ -159,13 +162,20 @@ func (m *Machine) departed(now time.Time, absent ...admissions.Record) map[pki.K
 		live = append(live, admissionOf(m.ownRecord, now))
 	}
 	for _, e := range m.view.Entries() {
+		if !e.Server() {
+			continue
+		}
 		r := admissionOf(e.Contact, e.Born())
-		if e.Server() && (e.State == view.Dead && e.Reason == "silent" && e.Listed() || running(e) && e.Unreachable) {
+		diedSilently := e.State == view.Dead && e.Reason == "silent" && e.Listed()
+		cutOff := running(e) && e.Unreachable
+		if diedSilently || cutOff {
 			r.Absence = admissions.Absence{Silent: true, Since: r.Seen}
 			absent = append(absent, r)
 		}
+		responds := running(e) && !e.Unreachable
 		// A permanent server counts while it restarts, or finished jobs would look like lost pods again.
-		if e.Server() && (running(e) && !e.Unreachable || !r.Standing() && e.State != view.Evicted && len(m.active.ids) > 0) {
+		willReturn := !r.Standing() && e.State != view.Evicted && len(m.active.ids) > 0
+		if responds || willReturn {
 			live = append(live, r)
 		}
 	}
@@ -175,14 +185,17 @@ func (m *Machine) departed(now time.Time, absent ...admissions.Record) map[pki.K
 // pruneCache drops the addresses of departed and former members, which would otherwise take the dials
 // that heal a partition, and delay the catch-up after a restart. One that returns calls this node.
 func (m *Machine) pruneCache(now time.Time, missing []Missing) {
+	// Only a connected node with a whole view can conclude that a member which it does not list is gone.
 	informed := m.Whole(now) && len(m.active.ids) > 0 && m.admissions.recoverAt.IsZero()
 	var absent []admissions.Record
 	for _, a := range m.cache.entries {
 		r, e := m.admissions.Get(a.Chain), m.view.Get(a.ID)
+		gone := informed
 		if e != nil {
 			r.Seen = e.Born().UnixMilli()
+			gone = e.State.Fallen()
 		}
-		if !r.Chain.IsZero() && (e == nil && informed || e != nil && e.State.Fallen()) && now.Sub(time.UnixMilli(r.Seen)) > departureDelay {
+		if !r.Chain.IsZero() && gone && now.Sub(time.UnixMilli(r.Seen)) > departureDelay {
 			r.Absence = admissions.Absence{Since: r.Seen}
 			absent = append(absent, r)
 		}
@@ -200,7 +213,9 @@ func (m *Machine) pruneCache(now time.Time, missing []Missing) {
 		id := r.Chain.Subject().ID()
 		replaced := informed && r.Standing() && now.Sub(time.UnixMilli(r.Seen)) > admissions.StandingPatience &&
 			!slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
-		if anchored && (departed[r.Chain.Subject()] || replaced) || m.checkChain(now, r.Chain) != nil {
+		finished := departed[r.Chain.Subject()] || replaced
+		safeToDrop := anchored && finished
+		if safeToDrop || m.checkChain(now, r.Chain) != nil {
 			m.cache.drop(id)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 const (
 	maxObserved  = 8  // hosts
-	maxWitnesses = 16 // per host
+	maxObservers = 16 // per host
 	reachAgain   = time.Minute
 )
 
@@ -26,15 +26,15 @@ type ownAddresses struct {
 // observation is a host at which peers saw this node.
 type observation struct {
 	host      string
-	witnesses []pki.ID
+	observers []pki.ID
 	tried     time.Time // when a peer was last asked to dial back
 	asked     bool
 	reported  bool // an event has reported that no peer could connect
 }
 
 // observe records the host that a peer saw on a connection from this node. Connections through a
-// seed address do not count. If the list is full, the host with the fewest witnesses is dropped.
-func (m *Machine) observe(witness pki.ID, host string) {
+// seed address do not count. If the list is full, the host with the fewest observers is dropped.
+func (m *Machine) observe(observer pki.ID, host string) {
 	if host == "" {
 		return
 	}
@@ -47,15 +47,15 @@ func (m *Machine) observe(witness pki.ID, host string) {
 		i = len(m.addresses.observed) - 1
 	}
 	o := &m.addresses.observed[i]
-	if !slices.Contains(o.witnesses, witness) && len(o.witnesses) < maxWitnesses {
-		o.witnesses = append(o.witnesses, witness)
+	if !slices.Contains(o.observers, observer) && len(o.observers) < maxObservers {
+		o.observers = append(o.observers, observer)
 	}
 }
 
 func (m *Machine) dropObservation() {
 	least := 0
 	for i, o := range m.addresses.observed {
-		if len(o.witnesses) < len(m.addresses.observed[least].witnesses) {
+		if len(o.observers) < len(m.addresses.observed[least].observers) {
 			least = i
 		}
 	}
@@ -77,7 +77,7 @@ func (m *Machine) verifyObserved(now time.Time) {
 	for i := range m.addresses.observed {
 		o := &m.addresses.observed[i]
 		address, ok := m.candidate(o.host)
-		if !ok || o.asked || len(o.witnesses) < min(2, len(m.active.ids)-len(m.relayedPeers())) || now.Sub(o.tried) < reachAgain {
+		if !ok || o.asked || len(o.observers) < min(2, len(m.active.ids)-len(m.relayedPeers())) || now.Sub(o.tried) < reachAgain {
 			continue
 		}
 		o.tried, o.asked = now, true

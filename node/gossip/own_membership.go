@@ -42,8 +42,11 @@ func (m *Machine) Rejected(now time.Time, who pki.ID, why string) {
 	if m.rulings.rejection == "" {
 		m.emit(KindEvicted, Error, who, "peer rejected this node: %s", why)
 	}
+	// Only an ancestor's rejection disables operations, so another peer's must not replace it.
 	if above || m.ancestorRejection(now) == "" {
-		m.rulings.rejection, m.rulings.by, m.rulings.at = why, who, now
+		m.rulings.rejection = why
+		m.rulings.by = who
+		m.rulings.at = now
 	}
 }
 
@@ -68,7 +71,7 @@ func (m *Machine) ancestorRejection(now time.Time) string {
 // isolatedRejection returns why any peer rejects this node, but only if the node cannot call most
 // of its peers. One lying peer must not make every member unready.
 func (m *Machine) isolatedRejection() string {
-	balance := 0
+	balance := 0 // reachable servers minus the others
 	for _, e := range m.view.Entries() {
 		switch {
 		case !e.Server() || e.State == view.Left || e.State == view.Evicted:
@@ -116,9 +119,10 @@ func (m *Machine) sharesBranch(other pki.Chain, ancestor int) bool {
 	links := m.cfg.Chain.Links()
 	for i := ancestor + 1; i < len(links); i++ {
 		token, _ := m.cfg.Chain.Token(i)
-		_, sameToken := other.PlaceOfToken(token)
+		_, hasToken := other.PlaceOfToken(token)
+		sameToken := hasToken && !token.IsZero()
 		_, sameNode := other.Place(links[i].Subject.ID())
-		if sameNode || sameToken && !token.IsZero() {
+		if sameNode || sameToken {
 			return true
 		}
 	}
@@ -167,7 +171,8 @@ func (m *Machine) CheckRenewal(now time.Time, c pki.Chain) error {
 
 // RenewMembership replaces the admission chain with a newer one, which the next member record carries.
 func (m *Machine) RenewMembership(now time.Time, c pki.Chain) {
-	m.cfg.Chain, m.effects.Roles = c, true
+	m.cfg.Chain = c
+	m.effects.Roles = true
 	_, until := m.Membership()
 	token, _ := c.StandingToken()
 	m.emit(KindMembership, Info, pki.ID{}, "renewed until %s with standing token %s",

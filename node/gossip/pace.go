@@ -92,7 +92,14 @@ func (m *Machine) checkPace(now time.Time) {
 		_ = m.publish(now) // the next round tries again
 	}
 	needsAges := func(e *view.Entry) bool {
-		return liveness.Monitored(e) && (e.Features&view.FeatureIdle == 0 || e.QuietPace() == 0 && (e.Unreachable || e.Interval != m.ownRecord.Interval))
+		if !liveness.Monitored(e) {
+			return false
+		}
+		if e.Features&view.FeatureIdle == 0 {
+			return true
+		}
+		offRing := e.Unreachable || e.Interval != m.ownRecord.Interval // ring probes do not cover it at this node's pace
+		return e.QuietPace() == 0 && offRing
 	}
 	if m.quiet() || m.ownRecord.Features&view.FeatureIdle == 0 || slices.ContainsFunc(m.view.Entries(), needsAges) {
 		m.wake(now)
@@ -107,9 +114,9 @@ func (m *Machine) checkPace(now time.Time) {
 
 // features returns this node's feature flags. It speaks for its clients, which other members do not list.
 func (m *Machine) features(now time.Time) uint32 {
-	if m.cfg.Strict || m.Whole(now) && slices.ContainsFunc(m.view.Entries(), func(e *view.Entry) bool {
-		return !e.Server() && e.Listed() && e.Features&view.FeatureIdle == 0
-	}) {
+	clientCannotIdle := func(e *view.Entry) bool { return !e.Server() && e.Listed() && e.Features&view.FeatureIdle == 0 }
+	clientNeedsAges := m.Whole(now) && slices.ContainsFunc(m.view.Entries(), clientCannotIdle)
+	if m.cfg.Strict || clientNeedsAges {
 		return view.Features &^ view.FeatureIdle
 	}
 	return view.Features
@@ -118,7 +125,12 @@ func (m *Machine) features(now time.Time) uint32 {
 // routine reports whether a member record only renews a running member's hash chain or certificate. In a
 // network of any size, some member does that every few minutes.
 func routine(before *view.Entry, c *view.Contact) bool {
-	return running(before) && (before.Epoch != c.Epoch) != (before.Incarnation != c.Incarnation)
+	if !running(before) {
+		return false
+	}
+	newCertificate := before.Epoch != c.Epoch
+	newHashChain := before.Incarnation != c.Incarnation
+	return newCertificate != newHashChain // a restart renews both
 }
 
 // quiet reports whether this node has asked to be called rarely. See [view.Contact.QuietPace].

@@ -55,7 +55,12 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		return
 	}
 	m.takeRevocations(now, c.ID, c)
-	if verdict := m.view.Judge(now, c); verdict == view.Newer || verdict == view.Full && m.makeSpaceForPin(now, c) {
+	verdict := m.view.Judge(now, c)
+	store := verdict == view.Newer
+	if verdict == view.Full {
+		store = m.makeSpaceForPin(now, c)
+	}
+	if store {
 		m.storeRecord(now, c).Instead = true // it is no news to the rest of the network
 	}
 	e := m.view.Get(c.ID)
@@ -70,10 +75,14 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		m.unpin(m.pins[0].id)
 		m.pins = slices.Delete(m.pins, 0, 1)
 	}
-	e.Pinned, p.until = true, now.Add(PinLife)
+	e.Pinned = true
+	p.until = now.Add(PinLife)
 	// A lookup can find an outdated record first, and the current one a moment later.
-	if paths := e.Paths(); !m.Responsive(now, c.ID) && (now.Sub(p.probed) >= probeSpacing || !slices.Equal(paths, p.paths)) {
-		p.probed, p.paths = now, paths
+	paths := e.Paths()
+	justProbed := now.Sub(p.probed) < probeSpacing && slices.Equal(paths, p.paths)
+	if !m.Responsive(now, c.ID) && !justProbed {
+		p.probed = now
+		p.paths = paths
 		m.sendProbe(now, e)
 	}
 	m.pins = append(m.pins, p)

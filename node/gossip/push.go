@@ -57,7 +57,8 @@ type pushItem struct {
 func (m *Machine) push(now time.Time) {
 	m.outbox.next, m.outbox.last = time.Time{}, now
 	var items []pushItem
-	n, bytes := 0, MaxContactBytes
+	n := 0                   // pending records that this push sends or discards
+	bytes := MaxContactBytes // that remain in the message
 	for _, p := range m.outbox.pending {
 		e := m.ownEntry()
 		if p.id != m.ID() {
@@ -67,7 +68,8 @@ func (m *Machine) push(now time.Time) {
 			n++
 			continue
 		}
-		if bytes -= e.Size(); bytes < 0 || len(items) == MaxPushed {
+		bytes -= e.Size()
+		if bytes < 0 || len(items) == MaxPushed {
 			break
 		}
 		n++

@@ -64,7 +64,11 @@ type trial struct {
 	slow     bool // a handshake timed out, as it does on an overloaded machine
 }
 
-func (t *trial) over() bool { return t.reached || t.unclear || t.open == 0 && len(t.queue) == 0 }
+// over reports whether the trial has a result, or has nothing left to try.
+func (t *trial) over() bool {
+	exhausted := t.open == 0 && len(t.queue) == 0
+	return t.reached || t.unclear || exhausted
+}
 
 // noteCall records a call from a server-mode peer. A join does not show that the peer can connect to this
 // node, because it may have come through a seed address.
@@ -101,7 +105,8 @@ func (m *Machine) testReach(now time.Time) {
 	if unasked && !r.unasked { // a new relay needs a caller to test it
 		r.next = now
 	}
-	switch r.unasked = unasked; {
+	r.unasked = unasked
+	switch {
 	case r.next.IsZero():
 		r.next = now.Add(reachFirst - 2*roundSlack) // the next round
 		return
@@ -113,7 +118,7 @@ func (m *Machine) testReach(now time.Time) {
 		return
 	}
 	r.addresses = m.ownRecord.Addresses
-	for _, e := range m.witnesses(now) {
+	for _, e := range m.chooseTesters(now) {
 		r.trials = append(r.trials, m.beginTrial(now, e))
 	}
 	r.doubter = pki.ID{}
@@ -134,7 +139,9 @@ func (m *Machine) findDoubter(now time.Time) bool {
 		if a.called.After(a.linked) {
 			limit += 2 * MaxActive * m.slowed(idleIntervals)
 		}
-		if now.Sub(latest(a.called, a.linked)) > limit && now.Sub(a.witnessed) >= reachEvery && !m.quiet() && !m.quietPeer(m.active.ids[i]) {
+		overdue := now.Sub(latest(a.called, a.linked)) > limit
+		callsRarely := m.quiet() || m.quietPeer(m.active.ids[i])
+		if overdue && now.Sub(a.tested) >= reachEvery && !callsRarely {
 			m.doubtReach(m.active.ids[i])
 		}
 		if e := m.linked(i); e != nil && len(e.Relays) > 0 && !a.followed && m.reach.doubter.IsZero() {
@@ -149,7 +156,7 @@ func (m *Machine) findDoubter(now time.Time) bool {
 // neighbor, and in a large site most members are not active peers of the caller that is cut off.
 func (m *Machine) doubtRelaysOf(peer *view.Entry) {
 	for _, e := range m.view.Entries() {
-		if relaysFor(e, peer) && askable(e) && latest(m.peerState(e.ID).called, m.peerState(e.ID).witnessed).IsZero() {
+		if relaysFor(e, peer) && askable(e) && latest(m.peerState(e.ID).called, m.peerState(e.ID).tested).IsZero() {
 			m.doubtReach(e.ID)
 		}
 	}
@@ -160,12 +167,13 @@ func relaysFor(e, edge *view.Entry) bool {
 	return e.OffersRelay && slices.ContainsFunc(edge.Relays, func(r view.Relay) bool { return slices.Contains(e.Addresses, r.Address) })
 }
 
+// testsReach reports whether the result of a test would matter to this node.
 func (m *Machine) testsReach() bool {
 	return m.mode() == pki.Server && len(m.ownRecord.Addresses) > 0 && (m.cfg.Relay.Offer || len(m.cfg.Relay.Use) > 0)
 }
 
-// witnesses selects the peers to ask: the one that is most likely to fail, and one elsewhere.
-func (m *Machine) witnesses(now time.Time) []*view.Entry {
+// chooseTesters selects the peers to ask: the one that is most likely to fail, and one elsewhere.
+func (m *Machine) chooseTesters(now time.Time) []*view.Entry {
 	var peers []*view.Entry
 	for _, i := range m.cfg.Random.Perm(len(m.active.ids)) {
 		if e := m.linked(i); e != nil && !e.Unreachable {
@@ -181,18 +189,18 @@ func (m *Machine) witnesses(now time.Time) []*view.Entry {
 	if len(peers) == 0 {
 		return nil
 	}
-	if e := m.view.Get(m.reach.doubter); e != nil && e != peers[0] && m.mayWitness(e) {
+	if e := m.view.Get(m.reach.doubter); e != nil && e != peers[0] && m.mayTest(e) {
 		return []*view.Entry{peers[0], e}
 	}
-	if second := m.secondWitness(now, peers[0], peers[1:]); second != nil && !m.reach.routine {
+	if second := m.secondTester(now, peers[0], peers[1:]); second != nil && !m.reach.routine {
 		return []*view.Entry{peers[0], second}
 	}
 	return peers[:1]
 }
 
-// secondWitness prefers a peer without relays, in another latency group than the first. Others are the
+// secondTester prefers a peer without relays, in another latency group than the first. Others are the
 // remaining active peers, which may all have relays.
-func (m *Machine) secondWitness(now time.Time, first *view.Entry, others []*view.Entry) *view.Entry {
+func (m *Machine) secondTester(now time.Time, first *view.Entry, others []*view.Entry) *view.Entry {
 	plain := func(e *view.Entry) bool {
 		return e != first && e.Server() && e.State == view.Alive && !e.Unreachable && len(e.Relays) == 0 && !m.otherFamily(e)
 	}
@@ -212,17 +220,22 @@ func (m *Machine) secondWitness(now time.Time, first *view.Entry, others []*view
 func (m *Machine) likelyFailure() *view.Entry {
 	ids := lists.Map(m.reach.callers, func(c *caller) pki.ID { return c.id })
 	if t := m.reach.failed; t != nil {
-		ids = slices.Insert(ids, min(m.reach.good, 1)*len(ids), t.peer) // once it has succeeded, the others come first
+		if m.reach.good == 0 {
+			ids = slices.Insert(ids, 0, t.peer)
+		} else {
+			ids = append(ids, t.peer) // it has succeeded since, so the others come first
+		}
 	}
 	for _, id := range append(ids, m.reach.doubter) {
-		if e := m.view.Get(id); e != nil && m.mayWitness(e) {
+		if e := m.view.Get(id); e != nil && m.mayTest(e) {
 			return e
 		}
 	}
 	return m.otherFamilyPeer()
 }
 
-func (m *Machine) mayWitness(e *view.Entry) bool {
+// mayTest reports whether a peer can take part in a test. An unreachable one counts if the IP version explains that.
+func (m *Machine) mayTest(e *view.Entry) bool {
 	return e.Server() && e.State == view.Alive && (!e.Unreachable || m.otherFamily(e))
 }
 
@@ -238,9 +251,10 @@ func (m *Machine) otherFamilyPeer() *view.Entry {
 // beginTrial asks a peer to dial the first address, which usually settles the matter. If that fails,
 // the peer tries the others, and the first one again.
 func (m *Machine) beginTrial(now time.Time, e *view.Entry) *trial {
-	t, addresses := &trial{peer: e.ID, name: e.Name}, m.reach.addresses
-	if t.doubted = e.ID == m.reach.doubter; t.doubted {
-		m.peerState(e.ID).witnessed = now
+	addresses := m.reach.addresses
+	t := &trial{peer: e.ID, name: e.Name, doubted: e.ID == m.reach.doubter}
+	if t.doubted {
+		m.peerState(e.ID).tested = now
 	}
 	if e.Unreachable { // it cannot even be asked
 		for _, a := range addresses {
@@ -253,10 +267,13 @@ func (m *Machine) beginTrial(now time.Time, e *view.Entry) *trial {
 	return t
 }
 
+// continueTrial sends requests for the next addresses, until atOnce are in flight.
 func (m *Machine) continueTrial(now time.Time, t *trial, atOnce int) {
-	for ; t.open < atOnce && len(t.queue) > 0; t.queue = t.queue[1:] {
+	for t.open < atOnce && len(t.queue) > 0 {
+		address := t.queue[0]
+		t.queue = t.queue[1:]
 		t.open++
-		m.send(now, t.peer, ReachRequest{Address: t.queue[0]}).trial = t
+		m.send(now, t.peer, ReachRequest{Address: address}).trial = t
 		m.lastSend().Timeout += reachTimeout - CallTimeout
 	}
 }
@@ -267,7 +284,8 @@ func (m *Machine) trialAnswered(now time.Time, t *trial, address string, resp *R
 		return
 	}
 	defer m.tendRelays(now)
-	switch t.open--; {
+	t.open--
+	switch {
 	case t.relay != nil:
 		m.relayTested(now, t, address, resp)
 		return
@@ -292,41 +310,59 @@ func (m *Machine) concludeReach(now time.Time) {
 		return
 	}
 	trials := r.trials
-	r.trials, r.next = nil, now.Add(reachEvery)
-	if r.slow++; !slices.ContainsFunc(trials, func(t *trial) bool { return t.slow && !t.reached }) {
+	r.trials = nil
+	r.next = now.Add(reachEvery)
+	if slices.ContainsFunc(trials, func(t *trial) bool { return t.slow && !t.reached }) {
+		r.slow++
+	} else {
 		r.slow = 0
 	}
 	reached := slices.ContainsFunc(trials, func(t *trial) bool { return t.reached })
-	fails := func(t *trial) bool { return !t.reached && !t.unclear && (!t.slow || r.slow >= reachGood) }
+	fails := func(t *trial) bool {
+		mayBeOverload := t.slow && r.slow < reachGood
+		return !t.reached && !t.unclear && !mayBeOverload
+	}
 	failed := slices.IndexFunc(trials, fails)
 	for _, t := range trials {
 		m.noteCaller(t, fails(t))
 	}
 	switch {
 	case !slices.Equal(r.addresses, m.ownRecord.Addresses): // the next round tests the new ones
-	case r.routine && !reached:
-		r.routine, r.next = false, now
+	case r.routine && !reached: // one peer is not enough, so a full test follows at once
+		r.routine = false
+		r.next = now
 		if failed >= 0 {
 			r.doubter = trials[failed].peer
 		}
-	case failed >= 0:
-		r.decided, r.retry, r.failed, r.partly, r.good = true, 0, trials[failed], reached, 0
+	case failed >= 0: // the node needs relays
+		r.decided = true
+		r.retry = 0
+		r.failed = trials[failed]
+		r.partly = reached
+		r.good = 0
 		r.next = now.Add(max(reachDoubt, quietRounds*m.ownRecord.QuietPace()))
-	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }):
-		r.decided, r.retry = r.decided || reached, min(max(reachFirst, 2*r.retry), reachEvery)
+	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }): // some trial was inconclusive
+		r.decided = r.decided || reached
+		r.retry = min(max(reachFirst, 2*r.retry), reachEvery)
 		r.next = now.Add(m.jittered(r.retry))
-	case m.awaitsWitness(trials):
+	case m.awaitsFailedTester(trials):
 		r.next = now.Add(reachDoubt)
-	case r.failed != nil && len(m.relays.links) > 0 && r.good+1 < reachGood:
-		r.good, r.retry, r.next = r.good+1, 0, now.Add(reachConfirm)
-	default:
-		r.decided, r.retry, r.failed, r.callers, r.routine = true, 0, nil, nil, true
+	case r.failed != nil && len(m.relays.links) > 0 && r.good+1 < reachGood: // too early to give up the relays
+		r.good++
+		r.retry = 0
+		r.next = now.Add(reachConfirm)
+	default: // every peer seems able to connect
+		r.decided = true
+		r.retry = 0
+		r.failed = nil
+		r.callers = nil
+		r.routine = true
 	}
 }
 
-// awaitsWitness reports whether the peer that failed had no part in a test, but may return. Without
+// awaitsFailedTester reports whether the peer that failed had no part in a test, but may return. Without
 // it, the neighbors behind a NAT would assure each other that all is well.
-func (m *Machine) awaitsWitness(trials []*trial) bool {
+func (m *Machine) awaitsFailedTester(trials []*trial) bool {
 	failed := m.reach.failed
 	if failed == nil || slices.ContainsFunc(trials, func(t *trial) bool { return t.peer == failed.peer }) {
 		return false

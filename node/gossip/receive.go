@@ -71,7 +71,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	a.known = !m.relayed(now, c.to)
 	m.timed(now, c)
 	if a.failures > 0 { // otherwise, keep the backoff of a peer that declined to be active
-		a.failures, a.delay, a.next = 0, 0, time.Time{}
+		a.resetBackoff()
 	}
 	a.warm = true
 	m.reached(now, c.to)
@@ -130,7 +130,8 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		return
 	}
 	a.warm = false
-	if how == Congested || how == Absent && m.relayed(now, c.to) {
+	mayBeRelaysFault := how == Absent && m.relayed(now, c.to)
+	if how == Congested || mayBeRelaysFault {
 		how = Unanswered
 	}
 	if how == Unanswered && m.detector.Blames(c.begun) {
@@ -167,6 +168,7 @@ func (m *Machine) jittered(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * (0.5 + m.cfg.Random.Float64()))
 }
 
+// reached records that this node can connect to a peer.
 func (m *Machine) reached(now time.Time, id pki.ID) {
 	if e := m.view.Get(id); e != nil && e.Unreachable {
 		e.Unreachable = false
@@ -176,6 +178,7 @@ func (m *Machine) reached(now time.Time, id pki.ID) {
 	}
 }
 
+// unreached records that this node cannot connect to a peer.
 func (m *Machine) unreached(now time.Time, id pki.ID) {
 	e := m.view.Get(id)
 	if e == nil {
@@ -184,7 +187,9 @@ func (m *Machine) unreached(now time.Time, id pki.ID) {
 	}
 	m.suspendLink(e)
 	if !e.Unreachable && !e.State.Fallen() {
-		e.Unreachable, e.UnreachedAt, m.unreachable = true, now, true
+		e.Unreachable = true
+		e.UnreachedAt = now
+		m.unreachable = true
 		m.distances.PeersChanged()
 		m.emit(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Paths())
 		if m.otherFamily(e) {

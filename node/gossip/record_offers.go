@@ -60,17 +60,18 @@ func (m *Machine) wanted(req PullRequest) (bits []byte) {
 
 // beginOffer offers a peer every record that it is not known to hold, and reports whether there are any.
 func (m *Machine) beginOffer(now time.Time, to pki.ID, pull PullRequest, wanted []byte) bool {
-	if e := m.view.Get(to); len(wanted) == 0 || e == nil || e.Features&view.FeatureRecordOffers == 0 {
+	if len(wanted) == 0 || !m.supports(to, view.FeatureRecordOffers) {
 		return false
 	}
 	theirs := map[uint64]bool{}
 	for i, hash := range pull.Held {
-		theirs[hash] = i/8 >= len(wanted) || wanted[i/8]&(1<<(i%8)) == 0
+		isWanted := i/8 < len(wanted) && wanted[i/8]&(1<<(i%8)) != 0
+		theirs[hash] = !isWanted
 	}
 	var t Tables
 	m.records[pull.Kind].export(&t)
 	offer := Records{
-		Rulings:     slices.DeleteFunc(t.Rulings, func(r rulings.Sealed) bool { return theirs[r.Hash()] }),
+		Rulings:     slices.DeleteFunc(t.Rulings, func(s rulings.Sealed) bool { return theirs[s.Hash()] }),
 		Revocations: slices.DeleteFunc(t.Revocations, func(c *view.Contact) bool { return theirs[revocations.Hash(c)] }),
 		Grants:      slices.DeleteFunc(t.Grants, func(g roles.Signed) bool { return theirs[g.Hash()] || g.Dropped }),
 	}
@@ -81,10 +82,18 @@ func (m *Machine) beginOffer(now time.Time, to pki.ID, pull PullRequest, wanted 
 }
 
 // sendOffer sends the first batch of what remains of an offer.
-func (m *Machine) sendOffer(now time.Time, to pki.ID, kind RecordKind, total int, r Records) {
-	b := Records{Rulings: records.Batch(r.Rulings), Revocations: revocations.Batch(r.Revocations), Grants: records.Batch(r.Grants)}
-	c := m.send(now, to, PullRequest{Kind: kind, Offered: b, Offset: total - r.counts()[kind], Total: total})
-	c.unoffered = &Records{Rulings: r.Rulings[len(b.Rulings):], Revocations: r.Revocations[len(b.Revocations):], Grants: r.Grants[len(b.Grants):]}
+func (m *Machine) sendOffer(now time.Time, to pki.ID, kind RecordKind, total int, rest Records) {
+	batch := Records{
+		Rulings:     records.Batch(rest.Rulings),
+		Revocations: revocations.Batch(rest.Revocations),
+		Grants:      records.Batch(rest.Grants),
+	}
+	c := m.send(now, to, PullRequest{Kind: kind, Offered: batch, Offset: total - rest.counts()[kind], Total: total})
+	c.unoffered = &Records{
+		Rulings:     rest.Rulings[len(batch.Rulings):],
+		Revocations: rest.Revocations[len(batch.Revocations):],
+		Grants:      rest.Grants[len(batch.Grants):],
+	}
 }
 
 // offered handles the response to one batch of an offer. If the offer is interrupted, the next pull
@@ -106,14 +115,17 @@ func (m *Machine) receiveOffer(now time.Time, from pki.ID, req PullRequest) bool
 		return m.records[req.Kind].take(now, from, req.Offered)
 	}
 	o, begun := m.offers[from]
-	if !begun && len(m.offers) >= maxOffers || begun && o.kind != req.Kind || req.Total > maxOffered {
+	tooManyOffers := !begun && len(m.offers) >= maxOffers
+	otherKindUnfinished := begun && o.kind != req.Kind
+	if tooManyOffers || otherKindUnfinished || req.Total > maxOffered {
 		return false
 	}
-	if delete(m.offers, from); !begun {
-		o.kind, o.since = req.Kind, now
+	delete(m.offers, from)
+	if !begun {
+		o = partialOffer{kind: req.Kind, since: now}
 	}
 	if o.counts()[req.Kind] != req.Offset {
-		return false
+		return false // a batch was lost or repeated, so the peer has to start over
 	}
 	o.Rulings = append(o.Rulings, req.Offered.Rulings...)
 	o.Revocations = append(o.Revocations, req.Offered.Revocations...)

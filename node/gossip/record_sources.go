@@ -59,8 +59,10 @@ func (m *Machine) crossCheck(now time.Time) {
 	m.nextCrossCheck = now.Add(max(crossCheckEvery, quietRounds*m.ownRecord.QuietPace()))
 	var source *view.Entry // for as many kinds as possible, to save connections
 	for _, kind := range slices.Backward(accessKinds) {
-		mixed := slices.ContainsFunc(m.active.ids, func(id pki.ID) bool { return !m.carries(id, kind) })
-		if !mixed && (m.mode() != pki.Client || kind != Rulings && m.records[kind].hash() == 0) {
+		olderPeer := slices.ContainsFunc(m.active.ids, func(id pki.ID) bool { return !m.carries(id, kind) })
+		inUse := kind == Rulings || m.records[kind].hash() != 0
+		clientDependsOnIt := m.mode() == pki.Client && inUse
+		if !olderPeer && !clientDependsOnIt {
 			continue
 		}
 		if source == nil {

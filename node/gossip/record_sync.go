@@ -44,7 +44,8 @@ func (p *pullState) begin(now time.Time, theirs, ours uint64) bool {
 	if now.Sub(p.at) < spacing {
 		return false
 	}
-	p.at, p.hash = now, theirs
+	p.at = now
+	p.hash = theirs
 	return true
 }
 
@@ -68,6 +69,7 @@ func (m *Machine) compareRecords(now, asOf time.Time, peer *view.Entry, hashes H
 	}
 }
 
+// compareTable is compareRecords for one kind.
 func (m *Machine) compareTable(now, asOf time.Time, peer *view.Entry, kind RecordKind, theirs uint64) {
 	t, p := &m.records[kind], &m.peerState(peer.ID).pulls[kind]
 	if peer.Mode != pki.Server {
@@ -81,7 +83,8 @@ func (m *Machine) compareTable(now, asOf time.Time, peer *view.Entry, kind Recor
 		if theirs == ours || theirs == 0 {
 			p.empty = [2]uint64{} // a restore can bring the same hashes back
 		}
-		if p.lacking = theirs; p.has(theirs, ours) {
+		p.lacking = theirs
+		if p.has(theirs, ours) {
 			p.lacking = 0
 			m.syncedWith(now, asOf, peer.ID, kind)
 		}
@@ -106,15 +109,19 @@ func (m *Machine) behind(now time.Time, id pki.ID) (behind bool) {
 		return false
 	}
 	for _, kind := range accessKinds {
-		if p, ours := &a.pulls[kind], m.records[kind].hash(); p.lacking != 0 && p.lacking != ours {
-			if behind = true; !m.needsOffers(id) && p.begin(now, p.lacking, ours) {
-				m.pull(now, kind, id, Records{})
-			}
+		p, ours := &a.pulls[kind], m.records[kind].hash()
+		if p.lacking == 0 || p.lacking == ours {
+			continue
+		}
+		behind = true
+		if !m.needsOffers(id) && p.begin(now, p.lacking, ours) {
+			m.pull(now, kind, id, Records{})
 		}
 	}
 	return behind
 }
 
+// pull asks a peer for the records of one kind that this node lacks, and passes it the offered ones.
 func (m *Machine) pull(now time.Time, kind RecordKind, from pki.ID, offered Records) {
 	req := m.records[kind].request()
 	req.Kind, req.Offered = kind, offered
@@ -122,6 +129,7 @@ func (m *Machine) pull(now time.Time, kind RecordKind, from pki.ID, offered Reco
 	m.send(now, from, req)
 }
 
+// receivePull answers a pull, or one batch of an offer.
 func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullResponse {
 	resp := PullResponse{Kind: req.Kind}
 	switch {
@@ -134,7 +142,8 @@ func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullR
 		m.checkCatchUp(now)
 		return resp
 	case m.needsOffers(from):
-		if resp.Wanted = m.wanted(req); resp.Wanted == nil {
+		resp.Wanted = m.wanted(req)
+		if resp.Wanted == nil {
 			m.peerState(from).pulls[req.Kind].lacking = 0
 		}
 	}
@@ -144,24 +153,34 @@ func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullR
 
 // pulled handles the response to a pull.
 func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
-	var changed, done bool
 	from, req := c.to, c.req.(PullRequest)
 	if c.unoffered != nil {
 		m.offered(now, c, req, len(resp.Wanted) > 0)
 		return
 	}
 	t, p := &m.records[resp.Kind], &m.peerState(from).pulls[resp.Kind]
+	changed, done := false, true
 	if t.collect == nil {
 		changed = t.take(now, from, resp.Records)
-	} else if changed, done = t.collect(now, c, resp.Records); !done {
+	} else {
+		changed, done = t.collect(now, c, resp.Records)
+	}
+	if !done {
 		return
 	}
 	latest := !c.begun.Before(p.at) // otherwise, the response says nothing about p.hash
-	if !changed && !m.beginOffer(now, from, req, resp.Wanted) && latest {
-		p.empty = [2]uint64{p.hash, t.hash()}
-	} else if changed && (t.pullAll || len(resp.Wanted) > 0) && p.hash != t.hash() {
-		m.pull(now, resp.Kind, from, Records{})
-		return
+	if changed {
+		// An offer follows only a pull that brings nothing, so a peer that wants one is asked again too.
+		repeats := t.pullAll || len(resp.Wanted) > 0
+		if repeats && p.hash != t.hash() {
+			m.pull(now, resp.Kind, from, Records{})
+			return
+		}
+	} else {
+		offering := m.beginOffer(now, from, req, resp.Wanted)
+		if !offering && latest {
+			p.empty = [2]uint64{p.hash, t.hash()}
+		}
 	}
 	if p.lacking == p.hash && latest {
 		p.lacking = 0
@@ -198,7 +217,8 @@ func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced 
 	for _, kind := range accessKinds {
 		if hash := announced[kind]; hash != 0 {
 			p := &m.peerState(from).pulls[kind]
-			if p.lacking = hash; p.has(hash, m.records[kind].hash()) {
+			p.lacking = hash
+			if p.has(hash, m.records[kind].hash()) {
 				p.lacking = 0
 			}
 		}
@@ -218,7 +238,9 @@ func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced 
 func (m *Machine) spreadRecords(now time.Time, kind RecordKind, from pki.ID, batch Records) {
 	m.markChanged(now)
 	t, client := &m.records[kind], m.mode() == pki.Client
-	if batch.IsZero() || client && (!t.clientsOffer || from != m.id) {
+	offersOwn := t.clientsOffer && from == m.id
+	maySend := !client || offersOwn
+	if batch.IsZero() || !maySend {
 		return
 	}
 	for _, id := range m.pushTargets(now, t, from) {
@@ -230,6 +252,7 @@ func (m *Machine) spreadRecords(now time.Time, kind RecordKind, from pki.ID, bat
 	}
 }
 
+// pushTargets returns the active peers that receive a push of a table's records.
 func (m *Machine) pushTargets(now time.Time, t *recordTable, except pki.ID) (targets []pki.ID) {
 	var order []int
 	if t.fanOut > 0 {
@@ -240,10 +263,14 @@ func (m *Machine) pushTargets(now time.Time, t *recordTable, except pki.ID) (tar
 			i = order[i]
 		}
 		e := m.linked(i)
-		if e == nil || e.ID == except || e.Features&t.feature == 0 || t.membersOnly && m.checkChain(now, e.Chain) != nil {
+		if e == nil || e.ID == except || e.Features&t.feature == 0 {
 			continue
 		}
-		if targets = append(targets, e.ID); len(targets) == t.fanOut {
+		if t.membersOnly && m.checkChain(now, e.Chain) != nil {
+			continue
+		}
+		targets = append(targets, e.ID)
+		if len(targets) == t.fanOut {
 			break
 		}
 	}

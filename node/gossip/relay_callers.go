@@ -37,10 +37,13 @@ type callerSet uint8
 func (m *Machine) noteCaller(t *trial, failed bool) {
 	r := &m.reach
 	known := slices.ContainsFunc(r.callers, func(c *caller) bool { return c.id == t.peer })
+	startsOver := failed && t.doubted
 	r.callers = slices.DeleteFunc(r.callers, func(c *caller) bool {
-		return m.view.Get(c.id) == nil || c.id == t.peer && (t.reached || failed && t.doubted)
+		outdated := c.id == t.peer && (t.reached || startsOver)
+		return outdated || m.view.Get(c.id) == nil
 	})
-	if !failed || known && !t.doubted {
+	keepsResults := known && !t.doubted
+	if !failed || keepsResults {
 		return
 	}
 	if len(r.callers) == maxCallers {
@@ -48,9 +51,12 @@ func (m *Machine) noteCaller(t *trial, failed bool) {
 		if gone < 0 && !t.doubted {
 			return
 		}
-		r.callers = slices.Delete(r.callers, max(gone, 0), max(gone, 0)+1)
+		displaced := max(gone, 0) // the oldest, if all are running
+		r.callers = slices.Delete(r.callers, displaced, displaced+1)
 	}
-	r.callers, r.pause, r.resume = append(r.callers, &caller{t.peer, map[pki.ID]verdict{}}), 0, time.Time{}
+	r.callers = append(r.callers, &caller{id: t.peer, verdicts: map[pki.ID]verdict{}})
+	r.pause = 0
+	r.resume = time.Time{}
 }
 
 // callersThat returns the callers in the view that match.
@@ -68,16 +74,27 @@ func askable(e *view.Entry) bool { return e.State == view.Alive && !e.Unreachabl
 // reachers returns the callers that can connect to a relay, and those that have yet to be asked.
 func (m *Machine) reachers(now time.Time, relay *view.Contact) (yes, open callerSet) {
 	for i, c := range m.reach.callers {
-		switch e, v := m.view.Get(c.id), c.verdicts[relay.ID]; {
-		case e == nil:
-		case c.id == relay.ID || slices.Contains(relay.Addresses, v.address),
-			e.Unreachable && m.otherFamily(e) && familiesOf(e.Addresses)&familiesOf(relay.Addresses) != 0: // it cannot be asked
+		e := m.view.Get(c.id)
+		if e == nil {
+			continue
+		}
+		v := c.verdicts[relay.ID]
+		proven := c.id == relay.ID || slices.Contains(relay.Addresses, v.address)
+		// A caller without an IP version in common with this node cannot be asked, so its addresses decide.
+		presumed := e.Unreachable && m.otherFamily(e) && familiesOf(e.Addresses)&familiesOf(relay.Addresses) != 0
+		switch {
+		case proven || presumed:
 			yes |= 1 << i
-		case askable(e) && (!now.Before(v.expires) || v.record.Incarnation != relay.Incarnation || !slices.Equal(v.record.Addresses, relay.Addresses)):
+		case askable(e) && !v.rulesOut(now, relay):
 			open |= 1 << i
 		}
 	}
 	return yes, open
+}
+
+// rulesOut reports whether v is a failure that still counts, because the relay has neither restarted nor moved.
+func (v verdict) rulesOut(now time.Time, relay *view.Contact) bool {
+	return now.Before(v.expires) && v.record.Incarnation == relay.Incarnation && slices.Equal(v.record.Addresses, relay.Addresses)
 }
 
 // served returns the callers that can connect to a chosen relay other than except.
@@ -107,17 +124,22 @@ func (m *Machine) improves(now time.Time, set callerSet) bool {
 // testRelay asks the next caller to dial a relay. The caller expects this node there, so its error
 // names the member that it found instead.
 func (m *Machine) testRelay(now time.Time, l *relayLink) {
-	if _, open := m.reachers(now, l.record); open != 0 && (l.trial == nil || l.trial.over()) {
-		addresses := rankAddresses(l.record, "", nil)
-		l.trial = &trial{peer: m.reach.callers[bits.TrailingZeros8(uint8(open))].id, relay: l.record, queue: append(addresses, addresses[0])}
-		m.continueTrial(now, l.trial, 1)
+	_, open := m.reachers(now, l.record)
+	inProgress := l.trial != nil && !l.trial.over()
+	if open == 0 || inProgress {
+		return
 	}
+	next := m.reach.callers[bits.TrailingZeros8(uint8(open))]
+	addresses := rankAddresses(l.record, "", nil)
+	l.trial = &trial{peer: next.id, relay: l.record, queue: append(addresses, addresses[0])}
+	m.continueTrial(now, l.trial, 1)
 }
 
 // relayTested records the outcome of one request of testRelay. The response is nil if there was none.
 func (m *Machine) relayTested(now time.Time, t *trial, address string, resp *ReachResponse) {
 	t.reached = resp != nil && strings.HasSuffix(resp.Error, "found "+t.relay.ID.String())
-	if t.slow = t.slow || resp == nil || resp.Slow; !t.reached {
+	t.slow = t.slow || resp == nil || resp.Slow
+	if !t.reached {
 		m.continueTrial(now, t, 1) // in order, so that the best address wins
 	}
 	r := &m.reach
@@ -130,6 +152,7 @@ func (m *Machine) relayTested(now time.Time, t *trial, address string, resp *Rea
 		c.verdicts[t.relay.ID] = verdict{address: address}
 		return
 	}
+	// A failure is retested sooner if it may be due to load, or if the caller has no other relay.
 	life := reachEvery
 	if t.slow {
 		life = reachConfirm

@@ -66,14 +66,22 @@ func (m *Machine) mayRelay(now time.Time, e *view.Entry) bool {
 
 // rankRelay returns a number that is higher for a candidate to try earlier. Need is the IP version that
 // some peer has and this node lacks, if there is one.
-func (m *Machine) rankRelay(e *view.Entry, need families, unserved []*view.Entry) (rank int) {
+func (m *Machine) rankRelay(e *view.Entry, need families, unserved []*view.Entry) int {
 	public := slices.ContainsFunc(e.Addresses, view.IsPublic)
 	caller := m.callersThat(func(c *view.Entry) bool { return c == e }) != 0
 	sure := m.reach.pause > 0 && // a guess has failed
 		slices.ContainsFunc(unserved, func(c *view.Entry) bool { return c == e || relaysFor(e, c) })
 	apart := !slices.ContainsFunc(m.relays.links, func(l *relayLink) bool { return sameSubnet(m.relayAddresses(l)[0], e.Addresses) })
-	for _, good := range []bool{sure, familiesOf(e.Addresses)&need != 0, len(e.Relays) == 0, public, !public && caller, apart} {
-		if rank *= 2; good {
+	hasNeededFamily := familiesOf(e.Addresses)&need != 0
+	direct := len(e.Relays) == 0
+	return rankBy(sure, hasNeededFamily, direct, public, !public && caller, apart)
+}
+
+// rankBy returns a number in which each criterion outweighs all later ones together.
+func rankBy(criteria ...bool) (rank int) {
+	for _, met := range criteria {
+		rank *= 2
+		if met {
 			rank++
 		}
 	}
@@ -83,13 +91,8 @@ func (m *Machine) rankRelay(e *view.Entry, need families, unserved []*view.Entry
 // rankAddresses sorts a relay's addresses: those that callers have reached, public ones, and then the
 // one that this node dialed.
 func rankAddresses(relay *view.Contact, dialed string, reached []string) []string {
-	rank := func(address string) (rank int) {
-		for _, good := range []bool{slices.Contains(reached, address), view.IsPublic(address), address == dialed} {
-			if rank *= 2; good {
-				rank++
-			}
-		}
-		return rank
+	rank := func(address string) int {
+		return rankBy(slices.Contains(reached, address), view.IsPublic(address), address == dialed)
 	}
 	return slices.SortedStableFunc(slices.Values(relay.Addresses), func(a, b string) int { return rank(b) - rank(a) })
 }
@@ -100,8 +103,10 @@ func (m *Machine) relayAddresses(l *relayLink) []string {
 	reached := lists.Map(m.reach.callers, func(c *caller) string { return c.verdicts[l.record.ID].address })
 	all := rankAddresses(l.record, l.Dialed, reached)
 	second := slices.IndexFunc(all, func(a string) bool {
-		return a != all[0] && (slices.Contains(reached, a) || familyOf(a) != familyOf(all[0]) ||
-			view.IsPublic(a) && (a == l.Dialed || !view.IsPublic(all[0])))
+		best := all[0]
+		usefulPublic := view.IsPublic(a) && (a == l.Dialed || !view.IsPublic(best))
+		servesOthers := slices.Contains(reached, a) || familyOf(a) != familyOf(best) || usefulPublic
+		return a != best && servesOthers
 	})
 	if second < 0 && all[0] != l.Dialed {
 		second = slices.Index(all, l.Dialed)

@@ -48,7 +48,10 @@ func (m *Machine) relayStatus(now time.Time) RelayStatus {
 	s := RelayStatus{Use: m.cfg.Relay.Use, Pending: m.RelaysPending(now), Error: m.relays.tooLarge}
 	s.Starting = s.Pending && !m.reach.settled && m.seemsHidden()
 	if t := m.reach.failed; t != nil {
-		s.Needed, s.Witness, s.WitnessName, s.Failures = true, t.peer, t.name, t.failures
+		s.Needed = true
+		s.Witness = t.peer
+		s.WitnessName = t.name
+		s.Failures = t.failures
 	}
 	if s.Error != "" {
 		return s

@@ -24,7 +24,8 @@ func (m *Machine) relayed(now time.Time, id pki.ID) bool {
 		return false
 	}
 	changed := m.peerState(id).relayed
-	return len(e.Relays) > 0 || now.Sub(changed) < relayMemory || !changed.IsZero() && !e.OffersRelay
+	stillHidden := !changed.IsZero() && !e.OffersRelay // a node offers to relay again once it is reachable
+	return len(e.Relays) > 0 || now.Sub(changed) < relayMemory || stillHidden
 }
 
 // mayLackRelay reports whether a peer may be running although nothing can connect to it: it has lost its
@@ -37,7 +38,8 @@ func (m *Machine) mayLackRelay(now time.Time, id pki.ID) bool {
 	case len(e.Relays) > 0:
 		return !slices.ContainsFunc(e.Relays, func(r view.Relay) bool { return m.liveRelay(r.Address) != nil })
 	}
-	return m.relayed(now, id) || e.Direct.Answered.IsZero() && now.Sub(e.FirstSeen) < relaySearch
+	newAndUnanswered := e.Direct.Answered.IsZero() && now.Sub(e.FirstSeen) < relaySearch
+	return m.relayed(now, id) || newAndUnanswered
 }
 
 // relaysChanged handles a peer's new member record, given the relays in the previous one.
@@ -49,7 +51,9 @@ func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Rela
 		return
 	}
 	a := m.peerState(e.ID)
-	a.relayed, a.next, a.followed = now, time.Time{}, false
+	a.relayed = now
+	a.followed = false
+	a.next = time.Time{}
 	m.effects.Rerouted = append(m.effects.Rerouted, e.ID)
 	m.distances.ContactsChanged()
 	if e.Unreachable && len(e.Relays) > 0 && liveness.Monitored(e) && !m.left {
@@ -61,7 +65,8 @@ func (m *Machine) relaysChanged(now time.Time, e *view.Entry, before []view.Rela
 func (m *Machine) EdgeAttached(now time.Time, edge *view.Contact) {
 	m.forgetEdge(edge.ID)
 	m.relays.edges = append(m.relays.edges, edge)
-	if m.learn(now, edge.ID, edge); !m.Whole(now) && len(m.relays.edges) <= MaxPinned/4 {
+	m.learn(now, edge.ID, edge)
+	if !m.Whole(now) && len(m.relays.edges) <= MaxPinned/4 {
 		m.Pin(now, edge)
 	}
 }

@@ -146,10 +146,12 @@ func (m *Machine) RelayDown(now time.Time, id pki.ID, reason string, full bool) 
 	if l.up() && now.Sub(l.since) >= relayRetry {
 		b.delay = 0
 	}
-	if b.delay = min(max(firstRetry, 2*b.delay), relayRetry); full {
+	b.delay = min(max(firstRetry, 2*b.delay), relayRetry)
+	if full {
 		b.delay = relayRetry
 	}
-	b.reason, b.next = reason, now.Add(m.jittered(b.delay))
+	b.reason = reason
+	b.next = now.Add(m.jittered(b.delay))
 	m.dropRelay(now, l, reason)
 	m.tendRelays(now)
 }
@@ -170,14 +172,17 @@ func (m *Machine) dropRelay(now time.Time, l *relayLink, reason string) {
 	}
 }
 
+// wantRelays returns how many relays this node should have.
 func (m *Machine) wantRelays() int {
-	switch use := m.cfg.Relay; {
-	case m.mode() != pki.Server || use.auto() && m.reach.failed == nil:
+	switch {
+	case m.mode() != pki.Server:
 		return 0
-	case use.auto():
-		return MaxRelays
+	case !m.cfg.Relay.auto():
+		return min(len(m.cfg.Relay.Use), MaxRelays)
+	case m.reach.failed == nil:
+		return 0
 	default:
-		return min(len(use.Use), MaxRelays)
+		return MaxRelays
 	}
 }
 
@@ -198,6 +203,7 @@ func (m *Machine) tendRelays(now time.Time) {
 		}
 	}
 	if working := m.relays.working(); len(working) > MaxRelays {
+		// A replacement has come up. Drop the relay without which the most callers are still served.
 		spare := slices.MaxFunc(working, func(a, b *relayLink) int { return m.coverage(m.served(now, a)) - m.coverage(m.served(now, b)) })
 		m.dropRelay(now, spare, "more peers can connect to another relay")
 	}
@@ -209,8 +215,11 @@ func (m *Machine) tendRelays(now time.Time) {
 		m.relays.links = append(m.relays.links, &relayLink{record: e.Contact, asked: now})
 	}
 	for _, l := range m.relays.links {
-		if yes, _ := m.reachers(now, l.record); !l.chosen && (!m.cfg.Relay.auto() || m.improves(now, yes)) {
-			l.chosen, m.effects.Relays, m.relays.nextPin = true, true, time.Time{}
+		yes, _ := m.reachers(now, l.record)
+		if !l.chosen && (!m.cfg.Relay.auto() || m.improves(now, yes)) {
+			l.chosen = true
+			m.effects.Relays = true
+			m.relays.nextPin = time.Time{}
 		}
 		m.testRelay(now, l)
 	}
@@ -221,8 +230,15 @@ func (m *Machine) tendRelays(now time.Time) {
 
 // seeksReplacement reports whether to try one more relay, because a caller can reach none of the others.
 func (m *Machine) seeksReplacement(now time.Time) bool {
-	return m.cfg.Relay.auto() && len(m.relays.links) == MaxRelays && len(m.relays.working()) == MaxRelays && len(m.unserved(now)) > 0 &&
-		!slices.ContainsFunc(m.relays.links, func(l *relayLink) bool { _, open := m.reachers(now, l.record); return open != 0 })
+	allSlotsWork := len(m.relays.links) == MaxRelays && len(m.relays.working()) == MaxRelays
+	if !m.cfg.Relay.auto() || !allSlotsWork || len(m.unserved(now)) == 0 {
+		return false
+	}
+	hasUntestedCaller := func(l *relayLink) bool {
+		_, open := m.reachers(now, l.record)
+		return open != 0
+	}
+	return !slices.ContainsFunc(m.relays.links, hasUntestedCaller)
 }
 
 // reviewRelay reports whether to drop a relay, and why.
@@ -253,39 +269,64 @@ func (m *Machine) reviewRelay(now time.Time, l *relayLink) (reason string, drop 
 // offersRelay reports whether this node should offer to relay. One that some peer cannot reach does
 // so only if it has edges, or if another peer can and it may be public. Edges test the offer.
 func (m *Machine) offersRelay() bool {
-	return m.cfg.Relay.Offer && m.mode() == pki.Server &&
-		(m.reach.failed == nil || len(m.relays.edges) > 0 || m.reach.partly && slices.ContainsFunc(m.cfg.Addresses, view.IsPublic))
+	if !m.cfg.Relay.Offer || m.mode() != pki.Server {
+		return false
+	}
+	if m.reach.failed == nil || len(m.relays.edges) > 0 {
+		return true
+	}
+	return m.reach.partly && slices.ContainsFunc(m.cfg.Addresses, view.IsPublic)
+}
+
+// relaysToAnnounce returns the relay addresses for the member record. Each relay's best address comes first.
+func (m *Machine) relaysToAnnounce(now time.Time) (list []view.Relay) {
+	for i := range view.MaxRelays {
+		for _, l := range m.relays.working() {
+			addresses := m.relayAddresses(l)
+			if i >= len(addresses) || len(list) == view.MaxRelays {
+				continue
+			}
+			if !slices.ContainsFunc(list, func(listed view.Relay) bool { return listed.Address == addresses[i] }) {
+				list = append(list, view.Relay{Address: addresses[i], Throttled: l.throttled(now)})
+			}
+		}
+	}
+	return list
+}
+
+// delaysAnnouncement reports whether a list of relays is about to change again. Peers accept only a few
+// member records in a row.
+func (m *Machine) delaysAnnouncement(now time.Time, list []view.Relay) bool {
+	r := &m.relays
+	// Good news waits a moment for the other relay.
+	justAsked := func(l *relayLink) bool { return !l.up() && now.Sub(l.asked) < checkInterval/2 }
+	if len(list) >= len(r.announced) && slices.ContainsFunc(r.links, justAsked) {
+		return true
+	}
+	// The last relay may be restarting. In a large network, two new records from each edge would use up its rate.
+	e := m.view.Get(r.lost)
+	mayReturn := now.Sub(r.lostAt) < relayMemory && e != nil && e.OffersRelay && e.State != view.Evicted && m.cfg.Relay.allows(e.Contact)
+	largeNetwork := len(m.view.IDs()) > 2*MaxActive
+	return len(list) == 0 && largeNetwork && mayReturn
 }
 
 // announceRelays publishes a member record if the relays or the offer to relay have changed.
 func (m *Machine) announceRelays(now time.Time) {
 	r := &m.relays
-	var list []view.Relay
-	for i := range view.MaxRelays { // each relay's best address comes first
-		for _, l := range r.working() {
-			addresses := m.relayAddresses(l)
-			if i < len(addresses) && len(list) < view.MaxRelays && !slices.ContainsFunc(list, func(r view.Relay) bool { return r.Address == addresses[i] }) {
-				list = append(list, view.Relay{Address: addresses[i], Throttled: l.throttled(now)})
-			}
-		}
-	}
-	// Peers accept only a few records in a row, so good news waits a moment for the other relay.
-	if len(list) >= len(r.announced) && slices.ContainsFunc(r.links, func(l *relayLink) bool {
-		return !l.up() && now.Sub(l.asked) < checkInterval/2
-	}) {
+	list := m.relaysToAnnounce(now)
+	if m.delaysAnnouncement(now, list) {
 		return
 	}
-	// The last relay may be restarting. In a large network, two new records from each edge would use up its rate.
-	if e := m.view.Get(r.lost); len(list) == 0 && len(m.view.IDs()) > 2*MaxActive && now.Sub(r.lostAt) < relayMemory &&
-		e != nil && e.OffersRelay && e.State != view.Evicted && m.cfg.Relay.allows(e.Contact) {
-		return
-	}
-	announced, offered := r.announced, r.offered
-	if r.announced, r.offered = list, m.offersRelay(); slices.Equal(list, announced) && r.offered == offered {
+	// publish reads these two fields, so they change first and are restored if it fails.
+	oldList, oldOffer := r.announced, r.offered
+	r.announced = list
+	r.offered = m.offersRelay()
+	if slices.Equal(list, oldList) && r.offered == oldOffer {
 		return
 	}
 	if err := m.publish(now); err != nil {
-		if r.announced, r.offered = announced, offered; r.tooLarge == "" {
+		r.announced, r.offered = oldList, oldOffer
+		if r.tooLarge == "" {
 			m.emit(KindRelay, Error, pki.ID{}, "cannot advertise relays: %v", err)
 		}
 		r.tooLarge = err.Error()

@@ -58,6 +58,7 @@ func (m *Machine) knownChains() []pki.Chain {
 	return append(lists.Map(m.admissions.All().Records, func(r admissions.Record) pki.Chain { return r.Chain }), m.cfg.Chain)
 }
 
+// admits reports whether no record in t revokes c.
 func admits(t *rulings.Table, c pki.Chain) bool {
 	_, err := t.Set().Judge(c)
 	return err == nil
@@ -86,7 +87,8 @@ func (m *Machine) voids(after *rulings.Table, s rulings.Sealed) bool {
 	if admits(after, s.Chain) {
 		return false
 	}
-	lost, signer := admits(m.rulings.Table, s.Chain), pki.Ruling{Node: s.Sealer.ID()}
+	lost := admits(m.rulings.Table, s.Chain) // its signer is a member now, but not afterward
+	signer := pki.Ruling{Node: s.Sealer.ID()}
 	for _, link := range s.Chain.Links() {
 		if replacement, _ := after.Held(link.Nominator, s.Ruling); replacement.Out {
 			return false
@@ -94,7 +96,9 @@ func (m *Machine) voids(after *rulings.Table, s rulings.Sealed) bool {
 		// If the signer was already evicted, that has covered its descendants until a record keeps some.
 		old, _ := m.rulings.Held(link.Nominator, signer)
 		latest, _ := after.Held(link.Nominator, signer)
-		lost = lost || latest.Version > old.Version && len(latest.Kept) > 0
+		if latest.Version > old.Version && len(latest.Kept) > 0 {
+			lost = true
+		}
 	}
 	return lost
 }

@@ -56,15 +56,23 @@ func (m *Machine) revocationTable() recordTable {
 func (m *Machine) takeRevocations(now time.Time, from pki.ID, records ...*view.Contact) (changed bool) {
 	var news []*view.Contact
 	for _, c := range records {
-		if m.revoked.Covers(now, c) || m.revoked.Crowded() && m.checkChain(now, c.Chain) != nil || !m.revoked.Add(now, c) {
+		if m.revoked.Covers(now, c) {
 			continue
 		}
-		if changed = true; m.revoked.pushes.AllowN(now, 1) {
+		if m.revoked.Crowded() && m.checkChain(now, c.Chain) != nil {
+			continue // former members must not take the remaining space
+		}
+		if !m.revoked.Add(now, c) {
+			continue
+		}
+		changed = true
+		if m.revoked.pushes.AllowN(now, 1) {
 			news = append(news, c)
 		}
 	}
 	if changed {
-		m.effects.Trust, m.effects.Save.Changed[Revocations] = true, true
+		m.effects.Trust = true
+		m.effects.Save.Changed[Revocations] = true
 		m.spreadRecords(now, Revocations, from, Records{Revocations: revocations.Batch(news)})
 	}
 	return changed
@@ -72,6 +80,7 @@ func (m *Machine) takeRevocations(now time.Time, from pki.ID, records ...*view.C
 
 func (m *Machine) pruneRevocations(now time.Time) {
 	if m.revoked.Prune(now, func(c pki.Chain) bool { return m.checkChain(now, c) != nil }) {
-		m.effects.Trust, m.effects.Save.Changed[Revocations] = true, true
+		m.effects.Trust = true
+		m.effects.Save.Changed[Revocations] = true
 	}
 }

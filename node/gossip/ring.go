@@ -34,13 +34,17 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	}
 	e, quiet := m.successor()
 	for _, q := range quiet {
-		if m.ring.quiet = append(m.ring.quiet, q.ID); now.Sub(latest(q.HashAt, m.peerState(q.ID).exchanged)) >= q.QuietPace() {
+		m.ring.quiet = append(m.ring.quiet, q.ID)
+		lastExchange := latest(q.HashAt, m.peerState(q.ID).exchanged)
+		if now.Sub(lastExchange) >= q.QuietPace() {
 			m.exchange(now, q.ID)
 		}
 	}
 	if e != nil {
-		m.ring.successor, m.ring.answered = e.ID, last.answered && last.successor == e.ID
-		if m.sendProbe(now, e); m.idle(now) {
+		m.ring.successor = e.ID
+		m.ring.answered = last.answered && last.successor == e.ID
+		m.sendProbe(now, e)
+		if m.idle(now) {
 			m.ring.control = now.Add(m.lastSend().Timeout / 3)
 		}
 	}
@@ -75,5 +79,6 @@ func (m *Machine) successorFirst(ids []pki.ID) []pki.ID {
 // Connected reports whether this node keeps a connection to the peer in regular use: the peer is
 // active, or is this node's successor and has answered.
 func (m *Machine) Connected(id pki.ID) bool {
-	return m.Active(id) || id == m.ring.successor && m.ring.answered
+	answeringSuccessor := id == m.ring.successor && m.ring.answered
+	return m.Active(id) || answeringSuccessor
 }

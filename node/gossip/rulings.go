@@ -54,7 +54,8 @@ func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, d
 	all, withinLimits := m.collect(now, c, Rulings, Records{Rulings: lists.Filter(in.Rulings, func(s rulings.Sealed) bool { return !held[s.Hash()] })})
 	// No record fills half a message, so a response that would fit twice has left nothing out.
 	last := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
-	if all.count += len(in.Rulings); last || !withinLimits || all.count > 2*rulings.Max {
+	all.count += len(in.Rulings)
+	if last || !withinLimits || all.count > 2*rulings.Max {
 		list, omitted := all.Rulings, false
 		if !m.supports(c.to, view.FeatureRecordOffers) { // an older peer may itself hold only part of a retirement
 			list, omitted = m.withoutPartialRetirement(now, c.to, list)
@@ -111,12 +112,7 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	if from == m.id {
 		m.effects.signed.add(Rulings, lists.Map(taken, rulings.Sealed.Hash))
 	}
-	fitting, omitted := len(records.Batch(taken)), map[pki.Key]bool{}
-	for i, r := range taken { // all of a signer's records or none, for the reason in collectRulings
-		omitted[r.Sealer] = omitted[r.Sealer] || i >= fitting || !m.rulings.Spreads(now, r.Sealer)
-	}
-	batch := lists.Filter(taken, func(r rulings.Sealed) bool { return !omitted[r.Sealer] })
-	m.spreadRecords(now, Rulings, from, Records{Rulings: batch})
+	m.spreadRecords(now, Rulings, from, Records{Rulings: m.rulingsToPush(now, taken)})
 	m.auditRulings(taken)
 	m.reportDiscarded(own)
 	if slices.ContainsFunc(taken, m.decidesOwnMembership) {
@@ -126,9 +122,24 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	return len(taken)
 }
 
+// rulingsToPush returns the new records that fit into one push and into their signer's rate limit. It returns
+// all of a signer's records or none, because part of a retirement can readmit evicted members.
+func (m *Machine) rulingsToPush(now time.Time, taken []rulings.Sealed) []rulings.Sealed {
+	fitting := len(records.Batch(taken))
+	omitted := map[pki.Key]bool{}
+	for i, s := range taken {
+		if omitted[s.Sealer] {
+			continue
+		}
+		omitted[s.Sealer] = i >= fitting || !m.rulings.Spreads(now, s.Sealer)
+	}
+	return lists.Filter(taken, func(s rulings.Sealed) bool { return !omitted[s.Sealer] })
+}
+
 // rulingsChanged renews what is derived from the revocation records.
 func (m *Machine) rulingsChanged() {
-	m.effects.Trust, m.admissions.history = true, nil
+	m.effects.Trust = true
+	m.admissions.history = nil
 	old := m.grants.Set()
 	m.grants.Refresh()
 	m.rolesChanged(old)

@@ -119,7 +119,8 @@ func (m *Machine) dialReplaced(now time.Time) {
 	if now.Before(s.nextReplaced) || now.Sub(s.alone) > seedAfter {
 		return
 	}
-	if s.nextReplaced = now.Add(seedDialSoon); alone {
+	s.nextReplaced = now.Add(seedDialSoon)
+	if alone {
 		s.nextReplaced = now.Add(seedEvery)
 	}
 	var addresses []string

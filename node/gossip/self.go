@@ -17,7 +17,8 @@ func next(number uint64, now time.Time) uint64 {
 // newIncarnation starts a new hash chain and publishes its member record. On error, nothing
 // changes, because peers would treat heartbeats from an unannounced chain as forged.
 func (m *Machine) newIncarnation(now time.Time) error {
-	own, hashChain, heartbeat := m.own, m.hashChain, m.heartbeat
+	oldOwn := m.own
+	oldChain, oldHeartbeat := m.hashChain, m.heartbeat
 	m.own.Incarnation = next(m.own.Incarnation, now)
 	chain, err := view.NewLadder(m.cfg.Secrets, m.ID(), m.own.Incarnation)
 	if err == nil {
@@ -25,7 +26,8 @@ func (m *Machine) newIncarnation(now time.Time) error {
 		err = m.publish(now)
 	}
 	if err != nil {
-		m.own, m.hashChain, m.heartbeat = own, hashChain, heartbeat
+		m.own = oldOwn
+		m.hashChain, m.heartbeat = oldChain, oldHeartbeat
 		return fmt.Errorf("start new incarnation: %w", err)
 	}
 	return nil
@@ -48,8 +50,11 @@ func (m *Machine) publish(now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)
 	}
-	m.own.Sequence, m.ownRecord = sequence, c
-	m.pace.features, m.detector.Quiet, m.distances.Quiet = m.features(now), c.QuietPace(), m.quiet()
+	m.own.Sequence = sequence
+	m.ownRecord = c
+	m.pace.features = m.features(now)
+	m.detector.Quiet = c.QuietPace()
+	m.distances.Quiet = m.quiet()
 	own := m.own
 	m.effects.Save.Own = &own
 	m.queue(now, m.ID())

@@ -121,7 +121,11 @@ func (m *Machine) seedDial(now time.Time, address string) Visit {
 func (m *Machine) recordSeedDial(now time.Time, address string, who pki.ID, reason string) {
 	if i, ok := m.services.find(address); ok {
 		s := &m.services.entries[i]
-		s.pending, s.At, s.Last, s.Self, s.Error = false, now, who, who == m.ID(), reason
+		s.pending = false
+		s.At = now
+		s.Last = who
+		s.Self = who == m.ID()
+		s.Error = reason
 		s.Visits++
 	}
 }

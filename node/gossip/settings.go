@@ -27,20 +27,26 @@ type Settings struct {
 // Configure applies new settings, and publishes a member record if needed. On error, nothing
 // changes.
 func (m *Machine) Configure(now time.Time, s Settings) error {
-	cfg, base, services := m.cfg, m.addresses.base, m.services
-	configured, err := services.configured(s.Services, now)
+	oldConfig := m.cfg
+	oldAddresses := m.addresses.base
+	oldServices := m.services
+	configured, err := oldServices.configured(s.Services, now)
 	if err != nil {
 		return fmt.Errorf("configure: %w", err)
 	}
-	m.services, m.cfg.Settings = configured, s
-	if s.Observe == cfg.Observe && slices.Equal(s.Addresses, base) {
-		m.cfg.Addresses = cfg.Addresses // keeps the observed ones
+	m.services = configured
+	m.cfg.Settings = s
+	if s.Observe == oldConfig.Observe && slices.Equal(s.Addresses, oldAddresses) {
+		m.cfg.Addresses = oldConfig.Addresses // keeps the observed ones
 	} else {
-		m.addresses.base, m.addresses.observed = s.Addresses, nil
+		m.addresses.base = s.Addresses
+		m.addresses.observed = nil
 	}
 	if m.recordOutdated(m.ownRecord) {
 		if err := m.publish(now); err != nil {
-			m.cfg, m.addresses.base, m.services = cfg, base, services
+			m.cfg = oldConfig
+			m.addresses.base = oldAddresses
+			m.services = oldServices
 			return fmt.Errorf("configure: %w", err)
 		}
 	}

@@ -93,21 +93,30 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	}
 	s.MemberFrom, s.MemberUntil = m.Membership()
 	own := m.grants.Set().Of(m.cfg.Chain)
-	s.Roles, s.MayGrant, s.RolesSynchronized = own.Roles, own.MayGrant, m.RolesSynchronized()
-	s.Evicted, s.Missing = m.Evicted(now), m.missing(now)
+	s.Roles, s.MayGrant = own.Roles, own.MayGrant
+	s.RolesSynchronized = m.RolesSynchronized()
+	s.Evicted = m.Evicted(now)
+	s.Missing = m.missing(now)
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
 	}
 	s.Age = m.Beat(now).Age
 	evaluated := map[pki.ID]stale.Age{}
 	bound, ages := m.detector.Judgement()
-	s.Bound, s.StallLimit = bound, m.stallLimit()
-	s.InboundError, s.TokenExpiry, s.Relay = m.inboundError(), m.tokenExpiry(), m.relayStatus(now)
+	s.Bound = bound
+	s.StallLimit = m.stallLimit()
+	s.InboundError = m.inboundError()
+	s.TokenExpiry = m.tokenExpiry()
+	s.Relay = m.relayStatus(now)
 	for _, a := range ages {
 		evaluated[a.ID] = a
 	}
-	s.Groups, s.Floor, s.Order = m.distances.Groups(), m.distances.Floor(), m.Order(now)
-	paths, positions, departed := m.distances.Paths(now), map[pki.ID]int{}, m.departed(now)
+	s.Groups = m.distances.Groups()
+	s.Floor = m.distances.Floor()
+	s.Order = m.Order(now)
+	paths := m.distances.Paths(now)
+	departed := m.departed(now)
+	positions := map[pki.ID]int{}
 	for i, p := range s.Order {
 		positions[p.ID] = i + 1
 	}
@@ -116,7 +125,9 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 			continue
 		}
 		p := m.peer(now, e, evaluated[e.ID])
-		p.Path, p.Position, p.ShortLived = paths[e.ID], positions[e.ID], departed[e.Key]
+		p.Path = paths[e.ID]
+		p.Position = positions[e.ID]
+		p.ShortLived = departed[e.Key]
 		s.Peers = append(s.Peers, p)
 	}
 	alive := m.alive()
@@ -124,7 +135,8 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		e := m.view.Get(id)
 		return e != nil && e.QuietPace() == 0 && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
 	})
-	s.Isolated, s.PartialView = m.Isolated(), !m.Whole(now)
+	s.Isolated = m.Isolated()
+	s.PartialView = !m.Whole(now)
 	s.Converged = len(s.Disagree) == 0 && !s.Isolated
 	return s
 }
@@ -173,7 +185,9 @@ func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
 		p.Delay = m.detector.SilentSince(e).Sub(e.Born())
 	}
 	p.Failures, p.Witnesses = m.detector.Against(e.ID)
-	p.Limit, p.DirectLimit, p.Verdict = m.detector.Limit(e), m.detector.DirectLimit(e), m.detector.Verdict(e)
+	p.Limit = m.detector.Limit(e)
+	p.DirectLimit = m.detector.DirectLimit(e)
+	p.Verdict = m.detector.Verdict(e)
 	return p
 }
 

@@ -56,7 +56,8 @@ func (m *Machine) nominationTable() recordTable {
 
 		// Nominations can wait while the node is busy, and another peer may have them.
 		shouldPull: func(now time.Time, peer *view.Entry, _ uint64) (Records, bool) {
-			busy := m.gathering(now) || m.busy(now) && !m.peerState(peer.ID).warm
+			handshakeCanWait := m.busy(now) && !m.peerState(peer.ID).warm
+			busy := m.gathering(now) || handshakeCanWait
 			return Records{}, m.mode() == pki.Server && !busy
 		},
 	}
@@ -181,19 +182,25 @@ func (m *Machine) Revoke(now time.Time, text string) (pki.Nomination, error) {
 
 // nominateStanding issues a standing token and spreads its record.
 func (m *Machine) nominateStanding(now time.Time, req NominateRequest) (pki.Token, pki.Nomination, error) {
-	token, r, err := pki.NewStanding(m.cfg.Secrets, m.cfg.Identity, m.cfg.Chain, m.cfg.Genesis.Network(), req.Mode, now, req.Life, req.Label, req.Addresses)
-	if err == nil {
-		var signed pki.Envelope
-		if signed, err = r.Seal(m.cfg.Identity, m.cfg.Genesis.Network()); err == nil {
-			err = m.Rule(now, signed)
-		}
-	}
-	if err != nil {
+	fail := func(err error) (pki.Token, pki.Nomination, error) {
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w%s", err, m.nominator())
 	}
+	network := m.cfg.Genesis.Network()
+	token, ruling, err := pki.NewStanding(m.cfg.Secrets, m.cfg.Identity, m.cfg.Chain, network, req.Mode, now, req.Life, req.Label, req.Addresses)
+	if err != nil {
+		return fail(err)
+	}
+	signed, err := ruling.Seal(m.cfg.Identity, network)
+	if err != nil {
+		return fail(err)
+	}
+	if err := m.Rule(now, signed); err != nil {
+		return fail(err)
+	}
 	m.emit(KindNominated, Info, pki.ID{}, "standing token %s: %s mode, valid for %s",
-		r.Token, r.Mode, pki.Span(int64(req.Life.Seconds())))
+		ruling.Token, ruling.Mode, pki.Span(int64(req.Life.Seconds())))
 	return token, pki.Nomination{
-		Network: m.cfg.Genesis.Network(), Nominator: r.Sealer, TokenKey: token.Key(), Mode: r.Mode, NotBefore: now.Unix(), NotAfter: r.Joins, Label: r.Name,
+		Network: network, Nominator: ruling.Sealer, TokenKey: token.Key(), Mode: ruling.Mode,
+		NotBefore: now.Unix(), NotAfter: ruling.Joins, Label: ruling.Name,
 	}, nil
 }

@@ -19,7 +19,10 @@ func (m *Machine) makeSpace(now time.Time, c *view.Contact) bool {
 // admitToFullView adds a member that asks to be an active peer, because in a large network some
 // view must hold it. It does so at most once per urgentSpacing.
 func (m *Machine) admitToFullView(now time.Time, from pki.ID, c *view.Contact) {
-	if !now.Before(m.active.nextDisplace) && m.mode() == pki.Server && m.makeSpace(now, c) {
+	if now.Before(m.active.nextDisplace) || m.mode() != pki.Server {
+		return
+	}
+	if m.makeSpace(now, c) {
 		m.active.nextDisplace = now.Add(urgentSpacing)
 		m.learn(now, from, c)
 	}
@@ -48,7 +51,8 @@ func (m *Machine) resurrect(now time.Time, e *view.Entry) (was view.State, ok bo
 // rate-limited. Beyond that rate, the peer is forgotten and arrives like any other.
 func (m *Machine) readmit(now time.Time, c *view.Contact) view.Verdict {
 	e := m.view.Get(c.ID)
-	if e == nil || e.State != view.Left && e.State != view.Evicted || c.Sequence == e.Sequence {
+	wasOut := e != nil && (e.State == view.Left || e.State == view.Evicted)
+	if !wasOut || c.Sequence == e.Sequence {
 		return view.Full
 	}
 	if now.Before(m.active.nextDisplace) || !m.makeSpace(now, c) {
