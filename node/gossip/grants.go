@@ -49,20 +49,22 @@ func (m *Machine) grantTable() recordTable {
 // collectGrants pulls until a peer has no more, and only then applies the grants. Some of them
 // without the others could give a member a role that it never had.
 func (m *Machine) collectGrants(now time.Time, c *call, in Records) (changed, done bool) {
-	all, withinLimits := m.collect(now, c, Grants, in)
+	b := m.staged.endPull(now, c)
+	b.Grants = append(b.Grants, in.Grants...)
 	if !in.More {
-		if len(all.Rulings) > 0 && !m.grants.Fits(now, all.Grants) {
-			m.takeRulings(now, c.to, all.Rulings) // a retirement frees space
+		if b.stage == awaitingGrants && !m.grants.Fits(now, b.Grants) {
+			m.settleRulings(now, c.to, b.Rulings, onGrantsEnd) // a retirement frees space
 		}
-		changed = m.takeGrants(now, c.to, all.Grants, true)
-		m.takeDeferredRulings(now, c)
+		changed = m.takeGrants(now, c.to, b.Grants, true)
+		m.endPullOfGrants(now, b)
 		return changed, true
 	}
-	req := PullRequest{Kind: Grants, Held: m.grants.Hashes(all.Grants)}
-	if len(in.Grants) > 0 && len(req.Held) <= roles.MaxHashes && withinLimits {
-		m.send(now, c.to, req).collected = all
+	req := PullRequest{Kind: Grants, Held: m.grants.Hashes(b.Grants)}
+	withinLimits := len(req.Held) <= roles.MaxHashes && m.staged.mayContinue(now, b, Grants)
+	if len(in.Grants) > 0 && withinLimits {
+		m.pullInto(now, b, req)
 	} else {
-		m.takeDeferredRulings(now, c)
+		m.endPullOfGrants(now, b) // the incomplete grants are discarded
 	}
 	return false, false
 }

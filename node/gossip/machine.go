@@ -151,7 +151,8 @@ type Machine struct {
 	pace       pace
 
 	records     [NumRecordKinds]recordTable
-	offers      map[pki.ID]partialOffer
+	staged      staging
+	unoffered   map[*call]Records // for each batch of an offer in flight, the records that remain
 	tokens      *tokens.Table
 	rulings     evictions
 	grants      grants
@@ -182,9 +183,6 @@ type call struct {
 	held  []*view.Entry // for an exchange, the peer at each index of the digest; nil for this node
 	again bool          // it repeats a push that failed
 	trial *trial        // of a ReachRequest that tests whether this node needs relays
-
-	collected *collected // for a pull that continues an earlier one
-	unoffered *Records   // for one batch of an offer, the records that remain
 }
 
 // New returns the machine of a member that starts now. Its first Effects save the new incarnation.
@@ -193,7 +191,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m := &Machine{
 		spare: spare, scratch: &spare.work,
 		cfg: cfg, id: cfg.Identity.ID(), addresses: ownAddresses{base: cfg.Addresses}, own: saved.Own, view: view.New(cfg.Identity.ID()),
-		peerStates: map[pki.ID]*peerState{}, calls: map[uint64]*call{}, offers: map[pki.ID]partialOffer{},
+		peerStates: map[pki.ID]*peerState{}, calls: map[uint64]*call{}, unoffered: map[*call]Records{},
 		cache:    newAddressCache(saved.Reserve, now),
 		services: newServices(cfg.Services, saved.Services, now),
 		aliveSet: aliveSet{at: now}, pace: pace{wokenAt: now},

@@ -68,8 +68,7 @@ func (m *Machine) maintain(now time.Time) {
 		}
 		m.refreshAdmissions(now)
 	}
-	m.expireOffers(now)
-	m.takeOverdueRetirements(now)
+	m.settleOverdue(now)
 	m.reportMissing(now)
 	m.saveAdmissions(now, false)
 	m.saveBroadcasts(now, false)

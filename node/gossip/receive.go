@@ -120,7 +120,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	case PushRequest:
 		defer m.retryAnnounce(now, c, req)
 	case PullRequest:
-		defer m.takeDeferredRulings(now, c)
+		defer m.pullFailed(now, c)
 	}
 	if m.tooHasty(now, c, how) {
 		m.failed(now, c, Congested)

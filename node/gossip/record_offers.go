@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -22,13 +21,6 @@ const (
 	maxOffers  = 4         // incomplete at once, each from another member
 	maxOffered = roles.Max // records in each; no table holds more
 )
-
-// A partialOffer holds the records of an offer that has not ended.
-type partialOffer struct {
-	kind  RecordKind
-	since time.Time
-	Records
-}
 
 // needsOffers reports whether this node cannot pull from a caller.
 func (m *Machine) needsOffers(from pki.ID) bool {
@@ -89,54 +81,51 @@ func (m *Machine) sendOffer(now time.Time, to pki.ID, kind RecordKind, total int
 		Grants:      records.Batch(rest.Grants),
 	}
 	c := m.send(now, to, PullRequest{Kind: kind, Offered: batch, Offset: total - rest.counts()[kind], Total: total})
-	c.unoffered = &Records{
+	m.unoffered[c] = Records{
 		Rulings:     rest.Rulings[len(batch.Rulings):],
 		Revocations: rest.Revocations[len(batch.Revocations):],
 		Grants:      rest.Grants[len(batch.Grants):],
 	}
 }
 
-// offered handles the response to one batch of an offer. If the offer is interrupted, the next pull
-// begins it again.
-func (m *Machine) offered(now time.Time, c *call, req PullRequest, accepted bool) {
-	switch p := &m.peerState(c.to).pulls[req.Kind]; {
-	case accepted && !c.unoffered.IsZero():
-		m.sendOffer(now, c.to, req.Kind, req.Total, *c.unoffered)
-	case !accepted && c.unoffered.IsZero(): // the peer has no use for these records
+// offered handles the response to one batch of an offer, after which rest remains. If the offer is
+// interrupted, the next pull begins it again.
+func (m *Machine) offered(now time.Time, to pki.ID, req PullRequest, rest Records, accepted bool) {
+	switch p := &m.peerState(to).pulls[req.Kind]; {
+	case accepted && !rest.IsZero():
+		m.sendOffer(now, to, req.Kind, req.Total, rest)
+	case !accepted && rest.IsZero(): // the peer has no use for these records
 		p.empty = [2]uint64{p.hash, m.records[req.Kind].hash()}
 	}
 }
 
-// receiveOffer collects one batch, and applies the offer once it is complete; see collectGrants for the
-// reason. It reports whether it has kept the batch or changed the table. An offer proves nothing about
+// receiveOffer stages one batch, and applies the offer once it is complete.
+// It reports whether it has kept the batch or changed the table. An offer proves nothing about
 // what else exists, so it never counts toward catching up.
 func (m *Machine) receiveOffer(now time.Time, from pki.ID, req PullRequest) bool {
 	if req.Offered.counts()[req.Kind] == req.Total {
 		return m.records[req.Kind].take(now, from, req.Offered)
 	}
-	o, begun := m.offers[from]
-	tooManyOffers := !begun && len(m.offers) >= maxOffers
-	otherKindUnfinished := begun && o.kind != req.Kind
+	offer := m.staged.find(awaitingOffer, from)
+	tooManyOffers := offer == nil && len(m.staged.in(awaitingOffer)) >= maxOffers
+	otherKindUnfinished := offer != nil && offer.kind != req.Kind
 	if tooManyOffers || otherKindUnfinished || req.Total > maxOffered {
 		return false
 	}
-	delete(m.offers, from)
-	if !begun {
-		o = partialOffer{kind: req.Kind, since: now}
+	if offer == nil {
+		offer = &stagedBatch{stage: awaitingOffer, from: from, since: now, kind: req.Kind}
+	} else {
+		m.staged.remove(func(b *stagedBatch) bool { return b == offer })
 	}
-	if o.counts()[req.Kind] != req.Offset {
+	if offer.counts()[req.Kind] != req.Offset {
 		return false // a batch was lost or repeated, so the peer has to start over
 	}
-	o.Rulings = append(o.Rulings, req.Offered.Rulings...)
-	o.Revocations = append(o.Revocations, req.Offered.Revocations...)
-	o.Grants = append(o.Grants, req.Offered.Grants...)
-	if o.counts()[req.Kind] >= req.Total {
-		return m.records[req.Kind].take(now, from, o.Records)
+	offer.Rulings = append(offer.Rulings, req.Offered.Rulings...)
+	offer.Revocations = append(offer.Revocations, req.Offered.Revocations...)
+	offer.Grants = append(offer.Grants, req.Offered.Grants...)
+	if offer.counts()[req.Kind] >= req.Total {
+		return m.records[req.Kind].take(now, from, offer.Records)
 	}
-	m.offers[from] = o
+	m.staged.add(offer)
 	return true
-}
-
-func (m *Machine) expireOffers(now time.Time) {
-	maps.DeleteFunc(m.offers, func(_ pki.ID, o partialOffer) bool { return now.Sub(o.since) > collectLimit })
 }

@@ -57,9 +57,9 @@ func TestClientOffersWhatItsServerLacks(t *testing.T) {
 
 func TestInterruptedOfferIsRepeated(t *testing.T) {
 	hub, _ := restoredHub(t, Grants, 200)
-	hub.nw.partitioned = func(*testNode, *testNode) bool { return len(hub.offers) > 0 }
-	if hub.nw.advance(10 * time.Second); len(hub.offers) != 1 || len(hub.grants.All()) > 0 {
-		t.Fatalf("%d incomplete offers gave %d grants", len(hub.offers), len(hub.grants.All()))
+	hub.nw.partitioned = func(*testNode, *testNode) bool { return len(hub.staged.in(awaitingOffer)) > 0 }
+	if hub.nw.advance(10 * time.Second); len(hub.staged.in(awaitingOffer)) != 1 || len(hub.grants.All()) > 0 {
+		t.Fatalf("%d incomplete offers gave %d grants", len(hub.staged.in(awaitingOffer)), len(hub.grants.All()))
 	}
 	hub.nw.partitioned = func(*testNode, *testNode) bool { return false }
 	if hub.nw.advance(15 * time.Second); len(hub.grants.All()) != 200 {
@@ -86,8 +86,8 @@ func TestOffersAreLimited(t *testing.T) {
 	if len(hub.grants.All()) > 0 || !accepts(2*maxOffers, 0, 1) {
 		t.Error("incomplete offers were applied, or keep out one that fits into a request")
 	}
-	if hub.nw.advance(collectLimit + 5*time.Second); len(hub.offers) > 0 {
-		t.Errorf("%d abandoned offers remain", len(hub.offers))
+	if hub.nw.advance(collectLimit + 5*time.Second); len(hub.staged.in(awaitingOffer)) > 0 {
+		t.Errorf("%d abandoned offers remain", len(hub.staged.in(awaitingOffer)))
 	}
 }
 

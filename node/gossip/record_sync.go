@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -12,19 +11,6 @@ import (
 // Every kind of signed record spreads in the same way. A node pushes new records to its active
 // peers. Each exchange carries the hash of each table, and a node pulls from a peer whose hash
 // differs, which repairs lost pushes.
-
-// Limits on the records of one kind that pulls collect before they are applied.
-const (
-	maxCollected = 2 * maxOffered // in all pulls together
-	collectLimit = time.Minute    // for one series of pulls
-)
-
-// collected holds the records from a series of pulls that has not ended.
-type collected struct {
-	since time.Time
-	count int // of the revocation records received, including those already held
-	Records
-}
 
 // pullState records the latest pull of one table from one peer.
 type pullState struct {
@@ -154,8 +140,9 @@ func (m *Machine) receivePull(now time.Time, from pki.ID, req PullRequest) PullR
 // pulled handles the response to a pull.
 func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
 	from, req := c.to, c.req.(PullRequest)
-	if c.unoffered != nil {
-		m.offered(now, c, req, len(resp.Wanted) > 0)
+	if rest, isOffer := m.unoffered[c]; isOffer {
+		delete(m.unoffered, c)
+		m.offered(now, from, req, rest, len(resp.Wanted) > 0)
 		return
 	}
 	t, p := &m.records[resp.Kind], &m.peerState(from).pulls[resp.Kind]
@@ -190,17 +177,11 @@ func (m *Machine) pulled(now time.Time, c *call, resp PullResponse) {
 	}
 }
 
-// collect adds a response to the series of pulls that c begins or continues.
-func (m *Machine) collect(now time.Time, c *call, kind RecordKind, in Records) (all *collected, withinLimits bool) {
-	all = cmp.Or(c.collected, &collected{since: now})
-	all.Rulings, all.Grants = append(all.Rulings, in.Rulings...), append(all.Grants, in.Grants...)
-	total := all.counts()[kind]
-	for _, other := range m.calls { // the order does not matter
-		if other.collected != nil {
-			total += other.collected.counts()[kind]
-		}
-	}
-	return all, total <= maxCollected && now.Sub(all.since) < collectLimit
+// pullFailed discards what has waited for a failed pull or offer, except for revocation records that have
+// waited only for grants.
+func (m *Machine) pullFailed(now time.Time, c *call) {
+	delete(m.unoffered, c)
+	m.endPullOfGrants(now, m.staged.endPull(now, c))
 }
 
 // hashesFor returns the hashes to announce with a batch. Broadcasts must not overtake the records that
@@ -223,12 +204,13 @@ func (m *Machine) takeRecords(now time.Time, from pki.ID, in Records, announced 
 			}
 		}
 	}
-	if len(in.Rulings) > 0 && m.queuesRetirements(from) {
-		in.Rulings = m.queuePushedRetirements(now, from, in.Rulings)
-	}
 	for kind, count := range in.counts() {
-		if count > 0 && (RecordKind(kind) != Rulings || !m.awaitsPull(now, from, in.Rulings)) {
-			m.records[kind].take(now, from, in)
+		switch t := &m.records[kind]; {
+		case count == 0:
+		case t.takePushed != nil:
+			t.takePushed(now, from, in)
+		default:
+			t.take(now, from, in)
 		}
 	}
 }

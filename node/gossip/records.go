@@ -56,6 +56,8 @@ type recordTable struct {
 
 	// The remaining fields are optional.
 
+	// takePushed replaces take for the records in a push, which may be only part of what belongs together.
+	takePushed func(now time.Time, from pki.ID, in Records)
 	// export copies the table for saving. Without it, the kind must save its own changes.
 	export func(*Tables)
 	// shouldPull decides whether to pull from a peer whose hash differs, and returns the records to

@@ -274,7 +274,7 @@ func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
 				r.peer = &testNode{Machine: &Machine{id: nobody(0)}}
 			}
 			r.member.hears(r.peer, r.part...)
-			if r.nw.advance(time.Second); len(r.member.rulings.waiting) == 0 {
+			if r.nw.advance(time.Second); len(r.member.staged.in(awaitingReplacements)) == 0 {
 				t.Fatal("the retirement does not wait")
 			}
 			r.member.restart()
@@ -376,8 +376,8 @@ func TestWaitingRetirementsAreLimited(t *testing.T) {
 		r.member.hears(unknown, root.seals(retirement))
 	}
 	r.mustApplyWithin(t, 0)
-	if r.nw.advance(2 * retirementSpread); len(r.member.rulings.waiting) > 0 {
-		t.Errorf("%d retirements still wait", len(r.member.rulings.waiting))
+	if r.nw.advance(2 * retirementSpread); len(r.member.staged.in(awaitingReplacements)) > 0 {
+		t.Errorf("%d retirements still wait", len(r.member.staged.in(awaitingReplacements)))
 	}
 }
 
@@ -408,10 +408,8 @@ func TestEndlessPullOfRevocationRecords(t *testing.T) {
 				clear(a.calls)
 				a.pulled(nw.now, series, PullResponse{Kind: Rulings, Records: Records{Rulings: batch}})
 				series = nil
-				for _, next := range a.calls {
-					if next.collected != nil {
-						series = next
-					}
+				for _, next := range a.staged.pulling() {
+					series = next.call
 				}
 				a.hears(root, root.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
 				if a.stateOf(other.ID()) != view.Evicted {

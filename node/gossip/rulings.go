@@ -16,7 +16,6 @@ import (
 // evictions holds the revocation records and what is known about this node's own membership.
 type evictions struct {
 	*rulings.Table
-	waiting []waitingRetirement
 
 	self      string // why this node is no longer a member; empty if it is one
 	rejection string // the reason that a peer gave for rejecting a call
@@ -29,10 +28,14 @@ func (m *Machine) rulingTable() recordTable {
 		hash:    m.rulings.Hash,
 		request: func() PullRequest { return PullRequest{Held: m.rulings.Hashes()} },
 		missing: func(req PullRequest) Records { return Records{Rulings: m.rulings.Missing(req.Held, m.cfg.Random)} },
-		take:    func(now time.Time, from pki.ID, in Records) bool { return m.takeRulings(now, from, in.Rulings) > 0 },
-		collect: m.collectRulings,
-		prune:   m.pruneRulings,
-		export:  func(t *Tables) { t.Rulings = m.rulings.All() },
+		take: func(now time.Time, from pki.ID, in Records) bool {
+			changed, _ := m.settleRulings(now, from, in.Rulings, onOfferEnd)
+			return changed
+		},
+		takePushed: func(now time.Time, from pki.ID, in Records) { m.settleRulings(now, from, in.Rulings, onPush) },
+		collect:    m.collectRulings,
+		prune:      m.pruneRulings,
+		export:     func(t *Tables) { t.Rulings = m.rulings.All() },
 
 		pullAll: true, feature: view.FeatureRulings, membersOnly: true,
 	}
@@ -47,67 +50,17 @@ func (m *Machine) checkChain(now time.Time, c pki.Chain) error {
 	return err
 }
 
-// collectRulings pulls until a peer has no more, and only then applies the records, because part of a
-// retirement can readmit evicted members. At a limit it applies what it has, so that no peer can block evictions.
-func (m *Machine) collectRulings(now time.Time, c *call, in Records) (changed, done bool) {
-	held := records.Set(m.rulings.Hashes())
-	all, withinLimits := m.collect(now, c, Rulings, Records{Rulings: lists.Filter(in.Rulings, func(s rulings.Sealed) bool { return !held[s.Hash()] })})
-	// No record fills half a message, so a response that would fit twice has left nothing out.
-	last := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
-	all.count += len(in.Rulings)
-	if last || !withinLimits || all.count > 2*rulings.Max {
-		list, omitted := all.Rulings, false
-		if !m.supports(c.to, view.FeatureRecordOffers) { // an older peer may itself hold only part of a retirement
-			list, omitted = m.withoutPartialRetirement(now, c.to, list)
-			m.answeredPull(c.to)
-		}
-		if m.awaitsGrants(now, c.to, list) {
-			return false, false
-		}
-		return m.takeRulings(now, c.to, list) > 0, !omitted
-	}
-	// Peers accept only rulings.Max hashes. Those that are cut off move to the front if the peer sends their records.
-	hashes := append(lists.Map(in.Rulings, rulings.Sealed.Hash), c.req.(PullRequest).Held...)
-	m.send(now, c.to, PullRequest{Kind: Rulings, Held: hashes[:min(len(hashes), rulings.Max)]}).collected = all
-	return false, false
-}
-
-// awaitsPull reports whether pushed records would displace one that is in force, readmit a member, or need
-// grants. They are then applied together with a pull, which brings the retirement that they depend on or
-// belong to.
-func (m *Machine) awaitsPull(now time.Time, from pki.ID, list []rulings.Sealed) bool {
-	dropped, err := m.rulings.Displaces(now, list)
-	if (err == nil || len(dropped) == 0) && (m.queuesRetirements(from) || !m.readmits(now, list)) {
-		return m.awaitsGrants(now, from, list)
-	}
-	m.pullRest(now, from, list)
-	return true
-}
-
-// pullRest pulls the records that go with pushed ones, unless a pull is in progress or the peer cannot be called.
-func (m *Machine) pullRest(now time.Time, from pki.ID, pushed []rulings.Sealed) {
-	for _, c := range m.calls { // the order does not matter
-		if c.to == from && c.collected != nil {
-			return
-		}
-	}
-	if !m.needsOffers(from) {
-		m.send(now, from, PullRequest{Kind: Rulings, Held: m.rulings.Hashes()}).collected = &collected{since: now, Records: Records{Rulings: slices.Clone(pushed)}}
-	}
-}
-
-// takeRulings stores, forwards and enforces new revocation records, and returns their number.
+// takeRulings stores, forwards and enforces new revocation records, and returns their number. Those of
+// peers must come through settleRulings.
 func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed) int {
 	var own []rulings.Sealed // which a reinstatement of this node may discard
 	if slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == m.id && s.Joins != 0 }) {
 		own = slices.DeleteFunc(m.rulings.All(), func(s rulings.Sealed) bool { return s.Sealer.ID() != m.id })
 	}
-	taken := m.rulings.Take(now, list)
+	taken := m.storeRulings(now, list)
 	if len(taken) == 0 {
 		return 0
 	}
-	m.rulingsChanged()
-	m.effects.Save.Changed[Rulings] = true
 	m.saveAdmissions(now, m.admissions.Unsaved()) // they prove to allow lists which IDs are evicted
 	if from == m.id {
 		m.effects.signed.add(Rulings, lists.Map(taken, rulings.Sealed.Hash))
@@ -120,6 +73,16 @@ func (m *Machine) takeRulings(now time.Time, from pki.ID, list []rulings.Sealed)
 	}
 	m.enforceRulings(now)
 	return len(taken)
+}
+
+// storeRulings adds records to the table, and returns those that are new.
+func (m *Machine) storeRulings(now time.Time, list []rulings.Sealed) []rulings.Sealed {
+	taken := m.rulings.Take(now, list)
+	if len(taken) > 0 {
+		m.effects.Save.Changed[Rulings] = true
+		m.rulingsChanged()
+	}
+	return taken
 }
 
 // rulingsToPush returns the new records that fit into one push and into their signer's rate limit. It returns
