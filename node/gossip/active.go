@@ -56,7 +56,7 @@ func (m *Machine) activate(id pki.ID) {
 	}
 	a := m.peerState(id)
 	a.mutual = false
-	a.linked = time.Time{}
+	m.reach.noteLink(id)
 	m.active.ids = slices.Insert(m.active.ids, i, id)
 	m.active.links = slices.Insert(m.active.links, i, link{state: a})
 	m.effects.Links = true
@@ -128,7 +128,7 @@ func (m *Machine) linkDropped(now time.Time, from pki.ID) {
 		return
 	}
 	m.deactivate(from)
-	m.peerState(from).next = now.Add(m.jittered(lastRetry))
+	m.peerState(from).next = now.Add(jittered(m.cfg.Random, lastRetry))
 	if len(m.active.ids) < soonActive {
 		m.seekActive(now)
 	}

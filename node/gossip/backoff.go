@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"math/rand/v2"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/summary"
@@ -22,7 +23,6 @@ type peerState struct {
 	failures     int
 	lastFailure  Failure   // how the latest of those failed
 	callerProbed time.Time // when it was last probed because it called while unreachable
-	pulls        [NumRecordKinds]pullState
 	doubted      time.Time // when it was last probed because it missed a query
 	lastSoon     time.Time
 	soonWait     time.Duration // doubles with each exchange that brings no member record
@@ -39,26 +39,13 @@ type peerState struct {
 	broken time.Time // when it was last probed because of that
 	lost   uint64    // its incarnation, if it became unreachable while active
 
-	linked   time.Time    // the first round after it became active; zero until then
-	tested   time.Time    // when it last tested this node's addresses because it seemed unable to connect
-	called   time.Time    // when it last called this node, other than to join
-	relayed  time.Time    // when its relays last changed
-	followed bool         // this node has checked whether those relays can call it
-	relay    relayBackoff // as a relay for this node
-
 	summary  summary.Peer
 	gives    bool   // its data may be replicated
 	dataHash uint64 // 0 if unknown
 }
 
-func (m *Machine) peerState(id pki.ID) *peerState {
-	a := m.peerStates[id]
-	if a == nil {
-		a = &peerState{}
-		m.peerStates[id] = a
-	}
-	return a
-}
+// peerState returns the state of a peer, which it creates if there is none.
+func (m *Machine) peerState(id pki.ID) *peerState { return m.peerStates.of(id) }
 
 // resetBackoff forgets the failed calls, so that the peer may be dialed at once.
 func (a *peerState) resetBackoff() {
@@ -73,6 +60,11 @@ func (a *peerState) broughtNothing() {
 	a.soonWait = min(max(soonSpacing, 2*a.soonWait), lastSoonWait)
 }
 
+// jittered returns a random duration around d, so that nodes do not all dial at once.
+func jittered(random *rand.Rand, d time.Duration) time.Duration {
+	return time.Duration(float64(d) * (0.5 + random.Float64()))
+}
+
 // due reports whether the peer may be dialed. A node without active peers uses a shorter backoff.
 func (m *Machine) due(now time.Time, a *peerState) bool {
 	if !now.Before(a.next) {
@@ -83,12 +75,15 @@ func (m *Machine) due(now time.Time, a *peerState) bool {
 
 // sweep drops the state of peers that are in neither the view nor the address cache.
 func (m *Machine) sweep() {
-	if len(m.peerStates) <= 2*(m.view.Bound()+view.MaxClients) {
+	if max(len(m.peerStates), len(m.records.peers), len(m.reach.peers)) <= 2*(m.view.Bound()+view.MaxClients) {
 		return
 	}
-	for id, a := range m.peerStates { // the order does not matter
-		if m.view.Get(id) == nil && !a.joining && !a.exchanging && !m.cache.has(id) {
-			delete(m.peerStates, id)
-		}
+	unused := func(id pki.ID) bool {
+		a := m.peerStates[id]
+		inCall := a != nil && (a.joining || a.exchanging)
+		return !inCall && m.view.Get(id) == nil && !m.cache.has(id)
 	}
+	m.records.peers.sweep(unused)
+	m.reach.peers.sweep(unused)
+	m.peerStates.sweep(unused)
 }

@@ -193,7 +193,7 @@ func admitCommand(s *script, a *testNode, args []string) {
 			s.say("refused (proven %t): %s", refusal.Proven, refusal.Reason)
 			return
 		}
-		s.say("%s is admitted in %s mode, %d links deep; %d claims saved", args[1], chain.Mode(), chain.Depth(), len(a.tokens.Claims()))
+		s.say("%s is admitted in %s mode, %d links deep; %d claims saved", args[1], chain.Mode(), chain.Depth(), len(a.records.tokens.Claims()))
 	})
 }
 
@@ -212,7 +212,7 @@ func revokeCommand(s *script, a *testNode, args []string) {
 }
 
 func nominationsCommand(s *script, a *testNode, _ []string) {
-	list := slices.Clone(a.tokens.Nominations())
+	list := slices.Clone(a.records.tokens.Nominations())
 	name := func(n tokens.Sealed) string { return s.names(n.TokenID().String()) }
 	slices.SortFunc(list, func(x, y tokens.Sealed) int { return cmp.Compare(name(x), name(y)) })
 	for _, n := range list {

@@ -4,9 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/pki"
 )
 
 // This file supports drivers that save in the background and defer the effects that depend on it.
@@ -119,13 +117,4 @@ func (m *Machine) RestartCall(now time.Time, call uint64) {
 	if c := m.calls[call]; c != nil {
 		c.begun = now
 	}
-}
-
-// PostponeBroadcast records that the driver did not emit the event for a broadcast. The node then
-// accepts that broadcast again after a restart. Call it only after [Machine.Leave].
-func (m *Machine) PostponeBroadcast(id broadcasts.ID) {
-	b := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: id.Sender, Number: id.Number}}
-	m.broadcasts.held = append(m.broadcasts.held, heldBroadcast{Sealed: b})
-	m.effects.Save.Changed[Broadcasts] = true
-	m.effects.Save.HeardChanged = true
 }

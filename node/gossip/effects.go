@@ -100,16 +100,8 @@ type Saved struct {
 // Saved returns the whole persistent state, for a driver that could not save the changes in
 // Effects. The result is valid until the next turn.
 func (m *Machine) Saved() Saved {
-	s := Saved{
-		Own: m.own, Nominations: m.tokens.Nominations(), Claims: m.tokens.Claims(),
-		Reserve: m.cache.list(), Services: m.services.added(), Admissions: m.admissions.All(),
-	}
-	s.Heard = m.delivered()
-	for kind := range NumRecordKinds {
-		if export := m.records[kind].export; export != nil {
-			export(&s.Tables)
-		}
-	}
+	s := Saved{Own: m.own, Reserve: m.cache.list(), Services: m.services.added(), Admissions: m.absent.table.All()}
+	m.records.export(&s)
 	return s
 }
 
@@ -202,36 +194,29 @@ func (m *Machine) Effects() Effects {
 	if m.effects.Save.ReserveChanged {
 		m.effects.Save.Reserve = m.cache.list()
 	}
-	for kind, changed := range m.effects.Save.Changed {
-		if changed {
-			m.records[kind].export(&m.effects.Save.Tables)
-		}
-	}
-	if m.effects.Save.HeardChanged {
-		m.effects.Save.Heard = m.delivered()
-	}
-	if m.admissions.due {
-		m.effects.Save.Admissions, m.admissions.due = m.admissions.Changes(m.left), false
-	}
+	m.records.completeSave(&m.effects.Save)
+	m.absent.completeSave(&m.effects.Save)
 	m.extendTimeouts()
 	e := m.effects
-	e.Save.Nominations, e.Save.DropNominations, e.Save.Claims = m.tokens.Changes()
 	e.Order = m.distances.Changed()
 	m.effects = Effects{}
 	return e
 }
 
+// emit emits an event with a formatted description.
 func (m *Machine) emit(k Kind, s Severity, peer pki.ID, format string, args ...any) {
-	if m.cfg.Terse && s == Info && k != KindLeft {
-		return
+	if m.cfg.reports(k, s) {
+		m.emitEvent(Notice{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
 	}
-	m.emitEvent(Notice{Kind: k, Severity: s, Peer: peer, Detail: fmt.Sprintf(format, args...)})
 }
+
+// reports returns false for the events that Terse omits.
+func (c *Config) reports(k Kind, s Severity) bool { return !c.Terse || s != Info || k == KindLeft }
 
 // emitEvent emits an event, adding the peer's name and roles if they are known.
 func (m *Machine) emitEvent(n Notice) {
 	if e := m.view.Get(n.Peer); e != nil {
-		n.Name, n.Roles = e.Name, m.rolesOf(e.Chain).Roles
+		n.Name, n.Roles = e.Name, m.records.rolesOf(e.Chain).Roles
 	}
 	m.effects.Notices = append(m.effects.Notices, n)
 }
@@ -261,4 +246,4 @@ func (m *Machine) send(now time.Time, to pki.ID, req Message) *call {
 }
 
 // lastSend returns the request that was queued last, for the caller of send to adjust.
-func (m *Machine) lastSend() *Send { return &m.effects.Sends[len(m.effects.Sends)-1] }
+func (e *Effects) lastSend() *Send { return &e.Sends[len(e.Sends)-1] }

@@ -57,9 +57,5 @@ func (m *Machine) RevokeLeaves(now time.Time) error {
 	}
 	m.announceToActive(now)
 	m.markChanged(now)
-	m.takeRevocations(now, m.id, m.ownRecord)
-	if !m.revoked.Covers(now, m.ownRecord) {
-		return errRevocationsFull
-	}
-	return nil
+	return m.records.revokeOwnCertificates(now)
 }

@@ -75,13 +75,13 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	digest, held, whole := m.view.Digest(salt, m.ownRecord, m.heartbeat.Sequence, most, last(&m.spare.digests), last(&m.spare.held))
 	c := m.send(now, to, ExchangeRequest{
 		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, a.lastPulled),
-		AliveHash: m.alive(), Hashes: m.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
+		AliveHash: m.alive(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
 		Gives: m.cfg.Gives, DataHash: m.dataHash,
 	})
 	c.held = held
 	if a.warm { // a new connection needs longer, and an abandoned dial must be repeated
-		m.lastSend().Timeout = m.responseTimeout(to)
+		m.effects.lastSend().Timeout = m.responseTimeout(to)
 	}
 }
 
@@ -137,7 +137,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	}
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
-	m.inviteOffers(from, &resp.Hashes, req.Hashes)
+	m.records.inviteOffers(from, &resp.Hashes, req.Hashes)
 	if resp.Hashes[Grants] == req.Hashes[Grants] {
 		resp.Hashes[Grants] = 0 // which also means that there is nothing to pull, and is not sent
 	}
@@ -157,7 +157,7 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	}
 	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
 	resp := ExchangeResponse{
-		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.recordHashes(), Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now),
+		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.records.recordHashes(), Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now),
 	}
 	resp.Beats = m.cfg.Spare.heartbeats(len(d.Beats))
 	for i, b := range d.Beats {
@@ -215,7 +215,7 @@ func (m *Machine) compareState(now, asOf time.Time, from pki.ID, alive uint64, h
 		e.LastExchange = now
 		e.AliveHash = alive
 		e.HashAt = now
-		m.compareRecords(now, asOf, e, hashes)
+		m.records.compareRecords(now, asOf, e, hashes)
 	}
 }
 

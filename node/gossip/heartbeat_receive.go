@@ -75,8 +75,7 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 		return
 	}
 	m.aliveChanged(now)
-	m.expect(now, e.Contact)
-	m.admissions.Return(e.ID, e.Server() && m.mode() == pki.Server)
+	m.absent.noteReturn(now, e)
 	if a := m.peerStates[e.ID]; a != nil {
 		a.resetBackoff()
 	}

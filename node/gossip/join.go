@@ -14,7 +14,7 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 		return resp // already checked; a join introduces only the caller
 	}
 	if req.Urgent {
-		m.recordMember(now, req.Contact, true)
+		m.absent.recordMember(now, req.Contact, true)
 		if req.Contact.Mode == pki.Server && req.Beat.Sequence == 0 && !req.Active {
 			return resp // it is withdrawn and about to exit
 		}
@@ -73,7 +73,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	if m.left || resp.Contact.ID != c.to {
 		return
 	}
-	m.observe(c.to, resp.Observed)
+	m.reach.observe(c.to, resp.Observed)
 	m.learn(now, c.to, resp.Contact)
 	if resp.Beat.Sequence > 0 {
 		m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), indexed(0, resp.Contact, resp.Beat))
@@ -104,9 +104,9 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 			m.dropLink(now, c.to) // others came first
 		}
 	case len(m.active.ids) < fewActive:
-		a.next = now.Add(m.jittered(firstRetry)) // it may just be rate-limiting this node's member record
+		a.next = now.Add(jittered(m.cfg.Random, firstRetry)) // it may just be rate-limiting this node's member record
 	default:
-		a.next = now.Add(m.jittered(lastRetry)) // it has enough; ask again later
+		a.next = now.Add(jittered(m.cfg.Random, lastRetry)) // it has enough; ask again later
 	}
 	m.scheduleExchange(now, c.to)
 	if len(m.active.ids) < soonActive {

@@ -41,7 +41,7 @@ func (m *Machine) Warm(id pki.ID) bool {
 func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
 	m.distances.Visited(now, id, rtts)
 	if m.Active(id) {
-		m.noteCall(now, id, PingRequest{})
+		m.reach.noteCall(now, id, PingRequest{})
 	}
 }
 
@@ -71,7 +71,7 @@ func (m *Machine) sendPings(now time.Time, pings []distance.Ping) {
 	for _, p := range pings {
 		m.send(now, p.To, PingRequest{Count: p.Count})
 		if p.Count > 1 {
-			m.lastSend().Timeout = measureTimeout
+			m.effects.lastSend().Timeout = measureTimeout
 		}
 	}
 }

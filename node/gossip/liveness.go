@@ -3,7 +3,6 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/view"
@@ -37,7 +36,7 @@ func (m detectorHost) Active() []pki.ID { return m.active.ids }
 func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 	m.sendProbe(now, e)
 	// It has already been silent for one full timeout. If the path has only become slower, a late answer shows that.
-	if last := m.lastSend(); failed && len(e.Relays) == 0 && !m.peerState(e.ID).roundTrips.slowPath() {
+	if last := m.effects.lastSend(); failed && len(e.Relays) == 0 && !m.peerState(e.ID).roundTrips.slowPath() {
 		last.Timeout = max(ProbeTimeout, last.Timeout/2, m.connectTime(now, e))
 	}
 }
@@ -45,7 +44,7 @@ func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 func (m detectorHost) Suspect(now time.Time, to pki.ID, hints []Hint) {
 	m.wake(now)
 	m.send(now, to, HintRequest{Hints: hints})
-	m.lastSend().Timeout = m.responseTimeout(to)
+	m.effects.lastSend().Timeout = m.responseTimeout(to)
 }
 
 func (m detectorHost) Refute(now time.Time, to pki.ID, live []pki.ID) {
@@ -70,7 +69,7 @@ func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 			m.scheduleExchange(now, id)
 		}
 		if e.Reason == "silent" && e.Server() && m.mode() == pki.Server {
-			m.admissions.SetAbsence(e.ID, admissions.Absence{Silent: true, Since: m.detector.SilentSince(e).UnixMilli()})
+			m.absent.noteSilence(e.ID, m.detector.SilentSince(e))
 		}
 		m.emit(KindDead, Error, e.ID, "%s", why)
 	case view.Late:
@@ -92,7 +91,7 @@ func (r *PushRequest) addHeartbeat(now time.Time, e *view.Entry) {
 // tick detects that the process was paused. Failures during the pause may be this node's own, and
 // peers may have declared it dead, so it pushes its latest heartbeat.
 func (m *Machine) tick(now time.Time) {
-	m.noteTurn(now)
+	m.records.noteTurn(now)
 	if !m.Overslept(now) {
 		return
 	}
@@ -121,20 +120,20 @@ func (m *Machine) Broken(now time.Time, id pki.ID) {
 		return
 	}
 	a := m.peerState(id)
-	if !m.relayed(now, id) {
+	if !m.reach.relayed(now, id) {
 		a.closed = now
 		m.detector.Closed(now, id)
 	}
 	if e := m.view.Get(id); liveness.Monitored(e) && m.Connected(id) && now.Sub(a.broken) >= probeSpacing {
 		a.broken = now
 		m.sendProbe(now, e)
-		m.lastSend().Fresh = true
+		m.effects.lastSend().Fresh = true
 	}
 }
 
 func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 	m.send(now, e.ID, ProbeRequest{Contact: uint16(e.Sequence), Beat: m.ownIndexedHeartbeat(now)}) //nolint:gosec // low bits are meant
-	m.lastSend().Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
+	m.effects.lastSend().Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
 }
 
 // failed reports an unanswered call to the failure detector. A refused connection counts as such
@@ -148,7 +147,7 @@ func (m *Machine) failed(now time.Time, c *call, how Failure) {
 		m.detector.Failed(now, liveness.Call{
 			To: c.to, Begun: c.begun, Probe: probe, Slow: join || how == Congested,
 			Refused: how == Absent && (a.known || witnesses > 0), Closed: a.closed,
-			Hidden: m.mayLackRelay(now, c.to),
+			Hidden: m.reach.mayLackRelay(now, c.to),
 		})
 	}
 	if m.detector.Suspects(c.to) {
@@ -225,7 +224,7 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bo
 			m.wake(now)
 			e = m.ownEntry()
 			if !h.Stalled {
-				m.doubtReach(from) // the peer suspects this node because its calls fail
+				m.reach.doubtReach(from) // the peer suspects this node because its calls fail
 			}
 		}
 		if e == nil || !e.Server() || e.BeatSequence == 0 || e.State.Fallen() || e.State == view.Unheard {

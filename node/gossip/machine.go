@@ -2,9 +2,9 @@
 // which peers to contact, what to send them and which of their updates to accept.
 // This package is not meant for programs to import.
 //
-// A [Machine] owns the view, the active peers, the address cache, the choice of relays and the
-// tables of signed records. Its driver, such as a node's event loop or the simulator, passes in the
-// current time with each input and then carries out the resulting [Effects].
+// A [Machine] owns the view, the active peers and the address cache, and has three parts: signed
+// records, reachability and absent members. Its driver, such as a node's event loop or the simulator,
+// passes in the current time with each input and then carries out the resulting [Effects].
 //
 // The package must not use a clock, socket, file, lock, goroutine or protobuf type. It does not
 // validate network input, which package wire has done. Package liveness decides which peers have
@@ -18,12 +18,10 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/distance"
-	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/internal/summary"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/signature"
-	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -116,10 +114,13 @@ type Config struct {
 //  3. A token, token use, revocation record or broadcast that this node signed is saved before it
 //     is sent, and a broadcast's ID is saved before it is delivered. See docs/internals/design.md.
 type Machine struct {
-	cfg        Config
-	addresses  ownAddresses
-	reach      reachability
-	relays     relays
+	cfg Config
+
+	// The parts; see parts.go.
+	records *signedRecords
+	reach   *reachability
+	absent  *absentMembers
+
 	id         pki.ID
 	own        Own
 	ownRecord  *view.Contact
@@ -132,7 +133,7 @@ type Machine struct {
 
 	view       *view.View
 	active     activePeers
-	peerStates map[pki.ID]*peerState
+	peerStates peerTable[peerState]
 	calls      map[uint64]*call // the requests in flight, by number
 	lastCall   uint64
 	cache      addressCache
@@ -150,18 +151,8 @@ type Machine struct {
 	dialRound  time.Time // the last maintenance round that could open connections
 	pace       pace
 
-	records     [NumRecordKinds]recordTable
-	staged      staging
-	unoffered   map[*call]Records // for each batch of an offer in flight, the records that remain
-	tokens      *tokens.Table
-	rulings     evictions
-	grants      grants
-	revoked     revoked
-	admissions  admissionRecord
-	catchUp     catchUp
 	pins        []pin     // least recently used first
 	crowded     time.Time // when this view or a partner's was last full
-	broadcasts  broadcastState
 	services    *services
 	distances   *distance.Tracker
 	unreachable bool // some peer in the view may be unreachable
@@ -172,7 +163,7 @@ type Machine struct {
 	effects     Effects
 	aliveSet    aliveSet
 
-	nextExchange, nextCheck, nextPrune, nextRound, nextCrossCheck time.Time
+	nextExchange, nextCheck, nextPrune, nextRound time.Time
 }
 
 // call is a request in flight.
@@ -182,38 +173,37 @@ type call struct {
 	begun time.Time
 	held  []*view.Entry // for an exchange, the peer at each index of the digest; nil for this node
 	again bool          // it repeats a push that failed
-	trial *trial        // of a ReachRequest that tests whether this node needs relays
 }
 
 // New returns the machine of a member that starts now. Its first Effects save the new incarnation.
 func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	spare := cmp.Or(cfg.Spare, &Spare{})
 	m := &Machine{
-		spare: spare, scratch: &spare.work,
-		cfg: cfg, id: cfg.Identity.ID(), addresses: ownAddresses{base: cfg.Addresses}, own: saved.Own, view: view.New(cfg.Identity.ID()),
-		peerStates: map[pki.ID]*peerState{}, calls: map[uint64]*call{}, unoffered: map[*call]Records{},
-		cache:    newAddressCache(saved.Reserve, now),
-		services: newServices(cfg.Services, saved.Services, now),
-		aliveSet: aliveSet{at: now}, pace: pace{wokenAt: now},
+		cfg:        cfg,
+		id:         cfg.Identity.ID(),
+		own:        saved.Own,
+		view:       view.New(cfg.Identity.ID()),
+		peerStates: peerTable[peerState]{},
+		calls:      map[uint64]*call{},
+		cache:      newAddressCache(saved.Reserve, now),
+		services:   newServices(cfg.Services, saved.Services, now),
+		spare:      spare,
+		scratch:    &spare.work,
+		aliveSet:   aliveSet{at: now},
+		pace:       pace{wokenAt: now},
 	}
 	m.detector = liveness.New(liveness.Config{
 		Self: m.id, View: m.view, Node: detectorHost{m}, Random: cfg.Random, Period: cfg.Period, Strict: cfg.Strict, Silent: m.mode() == pki.Client,
 	}, now)
 	m.detector.Recipients = m.successorFirst
-	m.tokens = m.newTokens(now, saved)
-	m.rulings.Table = rulings.New(cfg.Identity.Key(), saved.Rulings)
-	m.grants.Table, m.effects.Roles = roles.New(cfg.Identity.Key(), m.rulings.Table, saved.Grants), true
-	m.rulings.Limit, m.grants.Limit = cfg.TableLimit, cfg.TableLimit
-	m.revoked = newRevoked(now, saved.Revocations)
-	m.openAdmissions(now, saved)
-	m.startCatchUp(now)
-	m.openBroadcasts(now, saved.Tables)
-	m.records = m.newRecordTables()
+	revocationRecords := rulings.New(cfg.Identity.Key(), saved.Rulings)
+	m.absent = newAbsentMembers(newPart[absentHost](m, partHost{m}), revocationRecords, now, saved)
+	m.records = newSignedRecords(newPart[recordsHost](m, partHost{m}), revocationRecords, m.absent, now, saved)
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
 	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
 	m.seeds.add(saved.Seeds)
-	m.reach.started, m.relays.offered = now, m.offersRelay()
+	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)
 	m.rebuildTrust()
 	m.aliveChanged(now)
 	m.alive()
@@ -221,13 +211,23 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	if err := m.newIncarnation(now); err != nil {
 		return nil, err
 	}
-	m.takeRevocations(now, m.id, m.ownRecord) // may come from a version that had no table
+	m.records.takeRevocations(now, m.id, m.ownRecord) // may come from a version that had no table
 	m.nextCheck = now
 	m.nextPrune = now
 	m.cache.nextDial = now
 	m.nextExchange = now.Add(m.interval(now))
 	m.cache.nextSave = now.Add(saveSpacing) // the cache matches the disk
 	return m, nil
+}
+
+// partHost adapts the machine to the hosts of its parts. Its other methods are in the files machine_*.go.
+type partHost struct{ *Machine }
+
+func (h partHost) hasLeft() bool { return h.left }
+
+// newPart returns the state that m shares with a part.
+func newPart[H host](m *Machine, h H) part[H] {
+	return part[H]{host: h, id: m.id, cfg: &m.cfg, view: m.view, cache: &m.cache, effects: &m.effects}
 }
 
 // ID returns this node's ID.
@@ -302,8 +302,8 @@ func (m *Machine) Advance(now time.Time) {
 // check evaluates the peers. If a round is due, it also sends the ring probe.
 func (m *Machine) check(now time.Time) {
 	round := !now.Before(m.nextRound)
-	m.checkCatchUp(now)
-	m.askAwaitedPeers(now)
+	m.records.checkCatchUp(now)
+	m.records.askAwaitedPeers(now)
 	m.evaluate(now)
 	if round {
 		m.probeSuccessor(now)

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -26,10 +25,10 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 	if c.Mode == pki.Client && c.ID != from && c.ID != m.ID() {
 		return view.Old
 	}
-	if c.ID != m.ID() && m.checkChain(now, c.Chain) != nil {
+	if c.ID != m.ID() && m.records.checkChain(now, c.Chain) != nil {
 		return view.Old // the sender does not know of the eviction
 	}
-	m.takeRevocations(now, from, c) // even if the view is full
+	m.records.takeRevocations(now, from, c) // even if the view is full
 	verdict := m.view.Judge(now, c)
 	switch verdict {
 	case view.Newer:
@@ -99,7 +98,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if before == nil || moved || !slices.Equal(before.Serves, c.Serves) || !slices.Equal(before.Offers, c.Offers) {
 		m.distances.ContactsChanged() // the order has the same peers, but their details differ
 	}
-	if before != nil && before.Chain.Hash() != c.Chain.Hash() && !m.grants.Set().IsEmpty() {
+	if before != nil && before.Chain.Hash() != c.Chain.Hash() && !m.records.grants.Set().IsEmpty() {
 		m.effects.Roles = true // its streams may depend on the roles of its previous token
 	}
 	modeChanged := before != nil && before.Mode != c.Mode
@@ -111,9 +110,9 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if before != nil {
 		relays = before.Relays
 	}
-	m.recordMember(now, c, c.Mode == pki.Client)
+	m.absent.recordMember(now, c, c.Mode == pki.Client)
 	if running(before) && (!slices.Equal(before.Tags, c.Tags) || before.Chain.Hash() != c.Chain.Hash()) {
-		m.expect(now, c)
+		m.absent.expect(now, c)
 	}
 	e, dropped := m.view.Put(now, c)
 	if !dropped.IsZero() {
@@ -122,7 +121,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if c.Left && !hadLeft {
 		m.markChanged(now)
 		m.deactivate(c.ID)
-		m.admissions.SetAbsence(c.ID, admissions.Absence{Since: now.UnixMilli()})
+		m.absent.noteLeave(now, c.ID)
 		m.emit(KindLeft, Info, c.ID, "shut down gracefully")
 		m.aliveChanged(now)
 	}
@@ -137,7 +136,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 		}
 	}
 	if e.Mode == pki.Server {
-		m.relaysChanged(now, e, relays)
+		m.reroute(now, e, relays)
 		firstSeen := !m.cache.has(c.ID)
 		m.cache.keep(now, c)
 		if firstSeen && m.cache.few() {

@@ -45,8 +45,8 @@ func (m *Machine) maintain(now time.Time) {
 		m.seekActive(now)
 		m.keepCarrier(now)
 		m.askUnreachable(now)
-		m.verifyObserved(now)
-		m.testReach(now)
+		m.reach.verifyObserved(now)
+		m.reach.testReach(now)
 		if m.optionalDialsDue(now) {
 			m.dialCache(now)
 			m.dialNewcomers(now)
@@ -55,23 +55,21 @@ func (m *Machine) maintain(now time.Time) {
 			m.measure(now)
 		}
 	}
-	m.crossCheck(now)
+	m.records.crossCheck(now)
 	m.checkPace(now)
-	m.tendRelays(now)
+	m.reach.tendRelays(now)
 	m.reportOrder()
 	if !now.Before(m.nextPrune) {
 		m.nextPrune = now.Add(time.Minute)
 		m.cache.refresh(now, m.view)
 		m.detector.Prune()
-		for kind := range NumRecordKinds {
-			m.records[kind].prune(now)
-		}
-		m.refreshAdmissions(now)
+		m.records.prune(now)
+		m.absent.refreshAdmissions(now)
 	}
-	m.settleOverdue(now)
-	m.reportMissing(now)
-	m.saveAdmissions(now, false)
-	m.saveBroadcasts(now, false)
+	m.records.settleOverdue(now)
+	m.absent.reportMissing(now)
+	m.absent.saveAdmissions(now, false)
+	m.records.saveBroadcasts(now, false)
 	if m.cache.dirty && !now.Before(m.cache.nextSave) {
 		m.saveCache(now)
 	}
@@ -141,6 +139,8 @@ func (m *Machine) forget(now time.Time, id pki.ID) {
 	m.deactivate(id)
 	m.detector.Forget(id)
 	delete(m.peerStates, id)
+	m.records.forgetPeer(id)
+	m.reach.forgetPeer(id)
 	m.aliveChanged(now)
 }
 
@@ -259,9 +259,9 @@ func (m *Machine) shuffleActive(now time.Time) {
 		m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
 	case len(m.active.ids) < MaxActive || !m.view.Full():
 	case m.active.nextShuffle.IsZero():
-		m.active.nextShuffle = now.Add(m.jittered(shuffleEvery))
+		m.active.nextShuffle = now.Add(jittered(m.cfg.Random, shuffleEvery))
 	case !now.Before(m.active.nextShuffle):
-		m.active.nextShuffle = now.Add(m.jittered(shuffleEvery))
+		m.active.nextShuffle = now.Add(jittered(m.cfg.Random, shuffleEvery))
 		m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
 	}
 }
@@ -301,9 +301,9 @@ func (m *Machine) wantActive(now time.Time) int {
 	case now.Before(m.active.nextTopUp):
 		return 0
 	}
-	m.active.nextTopUp = now.Add(m.jittered(lastRetry))
+	m.active.nextTopUp = now.Add(jittered(m.cfg.Random, lastRetry))
 	if len(m.active.ids) < enoughActive {
-		m.active.nextTopUp = now.Add(m.jittered(topUpEvery))
+		m.active.nextTopUp = now.Add(jittered(m.cfg.Random, topUpEvery))
 	}
 	return min(len(m.active.ids)+1, MaxActive)
 }
@@ -315,7 +315,7 @@ func (m *Machine) join(now time.Time, id pki.ID) {
 	a.tried = now
 	m.send(now, id, m.Greeting(now))
 	if m.busy(now) {
-		m.lastSend().Timeout = busyTimeout
+		m.effects.lastSend().Timeout = busyTimeout
 	}
 }
 
@@ -389,7 +389,7 @@ func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bo
 			switch e := held[k]; {
 			case e.State == view.Dead:
 				fallen = true
-			case e.State != view.Unheard && !m.awaitsRelay(now, e):
+			case e.State != view.Unheard && !m.reach.awaitsRelay(now, e):
 				continue
 			}
 		}
@@ -435,7 +435,7 @@ func (m *Machine) Withdraw() { m.left = true }
 // Meet adds a joining node that this acceptor has dialed back, given its member record and its
 // response. Its addresses are not gossiped before this.
 func (m *Machine) Meet(now time.Time, record *view.Contact, resp JoinResponse) {
-	m.recordMember(now, record, true)
+	m.absent.recordMember(now, record, true)
 	if resp.Beat.Sequence == 0 && !resp.Active {
 		m.awaitNewcomer(now, record) // it is withdrawn and about to exit
 		return
@@ -503,7 +503,10 @@ func (m *Machine) rebuildTrust() {
 			epochs[a.ID] = a.MinEpoch
 		}
 	}
-	m.revoked.Raise(epochs)
-	m.trust = &pki.Trust{Genesis: m.cfg.Genesis, MinEpoch: epochs, Rulings: m.rulings.Set()}
+	m.records.revoked.Raise(epochs)
+	m.trust = &pki.Trust{Genesis: m.cfg.Genesis, MinEpoch: epochs, Rulings: m.records.rulings.Set()}
 	m.effects.Trust = true
 }
+
+// running reports whether a peer is alive or late. e may be nil.
+func running(e *view.Entry) bool { return e != nil && (e.State == view.Alive || e.State == view.Late) }

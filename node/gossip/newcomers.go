@@ -34,7 +34,7 @@ func (m *Machine) awaitNewcomer(now time.Time, record *view.Contact) {
 func (m *Machine) dialNewcomers(now time.Time) {
 	m.newcomers = slices.DeleteFunc(m.newcomers, func(n newcomer) bool {
 		return m.view.Get(n.record.ID) != nil || m.cache.has(n.record.ID) || now.Sub(n.joined) > newcomerLife ||
-			m.checkChain(now, n.record.Chain) != nil
+			m.records.checkChain(now, n.record.Chain) != nil
 	})
 	for i, n := range m.newcomers {
 		if !now.Before(n.next) && !m.peerState(n.record.ID).joining {

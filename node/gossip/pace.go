@@ -35,15 +35,16 @@ type pace struct {
 func (m *Machine) exchangeInterval(now time.Time) time.Duration {
 	switch {
 	case m.calm(now):
-		return m.slowed(calmIntervals)
+		return slowed(m.cfg.Interval, calmIntervals)
 	case m.idle(now):
-		return m.slowed(idleIntervals)
+		return slowed(m.cfg.Interval, idleIntervals)
 	}
 	return m.cfg.Interval
 }
 
-func (m *Machine) slowed(factor int) time.Duration {
-	return max(m.cfg.Interval, min(time.Duration(factor)*m.cfg.Interval, calmAtMost))
+// slowed multiplies an interval by factor, up to calmAtMost. It never shortens the interval.
+func slowed(interval time.Duration, factor int) time.Duration {
+	return max(interval, min(time.Duration(factor)*interval, calmAtMost))
 }
 
 // calm reports whether a full view has been stable. Its peers come and go, so few changes count.
@@ -152,7 +153,7 @@ func (m *Machine) maxActive() int {
 
 // optionalDialsDue reports whether this round may make the dials that a connected node can postpone.
 func (m *Machine) optionalDialsDue(now time.Time) bool {
-	connected := len(m.active.ids) > 0 && (len(m.relays.links) > 0 || m.wantRelays() == 0)
+	connected := len(m.active.ids) > 0 && !m.reach.lacksRelay()
 	if m.quiet() && connected && !m.detector.Starting(now) && now.Before(m.pace.nextDials) {
 		return false
 	}

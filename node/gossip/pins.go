@@ -51,10 +51,10 @@ func (m *Machine) Stranded() bool {
 // [PinLife]. It probes the member unless that has responded recently, or was just probed at the same
 // addresses. If too many are pinned, the one that was used least recently is released.
 func (m *Machine) Pin(now time.Time, c *view.Contact) {
-	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.checkChain(now, c.Chain) != nil {
+	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.records.checkChain(now, c.Chain) != nil {
 		return
 	}
-	m.takeRevocations(now, c.ID, c)
+	m.records.takeRevocations(now, c.ID, c)
 	verdict := m.view.Judge(now, c)
 	store := verdict == view.Newer
 	if verdict == view.Full {

@@ -21,7 +21,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	case ExchangeRequest:
 		return m.receiveExchange(now, from, req)
 	case PushRequest:
-		m.takeRecords(now, from, req.Records, req.Hashes)
+		m.records.takeRecords(now, from, req.Records, req.Hashes)
 		m.learnAll(now, from, req.Contacts)
 		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
 		if req.Reached { // after the heartbeats, which may bring a peer within its limit
@@ -29,7 +29,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 				m.detector.SignOfLife(now, m.view.Get(c.ID), false)
 			}
 		}
-		m.takeAbsences(now, from, req.Absences)
+		m.absent.takeAbsences(now, from, req.Absences)
 		if req.Parted {
 			m.linkDropped(now, from)
 		}
@@ -45,7 +45,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	case ReachRequest:
 		return ReachResponse{} // a real node's driver dials the address; only simulations get here
 	case PullRequest:
-		return m.receivePull(now, from, req)
+		return m.records.receivePull(now, from, req)
 	case SignatureRequest:
 		if !m.acceptsSummary(from) {
 			return SignatureResponse{}
@@ -65,10 +65,10 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	delete(m.calls, id)
 	m.NoteContact(now)
 	m.renewal.accepted = true
-	m.clearRejection(now, c.to)
+	m.records.clearRejection(now, c.to)
 	m.detector.HeardAnswer(now, c.to, c.begun)
 	a := m.peerState(c.to)
-	a.known = !m.relayed(now, c.to)
+	a.known = !m.reach.relayed(now, c.to)
 	m.timed(now, c)
 	if a.failures > 0 { // otherwise, keep the backoff of a peer that declined to be active
 		a.resetBackoff()
@@ -84,7 +84,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 		m.exchanged(now, c, resp)
 		m.cfg.Spare.recycle(c.held)
 	case PullResponse:
-		m.pulled(now, c, resp)
+		m.records.pulled(now, c, resp)
 	case ProbeResponse:
 		m.probed(now, c, resp)
 	case HintResponse:
@@ -92,7 +92,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case PingResponse:
 		m.distances.Answered(now, c.to, resp.RTTs)
 	case ReachResponse:
-		m.dialedBack(now, c, resp)
+		m.reach.dialedBack(now, c, resp)
 	}
 	m.detector.Decide(now)
 }
@@ -113,14 +113,14 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		a.exchanging = false
 		a.broughtNothing()
 	case ReachRequest:
-		m.reachUnanswered(now, c, req.Address)
+		m.reach.reachUnanswered(now, c, req.Address)
 		return
 	case PingRequest:
 		m.distances.Answered(now, c.to, nil)
 	case PushRequest:
 		defer m.retryAnnounce(now, c, req)
 	case PullRequest:
-		defer m.pullFailed(now, c)
+		defer m.records.pullFailed(now, c)
 	}
 	if m.tooHasty(now, c, how) {
 		m.failed(now, c, Congested)
@@ -130,22 +130,22 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		return
 	}
 	a.warm = false
-	mayBeRelaysFault := how == Absent && m.relayed(now, c.to)
+	mayBeRelaysFault := how == Absent && m.reach.relayed(now, c.to)
 	if how == Congested || mayBeRelaysFault {
 		how = Unanswered
 	}
 	if how == Unanswered && m.detector.Blames(c.begun) {
-		a.next = now.Add(m.jittered(firstRetry))
+		a.next = now.Add(jittered(m.cfg.Random, firstRetry))
 		m.failed(now, c, how)
 		return // this node may have been paused meanwhile
 	}
 	if how == Absent {
-		m.noteStopped(now, c.to)
+		m.records.noteStopped(now, c.to)
 	}
 	a.failures++
 	a.lastFailure = how
 	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)
-	a.next = now.Add(m.jittered(a.delay))
+	a.next = now.Add(jittered(m.cfg.Random, a.delay))
 	m.failed(now, c, how)
 	if a.failures >= failuresAllowed || how != Unanswered {
 		m.unreached(now, c.to)
@@ -161,11 +161,6 @@ func (m *Machine) retryAnnounce(now time.Time, c *call, req PushRequest) {
 	if !c.again && !m.left && m.Active(c.to) && slices.Contains(req.Contacts, m.ownRecord) {
 		m.send(now, c.to, PushRequest{Contacts: []*view.Contact{m.ownRecord}}).again = true
 	}
-}
-
-// jittered returns a random duration around d, so that nodes do not all dial at once.
-func (m *Machine) jittered(d time.Duration) time.Duration {
-	return time.Duration(float64(d) * (0.5 + m.cfg.Random.Float64()))
 }
 
 // reached records that this node can connect to a peer.
@@ -192,8 +187,8 @@ func (m *Machine) unreached(now time.Time, id pki.ID) {
 		m.unreachable = true
 		m.distances.PeersChanged()
 		m.emit(KindUnreached, Warning, id, "cannot connect from this node; tried %v", e.Paths())
-		if m.otherFamily(e) {
-			m.doubtReach(id)
+		if m.reach.otherFamily(e) {
+			m.reach.doubtReach(id)
 		}
 	}
 }

@@ -3,138 +3,100 @@ package gossip
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/broadcasts"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// This file lists the kinds of signed records. The steps that they share are in record_sync.go.
+// recordsHost is what signedRecords needs from the machine.
+type recordsHost interface {
+	host
+	Overloaded() bool
+	Stranded() bool
+	PeersWithout(feature uint32) []string
 
-// A RecordKind identifies a table of signed records that members keep in sync.
-type RecordKind int
+	markChanged(now time.Time)
+	checkSoon(now time.Time)
+	tryExchange(now time.Time, id pki.ID) bool
+	postponesCall(now time.Time, id pki.ID) bool
+	enforceRulings(now time.Time) // on the view
+}
 
-// The kinds of records, in the order in which a message's records are applied.
-const (
-	Nominations RecordKind = iota // public records of tokens
-	Rulings                       // revocation records: evictions and standing tokens
-	Revocations                   // certificate revocations
-	Broadcasts
-	Grants // of roles
-	NumRecordKinds
-)
+// signedRecords is the part that holds the tables of signed records and keeps them in sync with peers. It
+// also catches up on them after an absence, and decides from them whether this node is still a member.
+type signedRecords struct {
+	part[recordsHost]
+	absent *absentMembers // for the chains of the members outside the view
 
-// accessKinds lists the access records, which can take access away. A node saves them at once, accepts
-// them from any member, and catches up on them before it acts.
-var accessKinds = []RecordKind{Rulings, Revocations, Grants}
+	tables     [NumRecordKinds]recordTable // the operations on the five below
+	tokens     *tokens.Table
+	rulings    *rulings.Table
+	revoked    revoked
+	broadcasts broadcastState
+	grants     grants
 
-func (m *Machine) newRecordTables() [NumRecordKinds]recordTable {
-	return [...]recordTable{
-		Nominations: m.nominationTable(),
-		Rulings:     m.rulingTable(),
-		Revocations: m.revocationTable(),
-		Broadcasts:  m.broadcastTable(),
-		Grants:      m.grantTable(),
+	peers          peerTable[[NumRecordKinds]pullState]
+	staged         staging
+	unoffered      map[*call]Records // for each batch of an offer in flight, the records that remain
+	catchUp        catchUp
+	nextCrossCheck time.Time
+	own            ownMembership
+}
+
+// newSignedRecords loads the saved tables and begins to catch up. It takes over the table of revocation
+// records, which absent only reads.
+func newSignedRecords(p part[recordsHost], table *rulings.Table, absent *absentMembers, now time.Time, saved Saved) *signedRecords {
+	sr := &signedRecords{
+		part:      p,
+		absent:    absent,
+		rulings:   table,
+		revoked:   newRevoked(now, saved.Revocations),
+		grants:    grants{Table: roles.New(p.cfg.Identity.Key(), table, saved.Grants)},
+		peers:     peerTable[[NumRecordKinds]pullState]{},
+		unoffered: map[*call]Records{},
+	}
+	sr.tokens = sr.newTokens(now, saved)
+	sr.rulings.Limit = p.cfg.TableLimit
+	sr.grants.Limit = p.cfg.TableLimit
+	sr.effects.Roles = true
+	sr.startCatchUp(now)
+	sr.openBroadcasts(now, saved.Tables)
+	sr.tables = sr.newRecordTables() // last, because it binds methods of the loaded tables
+	return sr
+}
+
+// forgetPeer drops the state of a peer that was removed from the view.
+func (sr *signedRecords) forgetPeer(id pki.ID) { delete(sr.peers, id) }
+
+// prune drops the expired records of every kind.
+func (sr *signedRecords) prune(now time.Time) {
+	for kind := range NumRecordKinds {
+		sr.tables[kind].prune(now)
 	}
 }
 
-// A recordTable describes how one kind of record is stored and synchronized.
-type recordTable struct {
-	// hash identifies the table's content.
-	hash func() uint64
-	// request lists the records that this node holds. The caller sets its Kind.
-	request func() PullRequest
-	// missing returns one batch of the records that a request does not list.
-	missing func(PullRequest) Records
-	// take stores, enforces and spreads the new records of this kind. It reports whether the table
-	// has changed.
-	take func(now time.Time, from pki.ID, in Records) bool
-	// prune drops expired records. It is called about once a minute.
-	prune func(now time.Time)
-
-	// The remaining fields are optional.
-
-	// takePushed replaces take for the records in a push, which may be only part of what belongs together.
-	takePushed func(now time.Time, from pki.ID, in Records)
-	// export copies the table for saving. Without it, the kind must save its own changes.
-	export func(*Tables)
-	// shouldPull decides whether to pull from a peer whose hash differs, and returns the records to
-	// offer in the request. By default, a node pulls unless the peer's hash is 0.
-	shouldPull func(now time.Time, peer *view.Entry, hash uint64) (offered Records, ok bool)
-	// pullAll repeats a pull at once for as long as it brings new records.
-	pullAll bool
-	// collect handles the response to a pull in place of take, for a kind that applies several
-	// responses together. It makes the next pull itself, unless done is true.
-	collect func(now time.Time, c *call, in Records) (changed, done bool)
-
-	feature      uint32 // that a peer needs to receive pushes
-	fanOut       int    // how many random active peers receive a push; 0 for all
-	membersOnly  bool   // no pushes to active peers that have just lost their membership
-	clientsOffer bool   // client-mode members, which may not push, offer their own records in a pull
-}
-
-// Hashes holds the hash of each table.
-type Hashes [NumRecordKinds]uint64
-
-// Records holds the signed records in a message.
-type Records struct {
-	Nominations []tokens.Sealed
-	Rulings     []rulings.Sealed
-	Revocations []*view.Contact // member records that revoke certificates
-	Broadcasts  []broadcasts.Sealed
-	Grants      []roles.Signed
-	More        bool // in a response, the peer has more grants than fit
-}
-
-func (r Records) counts() [NumRecordKinds]int {
-	return [...]int{
-		Nominations: len(r.Nominations),
-		Rulings:     len(r.Rulings),
-		Revocations: len(r.Revocations),
-		Broadcasts:  len(r.Broadcasts),
-		Grants:      len(r.Grants),
-	}
-}
-
-// IsZero reports whether r holds no records.
-func (r Records) IsZero() bool { return r.counts() == [NumRecordKinds]int{} }
-
-// without returns r without the withheld records. Certificate revocations are never withheld,
-// because the node's member record reveals them anyway.
-func (r Records) without(w *Withheld) Records {
-	r.Nominations = omit(r.Nominations, w.keys[Nominations], nominationKey)
-	r.Rulings = omit(r.Rulings, w.keys[Rulings], rulings.Sealed.Hash)
-	r.Broadcasts = omit(r.Broadcasts, w.keys[Broadcasts], broadcasts.Sealed.Hash)
-	r.Grants = omit(r.Grants, w.keys[Grants], roles.Signed.Hash)
-	return r
-}
-
-// Tables holds the tables that are saved as a whole. Nominations are saved one by one instead.
-type Tables struct {
-	Rulings     []rulings.Sealed
-	Revocations []*view.Contact
-	Broadcasts  []broadcasts.Sealed // only those that have been delivered
-	Heard       []broadcasts.ID     // of the delivered broadcasts, including recently expired ones
-	Grants      []roles.Signed
-}
-
-// Update replaces the tables that s changes.
-func (t *Tables) Update(s Save) {
-	if s.Changed[Rulings] {
-		t.Rulings = s.Rulings
-	}
-	if s.Changed[Revocations] {
-		t.Revocations = s.Revocations
-	}
-	if s.Changed[Broadcasts] {
-		t.Broadcasts = s.Broadcasts
-	}
-	if s.Changed[Grants] {
-		t.Grants = s.Grants
+// completeSave adds the tables that a turn has changed to its save.
+func (sr *signedRecords) completeSave(s *Save) {
+	for kind, changed := range s.Changed {
+		if changed {
+			sr.tables[kind].export(&s.Tables)
+		}
 	}
 	if s.HeardChanged {
-		t.Heard = s.Heard
+		s.Heard = sr.delivered()
+	}
+	s.Nominations, s.DropNominations, s.Claims = sr.tokens.Changes()
+}
+
+// export adds every table to s.
+func (sr *signedRecords) export(s *Saved) {
+	s.Nominations = sr.tokens.Nominations()
+	s.Claims = sr.tokens.Claims()
+	s.Heard = sr.delivered()
+	for kind := range NumRecordKinds {
+		if export := sr.tables[kind].export; export != nil {
+			export(&s.Tables)
+		}
 	}
 }

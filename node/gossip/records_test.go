@@ -29,34 +29,34 @@ var recordCases = [NumRecordKinds]recordCase{
 			_, _, err := tn.Nominate(tn.nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Addresses: []string{"a:1"}})
 			return err
 		},
-		held:     func(tn *testNode) int { return len(tn.tokens.Nominations()) },
+		held:     func(tn *testNode) int { return len(tn.records.tokens.Nominations()) },
 		pullOnly: true,
 	},
 	Rulings: {
 		sign: func(tn *testNode) error {
-			return tn.Rule(tn.nw.now, tn.seals(pki.Ruling{Node: nobody(len(tn.rulings.All())), Out: true, Version: 1}).Statement)
+			return tn.Rule(tn.nw.now, tn.seals(pki.Ruling{Node: nobody(len(tn.records.rulings.All())), Out: true, Version: 1}).Statement)
 		},
-		held: func(tn *testNode) int { return len(tn.rulings.All()) },
+		held: func(tn *testNode) int { return len(tn.records.rulings.All()) },
 	},
 	Revocations: {
 		sign: func(tn *testNode) error { // for a member outside the view, whose record does not spread by itself
-			c := tn.fakeMember(len(tn.revoked.All()))
+			c := tn.fakeMember(len(tn.records.revoked.All()))
 			c.MinEpoch = uint64(tn.nw.now.Unix())
-			tn.takeRevocations(tn.nw.now, tn.ID(), c)
+			tn.records.takeRevocations(tn.nw.now, tn.ID(), c)
 			return nil
 		},
-		held:     func(tn *testNode) int { return len(tn.revoked.All()) },
+		held:     func(tn *testNode) int { return len(tn.records.revoked.All()) },
 		revealed: true,
 	},
 	Broadcasts: {
 		sign: func(tn *testNode) error { return tn.Broadcast(tn.nw.now, "hello", nil) },
-		held: func(tn *testNode) int { return len(tn.broadcasts.Heard()) },
+		held: func(tn *testNode) int { return len(tn.records.broadcasts.Heard()) },
 	},
 	Grants: {
 		sign: func(tn *testNode) error {
-			return tn.SignGrants(tn.nw.now, pki.Grant{Chain: nobody(len(tn.grants.All())), Version: 1})
+			return tn.SignGrants(tn.nw.now, pki.Grant{Chain: nobody(len(tn.records.grants.All())), Version: 1})
 		},
-		held: func(tn *testNode) int { return len(tn.grants.All()) },
+		held: func(tn *testNode) int { return len(tn.records.grants.All()) },
 	},
 }
 
@@ -125,8 +125,8 @@ func (r recordTest) lostPushIsRepaired() {
 	r.a.save(r.signed().Save)
 	r.b.countRequests(5 * time.Second)
 	r.expect(r.b, 1, "after a few exchanges")
-	if r.pulls(r.b) != 1 || r.a.recordHashes() != r.b.recordHashes() {
-		r.Errorf("%d pulls, and the hashes are %x and %x", r.pulls(r.b), r.a.recordHashes(), r.b.recordHashes())
+	if r.pulls(r.b) != 1 || r.a.records.recordHashes() != r.b.records.recordHashes() {
+		r.Errorf("%d pulls, and the hashes are %x and %x", r.pulls(r.b), r.a.records.recordHashes(), r.b.records.recordHashes())
 	}
 	if r.b.countRequests(2 * emptySyncSpacing); r.pulls(r.b) > 0 {
 		r.Errorf("%d pulls of an equal table", r.pulls(r.b))
@@ -160,7 +160,7 @@ func (r recordTest) olderPeerIsLeftOut() {
 	if r.pullOnly {
 		return
 	}
-	feature, peer := r.a.records[r.kind].feature, r.a.view.Get(r.b.ID())
+	feature, peer := r.a.records.tables[r.kind].feature, r.a.view.Get(r.b.ID())
 	if feature&view.Features == 0 {
 		r.Fatal("the kind has no feature flag that this version advertises")
 	}
@@ -168,9 +168,9 @@ func (r recordTest) olderPeerIsLeftOut() {
 	older.Features &^= feature
 	peer.Contact = &older
 	sends := r.signed().Sends
-	hashes := r.a.recordHashes()
+	hashes := r.a.records.recordHashes()
 	hashes[r.kind] = 0
-	r.a.compareRecords(r.nw.now, r.nw.now, peer, hashes)
+	r.a.records.compareRecords(r.nw.now, r.nw.now, peer, hashes)
 	if sends = append(sends, r.a.Effects().Sends...); len(sends) > 0 {
 		r.Errorf("sends %+v", sends)
 	}
@@ -178,7 +178,7 @@ func (r recordTest) olderPeerIsLeftOut() {
 
 func (r recordTest) emptyPullsSlowDown() {
 	r.a.save(r.signed().Save)
-	r.a.records[r.kind].missing = func(PullRequest) Records { return Records{} }
+	r.a.records.tables[r.kind].missing = func(PullRequest) Records { return Records{} }
 	if r.b.countRequests(emptySyncSpacing + 10*time.Second); r.pulls(r.b) != 2 {
 		r.Errorf("%d pulls in a little over a minute, want 2", r.pulls(r.b))
 	}
@@ -197,7 +197,7 @@ func (r recordTest) withheldUntilSaved() {
 	if got := [...]int{resp.counts()[r.kind], filtered.counts()[r.kind], offer.Offered.counts()[r.kind]}; got != [...]int{2, 1, 1} {
 		r.Errorf("the response, the filtered response and a filtered offer hold %d records", got)
 	}
-	hashes := r.a.recordHashes()
+	hashes := r.a.records.recordHashes()
 	req, answer := unsaved.Filter(ExchangeRequest{Hashes: hashes}), unsaved.Filter(ExchangeResponse{Hashes: hashes})
 	if req.(ExchangeRequest).Hashes[r.kind] == hashes[r.kind] || answer.(ExchangeResponse).Hashes[r.kind] == hashes[r.kind] {
 		r.Error("the hash will not change when the record is saved")

@@ -45,7 +45,7 @@ func (m *Machine) probeSuccessor(now time.Time) {
 		m.ring.answered = last.answered && last.successor == e.ID
 		m.sendProbe(now, e)
 		if m.idle(now) {
-			m.ring.control = now.Add(m.lastSend().Timeout / 3)
+			m.ring.control = now.Add(m.effects.lastSend().Timeout / 3)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (m *Machine) publish(now time.Time) error {
 		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.hashChain.Anchor(), Period: m.cfg.Period,
 		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.left, Tags: m.cfg.Tags,
 		Offers: m.cfg.Offers, Features: m.features(now), Interval: view.DeclaredInterval(m.cfg.Interval),
-		LeafEnds: certExpiry, Relays: m.relays.announced, OffersRelay: m.relays.offered,
+		LeafEnds: certExpiry, Relays: m.reach.relays.announced, OffersRelay: m.reach.relays.offered,
 	})
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)
@@ -89,17 +89,17 @@ func (m *Machine) Leave(now time.Time) {
 		return
 	}
 	m.left = true
-	m.saveWaitingRetirements(now)
+	m.records.saveWaitingRetirements(now)
 	if err := m.publish(now); err != nil {
 		m.emit(KindLeft, Error, pki.ID{}, "%v", err)
 		return
 	}
 	m.detector.Stop()
 	m.saveCache(now)
-	m.saveBroadcasts(now, true)
-	m.refreshAdmissions(now)
-	m.unwatchMembers()
-	m.saveAdmissions(now, true)
+	m.records.saveBroadcasts(now, true)
+	m.absent.refreshAdmissions(now)
+	m.absent.unwatchMembers()
+	m.absent.saveAdmissions(now, true)
 	m.outbox.pending = nil
 	m.announceToActive(now)
 }

@@ -108,9 +108,9 @@ func (m *Machine) dialService(now time.Time, s *Service) {
 // seedDialPause returns a random time until the next seed dial.
 func (m *Machine) seedDialPause() time.Duration {
 	if lists.Count(m.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && e.Mode == pki.Server }) >= enoughAlive {
-		return m.jittered(seedDialLater)
+		return jittered(m.cfg.Random, seedDialLater)
 	}
-	return m.jittered(seedDialSoon)
+	return jittered(m.cfg.Random, seedDialSoon)
 }
 
 func (m *Machine) seedDial(now time.Time, address string) Visit {

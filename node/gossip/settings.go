@@ -28,7 +28,7 @@ type Settings struct {
 // changes.
 func (m *Machine) Configure(now time.Time, s Settings) error {
 	oldConfig := m.cfg
-	oldAddresses := m.addresses.base
+	oldAddresses := m.reach.addresses.base
 	oldServices := m.services
 	configured, err := oldServices.configured(s.Services, now)
 	if err != nil {
@@ -36,23 +36,18 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	}
 	m.services = configured
 	m.cfg.Settings = s
-	if s.Observe == oldConfig.Observe && slices.Equal(s.Addresses, oldAddresses) {
-		m.cfg.Addresses = oldConfig.Addresses // keeps the observed ones
-	} else {
-		m.addresses.base = s.Addresses
-		m.addresses.observed = nil
-	}
+	m.reach.configure(oldConfig.Settings)
 	if m.recordOutdated(m.ownRecord) {
 		if err := m.publish(now); err != nil {
 			m.cfg = oldConfig
-			m.addresses.base = oldAddresses
+			m.reach.addresses.base = oldAddresses
 			m.services = oldServices
 			return fmt.Errorf("configure: %w", err)
 		}
 	}
 	m.view.Keep(s.DeadKeep)
 	m.view.Size(s.ViewSize)
-	m.tendRelays(now)
+	m.reach.tendRelays(now)
 	m.wake(now)
 	m.nextCheck = now
 	if soon := now.Add(m.interval(now)); soon.Before(m.nextExchange) {

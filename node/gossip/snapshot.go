@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -88,15 +87,15 @@ type Peer struct {
 // Snapshot returns the state of the machine at the given time.
 func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s := Snapshot{
-		At: now, Contact: m.ownRecord, Sequence: m.heartbeat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.observedHosts(),
-		Nominations: m.tokens.Nominations(), Rulings: m.rulings.All(),
+		At: now, Contact: m.ownRecord, Sequence: m.heartbeat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.reach.observedHosts(),
+		Nominations: m.records.tokens.Nominations(), Rulings: m.records.rulings.All(),
 	}
 	s.MemberFrom, s.MemberUntil = m.Membership()
-	own := m.grants.Set().Of(m.cfg.Chain)
+	own := m.records.grants.Set().Of(m.cfg.Chain)
 	s.Roles, s.MayGrant = own.Roles, own.MayGrant
 	s.RolesSynchronized = m.RolesSynchronized()
 	s.Evicted = m.Evicted(now)
-	s.Missing = m.missing(now)
+	s.Missing = m.absent.missing(now)
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
 	}
@@ -105,9 +104,9 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	bound, ages := m.detector.Judgement()
 	s.Bound = bound
 	s.StallLimit = m.stallLimit()
-	s.InboundError = m.inboundError()
-	s.TokenExpiry = m.tokenExpiry()
-	s.Relay = m.relayStatus(now)
+	s.InboundError = m.reach.inboundError()
+	s.TokenExpiry = m.records.tokenExpiry()
+	s.Relay = m.reach.relayStatus(now)
 	for _, a := range ages {
 		evaluated[a.ID] = a
 	}
@@ -115,7 +114,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.Floor = m.distances.Floor()
 	s.Order = m.Order(now)
 	paths := m.distances.Paths(now)
-	departed := m.departed(now)
+	departed := m.absent.departed(now)
 	positions := map[pki.ID]int{}
 	for i, p := range s.Order {
 		positions[p.ID] = i + 1
@@ -152,22 +151,6 @@ func (m *Machine) Overdue(now time.Time) bool {
 	return heartbeat.Sequence == 0 || heartbeat.Age > m.stallLimit()
 }
 
-// tokenExpiry returns when the standing token that admitted this node stops admitting others, or 0.
-func (m *Machine) tokenExpiry() int64 {
-	token, ok := m.cfg.Chain.StandingToken()
-	if !ok {
-		return 0
-	}
-	return lists.Find(m.rulings.All(), func(r rulings.Sealed) bool {
-		return r.Token == token && !r.Out && r.Sealer.ID() == m.cfg.Chain.Nominator()
-	}).Joins
-}
-
-// Evicted returns why this node has lost its membership, or "" if it has not.
-func (m *Machine) Evicted(now time.Time) string {
-	return cmp.Or(m.rulings.self, m.ancestorRejection(now), m.isolatedRejection())
-}
-
 // Isolated reports whether the node knows peers but reaches none.
 func (m *Machine) Isolated() bool {
 	return len(m.active.ids) == 0 && (len(m.cache.entries) > 0 || slices.ContainsFunc(m.view.Entries(), func(e *view.Entry) bool {
@@ -179,7 +162,7 @@ func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
 	p := Peer{Entry: *e, Age: e.Age(now), Active: m.Active(e.ID), Own: a.Own, Trusted: a.Trusted, Suspect: a.Suspect}
 	p.Distance, p.Comparable = m.ownSummary.Distance(e)
 	if e.State != view.Evicted {
-		p.Roles = m.rolesOf(e.Chain).Roles
+		p.Roles = m.records.rolesOf(e.Chain).Roles
 	}
 	if e.State == view.Dead || e.Unreachable {
 		p.Delay = m.detector.SilentSince(e).Sub(e.Born())

@@ -30,7 +30,7 @@ var changes = []change{
 	}},
 	{"token", 10 * time.Second, func(by, _ *testNode) func(*testNode) bool {
 		by.step(func() { mustFirst(by.Nominate(by.nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})) })
-		return func(tn *testNode) bool { return len(tn.tokens.Nominations()) == 1 }
+		return func(tn *testNode) bool { return len(tn.records.tokens.Nominations()) == 1 }
 	}},
 	{"role removal", time.Second / 2, func(by, of *testNode) func(*testNode) bool {
 		by.grantsTo(of, pki.Roles{})

@@ -1,0 +1,49 @@
+package gossip
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// forget stops listing and dialing a peer that is dead, missing or has left, and reports whether the peer was
+// listed or missing. See [Machine.Forget].
+func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool, error) {
+	e, absence := am.view.Get(id), am.table.Absence(id)
+	inView := e != nil && e.State != view.Unheard
+	missing := absence.Silent || len(am.table.Expected(func(other pki.ID) bool { return other == id })) > 0
+	switch {
+	case id == am.id:
+		return false, fmt.Errorf("%s is running", am.cfg.Name)
+	case !inView && !missing, inView && e.State == view.Evicted:
+		return false, nil
+	case inView && !e.State.Fallen():
+		return false, fmt.Errorf("%s is %s there", e.Name, e.State)
+	case sender != am.id && mode != pki.Server:
+		if !missing && !e.Listed() {
+			return false, nil
+		}
+		return false, errors.New("only server-mode members can make other nodes forget a peer")
+	}
+	am.cache.drop(id)
+	am.host.saveCache(now)
+	am.table.SetAbsence(id, admissions.Absence{Since: max(now.UnixMilli(), absence.Since+1)})
+	am.table.Expect(id, admissions.Record{})
+	am.saveAdmissions(now, true)
+	was := "missing"
+	unlisted := false
+	if inView {
+		unlisted = am.view.Unlist(e)
+	}
+	if unlisted {
+		was = e.State.String()
+	} else if !missing {
+		return false, nil
+	}
+	am.emit(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", was, sender.Short())
+	return true, nil
+}

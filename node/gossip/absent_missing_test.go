@@ -1,0 +1,224 @@
+package gossip
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// pastListing is long enough for a view to drop a dead or left peer.
+const pastListing = view.Forget + time.Minute
+
+func (nw *testNetwork) split(side []*testNode) {
+	nw.partitioned = func(a, b *testNode) bool { return slices.Contains(side, a) != slices.Contains(side, b) }
+}
+
+func (tn *testNode) stop() {
+	tn.step(func() { tn.Leave(tn.nw.now) })
+	tn.nw.advance(time.Second)
+	tn.kill()
+}
+
+// expectMissing checks that each observer reports exactly the given members as missing.
+func expectMissing(t *testing.T, when string, observers, missing []*testNode) {
+	t.Helper()
+	var want []string
+	for _, a := range missing {
+		want = append(want, a.name)
+	}
+	slices.Sort(want)
+	for _, a := range observers {
+		var got []string
+		for _, m := range a.Snapshot(a.nw.now).Missing {
+			got = append(got, m.Name)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("%s: %s misses %q, want %q", when, a.name, got, want)
+		}
+	}
+}
+
+// Both sides of a random split miss each other for as long as it lasts, whatever happens to a node.
+func TestPartitionStaysVisible(t *testing.T) {
+	testenv.Long(t)
+	for seed := range uint64(4) {
+		nw := convergedNetwork(t, seed, 6+int(seed%2), 10*time.Second)
+		nodes := slices.Clone(nw.nodes)
+		nw.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+		near, far := nodes[:3], nodes[3:]
+		a, backup := near[0], cloneSaved(near[0].disk)
+		silent := near
+		if seed%4 == 0 {
+			a.stop() // it does not witness the split
+			silent = near[1:]
+		}
+		nw.split(near)
+		nw.advance(pastListing)
+		switch seed % 4 {
+		case 1:
+			a.stop()
+		case 2:
+			a.kill()
+		case 3:
+			a.kill()
+			a.disk.Admissions = backup.Admissions
+		}
+		a.start()
+		if seed%4 == 1 || seed%4 == 2 {
+			expectMissing(t, "at the start", near[:1], far)
+		}
+		nw.advance(pastListing)
+		expectMissing(t, "during the split", near, far)
+		expectMissing(t, "during the split", far, silent)
+
+		far[0].stop() // the near side cannot see these leave
+		far[1].stop()
+		nw.advance(pastListing)
+		nw.split(nil)
+		nw.advance(2 * time.Minute)
+		expectMissing(t, "after the split", slices.Concat(near, far[2:]), nil)
+	}
+}
+
+// Nodes that crash before they can judge their peers still miss those that do not come back.
+func TestCrashDoesNotHideAnOutage(t *testing.T) {
+	for _, downtime := range []time.Duration{0, pastListing} {
+		nw := convergedNetwork(t, 1, 5, 10*time.Second)
+		for _, a := range nw.nodes {
+			a.kill()
+		}
+		nw.advance(downtime)
+		back, gone := nw.nodes[:2], nw.nodes[2:]
+		for _, a := range back {
+			a.start()
+		}
+		nw.advance(time.Minute)
+		expectMissing(t, "after the restart", back, gone)
+		for _, a := range gone {
+			a.start()
+		}
+		nw.advance(time.Minute)
+		expectMissing(t, "after all have returned", nw.nodes, nil)
+	}
+}
+
+func TestOrdinaryAbsencesAreNotMissed(t *testing.T) {
+	testenv.Long(t)
+	for name, story := range map[string]func(nw *testNetwork, a *testNode, gone []*testNode){
+		"scaled down": func(_ *testNetwork, _ *testNode, gone []*testNode) {
+			for _, b := range gone {
+				b.stop()
+			}
+		},
+		"scaled down while the node was stopped": func(nw *testNetwork, a *testNode, gone []*testNode) {
+			a.stop()
+			for _, b := range gone {
+				b.stop()
+			}
+			nw.advance(pastListing)
+			a.start()
+		},
+		"scaled down after the node crashed": func(nw *testNetwork, a *testNode, gone []*testNode) {
+			nw.advance(time.Minute)
+			a.kill()
+			for _, b := range gone {
+				b.stop()
+			}
+			nw.advance(pastListing)
+			a.start()
+		},
+		"stopped entirely, and restarted in part": func(nw *testNetwork, _ *testNode, _ []*testNode) {
+			nw.advance(time.Minute)
+			for _, b := range nw.nodes {
+				b.stop()
+			}
+			for _, b := range nw.nodes[:3] {
+				b.start()
+			}
+		},
+		"failed one by one while the node was cut off": func(nw *testNetwork, a *testNode, gone []*testNode) {
+			nw.split([]*testNode{a})
+			for _, b := range gone {
+				nw.advance(time.Minute)
+				b.kill()
+			}
+			nw.advance(pastListing)
+			nw.split(nil)
+		},
+		"clients failed together": func(nw *testNetwork, a *testNode, _ []*testNode) {
+			for _, name := range []string{"c1", "c2", "c3"} {
+				c := nw.addNode(name, a, pki.Client)
+				c.step(func() { c.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
+			}
+			nw.advance(10 * time.Second)
+			for _, c := range nw.nodes[6:] {
+				c.kill()
+			}
+		},
+		"forgotten after a restart, while another node was stopped": func(nw *testNetwork, a *testNode, gone []*testNode) {
+			for _, b := range gone {
+				b.kill()
+			}
+			nw.advance(pastListing)
+			a.stop()
+			for _, b := range nw.nodes[1:3] {
+				b.stop()
+				b.start()
+				for _, g := range gone {
+					b.step(func() {
+						if !testutil.Must(b.Forget(nw.now, g.identity.ID(), b.ID(), pki.Server)) {
+							t.Errorf("%s did not forget %s", b.name, g.name)
+						}
+					})
+				}
+			}
+			a.start()
+		},
+		"evicted": func(nw *testNetwork, a *testNode, gone []*testNode) {
+			for _, b := range gone {
+				b.kill()
+			}
+			nw.advance(time.Minute)
+			for _, b := range gone {
+				a.rules(RuleRequest{Peer: b.identity.ID()})
+			}
+		},
+	} {
+		nw := convergedNetwork(t, 1, 6, 10*time.Second)
+		story(nw, nw.nodes[0], nw.nodes[3:6])
+		nw.advance(time.Minute)
+		expectMissing(t, name, nw.nodes[:3], nil)
+	}
+}
+
+func TestAbsencesAreChecked(t *testing.T) {
+	nw := convergedNetwork(t, 1, 6, 10*time.Second)
+	a, liar, gone := nw.nodes[0], nw.nodes[1], nw.nodes[4:]
+	for _, b := range gone {
+		b.kill()
+	}
+	nw.advance(pastListing)
+	if _, err := a.Forget(nw.now, gone[0].identity.ID(), nobody(1), pki.Client); err == nil {
+		t.Error("a client made the node forget a missing member")
+	}
+	var lies []admissions.Report
+	for _, b := range nw.nodes {
+		absence := admissions.Absence{Silent: true, Since: nw.now.AddDate(1, 0, 0).UnixMilli()}
+		lies = append(lies, admissions.Report{ID: b.identity.ID(), Absence: absence})
+	}
+	a.step(func() { a.Receive(nw.now, liar.ID(), PushRequest{Absences: lies}) })
+	expectMissing(t, "after a report of running members", nw.nodes[:1], gone)
+	if since := a.absent.missing(nw.now)[0].Since; since.After(nw.now) {
+		t.Errorf("a member is missing since %s, which is in the future", since)
+	}
+	for i := range view.MaxServers {
+		a.putMember(a.fakeMember(i), view.Alive)
+	}
+	expectMissing(t, "with a full view", nw.nodes[:1], nil)
+}

@@ -1,0 +1,62 @@
+package gossip
+
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// This file connects the absent members to the machine.
+
+// orderChanged has the driver read the query order again.
+func (h partHost) orderChanged() { h.distances.ContactsChanged() }
+
+// Refused records a call from a node that has lost its membership. It stays listed for a while
+// longer, and can be reinstated.
+func (m *Machine) Refused(now time.Time, c pki.Chain) {
+	m.absent.recordChain(now, c)
+	id := c.Subject().ID()
+	if e := m.view.Get(id); e != nil && e.State == view.Evicted {
+		m.view.Evict(now, id)
+	}
+}
+
+// EvictionHistory returns the evicted chains that members are known to have used. The result is
+// immutable, and is replaced when it changes.
+func (m *Machine) EvictionHistory() *allow.History { return m.absent.evictionHistory() }
+
+// Accepted records the chain on a member's new connection, if that member may be listed as evicted.
+// Its member record can take seconds to arrive, and does not if the member only makes one call.
+func (m *Machine) Accepted(now time.Time, c pki.Chain) { m.absent.noteConnection(now, c) }
+
+// RecordAdmissions stores admissions that other nodes reported.
+func (m *Machine) RecordAdmissions(now time.Time, reported []admissions.Record) {
+	m.absent.recordAdmissions(now, reported)
+}
+
+// SetListed names the IDs in this node's allow lists. A full table keeps their evicted admissions.
+func (m *Machine) SetListed(ids []pki.ID) { m.absent.setListed(ids) }
+
+// Admissions returns the members that this node knows of, present or absent. The first record is
+// the node's own.
+func (m *Machine) Admissions(now time.Time) admissions.Log { return m.absent.known(now) }
+
+// Forget stops listing and dialing a peer that is dead, missing or has left, and reports whether the
+// peer was listed or missing. It fails if the peer is alive or late. The peer is listed again if it
+// returns.
+//
+// The request must come from this node or from a server-mode member, because it clears alerts.
+func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool, error) {
+	return m.absent.forget(now, id, sender, mode)
+}
+
+// Lost returns the members that are missing or went silent within Settings.DeadKeep, but that the view
+// does not list, because of a restart or their age. A member can occur more than once.
+func (m *Machine) Lost(now time.Time) []Missing { return m.absent.lost(now) }
+
+// Expected returns the members that ought to answer queries, but that the view does not list. A view
+// that does not hold the whole network cannot tell who is absent.
+func (m *Machine) Expected(now time.Time) []admissions.Record { return m.absent.expected(now) }

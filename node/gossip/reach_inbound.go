@@ -1,0 +1,101 @@
+package gossip
+
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// A node tests its own addresses once no peer has called it for inboundQuiet, or for
+	// inboundExchanges gossip intervals if that is longer.
+	inboundQuiet     = 10 * time.Second
+	inboundExchanges = 8
+
+	inboundTesters = 2                // peers that must fail to connect
+	inboundRetest  = 30 * time.Second // between two complete tests
+)
+
+// An inboundCheck finds out whether peers can connect to this node. The absence of calls is not
+// proof, because peers may gossip less often than this node does. The node therefore asks active
+// peers, one after another, to dial each of its advertised addresses.
+type inboundCheck struct {
+	since    time.Time // when the node was last known to be reachable, or had no peer to ask
+	next     time.Time // no request is sent before this time
+	pending  string    // the address that a peer is dialing
+	peer     int       // selects the active peer to ask
+	address  int       // index of the next address for that peer
+	failures int       // number of peers that failed at every address
+	reason   string    // the error for the first address
+	failed   bool      // peers cannot connect
+}
+
+// noteInbound records a call from a server-mode peer, which shows that peers can connect.
+func (rc *reachability) noteInbound(now time.Time) { rc.addresses.inbound = inboundCheck{since: now} }
+
+// checkInbound sends the next request of the test, if one is due.
+func (rc *reachability) checkInbound(now time.Time) {
+	c, addresses := &rc.addresses.inbound, rc.host.Contact().Addresses
+	expectsCalls := rc.mode() == pki.Server && len(rc.host.ActivePeers()) > 0 && len(addresses) > 0 && len(rc.relays.announced) == 0
+	if c.since.IsZero() || !expectsCalls {
+		*c = inboundCheck{since: now}
+		return
+	}
+	calledRecently := now.Sub(c.since) < max(inboundQuiet, inboundExchanges*rc.host.exchangeInterval(now))
+	if c.pending != "" || now.Before(c.next) || calledRecently {
+		return
+	}
+	c.pending = addresses[c.address%len(addresses)]
+	rc.host.send(now, rc.host.ActivePeers()[c.peer%len(rc.host.ActivePeers())], ReachRequest{Address: c.pending})
+}
+
+// inboundTested records a peer's attempt to dial address. The reason is empty if it connected.
+func (rc *reachability) inboundTested(now time.Time, peer pki.ID, address, reason string) {
+	c := &rc.addresses.inbound
+	if address != c.pending {
+		return
+	}
+	c.pending = ""
+	if reason == "" {
+		*c = inboundCheck{since: now, next: now.Add(inboundRetest)}
+		return
+	}
+	if c.address == 0 {
+		c.reason = reason
+	}
+	c.address++
+	if c.address < len(rc.host.Contact().Addresses) {
+		return
+	}
+	// The peer has failed at every address.
+	c.nextPeer()
+	rc.doubtReach(peer)
+	c.failures++
+	if c.failures >= min(inboundTesters, len(rc.host.ActivePeers())) {
+		c.failed = true
+		c.next = now.Add(inboundRetest)
+	}
+}
+
+// nextPeer begins to ask another peer, from the first address.
+func (c *inboundCheck) nextPeer() {
+	c.peer++
+	c.address = 0
+}
+
+// inboundUnanswered moves on to another peer when a request fails, which proves nothing about this
+// node's addresses.
+func (rc *reachability) inboundUnanswered(address string) {
+	if c := &rc.addresses.inbound; address == c.pending {
+		c.pending = ""
+		c.nextPeer()
+	}
+}
+
+// inboundError returns why peers cannot connect to this node, or "" if that is not established.
+func (rc *reachability) inboundError() string {
+	if c := rc.addresses.inbound; c.failed && len(rc.host.ActivePeers()) > 0 {
+		return c.reason
+	}
+	return ""
+}

@@ -1,0 +1,175 @@
+package gossip
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	maxObserved  = 8  // hosts
+	maxObservers = 16 // per host
+	reachAgain   = time.Minute
+)
+
+// ownAddresses tracks where this node may be reachable. The advertised ones are in cfg.Addresses.
+type ownAddresses struct {
+	base     []string // as configured
+	observed []observation
+	inbound  inboundCheck
+}
+
+// observation is a host at which peers saw this node.
+type observation struct {
+	host      string
+	observers []pki.ID
+	tried     time.Time // when a peer was last asked to dial back
+	asked     bool
+	reported  bool // an event has reported that no peer could connect
+}
+
+// configure adopts the addresses in new settings, which cfg holds already. It keeps the observed ones
+// unless the settings for addresses differ from those in old.
+func (rc *reachability) configure(old Settings) {
+	if rc.cfg.Observe == old.Observe && slices.Equal(rc.cfg.Addresses, rc.addresses.base) {
+		rc.cfg.Addresses = old.Addresses
+		return
+	}
+	rc.addresses.base = rc.cfg.Addresses
+	rc.addresses.observed = nil
+}
+
+// observe records the host that a peer saw on a connection from this node. Connections through a
+// seed address do not count. If the list is full, the host with the fewest observers is dropped.
+func (rc *reachability) observe(observer pki.ID, host string) {
+	if host == "" {
+		return
+	}
+	i := slices.IndexFunc(rc.addresses.observed, func(o observation) bool { return o.host == host })
+	if i < 0 {
+		if len(rc.addresses.observed) == maxObserved {
+			rc.dropObservation()
+		}
+		rc.addresses.observed = append(rc.addresses.observed, observation{host: host})
+		i = len(rc.addresses.observed) - 1
+	}
+	o := &rc.addresses.observed[i]
+	if !slices.Contains(o.observers, observer) && len(o.observers) < maxObservers {
+		o.observers = append(o.observers, observer)
+	}
+}
+
+func (rc *reachability) dropObservation() {
+	least := 0
+	for i, o := range rc.addresses.observed {
+		if len(o.observers) < len(rc.addresses.observed[least].observers) {
+			least = i
+		}
+	}
+	rc.addresses.observed = slices.Delete(rc.addresses.observed, least, least+1)
+}
+
+func (rc *reachability) observedHosts() []string {
+	return lists.Map(rc.addresses.observed, func(o observation) string { return o.host })
+}
+
+// verifyObserved asks peers to dial this node. It tests the advertised addresses if no peer calls,
+// and it tests a host at which peers see this node before advertising it. Two peers must have seen
+// that host, unless only one can: a peer that is called through its relay does not see it.
+func (rc *reachability) verifyObserved(now time.Time) {
+	rc.checkInbound(now)
+	if !rc.cfg.Observe || rc.mode() != pki.Server || len(rc.host.ActivePeers()) == 0 || len(rc.cfg.Addresses) == 0 {
+		return
+	}
+	for i := range rc.addresses.observed {
+		o := &rc.addresses.observed[i]
+		address, ok := rc.candidate(o.host)
+		if !ok || o.asked || len(o.observers) < min(2, len(rc.host.ActivePeers())-len(rc.relayedPeers())) || now.Sub(o.tried) < reachAgain {
+			continue
+		}
+		o.tried, o.asked = now, true
+		rc.host.send(now, rc.host.ActivePeers()[rc.cfg.Random.IntN(len(rc.host.ActivePeers()))], ReachRequest{Address: address})
+		return
+	}
+}
+
+// candidate returns this node's address at a host, and false if that is already advertised or
+// cannot be used by peers.
+func (rc *reachability) candidate(host string) (string, bool) {
+	ip, err := netip.ParseAddr(host)
+	own, err2 := netip.ParseAddrPort(rc.cfg.Addresses[0])
+	if err != nil || err2 != nil || ip.IsLoopback() || ip.IsLinkLocalUnicast() || len(rc.cfg.Addresses) >= view.MaxAddresses {
+		return "", false
+	}
+	address := netip.AddrPortFrom(ip, own.Port()).String()
+	return address, !slices.Contains(rc.cfg.Addresses, address)
+}
+
+// dialedBack passes a peer's attempt to dial this node to the test that asked for it.
+func (rc *reachability) dialedBack(now time.Time, c *call, resp ReachResponse) {
+	address, reason := c.req.(ReachRequest).Address, resp.Error
+	if t := rc.requests[c]; t != nil {
+		delete(rc.requests, c)
+		rc.trialAnswered(now, t, address, &resp)
+		return
+	}
+	rc.inboundTested(now, c.to, address, reason)
+	if slices.ContainsFunc(rc.addresses.observed, func(o observation) bool {
+		candidate, _ := rc.candidate(o.host)
+		return o.asked && candidate == address
+	}) {
+		rc.reachable(now, address, reason)
+	}
+}
+
+// reachUnanswered handles a failed request to dial this node. The peer may merely be busy with other
+// such requests, so the failure counts neither against the peer nor against the address.
+func (rc *reachability) reachUnanswered(now time.Time, c *call, address string) {
+	if t := rc.requests[c]; t != nil {
+		delete(rc.requests, c)
+		rc.trialAnswered(now, t, address, nil)
+		return
+	}
+	rc.inboundUnanswered(address)
+	rc.reachable(now, address, "no response")
+}
+
+// verifyingObserved reports whether a peer is dialing an address that this node may advertise next.
+func (rc *reachability) verifyingObserved() bool {
+	return slices.ContainsFunc(rc.addresses.observed, func(o observation) bool {
+		_, candidate := rc.candidate(o.host)
+		return o.asked && candidate
+	})
+}
+
+// reachable handles a peer's attempt to dial an observed address, and advertises it on success.
+func (rc *reachability) reachable(now time.Time, address, reason string) {
+	for i := range rc.addresses.observed {
+		o := &rc.addresses.observed[i]
+		if a, _ := rc.candidate(o.host); a != address {
+			continue
+		}
+		o.asked = false
+		if reason != "" && !o.reported {
+			o.reported = true
+			rc.emit(KindAddress, Info, pki.ID{},
+				"peers see this node at %s, but %s is not advertised because a test connection failed: %s",
+				o.host, address, reason)
+		}
+	}
+	if reason != "" || rc.host.hasLeft() || slices.Contains(rc.cfg.Addresses, address) {
+		return
+	}
+	old := rc.cfg.Addresses
+	rc.cfg.Addresses = append(slices.Clone(old), address)
+	if err := rc.host.publish(now); err != nil {
+		rc.cfg.Addresses = old
+		rc.emit(KindAddress, Error, pki.ID{}, "%v", err)
+		return
+	}
+	rc.emit(KindAddress, Info, pki.ID{}, "now advertising %s, which a peer confirmed is reachable", address)
+}

@@ -1,0 +1,176 @@
+package gossip
+
+import (
+	"maps"
+	"math/bits"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxCallers is how many cut-off callers a node chooses its relays for.
+const maxCallers = 4
+
+// A caller is a peer that has failed to connect to this node. It stands for the members of its site,
+// and tests each relay for them, because no address reveals who can reach it.
+type caller struct {
+	id       pki.ID
+	verdicts map[pki.ID]verdict // by relay
+}
+
+// A verdict is the result of a caller's attempt to connect to a relay.
+type verdict struct {
+	address string        // at which it succeeded; empty if it failed
+	record  *view.Contact // the relay's at the time
+	expires time.Time     // of a failure
+}
+
+// A callerSet has bit i set for reachTest.callers[i].
+type callerSet uint8
+
+// noteCaller records the outcome of a trial of this node's own addresses. Only a peer that has caused
+// a doubt displaces another caller or repeats its tests, so that a working setup costs nothing.
+func (rc *reachability) noteCaller(t *trial, failed bool) {
+	r := &rc.test
+	known := slices.ContainsFunc(r.callers, func(c *caller) bool { return c.id == t.peer })
+	startsOver := failed && t.doubted
+	r.callers = slices.DeleteFunc(r.callers, func(c *caller) bool {
+		outdated := c.id == t.peer && (t.reached || startsOver)
+		return outdated || rc.view.Get(c.id) == nil
+	})
+	keepsResults := known && !t.doubted
+	if !failed || keepsResults {
+		return
+	}
+	if len(r.callers) == maxCallers {
+		gone := slices.IndexFunc(r.callers, func(c *caller) bool { return rc.view.Get(c.id).State.Fallen() })
+		if gone < 0 && !t.doubted {
+			return
+		}
+		displaced := max(gone, 0) // the oldest, if all are running
+		r.callers = slices.Delete(r.callers, displaced, displaced+1)
+	}
+	r.callers = append(r.callers, &caller{id: t.peer, verdicts: map[pki.ID]verdict{}})
+	r.pause = 0
+	r.resume = time.Time{}
+}
+
+// callersThat returns the callers in the view that match.
+func (rc *reachability) callersThat(match func(*view.Entry) bool) (set callerSet) {
+	for i, c := range rc.test.callers {
+		if e := rc.view.Get(c.id); e != nil && match(e) {
+			set |= 1 << i
+		}
+	}
+	return set
+}
+
+func askable(e *view.Entry) bool { return e.State == view.Alive && !e.Unreachable }
+
+// reachers returns the callers that can connect to a relay, and those that have yet to be asked.
+func (rc *reachability) reachers(now time.Time, relay *view.Contact) (yes, open callerSet) {
+	for i, c := range rc.test.callers {
+		e := rc.view.Get(c.id)
+		if e == nil {
+			continue
+		}
+		v := c.verdicts[relay.ID]
+		proven := c.id == relay.ID || slices.Contains(relay.Addresses, v.address)
+		// A caller without an IP version in common with this node cannot be asked, so its addresses decide.
+		presumed := e.Unreachable && rc.otherFamily(e) && familiesOf(e.Addresses)&familiesOf(relay.Addresses) != 0
+		switch {
+		case proven || presumed:
+			yes |= 1 << i
+		case askable(e) && !v.rulesOut(now, relay):
+			open |= 1 << i
+		}
+	}
+	return yes, open
+}
+
+// rulesOut reports whether v is a failure that still counts, because the relay has neither restarted nor moved.
+func (v verdict) rulesOut(now time.Time, relay *view.Contact) bool {
+	return now.Before(v.expires) && v.record.Incarnation == relay.Incarnation && slices.Equal(v.record.Addresses, relay.Addresses)
+}
+
+// served returns the callers that can connect to a chosen relay other than except.
+func (rc *reachability) served(now time.Time, except *relayLink) (set callerSet) {
+	for _, l := range rc.relays.chosen() {
+		if yes, _ := rc.reachers(now, l.record); l != except {
+			set |= yes
+		}
+	}
+	return set
+}
+
+// coverage returns how many of the callers are alive.
+func (rc *reachability) coverage(set callerSet) int {
+	return bits.OnesCount8(uint8(set & rc.callersThat(func(e *view.Entry) bool { return !e.State.Fallen() })))
+}
+
+// improves reports whether a relay that the callers in set can reach is worth a free slot, or that of
+// another relay. A replacement must raise the coverage, so the choice cannot oscillate.
+func (rc *reachability) improves(now time.Time, set callerSet) bool {
+	chosen := rc.relays.chosen()
+	return set != 0 && (len(chosen) < MaxRelays || slices.ContainsFunc(chosen, func(l *relayLink) bool {
+		return rc.coverage(set|rc.served(now, l)) > rc.coverage(rc.served(now, nil))
+	}))
+}
+
+// testRelay asks the next caller to dial a relay. The caller expects this node there, so its error
+// names the member that it found instead.
+func (rc *reachability) testRelay(now time.Time, l *relayLink) {
+	_, open := rc.reachers(now, l.record)
+	inProgress := l.trial != nil && !l.trial.over()
+	if open == 0 || inProgress {
+		return
+	}
+	next := rc.test.callers[bits.TrailingZeros8(uint8(open))]
+	addresses := rankAddresses(l.record, "", nil)
+	l.trial = &trial{peer: next.id, relay: l.record, queue: append(addresses, addresses[0])}
+	rc.continueTrial(now, l.trial, 1)
+}
+
+// relayTested records the outcome of one request of testRelay. The response is nil if there was none.
+func (rc *reachability) relayTested(now time.Time, t *trial, address string, resp *ReachResponse) {
+	t.reached = resp != nil && strings.HasSuffix(resp.Error, "found "+t.relay.ID.String())
+	t.slow = t.slow || resp == nil || resp.Slow
+	if !t.reached {
+		rc.continueTrial(now, t, 1) // in order, so that the best address wins
+	}
+	r := &rc.test
+	c := lists.Find(r.callers, func(c *caller) bool { return c.id == t.peer })
+	if c == nil || !t.over() {
+		return
+	}
+	maps.DeleteFunc(c.verdicts, func(id pki.ID, _ verdict) bool { return rc.view.Get(id) == nil })
+	if t.reached {
+		c.verdicts[t.relay.ID] = verdict{address: address}
+		return
+	}
+	// A failure is retested sooner if it may be due to load, or if the caller has no other relay.
+	life := reachEvery
+	if t.slow {
+		life = reachConfirm
+	} else if rc.served(now, nil)&(1<<slices.Index(r.callers, c)) == 0 {
+		life = reachDoubt
+	}
+	c.verdicts[t.relay.ID] = verdict{record: t.relay, expires: now.Add(life)}
+	r.pause = min(max(firstRetry, 2*r.pause), lastRetry)
+	r.resume = now.Add(r.pause)
+}
+
+// unserved returns the callers that can connect to none of the chosen relays, as far as is known.
+func (rc *reachability) unserved(now time.Time) (peers []*view.Entry) {
+	served := rc.served(now, nil)
+	for i, c := range rc.test.callers {
+		if e := rc.view.Get(c.id); e != nil && served&(1<<i) == 0 {
+			peers = append(peers, e)
+		}
+	}
+	return peers
+}

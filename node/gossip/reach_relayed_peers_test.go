@@ -1,0 +1,50 @@
+package gossip
+
+import (
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// Direct connections keep such a peer's heartbeats flowing, but a failed probe would get it declared dead.
+func TestPeerWithoutARelayStaysRelayedUntilReachable(t *testing.T) {
+	nw := convergedNetwork(t, 1, 2, 5*time.Second)
+	a, peer := nw.nodes[0], nw.nodes[1].ID()
+	if a.reach.relayed(nw.now, peer) {
+		t.Error("a peer that never had relays counts as relayed")
+	}
+	e := a.view.Get(peer)
+	a.reach.relaysChanged(nw.now, e, []view.Relay{{Address: "relay:1"}})
+	for _, reachable := range []bool{false, true} {
+		record := *e.Contact
+		record.OffersRelay, e.Contact = reachable, &record
+		if a.reach.relayed(nw.now.Add(time.Hour), peer) == reachable {
+			t.Errorf("reachable and relayed are both %v", reachable)
+		}
+	}
+}
+
+// Only gossip can show that such a peer is alive, so it gets the longer grace period.
+func TestPeerMayLackARelay(t *testing.T) {
+	nw := convergedNetwork(t, 1, 3, 5*time.Second)
+	a, peer, relay := nw.nodes[0], nw.nodes[0].view.Get(nw.nodes[1].ID()), nw.nodes[0].view.Get(nw.nodes[2].ID())
+	check := func(what string, after time.Duration, want bool) {
+		t.Helper()
+		if a.reach.mayLackRelay(nw.now.Add(after), peer.ID) != want {
+			t.Errorf("%s: want %t", what, want)
+		}
+	}
+	peer.Direct.Answered = nw.now
+	check("a new peer that has answered", 0, false)
+	peer.Direct.Answered = time.Time{}
+	check("a new peer that has not answered", 0, true)
+	check("the same peer later", relaySearch, false)
+
+	edge, offer := *peer.Contact, *relay.Contact
+	edge.Relays, offer.OffersRelay = []view.Relay{{Address: relay.Addresses[0]}}, true
+	peer.Contact, relay.Contact = &edge, &offer
+	check("a peer whose relay runs", 0, false)
+	a.view.Convict(nw.now, relay.ID, "silent")
+	check("a peer that still lists its dead relay", relayMemory, true)
+}

@@ -1,0 +1,303 @@
+package gossip
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+var autoRelays = RelaySettings{Offer: true, Use: []string{relayAuto}}
+
+// A bench is one machine whose peers the test plays by hand.
+type bench struct {
+	*testNode
+	peers map[string]*view.Entry
+}
+
+// newBench makes a node at 192.168.1.2 with active peers that offer to relay, each given as its
+// name followed by its hosts.
+func newBench(t *testing.T, seed uint64, peers ...string) bench {
+	b := bench{newNetwork(t, seed).addNode("edge", nil, pki.Server), map[string]*view.Entry{}}
+	if err := b.Configure(startTime, Settings{Name: "edge", Addresses: []string{"192.168.1.2:1"}, Interval: time.Second, Relay: autoRelays}); err != nil {
+		t.Fatal(err)
+	}
+	for i, peer := range peers {
+		c, fields := b.fakeMember(i), strings.Fields(peer)
+		c.Name, c.Addresses, c.OffersRelay = fields[0], nil, true
+		for _, host := range fields[1:] {
+			c.Addresses = append(c.Addresses, host+":1")
+		}
+		b.peers[c.Name] = b.putMember(c, view.Alive)
+		b.activate(c.ID)
+	}
+	return b
+}
+
+// test runs one test of reachability. Answer returns nil for a request that gets no response. Every
+// peer can connect to every other, except at the addresses in 192.168.0.0/16.
+func (b bench) test(answer func(peer string) *ReachResponse) {
+	b.reach.test.next = startTime
+	b.reach.testReach(startTime)
+	for sends := b.Effects().Sends; len(sends) > 0; sends = b.Effects().Sends {
+		for _, s := range sends {
+			req, ok := s.Request.(ReachRequest)
+			if !ok {
+				continue
+			}
+			if e := lists.Find(b.view.Entries(), func(e *view.Entry) bool { return slices.Contains(e.Addresses, req.Address) }); e != nil {
+				resp := ReachResponse{Error: "expected node " + b.ID().String() + ", found " + e.ID.String()}
+				if strings.HasPrefix(req.Address, "192.168.") || familyOf(req.Address)&familiesOf(b.Held(s.To).Addresses) == 0 {
+					resp.Error = "timeout"
+				}
+				b.Reply(startTime, s.Call, resp)
+			} else if resp := answer(b.Held(s.To).Name); resp != nil {
+				b.Reply(startTime, s.Call, *resp)
+			} else {
+				b.Fail(startTime, s.Call, Unanswered)
+			}
+		}
+	}
+}
+
+func failsAt(name string) func(string) *ReachResponse {
+	return func(peer string) *ReachResponse {
+		if peer == name {
+			return &ReachResponse{Error: "timeout"}
+		}
+		return &ReachResponse{}
+	}
+}
+
+func (b bench) wanted() string {
+	var names []string
+	for _, c := range b.WantedRelays() {
+		names = append(names, c.Name)
+	}
+	return strings.Join(names, " ")
+}
+
+func TestChoiceOfRelays(t *testing.T) {
+	testenv.Long(t)
+	for name, c := range map[string]struct {
+		peers []string // the first fails to connect, and the others have called
+		want  string   // the possible outcomes
+	}{
+		"public before the witness": {[]string{"witness 10.1.0.1", "public 198.51.100.1", "private 10.2.0.1"}, "public witness"},
+		"the witness before others": {[]string{"witness 10.1.0.1", "a 10.2.0.1", "cgnat 100.64.0.1"}, "witness a,witness cgnat"},
+		"no neighbor":               {[]string{"witness 198.51.100.1", "neighbor 192.168.1.3"}, "witness"},
+		"a gateway":                 {[]string{"witness 10.1.0.1", "gateway 192.168.1.1 10.1.0.2"}, "witness gateway"},
+		"another subnet":            {[]string{"a 198.51.100.1", "b 198.51.100.2", "c 203.0.113.1"}, "a c,b c,c a,c b"},
+		"the witness's IP version":  {[]string{"witness [2001:db8::1]", "v4 198.51.100.1", "dual 10.1.0.1 [fd00::1]"}, "witness dual"},
+	} {
+		seen := map[string]bool{}
+		for seed := range uint64(40) {
+			b := newBench(t, seed, c.peers...)
+			for _, peer := range c.peers[1:] {
+				b.calledBy(startTime, b.peers[strings.Fields(peer)[0]].ID, PushRequest{})
+			}
+			b.test(failsAt(strings.Fields(c.peers[0])[0]))
+			seen[b.wanted()] = true
+		}
+		want := strings.Split(c.want, ",")
+		if len(seen) != len(want) || slices.ContainsFunc(want, func(s string) bool { return !seen[s] }) {
+			t.Errorf("%s: chose %v, want %q", name, seen, want)
+		}
+	}
+}
+
+func TestNearRelaysAreChosen(t *testing.T) {
+	for seed := range uint64(20) {
+		b := newBench(t, seed, "a 198.51.100.1", "b 198.51.101.1", "far 198.51.102.1")
+		for name, ms := range map[string]int{"a": 10, "b": 19, "far": 60} {
+			b.Timed(startTime, b.peers[name].ID, slices.Repeat([]time.Duration{time.Duration(ms) * time.Millisecond}, 8))
+		}
+		if b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} }); b.wanted() != "a b" && b.wanted() != "b a" {
+			t.Errorf("seed %d: chose %s", seed, b.wanted())
+		}
+	}
+}
+
+func TestEvidenceForRelays(t *testing.T) {
+	b := newBench(t, 1, "a 198.51.100.1", "b 203.0.113.1")
+	expect := func(when string, needed bool) {
+		t.Helper()
+		if s := b.Snapshot(startTime); s.Relay.Needed != needed || (b.wanted() != "") != needed {
+			t.Fatalf("%s: %+v, relays %q", when, s.Relay, b.wanted())
+		}
+	}
+	for range 5 {
+		b.test(func(string) *ReachResponse { return nil })
+		expect("without an answer", false)
+	}
+	if b.peers["a"].Unreachable || b.detector.Suspects(b.peers["a"].ID) {
+		t.Error("a busy witness is suspected")
+	}
+	for i := range reachGood {
+		b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout", Slow: true} })
+		expect("after a slow handshake", i == reachGood-1)
+	}
+	for range 2 {
+		b.test(failsAt("b"))
+		for range reachGood - 1 {
+			b.test(failsAt("nobody"))
+			expect("after a good test", true)
+		}
+	}
+	b.test(failsAt("nobody"))
+	if expect("after enough good tests", false); !b.Contact().OffersRelay {
+		t.Error("the node does not offer to relay again")
+	}
+	b.calledBy(startTime, b.peers["a"].ID, PushRequest{})
+	b.test(failsAt("b"))
+	if expect("after a routine test that failed", false); b.reach.test.next.After(startTime) {
+		t.Error("the failure is not checked at once")
+	}
+	b.test(failsAt("b"))
+	expect("after the full test", true)
+}
+
+func TestRelayAddresses(t *testing.T) {
+	for _, c := range []struct{ all, dialed, reached, want string }{
+		{"10.0.0.1:1 172.17.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1"},
+		{"10.244.0.1:1 172.17.0.1:1 10.0.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1 10.244.0.1:1"},
+		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "", "198.51.100.1:1 10.0.0.1:1"},
+		{"198.51.100.1:1 198.51.100.2:1 [2001:db8::1]:1", "198.51.100.2:1", "", "198.51.100.2:1 [2001:db8::1]:1 198.51.100.1:1"},
+		{"10.0.0.1:1 198.51.100.1:1", "10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1 198.51.100.1:1"},
+		{"10.244.0.1:1 10.0.0.1:30001", "10.244.0.1:1", "10.0.0.1:30001", "10.0.0.1:30001 10.244.0.1:1"},
+		{"10.244.0.1:1 pod.svc:1 lb.example:1", "lb.example:1", "pod.svc:1", "pod.svc:1 lb.example:1 10.244.0.1:1"},
+	} {
+		rc := reachability{test: reachTest{callers: []*caller{{verdicts: map[pki.ID]verdict{{}: {address: c.reached}}}}}}
+		l := &relayLink{record: &view.Contact{Addresses: strings.Fields(c.all)}, RelayState: RelayState{Dialed: c.dialed}}
+		if got := strings.Join(rc.relayAddresses(l), " "); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+// relayedBench has one relay, which has accepted the node.
+func relayedBench(t *testing.T) (bench, pki.ID) {
+	b := newBench(t, 1, "relay 198.51.100.1")
+	b.test(failsAt("relay"))
+	b.RelayUp(startTime, b.peers["relay"].ID, RelayState{RegisterPort: 2})
+	return b, b.peers["relay"].ID
+}
+
+func TestTokensKeepRoomForRelays(t *testing.T) {
+	b, _ := relayedBench(t)
+	var own []string
+	for i := range pki.MaxTokenAddresses {
+		own = append(own, fmt.Sprintf("10.0.0.%d:2", i))
+	}
+	if got := b.TokenAddresses(own); len(got) != len(own) || got[0] != own[0] || got[1] != "198.51.100.1:2" {
+		t.Errorf("got %v", got)
+	}
+}
+
+// Peers ignore a node that publishes records too fast, and would then find it dead.
+func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
+	b, relay := relayedBench(t)
+	records := map[uint64]bool{}
+	for i := range 600 {
+		b.RelayUp(startTime.Add(time.Duration(i)*100*time.Millisecond), relay, RelayState{Throttled: i%2 == 0})
+		records[b.Contact().Sequence] = true
+	}
+	if len(records) > 13 {
+		t.Errorf("%d records in a minute", len(records))
+	}
+}
+
+func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
+	b, _ := relayedBench(t)
+	for i := 1; i < MaxActive; i++ {
+		c := b.fakeMember(i)
+		c.Relays = []view.Relay{{Address: "198.51.100.1:1"}}
+		b.activate(b.putMember(c, view.Alive).ID)
+	}
+	direct := b.putMember(b.fakeMember(100), view.Alive)
+	b.Effects()
+	b.keepDirectPeers(startTime)
+	for _, s := range b.Effects().Sends {
+		b.Reply(startTime, s.Call, JoinResponse{Contact: direct.Contact, Active: true})
+	}
+	if !b.Active(direct.ID) || len(b.active.ids) != MaxActive {
+		t.Errorf("the direct peer is active: %t, among %d", b.Active(direct.ID), len(b.active.ids))
+	}
+}
+
+// A killed relay looks like a killed edge: the connection closes, and new ones are refused. That
+// holds for a while after the edge has dropped the relay, too.
+func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
+	for since, wantDead := range map[time.Duration]bool{2 * time.Second: false, relayMemory + 5*time.Second: true} {
+		nw := convergedNetwork(t, 3, 4, 10*time.Second)
+		a, edge := nw.nodes[0], nw.nodes[1]
+		edge.cfg.Relay.Offer = true // as by default
+		edge.step(func() {          // the next round withdraws it
+			edge.reach.relays.announced = []view.Relay{{Address: "relay:1"}}
+			if err := edge.publish(nw.now); err != nil {
+				t.Fatal(err)
+			}
+			edge.announceToActive(nw.now)
+		})
+		nw.advance(since)
+		id := edge.ID()
+		edge.kill()
+		a.step(func() { a.Broken(nw.now, id) })
+		nw.advance(500 * time.Millisecond)
+		if dead := a.Held(id).State == view.Dead; dead != wantDead || a.peerState(id).closed.IsZero() == wantDead {
+			t.Errorf("%s after it had a relay, the peer is %s", since, a.Held(id).State)
+		}
+		nw.advance(10 * time.Second)
+		i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead })
+		if i < 0 || strings.Contains(a.events[i].Detail, "refused") != wantDead {
+			t.Errorf("%s after it had a relay, the events are %v", since, a.events)
+		}
+	}
+}
+
+// A peer that is called through its relay does not dial loopback addresses, and sees no public one.
+func TestOneWitnessHasNoRelay(t *testing.T) {
+	b := newBench(t, 1, "a 10.1.0.1", "b 10.2.0.1", "direct 198.51.100.1")
+	b.deactivate(b.peers["direct"].ID)
+	for _, name := range []string{"a", "b"} {
+		b.peers[name].Relays = []view.Relay{{Address: "198.51.100.1:1"}}
+	}
+	if b.test(failsAt("direct")); !b.Snapshot(startTime).Relay.Needed {
+		t.Error("the direct peer was not asked")
+	}
+}
+
+// g2g join exits before the node starts, and the node may then have no route to any member.
+func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
+	nw := convergedNetwork(t, 1, 2, time.Second)
+	acceptor := nw.nodes[0]
+	vm := nw.addNode("vm", acceptor, pki.Server) // it knows no address
+	record := vm.Contact()
+	vm.kill()
+	acceptor.step(func() { acceptor.Meet(nw.now, record, JoinResponse{Contact: record}) })
+	if nw.advance(time.Minute); acceptor.Held(record.ID) != nil {
+		t.Error("the node is listed before it has started")
+	}
+	if len(acceptor.Reserve()) != 1 {
+		t.Error("the node is cached, so a lone acceptor would count itself as isolated")
+	}
+	vm.start()
+	nw.waitFor(lastRetry, nw.allAlive)
+}
+
+// A peer that reaches only a load balancer in front of the node keeps joining through it.
+func TestSeedDialsDoNotHideACutOffCaller(t *testing.T) {
+	b := newBench(t, 1, "vm 10.1.0.1")
+	b.test(failsAt("nobody"))
+	now := startTime.Add(reachConfirm + time.Second)
+	vm := b.peers["vm"]
+	if b.Receive(now, vm.ID, JoinRequest{Contact: vm.Contact}); !b.reach.findDoubter(now) {
+		t.Error("the peer is not asked to test the node's addresses")
+	}
+}

@@ -1,0 +1,51 @@
+package gossip
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/distance"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// Reachability runs here without a machine. The node's only peer cannot connect to it and offers to relay.
+func TestFailedReachTestLeadsToARelay(t *testing.T) {
+	h := newFakeHost()
+	relay := h.admit("relay", h.record)
+	relay.Addresses = []string{"198.51.100.1:1"}
+	relay.OffersRelay = true
+	h.connect(relay)
+	distances := distance.New(distance.Config{View: h.view, Random: h.cfg.Random, Scratch: &distance.Scratch{}}, startTime)
+	rc := newReachability(fakePart[reachHost](h), distances, startTime)
+
+	// The first round only schedules the test.
+	now := startTime.Add(time.Second)
+	rc.testReach(startTime)
+	rc.testReach(now)
+	for calls := h.takeCalls(); len(calls) > 0; calls = h.takeCalls() {
+		for _, c := range calls {
+			rc.dialedBack(now, c, ReachResponse{Error: "timeout"})
+		}
+	}
+	if got := rc.wantedRelays(); !slices.Equal(got, []*view.Contact{relay}) {
+		t.Fatalf("wanted relays after the failed test: got %v, want the peer", got)
+	}
+	if len(rc.requests) > 0 {
+		t.Errorf("%d answered requests are still remembered", len(rc.requests))
+	}
+
+	before := h.published
+	rc.relayUp(now, relay.ID, RelayState{Dialed: relay.Addresses[0]})
+	if got, want := rc.relays.announced, []view.Relay{{Address: relay.Addresses[0]}}; !slices.Equal(got, want) {
+		t.Errorf("announced relays: got %v, want %v", got, want)
+	}
+	if got := h.published - before; got != 1 {
+		t.Errorf("published %d member records for the relay, want 1", got)
+	}
+
+	rc.relayDown(now, relay.ID, "connection reset", false)
+	if got, want := rc.relayStatus(now).Error, "relay: connection reset"; got != want || len(rc.relays.announced) > 0 {
+		t.Errorf("after the relay failed: got the error %q and relays %v, want %q and none", got, rc.relays.announced, want)
+	}
+}

@@ -1,0 +1,377 @@
+package gossip
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	reachFirst   = time.Second      // from having a peer to the first test, and to the first retry
+	reachEvery   = 10 * time.Minute // after a test that succeeded
+	reachConfirm = 10 * time.Second // between the tests that let a node give up its relays
+	reachDoubt   = time.Minute      // after a test that failed, and between two that peers cause
+	reachTimeout = 3 * time.Second  // for one request, including the peer's attempt to dial
+	reachAtOnce  = 4                // requests to one peer
+
+	// reachGood is how many tests in a row must succeed before a node gives up its relays, and how
+	// many must end in a slow handshake before that counts as a failure.
+	reachGood = 3
+)
+
+// A reachTest finds out whether every peer can connect to this node, by asking two of them to dial
+// its addresses. An [inboundCheck] answers a different question: whether any peer can.
+type reachTest struct {
+	started   time.Time // when the machine started
+	next      time.Time // when the next test starts; zero until the node has a peer
+	retry     time.Duration
+	addresses []string // of the latest test
+	trials    []*trial // of the test in progress
+
+	doubter pki.ID    // a peer that seems unable to connect, and is asked next
+	doubted time.Time // when a doubt last caused a test
+	called  bool      // a server-mode peer has called this node
+
+	settled bool   // the node has stopped waiting for its first verdict or relay
+	decided bool   // a test has had a result
+	failed  *trial // the latest failure; nil while all peers seem able to connect
+	partly  bool   // another peer connected in the same test
+	good    int    // successful tests since then
+	routine bool   // the latest test succeeded, so the next one asks only one peer
+	slow    int    // consecutive tests in which a handshake timed out
+
+	callers []*caller     // the peers that have failed, oldest first
+	unasked bool          // none of them could be asked at the latest round
+	pause   time.Duration // doubles with each relay that a caller cannot reach
+	resume  time.Time     // when to try an untested relay again
+}
+
+// A trial is one peer's part in a test of this node's addresses, or of a relay's.
+type trial struct {
+	peer     pki.ID
+	name     string
+	relay    *view.Contact // nil for this node
+	doubted  bool          // the peer seemed unable to connect
+	queue    []string      // addresses that are still to be tried
+	open     int           // requests in flight
+	failures []DialFailure
+	reached  bool
+	unclear  bool // a request went unanswered, which is no evidence
+	slow     bool // a handshake timed out, as it does on an overloaded machine
+}
+
+// over reports whether the trial has a result, or has nothing left to try.
+func (t *trial) over() bool {
+	exhausted := t.open == 0 && len(t.queue) == 0
+	return t.reached || t.unclear || exhausted
+}
+
+// noteCall records a call from a server-mode peer. A join does not show that the peer can connect to this
+// node, because it may have come through a seed address.
+func (rc *reachability) noteCall(now time.Time, peer pki.ID, req Message) {
+	rc.test.called = rc.testsReach()
+	if _, join := req.(JoinRequest); rc.test.called && !join {
+		rc.peers.of(peer).called = now
+	}
+}
+
+// doubtReach schedules a test because peer seems unable to connect to this node, even through its relays.
+func (rc *reachability) doubtReach(peer pki.ID) {
+	if rc.test.doubter.IsZero() {
+		rc.test.doubter = peer
+	}
+}
+
+// testReach starts a test if one is due.
+func (rc *reachability) testReach(now time.Time) {
+	r := &rc.test
+	if !rc.testsReach() {
+		*r = reachTest{}
+		return
+	}
+	for _, id := range rc.host.ActivePeers() {
+		if p := rc.peers.of(id); p.linked.IsZero() {
+			p.linked = now
+		}
+	}
+	if len(rc.host.ActivePeers()) == 0 || len(r.trials) > 0 || rc.verifyingObserved() {
+		return
+	}
+	unasked := r.failed != nil && rc.callersThat(askable) == 0
+	if unasked && !r.unasked { // a new relay needs a caller to test it
+		r.next = now
+	}
+	r.unasked = unasked
+	switch {
+	case r.next.IsZero():
+		r.next = now.Add(reachFirst - 2*roundSlack) // the next round
+		return
+	case r.addresses != nil && !slices.Equal(r.addresses, rc.host.Contact().Addresses):
+		r.routine = false
+	case r.decided && now.Sub(r.doubted) >= r.doubtSpacing() && rc.findDoubter(now):
+		r.doubted = now
+	case now.Before(r.next):
+		return
+	}
+	r.addresses = rc.host.Contact().Addresses
+	for _, e := range rc.chooseTesters(now) {
+		r.trials = append(r.trials, rc.beginTrial(now, e))
+	}
+	r.doubter = pki.ID{}
+	rc.concludeReach(now)
+}
+
+// doubtSpacing returns the least time between two tests that peers cause. It is shorter after a start,
+// when a false doubt would keep the node from its relays for a minute.
+func (r *reachTest) doubtSpacing() time.Duration {
+	return min(max(reachConfirm, r.doubted.Sub(r.started)), reachDoubt)
+}
+
+// findDoubter reports whether a peer seems unable to connect. Links go both ways, so that includes an
+// active peer that has not called for longer than it takes to call all of its own.
+func (rc *reachability) findDoubter(now time.Time) bool {
+	for _, id := range rc.host.ActivePeers() {
+		p := rc.peers.of(id)
+		limit := reachConfirm
+		if p.called.After(p.linked) {
+			limit += 2 * MaxActive * slowed(rc.cfg.Interval, idleIntervals)
+		}
+		overdue := now.Sub(latest(p.called, p.linked)) > limit
+		e := rc.view.Get(id)
+		peerIsQuiet := e != nil && e.QuietPace() > 0
+		callsRarely := peerIsQuiet || rc.host.Contact().QuietPace() > 0
+		if overdue && now.Sub(p.tested) >= reachEvery && !callsRarely {
+			rc.doubtReach(id)
+		}
+		if e != nil && len(e.Relays) > 0 && !p.followed && rc.test.doubter.IsZero() {
+			p.followed = true
+			rc.doubtRelaysOf(e)
+		}
+	}
+	return !rc.test.doubter.IsZero()
+}
+
+// doubtRelaysOf schedules a test by a peer's relay that has never called this node. The peer may be a
+// neighbor, and in a large site most members are not active peers of the caller that is cut off.
+func (rc *reachability) doubtRelaysOf(peer *view.Entry) {
+	for _, e := range rc.view.Entries() {
+		if relaysFor(e, peer) && askable(e) && latest(rc.peers.of(e.ID).called, rc.peers.of(e.ID).tested).IsZero() {
+			rc.doubtReach(e.ID)
+		}
+	}
+}
+
+// relaysFor reports whether the edge lists an address of e as its relay.
+func relaysFor(e, edge *view.Entry) bool {
+	return e.OffersRelay && slices.ContainsFunc(edge.Relays, func(r view.Relay) bool { return slices.Contains(e.Addresses, r.Address) })
+}
+
+// testsReach reports whether the result of a test would matter to this node.
+func (rc *reachability) testsReach() bool {
+	return rc.mode() == pki.Server && len(rc.host.Contact().Addresses) > 0 && (rc.cfg.Relay.Offer || len(rc.cfg.Relay.Use) > 0)
+}
+
+// chooseTesters selects the peers to ask: the one that is most likely to fail, and one elsewhere.
+func (rc *reachability) chooseTesters(now time.Time) []*view.Entry {
+	var peers []*view.Entry
+	active := rc.host.ActivePeers()
+	for _, i := range rc.cfg.Random.Perm(len(active)) {
+		if e := rc.view.Get(active[i]); e != nil && !e.Unreachable {
+			peers = append(peers, e)
+		}
+	}
+	slices.SortStableFunc(peers, func(a, b *view.Entry) int {
+		return cmp.Or(cmp.Compare(a.QuietPace(), b.QuietPace()), rc.peers.of(a.ID).called.Compare(rc.peers.of(b.ID).called))
+	})
+	if e := rc.likelyFailure(); e != nil {
+		peers = lists.ToFront(peers, e)
+	}
+	if len(peers) == 0 {
+		return nil
+	}
+	if e := rc.view.Get(rc.test.doubter); e != nil && e != peers[0] && rc.mayTest(e) {
+		return []*view.Entry{peers[0], e}
+	}
+	if second := rc.secondTester(now, peers[0], peers[1:]); second != nil && !rc.test.routine {
+		return []*view.Entry{peers[0], second}
+	}
+	return peers[:1]
+}
+
+// secondTester prefers a peer without relays, in another latency group than the first. Others are the
+// remaining active peers, which may all have relays.
+func (rc *reachability) secondTester(now time.Time, first *view.Entry, others []*view.Entry) *view.Entry {
+	plain := func(e *view.Entry) bool {
+		return e != first && e.Server() && e.State == view.Alive && !e.Unreachable && len(e.Relays) == 0 && !rc.otherFamily(e)
+	}
+	paths := rc.distances.Paths(now)
+	elsewhere := func(e *view.Entry) bool { return plain(e) && paths[e.ID].Group != paths[first.ID].Group }
+	if e := cmp.Or(lists.Find(others, elsewhere), lists.Find(others, plain)); e != nil {
+		return e
+	}
+	if inactive := lists.Filter(rc.view.Entries(), plain); len(inactive) > 0 {
+		return inactive[rc.cfg.Random.IntN(len(inactive))]
+	}
+	return cmp.Or(others...)
+}
+
+// likelyFailure returns a peer that failed before or has caused a doubt, or else one that may have
+// no IP version in common with this node. It returns nil if there is none.
+func (rc *reachability) likelyFailure() *view.Entry {
+	ids := lists.Map(rc.test.callers, func(c *caller) pki.ID { return c.id })
+	if t := rc.test.failed; t != nil {
+		if rc.test.good == 0 {
+			ids = slices.Insert(ids, 0, t.peer)
+		} else {
+			ids = append(ids, t.peer) // it has succeeded since, so the others come first
+		}
+	}
+	for _, id := range append(ids, rc.test.doubter) {
+		if e := rc.view.Get(id); e != nil && rc.mayTest(e) {
+			return e
+		}
+	}
+	return rc.otherFamilyPeer()
+}
+
+// mayTest reports whether a peer can take part in a test. An unreachable one counts if the IP version explains that.
+func (rc *reachability) mayTest(e *view.Entry) bool {
+	return e.Server() && e.State == view.Alive && (!e.Unreachable || rc.otherFamily(e))
+}
+
+// otherFamily reports whether a peer and this node advertise no IP version in common.
+func (rc *reachability) otherFamily(e *view.Entry) bool {
+	return len(e.Addresses) > 0 && len(rc.host.Contact().Addresses) > 0 && familiesOf(e.Addresses)&familiesOf(rc.host.Contact().Addresses) == 0
+}
+
+func (rc *reachability) otherFamilyPeer() *view.Entry {
+	return lists.Find(rc.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && rc.otherFamily(e) })
+}
+
+// beginTrial asks a peer to dial the first address, which usually settles the matter. If that fails,
+// the peer tries the others, and the first one again.
+func (rc *reachability) beginTrial(now time.Time, e *view.Entry) *trial {
+	addresses := rc.test.addresses
+	t := &trial{peer: e.ID, name: e.Name, doubted: e.ID == rc.test.doubter}
+	if t.doubted {
+		rc.peers.of(e.ID).tested = now
+	}
+	if e.Unreachable { // it cannot even be asked
+		for _, a := range addresses {
+			t.failures = append(t.failures, DialFailure{a, "the two nodes have no IP version in common"})
+		}
+		return t
+	}
+	t.queue = append(slices.Clone(addresses), addresses[0])
+	rc.continueTrial(now, t, 1)
+	return t
+}
+
+// continueTrial sends requests for the next addresses, until atOnce are in flight.
+func (rc *reachability) continueTrial(now time.Time, t *trial, atOnce int) {
+	for t.open < atOnce && len(t.queue) > 0 {
+		address := t.queue[0]
+		t.queue = t.queue[1:]
+		t.open++
+		c := rc.host.send(now, t.peer, ReachRequest{Address: address})
+		rc.requests[c] = t
+		rc.effects.lastSend().Timeout += reachTimeout - CallTimeout
+	}
+}
+
+// trialAnswered records the outcome of a trial's request. The response is nil if there was none.
+func (rc *reachability) trialAnswered(now time.Time, t *trial, address string, resp *ReachResponse) {
+	if t.over() || rc.host.hasLeft() {
+		return
+	}
+	defer rc.tendRelays(now)
+	t.open--
+	switch {
+	case t.relay != nil:
+		rc.relayTested(now, t, address, resp)
+		return
+	case resp == nil:
+		t.unclear = true
+	case resp.Error == "":
+		t.reached = true
+	default:
+		t.slow = t.slow || resp.Slow
+		if !slices.ContainsFunc(t.failures, func(f DialFailure) bool { return f.Address == address }) {
+			t.failures = append(t.failures, DialFailure{address, resp.Error})
+		}
+		rc.continueTrial(now, t, reachAtOnce)
+	}
+	rc.concludeReach(now)
+}
+
+// concludeReach ends the test once all of its trials are over, and schedules the next.
+func (rc *reachability) concludeReach(now time.Time) {
+	r := &rc.test
+	if slices.ContainsFunc(r.trials, func(t *trial) bool { return !t.over() }) {
+		return
+	}
+	trials := r.trials
+	r.trials = nil
+	r.next = now.Add(reachEvery)
+	if slices.ContainsFunc(trials, func(t *trial) bool { return t.slow && !t.reached }) {
+		r.slow++
+	} else {
+		r.slow = 0
+	}
+	reached := slices.ContainsFunc(trials, func(t *trial) bool { return t.reached })
+	fails := func(t *trial) bool {
+		mayBeOverload := t.slow && r.slow < reachGood
+		return !t.reached && !t.unclear && !mayBeOverload
+	}
+	failed := slices.IndexFunc(trials, fails)
+	for _, t := range trials {
+		rc.noteCaller(t, fails(t))
+	}
+	switch {
+	case !slices.Equal(r.addresses, rc.host.Contact().Addresses): // the next round tests the new ones
+	case r.routine && !reached: // one peer is not enough, so a full test follows at once
+		r.routine = false
+		r.next = now
+		if failed >= 0 {
+			r.doubter = trials[failed].peer
+		}
+	case failed >= 0: // the node needs relays
+		r.decided = true
+		r.retry = 0
+		r.failed = trials[failed]
+		r.partly = reached
+		r.good = 0
+		r.next = now.Add(max(reachDoubt, quietRounds*rc.host.Contact().QuietPace()))
+	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }): // some trial was inconclusive
+		r.decided = r.decided || reached
+		r.retry = min(max(reachFirst, 2*r.retry), reachEvery)
+		r.next = now.Add(jittered(rc.cfg.Random, r.retry))
+	case rc.awaitsFailedTester(trials):
+		r.next = now.Add(reachDoubt)
+	case r.failed != nil && len(rc.relays.links) > 0 && r.good+1 < reachGood: // too early to give up the relays
+		r.good++
+		r.retry = 0
+		r.next = now.Add(reachConfirm)
+	default: // every peer seems able to connect
+		r.decided = true
+		r.retry = 0
+		r.failed = nil
+		r.callers = nil
+		r.routine = true
+	}
+}
+
+// awaitsFailedTester reports whether the peer that failed had no part in a test, but may return. Without
+// it, the neighbors behind a NAT would assure each other that all is well.
+func (rc *reachability) awaitsFailedTester(trials []*trial) bool {
+	failed := rc.test.failed
+	if failed == nil || slices.ContainsFunc(trials, func(t *trial) bool { return t.peer == failed.peer }) {
+		return false
+	}
+	e := rc.view.Get(failed.peer)
+	return e != nil && e.Listed() && e.State != view.Evicted
+}

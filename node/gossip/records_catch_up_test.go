@@ -1,0 +1,135 @@
+package gossip
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// After a partition, a node that reaches only one peer and that peer's new accomplices holds their
+// broadcasts, but not for ever.
+func TestCatchUpAfterAPartition(t *testing.T) {
+	nw := convergedNetwork(t, 4, 5, 10*time.Second)
+	away, rogue := nw.nodes[1], nw.nodes[2]
+	nw.partitioned = func(x, y *testNode) bool { return x == away || y == away }
+	side := []*testNode{rogue}
+	for _, name := range []string{"x", "y", "z"} {
+		side = append(side, rogue.admits(name, pki.Server))
+	}
+	nw.advance(2 * awayAfter)
+	rogue.step(func() { testutil.NoError(t, rogue.Broadcast(nw.now, "deploy", nil)) })
+	nw.partitioned = func(x, y *testNode) bool {
+		return x == away && !slices.Contains(side, y) || y == away && !slices.Contains(side, x)
+	}
+	for _, x := range side {
+		away.step(func() { away.Receive(nw.now, x.ID(), x.Greeting(nw.now)) })
+		away.step(func() { away.records.compareRecords(nw.now, nw.now, away.view.Get(x.ID()), Hashes{}) })
+	}
+	away.step(func() {
+		away.Receive(nw.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: rogue.records.broadcasts.Missing(nil, nw.random)}})
+	})
+	for _, want := range []int{0, 1} {
+		nw.advance(catchUpLimit * 3 / 4)
+		if got := away.broadcasted(); len(got) != want {
+			t.Errorf("delivered %q, want %d", got, want)
+		}
+	}
+}
+
+// B9: however long a node was away, a broadcast does not overtake the grants that preceded it.
+func TestBroadcastsWaitForGrants(t *testing.T) {
+	for _, away := range []time.Duration{0, 20 * time.Second, 2 * awayAfter} {
+		nw, a, b := convergedPair(t)
+		nw.partitioned = func(*testNode, *testNode) bool { return true }
+		list := make([]pki.Grant, 300) // several pulls
+		for i := range list {
+			list[i] = pki.Grant{Chain: nobody(i), Version: 1}
+		}
+		a.step(func() { testutil.NoError(t, a.SignGrants(nw.now, list...)) })
+		nw.advance(away)
+		nw.partitioned = func(*testNode, *testNode) bool { return false }
+		a.step(func() { testutil.NoError(t, a.Broadcast(nw.now, "deploy", nil)) })
+		for end := nw.now.Add(catchUpLimit); len(b.broadcasted()) == 0 && nw.now.Before(end); {
+			nw.advance(time.Millisecond)
+		}
+		if len(b.broadcasted()) != 1 || len(b.records.grants.All()) != len(list) {
+			t.Errorf("after %s away: delivered %q with %d grants", away, b.broadcasted(), len(b.records.grants.All()))
+		}
+	}
+}
+
+func TestPeerCannotHoldABroadcastForever(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	nw.partitioned = func(*testNode, *testNode) bool { return true }
+	a.step(func() { testutil.NoError(t, a.Broadcast(nw.now, "deploy", nil)) })
+	nw.advance(time.Second)
+	b.step(func() {
+		b.Receive(nw.now, a.ID(), PushRequest{Hashes: Hashes{Grants: 7}, Records: Records{Broadcasts: a.records.broadcasts.All()}})
+	})
+	for want := range 2 {
+		if nw.advance(catchUpLimit * 3 / 4); len(b.broadcasted()) != want {
+			t.Errorf("delivered %q, want %d", b.broadcasted(), want)
+		}
+	}
+}
+
+// A request that waited in a socket during a suspension has hashes from before the removal.
+func TestCatchUpAfterASuspension(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	queued, machine := ExchangeRequest{Hashes: a.records.recordHashes()}, b.Machine
+	nw.partitioned = func(*testNode, *testNode) bool { return true }
+	nw.advance(100 * time.Millisecond)
+	b.Machine = nil
+	a.grantsTo(a, web)
+	nw.advance(20 * time.Second)
+	b.Machine, nw.partitioned = machine, func(*testNode, *testNode) bool { return false }
+	b.step(func() {
+		b.Receive(nw.now, a.ID(), queued)
+		for id, c := range b.calls {
+			if c.begun.Before(nw.now) {
+				b.Fail(nw.now, id, Unanswered)
+			}
+		}
+	})
+	if at, all := b.Resumed(nw.now); !at.Equal(nw.now) || !all {
+		t.Fatal("calls do not wait")
+	}
+	nw.advance(500 * time.Millisecond)
+	if at, _ := b.Resumed(nw.now); !at.IsZero() || b.sees(a) != web {
+		t.Errorf("calls wait since %s, and the roles are %q", at, b.sees(a))
+	}
+}
+
+func TestRestartDoesNotWaitForEvictedPeers(t *testing.T) {
+	for _, whileStopped := range []bool{false, true} {
+		nw := convergedNetwork(t, 1, 3, 10*time.Second)
+		root, provider, spare := nw.nodes[0], nw.nodes[1], nw.nodes[2].ID()
+		nw.nodes[2].kill()
+		if whileStopped {
+			provider.kill()
+		}
+		root.rules(RuleRequest{Peer: spare})
+		nw.advance(100 * time.Millisecond)
+		provider.kill()
+		provider.start()
+		if nw.advance(time.Second); !provider.RolesSynchronized() {
+			t.Errorf("evicted while the node was stopped: %t; it still waits", whileStopped)
+		}
+	}
+}
+
+// Only the first node can be alone in its network.
+func TestLaterRootCatchesUpWithoutAddresses(t *testing.T) {
+	nw, a, _ := convergedPair(t)
+	for _, later := range []time.Duration{0, time.Second} {
+		cfg := a.cfg
+		cfg.Chain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, a.identity.Key(), startTime.Add(later)))
+		m := testutil.Must(New(cfg, nw.now, Saved{}))
+		if first := later == 0; m.CaughtUp(nw.now) != first || m.RolesSynchronized() != first {
+			t.Errorf("a root admitted %s after the genesis: caught up = %t", later, !first)
+		}
+	}
+}

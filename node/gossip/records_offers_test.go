@@ -1,0 +1,144 @@
+package gossip
+
+import (
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// restoredHub returns a lone server that has lost count records of one kind, and a client that has them.
+func restoredHub(t *testing.T, kind RecordKind, count int) (hub, client *testNode) {
+	nw := convergedNetwork(t, 1, 1, 0)
+	hub = nw.nodes[0]
+	client = hub.admits("client", pki.Client)
+	hub.step(func() {
+		for range count {
+			testutil.NoError(t, recordCases[kind].sign(hub))
+		}
+	})
+	nw.advance(10 * time.Second)
+	hub.loseTables()
+	return hub, client
+}
+
+func (tn *testNode) loseTables() {
+	tn.kill()
+	tn.disk.Tables = Tables{}
+	tn.start()
+}
+
+// B9: the records return whole, in one request or in several, and again after another restore.
+func TestClientOffersWhatItsServerLacks(t *testing.T) {
+	for _, kind := range accessKinds {
+		for _, count := range []int{1, 200} {
+			hub, client := restoredHub(t, kind, count)
+			for restore := range 2 {
+				if restore > 0 {
+					hub.loseTables()
+				}
+				for end := hub.nw.now.Add(10 * time.Second); recordCases[kind].held(hub) == 0 && hub.nw.now.Before(end); {
+					hub.nw.advance(5 * time.Millisecond)
+				}
+				if got := recordCases[kind].held(hub); got != count {
+					t.Fatalf("%s: the server has %d of %d records", kindNames[kind], got, count)
+				}
+			}
+			hub.nw.advance(time.Second)
+			if client.countRequests(2 * time.Minute); client.sent[kindNames[kind]+"Request"] > 0 {
+				t.Errorf("%s: the client goes on: %v", kindNames[kind], client.sent)
+			}
+		}
+	}
+}
+
+func TestInterruptedOfferIsRepeated(t *testing.T) {
+	hub, _ := restoredHub(t, Grants, 200)
+	hub.nw.partitioned = func(*testNode, *testNode) bool { return len(hub.records.staged.in(awaitingOffer)) > 0 }
+	if hub.nw.advance(10 * time.Second); len(hub.records.staged.in(awaitingOffer)) != 1 || len(hub.records.grants.All()) > 0 {
+		t.Fatalf("%d incomplete offers gave %d grants", len(hub.records.staged.in(awaitingOffer)), len(hub.records.grants.All()))
+	}
+	hub.nw.partitioned = func(*testNode, *testNode) bool { return false }
+	if hub.nw.advance(15 * time.Second); len(hub.records.grants.All()) != 200 {
+		t.Errorf("%d grants in the end", len(hub.records.grants.All()))
+	}
+}
+
+func TestOffersAreLimited(t *testing.T) {
+	hub, client := restoredHub(t, Grants, 1)
+	batch := Records{Grants: client.records.grants.All()}
+	client.kill()
+	accepts := func(from, offset, total int) bool {
+		resp := hub.Receive(hub.nw.now, nobody(from), PullRequest{Kind: Grants, Offered: batch, Offset: offset, Total: total})
+		return len(resp.(PullResponse).Wanted) > 0
+	}
+	if accepts(0, 0, roles.Max+1) || accepts(0, 1, 2) {
+		t.Error("accepted an offer that is too large, or that lacks its beginning")
+	}
+	for i := range 2 * maxOffers {
+		if accepts(i, 0, 2) != (i < maxOffers) {
+			t.Errorf("wrong result for concurrent offer %d", i)
+		}
+	}
+	if len(hub.records.grants.All()) > 0 || !accepts(2*maxOffers, 0, 1) {
+		t.Error("incomplete offers were applied, or keep out one that fits into a request")
+	}
+	if hub.nw.advance(collectLimit + 5*time.Second); len(hub.records.staged.in(awaitingOffer)) > 0 {
+		t.Errorf("%d abandoned offers remain", len(hub.records.staged.in(awaitingOffer)))
+	}
+}
+
+func TestOffersDoNotCountTowardCatchingUp(t *testing.T) {
+	_, a, b := convergedPair(t)
+	for _, name := range []string{"x", "y", "z"} {
+		a.admits(name, pki.Client)
+	}
+	a.grantsTo(b, web)
+	a.nw.advance(10 * time.Second)
+	b.kill()
+	a.loseTables()
+	if a.nw.advance(catchUpLimit - time.Second); a.sees(b) != web || a.RolesSynchronized() {
+		t.Errorf("roles %q, synchronized %t", a.sees(b), a.RolesSynchronized())
+	}
+}
+
+func TestOlderServerGetsNoOffer(t *testing.T) {
+	hub, _ := restoredHub(t, Grants, 1)
+	hub.lacks = view.FeatureRecordOffers
+	hub.loseTables()
+	if hub.nw.advance(time.Minute); len(hub.records.grants.All()) > 0 {
+		t.Error("the client has made an offer")
+	}
+}
+
+// B9: a removal reaches a member whose active peers all have a version without grants.
+func TestGrantsBypassOlderPeers(t *testing.T) {
+	for _, mode := range []pki.Mode{pki.Client, pki.Server} {
+		nw := convergedNetwork(t, 2, 1+ClientServers, 10*time.Second)
+		root := nw.nodes[0]
+		for _, old := range nw.nodes[1:] {
+			old.kill()
+			old.lacks = view.FeatureGrants | view.FeatureRecordOffers
+			old.start()
+			old.records.tables[Grants].shouldPull = func(time.Time, *view.Entry, uint64) (Records, bool) { return Records{}, false }
+		}
+		member := root.admits("member", mode)
+		for _, old := range nw.nodes[1 : 1+ClientServers] {
+			member.activate(old.ID())
+		}
+		member.deactivate(root.ID())
+		limit := 3 * time.Second
+		if mode == pki.Server { // as if neither had a free slot
+			root.deactivate(member.ID())
+			root.peerState(member.ID()).next, member.peerState(root.ID()).next = nw.now.Add(time.Hour), nw.now.Add(time.Hour)
+			limit += crossCheckEvery
+		}
+		root.grantsTo(root, web)
+		if nw.advance(limit); member.sees(root) != web {
+			t.Errorf("a member in %s mode lacks the grant after %s", mode, limit)
+		}
+	}
+}

@@ -1,0 +1,485 @@
+package gossip
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// evictionsOfUnknown returns n signed evictions of IDs that no member has.
+func (tn *testNode) evictionsOfUnknown(n int) (list []rulings.Sealed) {
+	for i := range n {
+		list = append(list, tn.seals(pki.Ruling{Node: nobody(i), Version: 1, Out: true}))
+	}
+	return list
+}
+
+// A member that is evicted before and after a retirement is never admitted in between, on any node.
+func TestRetirementReadmitsNobody(t *testing.T) {
+	for _, c := range []struct {
+		name                        string
+		carried, used, limit, seeds int
+	}{
+		{"one push", 8, 16, 16, 2},
+		{"more than a burst of pushes", records.PushBurst + 6, 80, 80, 3},
+		{"several pulls", 200, 210, 210, 3},
+		{"several pulls with free space", 200, 210, rulings.Max, 3},
+		{"more hashes than a pull can list", 250, rulings.Max, rulings.Max, 1},
+	} {
+		for seed := range uint64(c.seeds) {
+			t.Run(fmt.Sprint(c.name, "/", seed), func(t *testing.T) {
+				if c.carried >= 200 {
+					testenv.Long(t)
+				}
+				nw := newNetwork(t, seed)
+				nw.tableLimit = c.limit
+				nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(30)) * time.Millisecond }
+				nw.startServers(3)
+				root, retired, away := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+				kept, deep := retired.admits("kept", pki.Server), away.admits("deep", pki.Server)
+				members := []*testNode{root, away, kept, deep, root.admits("client", pki.Client)}
+
+				var evicted []pki.Chain
+				var table []rulings.Sealed
+				evict := func(signer, parent *testNode) {
+					key := testutil.Identity(fmt.Sprint("evicted", len(evicted))).Key()
+					n := pki.Nomination{Network: nw.genesis.Network(), Nominator: parent.identity.Key(), Mode: pki.Client}
+					evicted = append(evicted, testutil.Must(parent.chain.Admit(parent.identity, key, n, startTime)))
+					table = append(table, signer.seals(pki.Ruling{Node: key.ID(), Version: 1, Out: true}))
+				}
+				evict(deep, deep) // a full table drops this record first
+				for range c.carried {
+					evict(retired, kept) // the retirement voids these
+				}
+				for range 2 {
+					table = append(table, retired.seals(pki.Ruling{Node: nobody(len(table)), Version: 1})) // the retirement frees these
+				}
+				table = append(table, root.evictionsOfUnknown(c.used-len(table)-1)...)
+				for _, tn := range nw.nodes {
+					tn.step(func() { tn.records.takeRulings(nw.now, retired.ID(), table) })
+				}
+				nw.advance(records.PushBurst * time.Second)
+				retirement := RuleRequest{Peer: retired.ID(), KeepOthers: true, Force: true}
+				retired.kill()
+				away.kill()
+
+				checked := map[*pki.Rulings]bool{}
+				nw.afterStep = func(tn *testNode) {
+					for _, call := range tn.calls {
+						if req, ok := call.req.(PullRequest); ok && len(req.Held) > rulings.Max {
+							t.Fatalf("%s lists %d hashes, which peers reject", tn.name, len(req.Held))
+						}
+					}
+					if checked[tn.records.rulings.Set()] {
+						return
+					}
+					checked[tn.records.rulings.Set()] = true
+					for i, chain := range evicted {
+						if tn.records.checkChain(nw.now, chain) == nil {
+							t.Fatalf("%s admits evicted member %d", tn.name, i)
+						}
+					}
+				}
+				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Rulings, func(r pki.Ruling) pki.Envelope { return root.seals(r).Statement })
+				root.step(func() { testutil.NoError(t, root.Rule(nw.now, signed...)) })
+				nw.advance(time.Second)
+				away.start()
+				// These records can use the freed space, and reach a node before the retirement does.
+				later := root.evictionsOfUnknown(c.used + 2)[c.used:]
+				root.step(func() { root.records.takeRulings(nw.now, root.ID(), later) })
+				away.hears(root, later...)
+				nw.waitFor(15*time.Second, func() string {
+					for _, tn := range members {
+						if tn.records.rulings.Hash() != root.records.rulings.Hash() {
+							return tn.name + " holds other records"
+						}
+					}
+					return ""
+				})
+			})
+		}
+	}
+}
+
+// A partialRetirement is a network in which only peer runs beside member, and neither has the records yet.
+type partialRetirement struct {
+	nw                            *testNetwork
+	peer, member, retired, stolen *testNode
+	all, part                     []rulings.Sealed
+}
+
+// newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew.
+func newPartialRetirement(t *testing.T, peerLacks uint32, skew time.Duration, reinstate bool) partialRetirement {
+	nw := convergedNetwork(t, 1, 4, 5*time.Second)
+	root, r := nw.nodes[0], partialRetirement{nw: nw, retired: nw.nodes[1], peer: nw.nodes[2], member: nw.nodes[3]}
+	r.peer.kill()
+	r.peer.lacks = peerLacks
+	r.peer.start()
+	kept := r.retired.admits("kept", pki.Server)
+	r.stolen = kept.admits("stolen", pki.Server)
+	nw.advance(time.Minute)
+	r.retired.rules(RuleRequest{Peer: r.stolen.ID()})
+	nw.advance(time.Second)
+	plan := testutil.Must(root.Plan(nw.now.Add(skew), RuleRequest{Peer: r.retired.ID(), KeepOthers: true, Reinstate: reinstate}, nil))
+	r.all = lists.Map(plan.Rulings, root.seals)
+	r.part = r.all[len(r.all)-1:]
+	for _, tn := range []*testNode{root, r.retired, kept, r.stolen} {
+		tn.kill()
+	}
+	nw.afterStep = func(*testNode) {
+		if !reinstate && r.member.records.checkChain(nw.now, r.stolen.chain) == nil {
+			t.Fatal("the evicted member is admitted")
+		}
+	}
+	return r
+}
+
+func (r partialRetirement) mustApplyWithin(t *testing.T, d time.Duration) {
+	t.Helper()
+	if r.nw.advance(d); r.member.records.checkChain(r.nw.now, r.retired.chain) == nil {
+		t.Error("the retired member is still admitted")
+	}
+}
+
+// Version 0.4 pushes and applies the records of a retirement in parts, and in any order.
+func TestPartOfRetirementFromOlderPeer(t *testing.T) {
+	for name, c := range map[string]struct {
+		peerHasAll, reinstate bool
+		skew, within          time.Duration
+	}{
+		"the peer pushes a part":          {peerHasAll: true, within: time.Second},
+		"the peer holds only a part":      {within: retirementSpread / 2},
+		"the signer's clock is behind":    {skew: -30 * time.Second, within: retirementSpread / 2},
+		"the signer's clock is ahead":     {skew: 30 * time.Second, within: retirementSpread / 2},
+		"the retirement has no remainder": {reinstate: true, within: retirementSpread + 2*syncSpacing},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newPartialRetirement(t, view.FeatureRecordOffers, c.skew, c.reinstate)
+			r.peer.records.rulings.Take(r.nw.now, r.part)
+			r.member.hears(r.peer, r.part...)
+			if !c.peerHasAll {
+				r.nw.advance(time.Second)
+			}
+			r.peer.records.rulings.Take(r.nw.now, r.all)
+			r.mustApplyWithin(t, c.within)
+		})
+	}
+}
+
+// Pushes can be lost or overtake each other, and the node cannot ask a sender behind a firewall for the rest.
+func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
+	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
+		for _, reinstate := range []bool{false, true} {
+			t.Run(fmt.Sprint(lacks, "/", reinstate), func(t *testing.T) {
+				r := newPartialRetirement(t, lacks, 0, reinstate)
+				r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+				r.nw.advance(2 * CallTimeout)
+				if !r.member.records.needsOffers(r.peer.ID()) {
+					t.Fatal("the member believes that it can call the peer")
+				}
+				r.member.hears(r.peer, r.part...)
+				r.nw.advance(retirementSpread - time.Second)
+				if reinstate {
+					r.mustApplyWithin(t, 3*time.Second)
+					return
+				}
+				r.member.hears(r.peer, r.all[:len(r.all)-1]...)
+				r.mustApplyWithin(t, 0)
+			})
+		}
+	}
+}
+
+// Version 0.4 makes no offers, so behind a firewall its push can be the only way in which records arrive.
+func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
+	t.Run("the pull fails", func(t *testing.T) {
+		for _, reinstate := range []bool{false, true} {
+			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, reinstate)
+			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+			r.member.hears(r.peer, r.part...)
+			r.member.hears(r.peer, r.all[:len(r.all)-1]...)
+			r.mustApplyWithin(t, retirementSpread+2*time.Second)
+		}
+	})
+	t.Run("the node restarts", func(t *testing.T) {
+		for _, cutFor := range []time.Duration{0, 2 * CallTimeout} {
+			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+			r.nw.advance(cutFor)
+			r.member.hears(r.peer, r.part...)
+			r.member.restart()
+			r.mustApplyWithin(t, 0)
+		}
+	})
+	t.Run("the node is stopping", func(t *testing.T) {
+		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+		r.member.step(func() { r.member.Leave(r.nw.now) })
+		r.member.hears(r.peer, r.part...)
+		r.member.restart()
+		r.mustApplyWithin(t, 0)
+	})
+	t.Run("it cannot wait", func(t *testing.T) {
+		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+		r.member.records.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
+		r.member.hears(r.peer, r.part...)
+		r.mustApplyWithin(t, 0)
+	})
+	t.Run("a pull of grants fails", func(t *testing.T) {
+		nw, retired, kept, plan := newRetirementWithRole(t)
+		root, peer, member, other := nw.nodes[0], nw.nodes[2], nw.nodes[3], nw.nodes[4]
+		peer.kill()
+		peer.lacks = view.FeatureRecordOffers
+		peer.start()
+		nw.advance(time.Minute)
+		nw.partitioned = func(*testNode, *testNode) bool { return true }
+		member.hears(peer, root.seals(plan.Rulings[0]))
+		member.hears(peer, root.seals(plan.Rulings[0]), root.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+		nw.advance(2 * CallTimeout)
+		for tn, want := range map[*testNode]bool{retired: false, other: false, kept: true} {
+			if got := member.records.checkChain(nw.now, tn.chain) == nil; got != want {
+				t.Errorf("%s is admitted: %t", tn.name, got)
+			}
+		}
+	})
+}
+
+// A peer that can be asked again, or that makes offers, brings the whole retirement after a restart.
+func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
+	for name, c := range map[string]struct {
+		lacks        uint32
+		cut, unknown bool
+	}{
+		"it makes offers":       {cut: true},
+		"it answers pulls":      {lacks: view.FeatureRecordOffers},
+		"it is not in the view": {unknown: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newPartialRetirement(t, c.lacks, 0, false)
+			r.nw.partitioned = func(*testNode, *testNode) bool { return c.cut }
+			r.nw.advance(2 * CallTimeout)
+			if c.unknown {
+				r.peer = &testNode{Machine: &Machine{id: nobody(0)}}
+			}
+			r.member.hears(r.peer, r.part...)
+			if r.nw.advance(time.Second); len(r.member.records.staged.in(awaitingReplacements)) == 0 {
+				t.Fatal("the retirement does not wait")
+			}
+			r.member.restart()
+			r.nw.advance(time.Second)
+		})
+	}
+}
+
+// restart stops the node gracefully and starts it again. It must not push revocation records while it stops.
+func (tn *testNode) restart() {
+	tn.step(func() { tn.Leave(tn.nw.now) })
+	for _, c := range tn.calls {
+		if req, ok := c.req.(PushRequest); ok && len(req.Rulings) > 0 {
+			tn.nw.t.Errorf("%s pushes revocation records while it stops", tn.name)
+		}
+	}
+	tn.kill()
+	tn.start()
+}
+
+// The wait of a retirement does not end just before a pull in progress brings the rest.
+func TestWaitingRetirementYieldsToPull(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, false)
+	r.member.hears(r.peer, r.part...)
+	r.nw.advance(retirementSpread - 100*time.Millisecond)
+	r.nw.latency = func(*rand.Rand) time.Duration { return 700 * time.Millisecond }
+	r.peer.records.rulings.Take(r.nw.now, r.all)
+	r.member.hears(r.peer, r.part...)
+	r.mustApplyWithin(t, 2*time.Second)
+}
+
+// A node that has joined later, or is in a large network, has no chain by which to notice a readmission.
+func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
+	for name, prepare := range map[string]func(partialRetirement){
+		"the retired member has evicted it": func(partialRetirement) {},
+		"so has a member without authority": func(r partialRetirement) {
+			r.member.hears(r.peer, r.peer.seals(pki.Ruling{Node: r.stolen.identity.ID(), Version: 1, Out: true}))
+		},
+		"the retired member was evicted before": func(r partialRetirement) {
+			r.member.hears(r.peer, r.nw.nodes[0].seals(pki.Ruling{Node: r.retired.identity.ID(), Version: 1, Out: true}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newPartialRetirement(t, 0, 0, false)
+			prepare(r)
+			r.member.forgetAdmission(r.stolen)
+			r.peer.records.rulings.Take(r.nw.now, r.all)
+			r.member.hears(r.peer, r.part...)
+			r.nw.advance(time.Second)
+			if r.member.records.isNewRetirement(r.part[0]) {
+				t.Error("the retirement has not been applied")
+			}
+		})
+	}
+}
+
+func (tn *testNode) forgetAdmission(of *testNode) {
+	others := lists.Filter(tn.absent.table.All().Records, func(r admissions.Record) bool { return r.Chain.Hash() != of.chain.Hash() })
+	tn.absent.table = admissions.New(admissions.Log{Records: others})
+}
+
+// A returning node whose peers run 0.4 applies a reinstating retirement before it releases calls.
+func TestWaitingRetirementAppliesDuringCatchUp(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	r.member.kill()
+	r.peer.records.rulings.Take(r.nw.now, r.all)
+	r.member.start()
+	r.nw.afterStep = func(*testNode) {
+		if r.member.RolesSynchronized() && r.member.records.isNewRetirement(r.part[0]) {
+			t.Fatal("calls are released before the retirement applies")
+		}
+	}
+	r.mustApplyWithin(t, catchUpLimit-time.Second)
+}
+
+// An eviction that a node receives together with the retirement that voids it has never been in force there.
+func TestNewNodeDelaysNoRetirement(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	r.peer.records.rulings.Take(r.nw.now, r.all)
+	r.member.loseTables()
+	r.member.forgetAdmission(r.stolen)
+	r.mustApplyWithin(t, time.Second)
+}
+
+// A peer that fills the queue of waiting retirements blocks no eviction, and other retirements never wait.
+func TestWaitingRetirementsAreLimited(t *testing.T) {
+	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	root, unknown, retirement := r.nw.nodes[0], &testNode{Machine: &Machine{id: nobody(0)}}, r.part[0].Ruling
+	r.member.hears(unknown, r.part...)
+	r.member.hears(unknown, root.seals(pki.Ruling{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
+	if r.member.records.checkChain(r.nw.now, r.peer.chain) == nil {
+		t.Error("a retirement that readmits nobody waits")
+	}
+	for i := range maxWaitingRetirements {
+		if r.member.records.checkChain(r.nw.now, r.retired.chain) != nil {
+			t.Fatalf("one of %d waiting retirements was applied", i+1)
+		}
+		retirement.Version++
+		r.member.hears(unknown, root.seals(retirement))
+	}
+	r.mustApplyWithin(t, 0)
+	if r.nw.advance(2 * retirementSpread); len(r.member.records.staged.in(awaitingReplacements)) > 0 {
+		t.Errorf("%d retirements still wait", len(r.member.records.staged.in(awaitingReplacements)))
+	}
+}
+
+// A peer that never ends a series of pulls delays no other eviction, and its records apply at the limit.
+func TestEndlessPullOfRevocationRecords(t *testing.T) {
+	for name, c := range map[string]struct {
+		delay    time.Duration
+		held     bool
+		maxPulls int
+	}{
+		"new records":  {maxPulls: 120},
+		"held records": {held: true, maxPulls: 200},
+		"slow":         {delay: 2 * time.Second, maxPulls: 31},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nw := convergedNetwork(t, 1, 4, 5*time.Second)
+			root, a, peer, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
+			batch := records.Batch(peer.evictionsOfUnknown(200))
+			if c.held {
+				a.hears(peer, batch...)
+			}
+			series := &call{to: peer.ID(), req: PullRequest{Kind: Rulings}}
+			for pulls := 0; series != nil; pulls++ {
+				if pulls == c.maxPulls {
+					t.Fatalf("the series continues after %d pulls", pulls)
+				}
+				nw.now = nw.now.Add(c.delay)
+				clear(a.calls)
+				a.records.pulled(nw.now, series, PullResponse{Kind: Rulings, Records: Records{Rulings: batch}})
+				series = nil
+				for _, next := range a.records.staged.pulling() {
+					series = next.call
+				}
+				a.hears(root, root.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+				if a.stateOf(other.ID()) != view.Evicted {
+					t.Fatal("a pushed eviction waits for the series")
+				}
+			}
+			if got := len(a.records.rulings.All()); got != len(batch)+1 {
+				t.Errorf("%d records were applied, want %d", got, len(batch)+1)
+			}
+		})
+	}
+}
+
+// newRetirementWithRole returns a network in which a stopped member has given a role to kept, and the plan
+// with which the first node retires that member.
+func newRetirementWithRole(t *testing.T) (nw *testNetwork, retired, kept *testNode, plan access.Plan) {
+	nw = convergedNetwork(t, 1, 5, 5*time.Second)
+	root, retired := nw.nodes[0], nw.nodes[1]
+	kept = retired.admits("kept", pki.Server)
+	root.admits("client", pki.Client)
+	root.step(func() {
+		testutil.NoError(t, root.SignGrants(nw.now, pki.Grant{Chain: retired.chain.Hash(), Version: 1, MayGrant: web}))
+	})
+	retired.grantsTo(kept, web)
+	nw.advance(10 * time.Second)
+	retired.kill()
+	return nw, retired, kept, testutil.Must(root.Plan(nw.now, RuleRequest{Peer: retired.identity.ID(), KeepOthers: true}, nil))
+}
+
+// A member that holds a role before and after a retirement never loses it in between, on any node.
+func TestRetirementInterruptsNoRole(t *testing.T) {
+	for name, absent := range map[string]int{"the grants are pushed": 0, "the grants need several pulls": 250} {
+		t.Run(name, func(t *testing.T) {
+			nw, retired, kept, plan := newRetirementWithRole(t)
+			nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(30)) * time.Millisecond }
+			root, away := nw.nodes[0], nw.nodes[2]
+			away.kill()
+			nw.afterStep = func(tn *testNode) {
+				if tn.sees(kept) != web {
+					t.Fatalf("%s denies the kept member its role", tn.name)
+				}
+			}
+			grants := plan.Unsigned()
+			for i := range absent {
+				grants = append(grants, pki.Grant{Chain: nobody(i), Version: 1})
+			}
+			root.step(func() {
+				testutil.NoError(t, root.SignGrants(nw.now, grants...))
+				testutil.NoError(t, root.Rule(nw.now, root.seals(plan.Rulings[0]).Statement))
+			})
+			nw.advance(time.Second)
+			away.start()
+			nw.waitFor(5*time.Second, func() string {
+				for _, tn := range nw.nodes {
+					if tn != retired && (tn.records.checkChain(nw.now, retired.chain) == nil || !tn.CaughtUp(nw.now)) {
+						return tn.name + " has not caught up"
+					}
+				}
+				return ""
+			})
+		})
+	}
+}
+
+func TestRetirementAppliesIfPullOfGrantsFails(t *testing.T) {
+	nw, retired, _, plan := newRetirementWithRole(t)
+	root, member := nw.nodes[0], nw.nodes[2]
+	nw.partitioned = func(*testNode, *testNode) bool { return true }
+	member.hears(root, root.seals(plan.Rulings[0]))
+	if nw.advance(2 * CallTimeout); member.records.checkChain(nw.now, retired.chain) == nil {
+		t.Error("the retired member is still admitted")
+	}
+}
