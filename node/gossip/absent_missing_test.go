@@ -15,10 +15,12 @@ import (
 // pastListing is long enough for a view to drop a dead or left peer.
 const pastListing = view.Forget + time.Minute
 
+// split partitions the network between side and all other nodes. A nil side heals the partition.
 func (nw *testNetwork) split(side []*testNode) {
 	nw.partitioned = func(a, b *testNode) bool { return slices.Contains(side, a) != slices.Contains(side, b) }
 }
 
+// stop makes the node leave gracefully, and kills it a second later.
 func (tn *testNode) stop() {
 	tn.step(func() { tn.Leave(tn.nw.now) })
 	tn.nw.advance(time.Second)
@@ -39,12 +41,13 @@ func expectMissing(t *testing.T, when string, observers, missing []*testNode) {
 			got = append(got, m.Name)
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
-			t.Errorf("%s: %s misses %q, want %q", when, a.name, got, want)
+			t.Errorf("%s: %s reports %q as missing, want %q", when, a.name, got, want)
 		}
 	}
 }
 
-// Both sides of a random split miss each other for as long as it lasts, whatever happens to a node.
+// Each side of a random partition reports the other as missing for as long as the partition lasts, even if
+// a node is stopped, crashes or is restored from a backup meanwhile. The seed selects the case.
 func TestPartitionStaysVisible(t *testing.T) {
 	testenv.Long(t)
 	for seed := range uint64(4) {
@@ -55,7 +58,7 @@ func TestPartitionStaysVisible(t *testing.T) {
 		a, backup := near[0], cloneSaved(near[0].disk)
 		silent := near
 		if seed%4 == 0 {
-			a.stop() // it does not witness the split
+			a.stop() // it is not running when the partition begins
 			silent = near[1:]
 		}
 		nw.split(near)
@@ -86,7 +89,7 @@ func TestPartitionStaysVisible(t *testing.T) {
 	}
 }
 
-// Nodes that crash before they can judge their peers still miss those that do not come back.
+// Nodes that crash before they can declare their peers dead still report those that do not return as missing.
 func TestCrashDoesNotHideAnOutage(t *testing.T) {
 	for _, downtime := range []time.Duration{0, pastListing} {
 		nw := convergedNetwork(t, 1, 5, 10*time.Second)
@@ -108,9 +111,11 @@ func TestCrashDoesNotHideAnOutage(t *testing.T) {
 	}
 }
 
-func TestOrdinaryAbsencesAreNotMissed(t *testing.T) {
+// In each case, some members are gone for a reason other than a partition, so the first three nodes must
+// report nobody as missing.
+func TestOrdinaryAbsencesAreNotReportedAsMissing(t *testing.T) {
 	testenv.Long(t)
-	for name, story := range map[string]func(nw *testNetwork, a *testNode, gone []*testNode){
+	for name, scenario := range map[string]func(nw *testNetwork, a *testNode, gone []*testNode){
 		"scaled down": func(_ *testNetwork, _ *testNode, gone []*testNode) {
 			for _, b := range gone {
 				b.stop()
@@ -186,25 +191,27 @@ func TestOrdinaryAbsencesAreNotMissed(t *testing.T) {
 			}
 			nw.advance(time.Minute)
 			for _, b := range gone {
-				a.rules(RuleRequest{Peer: b.identity.ID()})
+				a.planAndRule(RuleRequest{Peer: b.identity.ID()})
 			}
 		},
 	} {
 		nw := convergedNetwork(t, 1, 6, 10*time.Second)
-		story(nw, nw.nodes[0], nw.nodes[3:6])
+		scenario(nw, nw.nodes[0], nw.nodes[3:6])
 		nw.advance(time.Minute)
 		expectMissing(t, name, nw.nodes[:3], nil)
 	}
 }
 
-func TestAbsencesAreChecked(t *testing.T) {
+// A client cannot make a node forget a missing member, and a peer's report can neither mark a running member
+// as missing nor date an absence in the future. A node with a full view reports nobody as missing.
+func TestAbsenceReportsAreValidated(t *testing.T) {
 	nw := convergedNetwork(t, 1, 6, 10*time.Second)
 	a, liar, gone := nw.nodes[0], nw.nodes[1], nw.nodes[4:]
 	for _, b := range gone {
 		b.kill()
 	}
 	nw.advance(pastListing)
-	if _, err := a.Forget(nw.now, gone[0].identity.ID(), nobody(1), pki.Client); err == nil {
+	if _, err := a.Forget(nw.now, gone[0].identity.ID(), unknownID(1), pki.Client); err == nil {
 		t.Error("a client made the node forget a missing member")
 	}
 	var lies []admissions.Report

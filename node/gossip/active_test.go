@@ -8,42 +8,46 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// oneSided names an active link whose other end does not have it, if there is one.
-func (nw *testNetwork) oneSided() string {
+// linksSymmetric is a condition for waitFor. It returns "" if both ends of every active link have it, and
+// otherwise describes the first one-sided link.
+func (nw *testNetwork) linksSymmetric() string {
 	for _, a := range nw.nodes {
 		if a.Machine == nil {
 			continue
 		}
 		for _, id := range a.active.ids {
 			if b := nw.byID[id]; b.Machine != nil && !b.Active(a.ID()) {
-				return a.name + " has " + b.name + " active, which has not"
+				return a.name + " has " + b.name + " as an active peer, but not the other way around"
 			}
 		}
 	}
 	return ""
 }
 
-// crowd is a network in which nobody can have everybody active.
-func crowd(t *testing.T, seed uint64) *testNetwork {
+// crowdedNetwork returns a network that is too large for a node to have all others as active peers.
+func crowdedNetwork(t *testing.T, seed uint64) *testNetwork {
 	t.Helper()
 	nw := newNetwork(t, seed)
 	nw.startServers(MaxActive + 6)
 	nw.advance(30 * time.Second)
-	nw.waitFor(10*time.Second, nw.oneSided) // a join may be in progress
+	nw.waitFor(10*time.Second, nw.linksSymmetric) // a join may be in progress
 	return nw
 }
 
-// Who has to go is told, and so is who comes in vain since others came first.
-func TestWhoGoesIsTold(t *testing.T) {
-	nw := crowd(t, 3)
+// A node notifies an active peer that it drops. It also notifies a peer that accepts its join after other
+// peers have taken all active slots.
+func TestDroppedActivePeerIsNotified(t *testing.T) {
+	nw := crowdedNetwork(t, 3)
 	a := nw.nodes[4]
 	b := nw.byID[a.active.ids[0]]
 	a.step(func() { a.dropLink(nw.now, b.ID()) })
-	nw.waitFor(time.Second, nw.oneSided)
+	nw.waitFor(time.Second, nw.linksSymmetric)
 	if a.Active(b.ID()) || b.Active(a.ID()) {
-		t.Error("the link is still there")
+		t.Errorf("after the link was dropped: active at a: %t, at b: %t, want neither", a.Active(b.ID()), b.Active(a.ID()))
 	}
-	for i := 0; len(a.active.ids) < MaxActive; i++ { // while a join of b's is under way
+
+	// Fill a's active slots before b's response to a join arrives.
+	for i := 0; len(a.active.ids) < MaxActive; i++ {
 		a.activate(a.putMember(a.fakeMember(i), view.Alive).ID)
 	}
 	b.activate(a.ID())
@@ -52,14 +56,15 @@ func TestWhoGoesIsTold(t *testing.T) {
 	a.step(func() { a.deactivate(a.active.ids[0]) })
 	nw.waitFor(time.Second, func() string {
 		if b.Active(a.ID()) {
-			return "it was not told"
+			return "b still has a as an active peer"
 		}
 		return ""
 	})
 }
 
-// Who is dialled from the reserve and says yes finds no place in a full view: it is told, and does not wait for exchanges.
-func TestWhoFindsNoPlaceIsTold(t *testing.T) {
+// A peer that is dialed from the address cache accepts the join, but does not fit into the caller's full view.
+// The caller notifies it at once, so that it does not wait for exchanges.
+func TestJoinedPeerIsNotifiedIfViewIsFull(t *testing.T) {
 	nw := newNetwork(t, 8)
 	nw.startServers(3)
 	nw.waitFor(5*time.Second, nw.allAlive)
@@ -67,58 +72,59 @@ func TestWhoFindsNoPlaceIsTold(t *testing.T) {
 	a, b := nw.nodes[0], nw.nodes[2]
 	a.view.Drop(b.ID())
 	a.forget(nw.now, b.ID())
-	a.fill()
+	a.fillView()
 	b.deactivate(a.ID())
 	a.step(func() { a.join(nw.now, b.ID()) })
-	nw.advance(15 * time.Millisecond) // the request takes 10 ms, as does the answer, and what a says to it
+	nw.advance(15 * time.Millisecond) // the request, the response and a's notification take 10 ms each
 	if !b.Active(a.ID()) {
-		t.Error("it says no to the join")
+		t.Error("b did not accept the join")
 	}
 	nw.advance(20 * time.Millisecond)
 	if b.Active(a.ID()) {
-		t.Error("it was not told")
+		t.Error("b still has a as an active peer, although a's view has no space for it")
 	}
 }
 
-// A link whose other end was lost without a word is noticed at the next exchange over it, and made anew or given up.
+// If one end silently loses a link, the next exchange over it detects that, and the link is restored or dropped.
 func TestOneSidedLinksAreRepaired(t *testing.T) {
-	nw := crowd(t, 4)
+	nw := crowdedNetwork(t, 4)
 	for _, a := range nw.nodes {
 		b := nw.byID[a.active.ids[nw.random.IntN(len(a.active.ids))]]
 		b.deactivate(a.ID())
 		a.peerState(b.ID()).mutual = true // as far as a knows
 	}
-	if nw.oneSided() == "" {
-		t.Fatal("nothing to repair")
+	if nw.linksSymmetric() == "" {
+		t.Fatal("the setup produced no one-sided link")
 	}
-	nw.waitFor(25*time.Second, nw.oneSided)
+	nw.waitFor(25*time.Second, nw.linksSymmetric)
 	for _, a := range nw.nodes {
 		if len(a.active.ids) < soonActive {
-			t.Errorf("%s is left with %d active peers", a.name, len(a.active.ids))
+			t.Errorf("%s has %d active peers, want at least %d", a.name, len(a.active.ids), soonActive)
 		}
 	}
 }
 
-// A link of which it is not known whether it goes both ways is tried first.
+// A link that is not yet known to be mutual has priority for exchanges, so it is repaired sooner than others.
 func TestNewLinksAreTriedFirst(t *testing.T) {
-	nw := crowd(t, 5)
+	nw := crowdedNetwork(t, 5)
 	for _, a := range nw.nodes[:3] {
 		b := nw.byID[a.active.ids[0]]
 		b.deactivate(a.ID())
-		a.peerState(b.ID()).mutual = false // it admitted a join whose answer was lost
+		a.peerState(b.ID()).mutual = false // as if a had accepted a join, and its response was lost
 	}
-	nw.waitFor(6*time.Second, nw.oneSided)
+	nw.waitFor(6*time.Second, nw.linksSymmetric)
 }
 
-// Who was lost and is back, and does not know that it was, is no one-sided peer of those that had it active.
-func TestLostLinksComeBack(t *testing.T) {
-	nw := crowd(t, 6)
+// A node that was cut off does not know that its peers declared it dead. After it returns, all links are
+// mutual again.
+func TestLinksAreRestoredAfterIsolation(t *testing.T) {
+	nw := crowdedNetwork(t, 6)
 	gone := nw.nodes[7]
 	nw.partitioned = func(a, b *testNode) bool { return a == gone || b == gone }
 	nw.waitFor(20*time.Second, func() string {
 		for _, a := range nw.nodes {
 			if e := a.view.Get(gone.ID()); e != nil && e.State != view.Dead {
-				return a.name + " holds it for " + e.State.String()
+				return a.name + " lists the cut-off node as " + e.State.String()
 			}
 		}
 		return ""
@@ -127,19 +133,20 @@ func TestLostLinksComeBack(t *testing.T) {
 	took := nw.waitFor(25*time.Second, func() string { // at the latest with the next exchange over each link
 		for _, a := range nw.nodes {
 			if e := a.view.Get(gone.ID()); e != nil && e.State != view.Alive {
-				return a.name + " holds it for " + e.State.String()
+				return a.name + " lists the cut-off node as " + e.State.String()
 			}
 		}
-		return nw.oneSided()
+		return nw.linksSymmetric()
 	})
-	t.Logf("after %s", took)
+	t.Logf("the links are restored after %s", took)
 	if len(gone.active.ids) < soonActive {
-		t.Errorf("%d active peers", len(gone.active.ids))
+		t.Errorf("the returned node has %d active peers, want at least %d", len(gone.active.ids), soonActive)
 	}
 }
 
-// The attack, or the fault: a peer goes on asking, and answers nothing. Of two it has its turn all the same, not only when it is drawn.
-func TestWhoOnlyAsksIsAsked(t *testing.T) {
+// A faulty or malicious peer, c, keeps calling but never responds. It must still be chosen for exchanges
+// regularly, and not only by chance.
+func TestPeerThatOnlyCallsIsStillChosenAsPartner(t *testing.T) {
 	nw := newNetwork(t, 9)
 	nw.startServers(3)
 	nw.advance(5 * time.Second)
@@ -155,7 +162,7 @@ func TestWhoOnlyAsksIsAsked(t *testing.T) {
 		a.compareState(nw.now, nw.now, c, 0, Hashes{})
 		to, ok := a.partner(nw.now)
 		if !ok {
-			t.Fatal("nobody is to be asked")
+			t.Fatal("partner found no peer to exchange with")
 		}
 		a.exchange(nw.now, to)
 		a.peerState(to).exchanging = false
@@ -167,6 +174,6 @@ func TestWhoOnlyAsksIsAsked(t *testing.T) {
 		longest = max(longest, waited)
 	}
 	if longest > 3 {
-		t.Errorf("it is left out %d times in a row", longest)
+		t.Errorf("the peer was skipped %d times in a row, want at most 3", longest)
 	}
 }

@@ -10,30 +10,31 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Members are found by how their IDs begin, also where many begin alike, and whoever was heard longest ago makes place.
-func TestReserveFindsWhoItKeeps(t *testing.T) {
+// A full address cache drops the members that were seen longest ago. It finds the others even though many
+// of their IDs share a prefix, and even after it was rebuilt from its saved form.
+func TestAddressCacheKeepsMostRecentMembers(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	at := time.Unix(1_800_000_000, 0)
-	nobody := view.New(pki.ID{})
-	var kept addressCache
+	emptyView := view.New(pki.ID{})
+	var cache addressCache
 	var ids []pki.ID
 	for i := range MaxReserve + 50 {
 		id := pki.ID{byte(r.IntN(4)), 9: byte(r.IntN(256)), 10: byte(r.IntN(256)), 31: byte(i)}
-		kept.heard(at.Add(time.Duration(i)*time.Second), &view.Contact{ID: id, Addresses: []string{"[::1]:1"}}, nobody)
+		cache.heard(at.Add(time.Duration(i)*time.Second), &view.Contact{ID: id, Addresses: []string{"[::1]:1"}}, emptyView)
 		if !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 		if i%100 == 0 {
-			kept = newAddressCache(kept.list(), at)
+			cache = newAddressCache(cache.list(), at)
 		}
 	}
-	gone := len(ids) - MaxReserve
+	dropped := len(ids) - MaxReserve
 	for i, id := range ids {
-		if kept.has(id) == (i < gone) {
-			t.Errorf("member %d of %d is there: %t", i, len(ids), i >= gone)
+		if cache.has(id) == (i < dropped) {
+			t.Errorf("member %d of %d is cached: got %t, want %t", i, len(ids), i < dropped, i >= dropped)
 		}
 	}
-	if !slices.IsSortedFunc(kept.entries, func(a, b Address) int { return a.ID.Compare(b.ID) }) || len(kept.entries) != MaxReserve {
-		t.Errorf("%d members, out of order", len(kept.entries))
+	if !slices.IsSortedFunc(cache.entries, func(a, b Address) int { return a.ID.Compare(b.ID) }) || len(cache.entries) != MaxReserve {
+		t.Errorf("the cache is unsorted or has the wrong size: got %d entries, want %d", len(cache.entries), MaxReserve)
 	}
 }

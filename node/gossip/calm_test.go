@@ -10,51 +10,52 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// In a full view in which nothing happens exchanges are further apart. Where a peer falls, or a nomination is made or learnt, they come at the
-// interval again, and the next one at once so.
-func TestExchangesOfACalmView(t *testing.T) {
-	calm := func(full bool) (*testNetwork, *testNode) {
+// A node whose view is full and unchanged (calm) exchanges less often. A death, a nomination or a certificate
+// revocation restores the normal interval, beginning with the exchange that is already scheduled.
+func TestCalmViewSlowsExchanges(t *testing.T) {
+	setup := func(full bool) (*testNetwork, *testNode) {
 		nw := convergedNetwork(t, 7, 4, 20*time.Second)
 		a := nw.nodes[0]
 		if full {
-			a.fill()
+			a.fillView()
 		}
 		return nw, a
 	}
-	nw, a := calm(true)
+	nw, a := setup(true)
 	client := nw.addNode("client", a, pki.Client)
-	client.fill()
+	client.fillView()
 	if got := client.exchangeInterval(nw.now.Add(time.Hour)); got != client.cfg.Interval {
-		t.Errorf("%s apart in client mode, where peers know of it by its exchanges alone", got)
+		t.Errorf("exchange interval of a client: got %s, want %s, because peers know it only by its exchanges",
+			got, client.cfg.Interval)
 	}
 	a.cfg.Interval = calmAtMost / 2
 	if got := a.exchangeInterval(nw.now); got != calmAtMost {
-		t.Errorf("%s apart where the interval is %s", got, a.cfg.Interval)
+		t.Errorf("exchange interval with the setting %s: got %s, want the cap of %s", a.cfg.Interval, got, calmAtMost)
 	}
-	nw, a = calm(false)
+	nw, a = setup(false)
 	if got := a.exchangeInterval(nw.now); got != a.cfg.Interval {
-		t.Errorf("%s apart where the view has room", got)
+		t.Errorf("exchange interval of a view that is not full: got %s, want %s", got, a.cfg.Interval)
 	}
-	if _, a = calm(true); !a.calm(startTime) {
-		t.Error("a full view that starts is not calm at once")
+	if _, a = setup(true); !a.calm(startTime) {
+		t.Error("a full view is not calm at the node's start")
 	}
-	wanted := NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}
-	for name, stir := range map[string]func(nw *testNetwork, a *testNode){
+	nomination := NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}
+	for name, change := range map[string]func(nw *testNetwork, a *testNode){
 		"nothing": func(_ *testNetwork, _ *testNode) {},
-		"a fall": func(nw *testNetwork, a *testNode) {
+		"a death": func(nw *testNetwork, a *testNode) {
 			a.declareDead(nw.now, a.view.Entries()[0])
-			a.fill()
+			a.fillView()
 		},
-		"a nomination": func(nw *testNetwork, a *testNode) { mustFirst(a.Nominate(nw.now, wanted)) },
+		"a nomination": func(nw *testNetwork, a *testNode) { mustFirst(a.Nominate(nw.now, nomination)) },
 		"a revocation": func(nw *testNetwork, a *testNode) { a.own.Epoch++; _ = a.RevokeLeaves(nw.now) },
-		"another's revocation": func(nw *testNetwork, a *testNode) {
+		"a peer's revocation": func(nw *testNetwork, a *testNode) {
 			b := nw.nodes[1]
 			b.own.Epoch++
 			_ = b.RevokeLeaves(nw.now)
 			a.learn(nw.now, a.ID(), b.Contact())
 		},
-		"another's nomination": func(nw *testNetwork, a *testNode) {
-			_, n, err := tokens.NewNomination(randomReader{nw.random}, a.identity, nw.genesis.Network(), nw.now, wanted)
+		"a peer's nomination": func(nw *testNetwork, a *testNode) {
+			_, n, err := tokens.NewNomination(randomReader{nw.random}, a.identity, nw.genesis.Network(), nw.now, nomination)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -62,72 +63,74 @@ func TestExchangesOfACalmView(t *testing.T) {
 			a.Reply(nw.now, a.lastCall, PullResponse{Kind: Nominations, Records: Records{Nominations: []tokens.Sealed{{Nomination: n, Sealed: testutil.Must(n.Seal(a.identity))}}}})
 		},
 	} {
-		nw, a := calm(true)
+		nw, a := setup(true)
 		if got := a.exchangeInterval(nw.now); got != calmIntervals*a.cfg.Interval {
-			t.Fatalf("%s apart in a full view", got)
+			t.Fatalf("exchange interval of a calm view: got %s, want %s", got, calmIntervals*a.cfg.Interval)
 		}
 		a.nextExchange = nw.now.Add(calmIntervals * a.cfg.Interval)
-		stir(nw, a)
+		change(nw, a)
 		want, next := a.cfg.Interval, nw.now.Add(a.cfg.Interval)
 		if name == "nothing" {
 			want, next = calmIntervals*a.cfg.Interval, nw.now.Add(calmIntervals*a.cfg.Interval)
 		}
 		if got := a.exchangeInterval(nw.now.Add(calmAfter - 1)); got != want || !a.nextExchange.Equal(next) {
-			t.Errorf("%s: %s apart, the next in %s", name, got, a.nextExchange.Sub(nw.now))
+			t.Errorf("after %s: got the interval %s and the next exchange in %s, want %s for both",
+				name, got, a.nextExchange.Sub(nw.now), want)
 		}
 		if got := a.exchangeInterval(nw.now.Add(calmAfter)); got != calmIntervals*a.cfg.Interval {
-			t.Errorf("%s: %s apart long after it", name, got)
+			t.Errorf("%s after %s: got the interval %s, want %s", calmAfter, name, got, calmIntervals*a.cfg.Interval)
 		}
 	}
 }
 
-// A calm view is looked at half as often, and each time all is seen to. It is looked at as often as ever where something happened, where few
-// peers are active, and while a peer is suspected.
-func TestLooksOfACalmView(t *testing.T) {
+// A calm view is checked half as often, and each check is a maintenance round. Checks keep their normal rate
+// if the view has a free slot, few peers are active or something has changed, and speed up while a peer is suspected.
+func TestCalmViewSlowsChecks(t *testing.T) {
 	for name, c := range map[string]struct {
-		change      func(nw *testNetwork, a *testNode)
-		look, round time.Duration // until the next at most
+		change       func(nw *testNetwork, a *testNode)
+		check, round time.Duration // the time until the next check (at most) and the next maintenance round
 	}{
 		"nothing":     {func(_ *testNetwork, _ *testNode) {}, calmCheckInterval + roundSlack, calmCheckInterval + roundSlack},
-		"room":        {func(_ *testNetwork, a *testNode) { a.view.Drop(a.view.Entries()[0].ID) }, checkInterval + roundSlack, checkInterval + roundSlack},
+		"free slot":   {func(_ *testNetwork, a *testNode) { a.view.Drop(a.view.Entries()[0].ID) }, checkInterval + roundSlack, checkInterval + roundSlack},
 		"few active":  {func(_ *testNetwork, a *testNode) { a.active.ids, a.active.links = a.active.ids[:1], a.active.links[:1] }, checkInterval + roundSlack, checkInterval + roundSlack},
-		"a stir":      {func(nw *testNetwork, a *testNode) { a.markChanged(nw.now) }, checkInterval + roundSlack, checkInterval + roundSlack},
+		"a change":    {func(nw *testNetwork, a *testNode) { a.markChanged(nw.now) }, checkInterval + roundSlack, checkInterval + roundSlack},
 		"a suspicion": {func(nw *testNetwork, a *testNode) { a.makeSuspect(nw.now, a.active.ids[0]) }, checkInterval / 2, calmCheckInterval + roundSlack},
 	} {
-		for _, when := range []string{"before", "after"} { // a look
+		for _, when := range []string{"before", "after"} { // when the change happens, relative to a check
 			nw := convergedNetwork(t, 7, 4, 20*time.Second)
 			a := nw.nodes[0]
-			a.fill()
+			a.fillView()
 			if when == "before" {
 				c.change(nw, a)
 			}
 			a.nextRound = nw.now
 			a.evaluate(nw.now)
-			look, round := c.look, c.round
+			check, round := c.check, c.round
 			if when == "after" {
 				c.change(nw, a)
 				switch name {
-				case "room", "few active":
+				case "free slot", "few active":
 					continue
 				case "a suspicion":
-					look = calmCheckInterval + roundSlack
-				case "a stir":
-					look, round = roundSlack, roundSlack
+					check = calmCheckInterval + roundSlack
+				case "a change":
+					check, round = roundSlack, roundSlack
 				}
 			}
-			if got := a.nextCheck.Sub(nw.now); got > look || name == "nothing" && got < look {
-				t.Errorf("%s %s a look: the next in %s, at most %s wanted", name, when, got, look)
+			if got := a.nextCheck.Sub(nw.now); got > check || name == "nothing" && got < check {
+				t.Errorf("%s %s a check: the next check is in %s, want at most %s (exactly, if nothing changed)",
+					name, when, got, check)
 			}
 			if got := a.nextRound.Sub(nw.now); got != round {
-				t.Errorf("%s %s a look: all is seen to again in %s, %s wanted", name, when, got, round)
+				t.Errorf("%s %s a check: the next round is in %s, want %s", name, when, got, round)
 			}
 		}
 	}
 }
 
-// A full set of active peers of a full view parts with one now and then, and tells it so: else nobody who comes back after long finds a
-// place. One that is not full, or of a view that holds all, stays.
-func TestFullActiveSetsMix(t *testing.T) {
+// If both the active slots and the view are full, a node occasionally drops an active peer and notifies it.
+// Otherwise, a member that returns after a long time would find no free slot anywhere.
+func TestFullActiveSetIsShuffled(t *testing.T) {
 	for _, c := range []struct {
 		active int
 		full   bool
@@ -141,72 +144,74 @@ func TestFullActiveSetsMix(t *testing.T) {
 			a.activate(a.fakeMember(-1 - i).ID)
 		}
 		if c.full {
-			a.fill()
+			a.fillView()
 		}
 		a.Effects()
 		a.shuffleActive(nw.now)
 		if len(a.active.ids) != c.active {
-			t.Fatalf("%+v: parted at once", c)
+			t.Fatalf("%+v: got %d active peers after the first call, want none dropped yet", c, len(a.active.ids))
 		}
 		a.shuffleActive(nw.now.Add(2 * shuffleEvery))
-		told := 0
+		notified := 0
 		for _, s := range a.Effects().Sends {
 			if push, ok := s.Request.(PushRequest); ok && push.Parted {
-				told++
+				notified++
 			}
 		}
-		if told != c.want || len(a.active.ids) != c.active-c.want {
-			t.Errorf("%+v: %d left, %d told", c, len(a.active.ids), told)
+		if notified != c.want || len(a.active.ids) != c.active-c.want {
+			t.Errorf("%+v: got %d active peers and %d notifications, want %d and %d",
+				c, len(a.active.ids), notified, c.active-c.want, c.want)
 		}
 	}
 }
 
-// A node tries now and then what its reserve has of members that its full view does not hold: seldomer where that is calm, unless it still holds
-// somebody who fell and may be back.
-func TestReserveOfACalmView(t *testing.T) {
+// A node periodically dials cached members that are not in its full view. It does so less often while the view
+// is calm, unless it lists a dead peer, which may have recovered.
+func TestCalmViewSlowsDialsOfCachedAddresses(t *testing.T) {
 	for name, c := range map[string]struct {
-		state view.State
-		stir  bool
-		want  time.Duration
+		state   view.State
+		changed bool
+		want    time.Duration
 	}{
-		"nobody fell":            {view.Alive, false, cacheDialCalm},
-		"somebody fell long ago": {view.Dead, false, cacheDialLater},
-		"something happened":     {view.Alive, true, cacheDialLater},
+		"no dead peer":         {view.Alive, false, cacheDialCalm},
+		"a peer died long ago": {view.Dead, false, cacheDialLater},
+		"a recent change":      {view.Alive, true, cacheDialLater},
 	} {
 		nw := convergedNetwork(t, 7, 4, 20*time.Second)
 		a := nw.nodes[0]
-		long := nw.now.Add(-2 * recentlyLost)
-		held, stranger := a.fakeMember(-1), a.fakeMember(-2)
-		a.cache.keep(long, held)
-		a.cache.keep(long, stranger)
-		a.putMember(held, c.state)
-		a.fill()
-		if c.stir {
+		longAgo := nw.now.Add(-2 * recentlyLost)
+		listed, unlisted := a.fakeMember(-1), a.fakeMember(-2)
+		a.cache.keep(longAgo, listed)
+		a.cache.keep(longAgo, unlisted)
+		a.putMember(listed, c.state)
+		a.fillView()
+		if c.changed {
 			a.markChanged(nw.now)
 		}
 		a.cache.nextDial = nw.now
 		a.dialCache(nw.now)
 		if got := a.cache.nextDial.Sub(nw.now); got != c.want {
-			t.Errorf("%s: the next is tried after %s, want %s", name, got, c.want)
+			t.Errorf("%s: the next dial is in %s, want %s", name, got, c.want)
 		}
 	}
 }
 
-// A look that convicts somebody is followed soon by one that sees to all, though it had set the next itself.
-func TestAVerdictOfALookIsSeenToSoon(t *testing.T) {
+// A check that declares a peer dead is soon followed by a maintenance round, although the check schedules its
+// own successor.
+func TestDeathFoundByACheckBringsTheNextCheckForward(t *testing.T) {
 	nw := convergedNetwork(t, 7, 4, 20*time.Second)
 	a := nw.nodes[0]
 	client := nw.addNode("client", a, pki.Client)
 	nw.advance(5 * time.Second)
-	a.fill()
+	a.fillView()
 	e, _ := a.view.Put(nw.now, client.Contact())
 	e.State, e.Seen = view.Alive, nw.now.Add(-time.Minute)
 	nw.now = nw.now.Add(10 * time.Second)
 	a.nextRound = nw.now.Add(calmCheckInterval)
 	if a.evaluate(nw.now); a.view.Get(client.ID()).State != view.Dead {
-		t.Fatal("nobody was convicted")
+		t.Fatalf("the silent client is %s, want dead", a.view.Get(client.ID()).State)
 	}
 	if got := a.nextCheck.Sub(nw.now); got > roundSlack {
-		t.Errorf("the next look comes after %s", got)
+		t.Errorf("the next check is in %s, want at most %s", got, roundSlack)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// size counts what a message carries.
+// size returns the number of items that a message carries, for the trace.
 func size(m Message) (n int) {
 	contacts, beats := carried(m)
 	n = len(contacts) + len(beats)
@@ -23,6 +23,7 @@ func size(m Message) (n int) {
 	return n
 }
 
+// carried returns the member records and heartbeats in a message.
 func carried(m Message) (contacts []*view.Contact, beats []IndexedBeat) {
 	switch m := m.(type) {
 	case JoinRequest:
@@ -49,8 +50,8 @@ func carried(m Message) (contacts []*view.Contact, beats []IndexedBeat) {
 	return nil, nil
 }
 
-// told is the signature that a message carries.
-func told(m Message) *view.Summary {
+// carriedSummary returns the data signature in a message, or nil.
+func carriedSummary(m Message) *view.Summary {
 	switch m := m.(type) {
 	case ExchangeRequest:
 		return m.Summary
@@ -60,99 +61,105 @@ func told(m Message) *view.Summary {
 	return nil
 }
 
-// checkMessage holds what leaves a machine to the bounds that wire has, to invariant 3 of Machine, and to the modes: nobody but
-// itself tells of a client-mode member.
+// checkMessage stops the test if an outgoing message exceeds the limits that package wire enforces, or has a
+// member record of this node that is not saved yet. Nor may it pass on an expired member record, that of a
+// client, or another node's data signature.
 func (tn *testNode) checkMessage(m Message) {
 	t := tn.nw.t
 	contacts, beats := carried(m)
 	for _, c := range contacts {
 		if c.ID == tn.ID() && c.Sequence > tn.disk.Own.Sequence {
-			t.Fatalf("%s tells its sequence %d, saved is %d", tn.name, c.Sequence, tn.disk.Own.Sequence)
+			t.Fatalf("%s sends its member record %d, but has saved only %d", tn.name, c.Sequence, tn.disk.Own.Sequence)
 		}
 		if c.Mode == pki.Client && c.ID != tn.ID() {
-			t.Fatalf("%s passes on a client-mode member", tn.name)
+			t.Fatalf("%s passes on the member record of the client %s", tn.name, c.Name)
 		}
 		if c.NotAfter < tn.nw.now.Unix() {
-			t.Fatalf("%s passes on a contact past its life", tn.name)
+			t.Fatalf("%s passes on the expired member record of %s", tn.name, c.Name)
 		}
 	}
-	bound, places := 0, 0
-	if s := told(m); s != nil {
+	maxRecords, indexes := 0, 0
+	if s := carriedSummary(m); s != nil {
 		tn.signaturesSent++
 		if s.ID != tn.ID() {
-			t.Fatalf("%s tells the signature of another", tn.name)
+			t.Fatalf("%s sends the data signature of another node, %s", tn.name, s.ID.Short())
 		}
 	}
 	switch m := m.(type) {
 	case JoinResponse:
-		bound = 1 + MaxIntroduced
+		maxRecords = 1 + MaxIntroduced
 	case JoinRequest:
-		bound = 1
+		maxRecords = 1
 	case ExchangeRequest:
-		places = len(m.Digest)
+		indexes = len(m.Digest)
 		if len(m.Digest) > MaxDigest {
-			t.Fatalf("%s sends a digest of %d", tn.name, len(m.Digest))
+			t.Fatalf("%s sends a digest of %d entries, want at most %d", tn.name, len(m.Digest), MaxDigest)
 		}
 	case ExchangeResponse:
-		bound, places = MaxContacts, MaxDigest+len(m.Contacts)
+		maxRecords, indexes = MaxContacts, MaxDigest+len(m.Contacts)
 	case PushRequest:
-		bound, places = MaxPushed, len(m.Contacts)
+		maxRecords, indexes = MaxPushed, len(m.Contacts)
 	case ProbeResponse:
-		bound, places = 1, 1
+		maxRecords, indexes = 1, 1
 	case HintRequest:
 		if len(m.Hints) > MaxHints {
-			t.Fatalf("%s sends %d hints", tn.name, len(m.Hints))
+			t.Fatalf("%s sends %d hints, want at most %d", tn.name, len(m.Hints), MaxHints)
 		}
 	case HintResponse:
-		bound, places = MaxContacts, MaxHints+len(m.Contacts)
+		maxRecords, indexes = MaxContacts, MaxHints+len(m.Contacts)
 	case PullRequest:
 		if len(m.Versions) > tokens.MaxNominations {
-			t.Fatalf("%s sends %d versions", tn.name, len(m.Versions))
+			t.Fatalf("%s sends %d versions, want at most %d", tn.name, len(m.Versions), tokens.MaxNominations)
 		}
 	case PullResponse:
 		if len(m.Nominations) > tokens.MaxBatch {
-			t.Fatalf("%s sends %d nominations", tn.name, len(m.Nominations))
+			t.Fatalf("%s sends %d nominations, want at most %d", tn.name, len(m.Nominations), tokens.MaxBatch)
 		}
 	}
-	if len(contacts) > bound || len(beats) > MaxBeats {
-		t.Fatalf("%s sends %d contacts and %d beats in a %T", tn.name, len(contacts), len(beats), m)
+	if len(contacts) > maxRecords || len(beats) > MaxBeats {
+		t.Fatalf("%s sends %d member records and %d heartbeats in a %T, want at most %d and %d",
+			tn.name, len(contacts), len(beats), m, maxRecords, MaxBeats)
 	}
 	seen := map[int]bool{}
 	for _, b := range beats {
-		if b.Index < 0 || b.Index >= places || seen[b.Index] || b.Sequence == 0 || b.Sequence > view.LadderLength {
-			t.Fatalf("%s sends beat %d at place %d of %d in a %T", tn.name, b.Sequence, b.Index, places, m)
+		if b.Index < 0 || b.Index >= indexes || seen[b.Index] || b.Sequence == 0 || b.Sequence > view.LadderLength {
+			t.Fatalf("%s sends an invalid or duplicate heartbeat in a %T: sequence %d at index %d of %d",
+				tn.name, m, b.Sequence, b.Index, indexes)
 		}
 		seen[b.Index] = true
 	}
 }
 
-// A version is what must never go back.
+// A version holds a peer's counters, which must never decrease.
 type version struct{ contact, incarnation, beat uint64 }
 
-// checkInvariants holds a machine to what must be so at any time, whatever breaks around it.
+// checkInvariants stops the test if the machine violates an invariant that holds under any fault: its state is
+// bounded, no peer's version decreases, and heartbeat ages are close to the true ones.
 func (tn *testNode) checkInvariants() {
 	t, nw := tn.nw.t, tn.nw
 	if len(tn.active.ids) > MaxActive || len(tn.outbox.pending) > maxPending || len(tn.cache.entries) > MaxReserve {
-		t.Fatalf("%s: %d active, %d pending, %d in reserve", tn.name, len(tn.active.ids), len(tn.outbox.pending), len(tn.cache.entries))
+		t.Fatalf("%s has %d active peers, %d pending pushes and %d cached addresses, want at most %d, %d and %d",
+			tn.name, len(tn.active.ids), len(tn.outbox.pending), len(tn.cache.entries), MaxActive, maxPending, MaxReserve)
 	}
 	if bound := 3*(view.MaxServers+view.MaxClients) + MaxReserve; len(tn.peerStates) > bound || len(tn.calls) > bound {
-		t.Fatalf("%s: %d attempts and %d calls are remembered", tn.name, len(tn.peerStates), len(tn.calls))
+		t.Fatalf("%s has %d peer states and %d calls, want at most %d of each", tn.name, len(tn.peerStates), len(tn.calls), bound)
 	}
 	for _, e := range tn.view.Entries() {
-		old, is := tn.seen[e.ID], version{e.Sequence, e.Incarnation, e.BeatSequence}
-		if old == is && nw.scheduled%16 > 0 {
-			continue // its age is looked at now and then
+		old, current := tn.seen[e.ID], version{e.Sequence, e.Incarnation, e.BeatSequence}
+		if old == current && nw.scheduled%16 > 0 {
+			continue // the age of an unchanged entry is checked only occasionally
 		}
-		if is.contact < old.contact || is.incarnation < old.incarnation || is.incarnation == old.incarnation && is.beat < old.beat {
-			t.Fatalf("%s: %s goes back from %+v to %+v", tn.name, e.Name, old, is)
+		if current.contact < old.contact || current.incarnation < old.incarnation || current.incarnation == old.incarnation && current.beat < old.beat {
+			t.Fatalf("%s: the version of %s decreased from %+v to %+v", tn.name, e.Name, old, current)
 		}
-		tn.seen[e.ID] = is
+		tn.seen[e.ID] = current
 		if e.BeatSequence == 0 || e.State == view.Unheard || !nw.strict {
-			continue // an unheard peer is as old as its contact, and passed on to nobody
+			continue // an unheard peer's age is that of its member record, and is never passed on
 		}
-		made, ok := nw.heartbeatTimes[heartbeatKey{e.ID, e.Incarnation, e.BeatSequence}]
-		if age, truth := e.Age(nw.now), nw.now.Sub(made); !ok || age > truth || age < truth-20*time.Second {
-			t.Fatalf("%s: beat %d of %s is %s old, the truth is %s (made: %t)", tn.name, e.BeatSequence, e.Name, age, truth, ok)
+		produced, ok := nw.heartbeatTimes[heartbeatKey{e.ID, e.Incarnation, e.BeatSequence}]
+		if age, trueAge := e.Age(nw.now), nw.now.Sub(produced); !ok || age > trueAge || age < trueAge-20*time.Second {
+			t.Fatalf("%s: heartbeat %d of %s has the age %s, want %s or up to 20s less (was produced: %t)",
+				tn.name, e.BeatSequence, e.Name, age, trueAge, ok)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A machine boots with its clock years ahead, runs for some minutes and is set right: it still knows the way to its network, and its
-// tokens stand. What is really old is forgotten.
+// A node boots with its clock years ahead, runs for five minutes, and restarts with the correct time. It keeps its
+// address cache and its tokens. A token that has really expired is still pruned.
 func TestWrongClockForgetsNothing(t *testing.T) {
 	nw := newNetwork(t, 7)
 	nw.startServers(4)
@@ -22,26 +22,28 @@ func TestWrongClockForgetsNothing(t *testing.T) {
 	for _, n := range nw.nodes {
 		n.kill()
 	}
-	right, reserve := nw.now, len(a.disk.Reserve)
-	if reserve != 3 {
-		t.Fatalf("%d addresses are on disk", reserve)
+	correct, cached := nw.now, len(a.disk.Reserve)
+	if cached != 3 {
+		t.Fatalf("got %d addresses on disk, want 3", cached)
 	}
 	for _, ahead := range []time.Duration{5 * 365 * 24 * time.Hour, 0} {
-		nw.now = right.Add(ahead)
+		nw.now = correct.Add(ahead)
 		a.start()
 		nw.advance(5 * time.Minute)
-		if len(a.cache.entries) != reserve {
-			t.Errorf("%s ahead: %d addresses of %d are left", ahead, len(a.cache.entries), reserve)
+		if len(a.cache.entries) != cached {
+			t.Errorf("clock %s ahead: got %d cached addresses, want %d", ahead, len(a.cache.entries), cached)
 		}
 		if _, ok := a.Nomination(token.ID()); !ok {
-			t.Errorf("%s ahead: the nomination is gone", ahead)
+			t.Errorf("clock %s ahead: the nomination was pruned", ahead)
 		}
 		a.kill()
 	}
-	nw.now = right.Add(26 * time.Hour)
+
+	// A nomination is pruned a day after it expires, once the clock has been steady for an hour.
+	nw.now = correct.Add(26 * time.Hour)
 	a.start()
 	nw.advance(62 * time.Minute)
 	if _, ok := a.Nomination(token.ID()); ok {
-		t.Error("a nomination is kept for ever")
+		t.Error("the nomination is still held more than a day after it expired")
 	}
 }

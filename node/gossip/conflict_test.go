@@ -7,12 +7,12 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// TestConflictCountsAtOnce: of two contacts with one sequence the later incarnation's is kept. What it says holds as if it were newer: a
-// lowest epoch, and a goodbye.
-func TestConflictCountsAtOnce(t *testing.T) {
+// Of two member records with the same sequence, a node keeps that of the later incarnation. A certificate
+// revocation or a leave in it takes effect as it would in a newer record.
+func TestConflictingRecordTakesEffectAtOnce(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	if !a.Active(b.ID()) {
-		t.Fatal("they are not active peers")
+		t.Fatal("b is not an active peer of a")
 	}
 	a.Effects()
 	for what, change := range map[string]func(*view.Contact){
@@ -24,16 +24,16 @@ func TestConflictCountsAtOnce(t *testing.T) {
 		c.Sealed.Payload = []byte(what)
 		change(&c)
 		if verdict := a.learn(nw.now, b.ID(), &c); verdict != view.Conflict {
-			t.Fatalf("%s: judged %s", what, verdict)
+			t.Fatalf("%s: got the verdict %s, want %s", what, verdict, view.Conflict)
 		}
 		if effects := a.Effects(); effects.Trust != (what == "revocation") {
-			t.Errorf("%s: a new trust is published: %t", what, effects.Trust)
+			t.Errorf("%s: Effects.Trust is %t, want true only for the revocation", what, effects.Trust)
 		}
 	}
 	if got := a.Trust().MinEpoch[b.ID()]; got != 1<<40 {
-		t.Errorf("the lowest epoch is %d", got)
+		t.Errorf("the peer's minimum epoch: got %d, want 1<<40", got)
 	}
 	if slices.Contains(a.active.ids, b.ID()) {
-		t.Error("who said goodbye is an active peer")
+		t.Error("the peer that left is still active")
 	}
 }

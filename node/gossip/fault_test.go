@@ -10,18 +10,19 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// converged tells what is missing until every running node knows that its active peers list the same.
+// converged is a condition for waitFor. It returns "" if every running node knows that its active peers list the
+// same members as alive.
 func (nw *testNetwork) converged() string {
 	for _, a := range nw.nodes {
 		if a.Machine != nil && !a.Snapshot(nw.now).Converged {
-			return fmt.Sprintf("%s does not know of %d of its %d active peers that they list the same", a.name, len(a.Snapshot(nw.now).Disagree), len(a.active.ids))
+			return fmt.Sprintf("%s has not converged with %d of its %d active peers", a.name, len(a.Snapshot(nw.now).Disagree), len(a.active.ids))
 		}
 	}
 	return ""
 }
 
-// trouble breaks things at random for a while: loss, delay, cuts between random sets, crashes, goodbyes, returns.
-func (nw *testNetwork) trouble(d time.Duration) {
+// injectFaults runs the network for d with random loss, latency, partitions, crashes, leaves and restarts.
+func (nw *testNetwork) injectFaults(d time.Duration) {
 	nw.loss = nw.random.Float64() / 3
 	slow := time.Duration(1+nw.random.IntN(300)) * time.Millisecond
 	nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(slow))) }
@@ -55,7 +56,7 @@ func (nw *testNetwork) trouble(d time.Duration) {
 	}
 }
 
-// heal ends all trouble.
+// heal ends all faults and starts the stopped nodes.
 func (nw *testNetwork) heal() {
 	nw.loss, nw.partitioned = 0, func(_, _ *testNode) bool { return false }
 	nw.latency = func(*rand.Rand) time.Duration { return 10 * time.Millisecond }
@@ -66,12 +67,13 @@ func (nw *testNetwork) heal() {
 	}
 }
 
-// mostPenalty is how long a peer may be held back that fell three times in the trouble and beat seldom meanwhile.
-const mostPenalty = time.Minute
+// maxPenalty is how long a flapping peer may stay listed as dead, if it failed three times during the faults and
+// sent few heartbeats meanwhile.
+const maxPenalty = time.Minute
 
-// TestTroubleHeals breaks everything at random, during which nothing wrong may happen (check, checkMessage), then heals it: the
-// network must become whole.
-func TestTroubleHeals(t *testing.T) {
+// During random faults, checkInvariants and checkMessage must hold. After they end, every node must list all
+// others as alive again.
+func TestNetworkRecoversFromRandomFaults(t *testing.T) {
 	t.Parallel()
 	for i, n := range []int{5, 5, 5, 8, 13, 20, 60} {
 		t.Run(fmt.Sprintf("seed %d, %d nodes", i, n), func(t *testing.T) {
@@ -81,17 +83,18 @@ func TestTroubleHeals(t *testing.T) {
 			nw := newNetwork(t, uint64(i))
 			nw.startServers(n)
 			first := nw.waitFor(30*time.Second, nw.allAlive)
-			nw.trouble(time.Duration(max(1, 4-n/16)) * time.Minute)
+			nw.injectFaults(time.Duration(max(1, 4-n/16)) * time.Minute)
 			nw.heal()
-			again := nw.waitFor(mostPenalty, nw.allAlive)
-			t.Logf("whole after %s, after the trouble %s; known to all %s later", first, again, nw.waitFor(time.Minute, nw.converged))
+			again := nw.waitFor(maxPenalty, nw.allAlive)
+			t.Logf("all alive %s after the start and %s after the faults; converged %s later",
+				first, again, nw.waitFor(time.Minute, nw.converged))
 		})
 	}
 }
 
-// TestSplit cuts a network in two for a minute: each half lists the other as dead, and is whole by itself; a node that is alone
-// cannot tell, and convicts nobody. Healed, both are one.
-func TestSplit(t *testing.T) {
+// A network is partitioned for a minute. Each half lists its own members as alive and the other half as dead,
+// except that an isolated node declares nobody dead, because the fault may be its own. The halves then merge.
+func TestPartitionHalvesDeclareEachOtherDead(t *testing.T) {
 	testenv.Long(t)
 	for _, n := range []int{2, 5, 6, 30} {
 		nw := newNetwork(t, uint64(n))
@@ -112,14 +115,15 @@ func TestSplit(t *testing.T) {
 				other = 0
 			}
 			if alive, dead := a.states()[view.Alive], a.states()[view.Dead]; alive != own-1 || dead != other {
-				t.Errorf("%d nodes: %s lists %d alive, %d dead in a half of %d", n, a.name, alive, dead, own)
+				t.Errorf("%d nodes: %s lists %d alive and %d dead, want %d and %d", n, a.name, alive, dead, own-1, other)
 			}
 		}
 		nw.partitioned = func(_, _ *testNode) bool { return false }
-		t.Logf("%d nodes: one again after %s", n, nw.waitFor(time.Minute, nw.allAlive))
+		t.Logf("%d nodes: merged after %s", n, nw.waitFor(time.Minute, nw.allAlive))
 	}
 }
 
+// states counts the peers in the node's view by state.
 func (tn *testNode) states() map[view.State]int {
 	states := map[view.State]int{}
 	for _, e := range tn.view.Entries() {
@@ -128,8 +132,8 @@ func (tn *testNode) states() map[view.State]int {
 	return states
 }
 
-// TestAllAtOnce stops every node and starts it again.
-func TestAllAtOnce(t *testing.T) {
+// Every node is killed, and all restart at the same moment.
+func TestNetworkRecoversAfterAllNodesCrash(t *testing.T) {
 	nw := newNetwork(t, 1)
 	nw.startServers(16)
 	nw.waitFor(30*time.Second, nw.allAlive)
@@ -139,28 +143,28 @@ func TestAllAtOnce(t *testing.T) {
 	}
 	nw.advance(time.Second)
 	nw.heal()
-	t.Logf("complete again after %s", nw.waitFor(10*time.Second, nw.allAlive))
+	t.Logf("all alive again after %s", nw.waitFor(10*time.Second, nw.allAlive))
 }
 
-// TestSameSeedSameTrace: a run can be repeated.
+// A seed reproduces a run, including its random faults.
 func TestSameSeedSameTrace(t *testing.T) {
 	testenv.Long(t)
 	traces := map[string]bool{}
 	for range 3 {
 		nw := newNetwork(t, 42)
 		nw.startServers(12)
-		nw.trouble(time.Minute)
+		nw.injectFaults(time.Minute)
 		nw.heal()
 		nw.advance(time.Minute)
 		traces[nw.traceHash()] = true
 	}
 	if len(traces) != 1 {
-		t.Errorf("one seed gave %d traces", len(traces))
+		t.Errorf("three runs with one seed gave %d different traces, want 1", len(traces))
 	}
 }
 
-// TestIdleIsQuiet counts what a network does that has nothing to do: turns and requests a minute and node.
-func TestIdleIsQuiet(t *testing.T) {
+// In an idle network of n nodes, each node's timer wakeups (turns) and requests per minute are bounded.
+func TestIdleNetworkDoesLittleWork(t *testing.T) {
 	testenv.Long(t)
 	for _, c := range []struct{ n, turns, requests int }{{1, 170, 0}, {5, 400, 140}, {40, 400, 200}} {
 		nw := newNetwork(t, 7)
@@ -176,7 +180,8 @@ func TestIdleIsQuiet(t *testing.T) {
 				requests += n
 			}
 			if a.advances > c.turns || requests > c.requests {
-				t.Errorf("of %d nodes %s takes %d turns and sends %v", c.n, a.name, a.advances, a.sent)
+				t.Errorf("%d nodes: %s took %d turns and sent %d requests (%v), want at most %d and %d",
+					c.n, a.name, a.advances, requests, a.sent, c.turns, c.requests)
 			}
 		}
 	}

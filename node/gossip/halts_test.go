@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A node that is halted for most of the time makes no beat, says so once, and goes on when it has run for a while.
+// A process that is paused repeatedly stops producing heartbeats and reports that once. It resumes them after
+// it has run steadily for a while.
 func TestHaltedNodeShowsNoProgress(t *testing.T) {
 	nw := newNetwork(t, 8)
 	nw.startServers(2)
@@ -21,17 +22,17 @@ func TestHaltedNodeShowsNoProgress(t *testing.T) {
 	for i, want := range []bool{true, false, false} {
 		now = latest(now.Add(time.Second), a.Deadline()).Add(3 * time.Second)
 		if got := progress(); got != want {
-			t.Errorf("after halt %d: progress %t", i+1, got)
+			t.Errorf("after pause %d: produced a heartbeat: got %t, want %t", i+1, got, want)
 		}
 	}
-	told := 0
+	reports := 0
 	for _, n := range a.Effects().Notices {
 		if n.Kind == KindHalted {
-			told++
+			reports++
 		}
 	}
-	if told != 1 {
-		t.Errorf("told %d times", told)
+	if reports != 1 {
+		t.Errorf("got %d halted events, want 1", reports)
 	}
 	for range 10 {
 		now = now.Add(time.Second)
@@ -39,6 +40,6 @@ func TestHaltedNodeShowsNoProgress(t *testing.T) {
 	}
 	now = now.Add(a.cfg.Period)
 	if !progress() {
-		t.Error("it has run for a while and makes no progress")
+		t.Error("no heartbeat after running steadily for 10s")
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// liarWorld is twelve nodes that know each other well, the last of which lies.
-func liarWorld(t *testing.T) (nw *testNetwork, liar *testNode, honest []*testNode) {
+// networkWithLiar returns a converged network of twelve nodes. The test makes the last one lie.
+func networkWithLiar(t *testing.T) (nw *testNetwork, liar *testNode, honest []*testNode) {
 	t.Helper()
 	nw = newNetwork(t, 7)
 	nw.strict = false
@@ -19,54 +19,57 @@ func liarWorld(t *testing.T) (nw *testNetwork, liar *testNode, honest []*testNod
 	return nw, nw.nodes[11], nw.nodes[:11]
 }
 
-// lies has the liar say something to every honest node, five times a second, beside what its machine does.
-func lies(nw *testNetwork, d time.Duration, liar *testNode, honest []*testNode, say func(to *testNode) Message) {
+// sendLies runs the network for d. Five times a second, it delivers a forged message from the liar to every
+// honest node. The liar's machine keeps running normally.
+func sendLies(nw *testNetwork, d time.Duration, liar *testNode, honest []*testNode, forge func(to *testNode) Message) {
 	for end := nw.now.Add(d); nw.now.Before(end); nw.advance(200 * time.Millisecond) {
 		for _, a := range honest {
 			if a.Machine == nil {
 				continue
 			}
-			if m := say(a); m != nil {
+			if m := forge(a); m != nil {
 				a.step(func() { a.Receive(nw.now, liar.identity.ID(), m) })
 			}
 		}
 	}
 }
 
-// unmoved fails if a node saw another than the liar late or dead.
-func unmoved(t *testing.T, liar *testNode, honest []*testNode) {
+// expectNoFalseVerdicts fails the test if an honest node has marked any peer but the liar late or dead.
+func expectNoFalseVerdicts(t *testing.T, liar *testNode, honest []*testNode) {
 	t.Helper()
 	for _, a := range honest {
 		for _, n := range a.events {
 			if (n.Kind == KindLate || n.Kind == KindDead) && n.Peer != liar.identity.ID() {
-				t.Errorf("%s: %s %s: %s", a.name, n.Kind, n.Name, n.Detail)
+				t.Errorf("%s wrongly marked %s %s: %s", a.name, n.Name, n.Kind, n.Detail)
 			}
 		}
 	}
 }
 
-// limit is what the ages of peers are held to.
-func (tn *testNode) limit() time.Duration {
+// failureThreshold returns the heartbeat age above which the node considers a peer late.
+func (tn *testNode) failureThreshold() time.Duration {
 	bound, _ := tn.detector.Judgement()
 	return bound.Limit
 }
 
-func meanLimit(nodes []*testNode) (mean time.Duration) {
+// meanThreshold returns the mean failure threshold of the nodes.
+func meanThreshold(nodes []*testNode) (mean time.Duration) {
 	for _, a := range nodes {
-		mean += a.limit() / time.Duration(len(nodes))
+		mean += a.failureThreshold() / time.Duration(len(nodes))
 	}
 	return mean
 }
 
-// TestHintsAgainstEverybody: hints that nobody can refute by a newer beat change no state, and cost no more than their budget.
-func TestHintsAgainstEverybody(t *testing.T) {
+// The liar suspects every peer, with a sequence so high that no newer heartbeat can refute it. No peer changes
+// state, and the resulting probes stay within the rate limit.
+func TestFalseHintsAboutAllPeersAreHarmless(t *testing.T) {
 	testenv.Long(t)
-	nw, liar, honest := liarWorld(t)
+	nw, liar, honest := networkWithLiar(t)
 	stalled := false
 	for _, a := range honest {
 		a.events, a.sent = nil, map[string]int{}
 	}
-	lies(nw, time.Minute, liar, honest, func(to *testNode) Message {
+	sendLies(nw, time.Minute, liar, honest, func(to *testNode) Message {
 		var hints []Hint
 		for _, e := range to.view.Entries() {
 			hints = append(hints, Hint{ID: e.ID, Incarnation: e.Incarnation, Sequence: view.LadderLength, Stalled: stalled})
@@ -74,62 +77,64 @@ func TestHintsAgainstEverybody(t *testing.T) {
 		stalled = !stalled
 		return HintRequest{Hints: hints}
 	})
-	unmoved(t, liar, honest)
+	expectNoFalseVerdicts(t, liar, honest)
 	for _, a := range honest {
-		// For each probe another peer is asked at most. Of the hints that others tell 64 are followed at once, then 8 a second.
+		// Hints from peers are followed up with a burst of 64, and then 8 per second.
+		// Each probe involves at most one more peer.
 		if n, most := a.sent["ProbeRequest"], 2*(64+60*8); n > most || n == 0 {
-			t.Errorf("%s sends %d probes, at most %d are allowed and some are wanted", a.name, n, most)
+			t.Errorf("%s sent %d probes, want between 1 and %d", a.name, n, most)
 		}
 	}
 }
 
-// TestTheDeadAreNotVouchedFor: a member that says to reach a dead peer keeps it alive until the limit, and no longer.
-func TestTheDeadAreNotVouchedFor(t *testing.T) {
-	nw, liar, honest := liarWorld(t)
+// A member that claims to have reached a dead peer delays the verdict only until the failure threshold.
+func TestFalseRefutationsDoNotKeepDeadPeerAlive(t *testing.T) {
+	nw, liar, honest := networkWithLiar(t)
 	victim := honest[5]
 	id := victim.ID()
 	held := liar.view.Get(id)
 	victim.kill()
-	died, limit := nw.now, meanLimit(append(honest[:5:5], honest[6:]...))
+	died, limit := nw.now, meanThreshold(append(honest[:5:5], honest[6:]...))
 	dead := func() string {
 		for _, a := range honest {
 			if a.Machine == nil {
 				continue
 			}
 			if e := a.view.Get(id); e.State != view.Dead {
-				return a.name + " holds it " + e.State.String()
+				return a.name + " lists the killed node as " + e.State.String()
 			}
 		}
 		return ""
 	}
 	for dead() != "" {
-		lies(nw, 200*time.Millisecond, liar, honest, func(*testNode) Message {
+		sendLies(nw, 200*time.Millisecond, liar, honest, func(*testNode) Message {
 			return PushRequest{
 				Reached: true, Contacts: []*view.Contact{held.Contact},
 				Beats: []IndexedBeat{{Contact: uint16(held.Sequence), Beat: view.Beat{Sequence: held.BeatSequence, Link: held.Beat(nw.now).Link}}},
 			}
 		})
 		if nw.now.Sub(died) > 2*limit {
-			t.Fatalf("%s after %s, with a limit of %s: %s", "still alive", nw.now.Sub(died), limit, dead())
+			t.Fatalf("not dead everywhere after %s, with a threshold of %s: %s", nw.now.Sub(died), limit, dead())
 		}
 	}
-	t.Logf("dead everywhere after %s, the limit is %s", nw.now.Sub(died), limit)
+	t.Logf("dead everywhere after %s, with a threshold of %s", nw.now.Sub(died), limit)
 }
 
-// TestFalseAges: a member that relays every beat as very old, or as brand new, accuses nobody and hardly moves the limit.
-func TestFalseAges(t *testing.T) {
+// A member that relays every heartbeat as very old, or as brand new, causes no false verdict. Old ages raise the
+// failure threshold by at most 10%.
+func TestFalseHeartbeatAgesAreHarmless(t *testing.T) {
 	testenv.Long(t)
 	for name, age := range map[string]time.Duration{"old": 10 * time.Minute, "new": 0} {
-		nw, liar, honest := liarWorld(t)
+		nw, liar, honest := networkWithLiar(t)
 		for _, a := range honest {
 			a.events = nil
 		}
 		var before, after time.Duration
 		for range 30 {
 			nw.advance(time.Second)
-			before += meanLimit(honest) / 30
+			before += meanThreshold(honest) / 30
 		}
-		tell := func(*testNode) Message {
+		forge := func(*testNode) Message {
 			var req PushRequest
 			for _, e := range liar.view.Entries() {
 				b := e.Beat(nw.now)
@@ -139,22 +144,22 @@ func TestFalseAges(t *testing.T) {
 			}
 			return req
 		}
-		lies(nw, time.Minute, liar, honest, tell)
+		sendLies(nw, time.Minute, liar, honest, forge)
 		for range 30 {
-			lies(nw, time.Second, liar, honest, tell)
-			after += meanLimit(honest) / 30
+			sendLies(nw, time.Second, liar, honest, forge)
+			after += meanThreshold(honest) / 30
 		}
-		unmoved(t, liar, honest)
-		t.Logf("%s: limit %s before, %s with the liar", name, before, after)
+		expectNoFalseVerdicts(t, liar, honest)
+		t.Logf("%s: threshold %s before, %s with the liar", name, before, after)
 		if name == "old" && after > before*11/10 {
-			t.Errorf("%s: the liar moved the limit from %s to %s", name, before, after)
+			t.Errorf("%s: the liar raised the threshold from %s to %s, want at most 10%% more", name, before, after)
 		}
 	}
 }
 
-// TestReplayedBeats: what was heard once proves nothing again.
-func TestReplayedBeats(t *testing.T) {
-	nw, liar, honest := liarWorld(t)
+// A dead peer's last heartbeat is replayed with age 0.
+func TestReplayedHeartbeatRevivesNoPeer(t *testing.T) {
+	nw, liar, honest := networkWithLiar(t)
 	victim := honest[3]
 	id := victim.ID()
 	held := liar.view.Get(id)
@@ -162,12 +167,12 @@ func TestReplayedBeats(t *testing.T) {
 	old.Age = 0
 	victim.kill()
 	nw.advance(10 * time.Second)
-	lies(nw, 10*time.Second, liar, honest, func(*testNode) Message {
+	sendLies(nw, 10*time.Second, liar, honest, func(*testNode) Message {
 		return PushRequest{Contacts: []*view.Contact{held.Contact}, Beats: []IndexedBeat{old}}
 	})
 	for _, a := range honest {
 		if a.Machine != nil && a.view.Get(id).State != view.Dead {
-			t.Errorf("%s holds it %s", a.name, a.view.Get(id).State)
+			t.Errorf("%s lists the killed node as %s, want dead", a.name, a.view.Get(id).State)
 		}
 	}
 }

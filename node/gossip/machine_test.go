@@ -15,15 +15,16 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// TestVainDigests: two nodes whose digests name what neither will pass on, or has place for, do not ask each other without end.
-func TestVainDigests(t *testing.T) {
+// Two nodes have different digests, because each lists peers that it will not pass on or that the other has no
+// space for. They must not keep starting early exchanges.
+func TestIrreconcilableDigestsCauseNoExchangeLoop(t *testing.T) {
 	for name, fill := range map[string]func(tn *testNode){
-		"the dead": func(tn *testNode) {
+		"dead peers": func(tn *testNode) {
 			for i := range 50 {
 				tn.putMember(tn.fakeMember(i), view.Dead)
 			}
 		},
-		"the unheard": func(tn *testNode) {
+		"unheard peers": func(tn *testNode) {
 			for i := range 50 {
 				tn.putMember(tn.fakeMember(i), view.Unheard)
 			}
@@ -41,15 +42,15 @@ func TestVainDigests(t *testing.T) {
 		for _, x := range []*testNode{a, b} {
 			x.countRequests(time.Minute)
 			if n := x.sent["ExchangeRequest"]; n > 60*5/2 {
-				t.Errorf("%s: %s begins %d exchanges in a minute", name, x.name, n)
+				t.Errorf("%s: %s started %d exchanges in a minute, want at most %d", name, x.name, n, 60*5/2)
 			}
 		}
 	}
 }
 
-// TestVainNominations: nominations that a peer has no use for are not sent to it again and again, and do not stand before those
-// that it wants.
-func TestVainNominations(t *testing.T) {
+// A node holds 300 nominations of an unknown nominator, which its peer has no use for. The peer rarely pulls them
+// again, and they do not block a new nomination.
+func TestUselessNominationsAreNotPulledRepeatedly(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	gone := testutil.Identity("gone")
 	for range 300 {
@@ -64,7 +65,7 @@ func TestVainNominations(t *testing.T) {
 	nw.advance(10 * time.Second)
 	b.countRequests(5 * time.Minute)
 	if n := b.sent["NominationsRequest"]; n > 6 {
-		t.Errorf("%d requests for nominations in 5 minutes", n)
+		t.Errorf("got %d pulls of nominations in 5 minutes, want at most 6", n)
 	}
 	var token pki.Token
 	a.step(func() {
@@ -76,11 +77,11 @@ func TestVainNominations(t *testing.T) {
 			return
 		}
 	}
-	t.Error("within an hour a nomination did not come through")
+	t.Error("the new nomination did not reach the peer within an hour")
 }
 
-// TestFloodOfContacts: a member that invents peers makes a node forget no address at which somebody lives, nor grow.
-func TestFloodOfContacts(t *testing.T) {
+// A member that invents peers can neither grow a node's address cache beyond its limit nor keep live members out of it.
+func TestFloodOfMemberRecordsDisplacesNoLiveAddress(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	for i := range 2500 {
 		a.step(func() { a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{b.fakeMember(i)}}) })
@@ -89,20 +90,20 @@ func TestFloodOfContacts(t *testing.T) {
 		}
 	}
 	if len(a.cache.entries) != MaxReserve {
-		t.Fatalf("%d in reserve: too few to show anything", len(a.cache.entries))
+		t.Fatalf("the flood did not fill the address cache: got %d entries, want %d", len(a.cache.entries), MaxReserve)
 	}
 	late := nw.addNode("late", nw.firstNode(), pki.Server)
 	late.step(func() { late.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
 	nw.advance(5 * time.Second)
 	for _, x := range []*testNode{b, late} {
 		if !a.cache.has(x.ID()) {
-			t.Errorf("%s, which is alive, is not in the reserve", x.name)
+			t.Errorf("%s is alive but not in the address cache", x.name)
 		}
 	}
 }
 
-// TestFloodOfCallers: calls of thousands of members leave no trace of them for long.
-func TestFloodOfCallers(t *testing.T) {
+// A node soon drops the state that calls from thousands of unknown members create.
+func TestFloodOfCallersLeavesLittleState(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	for i := range 20_000 {
 		from := pki.ID(sha256.Sum256(fmt.Appendf(nil, "caller %d", i)))
@@ -115,33 +116,36 @@ func TestFloodOfCallers(t *testing.T) {
 	}
 	nw.advance(3 * time.Second)
 	if len(a.peerStates) > 2*(view.MaxServers+view.MaxClients) || len(a.calls) > 10 || a.view.Get(b.ID()).State != view.Alive {
-		t.Errorf("%d attempts, %d calls", len(a.peerStates), len(a.calls))
+		t.Errorf("got %d peer states and %d calls, and b is %s; want at most %d and 10, and alive",
+			len(a.peerStates), len(a.calls), a.stateOf(b.ID()), 2*(view.MaxServers+view.MaxClients))
 	}
 }
 
-// TestRevokedStaysRevoked: the lowest epoch of a peer is kept when the peer is dropped and another raises its own.
-func TestRevokedStaysRevoked(t *testing.T) {
+// A peer's minimum certificate epoch is kept after the peer is dropped from the view, even when another peer's
+// revocation rebuilds the trust data.
+func TestMinEpochOutlivesDroppedPeer(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	first, second := b.fakeMember(1), b.fakeMember(2)
 	first.MinEpoch, second.MinEpoch = 5, 7
-	tell := func(c *view.Contact) bool {
+	pushChangesTrust := func(c *view.Contact) bool {
 		a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{c}})
 		return a.Effects().Trust
 	}
-	if !tell(first) || a.Trust().MinEpoch[first.ID] != 5 {
-		t.Error("a raised epoch makes no new trust")
+	if !pushChangesTrust(first) || a.Trust().MinEpoch[first.ID] != 5 {
+		t.Errorf("the first revocation did not update the trust data: got the minimum epoch %d, want 5",
+			a.Trust().MinEpoch[first.ID])
 	}
 	a.view.Drop(first.ID)
-	if !tell(second) || a.Trust().MinEpoch[first.ID] != 5 || a.Trust().MinEpoch[second.ID] != 7 {
-		t.Errorf("trust is %v", a.Trust().MinEpoch)
+	if !pushChangesTrust(second) || a.Trust().MinEpoch[first.ID] != 5 || a.Trust().MinEpoch[second.ID] != 7 {
+		t.Errorf("the second revocation: got the minimum epochs %v, want Effects.Trust with 5 and 7", a.Trust().MinEpoch)
 	}
-	if tell(b.fakeMember(3)) {
-		t.Error("a contact that revokes nothing makes a new trust")
+	if pushChangesTrust(b.fakeMember(3)) {
+		t.Error("a member record that revokes nothing set Effects.Trust")
 	}
 }
 
-// TestPastItsLifeIsNotPassedOn: a peer that lives on under a contact past its life is told to nobody (checkMessage looks on).
-func TestPastItsLifeIsNotPassedOn(t *testing.T) {
+// A live peer's expired member record is sent neither to new members nor in a push. The assertion is in checkMessage.
+func TestExpiredMemberRecordIsNotPassedOn(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	c := b.fakeMember(1)
 	c.NotAfter = nw.now.Add(2 * time.Second).Unix()
@@ -156,12 +160,12 @@ func TestPastItsLifeIsNotPassedOn(t *testing.T) {
 	nw.advance(10 * time.Second)
 }
 
-// TestLadderEnds: past 4,096 beats a node begins a new incarnation, and nobody notices.
-func TestLadderEnds(t *testing.T) {
+// After 4,096 heartbeats, a node starts a new incarnation with a new hash chain. No node emits an event for it.
+func TestExhaustedHashChainStartsNewIncarnation(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(3)
 	nw.waitFor(5*time.Second, nw.allAlive)
-	nw.advance(checkInterval) // by then the order is told
+	nw.advance(checkInterval) // wait for the query order event
 	for _, a := range nw.nodes {
 		a.events = nil
 	}
@@ -169,37 +173,41 @@ func TestLadderEnds(t *testing.T) {
 	nw.advance((view.LadderLength + 60) * time.Second)
 	for _, a := range nw.nodes {
 		if a.own.Incarnation == first || a.heartbeat.Sequence > 100 || len(a.events) > 0 {
-			t.Errorf("%s is at beat %d and was told %v", a.name, a.heartbeat.Sequence, a.events)
+			t.Errorf("%s has incarnation %d, heartbeat %d and the events %v, want an incarnation other than %d, at most 100 and none",
+				a.name, a.own.Incarnation, a.heartbeat.Sequence, a.events, first)
 		}
 	}
 }
 
-// TestNoChanceForALadder: where no new ladder can be made the old contact stands and no beat goes out that it does not prove.
-func TestNoChanceForALadder(t *testing.T) {
+// If the random source fails when a new hash chain is needed, the node keeps its member record and sends no heartbeat
+// that the record cannot verify. It recovers when the source does.
+func TestHeartbeatsStopWithoutRandomnessForHashChain(t *testing.T) {
 	nw := newNetwork(t, 6)
 	nw.startServers(2)
 	nw.waitFor(5*time.Second, nw.allAlive)
 	a, b := nw.nodes[0], nw.nodes[1]
 	nw.strict = false
 	source, first := a.cfg.Secrets, a.own.Incarnation
-	a.cfg.Secrets = broken{}
+	a.cfg.Secrets = failingReader{}
 	nw.advance((view.LadderLength + 5) * time.Second)
 	if a.own.Incarnation != first || a.heartbeat.Sequence != view.LadderLength || a.disk.Own.Incarnation != first {
-		t.Fatalf("incarnation %d, beat %d, saved %+v", a.own.Incarnation, a.heartbeat.Sequence, a.disk.Own)
+		t.Fatalf("got incarnation %d, heartbeat %d and the saved counters %+v, want incarnation %d and heartbeat %d",
+			a.own.Incarnation, a.heartbeat.Sequence, a.disk.Own, first, view.LadderLength)
 	}
 	a.cfg.Secrets = source
 	nw.advance(5 * time.Second)
 	if e := b.view.Get(a.ID()); e.Incarnation == first || e.State != view.Alive {
-		t.Errorf("its peer holds incarnation %d, %s", e.Incarnation, e.State)
+		t.Errorf("the peer lists the node as %s in incarnation %d, want alive in a new one", e.State, e.Incarnation)
 	}
 }
 
-type broken struct{}
+// failingReader is a random source that always fails.
+type failingReader struct{}
 
-func (broken) Read([]byte) (int, error) { return 0, errors.New("no chance") }
+func (failingReader) Read([]byte) (int, error) { return 0, errors.New("no chance") }
 
-// TestOldBeatsReviveNobody: a beat that is new here but past the limit already does not bring its peer back.
-func TestOldBeatsReviveNobody(t *testing.T) {
+// A heartbeat that is new to this node, but already older than the failure threshold, does not revive a dead peer.
+func TestStaleHeartbeatRevivesNoPeer(t *testing.T) {
 	nw := newNetwork(t, 8)
 	nw.strict = false
 	nw.startServers(3)
@@ -215,30 +223,30 @@ func TestOldBeatsReviveNobody(t *testing.T) {
 			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{last.Contact}, Beats: []IndexedBeat{{Contact: uint16(last.Sequence), Beat: view.Beat{Sequence: last.BeatSequence, Link: last.Beat(nw.now).Link, Age: age}}}})
 		})
 		if state := a.view.Get(last.ID).State; state != view.Dead {
-			t.Errorf("a beat %s old made it %s", age, state)
+			t.Errorf("after a heartbeat of age %s, the peer is %s, want dead", age, state)
 		}
 	}
 }
 
-// TestAnswersNobodyWaitsFor: an answer counts once, and one that was never asked for not at all.
-func TestAnswersNobodyWaitsFor(t *testing.T) {
+// Only the first result of a call counts, and the result of a call that was never made is ignored.
+func TestDuplicateAndUnknownCallResultsAreIgnored(t *testing.T) {
 	_, a, b := convergedPair(t)
 	a.exchange(a.nw.now, b.ID())
 	send := a.Effects().Sends[0]
 	if a.Fail(a.nw.now, send.Call, Unanswered); a.peerState(b.ID()).failures != 1 {
-		t.Fatal("a failure is not counted")
+		t.Fatalf("got %d failures after the first one, want 1", a.peerState(b.ID()).failures)
 	}
-	a.Effects() // it asks again
+	a.Effects() // discard the retry
 	a.Fail(a.nw.now, send.Call, Unanswered)
 	a.Reply(a.nw.now, send.Call, ExchangeResponse{})
 	a.Reply(a.nw.now, 1<<60, ExchangeResponse{})
 	if e := a.Effects(); a.peerState(b.ID()).failures != 1 || len(e.Sends)+len(e.Notices) > 0 {
-		t.Errorf("an answer that came too late does %+v", e)
+		t.Errorf("got %d failures and the effects %+v, want 1 and no sends or events", a.peerState(b.ID()).failures, e)
 	}
 }
 
-// TestLeftIsStill: a node that said goodbye begins nothing any more, whatever comes in.
-func TestLeftIsStill(t *testing.T) {
+// A node that has left starts no calls and rarely wakes up, whatever it receives.
+func TestNodeSendsNothingAfterLeave(t *testing.T) {
 	nw := convergedNetwork(t, 3, 3, 5*time.Second)
 	a, b, c := nw.nodes[0], nw.nodes[1], nw.nodes[2]
 	a.step(func() {
@@ -256,12 +264,13 @@ func TestLeftIsStill(t *testing.T) {
 		nw.advance(time.Second)
 	}
 	if len(a.sent) > 0 || a.advances > 200 {
-		t.Errorf("it sends %v in %d turns", a.sent, a.advances)
+		t.Errorf("after the leave, the node sent %v in %d turns, want nothing in at most 200", a.sent, a.advances)
 	}
 }
 
-// TestDeclinedWaits: a peer that has enough active ones is not asked again after the next exchange, but after a while.
-func TestDeclinedWaits(t *testing.T) {
+// A peer that declined to be an active peer is asked again only after a backoff, which a successful exchange does
+// not reset.
+func TestDeclinedJoinIsRetriedAfterBackoff(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	a.deactivate(b.ID())
 	a.join(nw.now, b.ID())
@@ -270,33 +279,35 @@ func TestDeclinedWaits(t *testing.T) {
 	a.Reply(nw.now, a.lastCall, ExchangeResponse{})
 	a.Effects()
 	if a.Active(b.ID()) || a.peerState(b.ID()).next.Sub(nw.now) < firstRetry/2 {
-		t.Errorf("active: %t, asked again after %s", a.Active(b.ID()), a.peerState(b.ID()).next.Sub(nw.now))
+		t.Errorf("got active %t and a retry in %s, want false and at least %s",
+			a.Active(b.ID()), a.peerState(b.ID()).next.Sub(nw.now), firstRetry/2)
 	}
 }
 
-// TestPeersKnowWhenALeafEnds, also without a connection that shows it: the contact tells the end of the leaf in use, and not that of one minted now.
-func TestPeersKnowWhenALeafEnds(t *testing.T) {
+// Peers learn when a node's certificate expires from its member record, without a connection. A later record has
+// the expiry of the certificate in use, not that of one issued at the time of the record.
+func TestMemberRecordCarriesCertificateExpiry(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	nw.advance(5 * time.Second)
 	a.step(func() { testutil.Must(a.Rotate(nw.now)) })
 	ends := nw.now.Add(24 * time.Hour).Unix()
 	nw.advance(5 * time.Second)
-	a.step(func() { a.Leave(nw.now) }) // another contact with the same leaf
+	a.step(func() { a.Leave(nw.now) }) // a new member record with the same certificate
 	nw.advance(5 * time.Second)
 	if got := b.view.Get(a.ID()); !got.Left || got.LeafEnds != ends {
-		t.Errorf("the peer holds %d for the end, it is %d (left %v)", got.LeafEnds, ends, got.Left)
+		t.Errorf("the peer has the expiry %d and left %t, want %d and true", got.LeafEnds, got.Left, ends)
 	}
 }
 
-// TestLeafRefused: a refused leaf is a reason for a new epoch to a node that nobody has answered since its epoch began, and now and
-// then only. So one liar among peers that answer causes nothing.
-func TestLeafRefused(t *testing.T) {
+// A rejected certificate causes a rotation only if no peer has accepted a call in the current epoch, and rotations
+// are rate-limited. One lying peer among working ones thus causes none.
+func TestRejectedCertificateRotatesOnlyIfNoPeerAcceptsIt(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	epoch := a.Epoch()
 	refuse := func() { a.step(func() { a.LeafRefused(nw.now) }) }
 	refuse()
 	if a.Epoch() != epoch {
-		t.Fatal("peers answer, and a refusal began an epoch")
+		t.Fatalf("a rejection while peers accept calls: got epoch %d, want %d", a.Epoch(), epoch)
 	}
 	nw.advance(5 * time.Second)
 	a.step(func() { testutil.Must(a.Rotate(nw.now)) })
@@ -305,58 +316,58 @@ func TestLeafRefused(t *testing.T) {
 		refuse()
 	}
 	if got := a.Epoch(); got != epoch+1 {
-		t.Fatalf("100 refusals at once: from epoch %d to %d", epoch, got)
+		t.Fatalf("100 rejections right after a rotation: got epoch %d, want %d", got, epoch+1)
 	}
 	nw.advance(5 * time.Second)
 	refuse()
 	if got := a.Epoch(); got != epoch+1 {
-		t.Fatalf("peers answer again, and a refusal began epoch %d after %d", got, epoch+1)
+		t.Fatalf("a rejection after peers accepted the new certificate: got epoch %d, want %d", got, epoch+1)
 	}
 	nw.advance(5 * time.Second)
 	if got := b.view.Get(a.ID()).Epoch; got != a.Epoch() {
-		t.Errorf("the peer holds epoch %d, it is %d", got, a.Epoch())
+		t.Errorf("the peer has epoch %d, want %d", got, a.Epoch())
 	}
 	a.step(func() { a.Leave(nw.now) })
 	a.renewal.accepted = false
 	refuse()
 	if a.Epoch() != epoch+1 {
-		t.Error("a node that has left began an epoch")
+		t.Errorf("a rejection after the leave: got epoch %d, want %d", a.Epoch(), epoch+1)
 	}
 }
 
-// TestBeatsOfOneMessageAreBounded: what false beats cost is taken from the message that they came in. A true one behind too many of
-// them is not heard from there, and is heard from the next.
-func TestBeatsOfOneMessageAreBounded(t *testing.T) {
+// Verifying forged heartbeats uses up the hash budget of their message. A valid heartbeat after too many of them
+// is ignored, but one in the next message is accepted.
+func TestHashBudgetIsPerMessage(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	const dear = maxHashes / view.LadderLength
+	const maxForged = maxHashes / view.LadderLength
 	var contacts []*view.Contact
-	var lies []IndexedBeat
-	for i := range dear {
+	var forged []IndexedBeat
+	for i := range maxForged {
 		c := a.fakeMember(i)
 		b.putMember(c, view.Alive)
 		contacts = append(contacts, c)
-		lies = append(lies, IndexedBeat{Index: i, Contact: uint16(c.Sequence), Beat: view.Beat{Sequence: view.LadderLength}})
+		forged = append(forged, IndexedBeat{Index: i, Contact: uint16(c.Sequence), Beat: view.Beat{Sequence: view.LadderLength}})
 	}
-	tell := func(lies []IndexedBeat) (heard bool) {
+	acceptedAfter := func(forged []IndexedBeat) (accepted bool) {
 		a.timerHeartbeat(nw.now)
-		own := IndexedBeat{Index: len(lies), Contact: uint16(a.Contact().Sequence), Beat: a.Beat(nw.now)}
-		req := PushRequest{Contacts: append(slices.Clone(contacts[:len(lies)]), a.Contact()), Beats: append(slices.Clone(lies), own)}
+		own := IndexedBeat{Index: len(forged), Contact: uint16(a.Contact().Sequence), Beat: a.Beat(nw.now)}
+		req := PushRequest{Contacts: append(slices.Clone(contacts[:len(forged)]), a.Contact()), Beats: append(slices.Clone(forged), own)}
 		b.step(func() { b.Receive(nw.now, a.ID(), req) })
 		return b.view.Get(a.ID()).BeatSequence == own.Sequence
 	}
-	if !tell(lies[:dear-1]) {
-		t.Errorf("a true beat behind %d lies is not heard", dear-1)
+	if !acceptedAfter(forged[:maxForged-1]) {
+		t.Errorf("a valid heartbeat after %d forged ones was ignored", maxForged-1)
 	}
-	if tell(lies) {
-		t.Errorf("%d lies cost as much as they like", dear)
+	if acceptedAfter(forged) {
+		t.Errorf("a valid heartbeat after %d forged ones was verified, which exceeds the hash budget", maxForged)
 	}
-	if !tell(nil) {
-		t.Error("nor is it from the next message")
+	if !acceptedAfter(nil) {
+		t.Error("a valid heartbeat in the next message was ignored")
 	}
 }
 
-// TestFirstAddressesAreSavedAtOnce: a node that has met few members and is killed knows more than half of them when it starts again, and after
-// a while all.
+// While a node knows few addresses, more than half of them are on disk at any time, in case it is killed. All of
+// them are saved after a while.
 func TestFirstAddressesAreSavedAtOnce(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	for i := range 2 * fewAddresses {
@@ -364,11 +375,11 @@ func TestFirstAddressesAreSavedAtOnce(t *testing.T) {
 		b.step(func() { b.Receive(nw.now, a.ID(), PushRequest{Contacts: []*view.Contact{c}}) })
 		known, saved := len(b.cache.entries), len(b.disk.Reserve)
 		if few := known < 2*fewAddresses; few && 2*saved <= known {
-			t.Errorf("of %d addresses %d are on disk", known, saved)
+			t.Errorf("%d of %d addresses are on disk, want more than half", saved, known)
 		}
 	}
 	nw.advance(2 * saveSpacing)
 	if known, saved := len(b.cache.entries), len(b.disk.Reserve); saved != known {
-		t.Errorf("of %d addresses %d are on disk after a while", known, saved)
+		t.Errorf("%d of %d addresses are on disk after %s, want all", saved, known, 2*saveSpacing)
 	}
 }

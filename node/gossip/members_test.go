@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Of a network that starts at one moment, who is up first finds nobody. It asks again after a second, as it would anybody who did not
-// answer, and does not wait as for one that is lost.
-func TestWhoIsUpFirstAsksAgainSoon(t *testing.T) {
+// When a whole network starts at once, the first node finds no peer. It retries after the short backoff of a
+// failed call, not after the long pause for lost members.
+func TestFirstNodeToStartRetriesSoon(t *testing.T) {
 	nw := newNetwork(t, 3)
 	nw.startServers(2)
 	nw.waitFor(5*time.Second, nw.allAlive)
@@ -16,9 +16,9 @@ func TestWhoIsUpFirstAsksAgainSoon(t *testing.T) {
 		a.step(func() { a.saveCache(nw.now) })
 		a.kill()
 	}
-	late.disk.Reserve = nil // it was there first, and has not met the other
+	late.disk.Reserve = nil // so that only the early node can make the connection
 	early.start()
-	nw.advance(300 * time.Millisecond) // in vain
+	nw.advance(300 * time.Millisecond) // its first dial fails
 	late.start()
 	nw.waitFor(3*time.Second, nw.allAlive)
 }

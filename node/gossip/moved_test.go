@@ -8,9 +8,9 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// A node gets another address, and what it pushes first is lost with the connections from the old one. The others cannot ask it: they know the old
-// address alone. It tells them again.
-func TestLostNewsOfOwnAddressIsRepeated(t *testing.T) {
+// A node changes its address, and its first push is lost with the old connections. Its peers know only the old
+// address and cannot call it, so it must push its member record again.
+func TestLostPushOfNewAddressIsRepeated(t *testing.T) {
 	for seed := range uint64(10) {
 		nw := newNetwork(t, seed)
 		nw.startServers(4)
@@ -25,15 +25,16 @@ func TestLostNewsOfOwnAddressIsRepeated(t *testing.T) {
 			}
 		})
 		nw.advance(4 * time.Second)
-		nw.partitioned = func(from, to *testNode) bool { // who knows the new address reaches it
+		nw.partitioned = func(from, to *testNode) bool { // only peers that know the new address reach it
 			return to == a && !slices.Equal(from.Addresses(a.ID()), a.Contact().Addresses)
 		}
 		nw.waitFor(5*time.Second, nw.allAlive)
 	}
 }
 
-// While this node itself is late, each call that fails may be its own fault, and the peer stays active. The news is repeated once, not for ever.
-func TestStrainedNodeRepeatsItsNewsOnce(t *testing.T) {
+// While a node's own timers are late (it is strained), a failed call may be its own fault, so the peer stays
+// active. The node repeats the push of its member record once, not forever.
+func TestStrainedNodeRepeatsItsPushOnce(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(4)
 	nw.advance(20 * time.Second)
@@ -51,7 +52,8 @@ func TestStrainedNodeRepeatsItsNewsOnce(t *testing.T) {
 			}
 		}
 		if again != want || !a.detector.Strained() || !a.Active(peer) {
-			t.Fatalf("after failure %d it is told %d times again, want %d", i+1, again, want)
+			t.Fatalf("after failure %d: got %d repeated pushes, strained %t and active %t, want %d, true and true",
+				i+1, again, a.detector.Strained(), a.Active(peer), want)
 		}
 	}
 }

@@ -40,22 +40,23 @@ func TestOverloadAddsNoCalls(t *testing.T) {
 	}
 	nw.advance(20 * time.Second)
 	if calls := callsIn(30 * time.Second); calls > idle {
-		t.Errorf("%d calls in an overload, and %d before it", calls, idle)
+		t.Errorf("got %d calls during the overload, want at most the %d before it", calls, idle)
 	}
 
 	nw.latency = normal
 	nw.advance(35 * time.Second)
 	for _, a := range nw.nodes {
 		if i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead }); i >= 0 {
-			t.Errorf("%s: %+v", a.name, a.events[i])
+			t.Errorf("%s declared a peer dead: %+v", a.name, a.events[i])
 		}
 	}
 	if slices.ContainsFunc(nw.nodes, overloaded) {
-		t.Error("the overload outlasts its cause")
+		t.Error("a node is still overloaded 35s after the latency returned to normal")
 	}
 }
 
-// An overloaded node ignores late answers, so it would never find a repeatedly paused peer stalled.
+// Slow responses from a suspected peer do not count toward an overload. An overloaded node ignores late
+// responses, so it would never detect that a repeatedly paused peer has stalled.
 func TestSlowSuspectIsNoOverload(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(18)
@@ -68,7 +69,7 @@ func TestSlowSuspectIsNoOverload(t *testing.T) {
 			a.noteAnswer(nw.now, slow)
 		}
 		if a.Overloaded() == suspected {
-			t.Errorf("suspected: %t, overloaded: %t", suspected, a.Overloaded())
+			t.Errorf("slow peer suspected: %t; Overloaded: got %t, want %t", suspected, a.Overloaded(), !suspected)
 		}
 		a.detector.Forget(slow.to)
 	}

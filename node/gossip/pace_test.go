@@ -18,7 +18,8 @@ const (
 	slowPace  = 30 * time.Second
 )
 
-// addMember joins a node with the given interval, which lacks some feature flags.
+// addMember adds and introduces a member with the given interval (0 for a second), whose member record omits the
+// feature flags in lacks.
 func (nw *testNetwork) addMember(mode pki.Mode, interval time.Duration, lacks uint32) *testNode {
 	first := nw.nodes[0]
 	tn := nw.addNode(fmt.Sprint("m", len(nw.nodes)), first, mode)
@@ -33,16 +34,19 @@ func countIdle(nodes []*testNode) int {
 	return lists.Count(nodes, func(tn *testNode) bool { return tn.idle(tn.nw.now) })
 }
 
+// expectNoAlarms stops the test if any node has ever marked a peer late or dead.
 func (nw *testNetwork) expectNoAlarms() {
 	nw.t.Helper()
 	for _, tn := range nw.nodes {
 		if i := slices.IndexFunc(tn.events, func(n Notice) bool { return n.Kind == KindDead || n.Kind == KindLate }); i >= 0 {
-			nw.t.Fatalf("%s: %+v", tn.name, tn.events[i])
+			nw.t.Fatalf("%s marked a peer late or dead: %+v", tn.name, tn.events[i])
 		}
 	}
 }
 
-func TestWhoKeepsANetworkAwake(t *testing.T) {
+// Each case adds a member to an idle network, or changes one. The network becomes idle again unless some member's
+// failure would show only in heartbeat ages. A quiet member is one that has asked to be called rarely.
+func TestWhichMembersPreventIdling(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -74,14 +78,15 @@ func TestWhoKeepsANetworkAwake(t *testing.T) {
 			c.add(nw)
 			nw.advance(3 * time.Minute)
 			if n := countIdle(nw.nodes[:8]); c.idle && n != 8 || !c.idle && n != 0 {
-				t.Errorf("%d of 8 nodes are idle", n)
+				t.Errorf("%d of 8 nodes are idle; want the network idle: %t", n, c.idle)
 			}
 			nw.expectNoAlarms()
 		})
 	}
 }
 
-// In an old network, some member is always renewing its hash chain or certificate.
+// In a long-running network, some member is always renewing its hash chain or certificate. The new member record
+// reaches every node without ending its idle state.
 func TestRenewalsWakeNobody(t *testing.T) {
 	nw := convergedNetwork(t, 1, 8, untilIdle)
 	a, b := nw.nodes[0], nw.nodes[1]
@@ -90,7 +95,7 @@ func TestRenewalsWakeNobody(t *testing.T) {
 	nw.advance(3 * time.Second)
 	for _, tn := range nw.nodes[2:] {
 		if !tn.idle(nw.now) || tn.Held(a.ID()).Contact != a.Contact() || tn.Held(b.ID()).Contact != b.Contact() {
-			t.Errorf("%s has woken up or lacks a record", tn.name)
+			t.Errorf("%s is no longer idle, or lacks a renewed member record (idle: %t)", tn.name, tn.idle(nw.now))
 		}
 	}
 }
@@ -107,16 +112,16 @@ func TestPartitionOfAnIdleNetwork(t *testing.T) {
 		nw.split(far)
 		var took time.Duration
 		for _, gone := range far {
-			took += nw.waitFor(25*time.Second-took, everywhere(gone, view.Dead, near...))
+			took += nw.waitFor(25*time.Second-took, allListAs(gone, view.Dead, near...))
 		}
 		t.Logf("%d of 24 are dead after %s", len(far), took)
 		for _, gone := range far {
-			took += nw.waitFor(time.Minute-took, everywhere(gone, view.Dead, client))
+			took += nw.waitFor(time.Minute-took, allListAs(gone, view.Dead, client))
 		}
 		t.Logf("the client knows after %s", took)
 		for _, p := range near[0].Snapshot(nw.now).Peers {
 			if silent := p.Age - p.Delay; p.State == view.Dead && p.Server() && (silent-took).Abs() > 7*time.Second {
-				t.Errorf("seed %d: %s seems silent for %s instead of %s", seed, p.Name, silent, took)
+				t.Errorf("seed %d: %s appears silent for %s, want within 7s of %s", seed, p.Name, silent, took)
 			}
 		}
 		nw.advance(pastListing)
@@ -124,7 +129,8 @@ func TestPartitionOfAnIdleNetwork(t *testing.T) {
 	}
 }
 
-// Quiet members make and get few calls, slow nobody down, and learn what matters.
+// Quiet members, which ask to be called rarely, make and receive few calls and let the network stay idle. They still
+// learn of deaths and evictions, and their own failure and recovery are detected.
 func TestQuietMembers(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -139,37 +145,41 @@ func TestQuietMembers(t *testing.T) {
 				nw.advance(3 * time.Minute)
 				nw.waitFor(0, nw.allAlive)
 				normal, quiet := nw.nodes[:size.normal], nw.nodes[size.normal:]
-				if calls := nw.mostCalls(quiet, 20*slowPace); calls > 8*20 || countIdle(normal) != len(normal) {
-					t.Errorf("%d calls in 20 intervals; %d nodes are idle", calls, countIdle(normal))
+				if calls := nw.maxCalls(quiet, 20*slowPace); calls > 8*20 || countIdle(normal) != len(normal) {
+					t.Errorf("got %d calls of a quiet member in 20 intervals and %d idle nodes, want at most %d and %d",
+						calls, countIdle(normal), 8*20, len(normal))
 				}
+
+				// A quiet member that accepts no calls for a while is not marked late.
 				nw.partitioned = func(_, to *testNode) bool { return to == quiet[0] } // as while its relay restarts
 				nw.advance(2 * slowPace)
 				nw.split(nil)
 				nw.advance(2 * slowPace)
 				nw.expectNoAlarms()
 
+				// The quiet members learn of a normal member's death, and then of its eviction.
 				last := len(normal) - 1
 				nw.split(normal[last:])
-				t.Log("a normal member is dead after", nw.waitFor(10*time.Second, everywhere(normal[last], view.Dead, normal[:last]...)))
-				t.Log("the quiet ones know after another", nw.waitFor(slowPace, everywhere(normal[last], view.Dead, quiet...)))
+				t.Log("a normal member is dead after", nw.waitFor(10*time.Second, allListAs(normal[last], view.Dead, normal[:last]...)))
+				t.Log("the quiet ones know after another", nw.waitFor(slowPace, allListAs(normal[last], view.Dead, quiet...)))
 				nw.advance(untilIdle)
-				normal[0].rules(RuleRequest{Peer: normal[last].ID()})
-				nw.waitFor(time.Second, everywhere(normal[last], view.Evicted, quiet...))
+				normal[0].planAndRule(RuleRequest{Peer: normal[last].ID()})
+				nw.waitFor(time.Second, allListAs(normal[last], view.Evicted, quiet...))
 
 				nw.advance(untilIdle)
 				normal[last].kill()
 				nw.split(quiet[:1])
-				t.Log("a quiet member is dead after", nw.waitFor(3*slowPace, everywhere(quiet[0], view.Dead, normal[:last]...)))
+				t.Log("a quiet member is dead after", nw.waitFor(3*slowPace, allListAs(quiet[0], view.Dead, normal[:last]...)))
 				nw.advance(5 * time.Minute)
 				nw.split(nil)
-				t.Log("it is back after", nw.waitFor(slowPace, everywhere(quiet[0], view.Alive, normal[:last]...)))
+				t.Log("it is back after", nw.waitFor(slowPace, allListAs(quiet[0], view.Alive, normal[:last]...)))
 			})
 		}
 	}
 }
 
-// mostCalls returns the most calls that one of the nodes makes and receives in the next period.
-func (nw *testNetwork) mostCalls(nodes []*testNode, period time.Duration) (most int) {
+// maxCalls advances time by period, and returns the highest number of calls that one of the nodes made and received.
+func (nw *testNetwork) maxCalls(nodes []*testNode, period time.Duration) (most int) {
 	for _, tn := range nodes {
 		tn.called, tn.sent = 0, map[string]int{}
 	}

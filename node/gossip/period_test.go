@@ -11,9 +11,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// addWorker adds a member that declares a heartbeat interval, and produces heartbeats only in work.
+// addWorker adds a member that declares the given heartbeat period, and produces heartbeats only when the test
+// calls work.
 func (nw *testNetwork) addWorker(mode pki.Mode, period time.Duration) *testNode {
-	worker := nw.nodes[0].admits("worker", mode)
+	worker := nw.nodes[0].admitMember("worker", mode)
 	worker.step(func() {
 		worker.cfg.Period = period
 		worker.nextHeartbeat = time.Time{}
@@ -53,7 +54,7 @@ func TestMemberMayUseItsWholePeriod(t *testing.T) {
 				worker.work(2, period)
 				worker.work(1, 0)
 				nw.expectNoVerdicts()
-				nw.waitFor(3*period+5*time.Second, everywhere(worker, view.Dead, nw.nodes[0]))
+				nw.waitFor(3*period+5*time.Second, allListAs(worker, view.Dead, nw.nodes[0]))
 			})
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func TestPins(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	if !a.Whole(nw.now) {
-		t.Error("a view of two nodes is whole")
+		t.Error("Whole in a network of two nodes: got false, want true")
 	}
 	for i := 0; !a.view.Full(); i++ {
 		a.putMember(b.fakeMember(i), view.Alive)
@@ -30,13 +30,14 @@ func TestPins(t *testing.T) {
 		a.step(func() { a.Pin(nw.now, kept); a.Pin(nw.now, b.fakeMember(2000+i)) })
 	}
 	if e := a.Held(kept.ID); e == nil || !e.Pinned || pinned() != MaxPinned || a.view.FreeSlots() != 0 || a.Held(b.ID()) == nil || a.Whole(nw.now) {
-		t.Errorf("%d pinned, room for %d; the one in use: %v", pinned(), a.view.FreeSlots(), e)
+		t.Errorf("got %d pinned peers and %d free slots, want %d and 0, in a partial view that keeps b and the peer in use: %v",
+			pinned(), a.view.FreeSlots(), MaxPinned, e)
 	}
 	if a.Responsive(nw.now, kept.ID) || !a.Responsive(nw.now, b.ID()) {
-		t.Error("only a peer that has answered is responsive")
+		t.Error("Responsive: want false for the pinned peer that never answered, and true for b")
 	}
 	if nw.advance(PinLife + 5*time.Second); pinned() != 0 || len(a.pins) != 0 {
-		t.Errorf("%d are still pinned", pinned())
+		t.Errorf("after PinLife: got %d pinned peers and %d pins, want none", pinned(), len(a.pins))
 	}
 }
 
@@ -63,7 +64,7 @@ func TestPinProbesNewPaths(t *testing.T) {
 	}
 }
 
-// If the view holds only pinned and active peers, a pin takes the place of an active one, down to a few.
+// If the view holds only pinned and active peers, a new pin displaces an active peer, as long as soonActive remain.
 func TestPinDisplacesAnActivePeer(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	for i := 0; !a.view.Full(); i++ {
@@ -77,12 +78,14 @@ func TestPinDisplacesAnActivePeer(t *testing.T) {
 	for i, fits := range []bool{true, false} {
 		c := b.fakeMember(1000 + i)
 		if a.Pin(nw.now, c); (a.Held(c.ID) != nil) != fits || len(a.active.ids) != soonActive {
-			t.Errorf("pin %d: %d active peers, and the entry %v", i, len(a.active.ids), a.Held(c.ID))
+			t.Errorf("pin %d: got %d active peers and the entry %v, want %d and an entry: %t",
+				i, len(a.active.ids), a.Held(c.ID), soonActive, fits)
 		}
 	}
 }
 
-func TestEdgesLeavePinsForServices(t *testing.T) {
+// A relay pins the members that it relays for (its edges). However many attach, a service provider stays pinned.
+func TestRelayedPeersDoNotDisplacePinnedProviders(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	for i := 0; !a.view.Full(); i++ {
 		a.putMember(b.fakeMember(i), view.Alive)
@@ -96,6 +99,6 @@ func TestEdgesLeavePinsForServices(t *testing.T) {
 		a.pinRelays(nw.now)
 	})
 	if e := a.Held(provider.ID); e == nil || !e.Pinned {
-		t.Error("the edges displaced a provider")
+		t.Error("the provider is no longer pinned after the edges attached")
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// Direct connections keep such a peer's heartbeats flowing, but a failed probe would get it declared dead.
+// A peer that has lost its relays counts as relayed until it reports that it is reachable. Its own outbound
+// connections keep its heartbeats flowing, but a failed probe would get it declared dead.
 func TestPeerWithoutARelayStaysRelayedUntilReachable(t *testing.T) {
 	nw := convergedNetwork(t, 1, 2, 5*time.Second)
 	a, peer := nw.nodes[0], nw.nodes[1].ID()
@@ -20,19 +21,20 @@ func TestPeerWithoutARelayStaysRelayedUntilReachable(t *testing.T) {
 		record := *e.Contact
 		record.OffersRelay, e.Contact = reachable, &record
 		if a.reach.relayed(nw.now.Add(time.Hour), peer) == reachable {
-			t.Errorf("reachable and relayed are both %v", reachable)
+			t.Errorf("peer is reachable: %t; relayed: got %t, want %t", reachable, reachable, !reachable)
 		}
 	}
 }
 
-// Only gossip can show that such a peer is alive, so it gets the longer grace period.
+// A new peer that has never answered, or one whose relay is dead, may be running without a relay. Only gossip can
+// show that it is alive, so it gets the longer grace period.
 func TestPeerMayLackARelay(t *testing.T) {
 	nw := convergedNetwork(t, 1, 3, 5*time.Second)
 	a, peer, relay := nw.nodes[0], nw.nodes[0].view.Get(nw.nodes[1].ID()), nw.nodes[0].view.Get(nw.nodes[2].ID())
 	check := func(what string, after time.Duration, want bool) {
 		t.Helper()
 		if a.reach.mayLackRelay(nw.now.Add(after), peer.ID) != want {
-			t.Errorf("%s: want %t", what, want)
+			t.Errorf("%s: mayLackRelay: got %t, want %t", what, !want, want)
 		}
 	}
 	peer.Direct.Answered = nw.now

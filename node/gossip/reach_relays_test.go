@@ -15,7 +15,7 @@ import (
 
 var autoRelays = RelaySettings{Offer: true, Use: []string{relayAuto}}
 
-// A bench is one machine whose peers the test plays by hand.
+// A bench is a single machine. The test supplies the responses of its peers.
 type bench struct {
 	*testNode
 	peers map[string]*view.Entry
@@ -40,9 +40,9 @@ func newBench(t *testing.T, seed uint64, peers ...string) bench {
 	return b
 }
 
-// test runs one test of reachability. Answer returns nil for a request that gets no response. Every
-// peer can connect to every other, except at the addresses in 192.168.0.0/16.
-func (b bench) test(answer func(peer string) *ReachResponse) {
+// runReachTest runs one reachability test. The function answer gives each tester's response, or nil for none.
+// Every peer can connect to every other of the same IP version, except at the addresses in 192.168.0.0/16.
+func (b bench) runReachTest(answer func(peer string) *ReachResponse) {
 	b.reach.test.next = startTime
 	b.reach.testReach(startTime)
 	for sends := b.Effects().Sends; len(sends) > 0; sends = b.Effects().Sends {
@@ -66,6 +66,7 @@ func (b bench) test(answer func(peer string) *ReachResponse) {
 	}
 }
 
+// failsAt returns responses for runReachTest in which only the named tester fails to connect.
 func failsAt(name string) func(string) *ReachResponse {
 	return func(peer string) *ReachResponse {
 		if peer == name {
@@ -75,7 +76,8 @@ func failsAt(name string) func(string) *ReachResponse {
 	}
 }
 
-func (b bench) wanted() string {
+// wantedNames returns the names of the relays that the node wants, in order and separated by spaces.
+func (b bench) wantedNames() string {
 	var names []string
 	for _, c := range b.WantedRelays() {
 		names = append(names, c.Name)
@@ -83,18 +85,20 @@ func (b bench) wanted() string {
 	return strings.Join(names, " ")
 }
 
+// A node that a tester cannot reach chooses up to two relays. Each case lists all choices that 40 seeds must produce.
+// The peer named "witness" is the tester that fails to connect.
 func TestChoiceOfRelays(t *testing.T) {
 	testenv.Long(t)
 	for name, c := range map[string]struct {
 		peers []string // the first fails to connect, and the others have called
 		want  string   // the possible outcomes
 	}{
-		"public before the witness": {[]string{"witness 10.1.0.1", "public 198.51.100.1", "private 10.2.0.1"}, "public witness"},
-		"the witness before others": {[]string{"witness 10.1.0.1", "a 10.2.0.1", "cgnat 100.64.0.1"}, "witness a,witness cgnat"},
-		"no neighbor":               {[]string{"witness 198.51.100.1", "neighbor 192.168.1.3"}, "witness"},
-		"a gateway":                 {[]string{"witness 10.1.0.1", "gateway 192.168.1.1 10.1.0.2"}, "witness gateway"},
-		"another subnet":            {[]string{"a 198.51.100.1", "b 198.51.100.2", "c 203.0.113.1"}, "a c,b c,c a,c b"},
-		"the witness's IP version":  {[]string{"witness [2001:db8::1]", "v4 198.51.100.1", "dual 10.1.0.1 [fd00::1]"}, "witness dual"},
+		"public before the tester": {[]string{"witness 10.1.0.1", "public 198.51.100.1", "private 10.2.0.1"}, "public witness"},
+		"the tester before others": {[]string{"witness 10.1.0.1", "a 10.2.0.1", "cgnat 100.64.0.1"}, "witness a,witness cgnat"},
+		"no neighbor":              {[]string{"witness 198.51.100.1", "neighbor 192.168.1.3"}, "witness"},
+		"a gateway":                {[]string{"witness 10.1.0.1", "gateway 192.168.1.1 10.1.0.2"}, "witness gateway"},
+		"another subnet":           {[]string{"a 198.51.100.1", "b 198.51.100.2", "c 203.0.113.1"}, "a c,b c,c a,c b"},
+		"the tester's IP version":  {[]string{"witness [2001:db8::1]", "v4 198.51.100.1", "dual 10.1.0.1 [fd00::1]"}, "witness dual"},
 	} {
 		seen := map[string]bool{}
 		for seed := range uint64(40) {
@@ -102,8 +106,8 @@ func TestChoiceOfRelays(t *testing.T) {
 			for _, peer := range c.peers[1:] {
 				b.calledBy(startTime, b.peers[strings.Fields(peer)[0]].ID, PushRequest{})
 			}
-			b.test(failsAt(strings.Fields(c.peers[0])[0]))
-			seen[b.wanted()] = true
+			b.runReachTest(failsAt(strings.Fields(c.peers[0])[0]))
+			seen[b.wantedNames()] = true
 		}
 		want := strings.Split(c.want, ",")
 		if len(seen) != len(want) || slices.ContainsFunc(want, func(s string) bool { return !seen[s] }) {
@@ -118,51 +122,59 @@ func TestNearRelaysAreChosen(t *testing.T) {
 		for name, ms := range map[string]int{"a": 10, "b": 19, "far": 60} {
 			b.Timed(startTime, b.peers[name].ID, slices.Repeat([]time.Duration{time.Duration(ms) * time.Millisecond}, 8))
 		}
-		if b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} }); b.wanted() != "a b" && b.wanted() != "b a" {
-			t.Errorf("seed %d: chose %s", seed, b.wanted())
+		if b.runReachTest(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} }); b.wantedNames() != "a b" && b.wantedNames() != "b a" {
+			t.Errorf("seed %d: chose %q, want a and b", seed, b.wantedNames())
 		}
 	}
 }
 
+// A node takes relays only on firm evidence that it is unreachable, and gives them up only after reachGood successful
+// tests in a row.
 func TestEvidenceForRelays(t *testing.T) {
 	b := newBench(t, 1, "a 198.51.100.1", "b 203.0.113.1")
 	expect := func(when string, needed bool) {
 		t.Helper()
-		if s := b.Snapshot(startTime); s.Relay.Needed != needed || (b.wanted() != "") != needed {
-			t.Fatalf("%s: %+v, relays %q", when, s.Relay, b.wanted())
+		if s := b.Snapshot(startTime); s.Relay.Needed != needed || (b.wantedNames() != "") != needed {
+			t.Fatalf("%s: got the status %+v and the relays %q, want relays: %t", when, s.Relay, b.wantedNames(), needed)
 		}
 	}
 	for range 5 {
-		b.test(func(string) *ReachResponse { return nil })
+		b.runReachTest(func(string) *ReachResponse { return nil })
 		expect("without an answer", false)
 	}
 	if b.peers["a"].Unreachable || b.detector.Suspects(b.peers["a"].ID) {
-		t.Error("a busy witness is suspected")
+		t.Error("a tester that did not respond is suspected or marked unreachable")
 	}
 	for i := range reachGood {
-		b.test(func(string) *ReachResponse { return &ReachResponse{Error: "timeout", Slow: true} })
+		b.runReachTest(func(string) *ReachResponse { return &ReachResponse{Error: "timeout", Slow: true} })
 		expect("after a slow handshake", i == reachGood-1)
 	}
+
+	// Each failure restarts the count of successful tests.
 	for range 2 {
-		b.test(failsAt("b"))
+		b.runReachTest(failsAt("b"))
 		for range reachGood - 1 {
-			b.test(failsAt("nobody"))
+			b.runReachTest(failsAt("nobody"))
 			expect("after a good test", true)
 		}
 	}
-	b.test(failsAt("nobody"))
+	b.runReachTest(failsAt("nobody"))
 	if expect("after enough good tests", false); !b.Contact().OffersRelay {
 		t.Error("the node does not offer to relay again")
 	}
+
+	// After a peer has called, one failed routine test only triggers a full test.
 	b.calledBy(startTime, b.peers["a"].ID, PushRequest{})
-	b.test(failsAt("b"))
+	b.runReachTest(failsAt("b"))
 	if expect("after a routine test that failed", false); b.reach.test.next.After(startTime) {
-		t.Error("the failure is not checked at once")
+		t.Error("the full test is not due at once after the failed routine test")
 	}
-	b.test(failsAt("b"))
+	b.runReachTest(failsAt("b"))
 	expect("after the full test", true)
 }
 
+// relayAddresses selects and orders the addresses at which a node announces a relay. It is given all of the relay's
+// addresses, the one that the node dialed, and the one that a caller reached.
 func TestRelayAddresses(t *testing.T) {
 	for _, c := range []struct{ all, dialed, reached, want string }{
 		{"10.0.0.1:1 172.17.0.1:1", "10.0.0.1:1", "", "10.0.0.1:1"},
@@ -176,31 +188,33 @@ func TestRelayAddresses(t *testing.T) {
 		rc := reachability{test: reachTest{callers: []*caller{{verdicts: map[pki.ID]verdict{{}: {address: c.reached}}}}}}
 		l := &relayLink{record: &view.Contact{Addresses: strings.Fields(c.all)}, RelayState: RelayState{Dialed: c.dialed}}
 		if got := strings.Join(rc.relayAddresses(l), " "); got != c.want {
-			t.Errorf("%+v: got %s", c, got)
+			t.Errorf("relay at %q, dialed at %q and reached at %q: got %q, want %q", c.all, c.dialed, c.reached, got, c.want)
 		}
 	}
 }
 
-// relayedBench has one relay, which has accepted the node.
+// relayedBench returns a node with one relay, which has accepted it, and that relay's ID.
 func relayedBench(t *testing.T) (bench, pki.ID) {
 	b := newBench(t, 1, "relay 198.51.100.1")
-	b.test(failsAt("relay"))
+	b.runReachTest(failsAt("relay"))
 	b.RelayUp(startTime, b.peers["relay"].ID, RelayState{RegisterPort: 2})
 	return b, b.peers["relay"].ID
 }
 
-func TestTokensKeepRoomForRelays(t *testing.T) {
+// A token lists the relay's registration address second, even if the node's own addresses would fill the token.
+func TestTokenAddressesIncludeRelay(t *testing.T) {
 	b, _ := relayedBench(t)
 	var own []string
 	for i := range pki.MaxTokenAddresses {
 		own = append(own, fmt.Sprintf("10.0.0.%d:2", i))
 	}
 	if got := b.TokenAddresses(own); len(got) != len(own) || got[0] != own[0] || got[1] != "198.51.100.1:2" {
-		t.Errorf("got %v", got)
+		t.Errorf("TokenAddresses: got %v, want %d addresses that begin with %s and 198.51.100.1:2", got, len(own), own[0])
 	}
 }
 
-// Peers ignore a node that publishes records too fast, and would then find it dead.
+// A relay whose state changes ten times a second causes few new member records. Peers ignore a node that publishes
+// records too fast, and would then declare it dead.
 func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 	b, relay := relayedBench(t)
 	records := map[uint64]bool{}
@@ -209,10 +223,11 @@ func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 		records[b.Contact().Sequence] = true
 	}
 	if len(records) > 13 {
-		t.Errorf("%d records in a minute", len(records))
+		t.Errorf("published %d member records in a minute, want at most 13", len(records))
 	}
 }
 
+// A relayed node whose active slots are nearly all taken by relayed peers frees one for a directly reachable peer.
 func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 	b, _ := relayedBench(t)
 	for i := 1; i < MaxActive; i++ {
@@ -227,12 +242,13 @@ func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 		b.Reply(startTime, s.Call, JoinResponse{Contact: direct.Contact, Active: true})
 	}
 	if !b.Active(direct.ID) || len(b.active.ids) != MaxActive {
-		t.Errorf("the direct peer is active: %t, among %d", b.Active(direct.ID), len(b.active.ids))
+		t.Errorf("the direct peer is active: %t, among %d active peers; want true and %d",
+			b.Active(direct.ID), len(b.active.ids), MaxActive)
 	}
 }
 
-// A killed relay looks like a killed edge: the connection closes, and new ones are refused. That
-// holds for a while after the edge has dropped the relay, too.
+// A killed relay looks like a killed relayed peer (edge): the connection closes, and new ones are refused. That is
+// therefore no proof of the peer's death, until relayMemory after it has dropped the relay.
 func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 	for since, wantDead := range map[time.Duration]bool{2 * time.Second: false, relayMemory + 5*time.Second: true} {
 		nw := convergedNetwork(t, 3, 4, 10*time.Second)
@@ -251,29 +267,33 @@ func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 		a.step(func() { a.Broken(nw.now, id) })
 		nw.advance(500 * time.Millisecond)
 		if dead := a.Held(id).State == view.Dead; dead != wantDead || a.peerState(id).closed.IsZero() == wantDead {
-			t.Errorf("%s after it had a relay, the peer is %s", since, a.Held(id).State)
+			t.Errorf("%s after it had a relay, the peer is %s, want the closed connection to prove it dead: %t",
+				since, a.Held(id).State, wantDead)
 		}
 		nw.advance(10 * time.Second)
 		i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead })
 		if i < 0 || strings.Contains(a.events[i].Detail, "refused") != wantDead {
-			t.Errorf("%s after it had a relay, the events are %v", since, a.events)
+			t.Errorf("%s after it had a relay: got the events %v, want a dead event that mentions a refusal: %t",
+				since, a.events, wantDead)
 		}
 	}
 }
 
-// A peer that is called through its relay does not dial loopback addresses, and sees no public one.
-func TestOneWitnessHasNoRelay(t *testing.T) {
+// A reachability test includes a tester without a relay, even if that is not an active peer. A peer that is called
+// through its relay does not dial loopback addresses, and sees no public one.
+func TestOneTesterIsReachedDirectly(t *testing.T) {
 	b := newBench(t, 1, "a 10.1.0.1", "b 10.2.0.1", "direct 198.51.100.1")
 	b.deactivate(b.peers["direct"].ID)
 	for _, name := range []string{"a", "b"} {
 		b.peers[name].Relays = []view.Relay{{Address: "198.51.100.1:1"}}
 	}
-	if b.test(failsAt("direct")); !b.Snapshot(startTime).Relay.Needed {
+	if b.runReachTest(failsAt("direct")); !b.Snapshot(startTime).Relay.Needed {
 		t.Error("the direct peer was not asked")
 	}
 }
 
-// g2g join exits before the node starts, and the node may then have no route to any member.
+// The acceptor keeps dialing a node that has joined through it. g2g join exits before the node starts, and the node
+// may then have no route to any member.
 func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
 	nw := convergedNetwork(t, 1, 2, time.Second)
 	acceptor := nw.nodes[0]
@@ -291,10 +311,11 @@ func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
 	nw.waitFor(lastRetry, nw.allAlive)
 }
 
-// A peer that reaches only a load balancer in front of the node keeps joining through it.
+// A peer that reaches only a load balancer in front of the node keeps joining through it. Those joins do not show
+// that it can reach the node's own addresses.
 func TestSeedDialsDoNotHideACutOffCaller(t *testing.T) {
 	b := newBench(t, 1, "vm 10.1.0.1")
-	b.test(failsAt("nobody"))
+	b.runReachTest(failsAt("nobody"))
 	now := startTime.Add(reachConfirm + time.Second)
 	vm := b.peers["vm"]
 	if b.Receive(now, vm.ID, JoinRequest{Contact: vm.Contact}); !b.reach.findDoubter(now) {

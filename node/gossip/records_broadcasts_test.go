@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// told are the names of the broadcasts that a node told of.
-func (tn *testNode) broadcasted() (names []string) {
+// deliveredBroadcasts returns the names of the broadcasts that the node has delivered as events.
+func (tn *testNode) deliveredBroadcasts() (names []string) {
 	for _, n := range tn.events {
 		if n.Kind == KindBroadcast {
 			names = append(names, n.Broadcast)
@@ -23,7 +23,8 @@ func (tn *testNode) broadcasted() (names []string) {
 	return names
 }
 
-// The fault: a client-mode member says something while it reaches nobody. Nobody can ask it, so it tells it later.
+// A client broadcasts while it is cut off. No member can pull from a client, so it offers the broadcast after it
+// reconnects, and then stops.
 func TestBroadcastOfACutOffClient(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	client := nw.addNode("client", a, pki.Client)
@@ -39,38 +40,39 @@ func TestBroadcastOfACutOffClient(t *testing.T) {
 	nw.partitioned = func(_, _ *testNode) bool { return false }
 	nw.advance(time.Minute)
 	for _, x := range []*testNode{a, b, client} {
-		if got := x.broadcasted(); len(got) != 1 {
-			t.Errorf("%s heard %q", x.name, got)
+		if got := x.deliveredBroadcasts(); len(got) != 1 {
+			t.Errorf("%s delivered %q, want one broadcast", x.name, got)
 		}
 	}
 	client.countRequests(5 * time.Minute)
 	if n := client.sent["BroadcastsRequest"]; n > 1 {
-		t.Errorf("it tells %d times more", n)
+		t.Errorf("the client sent %d more requests for broadcasts, want at most 1", n)
 	}
 }
 
-// The fault: a clock that was ahead is set right. What the node says then would be of a time to come, and nobody would take it.
+// After a clock that was ahead is corrected, new broadcasts must not continue from the future number, which every
+// peer would reject.
 func TestBroadcastAfterTheClockWasSetBack(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	says := func(now time.Time, name string) {
+	broadcast := func(now time.Time, name string) {
 		a.step(func() {
 			if err := a.Broadcast(now, name, nil); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	says(nw.now.Add(time.Hour), "ahead")
-	says(nw.now, "right")
-	says(nw.now, "again")
+	broadcast(nw.now.Add(time.Hour), "ahead")
+	broadcast(nw.now, "right")
+	broadcast(nw.now, "again")
 	nw.advance(5 * time.Second)
-	if got := b.broadcasted(); len(got) != 2 {
-		t.Errorf("its peer heard %q", got)
+	if got := b.deliveredBroadcasts(); len(got) != 2 {
+		t.Errorf("the peer delivered %q, want the two broadcasts after the correction", got)
 	}
 }
 
-// The attack: a member dates its broadcasts back, so that each lives for a moment and makes place for another. It says no more than some times what others
-// may, and they hear all that an honest one says at once in each ten minutes.
-func TestBroadcastsDatedBack(t *testing.T) {
+// A malicious member backdates its broadcasts, so that each expires at once and frees its slot. It gains only a small
+// multiple of the normal quota. An honest member can still use its whole quota every ten minutes.
+func TestBackdatedBroadcastsAreRateLimited(t *testing.T) {
 	testenv.Long(t)
 	nw, a, b := convergedPair(t)
 	rogue := nw.addNode("rogue", a, pki.Server)
@@ -83,8 +85,8 @@ func TestBroadcastsDatedBack(t *testing.T) {
 		b.step(func() { b.Receive(nw.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: list}}) })
 		nw.advance(time.Minute)
 	}
-	if n := len(b.broadcasted()); n > 24*broadcasts.MaxOfOne {
-		t.Errorf("within an hour it tells of %d broadcasts of one member", n)
+	if n := len(b.deliveredBroadcasts()); n > 24*broadcasts.MaxOfOne {
+		t.Errorf("delivered %d broadcasts of one member in an hour, want at most %d", n, 24*broadcasts.MaxOfOne)
 	}
 	b.events = nil
 	for range 6 {
@@ -96,16 +98,17 @@ func TestBroadcastsDatedBack(t *testing.T) {
 			})
 		}
 		if err := a.Broadcast(nw.now, "honest", nil); err == nil {
-			t.Error("one more is taken")
+			t.Errorf("Broadcast succeeded beyond the quota of %d", broadcasts.MaxOfOne)
 		}
 		nw.advance(broadcasts.Life + time.Second)
 	}
-	if n := len(b.broadcasted()); n != 6*broadcasts.MaxOfOne {
-		t.Errorf("of %d it heard %d", 6*broadcasts.MaxOfOne, n)
+	if n := len(b.deliveredBroadcasts()); n != 6*broadcasts.MaxOfOne {
+		t.Errorf("delivered %d honest broadcasts, want %d", n, 6*broadcasts.MaxOfOne)
 	}
 }
 
-// The attack: a stolen node broadcasts, and is evicted. A member that comes later is not handed the broadcast: it may not know the ruling yet.
+// A compromised node broadcasts and is evicted. A member that pulls later does not get the broadcast, because it may
+// not know of the eviction yet.
 func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 	nw := convergedNetwork(t, 3, 3, 5*time.Second)
 	a, thief, late := nw.nodes[0], nw.nodes[1], nw.nodes[2]
@@ -115,36 +118,36 @@ func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 		}
 	})
 	nw.advance(time.Second)
-	handed := func() int {
+	pulled := func() int {
 		return len(a.Receive(nw.now, late.ID(), PullRequest{Kind: Broadcasts}).(PullResponse).Broadcasts)
 	}
-	a.rules(RuleRequest{Peer: thief.ID()})
-	if handed() != 0 {
-		t.Error("it is passed on after the eviction")
+	a.planAndRule(RuleRequest{Peer: thief.ID()})
+	if pulled() != 0 {
+		t.Error("the broadcast is passed on after its sender was evicted")
 	}
-	a.rules(RuleRequest{Peer: thief.ID(), Vouch: true})
-	if handed() != 1 {
-		t.Error("it is not passed on once its sender is back")
+	a.planAndRule(RuleRequest{Peer: thief.ID(), Vouch: true})
+	if pulled() != 1 {
+		t.Error("the broadcast is not passed on after its sender was reinstated")
 	}
 }
 
-// The attack: an evicted node broadcasts through a member that has not heard of the eviction.
-func TestRelayedBroadcastOfTheEvicted(t *testing.T) {
+// An evicted node broadcasts through a member that does not know of the eviction.
+func TestRelayedBroadcastOfEvictedSenderIsDropped(t *testing.T) {
 	nw := convergedNetwork(t, 3, 3, 5*time.Second)
 	a, thief, relay := nw.nodes[0], nw.nodes[1], nw.nodes[2]
 	if err := thief.Broadcast(nw.now, "deploy", nil); err != nil {
 		t.Fatal(err)
 	}
-	a.rules(RuleRequest{Peer: thief.ID()})
+	a.planAndRule(RuleRequest{Peer: thief.ID()})
 	push := PushRequest{Records: Records{Broadcasts: thief.records.broadcasts.Missing(nil, thief.cfg.Random)}}
 	a.step(func() { a.Receive(nw.now, relay.ID(), push) })
-	if got := a.broadcasted(); len(got) > 0 {
-		t.Errorf("it hears %q", got)
+	if got := a.deliveredBroadcasts(); len(got) > 0 {
+		t.Errorf("delivered %q, want nothing", got)
 	}
 }
 
-// The fault: a broadcast reaches a node that has said goodbye. Its handlers have ended, so it must still be news after the restart.
-func TestBroadcastAfterGoodbye(t *testing.T) {
+// A broadcast reaches a node that has left. Its handlers have stopped, so it must deliver the broadcast after a restart.
+func TestBroadcastAfterLeaveIsNotMarkedDelivered(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	b.step(func() { b.Leave(nw.now) })
 	deploy := broadcasts.Sealed{Broadcast: pki.Broadcast{Sender: a.identity.Key(), Number: uint64(nw.now.UnixMilli()), Name: "deploy"}, Chain: a.chain}
@@ -152,7 +155,7 @@ func TestBroadcastAfterGoodbye(t *testing.T) {
 		b.Receive(nw.now, a.ID(), PushRequest{Records: Records{Broadcasts: []broadcasts.Sealed{deploy}}})
 	})
 	if got := b.records.broadcasts.Heard(); len(got) > 0 {
-		t.Errorf("%d count as heard", len(got))
+		t.Errorf("%d broadcasts are marked as delivered, want 0", len(got))
 	}
 }
 
@@ -196,13 +199,14 @@ func TestBroadcastsSurviveRestarts(t *testing.T) {
 		}
 		nw.advance(time.Minute)
 		for _, a := range nw.nodes {
-			if got := slices.Sorted(slices.Values(a.broadcasted())); !slices.Equal(got, sent) {
+			if got := slices.Sorted(slices.Values(a.deliveredBroadcasts())); !slices.Equal(got, sent) {
 				t.Errorf("seed %d: %s delivered %q, want %q", seed, a.name, got, sent)
 			}
 		}
 	}
 }
 
+// After a restart, a node passes on neither the saved broadcast of an evicted sender nor an expired one.
 func TestRestartRevivesNoBroadcast(t *testing.T) {
 	nw := convergedNetwork(t, 3, 3, 5*time.Second)
 	a, thief, other := nw.nodes[0], nw.nodes[1], nw.nodes[2]
@@ -210,7 +214,7 @@ func TestRestartRevivesNoBroadcast(t *testing.T) {
 		sender.step(func() { testutil.NoError(t, sender.Broadcast(nw.now, "deploy", nil)) })
 	}
 	nw.advance(10 * time.Second)
-	a.rules(RuleRequest{Peer: thief.ID()})
+	a.planAndRule(RuleRequest{Peer: thief.ID()})
 	offeredAfter := func(downtime time.Duration) []broadcasts.Sealed {
 		a.kill()
 		nw.advance(downtime)

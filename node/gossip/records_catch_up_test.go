@@ -9,15 +9,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// After a partition, a node that reaches only one peer and that peer's new accomplices holds their
-// broadcasts, but not for ever.
+// After a partition, a node reaches only one peer and that peer's new accomplices. It withholds their broadcasts
+// while it tries to catch up, but only until catchUpLimit.
 func TestCatchUpAfterAPartition(t *testing.T) {
 	nw := convergedNetwork(t, 4, 5, 10*time.Second)
 	away, rogue := nw.nodes[1], nw.nodes[2]
 	nw.partitioned = func(x, y *testNode) bool { return x == away || y == away }
 	side := []*testNode{rogue}
 	for _, name := range []string{"x", "y", "z"} {
-		side = append(side, rogue.admits(name, pki.Server))
+		side = append(side, rogue.admitMember(name, pki.Server))
 	}
 	nw.advance(2 * awayAfter)
 	rogue.step(func() { testutil.NoError(t, rogue.Broadcast(nw.now, "deploy", nil)) })
@@ -33,7 +33,7 @@ func TestCatchUpAfterAPartition(t *testing.T) {
 	})
 	for _, want := range []int{0, 1} {
 		nw.advance(catchUpLimit * 3 / 4)
-		if got := away.broadcasted(); len(got) != want {
+		if got := away.deliveredBroadcasts(); len(got) != want {
 			t.Errorf("delivered %q, want %d", got, want)
 		}
 	}
@@ -46,21 +46,23 @@ func TestBroadcastsWaitForGrants(t *testing.T) {
 		nw.partitioned = func(*testNode, *testNode) bool { return true }
 		list := make([]pki.Grant, 300) // several pulls
 		for i := range list {
-			list[i] = pki.Grant{Chain: nobody(i), Version: 1}
+			list[i] = pki.Grant{Chain: unknownID(i), Version: 1}
 		}
 		a.step(func() { testutil.NoError(t, a.SignGrants(nw.now, list...)) })
 		nw.advance(away)
 		nw.partitioned = func(*testNode, *testNode) bool { return false }
 		a.step(func() { testutil.NoError(t, a.Broadcast(nw.now, "deploy", nil)) })
-		for end := nw.now.Add(catchUpLimit); len(b.broadcasted()) == 0 && nw.now.Before(end); {
+		for end := nw.now.Add(catchUpLimit); len(b.deliveredBroadcasts()) == 0 && nw.now.Before(end); {
 			nw.advance(time.Millisecond)
 		}
-		if len(b.broadcasted()) != 1 || len(b.records.grants.All()) != len(list) {
-			t.Errorf("after %s away: delivered %q with %d grants", away, b.broadcasted(), len(b.records.grants.All()))
+		if len(b.deliveredBroadcasts()) != 1 || len(b.records.grants.All()) != len(list) {
+			t.Errorf("after %s away: delivered %q with %d grants, want one broadcast with %d",
+				away, b.deliveredBroadcasts(), len(b.records.grants.All()), len(list))
 		}
 	}
 }
 
+// A broadcast arrives with a hash of grants that the node cannot pull. It is delivered after catchUpLimit anyway.
 func TestPeerCannotHoldABroadcastForever(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	nw.partitioned = func(*testNode, *testNode) bool { return true }
@@ -70,20 +72,21 @@ func TestPeerCannotHoldABroadcastForever(t *testing.T) {
 		b.Receive(nw.now, a.ID(), PushRequest{Hashes: Hashes{Grants: 7}, Records: Records{Broadcasts: a.records.broadcasts.All()}})
 	})
 	for want := range 2 {
-		if nw.advance(catchUpLimit * 3 / 4); len(b.broadcasted()) != want {
-			t.Errorf("delivered %q, want %d", b.broadcasted(), want)
+		if nw.advance(catchUpLimit * 3 / 4); len(b.deliveredBroadcasts()) != want {
+			t.Errorf("delivered %q, want %d", b.deliveredBroadcasts(), want)
 		}
 	}
 }
 
-// A request that waited in a socket during a suspension has hashes from before the removal.
+// A suspended process misses a grant. A request that waited in its socket has hashes from before that grant, so it
+// must not end the catch-up, during which calls wait.
 func TestCatchUpAfterASuspension(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	queued, machine := ExchangeRequest{Hashes: a.records.recordHashes()}, b.Machine
 	nw.partitioned = func(*testNode, *testNode) bool { return true }
 	nw.advance(100 * time.Millisecond)
 	b.Machine = nil
-	a.grantsTo(a, web)
+	a.grantRoles(a, web)
 	nw.advance(20 * time.Second)
 	b.Machine, nw.partitioned = machine, func(*testNode, *testNode) bool { return false }
 	b.step(func() {
@@ -95,11 +98,11 @@ func TestCatchUpAfterASuspension(t *testing.T) {
 		}
 	})
 	if at, all := b.Resumed(nw.now); !at.Equal(nw.now) || !all {
-		t.Fatal("calls do not wait")
+		t.Fatalf("Resumed after the suspension: got %s and %t, want %s and true", at, all, nw.now)
 	}
 	nw.advance(500 * time.Millisecond)
-	if at, _ := b.Resumed(nw.now); !at.IsZero() || b.sees(a) != web {
-		t.Errorf("calls wait since %s, and the roles are %q", at, b.sees(a))
+	if at, _ := b.Resumed(nw.now); !at.IsZero() || b.rolesOf(a) != web {
+		t.Errorf("after the catch-up: Resumed returns %s and the roles are %q, want the zero time and %q", at, b.rolesOf(a), web)
 	}
 }
 
@@ -111,17 +114,18 @@ func TestRestartDoesNotWaitForEvictedPeers(t *testing.T) {
 		if whileStopped {
 			provider.kill()
 		}
-		root.rules(RuleRequest{Peer: spare})
+		root.planAndRule(RuleRequest{Peer: spare})
 		nw.advance(100 * time.Millisecond)
 		provider.kill()
 		provider.start()
 		if nw.advance(time.Second); !provider.RolesSynchronized() {
-			t.Errorf("evicted while the node was stopped: %t; it still waits", whileStopped)
+			t.Errorf("roles are not synchronized a second after the restart (evicted while the node was stopped: %t)", whileStopped)
 		}
 	}
 }
 
-// Only the first node can be alone in its network.
+// Only the first node can be alone in its network. A root that was admitted later must catch up, even if it knows
+// no address.
 func TestLaterRootCatchesUpWithoutAddresses(t *testing.T) {
 	nw, a, _ := convergedPair(t)
 	for _, later := range []time.Duration{0, time.Second} {
@@ -129,7 +133,7 @@ func TestLaterRootCatchesUpWithoutAddresses(t *testing.T) {
 		cfg.Chain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, a.identity.Key(), startTime.Add(later)))
 		m := testutil.Must(New(cfg, nw.now, Saved{}))
 		if first := later == 0; m.CaughtUp(nw.now) != first || m.RolesSynchronized() != first {
-			t.Errorf("a root admitted %s after the genesis: caught up = %t", later, !first)
+			t.Errorf("a root admitted %s after the genesis: want CaughtUp and RolesSynchronized to be %t", later, first)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestHeartbeatsOutliveRateLimitedRecords(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			nw := newNetwork(t, 1)
 			nw.startServers(3)
-			busy := nw.nodes[0].admits("busy", pki.Server)
+			busy := nw.nodes[0].admitMember("busy", pki.Server)
 			for _, tn := range nw.nodes {
 				tn.kill()
 				tn.interval = interval

@@ -14,7 +14,7 @@ import (
 func restoredHub(t *testing.T, kind RecordKind, count int) (hub, client *testNode) {
 	nw := convergedNetwork(t, 1, 1, 0)
 	hub = nw.nodes[0]
-	client = hub.admits("client", pki.Client)
+	client = hub.admitMember("client", pki.Client)
 	hub.step(func() {
 		for range count {
 			testutil.NoError(t, recordCases[kind].sign(hub))
@@ -25,13 +25,15 @@ func restoredHub(t *testing.T, kind RecordKind, count int) (hub, client *testNod
 	return hub, client
 }
 
+// loseTables restarts the node without its tables of signed records, as after a restore from an old backup.
 func (tn *testNode) loseTables() {
 	tn.kill()
 	tn.disk.Tables = Tables{}
 	tn.start()
 }
 
-// B9: the records return whole, in one request or in several, and again after another restore.
+// B9: a client restores the records that its server has lost. They apply all at once, whether they take one request
+// or several, and are offered again after another loss.
 func TestClientOffersWhatItsServerLacks(t *testing.T) {
 	for _, kind := range accessKinds {
 		for _, count := range []int{1, 200} {
@@ -49,7 +51,7 @@ func TestClientOffersWhatItsServerLacks(t *testing.T) {
 			}
 			hub.nw.advance(time.Second)
 			if client.countRequests(2 * time.Minute); client.sent[kindNames[kind]+"Request"] > 0 {
-				t.Errorf("%s: the client goes on: %v", kindNames[kind], client.sent)
+				t.Errorf("%s: the client keeps sending requests after the server has the records: %v", kindNames[kind], client.sent)
 			}
 		}
 	}
@@ -59,20 +61,22 @@ func TestInterruptedOfferIsRepeated(t *testing.T) {
 	hub, _ := restoredHub(t, Grants, 200)
 	hub.nw.partitioned = func(*testNode, *testNode) bool { return len(hub.records.staged.in(awaitingOffer)) > 0 }
 	if hub.nw.advance(10 * time.Second); len(hub.records.staged.in(awaitingOffer)) != 1 || len(hub.records.grants.All()) > 0 {
-		t.Fatalf("%d incomplete offers gave %d grants", len(hub.records.staged.in(awaitingOffer)), len(hub.records.grants.All()))
+		t.Fatalf("got %d incomplete offers and %d applied grants, want 1 and 0",
+			len(hub.records.staged.in(awaitingOffer)), len(hub.records.grants.All()))
 	}
 	hub.nw.partitioned = func(*testNode, *testNode) bool { return false }
 	if hub.nw.advance(15 * time.Second); len(hub.records.grants.All()) != 200 {
-		t.Errorf("%d grants in the end", len(hub.records.grants.All()))
+		t.Errorf("got %d grants after the partition, want 200", len(hub.records.grants.All()))
 	}
 }
 
+// A server limits the size of an offer and the number of incomplete ones, and discards those that are abandoned.
 func TestOffersAreLimited(t *testing.T) {
 	hub, client := restoredHub(t, Grants, 1)
 	batch := Records{Grants: client.records.grants.All()}
 	client.kill()
 	accepts := func(from, offset, total int) bool {
-		resp := hub.Receive(hub.nw.now, nobody(from), PullRequest{Kind: Grants, Offered: batch, Offset: offset, Total: total})
+		resp := hub.Receive(hub.nw.now, unknownID(from), PullRequest{Kind: Grants, Offered: batch, Offset: offset, Total: total})
 		return len(resp.(PullResponse).Wanted) > 0
 	}
 	if accepts(0, 0, roles.Max+1) || accepts(0, 1, 2) {
@@ -80,28 +84,29 @@ func TestOffersAreLimited(t *testing.T) {
 	}
 	for i := range 2 * maxOffers {
 		if accepts(i, 0, 2) != (i < maxOffers) {
-			t.Errorf("wrong result for concurrent offer %d", i)
+			t.Errorf("concurrent offer %d accepted: got %t, want %t", i, i >= maxOffers, i < maxOffers)
 		}
 	}
 	if len(hub.records.grants.All()) > 0 || !accepts(2*maxOffers, 0, 1) {
-		t.Error("incomplete offers were applied, or keep out one that fits into a request")
+		t.Error("incomplete offers were applied, or blocked an offer that fits into one request")
 	}
 	if hub.nw.advance(collectLimit + 5*time.Second); len(hub.records.staged.in(awaitingOffer)) > 0 {
 		t.Errorf("%d abandoned offers remain", len(hub.records.staged.in(awaitingOffer)))
 	}
 }
 
+// A restarted server applies the grants that its clients offer, but is not synchronized while the other server is down.
 func TestOffersDoNotCountTowardCatchingUp(t *testing.T) {
 	_, a, b := convergedPair(t)
 	for _, name := range []string{"x", "y", "z"} {
-		a.admits(name, pki.Client)
+		a.admitMember(name, pki.Client)
 	}
-	a.grantsTo(b, web)
+	a.grantRoles(b, web)
 	a.nw.advance(10 * time.Second)
 	b.kill()
 	a.loseTables()
-	if a.nw.advance(catchUpLimit - time.Second); a.sees(b) != web || a.RolesSynchronized() {
-		t.Errorf("roles %q, synchronized %t", a.sees(b), a.RolesSynchronized())
+	if a.nw.advance(catchUpLimit - time.Second); a.rolesOf(b) != web || a.RolesSynchronized() {
+		t.Errorf("got the roles %q and synchronized %t, want %q and false", a.rolesOf(b), a.RolesSynchronized(), web)
 	}
 }
 
@@ -125,7 +130,7 @@ func TestGrantsBypassOlderPeers(t *testing.T) {
 			old.start()
 			old.records.tables[Grants].shouldPull = func(time.Time, *view.Entry, uint64) (Records, bool) { return Records{}, false }
 		}
-		member := root.admits("member", mode)
+		member := root.admitMember("member", mode)
 		for _, old := range nw.nodes[1 : 1+ClientServers] {
 			member.activate(old.ID())
 		}
@@ -136,8 +141,8 @@ func TestGrantsBypassOlderPeers(t *testing.T) {
 			root.peerState(member.ID()).next, member.peerState(root.ID()).next = nw.now.Add(time.Hour), nw.now.Add(time.Hour)
 			limit += crossCheckEvery
 		}
-		root.grantsTo(root, web)
-		if nw.advance(limit); member.sees(root) != web {
+		root.grantRoles(root, web)
+		if nw.advance(limit); member.rolesOf(root) != web {
 			t.Errorf("a member in %s mode lacks the grant after %s", mode, limit)
 		}
 	}

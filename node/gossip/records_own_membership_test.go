@@ -9,8 +9,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// admitsWithOwnToken is like admits, which uses one token for all of a nominator's members.
-func (tn *testNode) admitsWithOwnToken(name string) *testNode {
+// admitWithOwnToken is like admitMember, but uses a separate token. admitMember uses one for all of a nominator's members.
+func (tn *testNode) admitWithOwnToken(name string) *testNode {
 	nw := tn.nw
 	member := &testNode{nw: nw, name: name, identity: testutil.Identity(name)}
 	nomination := pki.Nomination{
@@ -30,16 +30,16 @@ func (tn *testNode) admitsWithOwnToken(name string) *testNode {
 // The nominator was killed before the reinstatement.
 func reinstatedNetwork(t *testing.T, evictorIsRoot bool) (nw *testNetwork, member *testNode, evictor pki.ID) {
 	nw, nominator, other := convergedPair(t)
-	nominator.admits("bystander", pki.Server)
+	nominator.admitMember("bystander", pki.Server)
 	if !evictorIsRoot {
 		nominator, other = other, nominator
 	}
-	member = nominator.admitsWithOwnToken("member")
+	member = nominator.admitWithOwnToken("member")
 	evictor = nominator.ID()
-	nominator.rules(RuleRequest{Peer: member.ID()})
+	nominator.planAndRule(RuleRequest{Peer: member.ID()})
 	nw.advance(time.Second)
 	nominator.kill()
-	other.rules(RuleRequest{Peer: member.ID(), Vouch: true, Founder: true})
+	other.planAndRule(RuleRequest{Peer: member.ID(), Vouch: true, Founder: true})
 	nw.advance(15 * time.Second)
 	if why := member.Evicted(nw.now); why != "" {
 		t.Fatalf("the member was not reinstated: %s", why)
@@ -47,7 +47,8 @@ func reinstatedNetwork(t *testing.T, evictorIsRoot bool) (nw *testNetwork, membe
 	return nw, member, evictor
 }
 
-// An evictor that has not heard of the reinstatement rejects the member once more, and stops.
+// An evictor that does not know of the reinstatement rejects the member once more, and then stays down. The rejection
+// counts only until other peers accept the member's calls.
 func TestUninformedRejectionEndsWhenOthersAccept(t *testing.T) {
 	for _, evictorIsRoot := range []bool{false, true} {
 		nw, member, evictor := reinstatedNetwork(t, evictorIsRoot)
@@ -62,12 +63,12 @@ func TestUninformedRejectionEndsWhenOthersAccept(t *testing.T) {
 	}
 }
 
-// A member that is evicted again says so, although the members below it keep accepting its calls.
+// A member that is evicted again reports that, although its descendants keep accepting its calls.
 func TestDescendantsContradictNoRejection(t *testing.T) {
 	nw, member, evictor := reinstatedNetwork(t, false)
 	below := map[*testNode]bool{member: true}
 	for _, name := range []string{"a", "b", "c", "d"} { // most of its peers
-		below[member.admits(name, pki.Server)] = true
+		below[member.admitMember(name, pki.Server)] = true
 	}
 	nw.partitioned = func(a, b *testNode) bool { return below[a] != below[b] }
 	nw.advance(time.Second)

@@ -20,14 +20,16 @@ import (
 // evictionsOfUnknown returns n signed evictions of IDs that no member has.
 func (tn *testNode) evictionsOfUnknown(n int) (list []rulings.Sealed) {
 	for i := range n {
-		list = append(list, tn.seals(pki.Ruling{Node: nobody(i), Version: 1, Out: true}))
+		list = append(list, tn.signRuling(pki.Ruling{Node: unknownID(i), Version: 1, Out: true}))
 	}
 	return list
 }
 
-// A member that is evicted before and after a retirement is never admitted in between, on any node.
+// A retirement evicts a member but keeps its descendants. It voids that member's evictions, so it comes with
+// replacements for them. A member that is evicted before and after a retirement is never admitted in between, on any node.
 func TestRetirementReadmitsNobody(t *testing.T) {
 	for _, c := range []struct {
+		// carried is the number of evictions to replace, used the size of the table, and limit its capacity.
 		name                        string
 		carried, used, limit, seeds int
 	}{
@@ -47,8 +49,8 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(30)) * time.Millisecond }
 				nw.startServers(3)
 				root, retired, away := nw.nodes[0], nw.nodes[1], nw.nodes[2]
-				kept, deep := retired.admits("kept", pki.Server), away.admits("deep", pki.Server)
-				members := []*testNode{root, away, kept, deep, root.admits("client", pki.Client)}
+				kept, deep := retired.admitMember("kept", pki.Server), away.admitMember("deep", pki.Server)
+				members := []*testNode{root, away, kept, deep, root.admitMember("client", pki.Client)}
 
 				var evicted []pki.Chain
 				var table []rulings.Sealed
@@ -56,14 +58,14 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 					key := testutil.Identity(fmt.Sprint("evicted", len(evicted))).Key()
 					n := pki.Nomination{Network: nw.genesis.Network(), Nominator: parent.identity.Key(), Mode: pki.Client}
 					evicted = append(evicted, testutil.Must(parent.chain.Admit(parent.identity, key, n, startTime)))
-					table = append(table, signer.seals(pki.Ruling{Node: key.ID(), Version: 1, Out: true}))
+					table = append(table, signer.signRuling(pki.Ruling{Node: key.ID(), Version: 1, Out: true}))
 				}
 				evict(deep, deep) // a full table drops this record first
 				for range c.carried {
 					evict(retired, kept) // the retirement voids these
 				}
 				for range 2 {
-					table = append(table, retired.seals(pki.Ruling{Node: nobody(len(table)), Version: 1})) // the retirement frees these
+					table = append(table, retired.signRuling(pki.Ruling{Node: unknownID(len(table)), Version: 1})) // the retirement frees these
 				}
 				table = append(table, root.evictionsOfUnknown(c.used-len(table)-1)...)
 				for _, tn := range nw.nodes {
@@ -91,18 +93,18 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 						}
 					}
 				}
-				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Rulings, func(r pki.Ruling) pki.Envelope { return root.seals(r).Statement })
+				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Rulings, func(r pki.Ruling) pki.Envelope { return root.signRuling(r).Statement })
 				root.step(func() { testutil.NoError(t, root.Rule(nw.now, signed...)) })
 				nw.advance(time.Second)
 				away.start()
 				// These records can use the freed space, and reach a node before the retirement does.
 				later := root.evictionsOfUnknown(c.used + 2)[c.used:]
 				root.step(func() { root.records.takeRulings(nw.now, root.ID(), later) })
-				away.hears(root, later...)
+				away.receiveRulings(root, later...)
 				nw.waitFor(15*time.Second, func() string {
 					for _, tn := range members {
 						if tn.records.rulings.Hash() != root.records.rulings.Hash() {
-							return tn.name + " holds other records"
+							return tn.name + " holds different revocation records"
 						}
 					}
 					return ""
@@ -112,7 +114,8 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 	}
 }
 
-// A partialRetirement is a network in which only peer runs beside member, and neither has the records yet.
+// A partialRetirement is a network in which only peer and member are running, and neither has the retirement yet.
+// all holds its records, and part only the last, which lacks the replacement for the eviction of stolen.
 type partialRetirement struct {
 	nw                            *testNetwork
 	peer, member, retired, stolen *testNode
@@ -126,13 +129,13 @@ func newPartialRetirement(t *testing.T, peerLacks uint32, skew time.Duration, re
 	r.peer.kill()
 	r.peer.lacks = peerLacks
 	r.peer.start()
-	kept := r.retired.admits("kept", pki.Server)
-	r.stolen = kept.admits("stolen", pki.Server)
+	kept := r.retired.admitMember("kept", pki.Server)
+	r.stolen = kept.admitMember("stolen", pki.Server)
 	nw.advance(time.Minute)
-	r.retired.rules(RuleRequest{Peer: r.stolen.ID()})
+	r.retired.planAndRule(RuleRequest{Peer: r.stolen.ID()})
 	nw.advance(time.Second)
 	plan := testutil.Must(root.Plan(nw.now.Add(skew), RuleRequest{Peer: r.retired.ID(), KeepOthers: true, Reinstate: reinstate}, nil))
-	r.all = lists.Map(plan.Rulings, root.seals)
+	r.all = lists.Map(plan.Rulings, root.signRuling)
 	r.part = r.all[len(r.all)-1:]
 	for _, tn := range []*testNode{root, r.retired, kept, r.stolen} {
 		tn.kill()
@@ -145,6 +148,7 @@ func newPartialRetirement(t *testing.T, peerLacks uint32, skew time.Duration, re
 	return r
 }
 
+// mustApplyWithin advances time by d, and checks that member has then applied the retirement.
 func (r partialRetirement) mustApplyWithin(t *testing.T, d time.Duration) {
 	t.Helper()
 	if r.nw.advance(d); r.member.records.checkChain(r.nw.now, r.retired.chain) == nil {
@@ -167,7 +171,7 @@ func TestPartOfRetirementFromOlderPeer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newPartialRetirement(t, view.FeatureRecordOffers, c.skew, c.reinstate)
 			r.peer.records.rulings.Take(r.nw.now, r.part)
-			r.member.hears(r.peer, r.part...)
+			r.member.receiveRulings(r.peer, r.part...)
 			if !c.peerHasAll {
 				r.nw.advance(time.Second)
 			}
@@ -188,13 +192,13 @@ func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
 				if !r.member.records.needsOffers(r.peer.ID()) {
 					t.Fatal("the member believes that it can call the peer")
 				}
-				r.member.hears(r.peer, r.part...)
+				r.member.receiveRulings(r.peer, r.part...)
 				r.nw.advance(retirementSpread - time.Second)
 				if reinstate {
 					r.mustApplyWithin(t, 3*time.Second)
 					return
 				}
-				r.member.hears(r.peer, r.all[:len(r.all)-1]...)
+				r.member.receiveRulings(r.peer, r.all[:len(r.all)-1]...)
 				r.mustApplyWithin(t, 0)
 			})
 		}
@@ -207,8 +211,8 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 		for _, reinstate := range []bool{false, true} {
 			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, reinstate)
 			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
-			r.member.hears(r.peer, r.part...)
-			r.member.hears(r.peer, r.all[:len(r.all)-1]...)
+			r.member.receiveRulings(r.peer, r.part...)
+			r.member.receiveRulings(r.peer, r.all[:len(r.all)-1]...)
 			r.mustApplyWithin(t, retirementSpread+2*time.Second)
 		}
 	})
@@ -217,7 +221,7 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
 			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
 			r.nw.advance(cutFor)
-			r.member.hears(r.peer, r.part...)
+			r.member.receiveRulings(r.peer, r.part...)
 			r.member.restart()
 			r.mustApplyWithin(t, 0)
 		}
@@ -226,15 +230,15 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
 		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
 		r.member.step(func() { r.member.Leave(r.nw.now) })
-		r.member.hears(r.peer, r.part...)
+		r.member.receiveRulings(r.peer, r.part...)
 		r.member.restart()
 		r.mustApplyWithin(t, 0)
 	})
-	t.Run("it cannot wait", func(t *testing.T) {
+	t.Run("the node is catching up and cannot wait", func(t *testing.T) {
 		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
 		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
 		r.member.records.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
-		r.member.hears(r.peer, r.part...)
+		r.member.receiveRulings(r.peer, r.part...)
 		r.mustApplyWithin(t, 0)
 	})
 	t.Run("a pull of grants fails", func(t *testing.T) {
@@ -245,35 +249,36 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 		peer.start()
 		nw.advance(time.Minute)
 		nw.partitioned = func(*testNode, *testNode) bool { return true }
-		member.hears(peer, root.seals(plan.Rulings[0]))
-		member.hears(peer, root.seals(plan.Rulings[0]), root.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+		member.receiveRulings(peer, root.signRuling(plan.Rulings[0]))
+		member.receiveRulings(peer, root.signRuling(plan.Rulings[0]), root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
 		nw.advance(2 * CallTimeout)
 		for tn, want := range map[*testNode]bool{retired: false, other: false, kept: true} {
 			if got := member.records.checkChain(nw.now, tn.chain) == nil; got != want {
-				t.Errorf("%s is admitted: %t", tn.name, got)
+				t.Errorf("%s is admitted: got %t, want %t", tn.name, got, want)
 			}
 		}
 	})
 }
 
-// A peer that can be asked again, or that makes offers, brings the whole retirement after a restart.
+// A node does not apply a partial retirement at a restart if the peer answers pulls or makes offers, because it will
+// get the whole retirement afterward. The assertion is in the afterStep of newPartialRetirement.
 func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
 	for name, c := range map[string]struct {
 		lacks        uint32
 		cut, unknown bool
 	}{
-		"it makes offers":       {cut: true},
-		"it answers pulls":      {lacks: view.FeatureRecordOffers},
-		"it is not in the view": {unknown: true},
+		"the peer makes offers":       {cut: true},
+		"the peer answers pulls":      {lacks: view.FeatureRecordOffers},
+		"the peer is not in the view": {unknown: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newPartialRetirement(t, c.lacks, 0, false)
 			r.nw.partitioned = func(*testNode, *testNode) bool { return c.cut }
 			r.nw.advance(2 * CallTimeout)
 			if c.unknown {
-				r.peer = &testNode{Machine: &Machine{id: nobody(0)}}
+				r.peer = &testNode{Machine: &Machine{id: unknownID(0)}}
 			}
-			r.member.hears(r.peer, r.part...)
+			r.member.receiveRulings(r.peer, r.part...)
 			if r.nw.advance(time.Second); len(r.member.records.staged.in(awaitingReplacements)) == 0 {
 				t.Fatal("the retirement does not wait")
 			}
@@ -295,14 +300,14 @@ func (tn *testNode) restart() {
 	tn.start()
 }
 
-// The wait of a retirement does not end just before a pull in progress brings the rest.
+// A waiting retirement is not applied at its deadline while a pull that brings the rest is in progress.
 func TestWaitingRetirementYieldsToPull(t *testing.T) {
 	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, false)
-	r.member.hears(r.peer, r.part...)
+	r.member.receiveRulings(r.peer, r.part...)
 	r.nw.advance(retirementSpread - 100*time.Millisecond)
 	r.nw.latency = func(*rand.Rand) time.Duration { return 700 * time.Millisecond }
 	r.peer.records.rulings.Take(r.nw.now, r.all)
-	r.member.hears(r.peer, r.part...)
+	r.member.receiveRulings(r.peer, r.part...)
 	r.mustApplyWithin(t, 2*time.Second)
 }
 
@@ -311,10 +316,10 @@ func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 	for name, prepare := range map[string]func(partialRetirement){
 		"the retired member has evicted it": func(partialRetirement) {},
 		"so has a member without authority": func(r partialRetirement) {
-			r.member.hears(r.peer, r.peer.seals(pki.Ruling{Node: r.stolen.identity.ID(), Version: 1, Out: true}))
+			r.member.receiveRulings(r.peer, r.peer.signRuling(pki.Ruling{Node: r.stolen.identity.ID(), Version: 1, Out: true}))
 		},
 		"the retired member was evicted before": func(r partialRetirement) {
-			r.member.hears(r.peer, r.nw.nodes[0].seals(pki.Ruling{Node: r.retired.identity.ID(), Version: 1, Out: true}))
+			r.member.receiveRulings(r.peer, r.nw.nodes[0].signRuling(pki.Ruling{Node: r.retired.identity.ID(), Version: 1, Out: true}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -322,7 +327,7 @@ func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 			prepare(r)
 			r.member.forgetAdmission(r.stolen)
 			r.peer.records.rulings.Take(r.nw.now, r.all)
-			r.member.hears(r.peer, r.part...)
+			r.member.receiveRulings(r.peer, r.part...)
 			r.nw.advance(time.Second)
 			if r.member.records.isNewRetirement(r.part[0]) {
 				t.Error("the retirement has not been applied")
@@ -331,8 +336,9 @@ func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 	}
 }
 
-func (tn *testNode) forgetAdmission(of *testNode) {
-	others := lists.Filter(tn.absent.table.All().Records, func(r admissions.Record) bool { return r.Chain.Hash() != of.chain.Hash() })
+// forgetAdmission removes a member from the node's record of admissions.
+func (tn *testNode) forgetAdmission(member *testNode) {
+	others := lists.Filter(tn.absent.table.All().Records, func(r admissions.Record) bool { return r.Chain.Hash() != member.chain.Hash() })
 	tn.absent.table = admissions.New(admissions.Log{Records: others})
 }
 
@@ -362,9 +368,9 @@ func TestNewNodeDelaysNoRetirement(t *testing.T) {
 // A peer that fills the queue of waiting retirements blocks no eviction, and other retirements never wait.
 func TestWaitingRetirementsAreLimited(t *testing.T) {
 	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
-	root, unknown, retirement := r.nw.nodes[0], &testNode{Machine: &Machine{id: nobody(0)}}, r.part[0].Ruling
-	r.member.hears(unknown, r.part...)
-	r.member.hears(unknown, root.seals(pki.Ruling{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
+	root, unknown, retirement := r.nw.nodes[0], &testNode{Machine: &Machine{id: unknownID(0)}}, r.part[0].Ruling
+	r.member.receiveRulings(unknown, r.part...)
+	r.member.receiveRulings(unknown, root.signRuling(pki.Ruling{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
 	if r.member.records.checkChain(r.nw.now, r.peer.chain) == nil {
 		t.Error("a retirement that readmits nobody waits")
 	}
@@ -373,7 +379,7 @@ func TestWaitingRetirementsAreLimited(t *testing.T) {
 			t.Fatalf("one of %d waiting retirements was applied", i+1)
 		}
 		retirement.Version++
-		r.member.hears(unknown, root.seals(retirement))
+		r.member.receiveRulings(unknown, root.signRuling(retirement))
 	}
 	r.mustApplyWithin(t, 0)
 	if r.nw.advance(2 * retirementSpread); len(r.member.records.staged.in(awaitingReplacements)) > 0 {
@@ -397,7 +403,7 @@ func TestEndlessPullOfRevocationRecords(t *testing.T) {
 			root, a, peer, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
 			batch := records.Batch(peer.evictionsOfUnknown(200))
 			if c.held {
-				a.hears(peer, batch...)
+				a.receiveRulings(peer, batch...)
 			}
 			series := &call{to: peer.ID(), req: PullRequest{Kind: Rulings}}
 			for pulls := 0; series != nil; pulls++ {
@@ -411,7 +417,7 @@ func TestEndlessPullOfRevocationRecords(t *testing.T) {
 				for _, next := range a.records.staged.pulling() {
 					series = next.call
 				}
-				a.hears(root, root.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
+				a.receiveRulings(root, root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
 				if a.stateOf(other.ID()) != view.Evicted {
 					t.Fatal("a pushed eviction waits for the series")
 				}
@@ -428,12 +434,12 @@ func TestEndlessPullOfRevocationRecords(t *testing.T) {
 func newRetirementWithRole(t *testing.T) (nw *testNetwork, retired, kept *testNode, plan access.Plan) {
 	nw = convergedNetwork(t, 1, 5, 5*time.Second)
 	root, retired := nw.nodes[0], nw.nodes[1]
-	kept = retired.admits("kept", pki.Server)
-	root.admits("client", pki.Client)
+	kept = retired.admitMember("kept", pki.Server)
+	root.admitMember("client", pki.Client)
 	root.step(func() {
 		testutil.NoError(t, root.SignGrants(nw.now, pki.Grant{Chain: retired.chain.Hash(), Version: 1, MayGrant: web}))
 	})
-	retired.grantsTo(kept, web)
+	retired.grantRoles(kept, web)
 	nw.advance(10 * time.Second)
 	retired.kill()
 	return nw, retired, kept, testutil.Must(root.Plan(nw.now, RuleRequest{Peer: retired.identity.ID(), KeepOthers: true}, nil))
@@ -448,17 +454,17 @@ func TestRetirementInterruptsNoRole(t *testing.T) {
 			root, away := nw.nodes[0], nw.nodes[2]
 			away.kill()
 			nw.afterStep = func(tn *testNode) {
-				if tn.sees(kept) != web {
+				if tn.rolesOf(kept) != web {
 					t.Fatalf("%s denies the kept member its role", tn.name)
 				}
 			}
 			grants := plan.Unsigned()
 			for i := range absent {
-				grants = append(grants, pki.Grant{Chain: nobody(i), Version: 1})
+				grants = append(grants, pki.Grant{Chain: unknownID(i), Version: 1})
 			}
 			root.step(func() {
 				testutil.NoError(t, root.SignGrants(nw.now, grants...))
-				testutil.NoError(t, root.Rule(nw.now, root.seals(plan.Rulings[0]).Statement))
+				testutil.NoError(t, root.Rule(nw.now, root.signRuling(plan.Rulings[0]).Statement))
 			})
 			nw.advance(time.Second)
 			away.start()
@@ -478,7 +484,7 @@ func TestRetirementAppliesIfPullOfGrantsFails(t *testing.T) {
 	nw, retired, _, plan := newRetirementWithRole(t)
 	root, member := nw.nodes[0], nw.nodes[2]
 	nw.partitioned = func(*testNode, *testNode) bool { return true }
-	member.hears(root, root.seals(plan.Rulings[0]))
+	member.receiveRulings(root, root.signRuling(plan.Rulings[0]))
 	if nw.advance(2 * CallTimeout); member.records.checkChain(nw.now, retired.chain) == nil {
 		t.Error("the retired member is still admitted")
 	}

@@ -17,28 +17,29 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// rules has an operator of a node rule.
-func (tn *testNode) rules(req RuleRequest) rulings.Sealed {
+// planAndRule plans, signs and applies an eviction or a vouch, as an operator would. It returns the last of the
+// resulting revocation records.
+func (tn *testNode) planAndRule(req RuleRequest) rulings.Sealed {
 	tn.nw.t.Helper()
-	by := tn.identity
+	signer := tn.identity
 	if req.Founder {
-		by = tn.nw.founder
+		signer = tn.nw.founder
 	}
 	var out rulings.Sealed
 	tn.step(func() {
 		planned, err := tn.Plan(tn.nw.now, req, nil)
 		if err != nil || len(planned.Rulings) == 0 {
-			tn.nw.t.Fatalf("%s plans %+v: %+v, %v", tn.name, req, planned, err)
+			tn.nw.t.Fatalf("%s: Plan(%+v): got %+v, %v, want at least one revocation record", tn.name, req, planned, err)
 		}
 		for _, r := range planned.Rulings {
-			testutil.NoError(tn.nw.t, tn.Rule(tn.nw.now, testutil.Must(r.Seal(by, tn.nw.genesis.Network()))))
+			testutil.NoError(tn.nw.t, tn.Rule(tn.nw.now, testutil.Must(r.Seal(signer, tn.nw.genesis.Network()))))
 			out, _ = tn.heldRuling(r)
 		}
 	})
 	return out
 }
 
-// heldRuling is the ruling that a node holds of the same sealer on the same subject.
+// heldRuling returns the node's revocation record with the same signer and subject as r.
 func (tn *testNode) heldRuling(r pki.Ruling) (rulings.Sealed, bool) {
 	all := tn.records.rulings.All()
 	i := slices.IndexFunc(all, func(s rulings.Sealed) bool { return s.Sealer == r.Sealer && s.Node == r.Node && s.Token == r.Token })
@@ -48,18 +49,18 @@ func (tn *testNode) heldRuling(r pki.Ruling) (rulings.Sealed, bool) {
 	return all[i], true
 }
 
-// seals makes a ruling by hand, as a member that follows no rule can.
-func (tn *testNode) seals(r pki.Ruling) rulings.Sealed {
+// signRuling signs a revocation record without the checks of Plan, as a malicious member could.
+func (tn *testNode) signRuling(r pki.Ruling) rulings.Sealed {
 	r.Sealer = tn.identity.Key()
 	return rulings.Sealed{Ruling: r, Statement: testutil.Must(r.Seal(tn.identity, tn.nw.genesis.Network())), Chain: tn.chain}
 }
 
-// hears has a node take rulings that a member pushes.
-func (tn *testNode) hears(from *testNode, list ...rulings.Sealed) {
+// receiveRulings delivers a push of revocation records to the node.
+func (tn *testNode) receiveRulings(from *testNode, list ...rulings.Sealed) {
 	tn.step(func() { tn.Receive(tn.nw.now, from.ID(), PushRequest{Records: Records{Rulings: list}}) })
 }
 
-// stateOf is what a node lists a peer as; unheard also for one that it does not list.
+// stateOf returns a peer's state in the node's view, or view.Unheard if it is not listed.
 func (tn *testNode) stateOf(id pki.ID) view.State {
 	if e := tn.view.Get(id); e != nil {
 		return e.State
@@ -67,137 +68,140 @@ func (tn *testNode) stateOf(id pki.ID) view.State {
 	return view.Unheard
 }
 
-// everywhere tells what is missing until all nodes list a peer in a state.
-func everywhere(of *testNode, state view.State, nodes ...*testNode) func() string {
+// allListAs returns a condition for waitFor: all the nodes list subject in the given state.
+func allListAs(subject *testNode, state view.State, nodes ...*testNode) func() string {
 	return func() string {
 		for _, a := range nodes {
-			if is := a.stateOf(of.ID()); is != state {
-				return fmt.Sprintf("%s lists %s as %s, not as %s", a.name, of.name, is, state)
+			if got := a.stateOf(subject.ID()); got != state {
+				return fmt.Sprintf("%s lists %s as %s, want %s", a.name, subject.name, got, state)
 			}
 		}
 		return ""
 	}
 }
 
-func nobody(n int) pki.ID { return sha256.Sum256(fmt.Appendf(nil, "nobody %d", n)) }
+// unknownID returns the nth ID that belongs to no member.
+func unknownID(n int) pki.ID { return sha256.Sum256(fmt.Appendf(nil, "nobody %d", n)) }
 
-// The attack: a member was evicted by mistake and vouched for. It, or who else kept the old ruling, replays it. It changes nothing, also after a
-// restart.
-func TestRulingsNeverGoBack(t *testing.T) {
+// A member was evicted by mistake and vouched for. A replay of the old eviction changes nothing, even after a restart.
+func TestReplayedEvictionIsIgnored(t *testing.T) {
 	nw := convergedNetwork(t, 5, 4, 5*time.Second)
 	a, b, c, d := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
-	old := a.rules(RuleRequest{Peer: b.ID()})
-	nw.waitFor(2*time.Second, everywhere(b, view.Evicted, a, c, d))
-	a.rules(RuleRequest{Peer: b.ID(), Vouch: true})
-	nw.waitFor(10*time.Second, everywhere(b, view.Alive, a, c, d))
-	replayed := func(when string) {
+	old := a.planAndRule(RuleRequest{Peer: b.ID()})
+	nw.waitFor(2*time.Second, allListAs(b, view.Evicted, a, c, d))
+	a.planAndRule(RuleRequest{Peer: b.ID(), Vouch: true})
+	nw.waitFor(10*time.Second, allListAs(b, view.Alive, a, c, d))
+	replayEviction := func(when string) {
 		t.Helper()
 		for _, x := range []*testNode{a, c, d} {
-			x.hears(d, old)
+			x.receiveRulings(d, old)
 			nw.advance(3 * time.Second)
 			if held, _ := x.heldRuling(old.Ruling); held.Out || x.stateOf(b.ID()) != view.Alive {
-				t.Errorf("%s: %s lists it as %s", when, x.name, x.stateOf(b.ID()))
+				t.Errorf("%s: %s lists the member as %s and holds an eviction: %t, want alive and false",
+					when, x.name, x.stateOf(b.ID()), held.Out)
 			}
 		}
 	}
-	replayed("at once")
+	replayEviction("at once")
 	c.kill()
 	c.start()
-	nw.waitFor(10*time.Second, everywhere(b, view.Alive, c))
-	replayed("after a restart")
+	nw.waitFor(10*time.Second, allListAs(b, view.Alive, c))
+	replayEviction("after a restart")
 }
 
-// The attack is none: a peer of a version without rulings goes on to tell the contact of one that is out, beside others. That one is left out, whether it
-// was known here or not, and the others count.
-func TestCutContactCostsNoMessage(t *testing.T) {
+// A peer of a version without revocation records keeps sending the member records of evicted members among others.
+// The node skips those, whether or not it knew them, and accepts the rest of the message.
+func TestEvictedMemberRecordDoesNotSpoilMessage(t *testing.T) {
 	nw := convergedNetwork(t, 6, 4, 5*time.Second)
 	a, b, c, old := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
-	a.rules(RuleRequest{Peer: b.ID()})
-	nw.waitFor(2*time.Second, everywhere(b, view.Evicted, a, c))
-	below := b.fakeMember(1) // let in by the one that is out, and never heard of before
+	a.planAndRule(RuleRequest{Peer: b.ID()})
+	nw.waitFor(2*time.Second, allListAs(b, view.Evicted, a, c))
+	descendant := b.fakeMember(1) // admitted by the evicted member, and unknown so far
 	newer := *b.Contact()
 	newer.Sequence++
-	for i, tell := range []func(list ...*view.Contact){
+	for i, deliver := range []func(list ...*view.Contact){
 		func(list ...*view.Contact) { c.Receive(nw.now, old.ID(), PushRequest{Contacts: list}) },
 		func(list ...*view.Contact) { c.Introduce(nw.now, old.ID(), list) },
 	} {
 		good := a.fakeMember(10 + i)
-		c.step(func() { tell(&newer, below, good) })
+		c.step(func() { deliver(&newer, descendant, good) })
 		if c.view.Get(good.ID) == nil {
-			t.Errorf("%d: what stood behind it is lost", i)
+			t.Errorf("message %d: the valid member record after the evicted ones was lost", i)
 		}
-		if c.view.Get(below.ID) != nil || c.stateOf(b.ID()) != view.Evicted {
-			t.Errorf("%d: who is out is listed as %s, who it let in as %v", i, c.stateOf(b.ID()), c.view.Get(below.ID))
+		if c.view.Get(descendant.ID) != nil || c.stateOf(b.ID()) != view.Evicted {
+			t.Errorf("message %d: the evicted member is %s and its descendant has the entry %v, want evicted and none",
+				i, c.stateOf(b.ID()), c.view.Get(descendant.ID))
 		}
 	}
 }
 
-// The fault: one ruling shuts out more members than a node lists of those that fell, as that on a token by which hundreds came does.
+// One revocation record evicts more members than view.MaxFallen, as when hundreds joined with an evicted token.
 func TestHundredsAreEvictedAtOnce(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	for i := range view.MaxFallen + 50 {
 		a.putMember(b.fakeMember(i), view.Alive)
 	}
-	a.rules(RuleRequest{Peer: b.ID()})
+	a.planAndRule(RuleRequest{Peer: b.ID()})
 	for _, e := range a.view.Entries() {
 		if e.State != view.Evicted {
-			t.Fatalf("%s is still %s", e.Name, e.State)
+			t.Fatalf("%s is %s, want evicted", e.Name, e.State)
 		}
 	}
 	nw.advance(time.Minute)
 }
 
-// The fault: a network is split, and each half rules on its own: on different members, on the same one, and with the founder key against a member. Once they
-// meet, all hold the same rulings and shut out the same members.
-func TestSplitAgreesOnRulings(t *testing.T) {
+// During a partition, each half evicts on its own: different members, the same member, and one that the other half
+// evicts and reinstates with the founder key. Afterward, all hold the same records and list the same members as evicted.
+func TestRevocationRecordsConvergeAfterPartition(t *testing.T) {
 	nw := newNetwork(t, 7)
 	nw.startServers(6)
 	left := nw.nodes[:3]
 	a, d := nw.nodes[0], nw.nodes[3]
-	low := nw.addNode("low", d, pki.Server) // d let it in
-	low.step(func() { low.Introduce(nw.now, d.ID(), []*view.Contact{d.Contact()}) })
+	child := nw.addNode("low", d, pki.Server) // admitted by d
+	child.step(func() { child.Introduce(nw.now, d.ID(), []*view.Contact{d.Contact()}) })
 	nw.waitFor(20*time.Second, nw.allAlive)
 	nw.strict = false
 	nw.partitioned = func(x, y *testNode) bool { return slices.Contains(left, x) != slices.Contains(left, y) }
 	nw.advance(time.Minute)
-	a.rules(RuleRequest{Peer: nw.nodes[1].ID()})
-	a.rules(RuleRequest{Peer: low.ID()})
-	a.rules(RuleRequest{Peer: nw.nodes[5].ID()})
-	d.rules(RuleRequest{Peer: low.ID(), Reason: "by who let it in"})
-	d.rules(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Reason: "by mistake"})
+	a.planAndRule(RuleRequest{Peer: nw.nodes[1].ID()})
+	a.planAndRule(RuleRequest{Peer: child.ID()})
+	a.planAndRule(RuleRequest{Peer: nw.nodes[5].ID()})
+	d.planAndRule(RuleRequest{Peer: child.ID(), Reason: "by who let it in"})
+	d.planAndRule(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Reason: "by mistake"})
 	nw.advance(time.Minute)
-	d.rules(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Vouch: true})
+	d.planAndRule(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Vouch: true})
 	nw.advance(time.Minute)
 	nw.partitioned = func(_, _ *testNode) bool { return false }
 	nw.waitFor(2*time.Minute, func() string {
 		for _, x := range nw.nodes {
 			if x.records.rulings.Hash() != a.records.rulings.Hash() {
-				return x.name + " holds other rulings"
+				return x.name + " holds different revocation records"
 			}
 		}
 		return ""
 	})
-	in := []*testNode{a, nw.nodes[2], d, nw.nodes[4]}
-	for _, out := range []*testNode{nw.nodes[1], low, nw.nodes[5]} {
-		if missing := everywhere(out, view.Evicted, in...)(); missing != "" {
+	members := []*testNode{a, nw.nodes[2], d, nw.nodes[4]}
+	for _, evicted := range []*testNode{nw.nodes[1], child, nw.nodes[5]} {
+		if missing := allListAs(evicted, view.Evicted, members...)(); missing != "" {
 			t.Error(missing)
 		}
 	}
 }
 
-// The attack: a member seals two rulings of one version, and has them told in another order to each. Whatever the order, tables end alike.
-func TestRulingsInAnyOrder(t *testing.T) {
+// A malicious member signs conflicting records of one version, and sends them to each node in a different order.
+// The tables end up equal in any order, and an eviction wins over a vouch of the same version.
+func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	var all []rulings.Sealed
-	for i := range 48 { // two of each sealer, subject, version and word
-		by := []*testNode{a, b}[i%2]
-		all = append(all, by.seals(pki.Ruling{Node: nobody(i / 2 % 3), Version: uint64(1 + i/6%2), Out: i/12%2 == 0, Reason: fmt.Sprint(i / 24)}))
+	for i := range 48 { // two for each signer, subject, version and verdict
+		signer := []*testNode{a, b}[i%2]
+		all = append(all, signer.signRuling(pki.Ruling{Node: unknownID(i / 2 % 3), Version: uint64(1 + i/6%2), Out: i/12%2 == 0, Reason: fmt.Sprint(i / 24)}))
 	}
 	first := rulings.New(pki.Key{}, nil)
 	first.Take(nw.now, all)
 	for _, s := range first.All() {
 		if !s.Out || s.Version != 2 {
-			t.Errorf("of a version that says both it holds %+v", s.Ruling)
+			t.Errorf("the table holds %+v, want the eviction of version 2", s.Ruling)
 		}
 	}
 	for seed := range uint64(200) {
@@ -208,14 +212,14 @@ func TestRulingsInAnyOrder(t *testing.T) {
 			other.Take(nw.now, part)
 		}
 		if other.Hash() != first.Hash() {
-			t.Fatalf("order %d ends otherwise", seed)
+			t.Fatalf("the order from seed %d gave the hash %x, want %x", seed, other.Hash(), first.Hash())
 		}
 	}
 }
 
-// The attack: a member that may nominate seals rulings by the thousand, on nodes that there are not, and pushes them to one node. What that node keeps stays
-// within its bounds, as does what it tells others; a ruling from above the rogue goes everywhere all the same, and shuts the rogue out.
-func TestFloodOfRulings(t *testing.T) {
+// A member that may nominate signs thousands of evictions of nonexistent nodes, and pushes them to one victim. The
+// victim's table and traffic stay bounded. An eviction by the rogue's ancestor still spreads, even that of the rogue.
+func TestFloodOfRevocationRecords(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	for name, kept := range map[string]int{"by number": 0, "by size": pki.MaxKept} {
@@ -226,28 +230,31 @@ func TestFloodOfRulings(t *testing.T) {
 			for _, x := range honest {
 				x.sent = map[string]int{}
 			}
-			count, told, batches := 0, 0, 0
-			for ; count < rulings.Max*5/4 && told < rulings.MaxBytes*5/4; batches++ {
+			count, sentBytes, batches := 0, 0, 0
+			for ; count < rulings.Max*5/4 && sentBytes < rulings.MaxBytes*5/4; batches++ {
 				var batch []rulings.Sealed
 				for size := 0; size < rulings.MaxBatchBytes*9/10; count++ {
-					s := rogue.seals(pki.Ruling{Node: nobody(count), Version: 1 << 60, Out: true, Kept: make([]pki.ChainPin, kept)})
-					batch, size, told = append(batch, s), size+s.Size(), told+s.Size()
+					s := rogue.signRuling(pki.Ruling{Node: unknownID(count), Version: 1 << 60, Out: true, Kept: make([]pki.ChainPin, kept)})
+					batch, size, sentBytes = append(batch, s), size+s.Size(), sentBytes+s.Size()
 				}
-				victim.hears(rogue, batch...)
+				victim.receiveRulings(rogue, batch...)
 				nw.advance(100 * time.Millisecond)
 			}
 			if n := victim.sent["PushRequest"]; n > batches {
-				t.Errorf("of %d messages it passes on %d", batches, n)
+				t.Errorf("the victim sent %d pushes, want at most the %d that it received", n, batches)
 			}
 			bytes := 0
 			for _, s := range victim.records.rulings.All() {
 				bytes += s.Size()
 			}
 			if n := len(victim.records.rulings.All()); n > rulings.Max || bytes > rulings.MaxBytes || n < rulings.Max && bytes < rulings.MaxBytes*9/10 {
-				t.Errorf("of %d it holds %d with %d bytes", count, n, bytes)
+				t.Errorf("of %d records, the victim holds %d with %d bytes, want a full table within %d records and %d bytes",
+					count, n, bytes, rulings.Max, rulings.MaxBytes)
 			}
-			a.hears(victim, a.seals(pki.Ruling{Node: other.ID(), Version: 1, Out: true})) // as if signed before the flood arrived
-			nw.waitFor(2*time.Second, everywhere(other, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
+
+			// The root's eviction of another member spreads despite the full tables, and the pulls die down.
+			a.receiveRulings(victim, a.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true})) // as if signed before the flood arrived
+			nw.waitFor(2*time.Second, allListAs(other, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
 			nw.advance(time.Minute)
 			for _, x := range honest {
 				x.sent = map[string]int{}
@@ -255,25 +262,27 @@ func TestFloodOfRulings(t *testing.T) {
 			nw.advance(5 * time.Minute)
 			for _, x := range honest {
 				if n := x.sent["RulingsRequest"]; n > 6*len(honest) {
-					t.Errorf("%s asks %d times for rulings in 5 minutes", x.name, n)
+					t.Errorf("%s pulled revocation records %d times in 5 minutes, want at most %d", x.name, n, 6*len(honest))
 				}
 			}
+
+			// A further eviction is refused with the advice to evict the rogue, which frees the space.
 			if _, err := a.Plan(nw.now, RuleRequest{Peer: victim.ID()}, nil); !strings.Contains(fmt.Sprint(err), "g2g evict "+rogue.ID().Short()) {
-				t.Errorf("another eviction at the full table: %v", err)
+				t.Errorf("Plan with a full table: got %v, want the advice to evict the rogue", err)
 			}
-			a.rules(RuleRequest{Peer: rogue.ID()})
-			nw.waitFor(2*time.Second, everywhere(rogue, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
-			low := nw.nodes[4].seals(pki.Ruling{Node: nobody(-1), Version: 1, Out: true})
-			victim.hears(nw.nodes[4], low)
-			if _, held := victim.heldRuling(low.Ruling); !held {
-				t.Error("rulings of one that is out take the place of another's")
+			a.planAndRule(RuleRequest{Peer: rogue.ID()})
+			nw.waitFor(2*time.Second, allListAs(rogue, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
+			record := nw.nodes[4].signRuling(pki.Ruling{Node: unknownID(-1), Version: 1, Out: true})
+			victim.receiveRulings(nw.nodes[4], record)
+			if _, held := victim.heldRuling(record.Ruling); !held {
+				t.Error("the records of the evicted rogue keep out a member's record")
 			}
 		})
 	}
 }
 
-// pods are listed by a node, and came by a standing token.
-func (tn *testNode) pods(token pki.Token, from, n int) (list []*view.Contact) {
+// putPods adds n fake members that joined with a standing token to the node's view. The first has the number from.
+func (tn *testNode) putPods(token pki.Token, from, n int) (list []*view.Contact) {
 	for i := range n {
 		pod := tn.fakeMember(from + i)
 		pod.Chain = testutil.Must(token.Admit(tn.nw.genesis, testutil.Identity(pod.Name).Key(), tn.nw.now))
@@ -284,8 +293,9 @@ func (tn *testNode) pods(token pki.Token, from, n int) (list []*view.Contact) {
 	return list
 }
 
-// The fault: the network has more members than a node knows. Revoking a token is refused, as some that came by it would be out; evicting it is not.
-func TestRevocationLosesNobody(t *testing.T) {
+// With a full view, a node may not know every member that joined with a token. It refuses to revoke the token while
+// keeping its members, because the unknown ones would be evicted. It can still evict the token with all of them.
+func TestTokenRevocationIsRefusedInFullView(t *testing.T) {
 	nw, a, _ := convergedPair(t)
 	var token pki.Token
 	a.step(func() {
@@ -293,62 +303,63 @@ func TestRevocationLosesNobody(t *testing.T) {
 	})
 	revoke := RuleRequest{Token: token.ID().String(), KeepOthers: true, Standing: true}
 	const few = 100
-	a.pods(token, 0, few)
+	a.putPods(token, 0, few)
 	if planned, err := a.Plan(nw.now, revoke, nil); err != nil || len(planned.Members) != few {
-		t.Errorf("it keeps %d of %d: %v", len(planned.Members), few, err)
+		t.Errorf("Plan keeps %d members with the error %v, want %d and nil", len(planned.Members), err, few)
 	}
-	a.pods(token, few, view.MaxServers-few)
+	a.putPods(token, few, view.MaxServers-few)
 	if _, err := a.Plan(nw.now, revoke, nil); err == nil {
-		t.Error("who came by the token may not be known here, and would be out")
+		t.Error("Plan succeeded with a full view, although it would evict the token's unknown members")
 	}
-	a.rules(RuleRequest{Token: token.ID().String()})
+	a.planAndRule(RuleRequest{Token: token.ID().String()})
 }
 
-// The fault: a standing token is revoked again while a member by it is away and no longer listed. It stays a member, as the first time said.
-func TestRevokedAgainKeepsWhoIsAway(t *testing.T) {
+// A standing token is revoked again while one of its members is no longer in the view. That member stays admitted,
+// because the first revocation kept it.
+func TestRepeatedTokenRevocationKeepsAbsentMembers(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	var token pki.Token
 	a.step(func() {
 		token = mustFirst(a.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Standing: true}))
 	})
-	pods := a.pods(token, 0, 2)
+	pods := a.putPods(token, 0, 2)
 	revoke := RuleRequest{Token: token.ID().String(), KeepOthers: true, Standing: true}
-	a.rules(revoke)
+	a.planAndRule(revoke)
 	a.view.Drop(pods[0].ID)
 	nw.advance(time.Second)
-	a.rules(revoke)
+	a.planAndRule(revoke)
 	for _, x := range []*testNode{a, b} {
 		nw.advance(time.Second)
 		for _, pod := range pods {
 			if why := x.records.checkChain(nw.now, pod.Chain); why != nil {
-				t.Errorf("%s: %s: %v", x.name, pod.Name, why)
+				t.Errorf("%s rejects %s: %v", x.name, pod.Name, why)
 			}
 		}
 	}
 }
 
-// admits adds a member below a node, and gives the others time to hear of it.
-func (tn *testNode) admits(name string, mode pki.Mode) *testNode {
-	low := tn.nw.addNode(name, tn, mode)
-	low.step(func() { low.Introduce(tn.nw.now, tn.ID(), []*view.Contact{tn.Contact()}) })
+// admitMember adds a member that this node nominated, and gives the others time to learn of it.
+func (tn *testNode) admitMember(name string, mode pki.Mode) *testNode {
+	member := tn.nw.addNode(name, tn, mode)
+	member.step(func() { member.Introduce(tn.nw.now, tn.ID(), []*view.Contact{tn.Contact()}) })
 	tn.nw.advance(10 * time.Second)
-	return low
+	return member
 }
 
-// The attack: a stolen node answers every call with "evicted", so that the node above it takes itself for out. That node still evicts it. Only a refusal
-// from above stops it.
-func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
+// A compromised node rejects every call as "evicted", so that its nominator would consider itself evicted. The
+// nominator can still evict it. Only a rejection by an ancestor prevents that.
+func TestRejectionByDescendantBlocksNoEviction(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	thief := b.admits("thief", pki.Server)
+	thief := b.admitMember("thief", pki.Server)
 	evict := RuleRequest{Peer: thief.ID()}
 	b.Rejected(nw.now, thief.ID(), "evicted by the founder key")
 	if _, err := b.Plan(nw.now, evict, nil); err != nil {
-		t.Errorf("refused from below: %v", err)
+		t.Errorf("Plan after a rejection by a descendant: got %v, want nil", err)
 	}
 	b.Rejected(nw.now, a.ID(), "evicted by the founder key")
 	b.Rejected(nw.now, thief.ID(), "evicted by the founder key")
 	if _, err := b.Plan(nw.now, evict, nil); !errors.Is(err, ErrNotAbove) {
-		t.Errorf("refused from above: %v", err)
+		t.Errorf("Plan after a rejection by an ancestor: got %v, want ErrNotAbove", err)
 	}
 }
 
@@ -356,7 +367,7 @@ func TestRefusalFromBelowStopsNoEviction(t *testing.T) {
 // A rejection by any other peer must not disable those operations.
 func TestEvictedNodeReportsNoSuccess(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	child := b.admits("child", pki.Server)
+	child := b.admitMember("child", pki.Server)
 	for _, c := range []struct {
 		rejectedBy *testNode
 		evicted    bool
@@ -365,11 +376,11 @@ func TestEvictedNodeReportsNoSuccess(t *testing.T) {
 		for _, standing := range []bool{false, true} {
 			_, _, err := b.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Standing: standing})
 			if (err != nil) != c.evicted {
-				t.Errorf("evicted %t, standing %t: Nominate returned %v", c.evicted, standing, err)
+				t.Errorf("evicted %t, standing %t: Nominate returned %v, want an error only if evicted", c.evicted, standing, err)
 			}
 		}
 		if err := b.Broadcast(nw.now, "deploy", nil); (err != nil) != c.evicted {
-			t.Errorf("evicted %t: Broadcast returned %v", c.evicted, err)
+			t.Errorf("evicted %t: Broadcast returned %v, want an error only if evicted", c.evicted, err)
 		}
 	}
 }
@@ -389,17 +400,17 @@ func TestReinstatementOutdatesRejection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			nw, root, signer := convergedPair(t)
-			evicted := signer.admits("evicted", pki.Server)
-			child, signerID := evicted.admits("child", pki.Client), signer.ID()
+			evicted := signer.admitMember("evicted", pki.Server)
+			child, signerID := evicted.admitMember("child", pki.Client), signer.ID()
 			nw.advance(5 * time.Second)
-			signer.rules(RuleRequest{Peer: evicted.ID()})
+			signer.planAndRule(RuleRequest{Peer: evicted.ID()})
 			nw.advance(time.Second)
 			signer.kill()
 			for _, tn := range []*testNode{evicted, child} {
 				tn.step(func() { tn.Rejected(nw.now, signerID, "evicted") })
 			}
 			for _, req := range requests(signerID, evicted.ID()) {
-				root.rules(req)
+				root.planAndRule(req)
 			}
 			nw.advance(rejectionLife / 3)
 			for _, tn := range []*testNode{evicted, child} {
@@ -414,16 +425,16 @@ func TestReinstatementOutdatesRejection(t *testing.T) {
 // A descendant cannot lift a rejection, and an evicted ancestor cannot cause one.
 func TestRejectionNeedsAuthority(t *testing.T) {
 	nw, root, parent := convergedPair(t)
-	member := parent.admits("member", pki.Server)
-	child := member.admits("child", pki.Server)
+	member := parent.admitMember("member", pki.Server)
+	child := member.admitMember("child", pki.Server)
 	nw.advance(5 * time.Second)
-	root.rules(RuleRequest{Peer: parent.ID(), KeepOthers: true})
+	root.planAndRule(RuleRequest{Peer: parent.ID(), KeepOthers: true})
 	nw.advance(time.Second)
 	if member.Rejected(nw.now, parent.ID(), "evicted"); member.Evicted(nw.now) != "" {
 		t.Error("the rejection by an evicted ancestor counts")
 	}
 	member.Rejected(nw.now, root.ID(), "evicted")
-	if member.hears(child, child.seals(pki.Ruling{Node: member.ID(), Version: 1})); member.Evicted(nw.now) == "" {
+	if member.receiveRulings(child, child.signRuling(pki.Ruling{Node: member.ID(), Version: 1})); member.Evicted(nw.now) == "" {
 		t.Error("a descendant's record has lifted the rejection")
 	}
 }
@@ -436,8 +447,8 @@ func TestRenewalOutdatesRejection(t *testing.T) {
 	}
 }
 
-// standing makes a standing token of a node.
-func (tn *testNode) standing(life time.Duration) (token pki.Token) {
+// standingToken makes the node issue a standing token, and advances time by a second.
+func (tn *testNode) standingToken(life time.Duration) (token pki.Token) {
 	tn.step(func() {
 		token = mustFirst(tn.Nominate(tn.nw.now, NominateRequest{Mode: pki.Server, Life: life, Standing: true}))
 	})
@@ -445,105 +456,110 @@ func (tn *testNode) standing(life time.Duration) (token pki.Token) {
 	return token
 }
 
-// The attack: a member seals a ruling that gives a token an end long past. An eviction of that token still lasts as long as the token does.
-func TestEvictedTokenStaysOut(t *testing.T) {
+// A malicious member signs a record that gives a token an expiry long past. An eviction of that token must still
+// last until its real expiry.
+func TestEvictionOfTokenLastsAsLongAsToken(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, founder := range []bool{false, true} {
 		nw, a, rogue := convergedPair(t)
-		token := a.standing(90 * day)
-		pod := a.pods(token, 0, 1)[0]
-		a.hears(rogue, rogue.seals(pki.Ruling{Token: token.ID(), Version: 1 << 60, Until: nw.now.Add(-29 * day).Unix()}))
-		a.rules(RuleRequest{Token: token.ID().String(), Founder: founder})
+		token := a.standingToken(90 * day)
+		pod := a.putPods(token, 0, 1)[0]
+		a.receiveRulings(rogue, rogue.signRuling(pki.Ruling{Token: token.ID(), Version: 1 << 60, Until: nw.now.Add(-29 * day).Unix()}))
+		a.planAndRule(RuleRequest{Token: token.ID().String(), Founder: founder})
 		later := nw.now.Add(2 * day)
 		a.records.pruneRulings(later)
 		if a.records.checkChain(later, pod.Chain) == nil {
-			t.Errorf("founder key %t: two days later the token is good again", founder)
+			t.Errorf("founder key %t: the token's member is admitted again two days later", founder)
 		}
 	}
 }
 
-// The mistake: the founder key revokes a token that is not a standing one. Its members stay, and one that was evicted stays out.
+// The founder key revokes an ordinary token. Its members stay admitted, one that was evicted stays evicted, and
+// no new member can use it.
 func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
 	nw, a, _ := convergedPair(t)
 	_, n, err := a.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
-	by := func(name string) pki.Chain {
+	admit := func(name string) pki.Chain {
 		return testutil.Must(a.chain.Admit(a.identity, testutil.Identity(name).Key(), n, nw.now))
 	}
-	good, stolen, late := by("good"), by("stolen"), by("late")
+	good, stolen, late := admit("good"), admit("stolen"), admit("late")
 	kept := testutil.Must(stolen.Admit(testutil.Identity("stolen"), testutil.Identity("kept").Key(), pki.Nomination{Mode: pki.Server}, nw.now))
 	for i, chain := range []pki.Chain{good, stolen, kept} {
 		c := a.fakeMember(i)
 		c.Chain, c.ID = chain, chain.Subject().ID()
 		a.putMember(c, view.Alive)
 	}
-	a.rules(RuleRequest{Peer: stolen.Subject().ID(), KeepOthers: true})
-	a.rules(RuleRequest{Token: n.TokenID().String(), KeepOthers: true, Founder: true})
+	a.planAndRule(RuleRequest{Peer: stolen.Subject().ID(), KeepOthers: true})
+	a.planAndRule(RuleRequest{Token: n.TokenID().String(), KeepOthers: true, Founder: true})
 	if err := errors.Join(a.records.checkChain(nw.now, good), a.records.checkChain(nw.now, kept)); err != nil {
-		t.Errorf("a member is out: %v", err)
+		t.Errorf("a kept member is rejected: %v", err)
 	}
 	if a.records.checkChain(nw.now, stolen) == nil || a.records.checkChain(nw.now, late) == nil {
-		t.Errorf("the evicted one: %v; a new one: %v", a.records.checkChain(nw.now, stolen), a.records.checkChain(nw.now, late))
+		t.Errorf("checkChain: got %v for the evicted member and %v for a new one, want errors for both",
+			a.records.checkChain(nw.now, stolen), a.records.checkChain(nw.now, late))
 	}
 }
 
-// The mistake: a request cannot have its effect. It is refused, not reported as done.
-func TestVainRulingsAreRefused(t *testing.T) {
-	t.Run("a token whose members are kept from above", func(t *testing.T) {
+// A request that cannot take effect is refused, not reported as done.
+func TestIneffectiveRevocationRequestsAreRefused(t *testing.T) {
+	t.Run("a token whose members the founder key has kept", func(t *testing.T) {
 		nw, a, _ := convergedPair(t)
-		token := a.standing(time.Hour)
-		a.pods(token, 0, 2)
-		a.rules(RuleRequest{Token: token.ID().String(), KeepOthers: true, Founder: true})
+		token := a.standingToken(time.Hour)
+		a.putPods(token, 0, 2)
+		a.planAndRule(RuleRequest{Token: token.ID().String(), KeepOthers: true, Founder: true})
 		if planned, err := a.Plan(nw.now, RuleRequest{Token: token.ID().String()}, nil); !errors.Is(err, ErrNotAbove) {
-			t.Errorf("it says that %v go: %v", planned.Members, err)
+			t.Errorf("Plan: got the members %v and the error %v, want ErrNotAbove", planned.Members, err)
 		}
 	})
 	t.Run("the founder key at a client", func(t *testing.T) {
 		nw, a, b := convergedPair(t)
-		client := a.admits("client", pki.Client)
+		client := a.admitMember("client", pki.Client)
 		r := pki.Ruling{Node: b.ID(), Out: true, Version: 1}
 		var err error
 		client.step(func() { err = client.Rule(nw.now, testutil.Must(r.Seal(nw.founder, nw.genesis.Network()))) })
 		nw.advance(time.Minute)
 		if err == nil && a.stateOf(b.ID()) != view.Evicted {
-			t.Error("it is done, and no other member hears of it")
+			t.Error("Rule succeeded at the client, but the eviction did not reach the server")
 		}
 	})
-	t.Run("a membership that has ended", func(t *testing.T) {
+	t.Run("an expired membership", func(t *testing.T) {
 		nw, a, _ := convergedPair(t)
-		pod := a.pods(a.standing(time.Hour), 0, 1)[0]
+		pod := a.putPods(a.standingToken(time.Hour), 0, 1)[0]
 		if _, err := a.Plan(nw.now.Add(2*time.Hour), RuleRequest{Peer: pod.ID, Vouch: true}, nil); err == nil {
-			t.Error("it says that the pod stays")
+			t.Error("Plan accepted a vouch for an expired membership")
 		}
 	})
 }
 
-// The fault: a pod's token is revoked, replaced, and then evicted. The pod must take the new token, although the revocation has lifted its end.
+// A pod's token is revoked, replaced, and then evicted. The pod must renew with the new token, although the revocation
+// that kept it has lifted the expiry of its membership.
 func TestKeptPodTakesANewerToken(t *testing.T) {
 	nw, a, _ := convergedPair(t)
-	old, newer := a.standing(time.Hour), a.standing(2*time.Hour)
-	pod := a.admits("pod", pki.Server)
-	by := func(token pki.Token) pki.Chain {
+	old, newer := a.standingToken(time.Hour), a.standingToken(2*time.Hour)
+	pod := a.admitMember("pod", pki.Server)
+	admit := func(token pki.Token) pki.Chain {
 		return testutil.Must(token.Admit(nw.genesis, pod.identity.Key(), nw.now))
 	}
-	if pod.CheckRenewal(nw.now, by(newer)) == nil {
-		t.Error("a member for good takes a membership that ends")
+	if pod.CheckRenewal(nw.now, admit(newer)) == nil {
+		t.Error("CheckRenewal let a permanent member take an expiring membership")
 	}
-	pod.RenewMembership(nw.now, by(old))
-	pod.hears(a, a.seals(pki.Ruling{Token: old.ID(), Out: true, Version: 1 << 60, Kept: []pki.ChainPin{pod.cfg.Chain.Pin()}}))
-	if err := pod.CheckRenewal(nw.now, by(newer)); err != nil {
-		t.Errorf("it stays with the revoked token: %v", err)
+	pod.RenewMembership(nw.now, admit(old))
+	pod.receiveRulings(a, a.signRuling(pki.Ruling{Token: old.ID(), Out: true, Version: 1 << 60, Kept: []pki.ChainPin{pod.cfg.Chain.Pin()}}))
+	if err := pod.CheckRenewal(nw.now, admit(newer)); err != nil {
+		t.Errorf("CheckRenewal with the newer token: got %v, want nil", err)
 	}
 }
 
-// The attack: a member evicts nodes of its own, fills their places, and admits them again by other chains. The view keeps its bound.
-func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
+// A malicious member evicts its own nodes, fills their slots, and admits them again through other chains. The view
+// must stay within its limit.
+func TestReadmittedMembersCannotOverfillView(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	token := a.standing(time.Hour)
-	pods := a.pods(token, 0, 10)
-	a.rules(RuleRequest{Token: token.ID().String()})
+	token := a.standingToken(time.Hour)
+	pods := a.putPods(token, 0, 10)
+	a.planAndRule(RuleRequest{Token: token.ID().String()})
 	for i := 0; !a.view.Full(); i++ {
 		a.putMember(b.fakeMember(i), view.Alive)
 	}
@@ -556,85 +572,91 @@ func TestEvictedNeedsAPlaceToReturn(t *testing.T) {
 			t.Errorf("%s is still listed as evicted", pod.Name)
 		}
 	}
-	if room := a.view.FreeSlots(); room < 0 {
-		t.Errorf("the view is %d over its bound", -room)
+	if free := a.view.FreeSlots(); free < 0 {
+		t.Errorf("the view exceeds its limit by %d", -free)
 	}
 }
 
-// The attack: a stolen node evicts all below it. One eviction from above that reinstates the others brings them back, but for one that was evicted from above.
-func TestKeepOthersRepairs(t *testing.T) {
+// A compromised node evicts its descendants. An ancestor evicts it with KeepOthers and Reinstate, which brings them
+// back, except one that the ancestor itself has evicted.
+func TestReinstateUndoesEvictionsOfCompromisedNode(t *testing.T) {
 	nw, a, rogue := convergedPair(t)
-	victim, stolen := rogue.admits("victim", pki.Server), rogue.admits("stolen", pki.Server)
-	a.rules(RuleRequest{Peer: stolen.ID()})
-	rogue.rules(RuleRequest{Peer: victim.ID()})
-	nw.waitFor(2*time.Second, everywhere(victim, view.Evicted, a))
+	victim, stolen := rogue.admitMember("victim", pki.Server), rogue.admitMember("stolen", pki.Server)
+	a.planAndRule(RuleRequest{Peer: stolen.ID()})
+	rogue.planAndRule(RuleRequest{Peer: victim.ID()})
+	nw.waitFor(2*time.Second, allListAs(victim, view.Evicted, a))
 	repair := RuleRequest{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}
 	if below := testutil.Must(a.Plan(nw.now, repair, nil)).Below(repair); !slices.Equal(below, []string{"victim"}) {
-		t.Errorf("it says that it keeps %v", below)
+		t.Errorf("the plan keeps %v, want only the victim", below)
 	}
-	a.rules(repair)
+	a.planAndRule(repair)
 	if a.records.checkChain(nw.now, victim.chain) != nil || a.records.checkChain(nw.now, stolen.chain) == nil {
-		t.Errorf("the victim: %v; the other: %v", a.records.checkChain(nw.now, victim.chain), a.records.checkChain(nw.now, stolen.chain))
+		t.Errorf("checkChain: got %v for the victim and %v for the member that the root evicted, want nil and an error",
+			a.records.checkChain(nw.now, victim.chain), a.records.checkChain(nw.now, stolen.chain))
 	}
 }
 
-// The mistake: an eviction was to keep the others. Saying it again puts that right, and the evicted node is not let back in between.
-func TestKeepOthersAfterwards(t *testing.T) {
+// An operator forgot KeepOthers in an eviction. Repeating the eviction with it readmits the descendants only if
+// Reinstate is set too.
+func TestKeepOthersAfterEvictionNeedsReinstate(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	low := b.admits("low", pki.Server)
-	a.rules(RuleRequest{Peer: b.ID()})
-	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true})
-	if a.records.checkChain(nw.now, low.chain) == nil {
-		t.Error("an eviction gave access without being asked to")
+	child := b.admitMember("low", pki.Server)
+	a.planAndRule(RuleRequest{Peer: b.ID()})
+	a.planAndRule(RuleRequest{Peer: b.ID(), KeepOthers: true})
+	if a.records.checkChain(nw.now, child.chain) == nil {
+		t.Error("KeepOthers without Reinstate readmitted the descendant")
 	}
-	a.rules(RuleRequest{Peer: b.ID(), KeepOthers: true, Reinstate: true})
-	if err := a.records.checkChain(nw.now, low.chain); err != nil {
-		t.Error(err)
+	a.planAndRule(RuleRequest{Peer: b.ID(), KeepOthers: true, Reinstate: true})
+	if err := a.records.checkChain(nw.now, child.chain); err != nil {
+		t.Errorf("the descendant is still rejected after Reinstate: %v", err)
 	}
 }
 
-// The fault: an evicted pod runs on, and takes the next token from its Secret. It stays out after the end of its first token.
-func TestEvictedPodStaysOut(t *testing.T) {
+// An evicted pod keeps running, and takes the next token from its Kubernetes Secret. It stays evicted after its first
+// token has expired.
+func TestEvictedPodCannotRenewWithNewToken(t *testing.T) {
 	const day = 24 * time.Hour
 	nw, a, _ := convergedPair(t)
-	pod := a.pods(a.standing(day), 0, 1)[0]
-	a.rules(RuleRequest{Peer: pod.ID})
-	renewed := testutil.Must(a.standing(90*day).Admit(nw.genesis, pod.Chain.Subject(), nw.now))
+	pod := a.putPods(a.standingToken(day), 0, 1)[0]
+	a.planAndRule(RuleRequest{Peer: pod.ID})
+	renewed := testutil.Must(a.standingToken(90*day).Admit(nw.genesis, pod.Chain.Subject(), nw.now))
 	later := nw.now.Add(40 * day)
 	a.records.pruneRulings(later)
 	if a.records.checkChain(later, renewed) == nil {
-		t.Error("membership restored")
+		t.Error("the evicted pod is admitted with the new token")
 	}
 }
 
-// A peer of a version without rulings is named to the operator, and is sent none. .ci/upgrade runs the released binary itself.
-func TestReleasedNeighbour(t *testing.T) {
+// A peer of a version without revocation records is named to the operator, and is sent none. .ci/upgrade tests this
+// with the released binary.
+func TestPeerWithoutRevocationRecordsIsNamedAndSkipped(t *testing.T) {
 	_, a, old := convergedPair(t)
 	e := a.view.Get(old.ID())
 	released := *e.Contact
 	released.Features = 0
 	e.Contact = &released
-	evict := RuleRequest{Peer: nobody(1), Force: true}
+	evict := RuleRequest{Peer: unknownID(1), Force: true}
 	if named := a.PeersWithout(view.FeatureRulings); !slices.Equal(named, []string{old.name}) {
-		t.Errorf("it names %v", named)
+		t.Errorf("PeersWithout: got %v, want only %s", named, old.name)
 	}
 	a.countRequests(0)
-	a.rules(evict)
+	a.planAndRule(evict)
 	if a.sent["PushRequest"] > 0 {
-		t.Error("it is sent the ruling")
+		t.Errorf("the node sent %d pushes to the old peer, want 0", a.sent["PushRequest"])
 	}
 }
 
-// The attack: one member refuses all others as evicted, so that they report themselves as not ready.
-func TestOneRefusalMakesNoNodeEvicted(t *testing.T) {
+// A malicious member rejects all others as evicted, so that they would report themselves as not ready. A node reports
+// itself as evicted only if most of its peers reject it.
+func TestOneRejectionDoesNotMakeNodeEvicted(t *testing.T) {
 	nw := convergedNetwork(t, 3, 4, 5*time.Second)
 	a := nw.nodes[0]
-	for i, want := range []bool{false, true} { // two of its three peers are most
+	for i, want := range []bool{false, true} { // two of its three peers are a majority
 		peer := nw.nodes[1+i].ID()
 		a.unreached(nw.now, peer)
 		a.Rejected(nw.now, peer, "evicted by the founder key")
 		if got := a.Snapshot(nw.now).Evicted; (got != "") != want {
-			t.Errorf("refused by %d: evicted is %q", i+1, got)
+			t.Errorf("rejected by %d peers: Snapshot.Evicted is %q, want it set: %t", i+1, got, want)
 		}
 	}
 }
@@ -642,7 +664,7 @@ func TestOneRefusalMakesNoNodeEvicted(t *testing.T) {
 func TestRepeatedEvictionKeepsReason(t *testing.T) {
 	nw, a, _ := convergedPair(t)
 	peer := pki.ID{1}
-	a.rules(RuleRequest{Peer: peer, Reason: "stolen", Force: true})
+	a.planAndRule(RuleRequest{Peer: peer, Reason: "stolen", Force: true})
 	for given, want := range map[string]string{"": "stolen", "retired": "retired"} {
 		planned := testutil.Must(a.Plan(nw.now, RuleRequest{Peer: peer, Reason: given, Force: true}, nil))
 		if got := planned.Rulings[0].Reason; got != want {

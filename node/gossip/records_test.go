@@ -34,7 +34,7 @@ var recordCases = [NumRecordKinds]recordCase{
 	},
 	Rulings: {
 		sign: func(tn *testNode) error {
-			return tn.Rule(tn.nw.now, tn.seals(pki.Ruling{Node: nobody(len(tn.records.rulings.All())), Out: true, Version: 1}).Statement)
+			return tn.Rule(tn.nw.now, tn.signRuling(pki.Ruling{Node: unknownID(len(tn.records.rulings.All())), Out: true, Version: 1}).Statement)
 		},
 		held: func(tn *testNode) int { return len(tn.records.rulings.All()) },
 	},
@@ -54,13 +54,13 @@ var recordCases = [NumRecordKinds]recordCase{
 	},
 	Grants: {
 		sign: func(tn *testNode) error {
-			return tn.SignGrants(tn.nw.now, pki.Grant{Chain: nobody(len(tn.records.grants.All())), Version: 1})
+			return tn.SignGrants(tn.nw.now, pki.Grant{Chain: unknownID(len(tn.records.grants.All())), Version: 1})
 		},
 		held: func(tn *testNode) int { return len(tn.records.grants.All()) },
 	},
 }
 
-// A recordTest is two peers, of which a signs records of one kind.
+// A recordTest holds two peers. The peer a signs records of one kind.
 type recordTest struct {
 	*testing.T
 	recordCase
@@ -69,14 +69,16 @@ type recordTest struct {
 	a, b *testNode
 }
 
-// signed has a sign a record, and returns the effects without carrying them out.
+// signed makes r.a sign a record, and returns the effects without carrying them out.
 func (r recordTest) signed() Effects {
 	testutil.NoError(r, r.sign(r.a))
 	return r.a.Effects()
 }
 
+// pulls returns how many requests for this kind of record tn has sent.
 func (r recordTest) pulls(tn *testNode) int { return tn.sent[kindNames[r.kind]+"Request"] }
 
+// expect checks that a holds want records of this kind.
 func (r recordTest) expect(a *testNode, want int, when string) {
 	r.Helper()
 	if got := r.held(a); got != want {
@@ -110,7 +112,7 @@ func TestRecordKinds(t *testing.T) {
 func (r recordTest) pushedAtOnce() {
 	sends := r.signed().Sends
 	if pushed := len(sends) == 1 && sends[0].CarriesRecords(); pushed == r.pullOnly {
-		r.Fatalf("sends %+v", sends)
+		r.Fatalf("got the sends %+v, want exactly one push of the record: %t", sends, !r.pullOnly)
 	}
 	if !r.pullOnly {
 		r.b.Receive(r.nw.now, r.a.ID(), sends[0].Request)
@@ -126,10 +128,11 @@ func (r recordTest) lostPushIsRepaired() {
 	r.b.countRequests(5 * time.Second)
 	r.expect(r.b, 1, "after a few exchanges")
 	if r.pulls(r.b) != 1 || r.a.records.recordHashes() != r.b.records.recordHashes() {
-		r.Errorf("%d pulls, and the hashes are %x and %x", r.pulls(r.b), r.a.records.recordHashes(), r.b.records.recordHashes())
+		r.Errorf("got %d pulls and the hashes %x and %x, want 1 pull and equal hashes",
+			r.pulls(r.b), r.a.records.recordHashes(), r.b.records.recordHashes())
 	}
 	if r.b.countRequests(2 * emptySyncSpacing); r.pulls(r.b) > 0 {
-		r.Errorf("%d pulls of an equal table", r.pulls(r.b))
+		r.Errorf("got %d pulls of an equal table, want 0", r.pulls(r.b))
 	}
 }
 
@@ -172,7 +175,7 @@ func (r recordTest) olderPeerIsLeftOut() {
 	hashes[r.kind] = 0
 	r.a.records.compareRecords(r.nw.now, r.nw.now, peer, hashes)
 	if sends = append(sends, r.a.Effects().Sends...); len(sends) > 0 {
-		r.Errorf("sends %+v", sends)
+		r.Errorf("got the sends %+v, want none to a peer without the feature", sends)
 	}
 }
 
@@ -184,6 +187,7 @@ func (r recordTest) emptyPullsSlowDown() {
 	}
 }
 
+// A record that this node has signed but not yet saved is left out of responses and offers.
 func (r recordTest) withheldUntilSaved() {
 	if r.revealed {
 		return
@@ -195,7 +199,7 @@ func (r recordTest) withheldUntilSaved() {
 	filtered := unsaved.Filter(resp).(PullResponse)
 	offer := unsaved.Filter(PullRequest{Kind: r.kind, Offered: resp.Records}).(PullRequest)
 	if got := [...]int{resp.counts()[r.kind], filtered.counts()[r.kind], offer.Offered.counts()[r.kind]}; got != [...]int{2, 1, 1} {
-		r.Errorf("the response, the filtered response and a filtered offer hold %d records", got)
+		r.Errorf("the response, the filtered response and a filtered offer hold %d records, want [2 1 1]", got)
 	}
 	hashes := r.a.records.recordHashes()
 	req, answer := unsaved.Filter(ExchangeRequest{Hashes: hashes}), unsaved.Filter(ExchangeResponse{Hashes: hashes})

@@ -17,10 +17,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-var update = flag.Bool("update", false, "rewrite the outcomes in testdata")
+var update = flag.Bool("update", false, "rewrite the expected output in testdata")
 
-// TestScenarios plays the files in testdata: paragraphs of commands, a line of dashes, their outcome. Lines that begin with # are
-// for the reader. What watched machines told their operators stands last.
+// TestScenarios runs the scripts in testdata. Each paragraph has commands (see command_test.go), a line of dashes, and
+// their expected output, which ends with the events of the watched nodes. Lines that begin with # are comments.
 func TestScenarios(t *testing.T) {
 	files := testutil.Must(filepath.Glob("testdata/*.txt"))
 	if len(files) == 0 {
@@ -35,14 +35,15 @@ func TestScenarios(t *testing.T) {
 					t.Fatal(err)
 				}
 			} else if got != want {
-				t.Errorf("it goes otherwise from here:\n%s\nwant:\n%s", from(got, want), from(want, got))
+				t.Errorf("the output differs, starting at:\n%s\nwant:\n%s",
+					fromFirstDifference(got, want), fromFirstDifference(want, got))
 			}
 		})
 	}
 }
 
-// from is the rest of a text from the line on in which it is not like another, ten lines at most.
-func from(text, other string) string {
+// fromFirstDifference returns up to ten lines of text, starting at the first line that differs from other.
+func fromFirstDifference(text, other string) string {
 	lines, others := strings.Split(text, "\n"), strings.Split(other, "\n")
 	i := 0
 	for i < min(len(lines), len(others)) && lines[i] == others[i] {
@@ -53,8 +54,9 @@ func from(text, other string) string {
 
 const dashes = "----\n"
 
+// play runs a scenario, and returns its text with the actual output in place of the expected one.
 func play(t *testing.T, text string) string {
-	s := &script{nw: newNetwork(t, 1), tokens: map[string]pki.Token{}, kept: map[string]*view.Contact{}}
+	s := &script{nw: newNetwork(t, 1), tokens: map[string]pki.Token{}, records: map[string]*view.Contact{}}
 	var out []string
 	for _, part := range strings.Split(strings.TrimSpace(text), "\n\n") {
 		commands, _, _ := strings.Cut(part+"\n", dashes)
@@ -64,38 +66,39 @@ func play(t *testing.T, text string) string {
 				s.command(fields[0], fields[1:])
 			}
 		}
-		s.tell()
-		outcome := strings.Join(s.out, "")
-		if outcome != "" {
-			outcome = dashes + outcome
+		s.printEvents()
+		output := strings.Join(s.out, "")
+		if output != "" {
+			output = dashes + output
 		}
-		out = append(out, strings.TrimSpace(commands)+"\n"+outcome)
+		out = append(out, strings.TrimSpace(commands)+"\n"+output)
 	}
 	return strings.Join(out, "\n")
 }
 
-// A script is a test network and what its commands named.
+// A script is the state of a running scenario.
 type script struct {
-	nw     *testNetwork
-	out    []string
-	tokens map[string]pki.Token
-	kept   map[string]*view.Contact
-	people []string // joiners that are no nodes of the test network
-	claims int
-	watch  []string
+	nw      *testNetwork
+	out     []string
+	tokens  map[string]pki.Token
+	records map[string]*view.Contact // stored by keep and twin
+	joiners []string                 // names of joiners that are not nodes of the test network
+	claims  int
+	watch   []string
 }
 
-func (s *script) say(format string, args ...any) {
-	s.out = append(s.out, s.names(fmt.Sprintf(format, args...))+"\n")
+// printf adds a line to the output.
+func (s *script) printf(format string, args ...any) {
+	s.out = append(s.out, s.replaceIDs(fmt.Sprintf(format, args...))+"\n")
 }
 
-// names puts the names of nodes and tokens in the place of their IDs.
-func (s *script) names(text string) string {
-	people := s.people
+// replaceIDs replaces the IDs of nodes and tokens in text with their names.
+func (s *script) replaceIDs(text string) string {
+	known := s.joiners
 	for _, a := range s.nw.nodes {
-		people = append(people, a.name)
+		known = append(known, a.name)
 	}
-	for _, name := range people {
+	for _, name := range known {
 		id := testutil.Identity(name).ID()
 		text = strings.ReplaceAll(strings.ReplaceAll(text, id.String(), name), id.Short(), name)
 	}
@@ -105,24 +108,23 @@ func (s *script) names(text string) string {
 	return text
 }
 
-// tell says what the watched machines told since the last time; of the others it says only whom they accused.
-func (s *script) tell() {
+// printEvents prints and clears the events of the watched nodes, and the clone and misbehaved events of all nodes.
+func (s *script) printEvents() {
 	for _, a := range s.nw.nodes {
 		sortRuns(a.events)
 		for _, n := range a.events {
 			if n.Kind == KindOrder {
-				continue // it repeats what the others say; TestOrder looks at it
+				continue // redundant with the other events; TestUnreachablePeerLeavesQueryOrder covers it
 			}
 			if slices.Contains(s.watch, a.name) || n.Kind == KindClone || n.Kind == KindMisbehaved {
-				s.say("%s tells: %s %s %s: %s", a.name, n.Severity, n.Kind, cmp.Or(n.Name, "-"), n.Detail)
+				s.printf("%s emits: %s %s %s: %s", a.name, n.Severity, n.Kind, cmp.Or(n.Name, "-"), n.Detail)
 			}
 		}
 		a.events = nil
 	}
 }
 
-// sortRuns puts notices of one kind that stand together in the order of their peers' names: which of two peers is heard first
-// is chance.
+// sortRuns sorts consecutive events of one kind by peer name, because their order depends on chance.
 func sortRuns(list []Notice) {
 	for len(list) > 0 {
 		n := 1
@@ -144,19 +146,19 @@ func (s *script) node(name string) *testNode {
 
 func (s *script) duration(text string) time.Duration { return testutil.Must(time.ParseDuration(text)) }
 
-// option finds name=value.
-func option(args []string, name, otherwise string) string {
+// option returns the value of the argument name=value, or fallback if there is none.
+func option(args []string, name, fallback string) string {
 	for _, a := range args {
 		if v, ok := strings.CutPrefix(a, name+"="); ok {
 			return v
 		}
 	}
-	return otherwise
+	return fallback
 }
 
 func number(text string) int { return testutil.Must(strconv.Atoi(text)) }
 
-// mode reads mode=client.
+// mode returns the mode that the argument mode=client selects, or pki.Server.
 func mode(args []string) pki.Mode {
 	if option(args, "mode", "server") == "client" {
 		return pki.Client
@@ -164,10 +166,10 @@ func mode(args []string) pki.Mode {
 	return pki.Server
 }
 
-// claim makes the claim of a joiner of the name given, as it comes through an acceptor.
+// claim returns the claim that the named joiner would present to the acceptor a. The arguments can corrupt it.
 func (s *script) claim(a *testNode, token pki.Token, joiner string, args []string) pki.Claim {
 	s.claims++
-	s.people = append(s.people, joiner)
+	s.joiners = append(s.joiners, joiner)
 	who := testutil.Identity(joiner)
 	b := pki.Binding{
 		Exporter: [32]byte{byte(s.claims)}, Network: s.nw.genesis.Network(), Acceptor: a.ID(), Joiner: who.ID(), Token: token.ID(), Mode: mode(args),

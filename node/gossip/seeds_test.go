@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// A node visits the Registration ports of its tokens while it has no active peer, and a service that peers named for a while afterwards.
-func TestPeersLeaveRegistrationPortsToJoiners(t *testing.T) {
+// A node dials the registration addresses from its tokens only while it has no active peer. It keeps dialing the
+// seed addresses that peers advertised for a while afterward.
+func TestRegistrationPortsAreDialedOnlyWithoutActivePeers(t *testing.T) {
 	nw := newNetwork(t, 1)
 	nw.startServers(2)
 	nw.advance(10 * time.Second)
@@ -25,10 +26,10 @@ func TestPeersLeaveRegistrationPortsToJoiners(t *testing.T) {
 		return seen
 	}
 	if seen := visits(); seen["acceptor:7402"] > 0 || seen["shared:7401"] == 0 {
-		t.Errorf("with an active peer it visits %v", seen)
+		t.Errorf("dials with an active peer: got %v, want only shared:7401", seen)
 	}
 	a.active.ids = nil
 	if seen := visits(); seen["acceptor:7402"] == 0 || seen["shared:7401"] == 0 {
-		t.Errorf("without one it visits %v", seen)
+		t.Errorf("dials without an active peer: got %v, want both addresses", seen)
 	}
 }

@@ -12,36 +12,38 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A change is made by one node, and may concern another. It returns a test for whether a node knows of it.
+// A change is made by one node, and may concern another. It must reach every member within limit. The function
+// make performs it, and returns a predicate for whether a node knows of it.
 type change struct {
 	name  string
 	limit time.Duration
-	make  func(by, of *testNode) func(*testNode) bool
+	make  func(by, subject *testNode) func(*testNode) bool
 }
 
 var changes = []change{
-	{"tag", time.Second, func(_, of *testNode) func(*testNode) bool {
-		of.reconfigure(func(s *Settings) { s.Tags = []string{"zone=a"} })
-		return func(tn *testNode) bool { return len(tn.Held(of.ID()).Tags) == 1 }
+	{"tag", time.Second, func(_, subject *testNode) func(*testNode) bool {
+		subject.reconfigure(func(s *Settings) { s.Tags = []string{"zone=a"} })
+		return func(tn *testNode) bool { return len(tn.Held(subject.ID()).Tags) == 1 }
 	}},
-	{"service", time.Second, func(_, of *testNode) func(*testNode) bool {
-		of.reconfigure(func(s *Settings) { s.Serves = []string{"test.Echo"} })
-		return func(tn *testNode) bool { return len(tn.Held(of.ID()).Serves) == 1 }
+	{"service", time.Second, func(_, subject *testNode) func(*testNode) bool {
+		subject.reconfigure(func(s *Settings) { s.Serves = []string{"test.Echo"} })
+		return func(tn *testNode) bool { return len(tn.Held(subject.ID()).Serves) == 1 }
 	}},
 	{"token", 10 * time.Second, func(by, _ *testNode) func(*testNode) bool {
 		by.step(func() { mustFirst(by.Nominate(by.nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})) })
 		return func(tn *testNode) bool { return len(tn.records.tokens.Nominations()) == 1 }
 	}},
-	{"role removal", time.Second / 2, func(by, of *testNode) func(*testNode) bool {
-		by.grantsTo(of, pki.Roles{})
-		return func(tn *testNode) bool { return tn.sees(of) == pki.Roles{} }
+	{"role removal", time.Second / 2, func(by, subject *testNode) func(*testNode) bool {
+		by.grantRoles(subject, pki.Roles{})
+		return func(tn *testNode) bool { return tn.rolesOf(subject) == pki.Roles{} }
 	}},
-	{"eviction", time.Second / 2, func(by, of *testNode) func(*testNode) bool {
-		by.rules(RuleRequest{Peer: of.ID()})
-		return func(tn *testNode) bool { return tn.stateOf(of.ID()) == view.Evicted }
+	{"eviction", time.Second / 2, func(by, subject *testNode) func(*testNode) bool {
+		by.planAndRule(RuleRequest{Peer: subject.ID()})
+		return func(tn *testNode) bool { return tn.stateOf(subject.ID()) == view.Evicted }
 	}},
 }
 
+// reconfigure applies edit to the node's settings.
 func (tn *testNode) reconfigure(edit func(*Settings)) {
 	s := tn.cfg.Settings
 	edit(&s)
@@ -56,11 +58,11 @@ func TestChangesSpreadInAnIdleNetwork(t *testing.T) {
 	for seed := range uint64(testenv.ByTier(0, 1, 30)) {
 		nw := convergedNetwork(t, seed, 32, 0)
 		nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(50)) * time.Millisecond }
-		by, of := nw.nodes[0], nw.nodes[31]
-		by.grantsTo(of, testutil.Must(pki.NewRoles("web")))
+		by, subject := nw.nodes[0], nw.nodes[31]
+		by.grantRoles(subject, testutil.Must(pki.NewRoles("web")))
 		for i, c := range changes {
 			nw.advance(calmAfter + 20*time.Second)
-			began, knows := nw.now, c.make(by, of)
+			began, knows := nw.now, c.make(by, subject)
 			for slices.ContainsFunc(nw.nodes[:31], func(tn *testNode) bool { return !knows(tn) }) {
 				if nw.advance(5 * time.Millisecond); nw.now.Sub(began) > c.limit {
 					t.Fatalf("seed %d: the %s has not reached every member after %s", seed, c.name, c.limit)

@@ -7,49 +7,50 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// When a peer dies, beats that it made before are still on their way. They are news, but bring nobody back whom calls convicted.
-func TestBeatOfBeforeTheDeathBringsNobodyBack(t *testing.T) {
+// When a peer dies, its last heartbeats are still spreading. They are new to a node, but do not revive a peer that
+// it declared dead because calls failed. A heartbeat from after the verdict does.
+func TestHeartbeatFromBeforeDeathRevivesNoPeer(t *testing.T) {
 	nw := newNetwork(t, 3)
 	nw.startServers(4)
 	nw.advance(5 * time.Second)
-	nw.strict = false // it is told beats that were never made
+	nw.strict = false // the test forges heartbeats that the peer never produced
 	a, b, dead := nw.nodes[0], nw.nodes[1], nw.nodes[3]
 	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.Beat(nw.now)}
 	last.Sequence++
-	last.Link = dead.hashChain.Link(last.Sequence) // made at its last moment
-	made := nw.now
-	contact, ladder := dead.Contact(), dead.hashChain
+	last.Link = dead.hashChain.Link(last.Sequence) // as if produced just before the crash
+	produced := nw.now
+	contact, hashChain := dead.Contact(), dead.hashChain
 	dead.kill()
 	nw.waitFor(3*time.Second, func() string {
 		if s := a.view.Get(contact.ID).State; s != view.Dead {
-			return s.String()
+			return "the killed peer is " + s.String()
 		}
 		return ""
 	})
-	tell := func(made time.Time) view.State {
+	push := func(produced time.Time) view.State {
 		beat := last
-		beat.Age = nw.now.Sub(made)
+		beat.Age = nw.now.Sub(produced)
 		a.step(func() {
 			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{contact}, Beats: []IndexedBeat{beat}})
 		})
 		return a.view.Get(contact.ID).State
 	}
-	if got := tell(made); got != view.Dead {
-		t.Errorf("a beat of before its death made it %s", got)
+	if got := push(produced); got != view.Dead {
+		t.Errorf("after a heartbeat from before the crash, the peer is %s, want dead", got)
 	}
 	last.Sequence++
-	last.Link = ladder.Link(last.Sequence)
+	last.Link = hashChain.Link(last.Sequence)
 	nw.advance(time.Second)
-	if got := tell(nw.now); got != view.Alive {
-		t.Errorf("a beat of now left it %s", got)
+	if got := push(nw.now); got != view.Alive {
+		t.Errorf("after a fresh heartbeat, the peer is %s, want alive", got)
 	}
 }
 
-// lateness of a driver is more than a node allows itself, and less than that of one that slept.
+// lateness is a timer delay that makes a node count as strained, but not as paused.
 const lateness = 80 * time.Millisecond
 
-// A node that slept through its calls, as one that was stopped, holds nobody unreachable for it.
-func TestSleeperHoldsNobodyUnreachable(t *testing.T) {
+// Calls that time out while the process is paused, as by SIGSTOP, do not count against the peer.
+func TestPausedNodeMarksNoPeerUnreachable(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(4)
 	nw.advance(5 * time.Second)
@@ -58,39 +59,44 @@ func TestSleeperHoldsNobodyUnreachable(t *testing.T) {
 		a.send(nw.now, peer, PushRequest{})
 	}
 	last := a.lastCall
-	a.Effects() // nobody gets them
+	a.Effects() // discard the requests
 	woke := nw.now.Add(10 * time.Second)
 	for i := range failuresAllowed {
 		a.Fail(woke, last-uint64(i), Unanswered)
 	}
 	if e := a.view.Get(peer); e.Unreachable || a.detector.Suspects(peer) || a.peerState(peer).failures != 0 {
-		t.Errorf("unreachable %t, %d failures, suspected: %t", e.Unreachable, a.peerState(peer).failures, a.detector.Suspects(peer))
+		t.Errorf("got unreachable %t, %d failures and suspected %t, want false, 0 and false",
+			e.Unreachable, a.peerState(peer).failures, a.detector.Suspects(peer))
 	}
 }
 
-// A node whose driver is late blames nobody for calls without answer, and makes no handshake that can wait. A refusal counts all the same.
+// While a node's timers are late (it is strained), it does not count unanswered calls against a peer, and postpones
+// optional handshakes. A refused connection still counts.
 func TestStrainedNodeBlamesNobody(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(4)
 	nw.advance(20 * time.Second)
 	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	if a.detector.Strained() {
-		t.Fatal("it is strained without a reason")
+		t.Fatal("the node is strained before any timer was late")
 	}
 	late := a.Deadline().Add(lateness)
 	a.Advance(late)
 	a.Effects()
 	if !a.detector.Strained() {
-		t.Fatalf("a lateness of %s is no strain", lateness)
+		t.Fatalf("the node is not strained after a timer was %s late", lateness)
 	}
 	for range failuresAllowed {
 		a.send(late, peer, PushRequest{})
 		a.Fail(late, a.lastCall, Unanswered)
 	}
 	if e := a.view.Get(peer); e.Unreachable || a.detector.Suspects(peer) || a.peerState(peer).failures != 0 {
-		t.Errorf("unreachable %t, %d failures, suspected: %t", e.Unreachable, a.peerState(peer).failures, a.detector.Suspects(peer))
+		t.Errorf("got unreachable %t, %d failures and suspected %t, want false, 0 and false",
+			e.Unreachable, a.peerState(peer).failures, a.detector.Suspects(peer))
 	}
 	a.Effects()
+
+	// Leave only one peer with an open connection. The node must call no other.
 	for id := range a.peerStates {
 		a.peerState(id).warm, a.peerState(id).exchanging = id == peer, false
 	}
@@ -98,38 +104,40 @@ func TestStrainedNodeBlamesNobody(t *testing.T) {
 	a.push(late)
 	a.seekActive(late)
 	if to, ok := a.partner(late); !ok || to != peer {
-		t.Errorf("it would exchange with %s, not with the one that has answered", to.Short())
+		t.Errorf("partner: got %s, want the connected peer %s", to.Short(), peer.Short())
 	}
 	for _, s := range a.Effects().Sends {
 		if s.To != peer {
-			t.Errorf("it sends a %T to a peer that it has no connection to", s.Request)
+			t.Errorf("the node sent a %T to a peer without an open connection", s.Request)
 		}
 	}
 	a.send(late, peer, PushRequest{})
 	a.Fail(late, a.lastCall, Absent)
 	if !a.detector.Suspects(peer) && a.view.Get(peer).State != view.Dead {
-		t.Error("a refusal counts for nothing")
+		t.Error("the peer is neither suspected nor dead after a refused connection")
 	}
 }
 
-// A node that was cut off for long does not take that for the pace of its peers: those that fall soon afterwards are found as soon as ever.
-func TestTimeAloneIsNobodysPace(t *testing.T) {
+// A node that was cut off does not mistake the gap for its peers' heartbeat interval, so it detects a failure soon
+// afterward as quickly as usual.
+func TestIsolationDoesNotInflateFailureThreshold(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(8)
 	nw.advance(30 * time.Second)
 	a := nw.nodes[0]
-	before := a.limit()
+	before := a.failureThreshold()
 	nw.partitioned = func(x, y *testNode) bool { return x == a || y == a }
 	nw.advance(time.Minute)
 	nw.heal()
 	nw.advance(10 * time.Second)
-	if after := a.limit(); before == 0 || after > 2*before {
-		t.Errorf("its limit was %s, and after a minute alone %s", before, after)
+	if after := a.failureThreshold(); before == 0 || after > 2*before {
+		t.Errorf("the failure threshold went from %s to %s after a minute of isolation, want it nonzero and at most doubled",
+			before, after)
 	}
 }
 
-// A node that meets a peer again which it had lost makes no beat for that: only the application gives a sign of life.
-func TestLostPeersCauseNoBeat(t *testing.T) {
+// Reaching a lost peer again produces no heartbeat, because only the application can show progress.
+func TestReconnectionProducesNoHeartbeat(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(4)
 	nw.advance(20 * time.Second)
@@ -140,6 +148,6 @@ func TestLostPeersCauseNoBeat(t *testing.T) {
 	a.Receive(now, peer, ProbeRequest{})
 	a.reached(now, peer)
 	if got := a.heartbeat.Sequence - before; got != 0 {
-		t.Errorf("%d beats that are the application's to make", got)
+		t.Errorf("the stalled node produced %d heartbeats, want 0", got)
 	}
 }

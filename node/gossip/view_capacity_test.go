@@ -9,8 +9,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// fill takes every free place of a's view, and says whose.
-func (tn *testNode) fill() (others map[pki.ID]bool) {
+// fillView fills every free slot of the node's view with a fake member, and returns their IDs.
+func (tn *testNode) fillView() (others map[pki.ID]bool) {
 	others = map[pki.ID]bool{}
 	for i := 0; !tn.view.Full(); i++ {
 		c := tn.fakeMember(i)
@@ -20,12 +20,12 @@ func (tn *testNode) fill() (others map[pki.ID]bool) {
 	return others
 }
 
-// A peer that fell and is back has its place again, though the view has become full meanwhile: one of those that took the free places
-// gives way, and no active one.
-func TestWhoIsBackFindsAPlaceInAFullView(t *testing.T) {
+// A dead or left peer that returns gets a slot, although the view has filled up meanwhile. Exactly one of the members
+// that took the free slots is dropped, and no active peer.
+func TestReturningPeerGetsSlotInFullView(t *testing.T) {
 	for name, c := range map[string]struct {
-		state    view.State
-		go_, now func(nw *testNetwork, gone *testNode)
+		state               view.State
+		disappear, reappear func(nw *testNetwork, gone *testNode)
 	}{
 		"cut off": {
 			view.Dead,
@@ -49,23 +49,23 @@ func TestWhoIsBackFindsAPlaceInAFullView(t *testing.T) {
 			nw := convergedNetwork(t, 7, 4, 5*time.Second)
 			a, gone := nw.nodes[0], nw.nodes[3]
 			id := gone.ID()
-			is := func(want view.State) func() string {
+			listedAs := func(want view.State) func() string {
 				return func() string {
 					if e := a.view.Get(id); e == nil {
-						return "forgotten"
+						return "the peer is not in the view"
 					} else if e.State != want {
-						return e.State.String()
+						return "the peer is " + e.State.String()
 					}
 					return ""
 				}
 			}
-			c.go_(nw, gone)
-			nw.waitFor(10*time.Second, is(c.state))
-			others := a.fill()
-			c.now(nw, gone)
-			nw.waitFor(10*time.Second, is(view.Alive))
+			c.disappear(nw, gone)
+			nw.waitFor(10*time.Second, listedAs(c.state))
+			others := a.fillView()
+			c.reappear(nw, gone)
+			nw.waitFor(10*time.Second, listedAs(view.Alive))
 			if !a.view.Full() {
-				t.Error("more than one gave way")
+				t.Error("the view is no longer full, so more than one peer was dropped")
 			}
 			for id := range others {
 				if a.view.Get(id) != nil {
@@ -73,17 +73,18 @@ func TestWhoIsBackFindsAPlaceInAFullView(t *testing.T) {
 				}
 			}
 			if len(others) != 1 {
-				t.Errorf("%d of those that had taken places gave way", len(others))
+				t.Errorf("%d of the fake members were dropped, want 1", len(others))
 			}
 		})
 	}
 }
 
-// Where nobody can give way, whoever is back is not held for what it was.
-func TestWhoFindsNoPlaceIsForgotten(t *testing.T) {
+// If all peers in a full view are active, none can be dropped. A returning peer is then forgotten rather than still
+// listed as dead or left.
+func TestReturningPeerWithoutSlotIsForgotten(t *testing.T) {
 	for _, state := range []view.State{view.Dead, view.Left} {
 		nw, a, _ := convergedPair(t)
-		for id := range a.fill() {
+		for id := range a.fillView() {
 			a.activate(id)
 		}
 		c := a.fakeMember(-1)
@@ -92,27 +93,28 @@ func TestWhoFindsNoPlaceIsForgotten(t *testing.T) {
 			a.view.Convict(nw.now, c.ID, "silent")
 			a.revive(nw.now, e)
 		} else {
-			goodbye, back := *c, *c
-			goodbye.Left, goodbye.Sequence, back.Sequence = true, 2, 3
-			a.view.Put(nw.now, &goodbye)
+			leave, back := *c, *c
+			leave.Left, leave.Sequence, back.Sequence = true, 2, 3
+			a.view.Put(nw.now, &leave)
 			a.learn(nw.now, c.ID, &back)
 		}
 		if e := a.view.Get(c.ID); e != nil {
-			t.Errorf("one that was %s and is back is held for %s", state, e.State)
+			t.Errorf("a peer that was %s and has returned is listed as %s, want it forgotten", state, e.State)
 		}
 	}
 }
 
-// A full view finds a place for whoever would be an active peer, as long as there are few of these: most of a network that is larger than
-// a view is in none that it asks, and would ask in vain for ever. It does so now and then only, and not for one more than that.
-func TestFullViewHasAPlaceForActivePeers(t *testing.T) {
+// A full view makes space for a member that asks to be an active peer. In a network larger than a view, most members
+// are in none of the views that they ask, and would otherwise never be accepted. The node does so at most once per
+// urgentSpacing, and only while it has a free active slot.
+func TestFullViewMakesSpaceForActivePeers(t *testing.T) {
 	nw := convergedNetwork(t, 7, 5, 5*time.Second)
 	a := nw.nodes[0]
 	for _, other := range nw.nodes[1:] {
 		a.view.Drop(other.ID())
 		a.forget(nw.now, other.ID())
 	}
-	a.fill()
+	a.fillView()
 	joins := func(n int) bool {
 		other := nw.nodes[n]
 		req := other.Greeting(nw.now)
@@ -120,14 +122,14 @@ func TestFullViewHasAPlaceForActivePeers(t *testing.T) {
 		return a.receiveJoin(nw.now, other.ID(), req).(JoinResponse).Active && a.Active(other.ID()) && a.view.Full()
 	}
 	if !joins(1) {
-		t.Error("a member that is not held is refused")
+		t.Error("a member outside the full view was declined")
 	}
 	if joins(2) {
-		t.Error("two are taken at once")
+		t.Error("a second member was accepted within urgentSpacing")
 	}
 	nw.now = nw.now.Add(urgentSpacing)
 	if !joins(2) {
-		t.Error("the next one is refused later, too")
+		t.Error("the second member was declined after urgentSpacing")
 	}
 	nw.now = nw.now.Add(urgentSpacing)
 	for _, id := range a.view.IDs() {
@@ -136,26 +138,27 @@ func TestFullViewHasAPlaceForActivePeers(t *testing.T) {
 		}
 	}
 	if joins(3) || a.view.Get(nw.nodes[3].ID()) != nil {
-		t.Error("somebody makes place for one that cannot become active")
+		t.Error("a member was accepted or added to the view although no active slot is free")
 	}
 }
 
-// A network that is larger than a view does not tell each newcomer to everybody: whom a full view takes in place of another, of a smaller
-// branch, is told on only if it came itself. Whatever is new of one that is held is told on as ever.
-func TestFullViewTellsFewNewcomersOn(t *testing.T) {
+// In a network larger than a view, not every new member is pushed to every node. If a full view takes a member of
+// a smaller branch in place of another, it pushes the record only if it came from that member itself. Changes to
+// a listed member are pushed as usual.
+func TestFullViewPushesOnlyNewcomersThatCalledIt(t *testing.T) {
 	nw := convergedNetwork(t, 7, 5, 5*time.Second)
 	a, b, other := nw.nodes[0], nw.nodes[1].ID(), nw.nodes[4]
 	id, c := other.ID(), *other.Contact()
 	beat := func() IndexedBeat {
 		return IndexedBeat{Contact: uint16(c.Sequence), Beat: other.Greeting(nw.now).Beat}
 	}
-	tells := func(from pki.ID) (toldOn bool) {
+	pushesRecordFrom := func(from pki.ID) (pushed bool) {
 		a.outbox.pending = nil
-		told := c
-		a.learn(nw.now, from, &told)
+		record := c
+		a.learn(nw.now, from, &record)
 		a.applyHeartbeat(nw.now, from, false, a.view.Get(id), beat())
 		if e := a.view.Get(id); e == nil || e.State != view.Alive || !a.view.Full() {
-			t.Fatalf("it is not held: %+v", e)
+			t.Fatalf("got the entry %+v, want an alive peer in a full view", e)
 		}
 		return slices.ContainsFunc(a.outbox.pending, func(p pending) bool { return p.id == id })
 	}
@@ -168,16 +171,16 @@ func TestFullViewTellsFewNewcomersOn(t *testing.T) {
 		}
 	}
 	forget()
-	if tells(b) {
-		t.Error("what a third one says of a newcomer is told on")
+	if pushesRecordFrom(b) {
+		t.Error("a new member's record from a third node was pushed")
 	}
 	c.Sequence, c.Addresses = c.Sequence+1, []string{"moved:1"}
 	c.Sealed.Payload = []byte("moved")
-	if !tells(b) {
-		t.Error("another address is not told on")
+	if !pushesRecordFrom(b) {
+		t.Error("a listed member's new address was not pushed")
 	}
 	forget()
-	if !tells(id) {
-		t.Error("what a newcomer says itself is not told on")
+	if !pushesRecordFrom(id) {
+		t.Error("a new member's record from that member itself was not pushed")
 	}
 }
