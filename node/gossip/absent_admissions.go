@@ -100,9 +100,9 @@ func (am *absentMembers) recordMember(now time.Time, c *view.Contact, witnessed 
 func (am *absentMembers) noteConnection(now time.Time, c pki.Chain) {
 	id := c.Subject().ID()
 	e := am.view.Get(id)
-	listedWithOtherChain := e != nil && e.Chain.Hash() != c.Hash()
+	heldWithOtherChain := e != nil && e.Chain.Hash() != c.Hash()
 	namedInRevocation := e == nil && am.rulings.Set().Names(id)
-	if listedWithOtherChain || namedInRevocation {
+	if heldWithOtherChain || namedInRevocation {
 		am.recordChain(now, c)
 	}
 }

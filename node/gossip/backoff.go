@@ -73,7 +73,8 @@ func (m *Machine) due(now time.Time, a *peerState) bool {
 	return len(m.active.ids) == 0 && now.Sub(a.tried) >= isolatedRetry
 }
 
-// sweep drops the state of peers that are in neither the view nor the address cache.
+// sweep drops the state of peers that are in neither the view nor the address cache, once the machine
+// or one of its parts holds state for too many.
 func (m *Machine) sweep() {
 	if max(len(m.peerStates), len(m.records.peers), len(m.reach.peers)) <= 2*(m.view.Bound()+view.MaxClients) {
 		return

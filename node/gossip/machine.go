@@ -264,7 +264,7 @@ func (m *Machine) Advance(now time.Time) {
 	m.tick(now)
 	if m.left {
 		m.nextCheck = now.Add(checkInterval)
-		// A node that has left starts no more calls.
+		// A node that has left makes no more periodic calls.
 		m.nextExchange = time.Time{}
 		m.outbox.next = time.Time{}
 		m.early.next = time.Time{}

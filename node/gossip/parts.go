@@ -17,7 +17,8 @@ import (
 //	reachability   reach*.go    whether peers can connect to this node, and its relays
 //	absentMembers  absent*.go   the members that the view does not list, and which of them are missing
 //
-// A part never sees the Machine. It uses the state in [part], and asks its host for everything else.
+// A part never sees the Machine. It uses the state in [part] and what its constructor is given, and asks
+// its host for everything else.
 
 // A host is what every part needs from the machine. Each part extends it.
 type host interface {
@@ -25,7 +26,8 @@ type host interface {
 	ActivePeers() []pki.ID  // sorted; the caller must not keep or change them
 	hasLeft() bool
 
-	// send queues a request. The machine passes the result of the call to the part that made it.
+	// send queues a request. The machine passes the result of a pull to signedRecords, and that of a
+	// ReachRequest to reachability.
 	send(now time.Time, to pki.ID, req Message) *call
 	emitEvent(Notice)
 }

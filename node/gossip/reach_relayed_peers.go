@@ -29,7 +29,7 @@ func (rc *reachability) relayed(now time.Time, id pki.ID) bool {
 	if p := rc.peers[id]; p != nil {
 		changed = p.relayed
 	}
-	stillHidden := !changed.IsZero() && !e.OffersRelay // a node offers to relay again once it is reachable
+	stillHidden := !changed.IsZero() && !e.OffersRelay // by default, a node offers to relay again once it is reachable
 	return len(e.Relays) > 0 || now.Sub(changed) < relayMemory || stillHidden
 }
 

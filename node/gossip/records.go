@@ -27,7 +27,7 @@ type recordsHost interface {
 // also catches up on them after an absence, and decides from them whether this node is still a member.
 type signedRecords struct {
 	part[recordsHost]
-	absent *absentMembers // for the chains of the members outside the view
+	absent *absentMembers // knows the chains of members outside the view, and records those that this node admits
 
 	tables     [NumRecordKinds]recordTable // the operations on the five below
 	tokens     *tokens.Table

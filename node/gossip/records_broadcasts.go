@@ -136,7 +136,7 @@ func (sr *signedRecords) takeBroadcasts(now time.Time, from pki.ID, list []broad
 		sr.effects.signed.add(Broadcasts, lists.Map(news, broadcasts.Sealed.Hash))
 		sr.deliver(now, news)
 	} else {
-		// A peer's broadcast is forwarded now, but delivered only once its sender is known not to be evicted.
+		// A peer's broadcast is forwarded now. Its delivery waits, because the node may have missed its sender's eviction.
 		for _, b := range news {
 			sr.broadcasts.held = append(sr.broadcasts.held, heldBroadcast{b, from, now})
 		}

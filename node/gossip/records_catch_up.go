@@ -52,7 +52,8 @@ func (sr *signedRecords) startCatchUp(now time.Time) {
 	c.since = time.Time{}
 	c.resumed = now
 	c.lastTurn = now.Round(0)
-	// A node with an empty address cache still has its nominator or acceptor to wait for, unless it is the first node.
+	// A node with an empty address cache still has its nominator or acceptor to wait for, unless it is the
+	// first node or its nominator is no longer a member.
 	sponsored := chain.Depth() > 1 && sr.checkChain(now, chain.Until(chain.Depth()-2)) == nil
 	othersExist := sponsored || laterRoot(sr.cfg.Genesis, chain)
 	if len(sr.cache.entries) == 0 && othersExist {

@@ -73,7 +73,7 @@ func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []ruling
 		taken := sr.storeRulings(now, list)
 		sr.auditRulings(taken)
 		return len(taken) > 0, true
-	case onOfferEnd, onGrantsEnd, onTimeout: // nothing more will come
+	case onOfferEnd, onGrantsEnd, onTimeout: // the records wait no longer
 	}
 	mayPullGrants := why == onPush || why == onPullEnd
 	if mayPullGrants && sr.needsGrants(now, from, list) {
@@ -110,7 +110,7 @@ func (sr *signedRecords) pullInto(now time.Time, b *stagedBatch, req PullRequest
 }
 
 // pullRest pulls the records that go with pushed ones, and stages those meanwhile. If a pull is in progress
-// or the peer cannot be called, it drops them, and a later pull or offer brings them again.
+// or the peer cannot be called, it drops them, and a later pull or offer may bring them again.
 func (sr *signedRecords) pullRest(now time.Time, from pki.ID, pushed []rulings.Sealed) {
 	inProgress := slices.ContainsFunc(sr.staged.pulling(), func(b *stagedBatch) bool { return b.from == from })
 	if inProgress || sr.needsOffers(from) {

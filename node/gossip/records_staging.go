@@ -45,8 +45,8 @@ type stagedBatch struct {
 }
 
 // staging holds every access record that a peer has sent and this node has not applied yet. Part of
-// what a signer has signed can grant access that the whole would not. Nothing staged is enforced,
-// forwarded or saved.
+// what a signer has signed can grant access that the whole would not. Records are enforced,
+// forwarded and saved only once settleRulings or their table's take function has them.
 type staging struct {
 	batches []*stagedBatch // oldest first
 }

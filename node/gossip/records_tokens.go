@@ -96,7 +96,7 @@ func (sr *signedRecords) nominate(now time.Time, req NominateRequest) (pki.Token
 	return token, n, nil
 }
 
-// issueToken issues a token without roles.
+// issueToken issues a token. The caller signs the grant of its roles, if any.
 func (sr *signedRecords) issueToken(now time.Time, req NominateRequest) (pki.Token, pki.Nomination, error) {
 	if req.Standing {
 		return sr.issueStandingToken(now, req)

@@ -31,8 +31,8 @@ func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, s
 }
 
 // clearedByHeartbeat reports whether a suspect's latest heartbeat ends the suspicion. One that was
-// produced after the suspicion began always does. An earlier one does if there is no evidence against
-// the peer and it is within its failure threshold.
+// produced more than refuteSlack after the suspicion began always does. An earlier one does if there is
+// no evidence against the peer and it is within its failure threshold.
 func (j *Detector) clearedByHeartbeat(now time.Time, s *suspicion, e *view.Entry) bool {
 	if e.Born().After(s.since.Add(refuteSlack)) {
 		return true

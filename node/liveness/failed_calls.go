@@ -65,8 +65,8 @@ func (j *Detector) Failed(now time.Time, c Call) {
 			j.startGrace(now, s, c)
 		}
 		slowProbe := routine && now.Sub(c.Begun) > longProbe
-		isolated := now.Sub(j.lastFailed) > rareFailure
-		if slowProbe && isolated && !s.indirect && !j.Overloaded() {
+		noRecentFailure := now.Sub(j.lastFailed) > rareFailure
+		if slowProbe && noRecentFailure && !s.indirect && !j.Overloaded() {
 			j.report(now, s.hint(false)) // so that the members' slow probes overlap with this node's second
 		}
 		s.failed, j.lastFailed = now, now
