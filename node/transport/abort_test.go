@@ -14,6 +14,7 @@ func TestRevokingChannelConnectionDiscardsUnsentData(t *testing.T) {
 	l := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
 	r := NewRegistry()
+	// Only a connection that has an owner is reset when it is revoked.
 	c := &connection{raw: hook(testutil.Must(net.Dial("tcp", l.Addr().String()))), owner: channelOwner{}}
 	r.add(c)
 	peer := testutil.Must(l.Accept())
@@ -22,6 +23,7 @@ func TestRevokingChannelConnectionDiscardsUnsentData(t *testing.T) {
 	if _, err := io.ReadAll(peer); err == nil {
 		t.Error("the connection was closed normally, which delivers its queue; want a reset")
 	}
+	// gRPC reads through the counting wrapper, which must report why the connection was closed.
 	if _, err := r.traffic.count(c, &r.traffic.dialled).Read(make([]byte, 1)); !errors.Is(err, errRemoved) {
 		t.Errorf("Read after the revocation: got %v, want %v", err, errRemoved)
 	}

@@ -75,6 +75,7 @@ func (s *RegistrationService) Register(stream grpc.BidiStreamingServer[gossippb.
 	return r.ready(ctx, reg)
 }
 
+// welcome receives the hello, and answers it with the genesis record, the acceptor's member record and a new nonce.
 func (r *registering) welcome() error {
 	req, err := r.stream.Recv()
 	if err != nil {
@@ -98,6 +99,7 @@ func (r *registering) welcome() error {
 	}}})
 }
 
+// claim receives the joining node's claim and validates it against this connection and the nonce of the welcome.
 func (r *registering) claim() (wire.Registration, error) {
 	req, err := r.stream.Recv()
 	if err != nil {
@@ -113,6 +115,8 @@ func (r *registering) claim() (wire.Registration, error) {
 	return reg, nil
 }
 
+// decide obtains the nominator's decision. If the node is admitted, decide marks the connection as authenticated and
+// sends the admission chain and some peers.
 func (r *registering) decide(ctx context.Context, reg wire.Registration) error {
 	chain, proven, err := r.Acceptor.Accept(ctx, reg, r.observed)
 	if err != nil {
@@ -128,7 +132,8 @@ func (r *registering) decide(ctx context.Context, reg wire.Registration) error {
 	return r.stream.Send(&gossippb.RegisterResponse{Step: &gossippb.RegisterResponse_Admitted{Admitted: admitted}})
 }
 
-// registrationRefusal converts err to the status that the joining node receives.
+// registrationRefusal converts err to the status that the joining node receives. proven says whether the token was
+// verified. Only then does the status reveal the reason for a refusal.
 func registrationRefusal(err error, proven bool) error {
 	if errors.Is(err, ErrBusy) || status.Code(err) == codes.ResourceExhausted { // reveals nothing about the token
 		return status.Error(codes.ResourceExhausted, ErrBusy.Error())
@@ -142,9 +147,12 @@ func registrationRefusal(err error, proven bool) error {
 	if !proven {
 		return status.Error(codes.PermissionDenied, pki.ErrUniform)
 	}
+	// The token is valid, but no decision was reached, so a later attempt may succeed.
 	return status.Error(codes.PermissionDenied, undecidedPrefix+err.Error())
 }
 
+// ready receives the joining node's final member record and dials that node back. A failed dial is reported in the
+// response, and does not fail the registration.
 func (r *registering) ready(ctx context.Context, reg wire.Registration) error {
 	req, err := r.stream.Recv()
 	if err != nil {
@@ -171,7 +179,7 @@ func (r *registering) ready(ctx context.Context, reg wire.Registration) error {
 func printable(s string) string {
 	out := make([]rune, 0, len(s))
 	for _, c := range s {
-		if c < ' ' || c == 0x7f || c == 0xfffd {
+		if c < ' ' || c == 0x7f || c == 0xfffd { // a control character, DEL or invalid UTF-8
 			c = ' '
 		}
 		if len(out) < 300 {

@@ -20,6 +20,7 @@ func sinceAcknowledged(conn net.Conn) time.Duration {
 	if raw, err := tcp.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // fails only for a closed socket
 			info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+			// The network is the bottleneck if some data is in transit while more waits to be sent.
 			if err == nil && info.Unacked > 0 && info.Notsent_bytes > 0 {
 				since = time.Duration(info.Last_ack_recv) * time.Millisecond
 			}

@@ -15,10 +15,13 @@ func TestUnreadDataIsNoProgress(t *testing.T) {
 	defer l.Close()
 	conn := testutil.Must(net.Dial("tcp", l.Addr().String()))
 	defer conn.Close()
+	// Nobody accepts or reads the connection, as if the process were suspended. sinceAcknowledged reports "no progress"
+	// as a huge time, so any result below an hour means progress.
 	testutil.Must(conn.Write([]byte{1}))
 	if since := sinceAcknowledged(conn); since < time.Hour {
 		t.Errorf("a trickle counts as an upload that was acknowledged %s ago", since)
 	}
+	// Write until the buffers of both sockets are full.
 	testutil.NoError(t, conn.SetWriteDeadline(time.Now().Add(200*time.Millisecond)))
 	for block := make([]byte, 1<<20); ; {
 		if _, err := conn.Write(block); err != nil {
@@ -33,6 +36,7 @@ func TestUnreadDataIsNoProgress(t *testing.T) {
 	}
 }
 
+// connection.socket finds the TCP socket of each kind of connection, whose wrappers differ.
 func TestSocketIsFoundBeneathItsWrappers(t *testing.T) {
 	socket := new(net.TCPConn)
 	for name, wrapped := range map[string]raw{

@@ -18,6 +18,7 @@ func adopt(server *grpc.Server) (list []service, err error) {
 			list, err = nil, fmt.Errorf("Options.GRPCServer does not support grpc-go %s; upgrade g2g or use Options.Services", grpc.Version)
 		}
 	}()
+	// The probe's only method records whether the server's interceptor reaches it.
 	handle := func(_ any, _ context.Context, _ func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 		intercepted = interceptor != nil
 		return nil, io.EOF
@@ -28,11 +29,13 @@ func adopt(server *grpc.Server) (list []service, err error) {
 	return servicesOf(server), nil
 }
 
-// servicesOf panics if gRPC's fields have other names or types.
+// servicesOf reads the registered services from the private fields of server. It panics if those fields have other
+// names or types than expected.
 func servicesOf(server *grpc.Server) (list []service) {
 	for name, info := range reflect.ValueOf(server).Elem().FieldByName("services").Seq2() {
 		field := func(name string) any {
 			f := info.Elem().FieldByName(name)
+			// Reflection refuses to return an unexported field, so read it through its address.
 			return reflect.NewAt(f.Type(), f.Addr().UnsafePointer()).Elem().Interface()
 		}
 		s := service{desc: grpc.ServiceDesc{ServiceName: name.String()}, impl: field("serviceImpl"), adopted: true}

@@ -83,6 +83,7 @@ func (a *authorizer) unary(ctx context.Context, request any, info *grpc.UnarySer
 	return handler(ctx, request)
 }
 
+// stream is like unary for streaming calls.
 func (a *authorizer) stream(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	ctx, err := a.authorize(s.Context(), info.FullMethod)
 	if err != nil {
@@ -140,6 +141,7 @@ func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connectio
 		return nil, refusal.Status(codes.Unauthenticated, "refused "+rule.Method+": "+err.Error(), err) // a newer certificate would be accepted
 	}
 	if err != nil {
+		// A caller that was evicted, or whose membership expired, is reported to the node.
 		if lostMembership(err) && a.Evicted != nil {
 			a.Evicted(open.claims.Chain)
 		}

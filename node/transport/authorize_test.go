@@ -42,43 +42,43 @@ func TestAuthorizationTableIsEnforced(t *testing.T) {
 		server.RegisterService(&extra, nil)
 		nw.root.serve(server)
 		revoked := nw.newMember("10.0.0.6", pki.Server)
-		nw.root.revokeCertificates(revoked.ID(), 2)
+		nw.root.revokeCertificates(revoked.ID(), 2) // its certificate has epoch 1
 		const notMember = "not a member of this network: its leaf is for another network"
-		const g, push = "/g2g.gossip.v1.Gossip/", "/g2g.gossip.v1.Gossip/Push"
+		const gossip, push = "/g2g.gossip.v1.Gossip/", "/g2g.gossip.v1.Gossip/Push"
 		for _, c := range []struct {
 			who    string
 			caller *testNode
 			method string
-			why    string
+			why    string // the reason for the refusal; empty if the call is allowed
 		}{
-			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Join", ""},
-			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Exchange", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), gossip + "Join", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), gossip + "Exchange", ""},
 			{"server", nw.newMember("10.0.0.2", pki.Server), push, ""},
-			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Nominations", ""},
-			{"server", nw.newMember("10.0.0.2", pki.Server), g + "Claim", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), gossip + "Nominations", ""},
+			{"server", nw.newMember("10.0.0.2", pki.Server), gossip + "Claim", ""},
 			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g.gossip.v1.Registration/Register", "not allowed in server mode"},
 			{"server", nw.newMember("10.0.0.2", pki.Server), "/test.Extra/Unary", ""},
 			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g.gossip.v1.Gossip/Other", "not allowed in server mode"},
 			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g.other.Extra/Unary", "not allowed in server mode"},
 			{"server", nw.newMember("10.0.0.2", pki.Server), "/g2g/Unary", "not allowed in server mode"},
-			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Join", ""},
-			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Exchange", ""},
+			{"client", nw.newMember("10.0.0.3", pki.Client), gossip + "Join", ""},
+			{"client", nw.newMember("10.0.0.3", pki.Client), gossip + "Exchange", ""},
 			{"client", nw.newMember("10.0.0.3", pki.Client), push, "not allowed in client mode"},
-			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Nominations", "not allowed in client mode"},
-			{"client", nw.newMember("10.0.0.3", pki.Client), g + "Claim", "not allowed in client mode"},
+			{"client", nw.newMember("10.0.0.3", pki.Client), gossip + "Nominations", "not allowed in client mode"},
+			{"client", nw.newMember("10.0.0.3", pki.Client), gossip + "Claim", "not allowed in client mode"},
 			{"client", nw.newMember("10.0.0.3", pki.Client), "/g2g.gossip.v1.Registration/Register", "not allowed in client mode"},
 			{"client", nw.newMember("10.0.0.3", pki.Client), "/test.Extra/Unary", ""},
 			{"client", nw.newMember("10.0.0.3", pki.Client), "/g2g.other.Extra/Unary", "not allowed in client mode"},
-			{"non-member", nw.newNonMember("10.0.0.4"), g + "Join", notMember},
+			{"non-member", nw.newNonMember("10.0.0.4"), gossip + "Join", notMember},
 			{"non-member", nw.newNonMember("10.0.0.4"), "/g2g.gossip.v1.Registration/Register", notMember},
 			{"non-member", nw.newNonMember("10.0.0.4"), "/test.Extra/Unary", notMember},
 			{"non-member", nw.newNonMember("10.0.0.4"), "/test.Extra/Stream", notMember},
 			{"non-member", nw.newNonMember("10.0.0.4"), "/test.Other/Unary", notMember},
 			{"non-member", nw.newNonMember("10.0.0.4"), "/g2g.other.Extra/Unary", notMember},
-			{"foreign", nw.foreignNetwork().newMember("10.0.0.5", pki.Server), g + "Join", notMember},
+			{"foreign", nw.foreignNetwork().newMember("10.0.0.5", pki.Server), gossip + "Join", notMember},
 			{"foreign", nw.foreignNetwork().newMember("10.0.0.5", pki.Server), "/test.Extra/Unary", notMember},
 			{"revoked", revoked, "/test.Extra/Unary", "not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
-			{"revoked", revoked, g + "Join", "not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
+			{"revoked", revoked, gossip + "Join", "not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
 		} {
 			want := ""
 			if c.why != "" {
@@ -97,12 +97,14 @@ func TestAuthorizationTableIsEnforced(t *testing.T) {
 			}
 			_ = conn.Close()
 		}
+		// 19 of the cases above are refused.
 		if counts := nw.root.registry.Counts(); counts.Refused != 19 {
 			t.Errorf("got %d refusals, want 19", counts.Refused)
 		}
 	})
 }
 
+// A handler can read the caller's verified identity, mode and IP address from its context.
 func TestHandlersKnowTheirCaller(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -137,6 +139,7 @@ func TestCallerIsVerifiedAtEveryCall(t *testing.T) {
 		conn := n.dialUnverified(nw.root)
 		const method = "/g2g.gossip.v1.Gossip/Join"
 		expectStatus(t, callMethod(conn, method), codes.OK, "")
+		// The caller's certificate has epoch 1, so it survives a minimum epoch of 1, but not one of 2.
 		nw.root.revokeCertificates(n.ID(), 1)
 		expectStatus(t, callMethod(conn, method), codes.OK, "")
 		nw.root.revokeCertificates(n.ID(), 2)
@@ -145,26 +148,30 @@ func TestCallerIsVerifiedAtEveryCall(t *testing.T) {
 		if conn.GetState() == connectivity.Ready {
 			t.Error("the connection is still open")
 		}
+		// A new connection with a certificate of the minimum epoch is accepted.
 		n.issueCertificate(2, time.Hour)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 	})
 }
 
+// Calls on an open connection are refused once the caller's certificate has been expired for longer than pki.Tolerance.
 func TestCertificateExpiresOnOpenConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
+		// The server's certificate outlasts the caller's, which is valid for an hour.
 		nw.root.issueCertificate(1, 24*time.Hour)
 		nw.root.serveGossip(stubGossipServer{})
 		client := n.gossipClient(nw.root)
-		ends := n.Leaf().Claims.NotAfter
+		expiry := n.Leaf().Claims.NotAfter
 		expectStatus(t, callJoin(client), codes.OK, "")
-		advance(time.Until(ends.Add(pki.Tolerance - time.Second)))
+		advance(time.Until(expiry.Add(pki.Tolerance - time.Second)))
 		expectStatus(t, callJoin(client), codes.OK, "")
 		advance(time.Second)
 		settle()
 		expectStatus(t, callJoin(client), codes.PermissionDenied,
 			"refused /g2g.gossip.v1.Gossip/Join: the connection's leaf expired at 2000-01-01 01:00:00 UTC: connect anew")
+		// The refusal closes the connection, and the next one presents the new certificate.
 		n.issueCertificate(2, time.Hour)
 		settle()
 		expectStatus(t, callJoin(client), codes.OK, "")
@@ -174,15 +181,16 @@ func TestCertificateExpiresOnOpenConnection(t *testing.T) {
 // These markers enclose the authorization table in docs/internals/threats.md.
 const markersBegin, markersEnd = "<!-- authorisation -->\n", "<!-- end of authorisation -->\n"
 
+// The table in docs/internals/threats.md is the one that Table returns. The -update flag rewrites it.
 func TestAuthorizationTableMatchesDocs(t *testing.T) {
 	file := filepath.Join("..", "..", "docs", "internals", "threats.md")
 	doc, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, rest, begins := strings.Cut(string(doc), markersBegin)
-	got, after, ends := strings.Cut(rest, markersEnd)
-	if !begins || !ends {
+	before, rest, hasBegin := strings.Cut(string(doc), markersBegin)
+	got, after, hasEnd := strings.Cut(rest, markersEnd)
+	if !hasBegin || !hasEnd {
 		t.Fatalf("docs/internals/threats.md has no %q and %q", markersBegin, markersEnd)
 	}
 	want := documented()

@@ -52,20 +52,21 @@ var preference = []connectivity.State{
 	connectivity.Shutdown, connectivity.TransientFailure, connectivity.Idle, connectivity.Connecting, connectivity.Ready,
 }
 
+// client summarizes the peer's connections and calls for Pool.Clients.
 func (p *pooled) client(id pki.ID) Client {
 	c := Client{ID: id, Addresses: ownAddresses(p.addresses), State: connectivity.Shutdown, Gossip: connectivity.Shutdown, Latency: p.latency}
 	if l := p.conns[forGossip]; l.conn != nil {
 		c.Gossip = l.conn.GetState()
 	}
-	for l := range p.leases { // iteration order does not matter
-		c.State = better(c.State, connectivity.State(l.state.Load()))
+	for lease := range p.leases { // iteration order does not matter
+		c.State = better(c.State, connectivity.State(lease.state.Load()))
 	}
-	var failed time.Time
+	var lastErrorAt time.Time
 	for _, l := range p.conns {
 		if l.conn != nil {
 			c.State = better(c.State, l.conn.GetState())
 		}
-		failed = l.addTo(&c, failed)
+		lastErrorAt = l.addTo(&c, lastErrorAt)
 	}
 	return c
 }
@@ -78,6 +79,7 @@ func ownAddresses(paths []string) []string {
 	})
 }
 
+// better returns the more usable of two connection states.
 func better(a, b connectivity.State) connectivity.State {
 	if slices.Index(preference, b) > slices.Index(preference, a) {
 		return b
@@ -85,8 +87,9 @@ func better(a, b connectivity.State) connectivity.State {
 	return a
 }
 
-// addTo adds the counts to c. failed is the time of c.LastError, and addTo returns its new value.
-func (t *callStats) addTo(c *Client, failed time.Time) time.Time {
+// addTo adds the counts to c, and replaces c.LastError if t has a more recent failure. lastErrorAt is the time of
+// c.LastError, and addTo returns its new value.
+func (t *callStats) addTo(c *Client, lastErrorAt time.Time) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.Running += t.running
@@ -95,8 +98,8 @@ func (t *callStats) addTo(c *Client, failed time.Time) time.Time {
 	if t.asked.After(c.LastUsed) {
 		c.LastUsed = t.asked
 	}
-	if t.failure == nil || t.failed.Before(failed) {
-		return failed
+	if t.failure == nil || t.failed.Before(lastErrorAt) {
+		return lastErrorAt
 	}
 	c.LastError = t.failure.Error()
 	return t.failed
@@ -123,9 +126,8 @@ type Channel struct {
 	lookup time.Time // time of the last lookup
 }
 
-// Channel returns a Channel to a peer whose current addresses are known. newest returns the
-// addresses in the peer's latest member record, if any. It is called only while there is no
-// connection.
+// Channel returns a Channel to a peer. known holds the peer's current addresses. newest returns the addresses in the
+// peer's latest member record, if any, and is called only while there is no connection.
 func (p *Pool) Channel(id pki.ID, known []string, newest func(context.Context) []string) *Channel {
 	return &Channel{pool: p, id: id, use: forPrograms, newest: newest, known: slices.Clone(known)}
 }
@@ -221,26 +223,31 @@ func (p *Pool) redialSince(id pki.ID, u use, since time.Time) bool {
 		return false
 	}
 	l := peer.conns[u]
-	lost := l.lostDial()
-	if !lost.IsZero() && lost.Before(since) && time.Since(l.freshened) >= redialPoll {
+	failedDialBegan := l.lostDial()
+	// Dial again if the last failure predates the call, but at most once per redialPoll.
+	if !failedDialBegan.IsZero() && failedDialBegan.Before(since) && time.Since(l.freshened) >= redialPoll {
 		l.freshened = time.Now()
 		l.update(peer.addresses, true)
 	}
-	return lost.Before(since) && l.handshake.get() == nil
+	return failedDialBegan.Before(since) && l.handshake.get() == nil
 }
 
+// withGrants adds the node's grants, if it has any, to the request headers in ctx.
 func (c *Channel) withGrants(ctx context.Context) context.Context {
-	if own := c.pool.config.Grants; own != nil && len(own()) > 0 {
-		return metadata.AppendToOutgoingContext(ctx, inflight.Grants, string(own()))
+	if grants := c.pool.config.Grants; grants != nil && len(grants()) > 0 {
+		return metadata.AppendToOutgoingContext(ctx, inflight.Grants, string(grants()))
 	}
 	return ctx
 }
 
+// conn returns the pool's connection to the peer. Unless that is established, conn first refreshes the peer's
+// addresses.
 func (c *Channel) conn(ctx context.Context) (*grpc.ClientConn, error) {
 	if conn := c.pool.ready(c.id, c.use); conn != nil {
 		return conn, nil
 	}
 	conn, err := c.pool.get(c.id, c.use, c.lookUp(ctx))
+	// The pool has dropped the peer and the lookup returned nothing, so use the addresses that the channel remembers.
 	if errors.Is(err, ErrNoAddress) {
 		conn, err = c.pool.get(c.id, c.use, c.lastKnown())
 	}

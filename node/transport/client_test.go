@@ -41,10 +41,12 @@ func TestApplicationCallsDoNotDelayGossip(t *testing.T) {
 		}})
 		n := nw.newMember("10.0.0.2", pki.Server)
 		channel := n.channel(nw.root)
+		// Saturate the application connection with calls that the handler never answers.
 		for range programStreams {
 			go func() { _ = callEcho(channel, 1) }()
 		}
 		settle()
+		// 20 ms is enough for a new connection and one call at an RTT of 2 ms.
 		start := time.Now()
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		if took := time.Since(start); took > 20*time.Millisecond {
@@ -61,32 +63,34 @@ func TestApplicationCallsDoNotDelayGossip(t *testing.T) {
 func TestClientsAreCounted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
+		// The echo service fails exactly those unary calls that have a deadline.
 		nw.root.serveEcho(&echo{before: func(ctx context.Context) error {
-			switch _, deadline := ctx.Deadline(); {
-			case deadline:
+			switch _, hasDeadline := ctx.Deadline(); {
+			case hasDeadline:
 				return status.Error(codes.NotFound, "nothing here")
 			default:
 				return nil
 			}
 		}})
-		n, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
-		other.address = "10.0.0.3:1"
+		n, unreachable := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
+		unreachable.address = "10.0.0.3:1" // nothing listens there
 		if got := n.pool.Clients(); len(got) != 0 {
 			t.Errorf("Clients of a new pool = %v, want none", got)
 		}
+		// Make four calls to the root: two that succeed, one that fails and a stream that stays open.
 		channel := n.channel(nw.root)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_ = channel.Invoke(ctx, echoUnary, &wrapperspb.BytesValue{}, &wrapperspb.BytesValue{})
-		ctx, giveUp := context.WithCancel(t.Context())
+		ctx, cancelStream := context.WithCancel(t.Context())
 		s, err := openEchoStream(ctx, channel, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_ = s.RecvMsg(new(wrapperspb.BytesValue))
-		if err := callEcho(n.channel(other), 1); status.Code(err) != codes.Unavailable {
+		if err := callEcho(n.channel(unreachable), 1); status.Code(err) != codes.Unavailable {
 			t.Errorf("call to an unreachable peer: got %v, want Unavailable", err)
 		}
 		clients := make(map[pki.ID]Client)
@@ -98,11 +102,12 @@ func TestClientsAreCounted(t *testing.T) {
 			got.LastError != "rpc error: code = NotFound desc = nothing here" || time.Since(got.LastUsed) > 100*time.Millisecond {
 			t.Errorf("reachable peer: got %+v, want a ready client with 4 calls, 1 running and 1 that failed with NotFound", got)
 		}
-		gone := clients[other.ID()]
+		gone := clients[unreachable.ID()]
 		if gone.Calls != 1 || gone.Failures != 1 || gone.State != connectivity.TransientFailure || !strings.Contains(gone.LastError, "refused") {
 			t.Errorf("unreachable peer: got %+v, want TransientFailure and 1 refused call", gone)
 		}
-		giveUp()
+		// A canceled call stops running, but does not count as a failure.
+		cancelStream()
 		settle()
 		if got := n.pool.Clients(); len(got) != 2 || got[0].ID.Compare(got[1].ID) > 0 || got[0].Running+got[1].Running != 0 || got[0].Failures+got[1].Failures != 2 {
 			t.Errorf("after canceling the stream: got %+v, want 2 clients sorted by ID, no running calls and still 2 failures",
@@ -119,7 +124,8 @@ func TestChannelOutlivesItsConnection(t *testing.T) {
 		n := nw.newMember("10.0.0.2", pki.Client)
 		channel := n.channel(nw.root)
 		wanted := func(pki.ID) bool { return true }
-		open := func(want int) {
+		// Each sweep closes the connections that have been idle for a minute.
+		sweepAndExpectOpen := func(want int) {
 			t.Helper()
 			n.pool.Sweep(time.Minute, wanted)
 			synctest.Wait()
@@ -128,6 +134,7 @@ func TestChannelOutlivesItsConnection(t *testing.T) {
 				t.Errorf("got %d open connections, want %d", got, want)
 			}
 		}
+		// Open two connections: one for an application's stream, and one for gossip.
 		ctx, cancel := context.WithCancel(t.Context())
 		s, err := openEchoStream(ctx, channel, 1)
 		if err != nil {
@@ -135,22 +142,24 @@ func TestChannelOutlivesItsConnection(t *testing.T) {
 		}
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		advance(time.Hour)
-		open(2) // a stream is still open
+		sweepAndExpectOpen(2) // a stream is still open
 		expectStreamAlive(t, s)
 		cancel()
 		settle()
 		advance(55 * time.Second)
-		open(2) // the stream ended less than a minute ago
+		sweepAndExpectOpen(2) // the stream ended less than a minute ago
 		advance(10 * time.Second)
-		open(1) // the gossip connection to a wanted peer stays
+		sweepAndExpectOpen(1) // the gossip connection to a wanted peer stays
+		// The channel reconnects on demand.
 		expectStatus(t, callEcho(channel, 1), codes.OK, "")
-		open(2)
+		sweepAndExpectOpen(2)
 		wanted = func(pki.ID) bool { return false }
 		advance(time.Minute)
-		open(0)
+		sweepAndExpectOpen(0)
 		if got := n.pool.Clients(); len(got) != 0 || n.pool.Len() != 0 {
 			t.Errorf("Clients after the sweep = %+v, want none", got)
 		}
+		// The channel still works after the pool has dropped the peer, but not after the pool is closed.
 		expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		n.pool.Close()
 		expectStatus(t, callEcho(channel, 1), codes.Unavailable, "connect to node "+nw.root.ID().String()+": the connection pool is closed")
@@ -166,36 +175,39 @@ func TestChannelFollowsThePeer(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveEcho(&echo{})
 		n := nw.newMember("10.0.0.2", pki.Server)
-		var asked atomic.Int32
-		var at atomic.Pointer[[]string]
-		at.Store(new([]string))
+		var lookups atomic.Int32
+		var addresses atomic.Pointer[[]string]
+		addresses.Store(new([]string))
 		channel := n.pool.Channel(nw.root.ID(), nil, func(context.Context) []string {
-			asked.Add(1)
-			return *at.Load()
+			lookups.Add(1)
+			return *addresses.Load()
 		})
 		expectStatus(t, callEcho(channel, 1), codes.Unavailable, "connect to node "+nw.root.ID().String()+": the peer has no known address")
-		at.Store(&[]string{"10.0.0.1:1"})
+		// Nothing listens at this address.
+		addresses.Store(&[]string{"10.0.0.1:1"})
 		for range 30 { // until the backoff is long
 			if err := callEcho(channel, 1); status.Code(err) != codes.Unavailable {
 				t.Errorf("call to a wrong address: got %v, want Unavailable", err)
 			}
 			settle()
 		}
-		at.Store(&[]string{nw.root.address})
-		start, before := time.Now(), asked.Load()
+		// One lookup finds the right address, which is dialed at once despite the backoff.
+		addresses.Store(&[]string{nw.root.address})
+		start, lookupsBefore := time.Now(), lookups.Load()
 		for callEcho(channel, 1) != nil {
 			advance(time.Millisecond)
 		}
-		if took := time.Since(start); took > 100*time.Millisecond || asked.Load() != before+1 {
-			t.Errorf("reached the new address after %s and %d lookups, want at most 100ms and 1", took, asked.Load()-before)
+		if took := time.Since(start); took > 100*time.Millisecond || lookups.Load() != lookupsBefore+1 {
+			t.Errorf("reached the new address after %s and %d lookups, want at most 100ms and 1", took, lookups.Load()-lookupsBefore)
 		}
+		// Calls on the established connection cause no further lookups.
 		for range 1000 {
 			expectStatus(t, callEcho(channel, 1), codes.OK, "")
 		}
-		if asked.Load() != before+1 {
-			t.Errorf("got %d address lookups, want 1", asked.Load()-before)
+		if lookups.Load() != lookupsBefore+1 {
+			t.Errorf("got %d address lookups, want 1", lookups.Load()-lookupsBefore)
 		}
-		at.Store(new([]string)) // the lookup now finds nothing, so the pool's last addresses are used
+		addresses.Store(new([]string)) // the lookup now finds nothing, so the pool's last addresses are used
 		nw.root.registry.Close(n.ID())
 		settle()
 		expectStatus(t, callEcho(channel, 1), codes.OK, "")
@@ -214,6 +226,8 @@ func TestFullPoolKeepsWhatIsInUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		settle()
+		// Add enough peers to replace the whole pool, slowly enough that the oldest can always be evicted. The root was
+		// added first, and only its open stream protects it.
 		for i := range 2 * MaxPool {
 			if _, err := n.pool.Conn(pki.ID{1, byte(i >> 8), byte(i)}, []string{"10.0.0.9:1"}); err != nil {
 				t.Fatal(err)
@@ -230,6 +244,7 @@ func TestFullPoolKeepsWhatIsInUse(t *testing.T) {
 func TestRedialRenewsBothConnections(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
+		// Each echo call takes 10 s, so the first one is still in progress at the Redial.
 		nw.root.serveEcho(&echo{before: func(context.Context) error {
 			advance(10 * time.Second)
 			return nil
@@ -237,20 +252,21 @@ func TestRedialRenewsBothConnections(t *testing.T) {
 		n := nw.newMember("10.0.0.2", pki.Server)
 		channel := n.channel(nw.root)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
-		slow := make(chan error, 1)
-		go func() { slow <- callEcho(channel, 1) }()
+		oldCall := make(chan error, 1)
+		go func() { oldCall <- callEcho(channel, 1) }()
 		settle()
 		n.issueCertificate(2, time.Hour)
 		n.pool.Redial(nw.root.ID())
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
-		quick := make(chan error, 1)
-		go func() { quick <- callEcho(channel, 1) }()
+		newCall := make(chan error, 1)
+		go func() { newCall <- callEcho(channel, 1) }()
 		settle()
-		if got := nw.root.registry.Counts().Inbound; got != 3 { // two new connections, and the old one of the slow call
+		if got := nw.root.registry.Counts().Inbound; got != 3 { // two new connections, and the old one that carries oldCall
 			t.Errorf("got %d connections, want 3", got)
 		}
-		expectStatus(t, <-slow, codes.OK, "")
+		expectStatus(t, <-oldCall, codes.OK, "")
 		settle()
+		// The old connection has closed with its call, so only the two with the new certificate remain.
 		epochs := make(map[uint64]int)
 		nw.root.registry.mu.Lock()
 		for _, c := range nw.root.registry.peers[n.ID()] {
@@ -260,6 +276,6 @@ func TestRedialRenewsBothConnections(t *testing.T) {
 		if len(epochs) != 1 || epochs[2] != 2 {
 			t.Errorf("connections by epoch = %v, want only two with epoch 2", epochs)
 		}
-		expectStatus(t, <-quick, codes.OK, "")
+		expectStatus(t, <-newCall, codes.OK, "")
 	})
 }

@@ -29,15 +29,14 @@ func hook(c net.Conn) raw {
 	return &hooked{Conn: c}
 }
 
-// whenClosed sets the function to call once on Close. If h is already closed, it calls it
-// immediately.
-func (h *hooked) whenClosed(then func()) {
+// whenClosed sets a callback that Close calls once. If h is already closed, whenClosed calls it immediately.
+func (h *hooked) whenClosed(callback func()) {
 	h.mu.Lock()
 	closed := h.closed
-	h.then = then
+	h.then = callback
 	h.mu.Unlock()
 	if closed {
-		then()
+		callback()
 	}
 }
 

@@ -116,6 +116,7 @@ func (l gateListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
+// accept waits for the next connection on l and admits it to the gate.
 func (g *Gate) accept(l net.Listener) (*gated, error) {
 	c, err := l.Accept()
 	if err != nil {
@@ -157,7 +158,8 @@ type gated struct {
 	proved  func() // called when it authenticates
 }
 
-// Read closes an unauthenticated connection that exceeds its budget.
+// Read returns any bytes that were read ahead, and then reads from the socket. It closes an unauthenticated connection
+// that exceeds its budget.
 func (c *gated) Read(b []byte) (int, error) {
 	if len(c.unread) > 0 {
 		n := copy(b, c.unread)
@@ -200,9 +202,9 @@ func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
 func (g *Gate) evictFor(conn *gated) *gated {
 	candidates := *g.list(conn.state)
 	if conn.state == stateUnknown {
-		same := lists.Filter(candidates, func(c *gated) bool { return c.source == conn.source })
-		if len(same) >= MaxUnprovenPerAddress {
-			return g.dropOne(same)
+		sameSource := lists.Filter(candidates, func(c *gated) bool { return c.source == conn.source })
+		if len(sameSource) >= MaxUnprovenPerAddress {
+			return g.dropOne(sameSource)
 		}
 	}
 	raisedLimit := conn.state != stateUnknown && g.relays.Load() // a relay admits more from known addresses
@@ -231,6 +233,8 @@ func dropCandidates(all []*gated) []*gated {
 	return slices.DeleteFunc(slices.Clone(all), func(c *gated) bool { return c.source != busiest })
 }
 
+// dropOne frees the slot of a random one of the given connections and returns that connection, which the caller must
+// close. g.mu must be held.
 func (g *Gate) dropOne(among []*gated) *gated {
 	victim := among[g.rand.IntN(len(among))]
 	g.leave(victim)
@@ -260,6 +264,7 @@ func (g *Gate) leave(conn *gated) {
 			g.joiners--
 		}
 	} else if list := g.list(conn.state); list != nil {
+		// Remove conn by moving the last element into its place.
 		i, last := slices.Index(*list, conn), len(*list)-1
 		(*list)[i], (*list)[last] = (*list)[last], nil
 		*list = (*list)[:last]
@@ -268,8 +273,9 @@ func (g *Gate) leave(conn *gated) {
 	conn.timer.Stop()
 }
 
-func (g *Gate) list(p gateState) *[]*gated {
-	switch p {
+// list returns the list that holds the connections in the given state, or nil if that state has no list.
+func (g *Gate) list(state gateState) *[]*gated {
+	switch state {
 	case stateUnknown:
 		return &g.unknown
 	case stateKnown:
@@ -278,8 +284,9 @@ func (g *Gate) list(p gateState) *[]*gated {
 	return nil
 }
 
-// prove marks the connection as authenticated. It fails if the connection has been dropped, or if
-// there are too many authenticated connections, in which case it stays unauthenticated.
+// prove marks the connection as authenticated, by a token if joiner is set and otherwise as a member's. It fails if the
+// connection has been dropped, or if there are too many authenticated connections, in which case it stays
+// unauthenticated.
 func (c *gated) prove(joiner bool) error {
 	g := c.gate
 	g.mu.Lock()

@@ -43,14 +43,15 @@ func (s *fakeConn) Close() error {
 
 func (*fakeConn) Read(b []byte) (int, error) { return len(b), nil }
 
-// arrive passes one fake connection from each address through the gate.
-func arrive(g *Gate, from ...string) (fakes []*fakeConn, gates []*gated) {
+// arrive passes one fake connection from each address through the gate. It returns the fakes, which record whether they
+// were closed, and the gate's wrappers of them.
+func arrive(g *Gate, from ...string) (fakes []*fakeConn, conns []*gated) {
 	for _, f := range from {
 		s := &fakeConn{from: f}
 		fakes = append(fakes, s)
-		gates = append(gates, g.enterFrom(s, hostOf(s.RemoteAddr())))
+		conns = append(conns, g.enterFrom(s, hostOf(s.RemoteAddr())))
 	}
-	return fakes, gates
+	return fakes, conns
 }
 
 // closed returns how many of the connections are closed.
@@ -86,7 +87,7 @@ func TestGateLimitsConnectionsPerAddress(t *testing.T) {
 		for _, c := range []struct {
 			name string
 			from []string
-			open int
+			open int // connections that stay open; MaxUnprovenPerAddress is 4
 		}{
 			{"one IPv4 address", slices.Repeat([]string{"192.0.2.1:1"}, 9), 4},
 			{"IPv4 in IPv6", []string{"192.0.2.1:1", "[::ffff:192.0.2.1]:1", "192.0.2.1:2", "192.0.2.1:3", "[::ffff:192.0.2.1]:4"}, 4},
@@ -105,6 +106,7 @@ func TestGateLimitsConnectionsPerAddress(t *testing.T) {
 	})
 }
 
+// A full gate admits each new connection, and drops a random earlier one for it.
 func TestFullGateDropsAtRandom(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
@@ -112,11 +114,12 @@ func TestFullGateDropsAtRandom(t *testing.T) {
 		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Dropped: 1}) || closed(fakes) != 1 {
 			t.Errorf("got %+v and %d closed, want a full gate and 1 dropped", got, closed(fakes))
 		}
+		// Each of 1000 further connections displaces one, which makes 1001 closed in all.
 		more, _ := arrive(g, distinctAddresses(1000)...)
 		if got := g.Counts().Unknown; got != MaxUnproven || closed(fakes)+closed(more) != 1001 {
 			t.Errorf("got %d unknown connections and %d closed, want MaxUnproven and 1001", got, closed(fakes)+closed(more))
 		}
-		// The gate does not always drop the oldest, or always the newest.
+		// Random drops close about half of the last 100 connections. Always dropping the newest would close 99.
 		if last := closed(more[900:]); last == 0 || last > 80 {
 			t.Errorf("%d of the last 100 were closed, want 1 to 80", last)
 		}
@@ -127,16 +130,19 @@ func TestFullGateDropsAtRandom(t *testing.T) {
 func TestKnownAddressesHaveTheirOwnLimit(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7")
-		fakes, _ := arrive(g, distinctAddresses(MaxUnproven)...)
-		known, gates := arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
+		unknownFakes, _ := arrive(g, distinctAddresses(MaxUnproven)...)
+		knownFakes, knownConns := arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
 		if got := g.Counts(); got != (GateCounts{Unknown: MaxUnproven, Known: MaxUnproven}) {
 			t.Errorf("got %+v, want MaxUnproven connections of each kind", got)
 		}
+		// One more connection from the known address displaces one of its own kind.
 		arrive(g, "192.0.2.7:1")
-		if got := g.Counts(); got.Known != MaxUnproven || closed(known) != 1 || closed(fakes) != 0 {
-			t.Errorf("got %+v with %d known and %d unknown connections closed, want 1 and 0", got, closed(known), closed(fakes))
+		if got := g.Counts(); got.Known != MaxUnproven || closed(knownFakes) != 1 || closed(unknownFakes) != 0 {
+			t.Errorf("got %+v with %d known and %d unknown connections closed, want 1 and 0",
+				got, closed(knownFakes), closed(unknownFakes))
 		}
-		for _, c := range gates {
+		// All of these authenticate, except the displaced one. The newest connection stays unauthenticated.
+		for _, c := range knownConns {
 			_ = c.prove(false)
 		}
 		if got := g.Counts(); got.Known != 1 || got.Proven != MaxUnproven-1 {
@@ -151,10 +157,11 @@ func TestFloodFromAKnownAddress(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7", "192.0.2.8")
 		defer func() { advance(UnprovenLife) }() // let the timers expire in virtual time
+		// The flood comes from 192.0.2.7. It first leaves two slots for the other member, and then overruns the gate.
 		arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven-2)...)
-		others, _ := arrive(g, "192.0.2.8:1", "192.0.2.8:2")
+		otherMember, _ := arrive(g, "192.0.2.8:1", "192.0.2.8:2")
 		arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, 100*MaxUnproven)...)
-		if n := closed(others); n > 0 || g.Counts().Known != MaxUnproven {
+		if n := closed(otherMember); n > 0 || g.Counts().Known != MaxUnproven {
 			t.Errorf("%d connections of the other member were closed with counts %+v, want 0 and MaxUnproven known",
 				n, g.Counts())
 		}
@@ -165,23 +172,28 @@ func TestFloodFromAKnownAddress(t *testing.T) {
 func TestAuthenticatedAddressBecomesKnown(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		_, gates := arrive(g, "192.0.2.7:1", "")
-		for _, c := range gates {
+		// Two connections authenticate. The second has no IP address, so the gate has nothing to remember for it.
+		_, conns := arrive(g, "192.0.2.7:1", "")
+		for _, c := range conns {
 			if err := c.prove(false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		fakes, _ := arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
-		others, _ := arrive(g, slices.Repeat([]string{"192.0.2.8:1", ""}, 9)...)
-		if got := g.Counts(); got.Known != MaxUnproven || closed(fakes) != 0 || got.Unknown != 2*MaxUnprovenPerAddress || closed(others) != 18-2*MaxUnprovenPerAddress {
+		// 192.0.2.7 may now fill the slots for known addresses. The two other sources, with 9 connections each, may
+		// not.
+		knownFakes, _ := arrive(g, slices.Repeat([]string{"192.0.2.7:1"}, MaxUnproven)...)
+		unknownFakes, _ := arrive(g, slices.Repeat([]string{"192.0.2.8:1", ""}, 9)...)
+		if got := g.Counts(); got.Known != MaxUnproven || closed(knownFakes) != 0 ||
+			got.Unknown != 2*MaxUnprovenPerAddress || closed(unknownFakes) != 18-2*MaxUnprovenPerAddress {
 			t.Errorf("got %+v with %d known and %d unknown connections closed, want only the unknown addresses limited",
-				got, closed(fakes), closed(others))
+				got, closed(knownFakes), closed(unknownFakes))
 		}
-		_ = gates[0].Close()
+		_ = conns[0].Close()
+		// Authenticate maxRecent other addresses. The last of them makes the gate forget 192.0.2.7.
 		for i, from := range distinctAddresses(maxRecent) {
-			_, gates := arrive(g, from)
-			_ = gates[0].prove(false)
-			_ = gates[0].Close()
+			_, conns := arrive(g, from)
+			_ = conns[0].prove(false)
+			_ = conns[0].Close()
 			if i == maxRecent-2 {
 				arrive(g, "192.0.2.7:1") // still known, so it displaces one of its own connections
 			}
@@ -195,12 +207,14 @@ func TestAuthenticatedAddressBecomesKnown(t *testing.T) {
 	})
 }
 
+// After UnprovenLife, the gate closes unauthenticated connections from both unknown and known addresses.
 func TestUnauthenticatedConnectionsTimeOut(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate("192.0.2.7")
-		fakes, gates := arrive(g, "192.0.2.1:1", "192.0.2.7:1", "192.0.2.2:1")
+		fakes, conns := arrive(g, "192.0.2.1:1", "192.0.2.7:1", "192.0.2.2:1")
 		advance(UnprovenLife - time.Second)
-		if err := gates[2].prove(false); err != nil || closed(fakes) != 0 {
+		// Only the third connection authenticates in time.
+		if err := conns[2].prove(false); err != nil || closed(fakes) != 0 {
 			t.Errorf("before the timeout: prove = %v with %d closed, want nil and 0", err, closed(fakes))
 		}
 		advance(time.Second)
@@ -208,33 +222,35 @@ func TestUnauthenticatedConnectionsTimeOut(t *testing.T) {
 		if got := g.Counts(); got != (GateCounts{Proven: 1, Dropped: 2}) || closed(fakes) != 2 {
 			t.Errorf("after the timeout: got %+v and %d closed, want 1 proven and 2 dropped", got, closed(fakes))
 		}
-		if err := gates[0].prove(false); !errors.Is(err, errDropped) {
+		if err := conns[0].prove(false); !errors.Is(err, errDropped) {
 			t.Errorf("prove on a dropped connection = %v, want errDropped", err)
 		}
-		_, _ = gates[2].Close(), gates[2].Close()
+		// Closing a connection twice frees its slot only once.
+		_, _ = conns[2].Close(), conns[2].Close()
 		if got := g.Counts(); got.Proven != 0 {
 			t.Errorf("after closing twice: got %+v, want 0 proven", got)
 		}
 	})
 }
 
+// At most MaxProven connections can be authenticated at once. Closing any of them frees a slot.
 func TestProvenConnectionsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		var gates []*gated
+		var proven []*gated
 		for _, from := range distinctAddresses(MaxProven) {
-			_, one := arrive(g, from)
-			if err := one[0].prove(false); err != nil {
+			_, arrived := arrive(g, from)
+			if err := arrived[0].prove(false); err != nil {
 				t.Fatal(err)
 			}
-			gates = append(gates, one...)
+			proven = append(proven, arrived...)
 		}
-		_, one := arrive(g, "192.0.2.1:1")
-		if err := one[0].prove(false); !errors.Is(err, errTooMany) || err.Error() != "the node has too many open connections" {
+		_, arrived := arrive(g, "192.0.2.1:1")
+		if err := arrived[0].prove(false); !errors.Is(err, errTooMany) || err.Error() != "the node has too many open connections" {
 			t.Errorf("prove beyond the limit = %v, want errTooMany", err)
 		}
-		_ = gates[5].Close()
-		if err := one[0].prove(false); err != nil {
+		_ = proven[5].Close()
+		if err := arrived[0].prove(false); err != nil {
 			t.Errorf("prove after another connection closed = %v, want nil", err)
 		}
 	})
@@ -247,43 +263,46 @@ func TestJoinersCannotExhaustMemberConnections(t *testing.T) {
 		g := newGate()
 		defer func() { advance(UnprovenLife) }() // let the timers expire in virtual time
 		var joiners []*gated
+		// The argument of prove is true for a joiner, and false for a member.
 		for _, from := range distinctAddresses(MaxProven) {
-			_, one := arrive(g, from)
-			if err := one[0].prove(true); err == nil {
-				joiners = append(joiners, one...)
+			_, arrived := arrive(g, from)
+			if err := arrived[0].prove(true); err == nil {
+				joiners = append(joiners, arrived...)
 			}
 		}
-		_, one := arrive(g, "192.0.2.1:1", "192.0.2.2:1", "192.0.2.3:1")
-		if err := one[0].prove(false); err != nil || len(joiners) != MaxJoiners {
+		_, arrived := arrive(g, "192.0.2.1:1", "192.0.2.2:1", "192.0.2.3:1")
+		if err := arrived[0].prove(false); err != nil || len(joiners) != MaxJoiners {
 			t.Errorf("got %d joiners and error %v for a member, want MaxJoiners and nil", len(joiners), err)
 		}
-		_ = one[0].Close()
-		if err := one[1].prove(true); !errors.Is(err, errTooMany) {
+		_ = arrived[0].Close()
+		if err := arrived[1].prove(true); !errors.Is(err, errTooMany) {
 			t.Errorf("joiner beyond the limit: got %v, want errTooMany", err)
 		}
 		_ = joiners[0].Close()
-		if err := one[2].prove(true); err != nil {
+		if err := arrived[2].prove(true); err != nil {
 			t.Errorf("joiner after another one closed: got %v, want nil", err)
 		}
 	})
 }
 
+// A connection is closed when it exceeds MaxUnprovenBytes, unless it has authenticated.
 func TestUnauthenticatedConnectionsHaveByteLimit(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGate()
-		fakes, gates := arrive(g, "192.0.2.1:1", "192.0.2.2:1")
-		if err := gates[1].prove(false); err != nil {
+		fakes, conns := arrive(g, "192.0.2.1:1", "192.0.2.2:1")
+		// Only the second connection authenticates.
+		if err := conns[1].prove(false); err != nil {
 			t.Fatal(err)
 		}
-		for i, c := range gates {
+		for i, c := range conns {
 			if n, err := c.Read(make([]byte, MaxUnprovenBytes)); n != MaxUnprovenBytes || err != nil {
 				t.Errorf("connection %d: Read within the limit = %d, %v; want MaxUnprovenBytes", i, n, err)
 			}
 		}
-		if _, err := gates[0].Read(make([]byte, 1)); !errors.Is(err, errBudget) || !fakes[0].closed.Load() {
+		if _, err := conns[0].Read(make([]byte, 1)); !errors.Is(err, errBudget) || !fakes[0].closed.Load() {
 			t.Errorf("Read beyond the limit: got %v and closed = %t, want errBudget and true", err, fakes[0].closed.Load())
 		}
-		if _, err := gates[1].Read(make([]byte, 1)); err != nil || fakes[1].closed.Load() {
+		if _, err := conns[1].Read(make([]byte, 1)); err != nil || fakes[1].closed.Load() {
 			t.Errorf("authenticated Read beyond the limit: got %v and closed = %t, want nil and false",
 				err, fakes[1].closed.Load())
 		}
@@ -295,10 +314,11 @@ func TestFloodDoesNotLockOutMembers(t *testing.T) {
 	testenv.Medium(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		known := netip.MustParseAddr("10.0.0.2")
-		nw.root.gate = NewGate(GateConfig{Known: func(a netip.Addr) bool { return a == known }})
+		memberAddress := netip.MustParseAddr("10.0.0.2")
+		nw.root.gate = NewGate(GateConfig{Known: func(a netip.Addr) bool { return a == memberAddress }})
 		nw.root.serveGossip(stubGossipServer{})
-		before := heap()
+		heapBefore := heap()
+		// 5000 hosts each start a handshake and then stall.
 		conns := make([]net.Conn, 0, 5000)
 		for i := range 5000 {
 			c, err := nw.net.Host(fmt.Sprintf("10.1.%d.%d", i>>8, i&255)).Dial(t.Context(), nw.root.address)
@@ -313,7 +333,7 @@ func TestFloodDoesNotLockOutMembers(t *testing.T) {
 			t.Errorf("got %+v, want MaxUnproven unknown connections and the rest dropped", got)
 		}
 		expectStatus(t, callJoin(nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)), codes.OK, "")
-		grown := heap() - before
+		grown := heap() - heapBefore
 		t.Logf("the heap grew by %d KiB, both ends of all connections", grown>>10)
 		if grown > 16<<20 {
 			t.Errorf("the heap grew by %d MiB, want at most 16", grown>>20)
@@ -347,6 +367,7 @@ func TestHalfOpenConnectionsEnd(t *testing.T) {
 		if got := nw.root.gate.Counts(); got.Unknown > MaxUnproven || got.Proven != 0 {
 			t.Errorf("got %+v, want at most MaxUnproven unknown connections and none proven", got)
 		}
+		// A member can connect meanwhile, and only its connection survives the timeout.
 		expectStatus(t, callJoin(nw.newMember("10.0.0.2", pki.Server).gossipClient(nw.root)), codes.OK, "")
 		advance(UnprovenLife)
 		settle()
@@ -362,10 +383,12 @@ func TestByteLimitCutsOffUnauthenticatedStream(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
 		stream := nw.newNonMember("10.0.0.2").register(nw.root)
-		big := make([]byte, 10<<10)
-		aHello.GetHello().ProtoReflect().SetUnknown(append([]byte{0x1a, 0x80, 0x50}, big...))
+		// Pad the hello with an unknown field. The three bytes are the tag of field 3 and a length of 10 KiB.
+		padding := make([]byte, 10<<10)
+		aHello.GetHello().ProtoReflect().SetUnknown(append([]byte{0x1a, 0x80, 0x50}, padding...))
 		defer aHello.GetHello().ProtoReflect().SetUnknown(nil)
 		sent := 0
+		// MaxUnprovenBytes is 32 KiB, which covers the handshake and at most three such messages.
 		for ; sent < 10; sent++ {
 			if _, err := ask(stream, aHello); err != nil {
 				break
@@ -377,6 +400,7 @@ func TestByteLimitCutsOffUnauthenticatedStream(t *testing.T) {
 	})
 }
 
+// heap returns the size of the live heap in bytes.
 func heap() int64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -384,6 +408,7 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
+// One gate counts the connections of all listeners that it guards.
 func TestGateIsSharedByListeners(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := memnet.New(nil)
@@ -407,6 +432,8 @@ func TestGateIsSharedByListeners(t *testing.T) {
 	})
 }
 
+// On a node that acts as a relay, the limit for known addresses rises to maxRelayKnown. The limit for unknown ones
+// stays.
 func TestRelayAdmitsMoreHandshakesOfMembers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := NewGate(GateConfig{Known: func(a netip.Addr) bool { return a.String() == "192.0.2.7" }})

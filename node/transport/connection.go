@@ -39,7 +39,7 @@ type connection struct {
 	pings    pings
 
 	info      credentials.TLSInfo // what gRPC passes to calls
-	handshake time.Duration       // how long it took
+	handshake time.Duration       // how long the handshake took
 
 	load     *inflight.Conn // nil unless it is inbound and the server has services or routes
 	ownCalls atomic.Int32   // calls of g2g's own methods in flight
@@ -50,13 +50,13 @@ type connection struct {
 
 	pingedUntil time.Time // if inbound, when gRPC may stop pinging it because of its age
 
-	// Used if it has an owner. Pool.Review owns the last two.
+	// Used if it has an owner. Only Pool.Review accesses acknowledged and watch.
 	sent         sentCalls
 	aborted      atomic.Pointer[error] // see abort
 	acknowledged time.Time             // see lastProgress
 	watch        patience.Watch
 
-	announced sync.Once // to ServerConfig.Accepted
+	announced sync.Once // calls ServerConfig.Accepted once per connection
 }
 
 // established records a handshake that has just succeeded.
@@ -76,6 +76,7 @@ type verdict struct {
 // verifyMember returns the member at the other end, checked against trust and the current time.
 func (c *connection) verifyMember(trust *pki.Trust, now time.Time) (pki.Member, error) {
 	v := c.verdict.Load()
+	// The cached verdict is valid until the trust data is replaced.
 	if v == nil || v.trust != trust {
 		v = &verdict{trust: trust}
 		verify := c.verify
@@ -88,7 +89,9 @@ func (c *connection) verifyMember(trust *pki.Trust, now time.Time) (pki.Member, 
 	if v.err != nil {
 		return pki.Member{}, v.err
 	}
-	if err := pki.Over(v.member.Ends, now); err != nil { // first, because streams outlive their certificates
+	// Check the end of the membership before the certificate's expiry. Streams outlive their certificates, so an
+	// expired certificate must not hide an expired membership.
+	if err := pki.Over(v.member.Ends, now); err != nil {
 		return pki.Member{}, fmt.Errorf("%w: %w", pki.ErrStranger, err)
 	}
 	if now.Add(-pki.Tolerance).After(c.claims.NotAfter) {
@@ -123,8 +126,9 @@ func (c *connection) socket() net.Conn {
 // end closes the raw connection, which ends all of its gRPC streams.
 func (c *connection) end() { _ = c.raw.Close() }
 
-// abort is like end. If the connection has an owner, its calls fail with the reason, and what the socket has not
-// sent yet is discarded. TCP would otherwise deliver that after an outage, perhaps to a peer that has been removed.
+// abort is like end. If the connection has an owner, its calls fail with the reason, and the data that the socket has
+// not sent yet is discarded. TCP would otherwise deliver that data after an outage, perhaps to a peer that has been
+// removed.
 func (c *connection) abort(reason error) {
 	if c.owner != nil {
 		c.aborted.Store(&reason)

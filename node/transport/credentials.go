@@ -138,6 +138,7 @@ func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 // unauthenticated in the gate. On a shared port, a client without a certificate is handed over to the
 // registration server.
 func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	// A shared port has already completed the handshake of a connection that it hands over.
 	if conn, handedOver := accepted.(*tls.Conn); handedOver && c.port == portRegistration {
 		return conn, tlsInfo(conn), nil
 	}
@@ -152,13 +153,13 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		}
 	}
 	counted := c.registry.traffic.count(open, &c.registry.traffic.accepted)
-	var below net.Conn = counted
+	var belowTLS net.Conn = counted
 	if c.calls != nil {
 		open.load = c.calls.Open(inflight.Member, open.end)
 		open.pingedUntil = time.Now().Add(c.maxAge - c.maxAge/10) // gRPC varies the age by a tenth
-		below = &lingering{Conn: counted, open: open}
+		belowTLS = &lingering{Conn: counted, open: open}
 	}
-	conn := tls.Server(below, c.config(open))
+	conn := tls.Server(belowTLS, c.config(open))
 	info, err := c.runHandshake(conn, open)
 	if err != nil {
 		c.registry.traffic.failed.Add(1)
@@ -171,12 +172,16 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		registration.deliver(arrival{conn: conn})
 		return nil, nil, credentials.ErrConnDispatched
 	}
+	// A server of applications cannot know whether the caller uses a proxy, so its connections must be ready for pacing
+	// too.
 	if open.via != "" || c.calls != nil {
 		return pace(conn, false, open.via != "", open.session), info, nil
 	}
 	return conn, info, nil
 }
 
+// runHandshake completes the server's side of the TLS handshake, registers the connection and starts its direct
+// session, if it has one.
 func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (credentials.AuthInfo, error) {
 	began := time.Now()
 	if err := conn.Handshake(); err != nil { // gRPC has set its ConnectionTimeout as the deadline
@@ -186,13 +191,15 @@ func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (crede
 		return nil, err
 	}
 	c.registry.add(open)
-	member, err := c.admitIfMember(open)
+	memberID, err := c.admitIfMember(open)
 	if err != nil {
 		return nil, err
 	}
-	return open.info, open.session.Start(context.Background(), conn, member, relay.ForPrograms(open.info.State.ServerName))
+	return open.info, open.session.Start(context.Background(), conn, memberID, relay.ForPrograms(open.info.State.ServerName))
 }
 
+// config returns the TLS configuration for one inbound connection. The handshake stores the client's verified
+// certificate, if there is one, in open.claims.
 func (c serverCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
 	open.session.Negotiate(config, false)
@@ -216,7 +223,8 @@ func (c serverCredentials) config(open *connection) *tls.Config {
 	return config
 }
 
-// admitIfMember marks a member's connection as authenticated in the gate, and returns its ID.
+// admitIfMember marks a member's connection as authenticated in the gate, and returns the member's ID. For any other
+// client, it returns the zero ID and no error.
 func (c serverCredentials) admitIfMember(open *connection) (pki.ID, error) {
 	if open.claims.ID.IsZero() { // a registration
 		return pki.ID{}, nil
@@ -248,7 +256,7 @@ func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
 // ClientHandshake rejects any node but the expected one, before this node sends its own
 // certificate.
 func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	route, _ := dialled.(routed)
+	route, _ := dialled.(routed) // zero if the connection has no recorded path
 	if address, relayed := view.SplitPath(route.path); relayed {
 		c.via, c.session = address, route.session
 	}
@@ -268,12 +276,15 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 	}
 	c.registry.dials.connected(c.expected, route.path, c.via, c.session)
 	proxiedCalls := c.programs && route.proxied
+	// A relay or proxy buffers data, so the connection needs pacing from the start.
 	if c.via != "" || proxiedCalls {
 		return pace(conn, true, true, c.session), open.info, nil
 	}
 	return conn, open.info, nil
 }
 
+// connectTLS runs the client's handshake on a dialed connection and counts its traffic. It closes the connection if the
+// handshake fails.
 func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, *connection, error) {
 	open := &connection{
 		raw: hook(dialled), programs: c.programs, via: c.via, session: c.session,
@@ -290,6 +301,8 @@ func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls
 	return conn, open, nil
 }
 
+// config returns the TLS configuration for one outbound connection. The handshake stores the peer's certificate in
+// open.claims, and fails unless verifyMember accepts the peer.
 func (c peerCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
 	if c.via != "" {
@@ -306,6 +319,8 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 	return config
 }
 
+// runHandshake completes the client's side of the TLS handshake, registers the connection and starts its direct
+// session, if it has one.
 func (c peerCredentials) runHandshake(ctx context.Context, conn *tls.Conn, open *connection) error {
 	began := time.Now()
 	if err := handshake(ctx, conn); err != nil {

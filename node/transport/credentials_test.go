@@ -39,25 +39,26 @@ func withBrokenSignature(leaf *pki.Leaf) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: leaf.Certificate.PrivateKey}
 }
 
-// faulty returns TLS configurations for n that both ends must refuse, keyed by the expected error.
-func faulty(t *testing.T, n *testNode) map[string]*tls.Config {
+// faultyConfigs returns TLS configurations for n that both ends must refuse, keyed by the expected error.
+func faultyConfigs(t *testing.T, n *testNode) map[string]*tls.Config {
 	t.Helper()
-	shown := n.Leaf().Certificate
-	two := tls.Certificate{Certificate: [][]byte{shown.Certificate[0], shown.Certificate[0]}, PrivateKey: shown.PrivateKey}
+	valid := n.Leaf().Certificate
+	twoCertificates := tls.Certificate{Certificate: [][]byte{valid.Certificate[0], valid.Certificate[0]}, PrivateKey: valid.PrivateKey}
+	// Issue an expired certificate, and then give n a valid one again.
 	n.issueCertificate(1, -10*time.Minute)
 	expired := n.Leaf().Certificate
 	n.issueCertificate(1, time.Hour)
-	old := insecureTLSConfig(shown)
-	old.MaxVersion = tls.VersionTLS12
-	silent := insecureTLSConfig(shown)
-	silent.NextProtos = nil
+	tls12 := insecureTLSConfig(valid)
+	tls12.MaxVersion = tls.VersionTLS12
+	noALPN := insecureTLSConfig(valid)
+	noALPN.NextProtos = nil
 	return map[string]*tls.Config{
-		"peer presented 2 certificates, expected exactly one":     insecureTLSConfig(two),
+		"peer presented 2 certificates, expected exactly one":     insecureTLSConfig(twoCertificates),
 		"invalid certificate: expired at ":                        insecureTLSConfig(expired),
 		"unsupported key type *ecdsa.PublicKey, expected Ed25519": insecureTLSConfig(plainCertificate(t)),
 		"the certificate is not signed by its own key":            insecureTLSConfig(withBrokenSignature(n.Leaf())),
-		"version": old,
-		`negotiated application protocol "", expected "h2"`: silent,
+		"version": tls12,
+		`negotiated application protocol "", expected "h2"`: noALPN,
 	}
 }
 
@@ -73,11 +74,12 @@ func (nw *testNetwork) runHandshake(server, client func(conn *tlsEnd) error) (se
 	return <-done, clientErr
 }
 
+// The server rejects each faulty client configuration with a specific error, and keeps no connection.
 func TestServerRefusesInvalidHandshakes(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		configs := faulty(t, n)
+		configs := faultyConfigs(t, n)
 		configs["client didn't provide a certificate"] = insecureTLSConfig()
 		for want, config := range configs {
 			err, _ := nw.runHandshake(nw.root.server(portGossip), plainClient(config))
@@ -85,6 +87,7 @@ func TestServerRefusesInvalidHandshakes(t *testing.T) {
 				t.Errorf("error %v, want %q", err, want)
 			}
 		}
+		// The registration port requests no certificate, so only the faults in the protocol apply to it.
 		for _, want := range []string{`negotiated application protocol "", expected "h2"`, "version"} {
 			if err, _ := nw.runHandshake(nw.root.server(portRegistration), plainClient(configs[want])); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("registration: error %v, want %q", err, want)
@@ -96,11 +99,12 @@ func TestServerRefusesInvalidHandshakes(t *testing.T) {
 	})
 }
 
+// Both a member's client and a joining node's client reject each faulty server configuration with a specific error.
 func TestClientRefusesInvalidHandshakes(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		for want, config := range faulty(t, n) {
+		for want, config := range faultyConfigs(t, n) {
 			for name, client := range map[string]func(*tlsEnd) error{
 				"gossip":       nw.root.client(n.ID()),
 				"registration": joiner(nw.genesis.Network().Pin()),
@@ -124,9 +128,9 @@ func TestClientAcceptsOnlyExpectedMember(t *testing.T) {
 		revoked := nw.newMember("10.0.0.7", pki.Server)
 		nw.root.revokeCertificates(revoked.ID(), 2)
 		for _, c := range []struct {
-			expected pki.ID
-			found    *testNode
-			want     string
+			expected pki.ID    // the node that the client dials
+			found    *testNode // the node that answers
+			want     string    // the error; empty for success
 		}{
 			{member.ID(), member, ""},
 			{member.ID(), other, "expected node " + member.ID().String() + ", found " + other.ID().String()},
@@ -135,18 +139,18 @@ func TestClientAcceptsOnlyExpectedMember(t *testing.T) {
 			{foreign.ID(), foreign, "node " + foreign.ID().String() + ": not a member of this network: its leaf is for another network"},
 			{revoked.ID(), revoked, "node " + revoked.ID().String() + ": not a member of this network: leaf epoch 1 is revoked, 2 is the lowest accepted"},
 		} {
-			var shown bool
+			var sentCertificate bool
 			config := insecureTLSConfig(c.found.Leaf().Certificate)
 			config.VerifyConnection = func(s tls.ConnectionState) error {
-				shown = len(s.PeerCertificates) > 0
+				sentCertificate = len(s.PeerCertificates) > 0
 				return nil
 			}
 			_, err := nw.runHandshake(plainServer(config), nw.root.client(c.expected))
 			if (err == nil) != (c.want == "") || err != nil && err.Error() != c.want {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
-			if shown != (c.want == "") {
-				t.Errorf("the client sent its certificate = %t with error %v, want it sent only on success", shown, err)
+			if sentCertificate != (c.want == "") {
+				t.Errorf("the client sent its certificate = %t with error %v, want it sent only on success", sentCertificate, err)
 			}
 		}
 	})
@@ -157,37 +161,40 @@ func TestClientVerifiesAgainAfterHandshake(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		config := insecureTLSConfig(n.Leaf().Certificate)
+		serverConfig := insecureTLSConfig(n.Leaf().Certificate)
 		open := &connection{}
 		creds := nw.root.credentialsTo(n.ID())
 		c, s := nw.connPair()
-		go func() { _ = plainServer(config)(&tlsEnd{s}) }()
+		go func() { _ = plainServer(serverConfig)(&tlsEnd{s}) }()
 		open.raw = hook(c)
-		verify := creds.config(open)
-		inner := verify.VerifyConnection
-		verify.VerifyConnection = func(s tls.ConnectionState) error {
-			err := inner(s)
+		clientConfig := creds.config(open)
+		verifyConnection := clientConfig.VerifyConnection
+		// Revoke the server's certificate just after it has passed verification. CloseBelow misses the connection,
+		// because that is not registered yet.
+		clientConfig.VerifyConnection = func(s tls.ConnectionState) error {
+			err := verifyConnection(s)
 			nw.root.revokeCertificates(n.ID(), 2)
 			nw.root.registry.CloseBelow(n.ID(), 2)
 			return err
 		}
-		err := creds.runHandshake(context.Background(), tls.Client(open.raw, verify), open)
+		err := creds.runHandshake(context.Background(), tls.Client(open.raw, clientConfig), open)
 		if err == nil || !strings.Contains(err.Error(), "leaf epoch 1 is revoked") {
 			t.Errorf("got error %v, want a revoked epoch", err)
 		}
 	})
 }
 
+// Neither port issues session tickets, clients cache none, and a resumed session would be rejected.
 func TestSessionsAreNotResumed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		for _, d := range []portKind{portGossip, portRegistration} {
+		for _, port := range []portKind{portGossip, portRegistration} {
 			cache := new(ticketCounter)
 			config := insecureTLSConfig(n.Leaf().Certificate)
 			config.ClientSessionCache = cache
 			config.ServerName = "g2g"
-			serverErr, clientErr := nw.runHandshake(nw.root.server(d), func(end *tlsEnd) error {
+			serverErr, clientErr := nw.runHandshake(nw.root.server(port), func(end *tlsEnd) error {
 				conn := tls.Client(end.Conn, config)
 				if err := conn.Handshake(); err != nil {
 					return err
@@ -198,7 +205,7 @@ func TestSessionsAreNotResumed(t *testing.T) {
 			})
 			if serverErr != nil || clientErr != nil || cache.tickets != 0 {
 				t.Errorf("port %d issued %d session tickets (server error %v, client error %v), want 0",
-					d, cache.tickets, serverErr, clientErr)
+					port, cache.tickets, serverErr, clientErr)
 			}
 		}
 		if tlsConfig().ClientSessionCache != nil {
@@ -211,11 +218,13 @@ func TestSessionsAreNotResumed(t *testing.T) {
 	})
 }
 
+// ticketCounter is a TLS session cache that only counts the tickets that it receives.
 type ticketCounter struct{ tickets int }
 
 func (*ticketCounter) Get(string) (*tls.ClientSessionState, bool) { return nil, false }
 func (c *ticketCounter) Put(_ string, s *tls.ClientSessionState)  { c.tickets++ }
 
+// A node that has no certificate fails its handshakes with a clear error, both as a server and as a client.
 func TestHandshakeFailsWithoutCertificate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -230,20 +239,21 @@ func TestHandshakeFailsWithoutCertificate(t *testing.T) {
 	})
 }
 
+// A joining node stays anonymous during the handshake, even if it has a certificate.
 func TestRegistrationPortRequestsNoCertificate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		asked := false
+		requested := false
 		config := insecureTLSConfig()
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			asked = true
+			requested = true
 			return &n.Leaf().Certificate, nil
 		}
 		serverErr, clientErr := nw.runHandshake(nw.root.server(portRegistration), plainClient(config))
-		if serverErr != nil || clientErr != nil || asked {
+		if serverErr != nil || clientErr != nil || requested {
 			t.Errorf("got certificate requested = %t, server error %v, client error %v; want false and no errors",
-				asked, serverErr, clientErr)
+				requested, serverErr, clientErr)
 		}
 	})
 }

@@ -21,6 +21,8 @@ func Found(ctx context.Context, c PoolConfig, path string, node pki.ID) error {
 	return creds.find(ctx, c.Dial, address)
 }
 
+// find dials address, completes a handshake with the expected node and disconnects. It returns a slowHandshake if the
+// dial succeeded but the handshake timed out.
 func (c peerCredentials) find(ctx context.Context, dial Dialer, address string) error {
 	raw, err := dial(ctx, address)
 	if err != nil {
@@ -55,6 +57,7 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 	conn, open, err := peerCredentials{source: c.Source, registry: c.Registry}.connectTLS(ctx, raw)
 	if err != nil {
 		_ = raw.Close()
+		// A non-member that answers is reachable, so its error is not marked as ErrUnreachable.
 		if !errors.Is(err, pki.ErrStranger) {
 			err = handshakeFailure(err)
 		}

@@ -12,10 +12,12 @@ import (
 // tlsEnd is one end of a raw connection on which a test runs a TLS handshake.
 type tlsEnd struct{ net.Conn }
 
+// plainServer returns the server handshake of crypto/tls, without any of g2g's checks.
 func plainServer(config *tls.Config) func(*tlsEnd) error {
 	return func(end *tlsEnd) error { return end.handshake(tls.Server(end.Conn, config)) }
 }
 
+// plainClient returns the client handshake of crypto/tls, without any of g2g's checks.
 func plainClient(config *tls.Config) func(*tlsEnd) error {
 	return func(end *tlsEnd) error { return end.handshake(tls.Client(end.Conn, config)) }
 }
@@ -26,9 +28,9 @@ func (end *tlsEnd) handshake(conn *tls.Conn) error {
 }
 
 // server returns the node's server handshake for the given port.
-func (n *testNode) server(d portKind) func(*tlsEnd) error {
+func (n *testNode) server(port portKind) func(*tlsEnd) error {
 	return func(end *tlsEnd) error {
-		_, _, err := serverCredentials{source: n, registry: n.registry, port: d}.ServerHandshake(end.Conn)
+		_, _, err := serverCredentials{source: n, registry: n.registry, port: port}.ServerHandshake(end.Conn)
 		return err
 	}
 }

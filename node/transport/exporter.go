@@ -21,6 +21,7 @@ func Exporter(ctx context.Context) (out [pki.ExporterSize]byte, err error) {
 	return export(p.AuthInfo)
 }
 
+// export derives the keying material of [Exporter] from a connection's TLS state.
 func export(info credentials.AuthInfo) (out [pki.ExporterSize]byte, err error) {
 	t, ok := info.(credentials.TLSInfo)
 	if !ok {

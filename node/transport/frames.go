@@ -18,6 +18,7 @@ type frameScanner struct {
 	seen  int                   // bytes of the current frame so far; negative in the client's preface
 }
 
+// newFrameScanner returns a scanner for the frames that a client sends, or for those of a server if client is false.
 func newFrameScanner(client bool) frameScanner {
 	if client {
 		return frameScanner{seen: -clientPreface}
@@ -25,9 +26,11 @@ func newFrameScanner(client bool) frameScanner {
 	return frameScanner{}
 }
 
-// next consumes b up to the end of the current frame, and reports whether it got there.
+// next consumes b up to the end of the current frame. It returns the number of bytes consumed, and whether the frame
+// has ended.
 func (s *frameScanner) next(b []byte) (n int, ended bool) {
 	for n < len(b) {
+		// While s.seen is negative, skip the rest of the preface. After that, keep the start of each frame.
 		step := min(len(b)-n, -s.seen)
 		if s.seen >= 0 {
 			step = min(len(b)-n, s.size()-s.seen)
@@ -43,11 +46,12 @@ func (s *frameScanner) next(b []byte) (n int, ended bool) {
 	return n, false
 }
 
-// size returns the length of the current frame, as far as it is known.
+// size returns the length of the current frame. Until its header is complete, that is the length of the header.
 func (s *frameScanner) size() int {
 	if s.seen < frameHeader {
 		return frameHeader
 	}
+	// The header starts with the 24-bit length of the payload.
 	return frameHeader + int(s.start[0])<<16 + int(s.start[1])<<8 + int(s.start[2])
 }
 

@@ -29,6 +29,7 @@ func (p *Pool) Freshen(id pki.ID) {
 	closeAll(p.freshen(id))
 }
 
+// freshen implements Freshen, and returns the connections that the caller must close after the pool's lock is released.
 func (p *Pool) freshen(id pki.ID) (dropped []*grpc.ClientConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -39,14 +40,15 @@ func (p *Pool) freshen(id pki.ID) (dropped []*grpc.ClientConn) {
 	now := time.Now()
 	for _, u := range []use{forPrograms, forPatient, forBulk} {
 		l := peer.conns[u]
-		hangs := u == forPatient && l.hangs(now, connectTimeout) // the others give up by themselves
-		if hangs || l.state() == connectivity.TransientFailure {
+		dialHangs := u == forPatient && l.hangs(now, connectTimeout) // dials for the other uses time out by themselves
+		if dialHangs || l.state() == connectivity.TransientFailure {
 			l.update(peer.addresses, true)
 		}
 	}
 	peer.useFallback(now)
 	switch l := peer.conns[forGossip]; l.state() {
 	case connectivity.TransientFailure:
+		// A timeout suggests a slow path, on which only the fallback has enough time to connect.
 		if l.dialTimedOut() || errors.Is(l.handshake.get(), ErrHandshakeTimeout) {
 			dropped = p.dialFallback(now, id, peer)
 		}
@@ -82,7 +84,8 @@ func (p *Pool) replaceGossip(now time.Time, id pki.ID, peer *pooled) (dropped []
 	return dropped
 }
 
-// retest gives a connection that gets no more calls the chance to show that it works. Its statistics record the answer.
+// retest pings the peer on a fallback that gets no other calls, so that the connection can show that it works. The
+// result is ignored, because the connection's callStats record an answer.
 func retest(conn *grpc.ClientConn) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience.MaxResponseTime)
 	defer cancel()
@@ -99,7 +102,8 @@ func (p *Pool) dialFallback(now time.Time, id pki.ID, peer *pooled) (dropped []*
 	return dropped
 }
 
-// freeFallback detaches a fallback that has had its time, and reports whether its place is free.
+// freeFallback detaches a fallback that is no longer needed, and reports whether the fallback slot is free. The caller
+// must close the dropped connection.
 func (p *pooled) freeFallback(now time.Time) (dropped []*grpc.ClientConn, free bool) {
 	l := p.conns[forFallback]
 	if l.conn == nil {
@@ -119,6 +123,7 @@ func (l *peerConn) neededAsFallback(now time.Time) bool {
 // useFallback makes the fallback the gossip connection if only the fallback works.
 func (p *pooled) useFallback(now time.Time) {
 	fallback := p.conns[forFallback]
+	// A fallback that is a former gossip connection must have answered a call since it came into doubt.
 	if !fallback.established() || p.conns[forGossip].established() || fallback.lastAnswer().ended.Before(fallback.doubted) {
 		return
 	}
@@ -126,6 +131,7 @@ func (p *pooled) useFallback(now time.Time) {
 	fallback.freshened = now
 }
 
+// swapFallback exchanges the gossip connection and the fallback, and clears the state that only a fallback has.
 func (p *pooled) swapFallback() {
 	p.conns[forGossip], p.conns[forFallback] = p.conns[forFallback], p.conns[forGossip]
 	for _, u := range []use{forGossip, forFallback} {
@@ -135,8 +141,8 @@ func (p *pooled) swapFallback() {
 	}
 }
 
-// answersSlowly reports whether the connection has answered within its last two round trips. A call that
-// has timed out on it has then only had too little time.
+// answersSlowly reports whether the latest answered call was slow, and ended less than two such round trips ago. If so,
+// the connection still works, and a call that timed out on it merely had too little time.
 func (l *peerConn) answersSlowly(now time.Time) bool {
 	last := l.lastAnswer()
 	return last.took() >= hangTimeout && now.Sub(last.ended) < 2*last.took()

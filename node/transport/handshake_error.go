@@ -21,7 +21,8 @@ var ErrHandshakeTimeout = errors.New("TCP connected, but the TLS handshake timed
 // minHandshakeWait is the shortest wait that says more about the peer than about the deadline.
 const minHandshakeWait = time.Second
 
-// handshake runs a client's TLS handshake. It returns ErrHandshakeTimeout if ctx expires.
+// handshake runs a client's TLS handshake. It returns ErrHandshakeTimeout if ctx expires after the handshake has waited
+// for at least minHandshakeWait.
 func handshake(ctx context.Context, conn *tls.Conn) error {
 	began := time.Now()
 	err := conn.HandshakeContext(ctx)

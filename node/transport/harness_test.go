@@ -94,7 +94,7 @@ func (nw *testNetwork) newNonMember(ip string) *testNode {
 	return n
 }
 
-// newMember returns a node that the root has admitted.
+// newMember returns a node that the root has admitted. Its certificate has epoch 1 and is valid for an hour.
 func (nw *testNetwork) newMember(ip string, mode pki.Mode) *testNode {
 	nw.t.Helper()
 	n := nw.newNonMember(ip)
@@ -148,7 +148,7 @@ func (n *testNode) serve(server *grpc.Server) {
 	})
 }
 
-// serveGossip starts a Gossip server.
+// serveGossip starts a Gossip server. Each change function may edit its configuration.
 func (n *testNode) serveGossip(impl gossippb.GossipServer, change ...func(*ServerConfig)) *testNode {
 	config := ServerConfig{Source: n, Registry: n.registry}
 	for _, f := range change {

@@ -29,7 +29,8 @@ func (r *Registry) Counts() Counts {
 	counts := Counts{Refused: r.refused.Load()}
 	for id, conns := range r.peers {
 		inbound := lists.Count(conns, func(c *connection) bool { return c.inbound })
-		counts.Inbound, counts.Outbound = counts.Inbound+inbound, counts.Outbound+len(conns)-inbound
+		counts.Inbound += inbound
+		counts.Outbound += len(conns) - inbound
 		if !id.IsZero() { // otherwise, they are registrations
 			counts.Peers++
 		}

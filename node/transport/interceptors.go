@@ -35,7 +35,9 @@ func (c checks) wrap(s service) *grpc.ServiceDesc {
 	desc := &grpc.ServiceDesc{ServiceName: s.desc.ServiceName, HandlerType: (*any)(nil), Streams: slices.Clone(s.desc.Streams)}
 	for i, m := range s.desc.Streams {
 		info := &grpc.StreamServerInfo{FullMethod: prefix + m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}
-		unary, handle := s.adopted && !m.ClientStreams && !m.ServerStreams, m.Handler
+		// An adopted service lists its unary methods as streams, whose handlers run the interceptors themselves.
+		unary := s.adopted && !m.ClientStreams && !m.ServerStreams
+		handle := m.Handler
 		if !unary {
 			handle = func(impl any, stream grpc.ServerStream) error { return c.ownStream(impl, stream, info, m.Handler) }
 		}
@@ -67,14 +69,16 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		if err != nil {
 			return err
 		}
-		caller, _ := MemberFrom(ctx)
+		caller, _ := MemberFrom(ctx) // authorize has set it
 		conn := connectionFrom(ctx).load
 		if tracked.call, err = c.rule.Begin(ctx, conn, caller, conn.Aborter(ctx)); err != nil {
+			// The handler has not run, so the caller may send the call to another provider.
 			stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 			return err
 		}
 		tracked.call.Audit(ctx)
 		tracked.call.Watch(inflight.Request, flowctl.Inbound(ctx))
+		// Hide the grants header from the application.
 		if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
 			md, _ := metadata.FromIncomingContext(ctx)
 			delete(md, inflight.Grants)
@@ -82,7 +86,8 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		}
 		tracked.subtype = codec.Subtype(ctx)
 		ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
-		tracked.ServerStream, err = streamWith{stream, ctx}, errPanicked
+		tracked.ServerStream = streamWith{stream, ctx}
+		err = errPanicked                            // the return below replaces this unless the handler panics
 		defer func() { _ = tracked.call.End(err) }() // an aborted call has its status already
 		return toStatus(handle(impl, tracked))
 	}
@@ -132,6 +137,7 @@ func chainUnary(list []grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor 
 	}
 }
 
+// chainStream is like chainUnary for stream interceptors.
 func chainStream(list []grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
 	if len(list) == 0 {
 		return func(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {

@@ -117,21 +117,21 @@ func testInterceptors(t *testing.T, program registerFunc) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		var seen []string
-		note := func(ctx context.Context, who, method string) {
+		record := func(ctx context.Context, interceptor, method string) {
 			if _, ok := MemberFrom(ctx); !ok {
-				t.Errorf("%s: %s has no caller", who, method)
+				t.Errorf("%s: %s has no caller", interceptor, method)
 			}
-			seen = append(seen, who+method)
+			seen = append(seen, interceptor+method)
 		}
 		var unary []grpc.UnaryServerInterceptor
 		var streams []grpc.StreamServerInterceptor
-		for _, who := range []string{"a", "b"} {
+		for _, interceptor := range []string{"a", "b"} {
 			unary = append(unary, func(ctx context.Context, in any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-				note(ctx, who, info.FullMethod)
+				record(ctx, interceptor, info.FullMethod)
 				return handle(ctx, in)
 			})
 			streams = append(streams, func(impl any, s grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-				note(s.Context(), who, info.FullMethod)
+				record(s.Context(), interceptor, info.FullMethod)
 				return handle(impl, s)
 			})
 		}
@@ -143,8 +143,10 @@ func testInterceptors(t *testing.T, program registerFunc) {
 				t.Error(err)
 			}
 		})
+		// The calls of non-members must reach no interceptor.
 		_ = callMethod(nw.newNonMember("10.0.2.1").dialUnverified(nw.root), echoUnary)
 		_ = callMethod(nw.newNonMember("10.0.2.2").dialUnverified(nw.root), echoStream)
+		// Of a member's calls, only the two to the echo service reach the interceptors.
 		conn := nw.newMember("10.0.0.2", pki.Server).dialUnverified(nw.root)
 		for _, method := range []string{"/g2g.gossip.v1.Gossip/Join", "/test.Other/Unary", echoUnary, echoStream} {
 			_ = callMethod(conn, method)
@@ -184,11 +186,12 @@ func (e *noText) Error() string { return e.text }
 func TestApplicationPanicsFailOnlyTheCall(t *testing.T) { eachWay(t, "panics", testPanics) }
 
 func testPanics(t *testing.T, program registerFunc) {
-	var none *noText
+	var nilError *noText
 	callsLeft := 0
-	bad := map[string]func() (any, error){
+	handlers := map[string]func() (any, error){
 		"panic":        func() (any, error) { panic("no such luck") },
-		"nil in error": func() (any, error) { return nil, none },
+		"nil in error": func() (any, error) { return nil, nilError },
+		// This response panics when its size is computed, and the next one when it is encoded.
 		"answer counts": func() (any, error) {
 			callsLeft = 0
 			return panickingMessage{new(wrapperspb.BytesValue), &callsLeft}, nil
@@ -201,14 +204,15 @@ func testPanics(t *testing.T, program registerFunc) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		var log bytes.Buffer
+		// Offer each handler both as a unary method and as a stream.
 		desc := &grpc.ServiceDesc{ServiceName: "test.Bad"}
-		for name, does := range bad {
+		for name, handler := range handlers {
 			name = strings.ReplaceAll(name, " ", "")
 			desc.Methods = append(desc.Methods, grpc.MethodDesc{MethodName: name, Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
-				return does()
+				return handler()
 			}})
 			desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: name + "Stream", ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error {
-				out, err := does()
+				out, err := handler()
 				return errors.Join(err, s.SendMsg(out))
 			}})
 		}
@@ -220,7 +224,7 @@ func testPanics(t *testing.T, program registerFunc) {
 			c.Services, c.Log = services, slog.New(slog.NewTextHandler(&log, nil))
 		})
 		conn := nw.newMember("10.0.0.2", pki.Server).dialUnverified(nw.root)
-		for name := range bad {
+		for name := range handlers {
 			for _, kind := range []string{"", "Stream"} {
 				method := fmt.Sprintf("/test.Bad/%s%s", strings.ReplaceAll(name, " ", ""), kind)
 				expectStatus(t, callMethod(conn, method), codes.Internal, method+": internal error")

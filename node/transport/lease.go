@@ -54,7 +54,8 @@ func (l *Loan) Return() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(l.peer.leases, l)
-	if _, none := l.peer.take(func(use, *peerConn) bool { return true }); none && p.peers[l.id] == l.peer {
+	// take keeps every connection here, and only reports whether the peer has any connection or lease left.
+	if _, unused := l.peer.take(func(use, *peerConn) bool { return true }); unused && p.peers[l.id] == l.peer {
 		delete(p.peers, l.id)
 	}
 }
@@ -101,8 +102,9 @@ func (p *Pool) programDialOptions() []grpc.DialOption {
 // programIdle is how long an application's connection may be idle before it is closed.
 const programIdle = time.Minute
 
+// dialLeased opens the raw connection for a leased slot. The address attributes in ctx identify the peer.
 func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error) {
-	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
+	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes) // the handshake rejects a missing ID
 	p.mu.Lock()
 	closed, peer := p.closed, p.peers[id]
 	p.mu.Unlock()

@@ -29,6 +29,7 @@ func TestLeasedPoolSlots(t *testing.T) {
 			}
 			leases = append(leases, l)
 		}
+		// Leased peers are neither evicted nor swept, however long they have been idle.
 		advance(2 * minIdleToEvict)
 		if _, err := lend(MaxPool); !errors.Is(err, ErrPoolFull) {
 			t.Errorf("Lend on a full pool: got %v, want ErrPoolFull", err)
@@ -37,6 +38,7 @@ func TestLeasedPoolSlots(t *testing.T) {
 		if n.pool.Len() != MaxPool || n.pool.Lent() != MaxPool {
 			t.Errorf("after a sweep: got %d peers and %d leases, want MaxPool of each", n.pool.Len(), n.pool.Lent())
 		}
+		// Begin three calls: one stays in flight, one is never sent and so is not counted, and one fails.
 		first := leases[0]
 		first.Note(connectivity.Ready)
 		first.Begin()
@@ -48,13 +50,14 @@ func TestLeasedPoolSlots(t *testing.T) {
 		if c.State != connectivity.Ready || c.Running != 1 || c.Calls != 2 || c.Failures != 1 || c.LastError != "refused" {
 			t.Errorf("got %+v, want a ready client with 2 calls, 1 running and 1 refused", c)
 		}
-		n.pool.Redial(pki.ID{1})
+		n.pool.Redial(pki.ID{1}) // the peer of the first lease
 		if notified != 1 {
 			t.Errorf("Redial notified %d leases, want 1", notified)
 		}
 		for _, l := range leases {
 			l.Return()
 		}
+		// The call in flight may end after its lease was returned.
 		first.End(nil, true)
 		if n.pool.Len() != 0 {
 			t.Errorf("%d peers are left after all leases were returned, want 0", n.pool.Len())
@@ -66,6 +69,7 @@ func TestLeasedPoolSlots(t *testing.T) {
 	})
 }
 
+// Begin and End run for every call on a leased connection, so they must not allocate.
 func TestCountingACallAllocatesNothing(t *testing.T) {
 	l := &Loan{peer: newPooled(nil)}
 	if n := testing.AllocsPerRun(100, func() { l.Begin(); l.End(nil, true) }); n != 0 {

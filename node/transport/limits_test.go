@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// One gossip connection runs at most MaxStreams calls at once.
 func TestConcurrentCallsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -40,6 +41,7 @@ func TestConcurrentCallsAreBounded(t *testing.T) {
 	})
 }
 
+// A gossip call fails if its headers exceed maxHeaders.
 func TestHeadersAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -69,16 +71,17 @@ func (d stalledConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// The server keeps an idle connection that answers its keepalive pings, and closes one that stops answering.
 func TestSilentConnectionsAreClosed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		nw.root.serveGossip(stubGossipServer{})
-		var off atomic.Bool
-		closed := make(chan struct{})
+		var poweredOff atomic.Bool
+		release := make(chan struct{})
 		n.pool.config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			c, err := n.host.Dial(ctx, address)
-			return stalledConn{c, &off, closed}, err
+			return stalledConn{c, &poweredOff, release}, err
 		}
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		advance(time.Hour)
@@ -86,13 +89,13 @@ func TestSilentConnectionsAreClosed(t *testing.T) {
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("%d connections are open after an idle hour, want 1", got)
 		}
-		off.Store(true)
+		poweredOff.Store(true)
 		advance(keepaliveTime + keepaliveTimeout + 5*time.Second)
 		synctest.Wait()
 		if got := nw.root.registry.Counts().Inbound; got != 0 {
 			t.Errorf("%d connections are open after the keepalive timeout, want 0", got)
 		}
-		close(closed)
+		close(release)
 	})
 }
 
@@ -107,6 +110,7 @@ func TestAbandonedRegistrationsAreClosed(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		// One connection has no stream left and reaches the idle limit. The other lasts until the age limit.
 		_ = idle.CloseSend()
 		advance(registrationIdle + 5*time.Second)
 		synctest.Wait()
@@ -126,13 +130,13 @@ func TestExporterMatchesSpecification(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		raw, accepted := nw.connPair()
-		shown := make(chan credentials.AuthInfo, 1)
+		serverInfo := make(chan credentials.AuthInfo, 1)
 		go func() {
 			_, info, err := serverCredentials{source: nw.root, registry: nw.root.registry, port: portRegistration}.ServerHandshake(accepted)
 			if err != nil {
 				t.Error(err)
 			}
-			shown <- info
+			serverInfo <- info
 		}()
 		conn := tls.Client(raw, insecureTLSConfig())
 		if err := conn.Handshake(); err != nil {
@@ -143,7 +147,7 @@ func TestExporterMatchesSpecification(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := export(<-shown); err != nil || string(got[:]) != string(want) {
+		if got, err := export(<-serverInfo); err != nil || string(got[:]) != string(want) {
 			t.Errorf("export = %x, %v; want %x", got, err, want)
 		}
 	})

@@ -12,7 +12,7 @@ import (
 const maxLinger = 2 * time.Minute
 
 // A lingering connection is the layer below TLS on a server of programs. gRPC closes a connection a
-// second after its last write, which on a slow path would discard what is still on its way.
+// second after its last write, which on a slow path would discard data that is still in transit.
 type lingering struct {
 	net.Conn
 	open    *connection
@@ -35,10 +35,12 @@ func (c *lingering) Close() error {
 	if c.closed.Swap(true) {
 		return nil
 	}
+	// A deadline in the past interrupts pending reads and writes.
 	if !c.open.load.Unconfirmed() || c.SetDeadline(time.Unix(1, 0)) != nil {
 		return c.Conn.Close()
 	}
 	go func() {
+		// Wait for the interrupted read to return before extending the deadline, and then drain the connection.
 		c.reading.Lock()
 		_ = c.SetReadDeadline(time.Now().Add(maxLinger)) // fails only if the read does too
 		c.reading.Unlock()

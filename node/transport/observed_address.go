@@ -20,6 +20,7 @@ func ObservedHost(ctx context.Context) string {
 // hostOf returns the IP address in a, or the zero Addr if there is none.
 func hostOf(a net.Addr) netip.Addr { return plain(addrPortOf(a).Addr()) }
 
+// addrPortOf returns the IP address and port in a, or the zero AddrPort if there are none.
 func addrPortOf(a net.Addr) (at netip.AddrPort) {
 	if t, ok := a.(*net.TCPAddr); ok {
 		return t.AddrPort()
@@ -29,4 +30,5 @@ func addrPortOf(a net.Addr) (at netip.AddrPort) {
 	return at
 }
 
+// plain returns a without an IPv6 zone or IPv4 mapping, so that equal hosts compare equal.
 func plain(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }

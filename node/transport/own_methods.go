@@ -60,20 +60,22 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 	return &desc
 }
 
+// decodeBounded receives one message with decode and unmarshals it into v, unless it is larger than limit bytes.
 func decodeBounded(decode func(any) error, v any, limit int) error {
-	var taken emptypb.Empty
-	if err := decode(&taken); err != nil {
+	// Empty has no fields, so the whole message is kept as unknown fields without being parsed.
+	var undecoded emptypb.Empty
+	if err := decode(&undecoded); err != nil {
 		return err
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
 		return status.Errorf(codes.Internal, "%T is not a protobuf message", v)
 	}
-	b := taken.ProtoReflect().GetUnknown()
-	if len(b) > limit {
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", len(b), limit)
+	encoded := undecoded.ProtoReflect().GetUnknown()
+	if len(encoded) > limit {
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", len(encoded), limit)
 	}
-	if err := proto.Unmarshal(b, m); err != nil {
+	if err := proto.Unmarshal(encoded, m); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
 	return nil
@@ -88,13 +90,15 @@ func refuseCompression(ctx context.Context) error {
 	return nil
 }
 
-// enterOwn admits a call of one of g2g's own methods before its message is read. A server for
-// programs lets a connection have far more streams than these methods should get.
+// enterOwn admits a call of one of g2g's own methods before its message is read, and returns a function to call when
+// the call ends. It limits these calls to maxOwnCalls per connection, because a server of applications allows far more
+// streams.
 func (r *Registry) enterOwn(ctx context.Context) (leave func(), err error) {
 	if err := refuseCompression(ctx); err != nil {
 		return nil, err
 	}
 	c, err := r.find(ctx)
+	// Without c.load, the server has no applications, and its own stream limit is low enough.
 	if err != nil || c.load == nil {
 		return func() {}, nil //nolint:nilerr // the authorizer reports it
 	}

@@ -40,7 +40,7 @@ type paced struct {
 
 	received atomic.Uint32
 	reading  atomic.Bool
-	due      atomic.Bool   // a receipt
+	due      atomic.Bool   // a receipt is waiting to be sent
 	arrived  chan struct{} // has an element after a receipt has arrived
 
 	writing sync.Mutex // serializes the writes of gRPC and of receipts
@@ -51,8 +51,8 @@ type paced struct {
 	window sendWindow
 }
 
-// pace wraps one end of an HTTP/2 connection. Unless this end knows that the path is indirect, it does
-// nothing until the other end sends a receipt.
+// pace wraps one end of an HTTP/2 connection. client says which end that is, and indirect whether this end knows that
+// the path leads through a relay or proxy. If it does not, pacing starts only when the other end sends a receipt.
 func pace(conn net.Conn, client, indirect bool, session *direct.Session) *paced {
 	c := &paced{
 		Conn: conn, began: time.Now(), in: newFrameScanner(!client), out: newFrameScanner(client),
@@ -62,6 +62,8 @@ func pace(conn net.Conn, client, indirect bool, session *direct.Session) *paced 
 	return c
 }
 
+// Read passes all data on to gRPC. It also processes the receipts in that data, and schedules a receipt of its own when
+// pacing starts and after every receiptBytes.
 func (c *paced) Read(b []byte) (int, error) {
 	if c.session.Direct() {
 		return c.Conn.Read(b)
@@ -73,7 +75,7 @@ func (c *paced) Read(b []byte) (int, error) {
 	for rest := b[:n]; len(rest) > 0; {
 		used, ended := c.in.next(rest)
 		rest = rest[used:]
-		if ended && c.in.start[4] == ackFlag {
+		if ended && c.in.start[4] == ackFlag { // byte 4 of a frame holds its flags
 			c.acknowledged(c.in.start[:])
 		}
 	}
@@ -88,13 +90,14 @@ func (c *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// acknowledged handles the start of a frame that may be a receipt, or the answer to gRPC's first frame.
+// acknowledged handles the start of a frame that has the ACK flag. A receipt advances the send window. The
+// acknowledgment of gRPC's initial SETTINGS frame gives the first RTT sample.
 func (c *paced) acknowledged(frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	fields, ok := bytes.CutPrefix(frame, receiptPrefix)
-	if !ok {
-		if frame[3] == settingsFrame {
+	fields, isReceipt := bytes.CutPrefix(frame, receiptPrefix)
+	if !isReceipt {
+		if frame[3] == settingsFrame { // byte 3 of a frame holds its type
 			c.window.measured(time.Since(c.began))
 		}
 		return
@@ -123,11 +126,13 @@ func (c *paced) insertReceipt() {
 	}
 }
 
+// Write sends b. It inserts a due receipt between two frames, and blocks there while the send window is full.
 func (c *paced) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	var head int
 	if c.due.Load() || c.full() {
+		// Finish the current frame first, because a receipt or a pause must not split it.
 		head = c.scan(b, true)
 		if n, err := c.write(b[:head]); err != nil {
 			return n, err
@@ -145,15 +150,18 @@ func (c *paced) Write(b []byte) (int, error) {
 	return head + n, err
 }
 
-// scan follows the outgoing frames in b, to its end or to the first gap, and returns how far that is.
+// scan passes b to the scanner of outgoing frames, and returns the number of bytes scanned. If toGap is set, it stops
+// at the first point where a frame may be inserted.
 func (c *paced) scan(b []byte, toGap bool) (n int) {
 	for n < len(b) && (!toGap || !c.gap) {
 		used, ended := c.out.next(b[n:])
-		n, c.gap = n+used, ended && !c.out.inHeaders()
+		n += used
+		c.gap = ended && !c.out.inHeaders()
 	}
 	return n
 }
 
+// write records b in the send window and writes it, without waiting for capacity.
 func (c *paced) write(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
@@ -164,14 +172,15 @@ func (c *paced) write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// full reports whether writes must wait. They never do once the connection is direct.
 func (c *paced) full() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.session.Direct() && c.window.full(time.Now())
 }
 
-// await returns when the window has room, or when gRPC is not reading and so cannot get a receipt.
-// gRPC stops reading when the connection ends, and while too many of its frames wait for this write.
+// await returns when the window has capacity, or when gRPC is not reading and so cannot get a receipt. gRPC stops
+// reading when the connection ends, and while too many of its frames wait for this write.
 func (c *paced) await() {
 	for c.full() {
 		select {

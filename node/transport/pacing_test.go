@@ -23,6 +23,7 @@ type recordingConn struct {
 
 func (t recordingConn) Write(b []byte) (int, error) { return t.written.Write(b) }
 
+// appendFrame appends an HTTP/2 frame for stream 1 to b. Kind 0 is a DATA frame.
 func appendFrame(b []byte, kind, flags byte, payload []byte) []byte {
 	b = append(b, binary.BigEndian.AppendUint32(nil, uint32(len(payload)))[1:]...)
 	return append(append(b, kind, flags, 0, 0, 0, 1), payload...)
@@ -31,11 +32,14 @@ func appendFrame(b []byte, kind, flags byte, payload []byte) []byte {
 // However gRPC splits its writes, a receipt is inserted only between frames, and never inside a header block.
 func TestReceiptsKeepFramesIntact(t *testing.T) {
 	for seed := range uint64(50) {
-		random, client := rand.New(rand.NewPCG(seed, 0)), seed%2 == 0
+		random := rand.New(rand.NewPCG(seed, 0))
+		client := seed%2 == 0
 		var stream []byte
 		if client {
 			stream = make([]byte, clientPreface)
 		}
+		// Build a stream of DATA frames and header blocks, and record the offsets at which a receipt is allowed. The
+		// payloads consist of the HEADERS type byte, to mislead a scanner that loses its position.
 		gaps := map[int]bool{}
 		frame := func(kind, flags byte) {
 			stream = appendFrame(stream, kind, flags, bytes.Repeat([]byte{headersFrame}, random.IntN(3)*random.IntN(40)))
@@ -50,15 +54,19 @@ func TestReceiptsKeepFramesIntact(t *testing.T) {
 			}
 			gaps[len(stream)] = true
 		}
+		// Write the stream in pieces of random size, with a receipt due after each.
 		var out bytes.Buffer
 		conn := pace(recordingConn{written: &out}, client, true, nil)
 		for at := 0; at < len(stream); {
 			n, _ := conn.Write(stream[at:min(len(stream), at+1+random.IntN(30))])
 			at += n
-			if conn.due.Store(true); random.IntN(2) == 0 {
+			conn.due.Store(true)
+			if random.IntN(2) == 0 {
 				conn.sendReceipt()
 			}
 		}
+		// Cut the receipts out of the output. A receipt is as long as conn.in.start. The rest must be the original
+		// stream.
 		parts := bytes.Split(out.Bytes(), receiptPrefix)
 		for i := 1; i < len(parts); i++ {
 			parts[i] = parts[i][len(conn.in.start)-len(receiptPrefix):]
@@ -107,13 +115,16 @@ type pacedPath struct {
 	running  sync.WaitGroup
 }
 
-// newPacedPath starts a path of which only the client, end 0, knows that it is indirect.
+// newPacedPath starts a path of which only the client, end 0, knows that it is indirect. rates holds the bytes per
+// second that each end can send.
 func newPacedPath(t *testing.T, rtt time.Duration, rates [2]float64) *pacedPath {
-	p, done := new(pacedPath), make(chan struct{})
+	p := new(pacedPath)
+	done := make(chan struct{})
 	a, b := net.Pipe()
 	for i, conn := range []net.Conn{a, b} {
 		link := &bottleneck{Conn: conn, rate: rates[i], delay: rtt / 2, packets: make(chan packet, 1<<14)}
 		p.links[i], p.ends[i] = link, pace(link, i == 0, i == 0, nil)
+		// Deliver each packet when it is due.
 		go func() {
 			for {
 				select {
@@ -128,6 +139,7 @@ func newPacedPath(t *testing.T, rtt time.Duration, rates [2]float64) *pacedPath 
 				}
 			}
 		}()
+		// Each end starts with a SETTINGS frame, and the client sends its preface before that.
 		_, _ = p.ends[i].Write(appendFrame(make([]byte, clientPreface*(1-i)), settingsFrame, 0, nil))
 	}
 	t.Cleanup(func() {
@@ -139,6 +151,7 @@ func newPacedPath(t *testing.T, rtt time.Duration, rates [2]float64) *pacedPath 
 	return p
 }
 
+// read discards the data that arrives at one end, and counts it as received from the other end.
 func (p *pacedPath) read(end int) {
 	p.running.Go(func() {
 		for buffer := make([]byte, 16<<10); ; {
@@ -160,13 +173,15 @@ func (p *pacedPath) flood(end int) {
 	})
 }
 
+// A paced sender uses at least 85% of the path's rate, or 50% if both ends send, while the delay in the path's buffer
+// stays bounded.
 func TestPacingFillsThePathButNotItsBuffer(t *testing.T) {
 	testenv.Medium(t)
 	for name, c := range map[string]struct {
 		rtt   time.Duration
-		rates [2]float64
-		both  bool
-		queue time.Duration
+		rates [2]float64    // bytes per second from each end
+		both  bool          // both ends send, and not only end 1
+		queue time.Duration // the longest allowed wait in the buffer
 	}{
 		"throttled relay":  {10 * time.Millisecond, [2]float64{256 << 10, 256 << 10}, false, 600 * time.Millisecond},
 		"distant and fast": {100 * time.Millisecond, [2]float64{60e6, 60e6}, false, 300 * time.Millisecond},
@@ -186,15 +201,17 @@ func TestPacingFillsThePathButNotItsBuffer(t *testing.T) {
 			}
 			p.flood(1)
 			<-time.After(warmUp)
-			before, worst := [2]int64{p.received[0].Load(), p.received[1].Load()}, time.Duration(0)
+			// Measure the throughput over one period, and sample the wait in the buffers 50 times.
+			before := [2]int64{p.received[0].Load(), p.received[1].Load()}
+			longestWait := time.Duration(0)
 			for range 50 {
 				<-time.After(period / 50)
-				worst = max(worst, time.Duration(p.links[0].queued.Load()), time.Duration(p.links[1].queued.Load()))
+				longestWait = max(longestWait, time.Duration(p.links[0].queued.Load()), time.Duration(p.links[1].queued.Load()))
 			}
 			for _, i := range senders {
 				used := float64(p.received[i].Load()-before[i]) / period.Seconds() / c.rates[i]
-				t.Logf("%s: end %d uses %.2f of the rate, and data waits up to %s", name, i, used, worst)
-				if used < 0.85 && !c.both || used < 0.5 || worst > c.queue {
+				t.Logf("%s: end %d uses %.2f of the rate, and data waits up to %s", name, i, used, longestWait)
+				if used < 0.85 && !c.both || used < 0.5 || longestWait > c.queue {
 					t.Fail()
 				}
 			}
@@ -207,12 +224,14 @@ func TestPacingBesideOtherTraffic(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const rtt, period = 500 * time.Millisecond, 30 * time.Second
 		p := newPacedPath(t, rtt, [2]float64{2e6, 2e6})
+		// The sender has once seen an RTT of 10 ms, so the rest of the 500 ms looks like a queue of other traffic.
 		p.ends[1].window.measured(10 * time.Millisecond)
 		p.read(0)
 		p.read(1)
 		<-time.After(time.Second)
 		p.flood(1)
 		<-time.After(period)
+		// The bytes delivered per round trip are the average window, which must stay well above the minimum.
 		if window := p.received[1].Load() / int64(period/rtt); window < 2*minSendWindow {
 			t.Errorf("the average window is %d bytes, want at least %d", window, 2*minSendWindow)
 		}
@@ -223,25 +242,30 @@ func TestPacingBesideOtherTraffic(t *testing.T) {
 func TestPacedWriterDoesNotWaitForAStoppedReader(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		p := newPacedPath(t, time.Millisecond, [2]float64{1e6, 1e6})
+		// An initial receipt activates the window of end 1. That end never reads, so it sees no further receipts.
 		p.ends[1].window.deliver(time.Now(), receipt{})
 		p.read(0)
 		p.flood(1)
 		<-time.After(time.Second)
+		// A writer that waited for receipts would stop at about minSendWindow.
 		if got := p.received[1].Load(); got < 4*minSendWindow {
 			t.Errorf("%d bytes arrived, want at least %d", got, 4*minSendWindow)
 		}
 	})
 }
 
+// A receipt counts only if its offset is within the bytes in transit, even when the offsets wrap.
 func TestSendWindowIgnoresImpossibleReceipts(t *testing.T) {
 	now := time.Now()
+	// Start 10 bytes before the offsets wrap.
 	w := sendWindow{sent: 1<<32 - 10, last: receipt{offset: 1<<32 - 10}}
-	if w.send(now, 2*minSendWindow); w.full(now) {
+	w.send(now, 2*minSendWindow)
+	if w.full(now) {
 		t.Error("the window limits a peer that sends no receipts")
 	}
-	w.deliver(now, receipt{offset: 0})
-	w.deliver(now, receipt{offset: w.sent + 1})
-	w.deliver(now, receipt{offset: 1<<32 - 5})
+	w.deliver(now, receipt{offset: 0})          // valid: acknowledges the first 10 bytes
+	w.deliver(now, receipt{offset: w.sent + 1}) // beyond the bytes that were sent
+	w.deliver(now, receipt{offset: 1<<32 - 5})  // before the previous receipt
 	if !w.full(now) || w.inTransit() != 2*minSendWindow-10 {
 		t.Errorf("got window %+v, want it full, with only the first 10 bytes acknowledged", w)
 	}

@@ -29,7 +29,7 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	outcomes := make(chan outcome)
-	begin := func(address string) {
+	attempt := func(address string) {
 		made, err := try(ctx, address)
 		select {
 		case outcomes <- outcome{made, err}:
@@ -42,11 +42,11 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 	var none T
 	var errs failures
 	for next := 0; len(errs) < len(addresses); {
-		var later <-chan time.Time
+		var stagger <-chan time.Time
 		if next < len(addresses) {
-			go begin(addresses[next])
+			go attempt(addresses[next])
 			next++
-			later = time.After(dialStagger)
+			stagger = time.After(dialStagger)
 		}
 		select {
 		case o := <-outcomes:
@@ -54,7 +54,7 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 				return o.made, nil
 			}
 			errs = append(errs, o.err)
-		case <-later:
+		case <-stagger:
 		case <-ctx.Done():
 			return none, append(errs, ctx.Err())
 		}

@@ -16,10 +16,10 @@ import (
 func TestFirstStaggersDials(t *testing.T) {
 	refused := errors.New("refused")
 	for _, c := range []struct {
-		addresses []string
+		addresses []string // each names the behavior of its dial
 		took      time.Duration
-		made      string
-		dropped   []string
+		made      string   // the address that wins; empty if none does
+		dropped   []string // the addresses that connect too late
 	}{
 		{[]string{"good"}, 10 * time.Millisecond, "good", nil},
 		{[]string{"silent", "refuses", "good"}, dialStagger + 10*time.Millisecond, "good", nil},
@@ -52,6 +52,7 @@ func TestFirstStaggersDials(t *testing.T) {
 			if c.made == "" && len(c.addresses) > 0 && err == nil {
 				t.Errorf("First(%v) returned no error although every dial failed", c.addresses)
 			}
+			// Let the slow dial finish.
 			advance(2 * time.Second)
 			synctest.Wait()
 			if !slices.Equal(dropped, c.dropped) {

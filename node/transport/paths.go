@@ -24,7 +24,8 @@ type routed struct {
 	session *direct.Session
 }
 
-// route wraps a connection that was dialed by a path.
+// route wraps a connection that was dialed by a path. If the path leads through another node as the relay, the
+// connection also gets a session, with which it can later become direct.
 func (p *Pool) route(conn net.Conn, path string) routed {
 	r := routed{raw: hook(conn), path: path, proxied: proxied(conn)}
 	if address, relayed := view.SplitPath(path); relayed && !p.isOwn(address) {
@@ -34,6 +35,7 @@ func (p *Pool) route(conn net.Conn, path string) routed {
 	return r
 }
 
+// isOwn reports whether the given relay address is this node's own.
 func (p *Pool) isOwn(relay string) bool { return p.config.Hub != nil && p.config.IsOwn(relay) }
 
 // proxied reports whether a dialer made a connection through an outbound proxy.
@@ -42,10 +44,12 @@ func proxied(conn net.Conn) bool {
 	return ok
 }
 
-// connect opens a raw connection by one of a peer's paths. It limits the time to connect, which in
-// gRPC grows with the backoff. Where a name must be looked up, only gRPC's limit applies.
+// connect opens a raw connection by one of a peer's paths, and logs a failure for [Registry.Dials]. limit bounds the
+// time to connect, because gRPC's own limit grows with the backoff. If the address is a name, whose lookup may be slow,
+// connect leaves it to the dialer to apply limit.
 func (p *Pool) connect(ctx context.Context, id pki.ID, path string, limit time.Duration) (net.Conn, error) {
 	address, relayed := view.SplitPath(path)
+	// This node is the peer's relay, so the hub can reach the peer without a dial.
 	if relayed && p.isOwn(address) {
 		if conn, err := p.config.Hub.Dial(ctx, id); !errors.Is(err, relay.ErrNoEdge) {
 			return conn, err
@@ -127,6 +131,7 @@ func (l *dialLog) of(id pki.ID) *Dials {
 	return l.peers[id]
 }
 
+// connected records a successful connection by path. via is the address of its relay, if it has one.
 func (l *dialLog) connected(id pki.ID, path, via string, session *direct.Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -135,9 +140,12 @@ func (l *dialLog) connected(id pki.ID, path, via string, session *direct.Session
 	delete(d.Failures, path)
 }
 
-// failed records the failure of an attempt that began at the given time, in ctx.
+// failed records that an attempt to connect by path has failed. ctx is the attempt's context, and began is when it
+// started.
 func (l *dialLog) failed(ctx context.Context, id pki.ID, path string, began time.Time, err error) {
 	failure := DialFailure{Error: printable(err.Error()), At: time.Now()}
+	// An attempt is canceled when another path wins. That counts as a failure only if the attempt had nearly all of
+	// dialStagger to succeed.
 	if errors.Is(ctx.Err(), context.Canceled) {
 		if time.Since(began) < dialStagger-dialStagger/5 {
 			return // another path was merely faster

@@ -41,8 +41,8 @@ type peerConn struct {
 	generation int    // incremented to force a reconnect
 	warm       string // identifies the connection of the last RTT measurement
 
-	freshened time.Time
-	keptUntil time.Time // of a fallback
+	freshened time.Time // when it was last replaced after a failed call
+	keptUntil time.Time // a fallback is not closed before this time
 	doubted   time.Time // when it became the fallback, if it was established then
 
 	slowPath  atomic.Bool  // its dials get slowConnectTimeout
@@ -80,7 +80,8 @@ func (l *peerConn) update(addresses []string, redial bool) {
 	l.resolver.UpdateState(l.endpoints(addresses))
 }
 
-// moved updates the addresses. An established connection stays if its address is still among them.
+// moved updates the addresses. An established connection stays if its address is still among them. Any other connection
+// is redialed at once.
 func (l *peerConn) moved(addresses []string) {
 	l.update(addresses, l.conn != nil && l.conn.GetState() != connectivity.Ready)
 }
@@ -143,6 +144,7 @@ func (t *callStats) lastAnswer() answer {
 	return t.answer
 }
 
+// answered records that a call which started at began has just succeeded, unless a later call already has.
 func (t *callStats) answered(began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -189,6 +191,7 @@ func (t *callStats) dialEnded(began time.Time, address string, err error) {
 		close(t.dialNews)
 		t.dialNews = nil
 	}
+	// Remember which addresses refuse connections, for refusedAll.
 	if !isRefused(err) {
 		delete(t.refusals, address)
 		return
@@ -238,12 +241,14 @@ func (t *callStats) refusedAll(addresses []string, since time.Time) bool {
 	return len(addresses) > 0
 }
 
+// ask records that the connection was requested, which restarts its idle time.
 func (t *callStats) ask() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.asked = time.Now()
 }
 
+// begin records the start of a call.
 func (t *callStats) begin() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -285,6 +290,7 @@ func (t *callStats) idle(now time.Time) time.Duration {
 	return now.Sub(t.asked)
 }
 
+// unary is a client interceptor that counts a call and records the timing of its answer.
 func (t *callStats) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	t.begin()
 	began := time.Now()
@@ -299,5 +305,6 @@ func (t *callStats) unary(ctx context.Context, method string, req, reply any, cc
 // stream counts a stream as running until the caller reads its end or cancels its context.
 func (t *callStats) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	t.begin()
+	// The capped slice makes append copy opts instead of writing to the caller's array.
 	return open(ctx, desc, cc, method, append(opts[:len(opts):len(opts)], grpc.OnFinish(t.end))...)
 }

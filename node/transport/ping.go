@@ -20,9 +20,9 @@ import (
 // caller.
 func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*gossippb.PingResponse, error) {
 	now := time.Now()
-	member, ok := MemberFrom(ctx)
-	c, open := ctx.Value(openKey{}).(*connection)
-	if !ok || !open {
+	member, isMember := MemberFrom(ctx)
+	c, hasConn := ctx.Value(openKey{}).(*connection)
+	if !isMember || !hasConn {
 		return nil, status.Error(codes.PermissionDenied, "members only")
 	}
 	var random [8]byte
@@ -45,7 +45,8 @@ func Ping(ctx context.Context, conn grpc.ClientConnInterface) (time.Duration, er
 	return time.Since(began), err
 }
 
-// ExchangeLost has this node and a peer close the direct connections that the other has lost.
+// ExchangeLost exchanges the lists of lost direct connections with a peer in one ping, so that each node closes the
+// connections that the other has lost.
 func (p *Pool) ExchangeLost(ctx context.Context, id pki.ID, paths []string) error {
 	conn, err := p.Conn(id, paths)
 	if err != nil {

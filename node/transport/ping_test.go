@@ -15,6 +15,7 @@ func TestPingsMeasureCallerRTT(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var p pings
 		var measured []time.Duration
+		// ping waits for the given time, and then receives a ping that echoes echo and is answered with number.
 		ping := func(after time.Duration, echo, number uint64) {
 			advance(after)
 			if rtts := p.next(time.Now(), echo, number); rtts != nil {
@@ -24,6 +25,7 @@ func TestPingsMeasureCallerRTT(t *testing.T) {
 				}
 			}
 		}
+		// Each ping after the first echoes the previous response's number, so each delay is a sample.
 		ping(0, 0, 11)
 		ping(5*time.Millisecond, 11, 12)
 		ping(6*time.Millisecond, 12, 13)
@@ -31,6 +33,7 @@ func TestPingsMeasureCallerRTT(t *testing.T) {
 		if want := []time.Duration{5 * time.Millisecond, 6 * time.Millisecond, 7 * time.Millisecond}; !slices.Equal(measured, want) {
 			t.Fatalf("got RTTs %v, want %v", measured, want)
 		}
+		// Wrong echoes keep restarting the measurement, so it never collects enough samples.
 		measured = nil
 		for number := uint64(20); number < 40; number += 4 {
 			ping(time.Millisecond, 0, number)

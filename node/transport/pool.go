@@ -99,7 +99,7 @@ type pooled struct {
 	addresses []string
 	listed    []string // the part of addresses that is from the member record
 	conns     [uses]*peerConn
-	gossip    [2]*peerConn     // the elements of conns that change places; it needs no lock
+	gossip    [2]*peerConn     // the two that swapFallback exchanges in conns; constant, so it needs no lock
 	latency   latency.Estimate // as last passed to Pool.Note
 	leases    map[*Loan]struct{}
 }
@@ -115,7 +115,8 @@ func newPooled(addresses []string) *pooled {
 
 // NewPool returns an empty pool.
 func NewPool(c PoolConfig) *Pool {
-	c.Limits, c.Budget = c.Limits.withDefaults(), cmp.Or(c.Budget, flowctl.NewBudget(0))
+	c.Limits = c.Limits.withDefaults()
+	c.Budget = cmp.Or(c.Budget, flowctl.NewBudget(0))
 	return &Pool{config: c, peers: make(map[pki.ID]*pooled)}
 }
 
@@ -126,8 +127,10 @@ func (p *Pool) Conn(id pki.ID, addresses []string) (*grpc.ClientConn, error) {
 	return p.get(id, forGossip, addresses)
 }
 
+// get is like Conn for a connection of any use.
 func (p *Pool) get(id pki.ID, u use, addresses []string) (*grpc.ClientConn, error) {
 	var evicted []*grpc.ClientConn
+	// This is deferred first, so that it runs after the lock is released.
 	defer func() { closeAll(evicted) }()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,7 +185,8 @@ func (p *Pool) ready(id pki.ID, u use) *grpc.ClientConn {
 	return l.conn
 }
 
-// move applies the addresses of a newer member record.
+// move applies the addresses of a newer member record. It also keeps the paths of working direct connections, which
+// gRPC would otherwise close. p.mu must be held.
 func (p *Pool) move(id pki.ID, peer *pooled, addresses []string) {
 	unchanged := slices.Equal(peer.addresses, addresses) && len(peer.listed) == len(addresses)
 	if len(addresses) == 0 || unchanged {
@@ -199,7 +203,8 @@ func (p *Pool) move(id pki.ID, peer *pooled, addresses []string) {
 
 // irreplaceable reports whether a peer has working direct connections, but no relay for new ones.
 func (p *Pool) irreplaceable(id pki.ID, peer *pooled) bool {
-	return len(ownAddresses(peer.listed)) == len(peer.listed) && p.config.Registry.Direct.KeepPaths(id, nil) != nil
+	listsNoRelay := len(ownAddresses(peer.listed)) == len(peer.listed)
+	return listsNoRelay && p.config.Registry.Direct.KeepPaths(id, nil) != nil
 }
 
 // idle returns the time since any of the peer's connections was last used.
@@ -223,27 +228,29 @@ func (p *pooled) take(wanted func(use, *peerConn) bool) (taken []*grpc.ClientCon
 	return taken, none
 }
 
+// nothing is the argument of pooled.take that wants no connection.
 func nothing(use, *peerConn) bool { return false }
 
 // evictIdle removes the least recently used peer if it has been idle for minIdleToEvict, and
 // returns its connections. p.mu must be held.
 func (p *Pool) evictIdle() []*grpc.ClientConn {
 	now := time.Now()
-	var longest pki.ID
-	var rest time.Duration
+	var victim pki.ID
+	var longestIdle time.Duration
 	for id, peer := range p.peers { // iteration order only breaks ties
-		if idle := peer.idle(now); idle >= max(rest, minIdleToEvict) && len(peer.leases) == 0 {
-			longest, rest = id, idle
+		if idle := peer.idle(now); idle >= max(longestIdle, minIdleToEvict) && len(peer.leases) == 0 {
+			victim, longestIdle = id, idle
 		}
 	}
-	if rest == 0 {
+	if longestIdle == 0 {
 		return nil
 	}
-	taken, _ := p.peers[longest].take(nothing)
-	delete(p.peers, longest)
+	taken, _ := p.peers[victim].take(nothing)
+	delete(p.peers, victim)
 	return taken
 }
 
+// open creates the peer's gRPC client for use u. The client connects on demand. p.mu must be held.
 func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	l := peer.conns[u]
 	l.resolver = manual.NewBuilderWithScheme(scheme)
@@ -277,7 +284,8 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	return err
 }
 
-// connectLimit returns the time for a TCP connection to the peer, which may be nil.
+// connectLimit returns how long a TCP connection to the peer may take. Unless slowPath is set, that is twice the
+// duration of the latest answered gossip call, but at least connectTimeout and at most handshakeTimeout. p may be nil.
 func (p *pooled) connectLimit(slowPath bool) time.Duration {
 	switch {
 	case slowPath:
@@ -300,17 +308,20 @@ func connectParams(slowPath bool) grpc.DialOption {
 	return grpc.WithConnectParams(params)
 }
 
+// dial opens the raw connection for l and records the result in l's statistics. It watches a gossip connection for a
+// close by the remote host.
 func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, address string, limit time.Duration) (net.Conn, error) {
 	began := l.dialStarted()
 	conn, err := p.connect(ctx, id, address, limit)
 	l.dialEnded(began, address, err)
 	if err != nil {
-		l.handshake.set(nil)
+		l.handshake.set(nil) // this attempt failed before its handshake, so an earlier error no longer applies
 		return nil, err
 	}
 	tune(conn)
 	c := p.route(conn, address)
-	if c.proxied { // a proxy that stops closes its connections too
+	if c.proxied {
+		// A proxied connection is not watched, because its end may only mean that the proxy has stopped.
 		l.slowDial.Store(int64(time.Since(began)))
 	} else if isGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some with its lock held,
@@ -339,10 +350,10 @@ func (p *Pool) Absent(id pki.ID, since time.Time) bool {
 	return peer != nil && peer.conns[forGossip].refusedAll(peer.addresses, since)
 }
 
-// Reconnect reports whether a failed gossip call that started at since is worth retrying, because it hit
-// a broken connection or the cached error of an earlier dial. If so, a new dial is in progress.
-// Retry with grpc.WaitForReady and the returned context, which also ends once every address has
-// refused.
+// Reconnect reports whether a failed gossip call that started at since is worth retrying, because it hit a broken
+// connection or the cached error of an earlier dial. If so, a new dial is in progress. redialled says that the caller
+// has already forced a new dial for this call. Retry with grpc.WaitForReady and the returned context, which also ends
+// once every address has refused.
 func (p *Pool) Reconnect(ctx context.Context, id pki.ID, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
 	return p.awaitRedial(ctx, id, forGossip, since, redialled)
 }
@@ -353,6 +364,7 @@ func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Tim
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
+	// If a dial has ended since the call began, the call's failure is current and a retry would not help.
 	if p.closed || peer == nil || peer.conns[u].conn == nil || !peer.conns[u].noDialSince(since) {
 		return nil, nil, false
 	}
@@ -364,6 +376,7 @@ func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Tim
 	go func() {
 		defer cancel()
 		for {
+			// Subscribe before the check, so that a dial that ends in between is not missed.
 			next := l.nextDial()
 			if l.refusedAll(addresses, since) {
 				return
@@ -400,8 +413,8 @@ func (p *Pool) Keep(wanted func(pki.ID) bool) {
 	p.keep(func(id pki.ID, _ use, _ *peerConn) bool { return wanted(id) })
 }
 
-// Sweep closes the connections that have been unused for idle, and the fallbacks that have had their time.
-// It keeps the gossip connections of wanted peers, unless they have failed.
+// Sweep closes the connections that have been unused for idle, and the fallbacks that are no longer needed. It keeps
+// the gossip connections of wanted peers, unless they have failed.
 func (p *Pool) Sweep(idle time.Duration, wanted func(pki.ID) bool) {
 	now := time.Now()
 	p.keep(func(id pki.ID, u use, l *peerConn) bool {
@@ -419,6 +432,7 @@ func (p *Pool) Sweep(idle time.Duration, wanted func(pki.ID) bool) {
 	})
 }
 
+// keep closes the connections that are not wanted, and removes the peers that have no connection or lease left.
 func (p *Pool) keep(wanted func(pki.ID, use, *peerConn) bool) {
 	var dropped []*grpc.ClientConn
 	p.mu.Lock()

@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// A call fails in the handshake if a different member answers at the peer's address.
 func TestPoolFindsOnlyTheExpectedNode(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -32,6 +33,7 @@ func TestPoolFindsOnlyTheExpectedNode(t *testing.T) {
 	})
 }
 
+// All gossip calls to a peer share one connection, which lasts until the pool drops the peer.
 func TestPoolKeepsOneConnectionAPeer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -58,10 +60,12 @@ func TestPoolKeepsOneConnectionAPeer(t *testing.T) {
 		if _, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address}); !errors.Is(err, ErrPoolClosed) {
 			t.Errorf("Conn on a closed pool: got %v, want ErrPoolClosed", err)
 		}
+		// Redial on a closed pool must not panic.
 		n.pool.Redial(nw.root.ID())
 	})
 }
 
+// A pool of MaxPool recently used peers rejects a new peer, but still serves those that it has.
 func TestPoolIsBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -99,6 +103,8 @@ func TestFullPoolEvictsLeastRecentlyUsed(t *testing.T) {
 			}
 			advance(time.Millisecond)
 		}
+		// Now only the first peer has been idle for minIdleToEvict. A new peer replaces it, and no other can be
+		// evicted.
 		advance(minIdleToEvict - MaxPool*time.Millisecond)
 		if err := open(pki.ID{2}); err != nil {
 			t.Error(err)
@@ -112,6 +118,7 @@ func TestFullPoolEvictsLeastRecentlyUsed(t *testing.T) {
 	})
 }
 
+// Sweep drops a peer only if it is both idle and not wanted.
 func TestSweepDropsUnusedPeers(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -138,29 +145,30 @@ func TestConnectionsThatFailedAreDroppedSoon(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		nw.root.address = "10.0.0.1:1"
+		nw.root.address = "10.0.0.1:1" // nothing listens there
 		if err := callJoin(n.gossipClient(nw.root)); status.Code(err) != codes.Unavailable {
 			t.Fatal(err)
 		}
-		left := func() int {
+		peersAfterSweep := func() int {
 			n.pool.Sweep(time.Minute, func(pki.ID) bool { return true })
 			return n.pool.Len()
 		}
-		if left() != 1 {
+		if peersAfterSweep() != 1 {
 			t.Error("the failed connection was dropped before failedIdle")
 		}
 		advance(failedIdle)
-		if left() != 0 {
+		if peersAfterSweep() != 0 {
 			t.Error("the failed connection is still in the pool after failedIdle")
 		}
 	})
 }
 
+// A call to a peer that refuses connections fails at once, instead of waiting for gRPC to reconnect.
 func TestUnreachablePeersFailFast(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		nw.root.address = "10.0.0.1:1"
+		nw.root.address = "10.0.0.1:1" // nothing listens there
 		start := time.Now()
 		if err := callJoin(n.gossipClient(nw.root)); status.Code(err) != codes.Unavailable || time.Since(start) > 100*time.Millisecond {
 			t.Errorf("got %v after %s, want Unavailable within 100ms", err, time.Since(start))
@@ -173,19 +181,19 @@ func TestConnectsAreBoundedInTime(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		var waited atomic.Int64
+		var longestDial atomic.Int64
 		n.pool.config.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
 			start := time.Now()
 			<-ctx.Done()
-			waited.Store(max(waited.Load(), int64(time.Since(start))))
+			longestDial.Store(max(longestDial.Load(), int64(time.Since(start))))
 			return nil, ctx.Err()
 		}
 		nw.root.address = "10.0.0.1:1"
-		for range 60 {
+		for range 60 { // until the backoff is at its maximum
 			_ = callJoin(n.gossipClient(nw.root))
 			settle()
 		}
-		if got := time.Duration(waited.Load()); got != connectTimeout {
+		if got := time.Duration(longestDial.Load()); got != connectTimeout {
 			t.Errorf("the longest dial took %s, want %s", got, connectTimeout)
 		}
 	})
@@ -197,41 +205,43 @@ func TestBackoffIsBounded(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		nw.root.serveGossip(stubGossipServer{})
-		var away atomic.Bool
-		away.Store(true)
+		var down atomic.Bool
+		down.Store(true)
 		n.pool.config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			if away.Load() {
+			if down.Load() {
 				return nil, errors.New("away")
 			}
 			return n.host.Dial(ctx, address)
 		}
-		for range 600 {
+		for range 600 { // ten minutes of failed calls
 			_ = callJoin(n.gossipClient(nw.root))
 			settle()
 		}
-		away.Store(false)
-		back := time.Now()
+		down.Store(false)
+		recovered := time.Now()
 		for callJoin(n.gossipClient(nw.root)) != nil {
 			advance(100 * time.Millisecond)
 		}
-		if took := time.Since(back); took > 7*time.Second {
+		// The bound is backoffMax (5 s), plus 20% jitter, plus a second to connect.
+		if took := time.Since(recovered); took > 7*time.Second {
 			t.Errorf("reconnected after %s, want at most 7s", took)
 		}
 	})
 }
 
+// A new address of a peer is dialed at once, even while its old address is in a long backoff.
 func TestNewAddressesAreTriedAtOnce(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		nw.root.serveGossip(stubGossipServer{})
-		at := nw.root.address
-		nw.root.address = "10.0.0.1:1"
-		for range 30 { // until the backoff is long
+		realAddress := nw.root.address
+		nw.root.address = "10.0.0.1:1" // nothing listens there
+		for range 30 {                 // until the backoff is long
 			_ = callJoin(n.gossipClient(nw.root))
 			settle()
 		}
-		conn, err := n.pool.Conn(nw.root.ID(), []string{"10.0.0.1:1", at})
+		conn, err := n.pool.Conn(nw.root.ID(), []string{"10.0.0.1:1", realAddress})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -243,7 +253,7 @@ func TestNewAddressesAreTriedAtOnce(t *testing.T) {
 			t.Errorf("reached the new address after %s, want at most 100ms", took)
 		}
 		// Removing the old address does not fail a call.
-		nw.root.address = at
+		nw.root.address = realAddress
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 	})
 }
@@ -253,18 +263,20 @@ func TestRedialPresentsCurrentCertificates(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		slow := make(chan struct{})
+		finishPush := make(chan struct{})
 		nw.root.serveGossip(stubGossipServer{push: func(context.Context) (*gossippb.PushResponse, error) {
-			<-slow
+			<-finishPush
 			return &gossippb.PushResponse{}, nil
 		}})
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
+		// Start a call that stays in progress until finishPush is closed.
 		pushed := make(chan error, 1)
 		go func() {
 			_, err := n.gossipClient(nw.root).Push(context.Background(), &gossippb.PushRequest{})
 			pushed <- err
 		}()
 		settle()
+		// Both ends rotate their certificates, which does not affect the open connection.
 		n.issueCertificate(2, time.Hour)
 		nw.root.issueCertificate(3, time.Hour)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
@@ -279,17 +291,19 @@ func TestRedialPresentsCurrentCertificates(t *testing.T) {
 		if claims, _ := n.registry.Leaf(nw.root.ID()); claims.Epoch != 3 {
 			t.Errorf("the server's epoch is %d, want 3", claims.Epoch)
 		}
-		close(slow)
+		close(finishPush)
 		if err := <-pushed; err != nil {
 			t.Errorf("the call that was in progress failed: %v", err)
 		}
 		settle()
+		// The old connection closes once its call has ended.
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("got %d connections, want 1", got)
 		}
 	})
 }
 
+// hostOf returns an IP address without a zone or IPv4 mapping, and an invalid address for other kinds of endpoint.
 func TestObservedHosts(t *testing.T) {
 	for address, want := range map[string]string{
 		"192.0.2.1:7":          "192.0.2.1",
@@ -326,15 +340,15 @@ func TestFreshenMakesAConnection(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveGossip(stubGossipServer{})
 		n := nw.newMember("10.0.0.2", pki.Server)
-		var up atomic.Bool
+		var networkUp atomic.Bool
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			if !up.Load() {
+			if !networkUp.Load() {
 				return nil, errors.New("the network is down")
 			}
 			return n.host.Dial(ctx, address)
 		}})
 		defer pool.Close()
-		ask := func() error {
+		join := func() error {
 			conn, err := pool.Conn(nw.root.ID(), []string{nw.root.address})
 			if err != nil {
 				return err
@@ -342,25 +356,26 @@ func TestFreshenMakesAConnection(t *testing.T) {
 			return callJoin(gossippb.NewGossipClient(conn))
 		}
 		pool.Freshen(nw.root.ID()) // no connection exists yet
-		if err := ask(); status.Code(err) != codes.Unavailable {
+		if err := join(); status.Code(err) != codes.Unavailable {
 			t.Fatalf("while the network is down: got %v, want Unavailable", err)
 		}
-		up.Store(true)
-		if err := ask(); status.Code(err) != codes.Unavailable {
+		networkUp.Store(true)
+		if err := join(); status.Code(err) != codes.Unavailable {
 			t.Errorf("before Freshen: got %v, want Unavailable from the earlier dial", err)
 		}
 		synctest.Wait() // gRPC fails calls a moment before it reports the failure in its state
 		pool.Freshen(nw.root.ID())
-		expectStatus(t, ask(), codes.OK, "")
+		expectStatus(t, join(), codes.OK, "")
 		for range 5 {
 			pool.Freshen(nw.root.ID())
-			expectStatus(t, ask(), codes.OK, "")
+			expectStatus(t, join(), codes.OK, "")
 		}
 		settle()
 		if got := nw.root.registry.Counts().Inbound; got != 1 {
 			t.Errorf("%d connections are left, want 1", got)
 		}
 		pool.Close()
+		// Freshen on a closed pool must not panic.
 		pool.Freshen(nw.root.ID())
 	})
 }
@@ -375,36 +390,39 @@ func TestFreshenEndsADialThatHangs(t *testing.T) {
 		var healed atomic.Bool
 		var dials atomic.Int32
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			if dials.Add(1); !healed.Load() {
+			dials.Add(1)
+			if !healed.Load() {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
 			return n.host.Dial(ctx, address)
 		}})
 		defer pool.Close()
-		ask := func(within time.Duration) error {
+		join := func(timeout time.Duration) error {
 			conn, err := pool.Conn(nw.root.ID(), []string{nw.root.address})
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), within)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			_, err = gossippb.NewGossipClient(conn).Join(ctx, &gossippb.JoinRequest{})
 			return err
 		}
-		if err := ask(hangTimeout - time.Millisecond); status.Code(err) != codes.DeadlineExceeded {
+		if err := join(hangTimeout - time.Millisecond); status.Code(err) != codes.DeadlineExceeded {
 			t.Fatalf("call during the partition: got %v, want DeadlineExceeded", err)
 		}
+		// The dial is a millisecond younger than hangTimeout, so Freshen leaves it alone.
 		pool.Freshen(nw.root.ID())
 		synctest.Wait()
 		if dials.Load() != 1 {
 			t.Errorf("got %d dials within %s, want 1", dials.Load(), hangTimeout)
 		}
+		// The dial reaches hangTimeout, so Freshen replaces it.
 		healed.Store(true)
 		advance(time.Millisecond)
 		began := time.Now()
 		pool.Freshen(nw.root.ID())
-		expectStatus(t, ask(connectTimeout), codes.OK, "")
+		expectStatus(t, join(connectTimeout), codes.OK, "")
 		if took := time.Since(began); took > 100*time.Millisecond {
 			t.Errorf("the call took %s with %d dials, want at most 100ms", took, dials.Load())
 		}
@@ -418,9 +436,9 @@ func TestBrokenCallbackDoesNotBlockPool(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveGossip(stubGossipServer{})
 		n := nw.newMember("10.0.0.2", pki.Server)
-		heard, release := make(chan struct{}, 8), make(chan struct{})
+		inCallback, release := make(chan struct{}, 8), make(chan struct{})
 		pool := NewPool(PoolConfig{Source: n, Registry: n.registry, Dial: n.host.Dial, Broken: func(pki.ID) {
-			heard <- struct{}{}
+			inCallback <- struct{}{}
 			<-release
 		}})
 		conn, err := pool.Conn(nw.root.ID(), []string{nw.root.address})
@@ -428,8 +446,9 @@ func TestBrokenCallbackDoesNotBlockPool(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectStatus(t, callJoin(gossippb.NewGossipClient(conn)), codes.OK, "")
+		// The server closes the connection, which calls Broken. The callback blocks until release is closed.
 		nw.root.registry.CloseAll()
-		<-heard
+		<-inCallback
 		done := make(chan struct{})
 		go func() {
 			pool.Redial(nw.root.ID())

@@ -48,9 +48,10 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	deadline, taken := time.Now().Add(r.Budget+queryGrace), false
+	deadline := time.Now().Add(r.Budget + queryGrace)
+	isNew := false
 	response, err := s.Queries.Serve(stream.Context(), member.ID, r, func(seen bool) error {
-		taken = !seen
+		isNew = !seen
 		return stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Accepted{Accepted: &gossippb.QueryAccepted{Seen: seen}}})
 	})
 	switch {
@@ -58,7 +59,7 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 		return status.Error(codes.ResourceExhausted, err.Error())
 	case err != nil:
 		return handlerError(err)
-	case !taken:
+	case !isNew: // a duplicate gets only the acknowledgment
 		return nil
 	}
 	return within(time.Until(deadline), errUnread, func() error { return sendAnswers(stream, response) })
@@ -87,6 +88,7 @@ func (p *Pool) useFor(to pki.ID, r fanout.Request) use {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The lengths are equal if none of the peer's paths leads through a relay.
 	if peer := p.peers[to]; peer != nil && len(ownAddresses(peer.addresses)) == len(peer.addresses) && peer.conns[forGossip].shareable() {
 		return forGossip
 	}
@@ -95,7 +97,8 @@ func (p *Pool) useFor(to pki.ID, r fanout.Request) use {
 
 // Query sends a query to a peer and calls accepted when the peer acknowledges it.
 func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
-	u, begun := p.useFor(to, r), time.Now()
+	u := p.useFor(to, r)
+	begun := time.Now()
 	conn, err := p.get(to, u, addresses)
 	if err != nil {
 		return fanout.Response{}, err
@@ -106,16 +109,18 @@ func (p *Pool) Query(ctx context.Context, to pki.ID, addresses []string, r fanou
 		return response, err
 	}
 	// The failure may be left over from before the peer restarted.
-	again, end, ok := p.awaitRedial(ctx, to, u, begun, false)
+	retryCtx, cancel, ok := p.awaitRedial(ctx, to, u, begun, false)
 	if !ok {
 		return response, err
 	}
-	defer end()
-	return p.askQuery(again, to, conn, r, accepted, grpc.WaitForReady(true))
+	defer cancel()
+	return p.askQuery(retryCtx, to, conn, r, accepted, grpc.WaitForReady(true))
 }
 
 var queryStream = &grpc.StreamDesc{StreamName: "Query", ServerStreams: true}
 
+// askQuery makes one attempt at a query on conn. It calls accepted at the acknowledgment, and then collects the
+// answers. The response is empty if the peer had already seen the query.
 func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r fanout.Request, accepted func(seen bool), options ...grpc.CallOption) (fanout.Response, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
@@ -125,7 +130,8 @@ func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r
 		return fanout.Response{}, err
 	}
 	stream := &grpc.GenericClientStream[gossippb.QueryRequest, gossippb.QueryResponse]{ClientStream: raw}
-	// The connection is ready only now. If the stream has failed, Recv returns the reason.
+	// The remaining budget is computed only now, because NewStream may have waited for a connection. Send returns
+	// io.EOF if the stream has failed, and Recv then returns the reason.
 	if err := stream.Send(wire.EncodeQuery(r.Remaining())); err != nil && !errors.Is(err, io.EOF) {
 		return fanout.Response{}, err
 	}
@@ -155,9 +161,11 @@ func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r
 		if err := wire.QueryAnswers(next.GetAnswers(), answers); err != nil {
 			return fanout.Response{}, err
 		}
-		if i == 1 { // responses of this size need a larger window than gossip's, so connect for the next one
-			if wide, err := p.get(to, forPrograms, nil); err == nil {
-				wide.Connect()
+		// A response of several messages needs a larger window than gossip's, so open the application connection
+		// for the next query.
+		if i == 1 {
+			if programConn, err := p.get(to, forPrograms, nil); err == nil {
+				programConn.Connect()
 			}
 		}
 	}

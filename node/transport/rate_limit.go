@@ -46,13 +46,15 @@ func newLimiter() *limiter {
 	}
 }
 
-// allow checks the address's own bucket first, so that one address cannot drain the global one.
+// allow reports whether a registration from source is within the rate limits. It checks the address's own bucket first,
+// so that one address cannot drain the global one.
 func (l *limiter) allow(source netip.Prefix) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.bucket(source).Allow() && l.all.Allow()
 }
 
+// bucket returns the rate limiter of source, and moves it to the young generation. l.mu must be held.
 func (l *limiter) bucket(source netip.Prefix) *rate.Limiter {
 	if b, ok := l.young[source]; ok {
 		return b

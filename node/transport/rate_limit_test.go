@@ -14,12 +14,13 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// One address may start RegistrationBurst registrations at once, and after that RegistrationRate per second.
 func TestRegistrationsAreRateLimited(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
 		n := nw.newNonMember("10.0.0.2")
-		try := func() codes.Code {
+		register := func() codes.Code {
 			stream := n.register(nw.root)
 			_, err := ask(stream, aHello)
 			_ = stream.CloseSend()
@@ -27,31 +28,34 @@ func TestRegistrationsAreRateLimited(t *testing.T) {
 			return status.Code(err)
 		}
 		for i := range RegistrationBurst {
-			if code := try(); code != codes.OK {
+			if code := register(); code != codes.OK {
 				t.Fatalf("registration %d within the burst: got %s, want OK", i, code)
 			}
 		}
 		passed := 0
 		for range 20 { // each takes 4 ms of round trips
-			if try() == codes.OK {
+			if register() == codes.OK {
 				passed++
 			}
 		}
+		// The bucket refills a little while the attempts run.
 		if passed > 2 {
 			t.Errorf("%d registrations beyond the burst were accepted, want at most 2", passed)
 		}
 		settle()
-		if code := try(); code != codes.OK {
+		if code := register(); code != codes.OK {
 			t.Errorf("registration a second later: got %s, want OK", code)
 		}
 	})
 }
 
+// The limiter remembers a bounded number of addresses, and its global limit holds however many addresses there are.
 func TestLimiterIsBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := newLimiter()
 		source := func(i int) string { return fmt.Sprintf("10.%d.%d.1", i>>8, i&255) }
 		passed := 0
+		// 5000 addresses register at the same instant.
 		for i := range 5000 {
 			if l.allow(sourceOf(hostOf(mustTCP(source(i))))) {
 				passed++
@@ -68,7 +72,8 @@ func TestLimiterIsBounded(t *testing.T) {
 		for i := range 3 * maxBuckets {
 			l.bucket(sourceOf(hostOf(mustTCP(source(i)))))
 			busy := l.bucket(sourceOf(hostOf(mustTCP("192.0.2.1"))))
-			if i < RegistrationBurst != busy.Allow() {
+			wantAllowed := i < RegistrationBurst
+			if wantAllowed != busy.Allow() {
 				t.Fatalf("registration %d of the busy address: want only the first %d allowed", i, RegistrationBurst)
 			}
 		}
@@ -77,39 +82,44 @@ func TestLimiterIsBounded(t *testing.T) {
 
 func mustTCP(host string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(host), Port: 1} }
 
+// atMost rejects a stream while all of its slots are taken, and admits streams again once they are free.
 func TestConcurrentRegistrationsAreBounded(t *testing.T) {
-	wrap := atMost(2)
+	intercept := atMost(2)
 	info := &grpc.StreamServerInfo{FullMethod: "/m"}
-	free := make(chan struct{})
+	release := make(chan struct{})
 	started := make(chan struct{})
 	done := make(chan error)
+	// Occupy both slots until release is closed.
 	for range 2 {
 		go func() {
-			done <- wrap(nil, nil, info, func(any, grpc.ServerStream) error {
+			done <- intercept(nil, nil, info, func(any, grpc.ServerStream) error {
 				started <- struct{}{}
-				<-free
+				<-release
 				return nil
 			})
 		}()
 		<-started
 	}
-	nothing := func(any, grpc.ServerStream) error { return nil }
-	expectStatus(t, wrap(nil, nil, info, nothing), codes.ResourceExhausted, "refused /m: too many run at once, try again in a second")
-	close(free)
+	noopHandler := func(any, grpc.ServerStream) error { return nil }
+	expectStatus(t, intercept(nil, nil, info, noopHandler), codes.ResourceExhausted,
+		"refused /m: too many run at once, try again in a second")
+	close(release)
 	for range 2 {
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}
-	expectStatus(t, wrap(nil, nil, info, nothing), codes.OK, "")
+	expectStatus(t, intercept(nil, nil, info, noopHandler), codes.OK, "")
 }
 
+// The registration server refuses a registration while MaxRegistrations others are open.
 func TestServerBoundsConcurrentRegistrations(t *testing.T) {
 	testenv.Medium(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
 		for i := range MaxRegistrations + 1 {
+			// The claim authenticates the connection, so that the gate does not drop it. The stream stays open.
 			_, err := ask(nw.newNonMember(fmt.Sprintf("10.1.0.%d", i)).register(nw.root), aClaim)
 			if i < MaxRegistrations {
 				expectStatus(t, err, codes.OK, "")

@@ -23,6 +23,7 @@ func (r *methodRecorder) Invoke(_ context.Context, method string, _, _ any, _ ..
 	return nil
 }
 
+// A pull of each kind of record maps to an RPC that returns the same kind, and that server-mode members may call.
 func TestEveryRecordKindHasAnRPC(t *testing.T) {
 	for kind := range gossip.NumRecordKinds {
 		var conn methodRecorder

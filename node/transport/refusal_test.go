@@ -19,18 +19,23 @@ func (n *testNode) learnEviction(peer *testNode) {
 	n.trust.Store(&pki.Trust{Genesis: n.nw.genesis, Rulings: pki.NewRulings([]pki.Ruling{eviction})})
 }
 
+// Rejected recognizes an eviction by the status detail alone, and by the message alone, which is all that older nodes
+// send.
 func TestEvictionIsRecognisedByDetailOrByMessage(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		server, evicted := nw.root.serveGossip(stubGossipServer{}), nw.newMember("10.0.0.2", pki.Server)
+		server := nw.root.serveGossip(stubGossipServer{})
+		evicted := nw.newMember("10.0.0.2", pki.Server)
 		server.learnEviction(evicted)
-		sent := status.Convert(callJoin(evicted.gossipClient(server)))
-		if sent.Code() != codes.PermissionDenied || !strings.Contains(sent.Message(), "not a member of this network: evicted by") {
-			t.Errorf("older nodes would not recognize %v as an eviction", sent)
+		refusal := status.Convert(callJoin(evicted.gossipClient(server)))
+		if refusal.Code() != codes.PermissionDenied ||
+			!strings.Contains(refusal.Message(), "not a member of this network: evicted by") {
+			t.Errorf("older nodes would not recognize %v as an eviction", refusal)
 		}
-		reworded := sent.Proto()
+		reworded := refusal.Proto()
 		reworded.Message = "reworded"
-		for _, err := range []error{status.ErrorProto(reworded), status.Error(sent.Code(), sent.Message())} {
+		// The first error has only the original detail, and the second only the original message.
+		for _, err := range []error{status.ErrorProto(reworded), status.Error(refusal.Code(), refusal.Message())} {
 			if why, rejected := Rejected(err); !rejected || why != "evicted by the founder key" {
 				t.Errorf("Rejected(%v) = %q, %v; want the founder key's eviction and true", err, why, rejected)
 			}
@@ -42,6 +47,8 @@ func TestEvictionIsRecognisedByDetailOrByMessage(t *testing.T) {
 	})
 }
 
+// WithHandshakeError makes a call's error wrap the reason why this node rejected the peer, without changing the error's
+// text or code. It does so only until a handshake succeeds.
 func TestCallErrorsKeepTheHandshakeError(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -49,11 +56,12 @@ func TestCallErrorsKeepTheHandshakeError(t *testing.T) {
 		expired := nw.newMember("10.0.0.3", pki.Server).serveGossip(stubGossipServer{})
 		expired.issueCertificate(2, 10*time.Minute)
 		nw.root.learnEviction(evicted)
+		// The certificate with a life of 10 minutes expires, while the others stay valid.
 		advance(30 * time.Minute)
 		for peer, want := range map[*testNode]error{evicted: pki.ErrStranger, expired: pki.ErrValidity} {
-			call := callJoin(nw.root.gossipClient(peer))
-			err := nw.root.pool.WithHandshakeError(peer.ID(), call)
-			if !errors.Is(err, want) || err.Error() != call.Error() || !Unreached(err) {
+			callErr := callJoin(nw.root.gossipClient(peer))
+			err := nw.root.pool.WithHandshakeError(peer.ID(), callErr)
+			if !errors.Is(err, want) || err.Error() != callErr.Error() || !Unreached(err) {
 				t.Errorf("got %v, want the call's error wrapping %q", err, want)
 			}
 			if _, rejected := Rejected(err); rejected {
@@ -61,11 +69,13 @@ func TestCallErrorsKeepTheHandshakeError(t *testing.T) {
 			}
 		}
 
+		// The peer renews its certificate, and gRPC reconnects after its backoff.
 		expired.issueCertificate(3, time.Hour)
 		advance(2 * backoffMax)
 		if err := callJoin(nw.root.gossipClient(expired)); err != nil {
 			t.Fatal(err)
 		}
+		// ErrBusy stands for any later failure of a call.
 		if err := nw.root.pool.WithHandshakeError(expired.ID(), ErrBusy); errors.Is(err, pki.ErrValidity) {
 			t.Error("a handshake error outlived the next successful handshake")
 		}

@@ -105,9 +105,9 @@ func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, 
 func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j Joining) (Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	slow := time.AfterFunc(helloTimeout, cancel)
+	helloTimer := time.AfterFunc(helloTimeout, cancel)
 	stream, welcome, err := sendHello(ctx, conn, cert, j.Token.Network)
-	if !slow.Stop() {
+	if !helloTimer.Stop() { // the timer has fired
 		err = markCrowded(fmt.Errorf("register: %w: no response within %s", ErrUnreachable, helloTimeout))
 	}
 	if err != nil {
@@ -124,6 +124,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j
 	ready := &gossippb.RegisterReady{Contact: wire.Envelope(record.Sealed)}
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: ready}})
 	out := Outcome{Admission: admission}
+	// The node has been admitted by now, so a failure from here on is only a warning.
 	resp, err := stream.Recv()
 	if err == nil {
 		out.Warning, err = wire.ParseDone(resp.GetDone())
@@ -169,6 +170,7 @@ func remote(err error) error {
 	s := status.Convert(err)
 	switch s.Code() {
 	case codes.PermissionDenied, codes.InvalidArgument, codes.FailedPrecondition:
+		// pki.ErrUniform has the same prefix as an undecided registration, but is a final refusal.
 		if reason, undecided := strings.CutPrefix(s.Message(), undecidedPrefix); undecided && s.Message() != pki.ErrUniform {
 			return fmt.Errorf("register: %w: %s", ErrUndecided, reason)
 		}
@@ -185,11 +187,11 @@ func remote(err error) error {
 func markCrowded(err error) error { return fmt.Errorf("%w (%w)", err, ErrCrowded) }
 
 // explainClock adds both nodes' times to err if their clocks differ by more than pki.Tolerance.
-func explainClock(err error, theirs time.Time) error {
-	off := time.Since(theirs).Round(time.Second)
-	if off.Abs() <= pki.Tolerance {
+func explainClock(err error, remoteTime time.Time) error {
+	skew := time.Since(remoteTime).Round(time.Second)
+	if skew.Abs() <= pki.Tolerance {
 		return err
 	}
 	return fmt.Errorf("%w (clocks differ: local time is %s, remote time is %s)",
-		err, time.Now().UTC().Format(time.RFC3339), theirs.UTC().Format(time.RFC3339))
+		err, time.Now().UTC().Format(time.RFC3339), remoteTime.UTC().Format(time.RFC3339))
 }

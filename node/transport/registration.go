@@ -55,7 +55,8 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 	client, err := singleConnClient(ctx, conn)
 	if err != nil {
 		_ = raw.Close()
-		// A shared port asks for a certificate too, but does not insist. Read repeats the alert.
+		// Only a gossip port that is not shared requires a client certificate. Its TLS alert arrives after the
+		// client's handshake has ended, and Read returns that alert again.
 		if _, alert := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(alert), "certificate required") {
 			err = ErrGossipPort
 		}
@@ -92,22 +93,25 @@ func singleConnClient(ctx context.Context, conn net.Conn, options ...grpc.DialOp
 	return client, nil
 }
 
+// registrationHandshake runs an anonymous client's TLS handshake and returns the server's verified certificate. The
+// zero network matches any.
 func registrationHandshake(
 	ctx context.Context, raw net.Conn, config *tls.Config, network pki.Pin,
 ) (*tls.Conn, pki.LeafClaims, error) {
 	var claims pki.LeafClaims
-	var refused error
+	var certErr error
 	config.VerifyConnection = func(s tls.ConnectionState) error {
-		claims, refused = verifyCert(s)
-		if refused == nil && network != (pki.Pin{}) && claims.Network.Pin() != network {
-			refused = fmt.Errorf("node %s %w", claims.ID, ErrOtherNetwork)
+		claims, certErr = verifyCert(s)
+		if certErr == nil && network != (pki.Pin{}) && claims.Network.Pin() != network {
+			certErr = fmt.Errorf("node %s %w", claims.ID, ErrOtherNetwork)
 		}
-		return refused
+		return certErr
 	}
 	conn := tls.Client(raw, config)
 	err := handshake(ctx, conn)
-	if refused != nil {
-		return nil, pki.LeafClaims{}, refused
+	// A rejected certificate must not be reported as an unreachable node.
+	if certErr != nil {
+		return nil, pki.LeafClaims{}, certErr
 	}
 	if err != nil {
 		return nil, pki.LeafClaims{}, handshakeFailure(err)

@@ -74,6 +74,7 @@ func (n *testNode) register(acceptor *testNode) registrationStream {
 	return n.begin(n.dial(acceptor))
 }
 
+// begin opens a Register stream on conn.
 func (n *testNode) begin(conn *grpc.ClientConn) registrationStream {
 	n.nw.t.Helper()
 	stream, err := gossippb.NewRegistrationClient(conn).Register(context.Background())
@@ -97,6 +98,7 @@ func ask(s registrationStream, request *gossippb.RegisterRequest) (string, error
 	return string(answer.GetWelcome().GetNonce()), err
 }
 
+// Both ends of a registration derive the same exporter value, and each connection has a different one.
 func TestBothEndsHaveSameExporterValue(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -127,6 +129,7 @@ func TestBothEndsHaveSameExporterValue(t *testing.T) {
 	})
 }
 
+// DialRegistration distinguishes a node of another network from an address that is unreachable or hangs up.
 func TestDialRegistrationFails(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -149,7 +152,7 @@ func TestDialRegistrationFails(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 		// Servers that hang up before, and after, the handshake.
-		for _, shake := range []bool{false, true} {
+		for _, afterHandshake := range []bool{false, true} {
 			l, err := nw.net.Host("10.0.0.3").Listen(":0")
 			if err != nil {
 				t.Fatal(err)
@@ -159,13 +162,13 @@ func TestDialRegistrationFails(t *testing.T) {
 				if err != nil {
 					return
 				}
-				if shake {
+				if afterHandshake {
 					_ = plainServer(insecureTLSConfig(nw.root.Leaf().Certificate))(&tlsEnd{c})
 				}
 				_ = c.Close()
 			}()
 			if err := dial(l.Addr().String()); !errors.Is(err, ErrUnreachable) {
-				t.Errorf("server that hangs up (after the handshake: %t): got %v, want ErrUnreachable", shake, err)
+				t.Errorf("server that hangs up (after the handshake: %t): got %v, want ErrUnreachable", afterHandshake, err)
 			}
 			_ = l.Close()
 		}
@@ -189,12 +192,14 @@ func TestRegistrationNeverReconnects(t *testing.T) {
 	})
 }
 
+// A registration's connection outlives UnprovenLife only if the handler has called Proven.
 func TestProvenConnectionsLeaveTheGate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		r := new(registrar)
 		nw.root.serveRegistration(r)
 		proven, unproven := nw.newNonMember("10.0.0.2").register(nw.root), nw.newNonMember("10.0.0.3").register(nw.root)
+		// The stub server calls Proven for a claim, but not for a hello.
 		for s, request := range map[registrationStream]*gossippb.RegisterRequest{proven: aClaim, unproven: aHello} {
 			if _, err := ask(s, request); err != nil {
 				t.Fatal(err)
@@ -224,25 +229,27 @@ func TestManInTheMiddleChangesExporterValue(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
-		relay := nw.newMember("10.0.0.3", pki.Server)
-		l, err := relay.host.Listen(":0")
+		middle := nw.newMember("10.0.0.3", pki.Server)
+		l, err := middle.host.Listen(":0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer l.Close()
-		relay.address = l.Addr().String()
+		middle.address = l.Addr().String()
+		// The man in the middle terminates the client's TLS session, and forwards the data over its own session to the
+		// root.
 		go func() {
 			in, err := l.Accept()
 			if err != nil {
 				return
 			}
-			out, err := relay.host.Dial(context.Background(), nw.root.address)
+			out, err := middle.host.Dial(context.Background(), nw.root.address)
 			if err != nil {
 				return
 			}
-			splice(tls.Server(in, insecureTLSConfig(relay.Leaf().Certificate)), tls.Client(out, insecureTLSConfig()))
+			splice(tls.Server(in, insecureTLSConfig(middle.Leaf().Certificate)), tls.Client(out, insecureTLSConfig()))
 		}()
-		stream := nw.newNonMember("10.0.0.2").register(relay)
+		stream := nw.newNonMember("10.0.0.2").register(middle)
 		ours, err := Exporter(stream.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -252,7 +259,7 @@ func TestManInTheMiddleChangesExporterValue(t *testing.T) {
 			t.Errorf("got exporter values %x and %x, error %v; want them to differ", ours, theirs, err)
 		}
 		nw.root.registry.CloseAll()
-		settle() // for the relay to notice
+		settle() // lets splice notice the close and return
 	})
 }
 
@@ -266,6 +273,7 @@ func splice(a, b net.Conn) {
 	_ = b.Close()
 }
 
+// The registration port refuses every gossip method, even if the service is registered on its server by mistake.
 func TestRegistrationPortHasNothingElse(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -282,6 +290,8 @@ func TestRegistrationPortHasNothingElse(t *testing.T) {
 	})
 }
 
+// A registration at a gossip port fails with advice on the right port. The error is not ErrCrowded, which would invite
+// a retry.
 func TestRegistrationAtGossipPortSuggestsRegistrationPort(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -295,7 +305,9 @@ func TestRegistrationAtGossipPortSuggestsRegistrationPort(t *testing.T) {
 	})
 }
 
+// The error codes of Windows sockets are classified like their Unix counterparts.
 func TestWinsockErrors(t *testing.T) {
+	// These are WSAECONNABORTED, WSAECONNRESET and WSAECONNREFUSED.
 	const aborted, reset, refused = syscall.Errno(10053), syscall.Errno(10054), syscall.Errno(10061)
 	if !errors.Is(handshakeFailure(reset), ErrCrowded) || !errors.Is(handshakeFailure(aborted), ErrCrowded) {
 		t.Error("a connection that the server closed does not count as a full gate")

@@ -55,7 +55,7 @@ type Registry struct {
 	certs  map[pki.ID]pki.LeafClaims
 	order  []pki.ID
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
-	lost   []*gated                     // relayed connections that CloseFrom has closed, until their relay is told
+	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
 
 	refused atomic.Uint64 // calls
 	traffic *traffic
@@ -108,30 +108,32 @@ func (r *Registry) CloseDisallowed() int {
 	return r.revoke(func(c *connection) bool { return c.allow != nil && c.allow(c.verdict.Load().member.Chain) != nil })
 }
 
-// CloseSilent closes the inbound connections that have had calls but no traffic during the last count
-// invocations. Callers ping while they have calls, so these are gone. gRPC does not notice that,
+// CloseSilent closes the inbound connections that have had calls in flight but no traffic during the last count
+// invocations of CloseSilent. Callers ping while they have calls, so such a caller is gone. gRPC does not notice that,
 // because a server stops sending its own pings when a connection reaches its maximum age.
 func (r *Registry) CloseSilent(count int32) int {
 	return r.end(func(c *connection) bool { return c.busy() && c.silent.Add(1) > count })
 }
 
-// CloseFrom closes the connections whose local address is one of the given ones, which this host has
-// lost. No packet can notify the other end, so each [RelayLink] reports its own to the relay, and
-// r.Direct reports the direct ones.
+// CloseFrom closes the connections whose local address is one of the given ones, which this host has lost. No packet
+// can notify the other end, so each [RelayLink] reports its lost connections to its relay, and r.Direct reports the
+// direct ones.
 func (r *Registry) CloseFrom(lost []netip.Addr) int {
 	return r.closeFrom(lost, func(*connection) bool { return true })
 }
 
-// CloseImpatientFrom is like CloseFrom for addresses that may work again. It spares the connections that
-// carry the calls of patient callers, and any member's caller may be one.
+// CloseImpatientFrom is like CloseFrom for addresses that may work again. It spares the outbound connections with calls
+// of patient callers, and all inbound connections with calls, because a remote caller may be patient too.
 func (r *Registry) CloseImpatientFrom(down []netip.Addr) int {
 	return r.closeFrom(down, func(c *connection) bool { return !c.sent.busy() && !c.busy() })
 }
 
-func (r *Registry) closeFrom(lost []netip.Addr, which func(*connection) bool) int {
+// closeFrom closes the matching connections whose local address is in lost, and queues them to be reported.
+func (r *Registry) closeFrom(lost []netip.Addr, matches func(*connection) bool) int {
 	return r.end(func(c *connection) bool {
-		gone := slices.Contains(lost, hostOf(c.raw.LocalAddr())) && which(c)
+		gone := slices.Contains(lost, hostOf(c.raw.LocalAddr())) && matches(c)
 		if g, ok := c.raw.(*gated); ok && gone && c.relayed() {
+			// Drop the oldest entries beyond maxLost. r.end holds the lock.
 			r.lost = append(r.lost[max(0, len(r.lost)-maxLost):], g)
 		} else if gone {
 			r.Direct.Lose(c.session)
@@ -144,15 +146,17 @@ func (r *Registry) closeFrom(lost []netip.Addr, which func(*connection) bool) in
 func (r *Registry) PeersFrom(local []netip.Addr) (ids []pki.ID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for id, of := range r.peers {
-		if slices.ContainsFunc(of, func(c *connection) bool { return !c.inbound && slices.Contains(local, hostOf(c.raw.LocalAddr())) }) {
+	dialedFromLocal := func(c *connection) bool { return !c.inbound && slices.Contains(local, hostOf(c.raw.LocalAddr())) }
+	for id, conns := range r.peers {
+		if slices.ContainsFunc(conns, dialedFromLocal) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// lostVia returns the tickets of the lost connections through a relay. If forget is set, it does so only once.
+// lostVia returns the tickets of the lost connections through the relay with the given addresses. If forget is set, it
+// also removes those connections from r.lost.
 func (r *Registry) lostVia(addresses []string, forget bool) (tickets [][]byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,8 +193,8 @@ func (r *Registry) Leaf(id pki.ID) (pki.LeafClaims, bool) {
 func (r *Registry) Chains() (chains []pki.Chain) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, of := range r.peers {
-		for _, c := range of {
+	for _, conns := range r.peers {
+		for _, c := range conns {
 			if v := c.verdict.Load(); v != nil && v.err == nil {
 				chains = append(chains, v.member.Chain)
 			}
@@ -202,17 +206,19 @@ func (r *Registry) Chains() (chains []pki.Chain) {
 // add registers a connection until it closes. If its peer has too many, add closes an older one.
 func (r *Registry) add(c *connection) {
 	c.lastCall.Store(time.Now().UnixNano())
-	oldest := r.enter(c)
+	excess := r.enter(c)
 	c.raw.whenClosed(func() {
 		r.forget(c)
 		c.untrack()
 	})
-	if oldest != nil {
-		oldest.end()
+	if excess != nil {
+		excess.end()
 	}
 }
 
-func (r *Registry) enter(c *connection) (oldest *connection) {
+// enter adds c to the registry. If that exceeds the limit of c's peer, enter removes another connection and returns it
+// for the caller to close.
+func (r *Registry) enter(c *connection) (excess *connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := c.claims.ID
@@ -220,25 +226,27 @@ func (r *Registry) enter(c *connection) (oldest *connection) {
 	if c.key != nil {
 		r.calls[c.key] = c
 	}
-	oldest = r.overBound(c)
-	if oldest != nil {
-		r.remove(oldest)
+	excess = r.overBound(c)
+	if excess != nil {
+		r.remove(excess)
 	}
-	return oldest
+	return excess
 }
 
-// overBound returns the connection to close if added is one too many for its peer.
+// overBound returns the connection to close if added is one too many for its peer, and otherwise nil. r.mu must be
+// held.
 func (r *Registry) overBound(added *connection) *connection {
 	if added.claims.ID.IsZero() || !added.inbound {
 		return nil // registrations have no ID; the gate bounds them
 	}
 	others := slices.DeleteFunc(slices.Clone(r.peers[added.claims.ID]), func(c *connection) bool { return !c.inbound || c == added })
 	switch {
-	case added.load == nil && len(others) >= MaxInboundPerPeer:
+	case added.load == nil && len(others) >= MaxInboundPerPeer: // the node has no services or routes
 		return others[0]
 	case len(others) < MaxServingPerPeer:
 		return nil
 	}
+	// Choose the connection whose last call is oldest, and prefer one without calls in flight.
 	if idle := slices.DeleteFunc(slices.Clone(others), (*connection).busy); len(idle) > 0 {
 		others = idle
 	}
@@ -293,12 +301,12 @@ func (r *Registry) revoke(which func(*connection) bool) int {
 }
 
 // take removes and returns the matching connections, which the caller must close.
-func (r *Registry) take(which func(*connection) bool) (ended []*connection) {
+func (r *Registry) take(matches func(*connection) bool) (ended []*connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, of := range r.peers {
-		for _, c := range of {
-			if which(c) {
+	for _, conns := range r.peers {
+		for _, c := range conns {
+			if matches(c) {
 				ended = append(ended, c)
 			}
 		}
@@ -316,16 +324,17 @@ func (r *Registry) forget(c *connection) {
 	r.remove(c)
 }
 
+// remove deletes c from the registry if it is still there. r.mu must be held.
 func (r *Registry) remove(c *connection) {
-	of := r.peers[c.claims.ID]
-	i := slices.Index(of, c)
+	conns := r.peers[c.claims.ID]
+	i := slices.Index(conns, c)
 	if i < 0 {
 		return
 	}
-	if len(of) == 1 {
+	if len(conns) == 1 {
 		delete(r.peers, c.claims.ID)
 	} else {
-		r.peers[c.claims.ID] = slices.Delete(of, i, i+1)
+		r.peers[c.claims.ID] = slices.Delete(conns, i, i+1)
 	}
 	if c.key != nil {
 		delete(r.calls, c.key)
@@ -353,8 +362,8 @@ func (r *Registry) find(ctx context.Context) (*connection, error) {
 	return nil, errClosed
 }
 
-// handshakeTime returns how long the handshake of a call's connection took, or 0 if that is closed. It
-// serves as an upper bound of the RTT, which both ends know for every path and every kind of member.
+// handshakeTime returns how long the handshake of a call's connection took, or 0 if the connection is closed. The
+// result serves as an upper bound of the RTT, and is known at both ends for every path and every kind of member.
 func (r *Registry) handshakeTime(ctx context.Context) time.Duration {
 	c, err := r.find(ctx)
 	if err != nil {

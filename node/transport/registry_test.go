@@ -23,26 +23,27 @@ func hang(ctx context.Context) (*gossippb.JoinResponse, error) {
 	return nil, ctx.Err()
 }
 
+// Closing a node's connections fails its calls in progress, in either direction, and leaves other nodes' calls running.
 func TestCloseEndsTheCallsOfANode(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
-		guest, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
+		target, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
 		nw.root.serveGossip(stubGossipServer{join: hang})
-		ended := make(map[*testNode]error)
-		for _, n := range []*testNode{guest, other} {
-			go func() { ended[n] = callJoin(n.gossipClient(nw.root)) }()
+		callErrs := make(map[*testNode]error)
+		for _, n := range []*testNode{target, other} {
+			go func() { callErrs[n] = callJoin(n.gossipClient(nw.root)) }()
 			settle() // one after the other: the map has no lock
 		}
 		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 2, Peers: 2}) {
 			t.Errorf("got %+v, want 2 inbound connections from 2 peers", counts)
 		}
-		if n := nw.root.registry.Close(guest.ID()); n != 1 {
+		if n := nw.root.registry.Close(target.ID()); n != 1 {
 			t.Errorf("Close closed %d connections, want 1", n)
 		}
 		settle()
-		if status.Code(ended[guest]) != codes.Unavailable || ended[other] != nil {
+		if status.Code(callErrs[target]) != codes.Unavailable || callErrs[other] != nil {
 			t.Errorf("the closed peer's call ended with %v and the other's with %v, want Unavailable and nil",
-				ended[guest], ended[other])
+				callErrs[target], callErrs[other])
 		}
 		if counts := nw.root.registry.Counts(); counts != (Counts{Inbound: 1, Peers: 1}) {
 			t.Errorf("after Close: got %+v, want 1 inbound connection from 1 peer", counts)
@@ -52,8 +53,8 @@ func TestCloseEndsTheCallsOfANode(t *testing.T) {
 			t.Errorf("Close closed %d outbound connections, want 1", n)
 		}
 		settle()
-		if status.Code(ended[other]) != codes.Unavailable {
-			t.Errorf("call on the closed outbound connection: got %v, want Unavailable", ended[other])
+		if status.Code(callErrs[other]) != codes.Unavailable {
+			t.Errorf("call on the closed outbound connection: got %v, want Unavailable", callErrs[other])
 		}
 		if a, b := nw.root.registry.Counts(), other.registry.Counts(); a != (Counts{}) || b != (Counts{}) {
 			t.Errorf("got counts %+v and %+v, want no connections", a, b)
@@ -61,6 +62,7 @@ func TestCloseEndsTheCallsOfANode(t *testing.T) {
 	})
 }
 
+// CloseBelow closes a connection only if its certificate's epoch is strictly below the given one.
 func TestCloseBelowEndsOldEpochsOnly(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -68,15 +70,16 @@ func TestCloseBelowEndsOldEpochsOnly(t *testing.T) {
 		nw.root.serveGossip(stubGossipServer{})
 		n.issueCertificate(7, time.Hour)
 		expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
-		if k := nw.root.registry.CloseBelow(n.ID(), 7); k != 0 {
-			t.Errorf("CloseBelow(7) closed %d connections of epoch 7, want 0", k)
+		if numClosed := nw.root.registry.CloseBelow(n.ID(), 7); numClosed != 0 {
+			t.Errorf("CloseBelow(7) closed %d connections of epoch 7, want 0", numClosed)
 		}
-		if k := nw.root.registry.CloseBelow(n.ID(), 8); k != 1 {
-			t.Errorf("CloseBelow(8) closed %d connections of epoch 7, want 1", k)
+		if numClosed := nw.root.registry.CloseBelow(n.ID(), 8); numClosed != 1 {
+			t.Errorf("CloseBelow(8) closed %d connections of epoch 7, want 1", numClosed)
 		}
 	})
 }
 
+// CloseAll also closes the connections of registrations, which belong to no peer.
 func TestCloseAllEndsRegistrationsToo(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -120,13 +123,14 @@ func TestMemberCertificatesAreRemembered(t *testing.T) {
 	})
 }
 
+// A registry that holds MaxLeaves certificates forgets the one that it has seen least recently.
 func TestRememberedCertificatesAreBounded(t *testing.T) {
 	r := NewRegistry()
 	claims := func(i int) pki.LeafClaims { return pki.LeafClaims{ID: pki.ID{1, byte(i >> 8), byte(i)}} }
 	for i := range MaxLeaves {
 		r.remember(claims(i))
 	}
-	r.remember(claims(0)) // seen again
+	r.remember(claims(0)) // seen again, which makes certificate 1 the oldest
 	r.remember(claims(MaxLeaves))
 	for i, want := range map[int]bool{0: true, 1: false, 2: true, MaxLeaves: true} {
 		if _, ok := r.Leaf(claims(i).ID); ok != want {
@@ -138,28 +142,31 @@ func TestRememberedCertificatesAreBounded(t *testing.T) {
 	}
 }
 
+// A peer that opens more than MaxInboundPerPeer connections loses its oldest one. Other peers are not affected.
 func TestPeerAtLimitLosesOldestConnection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n, other := nw.newMember("10.0.0.2", pki.Server), nw.newMember("10.0.0.3", pki.Server)
 		nw.root.serveGossip(stubGossipServer{join: hang})
-		results := make(chan error, 1)
-		go func() { results <- callJoin(n.gossipClient(nw.root)) }()
+		oldestCall := make(chan error, 1)
+		go func() { oldestCall <- callJoin(n.gossipClient(nw.root)) }()
 		go func() { _ = callJoin(other.gossipClient(nw.root)) }()
 		settle()
+		// Bring n exactly to its limit. Each connection carries a call that hangs.
 		for range MaxInboundPerPeer - 1 {
 			go func() { _ = callMethod(n.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join") }()
 			settle()
 		}
 		select {
-		case err := <-results:
+		case err := <-oldestCall:
 			t.Fatalf("the oldest connection's call ended within the limit: %v", err)
 		default:
 		}
+		// One more connection exceeds the limit.
 		go func() { _ = callMethod(n.dialUnverified(nw.root), "/g2g.gossip.v1.Gossip/Join") }()
 		settle()
 		select {
-		case err := <-results:
+		case err := <-oldestCall:
 			if status.Code(err) != codes.Unavailable {
 				t.Errorf("the oldest connection's call: got %v, want Unavailable", err)
 			}
@@ -178,6 +185,8 @@ func TestFailedHTTP2SetupLeaksNothing(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
 		nw.root.serveGossip(stubGossipServer{})
+		// After the TLS handshake, the client hangs up at once, after an HTTP/1.1 request, after only the HTTP/2
+		// preface, or after a minute of silence.
 		for _, send := range []string{"", "GET / HTTP/1.1\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "silence"} {
 			raw, err := n.host.Dial(t.Context(), nw.root.address)
 			if err != nil {
@@ -244,6 +253,7 @@ func TestEqualCertificatesAreTwoConnections(t *testing.T) {
 		if counts := nw.root.registry.Counts(); counts.Inbound != 1 {
 			t.Errorf("after closing one of two: got %+v, want 1 inbound connection", counts)
 		}
+		// Two outbound connections to the same server get different registry keys too.
 		keys := make(map[any]bool)
 		for range 2 {
 			client, server := nw.connPair()
@@ -272,19 +282,21 @@ func TestClosedConnectionsCarryNoCalls(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
-		var again error
+		var authorizeErr error
 		a := newAuthorizer(ServerConfig{Source: nw.root, Registry: nw.root.registry})
+		// The handler closes its own connection, and then authorizes its call a second time.
 		nw.root.serveGossip(stubGossipServer{join: func(ctx context.Context) (*gossippb.JoinResponse, error) {
 			nw.root.registry.CloseAll()
-			_, again = a.authorize(ctx, gossippb.Gossip_Join_FullMethodName)
+			_, authorizeErr = a.authorize(ctx, gossippb.Gossip_Join_FullMethodName)
 			return &gossippb.JoinResponse{}, nil
 		}})
 		_ = callJoin(n.gossipClient(nw.root))
 		settle()
-		expectStatus(t, again, codes.Unavailable, "the connection was closed")
+		expectStatus(t, authorizeErr, codes.Unavailable, "the connection was closed")
 	})
 }
 
+// A close callback runs once however often the connection is closed, and at once if the connection is already closed.
 func TestCloseHookRunsOnce(t *testing.T) {
 	a, b := net.Pipe()
 	defer b.Close()

@@ -58,9 +58,9 @@ type RelayLink struct {
 	gate    *Gate
 	proofs  proofs
 	pickups chan pickup
-	tested  atomic.Bool
+	tested  atomic.Bool // a test connection through the relay has succeeded
 	stuck   atomic.Bool // the latest pickup has had no answer
-	useTLS  atomic.Bool // that failed the test
+	useTLS  atomic.Bool // a plain pickup failed the test, so pickups use TLS
 }
 
 // A RelayError is why a [RelayLink] ended.
@@ -100,13 +100,15 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 	current, err := l.open(ctx)
 	for err == nil {
 		select {
-		case err = <-current.ended: // as it does when either node revokes its certificates
+		case err = <-current.ended:
+			// The connection also breaks when either node revokes its certificates, so reopen a stream that had lasted.
 			if Unreached(err) && time.Since(current.opened) >= relayCheck {
 				current, err = l.open(ctx)
 			}
 		case <-ticker.C:
-			// The relay checks this node's membership by the stream's certificate. It ends the old
-			// stream. Only a new stream can report lost connections.
+			// Open a new stream after a certificate rotation, because the relay checks this node's membership by the
+			// stream's certificate, and after connections were lost, because only a new stream can report them.
+			// The relay then ends the old stream.
 			if l.Config.Source.Leaf() != current.cert || l.Config.Registry.lostVia(l.Relay.Load().Addresses, false) != nil {
 				current, err = l.open(ctx)
 			}
@@ -203,6 +205,7 @@ func (l *RelayLink) test(ctx context.Context, address string) error {
 	defer cancel()
 	self := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: l.Contact().ID, via: address}
 	if err := self.find(attempt, l.Config.Dial, address); err != nil {
+		// A firewall may drop plain pickups, so try once more with pickups over TLS.
 		if l.stuck.Load() && l.offersTLS() && !l.useTLS.Swap(true) {
 			return l.test(ctx, address)
 		}
@@ -221,6 +224,7 @@ type relayConn struct {
 	address string // dialed, or the IP address that it resolved to
 }
 
+// connect opens a new connection to the first of the relay's addresses that answers.
 func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 	to := l.Relay.Load()
 	return First(ctx, to.Addresses, func(ctx context.Context, address string) (relayConn, error) {
@@ -239,6 +243,7 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 			return relayConn{}, err
 		}
 		c := relayConn{client, address, address}
+		// A name may resolve to several hosts, but pickups must reach the one that has this stream.
 		if _, err := netip.ParseAddrPort(address); err != nil && hostOf(raw.RemoteAddr()).IsValid() {
 			c.address = raw.RemoteAddr().String()
 		}
@@ -248,14 +253,16 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 
 // queue schedules the pickup of an offered connection, unless too many are waiting.
 func (l *RelayLink) queue(resp *gossippb.RelayResponse, from relayConn) {
+	// A message without a ticket offers no connection.
 	if len(resp.GetTicket()) != len(relay.Ticket{}) {
 		return
 	}
-	caller, _ := netip.AddrFromSlice(resp.GetCaller())
+	caller, _ := netip.AddrFromSlice(resp.GetCaller()) // invalid if the relay itself is calling
 	offer := relay.Offer{Ticket: relay.Ticket(resp.GetTicket()), Caller: plain(caller), Port: uint16(resp.GetCallerPort() & math.MaxUint16)}
 	chans.TrySend(l.pickups, pickup{offer, from.dialed, from.address, time.Now().Add(relay.PickupTime)})
 }
 
+// pickUpAll picks up the queued connections, at most maxPickups at a time, until ctx ends.
 func (l *RelayLink) pickUpAll(ctx context.Context) {
 	slots := make(chan struct{}, maxPickups)
 	for {
@@ -282,20 +289,21 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 	}
 	relaxKeepalive(raw)
 	request := p.Ticket.Pickup()
-	first := make([]byte, 1) // the caller's first byte shows that the connection has left the relay's gate
+	reply := make([]byte, 1) // the caller's first byte shows that the connection has left the relay's gate
 	if l.offersTLS() && (proxied(raw) || l.useTLS.Load()) {
 		config := tlsConfig()
 		config.ServerName = p.Ticket.ServerName()
 		raw = outerTLS{tls.Client(raw, config)}
 		request = nil // an empty write runs the handshake
 	} else if p.Port != 0 {
+		// Ask the relay to send this node's observed address ahead of the caller's first byte.
 		request = p.Ticket.ObservedPickup()
-		first = make([]byte, direct.AddressSize+1)
+		reply = make([]byte, direct.AddressSize+1)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	l.stuck.Store(true)
 	if _, err = raw.Write(request); err == nil {
-		_, err = io.ReadFull(raw, first)
+		_, err = io.ReadFull(raw, reply)
 	}
 	canceled := !stop()
 	if canceled || err != nil {
@@ -304,19 +312,19 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 	}
 	l.stuck.Store(false)
 	origin := direct.Origin{Via: p.dialed, Tune: tune}
-	if len(first) > 1 {
+	if len(reply) > 1 { // the reply starts with the observed address
 		origin.Caller = netip.AddrPortFrom(p.Caller, p.Port)
-		origin.Edge = direct.ParseAddress([direct.AddressSize]byte(first))
+		origin.Edge = direct.ParseAddress([direct.AddressSize]byte(reply))
 	}
 	var session *direct.Session
-	first = first[len(first)-1:] // only the last byte is the caller's; the server still has to read it
+	reply = reply[len(reply)-1:] // only the last byte is the caller's; the server still has to read it
 	if p.Caller.IsValid() {      // otherwise, the relay itself is calling
 		session = l.Config.Registry.Direct.Wrap(raw, origin, 1)
 		raw = session
 	}
 	conn := l.gate.enterFrom(relayedConn{raw, relayedAddr(p.dialed)}, p.Caller)
 	conn.session = session
-	conn.unread = first
+	conn.unread = reply
 	conn.via = p.dialed
 	conn.ticket = p.Ticket[:]
 	conn.proved = func() { l.proofs.add(p.Ticket) }

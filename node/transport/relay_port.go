@@ -49,6 +49,8 @@ func (p *Port) Share() net.Listener {
 	return p.shared
 }
 
+// accept accepts connections until the listener closes. While the node has edges, each connection is routed by its
+// first bytes. Otherwise, it goes straight to the server.
 func (p *Port) accept() {
 	for {
 		conn, err := p.gate.accept(p.listener)
@@ -72,7 +74,7 @@ func (p *Port) route(conn *gated) {
 	switch {
 	case err != nil:
 		_ = conn.Close()
-	case opening.Ticket != nil:
+	case opening.Ticket != nil: // an edge picks up a waiting caller
 		var edge net.Conn = conn
 		if opening.TLS && p.Source != nil {
 			config := serverCredentials{source: p.Source, port: portRegistration}.config(&connection{})
@@ -80,7 +82,7 @@ func (p *Port) route(conn *gated) {
 			edge = outerTLS{tls.Server(conn, config)}
 			_, _ = edge.Write(nil) // runs the handshake within the limits of the gate; after a failure, the next write fails too
 		} else if opening.Observe {
-			_, _ = conn.Write(direct.AppendAddress(nil, addrPortOf(conn.RemoteAddr()))) // the next write fails too
+			_, _ = conn.Write(direct.AppendAddress(nil, addrPortOf(conn.RemoteAddr()))) // after a failure, the next write fails too
 		}
 		conn.free.Store(true)
 		if !p.hub.Pickup(*opening.Ticket, edge) {
@@ -88,9 +90,9 @@ func (p *Port) route(conn *gated) {
 			return
 		}
 		conn.release(false)
-	case p.hub.Serves(opening):
+	case p.hub.Serves(opening): // a caller wants one of the node's edges
 		p.pass(conn, opening)
-	default:
+	default: // the connection is for this node
 		conn.unread = opening.Bytes
 		p.deliver(arrival{conn: conn})
 	}
@@ -135,7 +137,8 @@ func (p *Port) deliver(a arrival) bool {
 func (p *Port) Accept() (net.Conn, error) {
 	select {
 	case a := <-p.accepted:
-		if conn, ok := a.conn.(*gated); ok && conn.via == "" { // a relay hides the address that registration is limited by
+		// A relayed client cannot register, because registrations are limited by address and a relay hides that.
+		if conn, ok := a.conn.(*gated); ok && conn.via == "" {
 			conn.shared = p.shared
 		}
 		return a.conn, a.err

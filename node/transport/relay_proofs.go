@@ -24,19 +24,22 @@ type proof struct {
 	at     time.Time
 }
 
+// add records a ticket, drops those older than relay.ProofTime and wakes the senders.
 func (p *proofs) add(t relay.Ticket) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.recent = append(p.recent, proof{t, time.Now()})
-	old := slices.IndexFunc(p.recent, func(p proof) bool { return time.Since(p.at) < relay.ProofTime })
-	p.recent, p.expired = p.recent[old:], p.expired+old
+	numExpired := slices.IndexFunc(p.recent, func(p proof) bool { return time.Since(p.at) < relay.ProofTime })
+	p.recent = p.recent[numExpired:]
+	p.expired += numExpired
 	if p.added != nil {
 		close(p.added)
 		p.added = nil
 	}
 }
 
-// after returns one message's worth of the tickets that follow the first sent ones, and the new count.
+// after skips the first sent tickets that were ever added, and returns as many of the following ones as fit in a
+// message. total is the value of sent for the next call, and added is closed when another ticket is added.
 func (p *proofs) after(sent int) (tickets [][]byte, total int, added <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

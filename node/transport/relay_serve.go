@@ -51,10 +51,11 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	}
 	session.Drop(first.GetLost())
 	if len(first.GetLost()) > 0 {
-		// The hub does not track this node's own connections to the edge. They arrived at the same port.
-		port := open.raw.LocalAddr().String()
+		// The edge has lost an address, so this node's own connections to it are dead too. The hub does not track
+		// those, but they have the same local address as this stream, because the edge picked them up there.
+		localAddress := open.raw.LocalAddr().String()
 		s.Registry.end(func(c *connection) bool {
-			return c.claims.ID == member.ID && !c.inbound && c.raw.LocalAddr().String() == port
+			return c.claims.ID == member.ID && !c.inbound && c.raw.LocalAddr().String() == localAddress
 		})
 	}
 	s.Relaying.Attached(record)
@@ -66,6 +67,7 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	return s.Relaying.serve(stream, session)
 }
 
+// serve sends the session's offers to the edge and receives its proofs, until the stream or the session ends.
 func (r Relaying) serve(stream gossippb.Gossip_RelayServer, session *relay.Session) error {
 	// A member that does not read can block a send, which must not keep the stream from ending.
 	ended := make(chan error, 2)
@@ -79,6 +81,7 @@ func (r Relaying) serve(stream gossippb.Gossip_RelayServer, session *relay.Sessi
 	}
 }
 
+// receiveProofs passes the tickets of the callers that the edge has authenticated on to the session.
 func receiveProofs(stream gossippb.Gossip_RelayServer, session *relay.Session) error {
 	for {
 		req, err := stream.Recv()
@@ -94,6 +97,8 @@ func receiveProofs(stream gossippb.Gossip_RelayServer, session *relay.Session) e
 	}
 }
 
+// sendOffers first sends the registration port, and then a message for each waiting caller and for each change of the
+// session's state.
 func (r Relaying) sendOffers(stream gossippb.Gossip_RelayServer, session *relay.Session) error {
 	for next := (&gossippb.RelayResponse{RegisterPort: uint32(r.RegisterPort)}); ; {
 		next.Throttled = session.Throttled()

@@ -23,34 +23,35 @@ func (p *Pool) Measure(ctx context.Context, id pki.ID, addresses []string, count
 	if err != nil {
 		return nil, err
 	}
-	warm := p.warm(id, conn)
-	var number uint64
+	previousConn := p.warm(id, conn)
+	var echo uint64
+	// The limit on calls allows for pings that do not count because the connection changed.
 	for calls := 0; len(rtts) < count && calls < 2*count+1; calls++ {
-		rtt, over, answered, err := timed(ctx, conn, number)
+		rtt, usedConn, nextEcho, err := timed(ctx, conn, echo)
 		if err != nil {
 			return rtts, fmt.Errorf("measure RTT to node %s: %w", id, err)
 		}
-		if over == warm {
+		if usedConn == previousConn {
 			rtts = append(rtts, rtt)
 		}
-		warm, number = over, answered
+		previousConn, echo = usedConn, nextEcho
 	}
-	p.warmed(id, conn, warm)
+	p.warmed(id, conn, previousConn)
 	return rtts, nil
 }
 
-// timed times one ping. over identifies the connection by its addresses, which are unique while it
-// is open. echo is the number from the previous response, which lets the peer time this node.
-func timed(ctx context.Context, conn *grpc.ClientConn, echo uint64) (rtt time.Duration, over string, number uint64, err error) {
-	var at peer.Peer
+// timed times one ping. connID identifies the connection by its addresses, which are unique while it is open. echo is
+// the number from the previous response, which lets the peer time this node, and number is the one to echo next.
+func timed(ctx context.Context, conn *grpc.ClientConn, echo uint64) (rtt time.Duration, connID string, number uint64, err error) {
+	var remotePeer peer.Peer
 	client := gossippb.NewGossipClient(conn)
 	began := time.Now()
-	resp, err := client.Ping(ctx, &gossippb.PingRequest{Echo: echo}, grpc.Peer(&at))
+	resp, err := client.Ping(ctx, &gossippb.PingRequest{Echo: echo}, grpc.Peer(&remotePeer))
 	rtt = time.Since(began)
-	if err == nil && at.LocalAddr != nil && at.Addr != nil {
-		over = at.LocalAddr.String() + " " + at.Addr.String()
+	if err == nil && remotePeer.LocalAddr != nil && remotePeer.Addr != nil {
+		connID = remotePeer.LocalAddr.String() + " " + remotePeer.Addr.String()
 	}
-	return rtt, over, resp.GetNumber(), err
+	return rtt, connID, resp.GetNumber(), err
 }
 
 // warm returns the identifier of the connection that the last measurement used, or "" if it is
@@ -65,11 +66,12 @@ func (p *Pool) warm(id pki.ID, conn *grpc.ClientConn) string {
 	return peer.conns[forGossip].warm
 }
 
-func (p *Pool) warmed(id pki.ID, conn *grpc.ClientConn, over string) {
+// warmed stores the identifier of the connection that a measurement has just used, unless conn has been replaced.
+func (p *Pool) warmed(id pki.ID, conn *grpc.ClientConn, connID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if peer := p.peers[id]; peer != nil && peer.conns[forGossip].conn == conn {
-		peer.conns[forGossip].warm = over
+		peer.conns[forGossip].warm = connID
 	}
 }
 

@@ -34,21 +34,24 @@ type sendWindow struct {
 
 func (w *sendWindow) inTransit() uint32 { return w.sent - w.last.offset }
 
-// decayed returns the size of the window after a time without deliveries.
+// decayed returns the size of the window after the given time without deliveries. The size decays exponentially, so at
+// a steady rate it equals the bytes that are delivered within one time constant.
 func (w *sendWindow) decayed(after time.Duration) float64 {
-	loop := min(w.rtt+w.foreign, maxPathDelay) + queueTarget
-	return w.delivered * math.Exp(-after.Seconds()/loop.Seconds())
+	timeConstant := min(w.rtt+w.foreign, maxPathDelay) + queueTarget
+	return w.delivered * math.Exp(-after.Seconds()/timeConstant.Seconds())
 }
 
-// full reports whether the sender must wait. It never has to for a peer that sends no receipts.
+// full reports whether the sender must wait. It is always false until the peer has sent a receipt.
 func (w *sendWindow) full(now time.Time) bool {
 	return !w.lastAt.IsZero() && w.inTransit() >= minSendWindow && float64(w.inTransit()) >= w.decayed(now.Sub(w.lastAt))
 }
 
-// send records a write of n bytes.
+// send records a write of n bytes, and starts to time its round trip unless a measurement is in progress.
 func (w *sendWindow) send(now time.Time, n int) {
-	idle := w.inTransit() < receiptBytes // no receipt is due, so the last measurement would take too long
-	w.sent += uint32(n)                  //nolint:gosec // offsets wrap
+	// With so little in transit, the peer owes no receipt. A measurement in progress would include the idle time,
+	// so it is restarted.
+	idle := w.inTransit() < receiptBytes
+	w.sent += uint32(n) //nolint:gosec // offsets wrap
 	if idle || w.timedAt.IsZero() {
 		w.timed, w.timedAt = w.sent, now
 	}
@@ -56,24 +59,26 @@ func (w *sendWindow) send(now time.Time, n int) {
 
 // deliver records a receipt. It ignores one with an impossible offset.
 func (w *sendWindow) deliver(now time.Time, r receipt) {
-	n := r.offset - w.last.offset
-	if n > w.inTransit() {
+	acknowledged := r.offset - w.last.offset
+	if acknowledged > w.inTransit() {
 		return
 	}
 	pause := now.Sub(w.lastAt)
 	if pause < maxPause { // receipts can arrive in bunches, so the peer's clock is the better measure
 		pause = time.Duration(r.time-w.last.time) * time.Millisecond
 	}
-	w.delivered = w.decayed(pause) + float64(n)
-	if !w.timedAt.IsZero() && w.timed-w.last.offset <= n {
+	w.delivered = w.decayed(pause) + float64(acknowledged)
+	// The round trip is complete if this receipt covers the offset that is being timed.
+	if !w.timedAt.IsZero() && w.timed-w.last.offset <= acknowledged {
 		w.measured(now.Sub(w.timedAt))
 		w.timedAt = time.Time{}
 	}
 	w.last, w.lastAt = r, now
 }
 
-// measured records a round trip. A delay that remains at the smallest window can come from other
-// traffic, which would starve this connection, so it counts as part of the path for a while.
+// measured records an RTT sample. If the delay stays high although the window is at its minimum, other traffic may be
+// the cause. Yielding to that traffic would starve this connection, so the extra delay counts as part of the path, and
+// fades by a tenth with each later sample.
 func (w *sendWindow) measured(rtt time.Duration) {
 	if w.rtt == 0 || rtt < w.rtt {
 		w.rtt = rtt

@@ -52,7 +52,7 @@ func (s *sentCalls) busy() bool {
 	return busy
 }
 
-// restart asks each restartable call, once, to start over. One that has had a response ignores that.
+// restart asks each restartable call, once, to start over. A call that has had a response ignores the request.
 func (s *sentCalls) restart() {
 	s.mu.Lock()
 	calls := s.restartable
@@ -78,7 +78,7 @@ func (c *sentCall) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// A callCounter is the stats handler that tells connections of their calls.
+// A callCounter is the stats handler that records each call in the sentCalls of its connection.
 type callCounter struct{ registry *Registry }
 
 func (callCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
@@ -87,7 +87,7 @@ func (callCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Cont
 
 func (h callCounter) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	switch event.(type) {
-	case *stats.OutHeader:
+	case *stats.OutHeader: // the first event at which the call's connection is known
 		call, ok := ctx.Value(sentCallKey{}).(*sentCall)
 		if c, err := h.registry.find(ctx); ok && err == nil {
 			call.on = &c.sent

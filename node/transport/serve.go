@@ -99,19 +99,20 @@ func (s *GossipService) serve(ctx context.Context, pb any) (any, error) {
 	return wire.Encode(resp), nil
 }
 
-// within runs an operation on a server's stream, and returns late if the caller makes it take longer
-// than limit. The handler must then return, which ends the operation.
-func within(limit time.Duration, late error, operation func() error) error {
+// within runs an operation on a server's stream, and returns timeoutErr if the caller makes it take longer than limit.
+// The handler must then return, which ends the operation.
+func within(limit time.Duration, timeoutErr error, operation func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- operation() }()
 	select {
 	case err := <-done:
 		return err
 	case <-time.After(limit):
-		return late
+		return timeoutErr
 	}
 }
 
+// handlerError converts an error of the node's handler to a gRPC status.
 func handlerError(err error) error {
 	switch {
 	case errors.Is(err, ErrBusy):
@@ -139,7 +140,9 @@ func (s *GossipService) Reach(ctx context.Context, pb *gossippb.ReachRequest) (*
 		if errors.Is(err, ErrBusy) {
 			return nil, handlerError(err)
 		}
-		resp.Error, resp.Slow = printable(err.Error()), errors.As(err, new(slowHandshake))
+		// A failed dial is the answer to the request, and not a failure of the call.
+		resp.Error = printable(err.Error())
+		resp.Slow = errors.As(err, new(slowHandshake))
 	}
 	return resp, nil
 }
@@ -172,7 +175,8 @@ type method struct {
 
 // methods holds the methods of the gossip service by the type of their request.
 var methods = func() map[protoreflect.MessageDescriptor]method {
-	byRequest, service := map[protoreflect.MessageDescriptor]method{}, gossippb.File_gossippb_gossip_proto.Services().ByName("Gossip")
+	byRequest := map[protoreflect.MessageDescriptor]method{}
+	service := gossippb.File_gossippb_gossip_proto.Services().ByName("Gossip")
 	for i := range service.Methods().Len() {
 		m := service.Methods().Get(i)
 		response, _ := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName()) // gossippb has registered it

@@ -119,7 +119,8 @@ func (c ServerConfig) servesPrograms() bool { return !c.Services.None() || c.Rou
 // members. Its listeners must be behind the node's Gate.
 func NewGossipServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
-	authorizer, recoverer := newAuthorizer(c), recoverer{panics.New(c.Log)}
+	authorizer := newAuthorizer(c)
+	recoverer := recoverer{panics.New(c.Log)}
 	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip, maxAge: c.MaxConnectionAge}
 	pingTimeout := keepaliveTimeout
 	if c.servesPrograms() {
@@ -148,7 +149,8 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 // and its handler must call Proven.
 func NewRegistrationServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
-	authorizer, recoverer := newAuthorizer(c), recoverer{panics.New(c.Log)}
+	authorizer := newAuthorizer(c)
+	recoverer := recoverer{panics.New(c.Log)}
 	authorizer.admit = newLimiter().admitAnonymous
 	return grpc.NewServer(append(commonOptions(),
 		grpc.Creds(serverCredentials{source: c.Source, registry: c.Registry, port: portRegistration}),
@@ -166,12 +168,14 @@ func NewRegistrationServer(c ServerConfig) *grpc.Server {
 // every handler, it runs after the authorizer, so only members can discover what exists.
 func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	method, _ := grpc.Method(s.Context())
-	caller, ok := MemberFrom(s.Context())
-	if service, check := strings.CutSuffix(strings.TrimPrefix(method, "/"), "/"+inflight.CheckMethod); ok && check && c.Rules[service] != nil {
+	caller, isMember := MemberFrom(s.Context())
+	// A member calls CheckMethod to test its path to a service. The service's rule answers, and no handler runs.
+	service, isCheck := strings.CutSuffix(strings.TrimPrefix(method, "/"), "/"+inflight.CheckMethod)
+	if isMember && isCheck && c.Rules[service] != nil {
 		s.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 		return c.Rules[service].Check(s.Context(), caller)
 	}
-	if ok && c.Routes != nil && !reserved(method) {
+	if isMember && c.Routes != nil && !reserved(method) {
 		return c.Routes.Handle(s, connectionFrom(s.Context()).load, caller)
 	}
 	return status.Errorf(codes.Unimplemented, "no method %s here", method)
@@ -196,6 +200,7 @@ func gossipOptions(c ServerConfig) []grpc.ServerOption {
 	return append(options, c.Calls.Budget().ServerOptions(c.Limits.Window, c.Registry.handshakeTime)...)
 }
 
+// commonOptions returns the base options of the gossip server and the registration server.
 func commonOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec.Codec{}),

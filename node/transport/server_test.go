@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// A handler's panic fails only its own call. Repeated panics are logged once, and again after some time.
 func TestPanicEndsTheCallOnly(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -46,11 +47,13 @@ func TestPanicEndsTheCallOnly(t *testing.T) {
 	})
 }
 
+// After a panic in one registration, another one works on the same connection.
 func TestPanicInARegistrationEndsTheCallOnly(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		nw.root.serveRegistration(new(registrar))
 		conn := nw.newNonMember("10.0.0.2").dial(nw.root)
+		// The stub server panics on a ready message.
 		_, err := ask(nw.root.begin(conn), &gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{}})
 		expectStatus(t, err, codes.Internal, "/g2g.gossip.v1.Registration/Register: internal error")
 		if _, err := ask(nw.root.begin(conn), aHello); err != nil {
@@ -59,23 +62,27 @@ func TestPanicInARegistrationEndsTheCallOnly(t *testing.T) {
 	})
 }
 
+// The server limits gossip requests and responses to MaxMessage, and an oversized request through the pool fails too.
 func TestMessagesAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
 		n := nw.newMember("10.0.0.2", pki.Server)
+		// Push responds with a message that is one byte too large.
 		nw.root.serveGossip(stubGossipServer{push: func(context.Context) (*gossippb.PushResponse, error) {
 			r := &gossippb.PushResponse{}
 			r.ProtoReflect().SetUnknown(unknown(MaxMessage + 1))
 			return r, nil
 		}})
-		request := func(size int) error {
+		joinWithPayload := func(size int) error {
 			_, err := gossippb.NewGossipClient(n.dialUnverified(nw.root)).Join(context.Background(), &gossippb.JoinRequest{Beat: make([]byte, size)})
 			return err
 		}
-		if err := request(MaxMessage - 100); err != nil {
+		if err := joinWithPayload(MaxMessage - 100); err != nil {
 			t.Errorf("request just below the limit: %v", err)
 		}
-		expectStatus(t, request(MaxMessage), codes.ResourceExhausted, "grpc: received message larger than max (65540 vs. 65536)")
+		// The field's tag and length add 4 bytes to the payload.
+		expectStatus(t, joinWithPayload(MaxMessage), codes.ResourceExhausted,
+			"grpc: received message larger than max (65540 vs. 65536)")
 		_, err := gossippb.NewGossipClient(n.dialUnverified(nw.root)).Push(t.Context(), &gossippb.PushRequest{})
 		expectStatus(t, err, codes.ResourceExhausted, "trying to send message larger than max (65537 vs. 65536)")
 		if _, err := n.gossipClient(nw.root).Join(t.Context(), &gossippb.JoinRequest{Beat: make([]byte, MaxMessage)}); err == nil || !strings.Contains(err.Error(), "larger than max") {
@@ -86,6 +93,7 @@ func TestMessagesAreBounded(t *testing.T) {
 
 // unknown returns an unknown protobuf field of size bytes in total.
 func unknown(size int) []byte {
+	// The field starts with a tag of two bytes and a varint length of three.
 	b := append([]byte{0xfa, 0x7f}, byte((size-5)&127|128), byte((size-5)>>7&127|128), byte((size-5)>>14))
 	return append(b, make([]byte, size-len(b))...)
 }
@@ -122,6 +130,7 @@ func TestCertificateRotationFailsNoCall(t *testing.T) {
 		var calls, failures atomic.Int64
 		stop := make(chan struct{})
 		var callers sync.WaitGroup
+		// Four callers keep calls in flight throughout.
 		for range 4 {
 			callers.Go(func() {
 				for {
@@ -138,7 +147,9 @@ func TestCertificateRotationFailsNoCall(t *testing.T) {
 				}
 			})
 		}
-		shown := make(map[[32]byte]bool)
+		seenCertificates := make(map[[32]byte]bool)
+		// Rotate 12 times. Connections are replaced after about a second, so none still uses a certificate that is more
+		// than three epochs old.
 		for epoch := uint64(2); epoch < 14; epoch++ {
 			settle()
 			n.issueCertificate(epoch, time.Hour)
@@ -150,17 +161,18 @@ func TestCertificateRotationFailsNoCall(t *testing.T) {
 			for _, r := range []*Registry{n.registry, nw.root.registry} {
 				for _, id := range []pki.ID{n.ID(), nw.root.ID()} {
 					if claims, ok := r.Leaf(id); ok {
-						shown[claims.Hash] = true
+						seenCertificates[claims.Hash] = true
 					}
 				}
 			}
 		}
 		close(stop)
 		callers.Wait()
-		t.Logf("%d calls, %d certificates seen", calls.Load(), len(shown))
-		if failures.Load() != 0 || calls.Load() < 1000 || len(shown) < 16 {
+		t.Logf("%d calls, %d certificates seen", calls.Load(), len(seenCertificates))
+		// The lower bounds show that calls really ran, and that most of the 24 new certificates were really presented.
+		if failures.Load() != 0 || calls.Load() < 1000 || len(seenCertificates) < 16 {
 			t.Errorf("got %d calls, %d failures and %d certificates; want at least 1000, none and at least 16",
-				calls.Load(), failures.Load(), len(shown))
+				calls.Load(), failures.Load(), len(seenCertificates))
 		}
 	})
 }
@@ -178,6 +190,7 @@ func TestServerWithoutNetworkRefuses(t *testing.T) {
 	})
 }
 
+// Server credentials refuse a client handshake and the reverse, and handshakeDone refuses a connection without TLS.
 func TestCredentialsHaveOneDirection(t *testing.T) {
 	for _, c := range []credentials.TransportCredentials{serverCredentials{}, peerCredentials{}, handshakeDone{}} {
 		if !reflect.DeepEqual(c.Clone(), c) || c.Info().SecurityProtocol != "tls" {

@@ -111,11 +111,12 @@ func (c *collector) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	if c.ended {
 		panic(fmt.Sprintf("service %q: registered after the node was opened", desc.ServiceName))
 	}
-	held := *desc
-	held.Methods, held.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
-	c.add(service{desc: held, impl: impl})
+	descCopy := *desc
+	descCopy.Methods, descCopy.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
+	c.add(service{desc: descCopy, impl: impl})
 }
 
+// add collects a service, or records the error if the service is invalid.
 func (c *collector) add(s service) {
 	name := s.desc.ServiceName
 	if err := c.check(&s.desc, s.impl); err != nil {
@@ -123,7 +124,7 @@ func (c *collector) add(s service) {
 		return
 	}
 	c.list = append(c.list, s)
-	if !s.adopted {
+	if !s.adopted { // an adopted service is already registered with c.server
 		c.server.RegisterService(&s.desc, nil)
 	}
 	for _, m := range c.GetServiceInfo()[name].Methods {
@@ -131,6 +132,7 @@ func (c *collector) add(s service) {
 	}
 }
 
+// check returns an error if a service cannot be added to those collected so far.
 func (c *collector) check(desc *grpc.ServiceDesc, impl any) error {
 	switch {
 	case desc.ServiceName == "":

@@ -23,7 +23,9 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// CollectServices rejects empty, reserved and duplicate names and implementations of the wrong type.
 func TestServicesAreChecked(t *testing.T) {
+	// Each case registers a service after test.First. An empty want means that the service is accepted.
 	for _, c := range []struct{ name, want string }{
 		{"", `service "": the service name is empty`},
 		{"g2g", `service "g2g": the packages g2g and g2g.* are reserved`},
@@ -43,6 +45,7 @@ func TestServicesAreChecked(t *testing.T) {
 			t.Errorf("%q: got no error, want error %q or a registered service", c.name, c.want)
 		}
 	}
+	// All errors are reported together. time.Time stands for an implementation of the wrong type.
 	_, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) {
 		r.RegisterService(echoDesc("test.A"), time.Now())
 		r.RegisterService(echoDesc("g2g.B"), &echo{})
@@ -56,6 +59,8 @@ func TestServicesAreChecked(t *testing.T) {
 	}
 }
 
+// Services from Program.Server pass the same checks as those from Program.Register, and the application cannot start
+// the server that it receives.
 func TestServicesOfAServerAreChecked(t *testing.T) {
 	_, err := CollectServices(Program{
 		Server: func(s *grpc.Server) {
@@ -71,14 +76,17 @@ func TestServicesOfAServerAreChecked(t *testing.T) {
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
+	// A nil server stands for a version of gRPC whose private fields cannot be read.
 	if list, err := adopt(nil); err == nil || !strings.Contains(err.Error(), "does not support grpc-go") {
 		t.Errorf("adopt of an unreadable server = %v, %v; want an unsupported grpc-go error", list, err)
 	}
 }
 
+// A service whose descriptor has no HandlerType skips the type check and is served.
 func TestServiceWithoutHandlerType(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		nw, desc := newNetwork(t), echoDesc("test.Echo")
+		nw := newNetwork(t)
+		desc := echoDesc("test.Echo")
 		desc.HandlerType = nil
 		services, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { r.RegisterService(desc, &echo{}) }})
 		if err != nil {
@@ -89,6 +97,7 @@ func TestServiceWithoutHandlerType(t *testing.T) {
 	})
 }
 
+// Registering a service after CollectServices has returned panics, because the service would never be served.
 func TestLateServiceIsRefused(t *testing.T) {
 	var kept grpc.ServiceRegistrar
 	if _, err := CollectServices(Program{Register: func(r grpc.ServiceRegistrar) { kept = r }}); err != nil {
@@ -120,6 +129,7 @@ func TestServicesAreForMembers(t *testing.T) {
 			}
 			for _, method := range []string{"/test.Echo/Other", "/test.Other/Unary", "/other"} {
 				err := callMethod(conn, method)
+				// gRPC itself rejects the malformed name "/other", with a message of its own.
 				if status.Code(err) != codes.Unimplemented || method != "/other" && status.Convert(err).Message() != "no method "+method+" here" {
 					t.Errorf("%s: got %v, want Unimplemented", method, err)
 				}
@@ -147,6 +157,7 @@ func TestEachServiceHasItsOwnBound(t *testing.T) {
 			_, err := gossippb.NewGossipClient(conn).Join(t.Context(), &gossippb.JoinRequest{Beat: make([]byte, size)})
 			return err
 		}
+		// A field's tag and length add 4 bytes to a payload near MaxMessage, and 5 bytes to one near programMessage.
 		for _, size := range []int{MaxMessage - 100, MaxMessage - 4} {
 			expectStatus(t, join(size), codes.OK, "")
 		}
@@ -157,6 +168,7 @@ func TestEachServiceHasItsOwnBound(t *testing.T) {
 			t.Errorf("application message just below the limit: %v", err)
 		}
 		expectStatus(t, callEcho(conn, programMessage), codes.ResourceExhausted, "grpc: received message larger than max (4194309 vs. 4194304)")
+		// A channel rejects an oversized request before sending it.
 		channel := n.channel(nw.root)
 		if err := callEcho(channel, programMessage-100); err != nil {
 			t.Errorf("application message just below the limit, through a channel: %v", err)
@@ -165,6 +177,8 @@ func TestEachServiceHasItsOwnBound(t *testing.T) {
 	})
 }
 
+// A response of one of g2g's own methods may be exactly MaxMessage bytes, including 4 bytes for its field's tag and
+// length.
 func TestOwnAnswersAreBounded(t *testing.T) {
 	answer := func(size int) error {
 		var desc grpc.ServiceDesc
@@ -178,6 +192,7 @@ func TestOwnAnswersAreBounded(t *testing.T) {
 	expectStatus(t, answer(MaxMessage), codes.ResourceExhausted, "trying to send message larger than max (65540 vs. 65536)")
 }
 
+// decodeBounded accepts an empty message, passes on the decoder's error and rejects a malformed message.
 func TestOwnMessagesAreProtobuf(t *testing.T) {
 	m := &gossippb.JoinRequest{}
 	if err := decodeBounded(func(v any) error { return nil }, m, MaxMessage); err != nil || m.GetContact() != nil {
@@ -238,7 +253,7 @@ func TestApplicationStreamsHaveLargeWindows(t *testing.T) {
 	const size, messages = 64 << 10, 256 // 16 MiB
 	for _, c := range []struct {
 		name     string
-		up, down int // messages
+		up, down int // messages that the client sends, and responses to each of them
 	}{{"up", messages, 1}, {"down", 1, messages}} {
 		t.Run(c.name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
@@ -268,6 +283,7 @@ func TestApplicationStreamsHaveLargeWindows(t *testing.T) {
 					}
 					got++
 				}
+				// With gossip's windows, the 16 MiB would take about 20 s.
 				if took := time.Since(began); got != messages || took > 2500*time.Millisecond {
 					t.Errorf("got %d messages in %s, want %d within 2.5s", got, took, messages)
 				} else {
@@ -289,6 +305,7 @@ func TestGossipKeepsSmallWindows(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectStatus(t, callEcho(conn, 1), codes.OK, "")
+		// Download 64 messages of about one window each. At one window per round trip of 80 ms, that takes about 5 s.
 		began := time.Now()
 		s, err := openEchoStream(t.Context(), conn, window-100)
 		if err != nil {
@@ -305,6 +322,7 @@ func TestGossipKeepsSmallWindows(t *testing.T) {
 	})
 }
 
+// programMessage is the default limit on the size of an application's message.
 const programMessage = 4 << 20
 
 // New calls move to a new connection at the maximum age, and a stream stays on the old one.
@@ -314,6 +332,8 @@ func TestStreamsOutliveTheConnectionAge(t *testing.T) {
 		nw.root.serveEcho(&echo{}, func(c *ServerConfig) { c.MaxConnectionAge = 10 * time.Second })
 		channel := nw.newMember("10.0.0.2", pki.Client).channel(nw.root)
 		var streams []grpc.ClientStream
+		// Each stream starts after the previous connection has aged out. The total exceeds MaxInboundPerPeer, which
+		// must not apply to a node with services.
 		for range 2 * MaxInboundPerPeer {
 			s, err := openEchoStream(t.Context(), channel, 1)
 			if err != nil {
@@ -345,6 +365,7 @@ func TestIdleConnectionsAreClosedFirst(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// Each new pool opens another connection from the same member, which is idle after one call.
 		for range MaxServingPerPeer + 4 {
 			pool := NewPool(PoolConfig{Source: n, Registry: NewRegistry(), Dial: n.pool.config.Dial})
 			t.Cleanup(pool.Close)

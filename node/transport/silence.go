@@ -44,15 +44,17 @@ func (channelOwner) HasAlternative() bool { return false }
 
 func (o channelOwner) Redial() { (&Channel{pool: o.pool, id: o.id, use: forPatient}).Reset() }
 
-// Review closes or replaces the silent connections of patient callers, and closes the inbound connections of
-// callers that have vanished. path describes the way to a peer through a relay, which is empty if there is
-// none. Review returns the peers to probe. Only one goroutine may call it, about once a second.
+// Review closes or replaces the silent connections of patient callers, and closes the inbound connections of callers
+// that have vanished. path describes the path to a peer through the given relay, or the direct path if relay is empty.
+// Review returns the peers to probe. Only one goroutine may call it, about once a second.
 func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience.Path) (probe []pki.ID) {
 	r := p.config.Registry
 	r.closeAbandoned(now)
 	for _, conns := range r.byOwner() {
 		for i, c := range conns {
-			if p.review(now, c, path, i == len(conns)-1, len(conns) == 1) {
+			newest := i == len(conns)-1
+			sole := len(conns) == 1
+			if p.review(now, c, path, newest, sole) {
 				probe = append(probe, c.claims.ID)
 			}
 		}
@@ -60,8 +62,9 @@ func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience
 	return probe
 }
 
-// review applies the rules to one connection, and reports whether to probe its peer. Only the newest connection
-// of an owner gets new calls.
+// review applies the rules of package patience to one connection, and reports whether to probe its peer. newest and
+// sole say whether c is its owner's latest connection, and its only one. Only the newest gets new calls, so only that
+// one is redialed.
 func (p *Pool) review(now time.Time, c *connection, path func(pki.ID, string) patience.Path, newest, sole bool) (probe bool) {
 	id, relay := c.claims.ID, ""
 	if c.relayed() {
@@ -91,8 +94,8 @@ func (p *Pool) review(now time.Time, c *connection, path func(pki.ID, string) pa
 	return action.Probe
 }
 
-// gossipState returns when the latest gossip call began that a peer has answered, and whether a new
-// connection to the peer is possible.
+// gossipState returns the start time of the latest gossip call that the peer has answered, and whether a new connection
+// to the peer is possible.
 func (p *Pool) gossipState(id pki.ID) (answered time.Time, replaceable bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,8 +106,8 @@ func (p *Pool) gossipState(id pki.ID) (answered time.Time, replaceable bool) {
 	return peer.lastAnswer().began, !p.irreplaceable(id, peer)
 }
 
-// lastProgress returns when the connection last showed that it works. A ping can wait long behind an upload,
-// so it counts if the peer acknowledges the upload.
+// lastProgress returns when the connection last showed that it works. A ping can wait long behind an upload, so TCP
+// acknowledgments of the upload count as progress too.
 func (c *connection) lastProgress(now time.Time) time.Time {
 	read := time.Unix(0, c.lastRead.Load())
 	if now.Sub(read) > patience.Heard && sinceAcknowledged(c.socket()) < patience.Heard {
@@ -121,8 +124,8 @@ func (r *Registry) byOwner() map[patience.Owner][]*connection {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	owned := map[patience.Owner][]*connection{}
-	for _, of := range r.peers {
-		for _, c := range of {
+	for _, conns := range r.peers {
+		for _, c := range conns {
 			if c.owner != nil {
 				owned[c.owner] = append(owned[c.owner], c)
 			}
@@ -136,14 +139,16 @@ func (r *Registry) byOwner() map[patience.Owner][]*connection {
 // after an outage.
 func (r *Registry) closeAbandoned(now time.Time) {
 	r.end(func(c *connection) bool {
-		silent := time.Unix(0, c.lastRead.Load())
-		if c.load == nil || now.Sub(silent) < patience.Limit || now.After(c.pingedUntil) {
+		silentSince := time.Unix(0, c.lastRead.Load())
+		// Only a server of applications needs this check, and silence proves nothing once gRPC has stopped pinging.
+		if c.load == nil || now.Sub(silentSince) < patience.Limit || now.After(c.pingedUntil) {
 			return false
 		}
-		return lastRead(r.peers[c.claims.ID]).Sub(silent) < patience.Ping+patience.PingTimeout
+		return lastRead(r.peers[c.claims.ID]).Sub(silentSince) < patience.Ping+patience.PingTimeout
 	})
 }
 
+// lastRead returns when any of the connections last received data.
 func lastRead(conns []*connection) time.Time {
 	var last int64
 	for _, c := range conns {
@@ -161,8 +166,8 @@ func (r *Registry) SinceRead(id pki.ID) time.Duration {
 		return time.Since(lastRead(r.peers[id]))
 	}
 	since := time.Duration(math.MaxInt64)
-	for _, of := range r.peers {
-		since = min(since, time.Since(lastRead(of)))
+	for _, conns := range r.peers {
+		since = min(since, time.Since(lastRead(conns)))
 	}
 	return since
 }

@@ -17,6 +17,7 @@ type programStats struct {
 
 type observedKey struct{}
 
+// TagRPC passes a call of an application's method to the stats handler, and marks its context for HandleRPC.
 func (p programStats) TagRPC(ctx context.Context, info *stats.RPCTagInfo) (tagged context.Context) {
 	if !p.services.methods[info.FullMethodName] {
 		return ctx
@@ -26,6 +27,8 @@ func (p programStats) TagRPC(ctx context.Context, info *stats.RPCTagInfo) (tagge
 	return context.WithValue(p.services.Stats.TagRPC(ctx, info), observedKey{}, true)
 }
 
+// HandleRPC passes on the events of the calls that TagRPC has marked. It unwraps payloads, so that the handler sees the
+// application's own messages.
 func (p programStats) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	if ctx.Value(observedKey{}) == nil {
 		return

@@ -61,6 +61,7 @@ func newTraffic() *traffic {
 	return t
 }
 
+// method returns the counters of one of g2g's own methods, or the shared counters of all other methods.
 func (t *traffic) method(name string) *methodTraffic {
 	if m := t.methods[name]; m != nil {
 		return m
@@ -114,6 +115,7 @@ func (t *traffic) answered(ctx context.Context, req any, info *grpc.UnaryServerI
 	return reply, err
 }
 
+// sizeOf returns the encoded size of a protobuf message, and 0 for any other value.
 func sizeOf(message any) uint64 {
 	if m, ok := message.(proto.Message); ok {
 		return uint64(proto.Size(m)) //nolint:gosec // a size
@@ -129,6 +131,8 @@ type counted struct {
 	open    *connection
 }
 
+// count counts the start of a handshake in direction, which is t.dialled or t.accepted. It returns a wrapper of c's raw
+// connection that counts its bytes.
 func (t *traffic) count(c *connection, direction *atomic.Uint64) *counted {
 	direction.Add(1)
 	return &counted{raw: c.raw, open: c, traffic: t, flow: &t.handshake}
@@ -137,6 +141,8 @@ func (t *traffic) count(c *connection, direction *atomic.Uint64) *counted {
 // endHandshake counts all further bytes as socket traffic.
 func (c *counted) endHandshake() { c.flow = &c.traffic.socket }
 
+// Read counts the bytes and records the activity on the connection. After an abort, it returns the abort's reason in
+// place of the socket's error.
 func (c *counted) Read(b []byte) (int, error) {
 	n, err := c.raw.Read(b)
 	if n > 0 {

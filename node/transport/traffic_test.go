@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// of returns the counts of one method.
 func (t Traffic) of(method string) MethodTraffic {
 	for _, m := range t.Methods {
 		if m.Method == method {
@@ -22,6 +23,7 @@ func (t Traffic) of(method string) MethodTraffic {
 	return MethodTraffic{}
 }
 
+// Both ends count the same calls, handshakes and bytes.
 func TestTrafficIsCounted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -31,31 +33,39 @@ func TestTrafficIsCounted(t *testing.T) {
 			expectStatus(t, callJoin(n.gossipClient(nw.root)), codes.OK, "")
 		}
 		settle()
-		here, there := n.registry.Traffic(), nw.root.registry.Traffic()
+		caller, responder := n.registry.Traffic(), nw.root.registry.Traffic()
 		method := gossippb.Gossip_Join_FullMethodName
-		if asked, answered := here.of(method).Asked, there.of(method).Answered; asked.Count != 3 || answered.Count != 3 ||
+		if asked, answered := caller.of(method).Asked, responder.of(method).Answered; asked.Count != 3 || answered.Count != 3 ||
 			asked.Sent != answered.Received || asked.Received != answered.Sent {
 			t.Errorf("got %+v at the caller and %+v at the responder, want 3 calls each and matching bytes", asked, answered)
 		}
-		if here.Dialled != 1 || there.Accepted != 1 || here.Accepted+there.Dialled+here.Failed+there.Failed != 0 {
-			t.Errorf("got caller %+v and responder %+v, want one dialed and one accepted connection", here, there)
+		if caller.Dialled != 1 || responder.Accepted != 1 || caller.Accepted+responder.Dialled+caller.Failed+responder.Failed != 0 {
+			t.Errorf("got caller %+v and responder %+v, want one dialed and one accepted connection", caller, responder)
 		}
-		for what, pair := range map[string][2]Flow{"handshake": {here.Handshake, there.Handshake}, "socket": {here.Socket, there.Socket}} {
+		for what, pair := range map[string][2]Flow{
+			"handshake": {caller.Handshake, responder.Handshake},
+			"socket":    {caller.Socket, responder.Socket},
+		} {
 			if a, b := pair[0], pair[1]; a.Written == 0 || a.Read == 0 || a.Reads == 0 || a.Writes == 0 || b.Read == 0 {
 				t.Errorf("%s traffic: got %+v and %+v, want non-zero counters", what, a, b)
 			}
 		}
-		if sent, received := here.Handshake.Written+here.Socket.Written, there.Handshake.Read+there.Socket.Read; sent != received {
+		sent := caller.Handshake.Written + caller.Socket.Written
+		received := responder.Handshake.Read + responder.Socket.Read
+		if sent != received {
 			t.Errorf("%d bytes were written, %d read", sent, received)
 		}
 		conn, err := n.pool.Conn(nw.root.ID(), []string{nw.root.address})
 		expectStatus(t, err, codes.OK, "")
-		if _ = callMethod(conn, "/other.Service/Method"); n.registry.Traffic().of(Programs).Asked.Count != 1 {
+		// Any method that is not g2g's own counts under Programs, even if the call fails.
+		_ = callMethod(conn, "/other.Service/Method")
+		if n.registry.Traffic().of(Programs).Asked.Count != 1 {
 			t.Error("an application call was not counted")
 		}
 	})
 }
 
+// Traffic.Failed counts each handshake in which the client finds a different node than it expects.
 func TestFailedHandshakesAreCounted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -77,25 +87,25 @@ func TestVerifiedCertificatesAreCached(t *testing.T) {
 		n := nw.newMember("10.0.0.2", pki.Server)
 		r := nw.root.registry
 		r.remember(n.Leaf().Claims)
-		shown := func(raw []byte) tls.ConnectionState {
+		stateWith := func(raw []byte) tls.ConnectionState {
 			return tls.ConnectionState{Version: tls.VersionTLS13, NegotiatedProtocol: http2, PeerCertificates: []*x509.Certificate{{Raw: raw}}}
 		}
 		raw := n.Leaf().Certificate.Certificate[0]
-		if claims, err := r.verifyCert(shown(raw)); err != nil || claims.ID != n.ID() {
+		if claims, err := r.verifyCert(stateWith(raw)); err != nil || claims.ID != n.ID() {
 			t.Errorf("remembered certificate: got %v, %v; want %v", claims.ID, err, n.ID())
 		}
 		changed := append([]byte(nil), raw...)
 		changed[len(changed)-1]++
-		if claims, err := r.verifyCert(shown(changed)); err == nil {
+		if claims, err := r.verifyCert(stateWith(changed)); err == nil {
 			t.Errorf("a modified certificate was accepted as %v", claims.ID)
 		}
-		resumed := shown(raw)
+		resumed := stateWith(raw)
 		resumed.DidResume = true
 		if _, err := r.verifyCert(resumed); err == nil {
 			t.Error("a resumed session was accepted")
 		}
 		advance(time.Until(n.Leaf().Claims.NotAfter.Add(2 * pki.Tolerance)))
-		if claims, err := r.verifyCert(shown(raw)); err == nil || claims.ID == n.ID() {
+		if claims, err := r.verifyCert(stateWith(raw)); err == nil || claims.ID == n.ID() {
 			t.Errorf("expired certificate: got %v, %v; want an error and no claims", claims.ID, err)
 		}
 		old := n.Leaf().Claims

@@ -55,7 +55,8 @@ type Giver interface {
 	Give(ctx context.Context, from pki.ID, have []byte, limit int) (items [][]byte, done func(taken bool), err error)
 }
 
-// Transfer handles the Transfer RPC.
+// Transfer handles the Transfer RPC. It receives a request and sends the items. If they fit in one message, it then
+// waits for the requester's acknowledgment.
 func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.TransferRequest, gossippb.TransferResponse]) error {
 	member, ok := MemberFrom(stream.Context())
 	if !ok {
@@ -100,7 +101,7 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 
 // firstMessage returns how many of the items fit in one message.
 func firstMessage(items [][]byte) int {
-	size := -itemFrame
+	size := -itemFrame // the first item may use all of MaxRoom
 	for i, item := range items {
 		if size += len(item) + itemFrame; size > MaxRoom && i > 0 {
 			return i
@@ -126,6 +127,7 @@ func sendBulk(stream gossippb.Gossip_TransferServer, items [][]byte) (err error)
 func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte, limit int, take func(items [][]byte) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// A bulk response must arrive within TransferTime. A small one gets enough time for the slowest link.
 	timeout := TransferTime
 	if limit <= MaxRoom {
 		timeout = responseTime(len(have) + limit)
@@ -143,7 +145,8 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 		if err != nil {
 			return transferError(err, deadline)
 		}
-		items, more = append(items, resp.GetItems()...), resp.GetMore() && limit > MaxRoom
+		items = append(items, resp.GetItems()...)
+		more = resp.GetMore() && limit > MaxRoom // only a bulk response may have several messages
 		if size += itemBytes(resp.GetItems()); size > limit {
 			return fmt.Errorf("request data: the peer sent %d bytes, more than the requested maximum of %d", size, limit)
 		}
@@ -155,6 +158,7 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 	if err := take(items); err != nil {
 		return err
 	}
+	// The items have been taken, so a failure to acknowledge them is not an error.
 	deadline.Reset(TransferTime)
 	_ = stream.Send(&gossippb.TransferRequest{Accepted: true})
 	_ = stream.CloseSend()
@@ -165,6 +169,7 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 // transferError classifies the failure of a request whose deadline is enforced by a timer.
 func transferError(err error, deadline *time.Timer) error {
 	switch {
+	// Stop returns false if the timer has fired and canceled the call.
 	case !deadline.Stop(), status.Code(err) == codes.DeadlineExceeded:
 		return fmt.Errorf("request data: %w", context.DeadlineExceeded)
 	case status.Code(err) == codes.Aborted:

@@ -123,6 +123,7 @@ func (h *half) at(now, due time.Time, then func()) {
 	})
 }
 
+// write queues b, and blocks while inFlight bytes are unread.
 func (h *half) write(b []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -146,6 +147,7 @@ func (h *half) write(b []byte) (int, error) {
 	}
 }
 
+// send queues b as one segment, and wakes the reader when it is due. A nil b marks EOF. h.mu must be held.
 func (h *half) send(b []byte) {
 	now := time.Now()
 	due := h.arrival(now)
@@ -154,6 +156,7 @@ func (h *half) send(b []byte) {
 	h.at(now, due, func() {})
 }
 
+// read blocks until the first segment is due, and then reads from it.
 func (h *half) read(b []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -210,10 +213,12 @@ func (h *half) abandon() bool {
 	h.size = 0
 	h.changed.Broadcast()
 	now := time.Now()
+	// The writer learns of the close only after the latency has passed.
 	h.at(now, h.arrival(now), func() { h.reset, h.queue = true, nil })
 	return true
 }
 
+// setDeadline sets d, which is h.reading or h.writing. It wakes blocked calls now, and again when the deadline passes.
 func (h *half) setDeadline(d *deadline, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -120,8 +120,8 @@ func (h *Host) fail(op, address string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Err: fmt.Errorf("%q: %w", address, err)}
 }
 
-// free returns the next port without a listener. A connection's port may be reused after about
-// 16,000 others.
+// free returns the next ephemeral port of host that has no listener. A connection's port may be reused after about
+// 16,000 others. n.mu must be held.
 func (n *Network) free(host netip.Addr) uint16 {
 	for {
 		port := max(n.ports[host]+1, firstEphemeral)

@@ -35,6 +35,8 @@ func connect(t *testing.T, n *Network) (client, server net.Conn) {
 	return client, server
 }
 
+// With 10 ms from client to server and 30 ms back, a dial takes one round trip and data takes the delay of its
+// direction.
 func TestLatencyIsExact(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := New(func(from, _ netip.Addr) time.Duration {
@@ -78,6 +80,7 @@ func TestConnectionsHaveHostAddresses(t *testing.T) {
 	}
 }
 
+// A deadline interrupts a blocked read and fails later writes, until it is cleared.
 func TestDeadlines(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		client, server := connect(t, New(nil))
@@ -98,6 +101,7 @@ func TestDeadlines(t *testing.T) {
 	})
 }
 
+// A write of three times inFlight bytes blocks until the other end reads, and loses no data.
 func TestWriterWaitsForTheReader(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		client, server := connect(t, New(func(netip.Addr, netip.Addr) time.Duration { return time.Millisecond }))
@@ -125,6 +129,7 @@ func TestWriterWaitsForTheReader(t *testing.T) {
 	})
 }
 
+// Listen, Dial and Accept fail with the same errors as on a real network.
 func TestDialFails(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := New(func(netip.Addr, netip.Addr) time.Duration { return time.Second })
@@ -133,30 +138,31 @@ func TestDialFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := l.Addr().String()
-		if _, err := n.Host("10.0.0.2").Listen(at); !errors.Is(err, syscall.EADDRINUSE) {
+		address := l.Addr().String()
+		if _, err := n.Host("10.0.0.2").Listen(address); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Errorf("second Listen on an address: got %v, want EADDRINUSE", err)
 		}
-		if _, err := h.Listen(at); !errors.Is(err, syscall.EADDRNOTAVAIL) {
+		if _, err := h.Listen(address); !errors.Is(err, syscall.EADDRNOTAVAIL) {
 			t.Errorf("Listen on another host's address: got %v, want EADDRNOTAVAIL", err)
 		}
+		// A dial takes one round trip of 2 s, so it misses this deadline.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if _, err := h.Dial(ctx, at); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := h.Dial(ctx, address); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Dial past its deadline: got %v, want DeadlineExceeded", err)
 		}
 		cancel()
-		waiting, err := h.Dial(t.Context(), at)
+		unaccepted, err := h.Dial(t.Context(), address)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_ = l.Close()
-		if _, err := waiting.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		if _, err := unaccepted.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("Read on a connection that was never accepted: got %v, want EOF", err)
 		}
 		if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Accept on a closed listener: got %v, want ErrClosed", err)
 		}
-		if _, err := h.Dial(t.Context(), at); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := h.Dial(t.Context(), address); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("Dial without a listener: got %v, want ECONNREFUSED", err)
 		}
 		if _, err := h.Dial(t.Context(), "nowhere:1"); err == nil || err.Error() != `dial tcp: "nowhere:1": no such host` {

@@ -16,15 +16,15 @@ func TestJitterKeepsTheOrder(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 1))
 		n := New(func(netip.Addr, netip.Addr) time.Duration { return time.Duration(r.IntN(50)) * time.Millisecond })
-		a, b := connected(t, n)
+		sender, receiver := connected(t, n)
 		go func() {
 			for i := range 100 {
-				a.Write([]byte{byte(i)})
+				sender.Write([]byte{byte(i)})
 				time.Sleep(time.Millisecond)
 			}
-			a.Close()
+			sender.Close()
 		}()
-		got, err := io.ReadAll(b)
+		got, err := io.ReadAll(receiver)
 		if err != nil || len(got) != 100 {
 			t.Fatalf("read %d bytes, %v; want 100", len(got), err)
 		}
@@ -33,11 +33,12 @@ func TestJitterKeepsTheOrder(t *testing.T) {
 				t.Fatalf("byte %d arrived at position %d", x, i)
 			}
 		}
-		b.Close()
-		time.Sleep(time.Second)
+		receiver.Close()
+		time.Sleep(time.Second) // lets the close arrive before the bubble ends
 	})
 }
 
+// connected opens a connection between two hosts and returns both ends.
 func connected(t *testing.T, n *Network) (dialled, accepted net.Conn) {
 	t.Helper()
 	l, err := n.Host("10.0.0.2").Listen(":0")
@@ -57,20 +58,20 @@ func connected(t *testing.T, n *Network) (dialled, accepted net.Conn) {
 // Slow adds a delay in each direction, which may change while the connection is open.
 func TestSlow(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		near, end := connected(t, New(nil))
+		client, server := connected(t, New(nil))
 		var outbound time.Duration
 		back := 50 * time.Millisecond
-		far := Slow(near, func() time.Duration { return outbound }, func() time.Duration { return back })
+		slowClient := Slow(client, func() time.Duration { return outbound }, func() time.Duration { return back })
 		go func() { // the other end answers at once
 			b := make([]byte, 16)
 			for {
-				n, err := end.Read(b)
+				n, err := server.Read(b)
 				if err != nil {
-					end.Write([]byte("bye"))
-					end.Close()
+					server.Write([]byte("bye"))
+					server.Close()
 					return
 				}
-				end.Write(b[:n])
+				server.Write(b[:n])
 			}
 		}()
 		b := make([]byte, 16)
@@ -78,17 +79,17 @@ func TestSlow(t *testing.T) {
 			outbound = delay
 			want := outbound + back
 			began := time.Now()
-			if _, err := far.Write([]byte("x")); err != nil {
+			if _, err := slowClient.Write([]byte("x")); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := far.Read(b); err != nil || string(b[:n]) != "x" {
+			if n, err := slowClient.Read(b); err != nil || string(b[:n]) != "x" {
 				t.Fatalf("Read = %q, %v; want x", b[:n], err)
 			}
 			if got := time.Since(began); got != want {
 				t.Errorf("a round trip of %s, want %s", got, want)
 			}
 		}
-		_ = far.Close()
-		time.Sleep(time.Second)
+		_ = slowClient.Close()
+		time.Sleep(time.Second) // lets the close arrive before the bubble ends
 	})
 }
