@@ -31,6 +31,7 @@ type fakeAcceptor struct {
 	seen []*gossippb.RegisterRequest
 }
 
+// Register answers a hello with the welcome, and a claim with the result of decide.
 func (f *fakeAcceptor) Register(s gossippb.Registration_RegisterServer) error {
 	welcome := f.welcome()
 	for {
@@ -96,29 +97,34 @@ func (a *attacker) welcomeWith(contact *gossippb.Envelope) *gossippb.RegisterWel
 func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		token := founder.newToken(gossip.NominateRequest{})
 		nw.settle()
 		memberRecord := wire.Envelope(n1.self.Contact().Sealed) // public: any Registration port hands it out
-		other := nw.foreignFounder(f)
-		outsider, client, server := nw.unauthenticatedAttacker("10.0.9.2", f), nw.admittedAttacker("10.0.9.3", f, pki.Client), nw.admittedAttacker("10.0.9.4", f, pki.Server)
+		foreigner := nw.foreignFounder(founder)
+		outsider := nw.unauthenticatedAttacker("10.0.9.2", founder)
+		client := nw.admittedAttacker("10.0.9.3", founder, pki.Client)
+		server := nw.admittedAttacker("10.0.9.4", founder, pki.Server)
 		joiner := nw.startUnjoined(2)
-		root := joiner.rootChain(f.founderKey(), f.genesis())
+		rootAdmission := joiner.rootChain(founder.founderKey(), founder.genesis())
 		for _, c := range []struct {
 			what    string
 			who     *attacker
-			leaf    func(a *attacker)
+			leaf    func(a *attacker) // replaces the attacker's certificate; optional
 			welcome func(a *attacker) *gossippb.RegisterWelcome
-			hellos  int
+			hellos  int // that Join sends: 0 if it already rejects the TLS handshake
 			reason  string
 		}{
 			{"without a network", outsider, withoutNetwork, (*attacker).honestWelcome, 0, "is a member of another network"},
-			{"of another network", other, nil, (*attacker).honestWelcome, 0, "is a member of another network"},
-			{"of another network, with a certificate for this one", other, withNetworkOf(f, other), (*attacker).honestWelcome, 1,
+			{"of another network", foreigner, nil, (*attacker).honestWelcome, 0, "is a member of another network"},
+			{"of another network, with a certificate for this one", foreigner, withNetworkOf(founder, foreigner),
+				(*attacker).honestWelcome, 1,
 				"register: refused: read welcome: the remote node and the token belong to different networks"},
-			{"with a chain of another network", outsider, withChain(other.chain), (*attacker).honestWelcome, 1, "read welcome: read member record of"},
-			{"with a chain of another network, and a member's record", outsider, withChain(other.chain), sendingRecord(memberRecord), 1,
+			{"with a chain of another network", outsider, withChain(foreigner.chain), (*attacker).honestWelcome, 1,
+				"read welcome: read member record of"},
+			{"with a chain of another network, and a member's record", outsider, withChain(foreigner.chain),
+				sendingRecord(memberRecord), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: verify chain: link 1: belongs to network"},
 			{"without a chain", outsider, nil, (*attacker).honestWelcome, 1, "missing admission chain"},
 			{"without a chain, with a member's record", outsider, nil, sendingRecord(memberRecord), 1,
@@ -138,7 +144,7 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 			}
 			fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome { return c.welcome(c.who) }}
 			at := c.who.serve(fake)
-			check := expectUnchanged(f, n1, joiner)
+			check := expectUnchanged(founder, n1, joiner)
 			_, err := joiner.Join(context.Background(), token, at)
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.reason) {
 				t.Errorf("%s: Join: got %v, want ErrRefused with %q", c.what, err, c.reason)
@@ -147,20 +153,20 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 			fake.expectOnlyHellos(t, c.hellos)
 
 			// The fake acceptor can neither get the founder key to sign nor see a chain that the key has signed.
-			if _, found, _ := joiner.enroller.JoinRoot(context.Background(), at, nil); found.Founder == f.genesis().Founder {
+			if _, found, _ := joiner.enroller.JoinRoot(context.Background(), at, nil); found.Founder == founder.genesis().Founder {
 				t.Errorf("%s: the fake passed as a server of the founder key's network", c.what)
 			}
-			if _, _, err := joiner.enroller.JoinRoot(context.Background(), at, root.Bytes()); !errors.Is(err, ErrRefused) {
+			if _, _, err := joiner.enroller.JoinRoot(context.Background(), at, rootAdmission.Bytes()); !errors.Is(err, ErrRefused) {
 				t.Errorf("%s: JoinRoot: got %v, want ErrRefused", c.what, err)
 			}
 			check()
-			fake.expectOnlyHellos(t, c.hellos+2)
-			c.who.mint(1, time.Hour) // restore its honest certificate for the next case
+			fake.expectOnlyHellos(t, c.hellos+2) // one more for each JoinRoot
+			c.who.mint(1, time.Hour)             // restore its honest certificate for the next case
 		}
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Errorf("joining at the real nominator: %v", err)
 		}
-		stopAll([]*testNode{f, n1, joiner})
+		stopAll([]*testNode{founder, n1, joiner})
 	})
 }
 
@@ -168,12 +174,12 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 func (nw *testNetwork) foreignFounder(of *testNode) *attacker {
 	nw.t.Helper()
 	a := nw.unauthenticatedAttacker("10.0.9.9", of)
-	founder, err := pki.NewIdentity(rand.Reader)
+	founderKey, err := pki.NewIdentity(rand.Reader)
 	if err == nil {
-		a.genesis, err = pki.Found(rand.Reader, founder, "other", time.Now())
+		a.genesis, err = pki.Found(rand.Reader, founderKey, "other", time.Now())
 	}
 	if err == nil {
-		a.chain, err = pki.AdmitRoot(founder, a.genesis, a.identity.Key(), time.Now())
+		a.chain, err = pki.AdmitRoot(founderKey, a.genesis, a.identity.Key(), time.Now())
 	}
 	if err != nil {
 		nw.t.Fatal(err)
@@ -199,9 +205,9 @@ func withChain(chain pki.Chain) func(*attacker) {
 	return func(a *attacker) { a.mintFor(a.genesis.Network(), chain) }
 }
 
-// withNetworkOf returns a function that gives the attacker a certificate with its own chain but the network of a node.
-func withNetworkOf(as *testNode, a *attacker) func(*attacker) {
-	return func(*attacker) { a.mintFor(as.genesis().Network(), a.chain) }
+// withNetworkOf returns a function that gives a a certificate with a's own chain, but with the network ID of victim.
+func withNetworkOf(victim *testNode, a *attacker) func(*attacker) {
+	return func(*attacker) { a.mintFor(victim.genesis().Network(), a.chain) }
 }
 
 // sendingRecord returns a function that builds an attacker's welcome with the given member record.

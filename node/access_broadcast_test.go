@@ -15,21 +15,26 @@ func TestBroadcastsOfClientsWaitForTheirOffers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		m := &removalModel{testNetwork: nw, modelLinks: newModelLinks(), backend: nw.backend(), random: rand.New(rand.NewPCG(0, 0))}
 		defer m.close()
-		m.build(2)
-		x, former, heir := m.delegate, m.members[2], m.members[3]
+		m.build(2) // two servers, followed by two laptops in client mode that hold the role
+		server := m.delegate
+		former, heir := m.members[2], m.members[3]
 		m.setRole(m.first, heir, false)
 		m.converge()
-		m.isolate(x)
+
+		// While the server is cut off, the role moves from one laptop to the other, and both laptops broadcast.
+		m.isolate(server)
 		m.setRole(m.first, former, false)
 		m.give(heir)
-		m.converge(x)
-		removed, granted := m.broadcast(former), m.broadcast(heir)
+		m.converge(server)
+		byFormer, byHeir := m.broadcast(former), m.broadcast(heir)
 		m.advance(time.Second)
-		m.isolate(x, former, heir)
+
+		// The server reaches the two laptops, but not the member that signed the grants.
+		m.isolate(server, former, heir)
 		m.advance(40 * time.Second)
-		if obeyed, heard := m.hasRun(x, removed), m.hasRun(x, granted); obeyed || !heard {
+		if ranFormer, ranHeir := m.hasRun(server, byFormer), m.hasRun(server, byHeir); ranFormer || !ranHeir {
 			m.t.Errorf("the server ran the broadcast of the former role holder: %t, of the new one: %t; want false, true",
-				obeyed, heard)
+				ranFormer, ranHeir)
 		}
 	})
 }

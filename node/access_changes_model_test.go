@@ -21,7 +21,7 @@ type modelRemoval struct {
 	victims []*removalMember // the first is the one that the command names
 	apply   func()           // runs the command on the first member, and records the operator's intent
 	evicts  bool
-	alone   bool // it is not one command, so it combines with no fault
+	alone   bool // apply takes several steps, so the removal is not combined with a fault
 }
 
 // modelRemovals maps each kind of removal to a function that gives its victims the role and returns the removal. The
@@ -65,6 +65,7 @@ var modelRemovals = map[string]func(*removalModel) modelRemoval{
 	}),
 }
 
+// randomKey returns a random key of the map. It sorts the keys, so that the same seed always gives the same key.
 func randomKey[V any](random *rand.Rand, from map[string]V) string {
 	return slices.Sorted(maps.Keys(from))[random.IntN(len(from))]
 }
@@ -74,19 +75,22 @@ func (m *removalModel) isOrdinary(x *removalMember) bool {
 	return x != m.first && x != m.delegate && x != m.child
 }
 
-// withDelegate first has the delegate give the role to itself and to a new child.
+// withDelegate wraps a removal that needs the delegate. Before the removal is built, the delegate grants the role to
+// itself and to a new child. The result is zero if the network has no delegate.
 func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) modelRemoval {
 	return func(m *removalModel) modelRemoval {
 		if m.delegate == nil {
 			return modelRemoval{}
 		}
-		if m.child != nil { // the first member may have taken over its grant
+		// Replace the child of an earlier step, because the first member may have granted it the role since.
+		if m.child != nil {
 			m.child.stop()
 			m.members = slices.DeleteFunc(m.members, func(x *removalMember) bool { return x == m.child })
 		}
 		m.reinstate(m.delegate)
 		testutil.NoError(m.t, m.changeRoles(m.first, access.RoleRequest{Peer: m.delegate.id, KeepRoles: true, MayGrant: modelRole}))
-		m.delegate.granted = m.child != nil // widening restores what it gave itself before
+		// The right to grant the role also revives the grant that the delegate gave itself in an earlier step.
+		m.delegate.granted = m.child != nil
 		m.converge()
 		m.setRole(m.delegate, m.delegate, true)
 		m.child = m.admit("child", m.delegate, gossip.NominateRequest{Mode: pki.Client, Roles: modelRole})
@@ -94,6 +98,7 @@ func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) 
 	}
 }
 
+// changeRoles runs a request to change roles on operator, and adds its result to the trace.
 func (m *removalModel) changeRoles(operator *removalMember, req access.RoleRequest) error {
 	done, err := adminBackend{operator.Node}.ChangeRoles(m.t.Context(), admin.RolesRequest{RoleRequest: req})
 	m.note("%s sets the roles of %s%s to %q unless %t, may grant %q: %v", operator, done.Name, req.Token, req.Roles, req.KeepRoles, req.MayGrant, err)
@@ -103,10 +108,12 @@ func (m *removalModel) changeRoles(operator *removalMember, req access.RoleReque
 // setRole has operator grant or remove the role of x, and records that intent.
 func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 	req := access.RoleRequest{Peer: x.id, KeepMayGrant: granted}
+	// A member that joined with a standing token has the roles of that token.
 	if token, pod := x.chain.StandingToken(); pod {
 		req.Peer, req.Token = pki.ID{}, token.String()
 	}
-	if x.granted = granted; granted {
+	x.granted = granted
+	if granted {
 		req.Roles = modelRole
 	}
 	testutil.NoError(m.t, m.changeRoles(operator, req))
@@ -129,7 +136,8 @@ func (m *removalModel) reinstate(x *removalMember) (warnings []string) {
 	return m.rule(gossip.RuleRequest{Peer: x.id, Vouch: true}).Warnings
 }
 
-// give makes x a member with the role. A vouch alone must suffice if it had the role when it was evicted.
+// give reinstates x if it is evicted, grants it the role if it lacks it, and returns x. A member that had the role when
+// it was evicted gets no new grant, because the vouch alone must restore the role.
 func (m *removalModel) give(x *removalMember) *removalMember {
 	m.reinstate(x)
 	if !x.granted || x == m.first {
@@ -138,7 +146,7 @@ func (m *removalModel) give(x *removalMember) *removalMember {
 	return x
 }
 
-// evict evicts the first of the members. The others are its descendants.
+// evict evicts members[0], and records that all of members are evicted. The others must be descendants of members[0].
 func (m *removalModel) evict(members ...*removalMember) {
 	m.rule(gossip.RuleRequest{Peer: members[0].id})
 	for _, x := range members {
@@ -162,22 +170,27 @@ func (m *removalModel) switchToken() {
 	m.pod.chain, m.pod.granted = m.pod.self.Member().Chain(), false
 }
 
-// evictAndVouch reinstates the child of an evicted delegate. The operator expects it to have its role, and
-// grants that again only if the command says so.
+// evictAndVouch evicts the delegate with its child, and then reinstates only the child. The operator expects the child to
+// have its role, and grants it again only if a warning of the vouch suggests that command.
 func (m *removalModel) evictAndVouch() {
 	m.evict(m.delegate, m.child)
 	m.converge()
-	if strings.Contains(fmt.Sprint(m.reinstate(m.child)), fmt.Sprintf("g2g roles set %s %s", m.child.id, modelRole)) {
+	warnings := fmt.Sprint(m.reinstate(m.child))
+	if strings.Contains(warnings, fmt.Sprintf("g2g roles set %s %s", m.child.id, modelRole)) {
 		m.setRole(m.first, m.child, true)
 	}
 }
 
-// removeForgotten removes the role on the first member, after a restore has made it forget its own grant.
+// removeForgotten has the first member remove the role of x, after a restore has made the first member forget that it
+// granted the role.
 func (m *removalModel) removeForgotten(x *removalMember) {
+	// The backup is taken while x lacks the role.
 	m.setRole(m.first, x, false)
 	archive := m.first.onlineBackup()
 	m.give(x)
 	m.converge()
+
+	// The restored member is cut off, so it cannot fetch its later grant from a peer.
 	m.first.crash()
 	m.isolate(m.first)
 	m.first.restore(archive)
@@ -185,8 +198,8 @@ func (m *removalModel) removeForgotten(x *removalMember) {
 	m.setRole(m.first, x, false)
 }
 
-// removeUnseen removes the role on the delegate, which has missed a grant that takes precedence over its own.
-// The removal must hold or fail.
+// removeUnseen has the delegate remove the role of its child, while the delegate has missed a grant of the first member
+// that takes precedence over its own. The command must either take effect or fail with ErrNotAbove.
 func (m *removalModel) removeUnseen() {
 	m.setRole(m.delegate, m.child, false)
 	m.converge()
@@ -194,7 +207,8 @@ func (m *removalModel) removeUnseen() {
 	m.give(m.child)
 	m.advance(time.Duration(m.random.IntN(3)) * 10 * time.Second)
 	err := m.changeRoles(m.delegate, access.RoleRequest{Peer: m.child.id})
-	if m.child.granted = errors.Is(err, gossip.ErrNotAbove); !m.child.granted {
+	m.child.granted = errors.Is(err, gossip.ErrNotAbove)
+	if !m.child.granted {
 		testutil.NoError(m.t, err)
 	}
 }

@@ -36,7 +36,9 @@ func (m *removalModel) withoutFault(r modelRemoval) {
 
 // applyUntilReported applies a removal, and returns as soon as x has reported it. It returns how x did so.
 func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how string) {
-	victim, before, lists := r.victims[0], x.events.Ring.Latest(), m.random.IntN(2) == 0
+	victim := r.victims[0]
+	lastEventSeq := x.events.Ring.Latest()
+	pollListing := m.random.IntN(2) == 0 // otherwise, only an event counts during the first 10 s
 	r.apply()
 	if x == m.first {
 		return "its command"
@@ -45,14 +47,14 @@ func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how
 	if r.evicts {
 		kind = gossip.KindEvicted
 	}
-	lists = lists || x.peer(victim.id) == nil // events are about the members in the view
+	pollListing = pollListing || x.peer(victim.id) == nil // x has no events about a member outside its view
 	for began := time.Now(); time.Since(began) < time.Minute; m.advance(20*time.Millisecond + time.Since(began)/10) {
 		if slices.ContainsFunc(x.events.Ring.Since(0, time.Now()), func(e admin.Event) bool {
-			return e.Seq > before && e.Kind == kind && e.Peer == victim.id
+			return e.Seq > lastEventSeq && e.Kind == kind && e.Peer == victim.id
 		}) {
 			return "its event"
 		}
-		if (lists || time.Since(began) > 10*time.Second) && m.listsRemoval(x, victim) {
+		if (pollListing || time.Since(began) > 10*time.Second) && m.listsRemoval(x, victim) {
 			return "its listing"
 		}
 	}
@@ -70,8 +72,8 @@ func (m *removalModel) listsRemoval(x, victim *removalMember) bool {
 	return len(found) == 1 && found[0].Roles.Roles.IsZero()
 }
 
-// crashAfterReport crashes a node with a slow disk as soon as it has reported the removal. It then reaches
-// only the victims, which have not heard of it.
+// crashAfterReport crashes a node with a slow disk as soon as the node has reported the removal. After its restart, the
+// node reaches only the victims, which have not heard of the removal, so it must refuse them from what it has saved.
 func (m *removalModel) crashAfterReport(r modelRemoval) {
 	x := m.pick((*removalMember).isMember, r.victims...)
 	m.advance(6 * time.Second)
@@ -84,7 +86,7 @@ func (m *removalModel) crashAfterReport(r modelRemoval) {
 	m.note("%s crashes after %s", x, how)
 	m.isolate(append(r.victims, x)...)
 	x.start()
-	m.advance(12 * time.Second) // it stops waiting for its peers
+	m.advance(12 * time.Second) // longer than a restarted node waits for the grants of its peers
 	m.checkRefused("after "+how+" and a crash", x)
 }
 
@@ -98,6 +100,7 @@ func (m *removalModel) crashAnyTime(r modelRemoval) {
 	}
 	r.apply()
 	for _, x := range crashing {
+		// Wait up to 255 ms, with a bias toward short delays.
 		m.advance(time.Duration(m.random.IntN(1<<m.random.IntN(9))) * time.Millisecond)
 		m.note("%s crashes", x)
 		x.crash()
@@ -107,39 +110,43 @@ func (m *removalModel) crashAnyTime(r modelRemoval) {
 	}
 }
 
-// restoreOlder restores a node from a backup that lacks the removal. It then meets one member that has it.
+// restoreOlder restores a node from a backup that lacks the removal. The node then reaches only one member, which knows
+// of the removal, and must learn of it from that member.
 func (m *removalModel) restoreOlder(r modelRemoval) {
 	x := m.pick(isLiveServer, r.victims...)
-	witness := m.pick((*removalMember).isMember, append(r.victims, x)...)
-	if witness == nil {
+	informed := m.pick((*removalMember).isMember, append(r.victims, x)...)
+	if informed == nil {
 		m.withoutFault(r)
 		return
 	}
 	if m.delegate != nil && m.random.IntN(3) == 0 {
-		x, witness = witness, x // perhaps a client
+		x, informed = informed, x // so that the restored node is sometimes a client
 	}
 	m.advance(6 * time.Second) // the backup has the addresses of its peers
 	archive := x.onlineBackup()
 	m.isolate(r.victims...)
 	r.apply()
 	m.converge(r.victims...)
-	m.note("%s is restored, and reaches only %s", x, witness)
+	m.note("%s is restored, and reaches only %s", x, informed)
 	x.crash()
-	m.isolate(x, witness)
+	m.isolate(x, informed)
 	x.restore(archive)
 	x.start()
 	m.eventually(2*time.Minute, func() string {
 		if problem := m.disagreement(x); problem != "" {
-			return fmt.Sprintf("although it reaches %s, the restored %s", witness, problem)
+			return fmt.Sprintf("although it reaches %s, the restored %s", informed, problem)
 		}
 		return ""
 	})
-	m.isolate(append(r.victims, x, witness)...)
+
+	// Let the victims reach the restored node.
+	m.isolate(append(r.victims, x, informed)...)
 	m.advance(5 * time.Second)
 	m.checkRefused("after a restore", x)
 }
 
-// suspend freezes or cuts off a node while the role moves to another member, and both broadcast.
+// suspend freezes or cuts off a node while the role moves from the victim to an heir, and both of them broadcast. When
+// the node resumes, it must run the heir's broadcast and not the victim's.
 func (m *removalModel) suspend(r modelRemoval) {
 	heir := m.pick(func(x *removalMember) bool { return x.isMember() && m.isOrdinary(x) }, r.victims...)
 	x := m.pick((*removalMember).isMember, append(r.victims, m.first, heir)...)
@@ -149,7 +156,8 @@ func (m *removalModel) suspend(r modelRemoval) {
 	}
 	m.setRole(m.first, heir, false)
 	m.converge()
-	resume, frozen := func() { m.reconnect(x) }, m.random.IntN(2) == 0
+	resume := func() { m.reconnect(x) }
+	frozen := m.random.IntN(2) == 0
 	if frozen {
 		resume = m.freeze(x.testNode)
 		defer resume()
@@ -162,10 +170,10 @@ func (m *removalModel) suspend(r modelRemoval) {
 	r.apply()
 	m.give(heir)
 	m.converge(x)
-	if r.evicts { // the victims lack the record, so x could hear from them first and know no better
+	if r.evicts { // the victims lack the revocation record, so x could not learn of it if they reached x first
 		m.isolate(r.victims...)
 	}
-	removed, granted := m.broadcast(r.victims[0]), m.broadcast(heir)
+	byFormer, byHeir := m.broadcast(r.victims[0]), m.broadcast(heir)
 	m.advance(2 * time.Second)
 	m.note("%s resumes", x)
 	if !frozen && m.random.IntN(2) == 0 { // a client's broadcast must not overtake the records that it offers
@@ -177,18 +185,19 @@ func (m *removalModel) suspend(r modelRemoval) {
 	resume()
 	m.converge()
 	m.eventually(time.Minute, func() string {
-		if obeyed, heard := m.hasRun(x, removed), m.hasRun(x, granted); obeyed || !heard {
-			return fmt.Sprintf("the resumed %s ran the broadcast of the former holder: %t, of the new one: %t", x, obeyed, heard)
+		if ranFormer, ranHeir := m.hasRun(x, byFormer), m.hasRun(x, byHeir); ranFormer || !ranHeir {
+			return fmt.Sprintf("the resumed %s ran the broadcast of the former holder: %t, of the new one: %t", x, ranFormer, ranHeir)
 		}
 		return ""
 	})
 }
 
-// outage applies a removal while the victims are silent and have been declared dead. Patient callers have kept
-// their sessions until then. Each member must end them when it learns of the removal, before the victims return.
+// outage applies a removal while the victims are silent and have been declared dead. Patient callers have kept their
+// sessions until then. Each member must end its sessions with the victims when it learns of the removal, before the
+// victims return.
 func (m *removalModel) outage(r modelRemoval) {
-	end := m.silence(r.victims...)
-	defer end()
+	endOutage := m.silence(r.victims...)
+	defer endOutage()
 	m.advance(time.Duration(5+m.random.IntN(10)) * time.Second)
 	r.apply()
 	m.converge(r.victims...)
@@ -198,12 +207,13 @@ func (m *removalModel) outage(r modelRemoval) {
 		}
 	}
 	m.note("the outage ends")
-	end()
+	endOutage()
 	m.checkRefused("after an outage", lists.Filter(m.members, (*removalMember).holds)...)
 }
 
 // padGrants signs more grants than one pull returns, so that fetching them takes longer than a broadcast.
 func (m *removalModel) padGrants() {
+	// Sixteen role names of 32 bytes make each grant large.
 	var names []string
 	for i := range 16 {
 		names = append(names, fmt.Sprintf("role-%027d", i))
@@ -217,7 +227,8 @@ func (m *removalModel) padGrants() {
 	}))
 }
 
-// restart restarts a server after or during a removal. Members that are evicted have left before.
+// restart restarts a server after or during a removal, and checks that the server soon has its roles synchronized.
+// Victims of an eviction stop beforehand, and the server must not wait for them.
 func (m *removalModel) restart(r modelRemoval) {
 	x := m.pick(isLiveServer, r.victims...)
 	m.closeSessions() // or a graceful stop waits for them
@@ -226,7 +237,9 @@ func (m *removalModel) restart(r modelRemoval) {
 			victim.stop()
 		}
 	}
-	if m.advance(2 * time.Second); m.random.IntN(2) == 0 && x != m.first {
+	m.advance(2 * time.Second)
+	// Half of the time, the server misses the removal. The first member must keep running to apply it.
+	if m.random.IntN(2) == 0 && x != m.first {
 		x.stop()
 	}
 	r.apply()
@@ -234,7 +247,7 @@ func (m *removalModel) restart(r modelRemoval) {
 	x.stop()
 	x.start()
 	m.note("%s has restarted", x)
-	m.eventually(7*time.Second, func() string { // it stops waiting after 10 s
+	m.eventually(7*time.Second, func() string { // less than the 10 s after which a node stops waiting for its peers
 		if !x.self.RolesSynchronized() {
 			return fmt.Sprintf("the restarted %s denies role holders, although every member is running", x)
 		}

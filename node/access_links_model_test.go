@@ -25,6 +25,7 @@ func newModelLinks() *modelLinks {
 	}
 }
 
+// hostPart returns the host of a host:port address, or "" if the address is malformed.
 func hostPart(address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	return host
@@ -49,7 +50,7 @@ func (l *modelLinks) attach(tn *testNode) {
 	}
 }
 
-// reaches reports whether one host can dial another.
+// reaches reports whether one host can dial another. Every host reaches the backend on the loopback address.
 func (l *modelLinks) reaches(from, to string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,6 +117,7 @@ func (l *modelLinks) silence(members ...*removalMember) (end func()) {
 	return sync.OnceFunc(func() { close(ended) })
 }
 
+// A modelListener puts the connections that it accepts under the control of links.
 type modelListener struct {
 	net.Listener
 	links *modelLinks
@@ -138,6 +140,7 @@ type modelConn struct {
 	closed     chan struct{}
 }
 
+// Read holds back the data that it has read until every pause of the connection has ended.
 func (c *modelConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.links.mu.Lock()

@@ -30,8 +30,8 @@ type modelMember struct {
 	modelLists
 	id      pki.ID
 	chain   pki.Chain
-	stolen  *pki.Leaf
-	backup  string
+	stolen  *pki.Leaf // a certificate with its key, for calls in the member's name
+	backup  string    // a copy of its data directory from its first stop; empty before that
 	running bool
 }
 
@@ -86,7 +86,8 @@ func TestAccessModel(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				m := &accessModel{testNetwork: nw, backend: nw.backend(), random: rand.New(rand.NewPCG(seed, 33)), grants: map[grantKey]modelGrant{}}
 				m.tableLimit = int(seed%2) * smallTable
-				if m.enroll(nw.startFounder(m.withRules)); m.tableLimit != 0 {
+				m.enroll(nw.startFounder(m.withRules))
+				if m.tableLimit != 0 {
 					m.age()
 				}
 				for step := 0; step < 48 && !t.Failed(); step++ {
@@ -104,7 +105,8 @@ func TestAccessModel(t *testing.T) {
 	}
 }
 
-// age leaves half of each table in use, and the rest filled by a root that has been retired.
+// age makes the network look old: the first member fills half of each record table, and a second root fills the rest and
+// is then evicted with the founder key.
 func (m *accessModel) age() {
 	first := m.members[0]
 	m.founder = first.founderKey()
@@ -117,7 +119,8 @@ func (m *accessModel) age() {
 	testutil.Must(operatorAt{first.testNode, m.founder}.rule(context.Background(), req))
 }
 
-// at returns an operator on x, who may have the founder key.
+// at returns an operator on x. In a network with the founder key, a third of the calls instead return an operator who
+// uses that key on the first member.
 func (m *accessModel) at(x *modelMember) operatorAt {
 	if m.founder == nil || m.random.IntN(3) > 0 {
 		return operatorAt{testNode: x.testNode}
@@ -129,12 +132,14 @@ func (m *accessModel) at(x *modelMember) operatorAt {
 // issue returns a new token, unless a table is full or the founder key has narrowed the issuer.
 func (m *accessModel) issue(issuer *modelMember, req gossip.NominateRequest) (token pki.Token, ok bool) {
 	token, _, err := issuer.Nominate(context.Background(), req)
-	if !m.isFull(err) && (m.founder == nil || !errors.Is(err, gossip.ErrNotAbove)) {
+	narrowed := m.founder != nil && errors.Is(err, gossip.ErrNotAbove)
+	if !m.isFull(err) && !narrowed {
 		testutil.NoError(m.t, err)
 	}
 	return token, err == nil
 }
 
+// isFull reports whether err is a full table in a network whose tables are meant to fill up.
 func (m *accessModel) isFull(err error) bool {
 	return m.tableLimit != 0 && errors.Is(err, records.ErrFull)
 }
@@ -149,7 +154,8 @@ func (m *accessModel) note(format string, args ...any) {
 	m.trace = append(m.trace, fmt.Sprintf(format, args...))
 }
 
-// enroll adds a node that has joined to the model.
+// enroll adds a node that has joined to the model. Every second member, if it is a server, allows the holders of the
+// role.
 func (m *accessModel) enroll(tn *testNode) {
 	m.members = append(m.members, &modelMember{
 		testNode: tn, id: tn.ID(), chain: tn.self.Member().Chain(), stolen: tn.self.Leaf(), running: true,
@@ -192,22 +198,23 @@ func (m *accessModel) isActive(x *modelMember) bool {
 // always admit members and fill allow lists.
 func (m *accessModel) step(step int) {
 	other := m.pick(func(x *modelMember) bool { return x != m.members[0] })
-	switch n := m.random.IntN(23); {
-	case step < 6 || n < 2:
+	switch roll := m.random.IntN(23); {
+	// The ranges of roll weight the operations.
+	case step < 6 || roll < 2:
 		m.admit()
 	case step < 12:
 		for range 3 {
 			m.editList(m.pick(func(*modelMember) bool { return true }))
 		}
-	case n >= 20:
+	case roll >= 20:
 		m.rejoin()
-	case n >= 17:
+	case roll >= 17:
 		m.editList(cmp.Or(m.pick(func(x *modelMember) bool { return x.reported }), other))
-	case n == 16:
+	case roll == 16:
 		m.rename()
-	case n < 7:
+	case roll < 7:
 		m.disturb(other)
-	case n == 7:
+	case roll == 7:
 		m.note("the stopped nodes are forgotten")
 		m.members[0].kill()
 		m.members[0].start()
@@ -228,7 +235,8 @@ func (m *accessModel) step(step int) {
 	}
 }
 
-// admit joins a new member through a random issuer.
+// admit joins a new member through a random issuer that is not behind NAT. In a network with the founder key, every
+// fourth member joins as a root.
 func (m *accessModel) admit() {
 	issuer := m.pick(func(x *modelMember) bool {
 		return m.isActive(x) && x.chain.MayNominate() && len(x.cfg.Gossip.Advertise) == 0
@@ -250,21 +258,24 @@ func (m *accessModel) admit() {
 		chain := testutil.Must(token.Admit(issuer.self.Member().Genesis, testutil.Identity("newcomer").Key(), time.Now()))
 		m.tokens, m.newcomers = append(m.tokens, text), append(m.newcomers, chain)
 	} else if i := m.random.IntN(2*len(m.tokens) + 1); i < len(m.tokens) {
+		// Use an earlier standing token instead, if it still admits nodes.
 		if _, ok := m.verify(m.newcomers[i]); ok {
 			token = parsed(m.t, m.tokens[i])
 		}
 	}
-	a, err := m.joinWithToken(len(m.members), token.Reveal(), issuer.testNode, m.withRules, func(tn *testNode) {
+	joined, err := m.joinWithToken(len(m.members), token.Reveal(), issuer.testNode, m.withRules, func(tn *testNode) {
 		if token.Mode == pki.Server && m.random.IntN(4) == 0 {
 			behindNAT(tn)
 		}
 	})
 	testutil.NoError(m.t, err)
-	m.enroll(a)
-	m.note("%s joins at %s in %s mode with token %s (standing: %t)", a.name, issuer.name, token.Mode, token.ID(), token.Standing())
+	m.enroll(joined)
+	m.note("%s joins at %s in %s mode with token %s (standing: %t)", joined.name, issuer.name, token.Mode, token.ID(),
+		token.Standing())
 }
 
-// disturb stops or kills a running node. It starts a stopped one, perhaps from its first backup.
+// disturb stops or kills x if it is running. Otherwise it starts x, half of the time from the backup that was taken at
+// its first stop.
 func (m *accessModel) disturb(x *modelMember) {
 	restore := !x.running && m.random.IntN(2) == 0
 	m.note("%s: running %t, restored %t", x.name, !x.running, restore)
@@ -279,7 +290,8 @@ func (m *accessModel) disturb(x *modelMember) {
 	default:
 		x.start()
 	}
-	if x.running = !x.running; x.backup == "" {
+	x.running = !x.running
+	if x.backup == "" {
 		x.backup = copyDataDir(m.t, x.dir)
 	}
 }
@@ -295,6 +307,8 @@ func (m *accessModel) settleDown() {
 				return false
 			}
 			s := x.gossipSnapshot()
+			// A member is unsettled if it is cut off, if its records differ from the root's, if it is behind NAT without
+			// a relay, or if it is a server and it and the root do not see each other alive.
 			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.gossipSnapshot().Rulings) ||
 				!s.RolesSynchronized || x.grantsHash() != root.grantsHash() ||
 				len(x.cfg.Gossip.Advertise) > 0 && len(x.self.Contact().Relays) == 0 ||
@@ -316,6 +330,7 @@ func (m *accessModel) settleDown() {
 func (m *accessModel) randomRequest(target *modelMember) gossip.RuleRequest {
 	req := gossip.RuleRequest{Peer: target.id, KeepOthers: m.random.IntN(2) == 0}
 	token, _ := target.chain.Token(target.chain.Depth() - 1)
+	// A target without access usually gets a vouch.
 	if _, ok := m.verify(target.chain); !ok && m.random.IntN(4) > 0 {
 		return gossip.RuleRequest{Peer: target.id, Vouch: true}
 	}
@@ -325,9 +340,11 @@ func (m *accessModel) randomRequest(target *modelMember) gossip.RuleRequest {
 	return req
 }
 
-// change previews and applies a random request, and checks what it did.
+// change previews and applies a random eviction or vouch for target. It checks that the request had its effect, changed
+// only the access of members in the preview, and gave no access or role that it should not.
 func (m *accessModel) change(target *modelMember) {
 	req := m.randomRequest(target)
+	// Most operators have authority over the target, and a few do not.
 	operator := m.pick(func(x *modelMember) bool {
 		_, ancestor := target.chain.Place(x.id)
 		return m.isActive(x) && (x == m.members[0] || x != target && (ancestor || m.random.IntN(6) == 0))
@@ -336,7 +353,8 @@ func (m *accessModel) change(target *modelMember) {
 	for _, x := range m.members {
 		chains = append(chains, x.chain)
 	}
-	before, without := m.members[0].self.Trust().Rulings, m.choices(func(x *modelMember) bool { return !m.holds(x) })
+	recordsBefore := m.members[0].self.Trust().Rulings
+	withoutRole := m.choices(func(x *modelMember) bool { return !m.holds(x) })
 	rule := m.at(operator).rule
 	preview, err := rule(context.Background(), admin.RuleRequest{RuleRequest: req, DryRun: true})
 	var done admin.Ruled
@@ -352,28 +370,30 @@ func (m *accessModel) change(target *modelMember) {
 		m.noteReport(req, done)
 		m.record(done)
 	}
-	if i := slices.IndexFunc(without, m.holds); i >= 0 && !req.Vouch {
-		m.t.Errorf("the eviction gave %s a role", without[i].name)
+	if i := slices.IndexFunc(withoutRole, m.holds); i >= 0 && !req.Vouch {
+		m.t.Errorf("the eviction gave %s a role", withoutRole[i].name)
 	}
 	for i, c := range chains {
-		endedAt, denied := before.Judge(c)
-		ends, has := m.verify(c)
-		had, id := denied == nil, c.Subject().ID()
+		endsBefore, denied := recordsBefore.Judge(c)
+		endsAfter, hasAccess := m.verify(c)
+		hadAccess := denied == nil
+		id := c.Subject().ID()
 		previewed := err == nil && slices.ContainsFunc(preview.Members, func(p access.Member) bool {
-			return p.ID == id && (p.Action == access.Evict) == !has
+			return p.ID == id && (p.Action == access.Evict) == !hasAccess
 		})
 		switch {
-		case has && (!had && !req.Vouch || had && ends != endedAt):
+		case hasAccess && (!hadAccess && !req.Vouch || hadAccess && endsAfter != endsBefore):
 			m.t.Errorf("chain %d: access was given or extended", i)
-		case i >= len(m.newcomers) && had != has && !previewed:
-			m.t.Errorf("%s is not in the preview, but its access changed to %t", m.members[i-len(m.newcomers)].name, has)
-		case err == nil && id == req.Peer && has != req.Vouch:
+		case i >= len(m.newcomers) && hadAccess != hasAccess && !previewed:
+			m.t.Errorf("%s is not in the preview, but its access changed to %t", m.members[i-len(m.newcomers)].name, hasAccess)
+		case err == nil && id == req.Peer && hasAccess != req.Vouch:
 			m.t.Error("the request succeeded without effect")
 		}
 	}
 }
 
-// checkListing calls every running server with the credentials of each node that is listed as evicted.
+// checkListing calls every running server with the credentials of each node that is listed as evicted, and checks that
+// the server refuses the call.
 func (m *accessModel) checkListing() {
 	audit := testutil.Must(adminBackend{m.pick(m.isActive).Node}.Audit(context.Background(), true))
 	for _, x := range m.members {

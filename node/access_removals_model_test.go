@@ -49,6 +49,7 @@ type removalModel struct {
 	sessions []modelSession
 }
 
+// A removalMember is a node of a removalModel, with the access that the operator intends it to have.
 type removalMember struct {
 	*testNode
 	id               pki.ID
@@ -61,6 +62,7 @@ func (x *removalMember) isMember() bool { return !x.evicted }
 func (x *removalMember) isServer() bool { return x.chain.Mode() == pki.Server }
 func (x *removalMember) String() string { return x.name }
 
+// A handlerRun records that a node has authorized a broadcast.
 type handlerRun struct{ node, broadcast string }
 
 // A modelSession is a stream that both ends allow only while the other holds the role.
@@ -94,11 +96,14 @@ var modelOpenings = []struct {
 	{2, "narrow", "outage"},
 }
 
+// runRemovalModel builds a network and runs four random steps on it. A seed that has an entry in modelOpenings starts
+// with that step.
 func runRemovalModel(nw *testNetwork, seed uint64) {
 	m := &removalModel{testNetwork: nw, modelLinks: newModelLinks(), backend: nw.backend(), random: rand.New(rand.NewPCG(seed, 74))}
 	defer m.close()
-	m.patient = seed%3 == 0 || seed < uint64(len(modelOpenings)) && modelOpenings[seed].fault == "outage"
-	if seed < uint64(len(modelOpenings)) {
+	hasOpening := seed < uint64(len(modelOpenings))
+	m.patient = seed%3 == 0 || (hasOpening && modelOpenings[seed].fault == "outage")
+	if hasOpening {
 		opening := modelOpenings[seed]
 		m.build(opening.servers)
 		m.step(opening.removal, opening.fault)
@@ -112,6 +117,7 @@ func runRemovalModel(nw *testNetwork, seed uint64) {
 	}
 }
 
+// close logs the trace if the test has failed, and stops everything that the model has started.
 func (m *removalModel) close() {
 	if m.t.Failed() {
 		m.t.Log(strings.Join(m.trace, "\n"))
@@ -123,6 +129,7 @@ func (m *removalModel) close() {
 	m.backend.close()
 }
 
+// note adds a line with the virtual time to the trace.
 func (m *removalModel) note(format string, args ...any) {
 	m.trace = append(m.trace, time.Now().Format("04:05.000 ")+fmt.Sprintf(format, args...))
 }
@@ -145,11 +152,13 @@ func (m *removalModel) build(servers int) {
 	m.converge()
 }
 
+// podToken returns the request for a standing client-mode token with the given roles.
 func podToken(roles pki.Roles) gossip.NominateRequest {
 	return gossip.NominateRequest{Mode: pki.Client, Standing: true, Life: 24 * time.Hour, Roles: roles}
 }
 
-// configure gives a node a forward and a broadcast handler, and a server a route too.
+// configure returns the configuration of a node that is named after kind. Every node gets a forward and a broadcast
+// handler, and a server gets a route too. All of them require modelRole.
 func (m *removalModel) configure(kind string) func(*testNode) {
 	return allowing(func(tn *testNode) {
 		tn.name = fmt.Sprint(kind, "-", m.joined)
@@ -158,7 +167,8 @@ func (m *removalModel) configure(kind string) func(*testNode) {
 		if m.patient {
 			patient(tn)
 		}
-		if forwarding(tn); kind == "first" || kind == "delegate" || kind == "server" {
+		forwarding(tn)
+		if kind == "first" || kind == "delegate" || kind == "server" {
 			routing(m.backend)(tn)
 			tn.cfg.Routes[0].NoHealthCheck = true
 		}
@@ -172,13 +182,17 @@ func (m *removalModel) configure(kind string) func(*testNode) {
 	}, "role:"+modelRole.String())
 }
 
+// admit joins a node of the given kind with a new token from issuer, and adds it to the model.
 func (m *removalModel) admit(kind string, issuer *removalMember, req gossip.NominateRequest) *removalMember {
-	return m.enroll(m.joinManyWithToken(m.joined, 1, issuer.newToken(req).Reveal(), issuer.testNode, m.configure(kind))[0])
+	token := issuer.newToken(req).Reveal()
+	return m.enroll(m.joinManyWithToken(m.joined, 1, token, issuer.testNode, m.configure(kind))[0])
 }
 
+// enroll adds a node that has joined to the model, as a holder of the role.
 func (m *removalModel) enroll(tn *testNode) *removalMember {
 	x := &removalMember{testNode: tn, id: tn.ID(), chain: tn.self.Member().Chain(), granted: true}
-	m.members, m.joined = append(m.members, x), m.joined+1
+	m.members = append(m.members, x)
+	m.joined++
 	return x
 }
 
@@ -225,7 +239,8 @@ func (m *removalModel) eventually(limit time.Duration, problem func() string) {
 	}
 }
 
-// disagreement describes how the roles that a node enforces differ from the operator's intent.
+// disagreement describes how the roles and evictions that observer enforces differ from the operator's intent. It returns
+// "" if they agree.
 func (m *removalModel) disagreement(observer *removalMember) string {
 	for _, x := range m.members {
 		_, err := observer.self.Trust().Rulings.Judge(x.chain)
@@ -262,7 +277,8 @@ func (m *removalModel) converge(absent ...*removalMember) {
 	})
 }
 
-// openSessions opens every stream between two holders of which one is about to lose the role.
+// openSessions opens a stream from each holder of the role to each server that holds it, if exactly one of the two is a
+// victim.
 func (m *removalModel) openSessions(victims []*removalMember) {
 	holders := lists.Filter(m.members, (*removalMember).holds)
 	for _, from := range holders {
@@ -293,13 +309,14 @@ func (s modelSession) carriesData() bool {
 	return s.ping() == nil
 }
 
-// hasEnded reports whether the caller's end of the session has been closed.
+// hasEnded reports whether the caller's end of the session has been closed: a ping fails without waiting for the timeout.
 func (s modelSession) hasEnded() bool {
 	timeout := time.AfterFunc(time.Second, func() { _ = s.conn.Close() })
 	return s.ping() != nil && timeout.Stop()
 }
 
-// failedCall makes one call, on conn unless that is nil, and describes its failure.
+// failedCall makes one call from one member to another and describes its failure, or returns "" if it succeeds. If conn
+// is nil, it dials a connection.
 func failedCall(from, to *removalMember, conn grpc.ClientConnInterface) string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -333,28 +350,30 @@ func (m *removalModel) hasRun(x *removalMember, broadcast string) bool {
 func (m *removalModel) checkRefused(when string, observers ...*removalMember) {
 	m.t.Helper()
 	for _, s := range m.sessions {
-		if (slices.Contains(observers, s.to) && !s.from.holds() || slices.Contains(observers, s.from) && !s.to.holds()) && s.carriesData() {
+		mustRefuseCaller := slices.Contains(observers, s.to) && !s.from.holds()
+		mustRefuseProvider := slices.Contains(observers, s.from) && !s.to.holds()
+		if (mustRefuseCaller || mustRefuseProvider) && s.carriesData() {
 			m.t.Fatalf("%s, the session from %s to %s still carries data", when, s.from, s.to)
 		}
 	}
 	for _, x := range lists.Filter(m.members, func(x *removalMember) bool { return !x.holds() }) {
-		others := lists.Filter(observers, func(o *removalMember) bool { return o != x })
-		for _, o := range others {
-			if o.isServer() && failedCall(x, o, nil) == "" {
-				m.t.Fatalf("%s, %s serves %s", when, o, x)
+		others := lists.Filter(observers, func(observer *removalMember) bool { return observer != x })
+		for _, observer := range others {
+			if observer.isServer() && failedCall(x, observer, nil) == "" {
+				m.t.Fatalf("%s, %s serves %s", when, observer, x)
 			}
-			if x.isServer() && m.forwardsTo(o, x) {
-				m.t.Fatalf("%s, the forward of %s calls %s", when, o, x)
+			if x.isServer() && m.forwardsTo(observer, x) {
+				m.t.Fatalf("%s, the forward of %s calls %s", when, observer, x)
 			}
 		}
 		sent := m.broadcast(x)
 		m.advance(500 * time.Millisecond)
-		for _, o := range others {
-			if m.hasRun(o, sent) {
-				m.t.Fatalf("%s, %s runs a broadcast of %s", when, o, x)
+		for _, observer := range others {
+			if m.hasRun(observer, sent) {
+				m.t.Fatalf("%s, %s runs a broadcast of %s", when, observer, x)
 			}
-			if !o.self.RolesOf(x.chain).IsZero() { // the calls may have failed for lack of a connection
-				m.t.Fatalf("%s, %s would serve %s", when, o, x)
+			if !observer.self.RolesOf(x.chain).IsZero() { // the calls may have failed for lack of a connection
+				m.t.Fatalf("%s, %s would serve %s", when, observer, x)
 			}
 		}
 	}
@@ -368,7 +387,8 @@ func (m *removalModel) forwardsTo(x, provider *removalMember) bool {
 	defer cancel()
 	for range 3 {
 		var header metadata.MD
-		if _, _ = ask(ctx, conn, say, "hello", grpc.Header(&header)); slices.Contains(header[proxy.PeerID], provider.id.String()) {
+		_, _ = ask(ctx, conn, say, "hello", grpc.Header(&header)) // it fails if no provider is allowed
+		if slices.Contains(header[proxy.PeerID], provider.id.String()) {
 			return true
 		}
 	}

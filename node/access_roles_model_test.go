@@ -18,12 +18,14 @@ import (
 // modelRole is the one role of TestAccessModel. The list of every second member names it.
 var modelRole = testutil.Must(pki.NewRoles("web"))
 
+// A grantKey identifies a grant by its signer and its subject, which is either a chain's hash or a token.
 type grantKey struct {
 	signer pki.Key
 	chain  [32]byte
 	token  pki.TokenID
 }
 
+// A modelGrant says whether its subject holds modelRole, and whether it may grant that role.
 type modelGrant struct{ holds, mayGrant bool }
 
 // record notes the grants that a command has reported.
@@ -35,24 +37,28 @@ func (m *accessModel) record(done admin.Ruled) {
 
 // granted applies the rules of "Evaluating a chain's roles" in docs/internals/protocol.md to the recorded grants.
 func (m *accessModel) granted(c pki.Chain) (result modelGrant) {
-	last, link := c.Depth()-1, c.Links()[c.Depth()-1]
+	last := c.Depth() - 1
+	ownLink := c.Links()[last]
 	token, standing := c.Token(last)
+	// A member that joined with a standing token has the role of that token, and may not grant it.
 	if _, pod := c.StandingToken(); pod {
 		return modelGrant{holds: m.granted(c.Until(last - 1)).holds}
 	}
-	result.mayGrant = last == 0
+	result.mayGrant = last == 0 // the default for a root
+	// The grant of the highest ancestor that has signed one decides.
 	for i, above := range c.Links() {
 		signer := c.Until(i - 1) // zero for the founder key
-		g, ok := m.grants[grantKey{signer: above.Nominator, chain: c.Hash()}]
-		if !ok && above.Nominator == link.Nominator {
-			g, ok = m.grants[grantKey{signer: link.Nominator, token: token}]
+		grant, found := m.grants[grantKey{signer: above.Nominator, chain: c.Hash()}]
+		if !found && above.Nominator == ownLink.Nominator {
+			grant, found = m.grants[grantKey{signer: ownLink.Nominator, token: token}]
 		}
-		if _, member := m.verify(signer); ok {
-			may := i == 0 || member && m.granted(signer).mayGrant
-			result = modelGrant{g.holds && may, g.mayGrant && may && !standing && c.MayNominate()}
+		if _, member := m.verify(signer); found {
+			signerMayGrant := i == 0 || member && m.granted(signer).mayGrant
+			result = modelGrant{grant.holds && signerMayGrant, grant.mayGrant && signerMayGrant && !standing && c.MayNominate()}
 			break
 		}
 	}
+	// A member that may grant the role can also grant it to itself.
 	result.holds = result.holds || result.mayGrant && m.grants[grantKey{signer: c.Subject(), chain: c.Hash()}].holds
 	return result
 }
@@ -63,7 +69,8 @@ func (m *accessModel) holds(x *modelMember) bool {
 	return member && m.granted(x.chain).holds
 }
 
-// changeRoles gives or removes the role, or replaces the token of a pod.
+// changeRoles gives a random member the role or removes it, or replaces the token of a member that joined with a standing
+// token. It checks that a successful request has its effect, and that a removal warns of stopped servers.
 func (m *accessModel) changeRoles() {
 	target := m.pick(func(*modelMember) bool { return true })
 	operator := m.pick(func(x *modelMember) bool {
@@ -84,13 +91,14 @@ func (m *accessModel) changeRoles() {
 	} else if pod {
 		req.Peer, req.Token, req.KeepMayGrant = pki.ID{}, token.String(), true
 	}
-	held := m.holds(target)
+	heldBefore := m.holds(target)
 	done, err := m.at(operator).changeRoles(req)
 	m.note("%s sets the roles of %s to %q, may grant %q unless %t: %v", operator.name, target.name, req.Roles, req.MayGrant, req.KeepMayGrant, err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !m.isFull(err) {
 		m.t.Errorf("changing the roles of %s: %v", target.name, err)
 	}
-	if m.record(done); err == nil && m.isActive(target) && m.holds(target) == req.Roles.IsZero() {
+	m.record(done)
+	if err == nil && m.isActive(target) && m.holds(target) == req.Roles.IsZero() {
 		m.t.Error("the request succeeded without effect")
 	}
 	absent := m.pick(func(x *modelMember) bool {
@@ -98,7 +106,7 @@ func (m *accessModel) changeRoles() {
 		affected := slices.ContainsFunc(done.Members, func(c access.Member) bool { return c.ID == x.id })
 		return member && !x.running && !affected && x.chain.Mode() == pki.Server
 	})
-	if absent != nil && held && !m.holds(target) && !strings.Contains(fmt.Sprint(done.Warnings), "absent or cut off") {
+	if absent != nil && heldBefore && !m.holds(target) && !strings.Contains(fmt.Sprint(done.Warnings), "absent or cut off") {
 		m.t.Errorf("%s is stopped, but the warnings are %q", absent.name, done.Warnings)
 	}
 }
@@ -113,7 +121,8 @@ func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
 	m.grants[grantKey{signer: root.chain.Subject(), token: token.ID()}] = modelGrant{holds: !roles.IsZero()}
 	testutil.NoError(m.t, x.enroller.UseToken(context.Background(), token.Reveal(), ""))
 	m.note("%s switches to token %s with roles %q", x.name, token.ID(), roles)
-	x.chain, x.stolen, x.backup = x.self.Member().Chain(), x.self.Leaf(), ""
+	x.chain, x.stolen = x.self.Member().Chain(), x.self.Leaf()
+	x.backup = ""
 }
 
 // checkRoles checks that every running member sees the roles of the model.

@@ -11,38 +11,44 @@ import (
 // within a second, and so do application calls.
 func TestTwoAddresses(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		const dead = "10.99.0.1:7401"
+		const unresponsive = "10.99.0.1:7401"
 		dropDials := func(tn *testNode) {
 			withEcho(tn)
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				if address == dead {
+				if address == unresponsive {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
 				return dial(ctx, address)
 			}
 		}
-		f := nw.startFounder(dropDials)
-		a, b := nw.joinServer(1, f, dropDials), nw.joinServer(2, f, dropDials)
-		nodes := []*testNode{f, a, b}
+		founder := nw.startFounder(dropDials)
+		n1, n2 := nw.joinServer(1, founder, dropDials), nw.joinServer(2, founder, dropDials)
+		nodes := []*testNode{founder, n1, n2}
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
 		nw.advance(10 * time.Second)
-		good := b.Info().Gossip
-		b.stop()
-		b.cfg.Gossip.Advertise = []string{dead, good}
-		b.start()
-		t.Logf("all nodes see each other after %s", nw.waitForAlivePeers(time.Second, nodes, 2))
+
+		// Node n2 restarts with the unresponsive address first.
+		working := n2.Info().Gossip
+		n2.stop()
+		n2.cfg.Gossip.Advertise = []string{unresponsive, working}
+		n2.start()
+		took := nw.waitForAlivePeers(time.Second, nodes, 2)
+		t.Logf("all nodes see each other after %s", took)
 		nw.waitFor(5*time.Second, "a peer holds both addresses", func() bool {
-			p, err := a.Picture(context.Background())
+			p, err := n1.Picture(context.Background())
 			return err == nil && len(peerNamed(p, "n2").Addresses) == 2
 		})
 		nw.advance(10 * time.Second)
-		a.stop()
-		a.start()
-		t.Logf("all nodes see each other after %s", nw.waitForAlivePeers(time.Second, nodes, 2))
+
+		// Node n1 restarts, so it has to dial n2 again.
+		n1.stop()
+		n1.start()
+		took = nw.waitForAlivePeers(time.Second, nodes, 2)
+		t.Logf("all nodes see each other after %s", took)
 		began := time.Now()
-		if err := callEcho(a.dialPeer("n2"), 0); err != nil || time.Since(began) > time.Second {
+		if err := callEcho(n1.dialPeer("n2"), 0); err != nil || time.Since(began) > time.Second {
 			t.Errorf("first application call: got %v after %s, want success within 1s", err, time.Since(began))
 		}
 		t.Logf("the first application call took %s", time.Since(began))

@@ -37,14 +37,15 @@ func (a *attacker) relayClaim(nominator *testNode, c *gossippb.RegisterClaim, we
 // its token stays valid.
 func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		token := founder.newToken(gossip.NominateRequest{})
 		nw.settle()
-		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.foreignFounder(f)
+		mallory, foreigner := nw.admittedAttacker("10.0.9.1", founder, pki.Server), nw.foreignFounder(founder)
 		joiner := nw.startUnjoined(2)
-		root, rootChain := nw.root(f)
-		server := pki.Nomination{Mode: pki.Server, MayNominate: true}
+		founderIdentity, founderChain := nw.root(founder)
+		asServer := pki.Nomination{Mode: pki.Server, MayNominate: true}
+		// admit returns an encoded chain in which nominator, whose own chain is by, admits subject.
 		admit := func(nominator *pki.Identity, by pki.Chain, subject pki.Key, n pki.Nomination) []byte {
 			t.Helper()
 			chain, err := by.Admit(nominator, subject, n, time.Now())
@@ -54,19 +55,20 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 			return chain.Bytes()
 		}
 		joinerKey := joiner.self.Identity.Key()
-		flipped := admit(root, rootChain, joinerKey, server)
-		flipped[len(flipped)-1] ^= 1
+		corrupt := admit(founderIdentity, founderChain, joinerKey, asServer)
+		corrupt[len(corrupt)-1] ^= 1
 		for _, c := range []struct {
 			what, reason string
 			chain        []byte
 		}{
-			{"signed by the acceptor", "the admission was signed by " + mallory.ID().Short() + ", which did not issue the token", admit(mallory.identity, mallory.chain, joinerKey, server)},
+			{"signed by the acceptor", "the admission was signed by " + mallory.ID().Short() + ", which did not issue the token", admit(mallory.identity, mallory.chain, joinerKey, asServer)},
 			{"the acceptor's own", "the admission chain belongs to another node (" + mallory.ID().Short() + ")", mallory.chain.Bytes()},
 			{"another member's", "the admission chain belongs to another node (" + n1.ID().Short() + ")", n1.self.Member().Chain().Bytes()},
-			{"in another mode", "the admission chain grants client mode, but server mode was requested", admit(root, rootChain, joinerKey, pki.Nomination{Mode: pki.Client})},
-			{"with a corrupt signature", "verify chain: link 2: invalid signature", flipped},
-			{"of another network", "verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + f.genesis().Network().String(),
-				admit(other.identity, other.chain, joinerKey, server)},
+			{"in another mode", "the admission chain grants client mode, but server mode was requested",
+				admit(founderIdentity, founderChain, joinerKey, pki.Nomination{Mode: pki.Client})},
+			{"with a corrupt signature", "verify chain: link 2: invalid signature", corrupt},
+			{"of another network", "verify chain: link 1: belongs to network " + foreigner.genesis.Network().String() + ", expected " + founder.genesis().Network().String(),
+				admit(foreigner.identity, foreigner.chain, joinerKey, asServer)},
 			{"none", "parse chain: truncated input: 0 bytes left, need 1", nil},
 		} {
 			fake := &fakeAcceptor{welcome: mallory.honestWelcome}
@@ -74,12 +76,12 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 				return &gossippb.RegisterAdmitted{Chain: c.chain}, nil
 			}
 			t.Log(c.what)
-			joiner.expectJoinRefused(token, mallory.serve(fake), "register: refused: read admission: "+c.reason, f, n1)
+			joiner.expectJoinRefused(token, mallory.serve(fake), "register: refused: read admission: "+c.reason, founder, n1)
 		}
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Error(err)
 		}
-		stopAll([]*testNode{f, n1, joiner})
+		stopAll([]*testNode{founder, n1, joiner})
 	})
 }
 
@@ -89,34 +91,35 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		token := founder.newToken(gossip.NominateRequest{})
 		nw.settle()
-		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
+		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
 		joiner := nw.startUnjoined(2)
-		var kept atomic.Pointer[gossippb.RegisterAdmitted]
+		var withheld atomic.Pointer[gossippb.RegisterAdmitted]
+		// The acceptor responds with an error, with an invalid observed address, and with a forged member record.
 		for _, answer := range []func() (*gossippb.RegisterAdmitted, error){
 			func() (*gossippb.RegisterAdmitted, error) { return nil, errors.New("it goes away") },
 			func() (*gossippb.RegisterAdmitted, error) {
-				return &gossippb.RegisterAdmitted{Chain: kept.Load().GetChain(), ObservedAddress: "not an address"}, nil
+				return &gossippb.RegisterAdmitted{Chain: withheld.Load().GetChain(), ObservedAddress: "not an address"}, nil
 			},
 			func() (*gossippb.RegisterAdmitted, error) {
 				contact := forged(wire.Envelope(n1.self.Contact().Sealed))
-				return &gossippb.RegisterAdmitted{Chain: kept.Load().GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
+				return &gossippb.RegisterAdmitted{Chain: withheld.Load().GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
 			},
 		} {
 			fake := &fakeAcceptor{welcome: mallory.honestWelcome}
 			fake.decide = func(c *gossippb.RegisterClaim, welcome *gossippb.RegisterWelcome, exporter [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
-				admitted, err := mallory.relayClaim(f, c, welcome, exporter)
-				kept.Store(admitted)
+				admitted, err := mallory.relayClaim(founder, c, welcome, exporter)
+				withheld.Store(admitted)
 				if err != nil {
 					return nil, err
 				}
 				return answer()
 			}
 			check := expectUnchanged(joiner)
-			if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil || kept.Load() == nil {
+			if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil || withheld.Load() == nil {
 				t.Errorf("Join: got %v, want an error, after the nominator has admitted the joiner", err)
 			}
 			check()
@@ -124,22 +127,24 @@ func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 		// Another node can use neither the token nor the withheld admission.
 		thief := nw.startUnjoined(3)
 		nw.settle()
-		thief.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+joiner.ID().String(), f, n1)
-		outsider := nw.unauthenticatedAttacker("10.0.9.2", f)
-		stolen, err := pki.VerifyChain(kept.Load().GetChain(), f.genesis())
+		thief.expectJoinRefused(token, "", "the token is used up: 1 of 1, last by "+joiner.ID().String(), founder, n1)
+		outsider := nw.unauthenticatedAttacker("10.0.9.2", founder)
+		stolen, err := pki.VerifyChain(withheld.Load().GetChain(), founder.genesis())
 		if err != nil {
 			t.Fatal(err)
 		}
 		withChain(stolen)(outsider)
-		_, err = outsider.gossip(f).Join(context.Background(), &gossippb.JoinRequest{})
+		_, err = outsider.gossip(founder).Join(context.Background(), &gossippb.JoinRequest{})
 		expectErrorContains(t, err, "not a member of this network: the chain is "+joiner.ID().Short()+"'s")
+
+		// The joiner can still join, and all its attempts count as one use.
 		if _, err := joiner.Join(context.Background(), token, n1.Info().Register); err != nil {
 			t.Error(err)
 		}
-		if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
+		if n := founder.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
 			t.Errorf("nomination: got %d uses and version %d, want 1 and 2", n.Used, n.Version)
 		}
-		stopAll([]*testNode{f, n1, joiner, thief})
+		stopAll([]*testNode{founder, n1, joiner, thief})
 	})
 }
 
@@ -147,15 +152,17 @@ func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 // the next.
 func TestJoinerSkipsUnresponsiveAddresses(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		silent, err := nw.net.Host("10.0.9.1").Listen(":0")
+		founder := nw.startFounder()
+		// The first address never answers the TLS handshake, and the second never answers the hello.
+		noHandshake, err := nw.net.Host("10.0.9.1").Listen(":0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer silent.Close()
-		mallory := nw.admittedAttacker("10.0.9.2", f, pki.Server)
-		slow := mallory.serve(&silentAcceptor{})
-		token := f.newToken(gossip.NominateRequest{Addresses: []string{silent.Addr().String(), slow, f.Info().Register}})
+		defer noHandshake.Close()
+		mallory := nw.admittedAttacker("10.0.9.2", founder, pki.Server)
+		noWelcome := mallory.serve(&silentAcceptor{})
+		token := founder.newToken(gossip.NominateRequest{Addresses: []string{noHandshake.Addr().String(), noWelcome,
+			founder.Info().Register}})
 		joiner := nw.startUnjoined(1)
 		began := time.Now()
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
@@ -164,7 +171,7 @@ func TestJoinerSkipsUnresponsiveAddresses(t *testing.T) {
 		if took := time.Since(began); took > 30*time.Second {
 			t.Errorf("Join took %s, want at most 30s", took)
 		}
-		stopAll([]*testNode{f, joiner})
+		stopAll([]*testNode{founder, joiner})
 	})
 }
 
@@ -181,21 +188,22 @@ func (silentAcceptor) Register(s grpc.BidiStreamingServer[gossippb.RegisterReque
 // A joiner that exceeds the registration rate limit waits and retries by itself.
 func TestJoinRetriesWhenRateLimited(t *testing.T) {
 	runNetwork(t, 0, func(nw *testNetwork) {
-		f := nw.startFounder()
+		founder := nw.startFounder()
 		joiner := nw.newNode(1)
 		joiner.start()
-		token := f.newToken(gossip.NominateRequest{})
-		others := nw.unauthenticatedAttacker("10.0.0.2", f) // at the joiner's own address
+		token := founder.newToken(gossip.NominateRequest{})
+		// Another client at the joiner's IP address uses up the burst of that address.
+		neighbor := nw.unauthenticatedAttacker("10.0.0.2", founder)
 		for range transport.RegistrationBurst {
-			others.register(f.Info().Register)
+			neighbor.register(founder.Info().Register)
 		}
-		before := time.Now()
+		began := time.Now()
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Fatal(err)
 		}
-		if time.Since(before) < enroll.CrowdedPause/2 {
+		if time.Since(began) < enroll.CrowdedPause/2 {
 			t.Error("Join returned too soon to have been rate limited")
 		}
-		stopAll([]*testNode{f, joiner})
+		stopAll([]*testNode{founder, joiner})
 	})
 }

@@ -40,23 +40,25 @@ func TestAbsentMember(t *testing.T) {
 		id := laptop.ID()
 		nw.advance(5 * time.Second)
 		laptop.kill()
-		nw.advance(11 * time.Minute)
-		for _, a := range nodes {
-			a.kill()
-			a.start()
+		nw.advance(11 * time.Minute) // longer than a dead peer stays in the view
+		for _, tn := range nodes {
+			tn.kill()
+			tn.start()
 		}
 		nodes = append(nodes, nw.joinServer(3, root))
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
-		for _, a := range nodes {
-			got := a.admissions(laptop.name)
+		for _, tn := range nodes {
+			got := tn.admissions(laptop.name)
 			if len(got.Members) != 1 || got.Members[0].ID != id || got.Members[0].State != access.Absent ||
 				got.Gap != "" || len(got.Incomplete) > 0 {
-				t.Errorf("%s lists %+v, want only the absent laptop and no gaps", a.name, got)
+				t.Errorf("%s lists %+v, want only the absent laptop and no gaps", tn.name, got)
 			}
 		}
-		for _, a := range nodes[1:] {
-			if err := a.Evict(ctx, id, ""); !errors.Is(err, gossip.ErrNotAbove) || !strings.Contains(err.Error(), "run this on n0") {
-				t.Errorf("evicting at %s: got %v, want ErrNotAbove with advice to run it on n0", a.name, err)
+
+		// Only the root, which admitted the laptop, may evict and reinstate it.
+		for _, tn := range nodes[1:] {
+			if err := tn.Evict(ctx, id, ""); !errors.Is(err, gossip.ErrNotAbove) || !strings.Contains(err.Error(), "run this on n0") {
+				t.Errorf("evicting at %s: got %v, want ErrNotAbove with advice to run it on n0", tn.name, err)
 			}
 		}
 		testutil.NoError(t, root.Evict(ctx, id, ""))
@@ -77,13 +79,14 @@ func TestAbsentMember(t *testing.T) {
 // and from the members that it refuses, and says that it may be incomplete.
 func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 	testenv.Medium(t)
+	// The file of admissions is either missing ("") or damaged.
 	for _, content := range []string{"", "g2g admissions 1\ndamaged"} {
 		runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 			ctx := context.Background()
 			nodes := nw.startServers(2)
 			root, claimed := nodes[0], nodes[1]
-			text := root.newStandingToken(time.Hour)
-			pod := nw.joinManyWithToken(2, 1, text, root)[0]
+			standingToken := root.newStandingToken(time.Hour)
+			pod := nw.joinManyWithToken(2, 1, standingToken, root)[0]
 			claimedID, podID := claimed.ID(), pod.ID()
 			stopAll([]*testNode{pod, claimed, root})
 			file := filepath.Join(root.dir, store.AdmissionsFile)
@@ -104,14 +107,19 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			defer log.Close()
 			root.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
 			root.start()
+
+			// The pod joined with a standing token, so it left no claim, and the root no longer knows it.
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("evicting an unknown ID: got %v, want ErrNotAbove", err)
 			}
-			revoke := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, text).ID().String(), KeepOthers: true}}
+			revoke := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, standingToken).ID().String(),
+				KeepOthers: true}}
 			testutil.NoError(t, root.Evict(ctx, claimedID, ""))
 			if logged := testutil.Must(os.ReadFile(log.Name())); !strings.Contains(string(logged), "may be missing") {
 				t.Errorf("Evict did not log its warnings: %s", logged)
 			}
+
+			// The root reaches no peer, so revoking the token needs Force.
 			if _, err := (adminBackend{root.Node}).Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
 				t.Errorf("revoking on an isolated node: got %v, want ErrUnreachable", err)
 			}
@@ -122,6 +130,8 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			if testutil.Must(adminBackend{root.Node}.Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")
 			}
+
+			// The root learns of the pod by refusing it, and can then vouch for it.
 			pod.start()
 			nw.waitFor(time.Minute, "the pod is refused", func() bool { return pod.gossipSnapshot().Evicted != "" })
 			testutil.NoError(t, root.Vouch(ctx, podID))
@@ -143,29 +153,31 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		if !errors.Is(err, ErrRefused) {
 			t.Errorf("joining at the evicted node: got %v, want ErrRefused", err)
 		}
-		founder := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
-		for _, founder.Vouch = range []bool{false, true} {
-			if _, err := (adminBackend{nodes[1].Node}).Rule(context.Background(), founder); !errors.Is(err, gossip.ErrNotAbove) {
-				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", founder.Vouch, err)
+		byFounderKey := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
+		for _, byFounderKey.Vouch = range []bool{false, true} {
+			if _, err := (adminBackend{nodes[1].Node}).Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
+				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
 			}
 		}
 		stopAll(append(nodes, late))
 	})
 }
 
-// A client that signs only the main record of a plan must not reinstate what the target had evicted.
+// Evicting a member with the founder key takes several records if that member has evicted others. A client that submits
+// only the main record must be refused, or it would reinstate the nodes that the member had evicted.
 func TestFounderKeyMustSignAllRecords(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		root := nw.startFounder()
-		b := nw.joinServer(1, root)
-		c := nw.joinServer(2, b)
-		stolen := nw.joinServer(3, c)
-		nodes := []*testNode{root, b, c, stolen}
+		target := nw.joinServer(1, root)
+		child := nw.joinServer(2, target)
+		stolen := nw.joinServer(3, child)
+		nodes := []*testNode{root, target, child, stolen}
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
-		b.evictAndWait(stolen, root)
+		target.evictAndWait(stolen, root)
 		rule := adminBackend{root.Node}.Rule
-		plan := testutil.Must(rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: b.ID(), KeepOthers: true, Founder: true}}))
+		plan := testutil.Must(rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
+			Founder: true}}))
 		var signed [][]byte
 		for _, r := range plan.Rulings {
 			signed = append(signed, testutil.Must(r.Seal(root.founderKey(), plan.Network)).AppendBinary(nil))
@@ -175,33 +187,39 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		}
 		testutil.Must(rule(ctx, admin.RuleRequest{Sealed: signed}))
 		nw.advance(time.Second)
-		stolen.expectRefusedBy("evicted by the founder key", root, c)
+		stolen.expectRefusedBy("evicted by the founder key", root, child)
 		stopAll(nodes)
 	})
 }
 
-// A node that is restored from a backup fetches its own later records before it keeps anyone.
+// Revoking a token keeps the members that joined with it. A node that is restored from a backup must first fetch its own
+// later records, or it would keep a member that it evicted after the backup.
 func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		nodes := nw.startServers(3)
 		root, informed, stale := nodes[0], nodes[1], nodes[2]
-		text := root.newStandingToken(time.Hour)
-		id, pod := parsed(t, text).ID().String(), nw.joinManyWithToken(3, 1, text, root)[0]
+		standingToken := root.newStandingToken(time.Hour)
+		tokenID := parsed(t, standingToken).ID().String()
+		pod := nw.joinManyWithToken(3, 1, standingToken, root)[0]
 		nw.waitForAlivePeers(time.Minute, append(nodes, pod), 3)
 		stopAll([]*testNode{pod, stale, root})
+
+		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(adminBackend{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id}}))
+		testutil.Must(adminBackend{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
+
+		// The restored root revokes the token. For three seconds, it reaches only the stale node.
 		root.dir = backup
 		informed.offline.Store(true)
 		time.AfterFunc(3*time.Second, func() { informed.offline.Store(false) })
 		stale.start()
 		root.start()
-		testutil.Must(root.Revoke(ctx, id))
+		testutil.Must(root.Revoke(ctx, tokenID))
 		nw.advance(time.Minute)
 		pod.start()
 		pod.expectRefusedBy("was evicted", nodes...)
@@ -209,26 +227,28 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 	})
 }
 
-// An evicted identity makes one call with a chain from another branch, and does not gossip. It must
-// not be reported as evicted.
+// An evicted identity makes one call with a chain from another branch, and does not gossip. Its former issuer has no
+// authority over the new chain, so a second eviction there must fail instead of reporting success.
 func TestRejoinedCallerIsNoticed(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
-		b := nw.joinServer(1, root)
-		pod := nw.joinServer(2, b)
+		issuer := nw.joinServer(1, root)
+		pod := nw.joinServer(2, issuer)
 		identity := pod.self.Identity
-		nw.waitForAlivePeers(time.Minute, []*testNode{root, b, pod}, 2)
-		b.evictAndWait(pod, root, b)
+		nw.waitForAlivePeers(time.Minute, []*testNode{root, issuer, pod}, 2)
+		issuer.evictAndWait(pod, root, issuer)
 		pod.stop()
+
+		// The evicted identity admits itself with a standing token of the root, and calls the root.
 		chain := testutil.Must(parsed(t, root.newStandingToken(time.Hour)).Admit(root.genesis(), identity.Key(), time.Now()))
 		leaf := testutil.Must(pki.MintLeaf(rand.Reader, identity, root.genesis().Network(), chain, 1<<40, time.Now(), time.Hour))
 		caller := thief{root.self, leaf}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: pod.host.Dial})
 		defer pool.Close()
 		testutil.NoError(t, caller.call(root, pool))
-		if err := b.Evict(context.Background(), identity.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
+		if err := issuer.Evict(context.Background(), identity.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("evicting it again: got %v, want ErrNotAbove", err)
 		}
-		stopAll([]*testNode{root, b})
+		stopAll([]*testNode{root, issuer})
 	})
 }

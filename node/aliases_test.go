@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// go doc does not expand aliases, so the comment of each alias must link to its target. Unless
-// few programs use it, it must also name the target's exported fields or interface methods.
+// go doc does not expand aliases, so the comment of each alias must link to its target. Unless the alias is rarely used,
+// the comment must also name the target's exported fields or interface methods.
 func TestAliasDocs(t *testing.T) {
 	targets := map[string]any{
 		"Answer": new(Answer), "Answers": new(Answers), "Client": new(Client), "Config": new(Config),
@@ -25,10 +25,10 @@ func TestAliasDocs(t *testing.T) {
 		"Service": new(Service), "Signature": new(Signature), "Token": new(Token), "DataOrigin": new(DataOrigin),
 		"AllowList": new(AllowList), "Addr": new(Addr),
 	}
-	rare := []string{"Counter", "Joined", "Nomination", "Picture", "Rotated", "Service", "Signature"}
+	rarelyUsed := []string{"Counter", "Joined", "Nomination", "Picture", "Rotated", "Service", "Signature"}
 	for _, typ := range packageDoc(t).Types {
 		spec := typ.Decl.Specs[0].(*ast.TypeSpec)
-		if !spec.Assign.IsValid() {
+		if !spec.Assign.IsValid() { // not an alias
 			continue
 		}
 		target, ok := targets[typ.Name]
@@ -41,7 +41,7 @@ func TestAliasDocs(t *testing.T) {
 		if link := "[" + sel.X.(*ast.Ident).Name + "." + sel.Sel.Name + "]"; !strings.Contains(typ.Doc, link) {
 			t.Errorf("the comment of %s does not link to %s", typ.Name, link)
 		}
-		if slices.Contains(rare, typ.Name) {
+		if slices.Contains(rarelyUsed, typ.Name) {
 			continue
 		}
 		for _, pattern := range docPatterns(reflect.TypeOf(target).Elem()) {

@@ -38,10 +38,10 @@ func (a *attacker) ID() pki.ID        { return a.identity.ID() }
 
 // unauthenticatedAttacker returns an attacker that has an identity and knows the network, but is not a member. Its
 // certificate names the network, as anyone's can.
-func (nw *testNetwork) unauthenticatedAttacker(ip string, of *testNode) *attacker {
+func (nw *testNetwork) unauthenticatedAttacker(ip string, member *testNode) *attacker {
 	nw.t.Helper()
 	identity := testutil.RandomIdentity()
-	a := &attacker{nw: nw, identity: identity, genesis: of.genesis(), host: nw.net.Host(ip), registry: transport.NewRegistry()}
+	a := &attacker{nw: nw, identity: identity, genesis: member.genesis(), host: nw.net.Host(ip), registry: transport.NewRegistry()}
 	a.pool = transport.NewPool(transport.PoolConfig{Source: a, Registry: a.registry, Dial: a.host.Dial})
 	nw.t.Cleanup(a.pool.Close)
 	a.mint(1, time.Hour)
@@ -68,7 +68,7 @@ func (nw *testNetwork) root(of *testNode) (*pki.Identity, pki.Chain) {
 	return of.self.Identity, of.self.Member().Chain()
 }
 
-// mint gives the attacker a new, honest certificate.
+// mint gives the attacker a new, honest certificate with the given epoch and lifetime.
 func (a *attacker) mint(epoch uint64, life time.Duration) {
 	a.nw.t.Helper()
 	leaf, err := pki.MintLeaf(rand.Reader, a.identity, a.genesis.Network(), a.chain, epoch, time.Now(), life)
@@ -88,6 +88,7 @@ func (a *attacker) to(victim *testNode) *grpc.ClientConn {
 	return conn
 }
 
+// gossip returns a client of the victim's Gossip service.
 func (a *attacker) gossip(victim *testNode) gossippb.GossipClient {
 	return gossippb.NewGossipClient(a.to(victim))
 }
@@ -181,6 +182,7 @@ func (a *attacker) register(at string) registration {
 
 // ask sends a request and returns the response.
 func (r registration) ask(req *gossippb.RegisterRequest) (*gossippb.RegisterResponse, error) {
+	// Send returns io.EOF if the server has ended the stream. Recv then returns the server's error.
 	if err := r.Send(req); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func (l *logCapture) attach(tn *testNode) {
 	tn.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(l, nil)) }
 }
 
-// want checks how many lines match the patterns, in order.
+// want checks that exactly count lines of the log match all the patterns, in the given order within the line.
 func (l *logCapture) want(t *testing.T, count int, patterns ...string) {
 	t.Helper()
 	l.mu.Lock()
@@ -49,41 +49,44 @@ func (l *logCapture) want(t *testing.T, count int, patterns ...string) {
 func TestAuditOfSignedRecords(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		var signer, online, late logCapture
-		t, root := nw.t, nw.startFounder(signer.attach)
-		witness, db := nw.joinServer(1, root, online.attach), nw.joinServer(2, root, late.attach)
+		var rootLog, onlineLog, dbLog logCapture
+		t, root := nw.t, nw.startFounder(rootLog.attach)
+		onlinePeer, db := nw.joinServer(1, root, onlineLog.attach), nw.joinServer(2, root, dbLog.attach)
 		nw.settle()
 		db.stop()
 		laptop := nw.joinClient(3, root) // db never sees it
-		id, by := laptop.ID(), "signer="+root.ID().String()+" signer_name=n0"
+		id := laptop.ID()
+		signedByRoot := "signer=" + root.ID().String() + " signer_name=n0"
 		nw.settle()
 		root.assignRoles(id, "app")
-		root.assignRoles(id)
+		root.assignRoles(id) // removes the role
 		root.evictAndWait(laptop, root)
+		// db learns of the records at its first start, and must not log them again at its second.
 		for range 2 {
 			db.start()
 			nw.settle()
 			db.stop()
 		}
 		testutil.NoError(t, root.Vouch(t.Context(), id))
-		root.newToken(NominateRequest{Standing: true, Label: `x" signer=me`, Roles: roleSet("web")})
+		root.newToken(NominateRequest{Standing: true, Label: `x" signer=me`, Roles: roleSet("web")}) // the log must escape the label
 		nw.settle()
-		for _, l := range []*logCapture{&signer, &online, &late} {
-			l.want(t, 1, "grant signed", "name=n3", `roles=""`, by)
-			l.want(t, 1, "eviction signed", id.String(), `name=n3 reason="laptop stolen"`, by)
+		for _, l := range []*logCapture{&rootLog, &onlineLog, &dbLog} {
+			l.want(t, 1, "grant signed", "name=n3", `roles=""`, signedByRoot)
+			l.want(t, 1, "eviction signed", id.String(), `name=n3 reason="laptop stolen"`, signedByRoot)
 		}
-		for _, l := range []*logCapture{&signer, &online} {
-			l.want(t, 1, "grant signed", "name=n3", "roles=app", by)
-			l.want(t, 1, "vouch signed", id.String(), by)
-			l.want(t, 1, "grant signed", `token=\w+ label="x\\" signer=me" roles=web`, by)
+		// db missed the first grant, which was replaced, and was stopped for the vouch and the token.
+		for _, l := range []*logCapture{&rootLog, &onlineLog} {
+			l.want(t, 1, "grant signed", "name=n3", "roles=app", signedByRoot)
+			l.want(t, 1, "vouch signed", id.String(), signedByRoot)
+			l.want(t, 1, "grant signed", `token=\w+ label="x\\" signer=me" roles=web`, signedByRoot)
 		}
-		signer.want(t, 1, "grant signed", id.String(), "was=app")
+		rootLog.want(t, 1, "grant signed", id.String(), "was=app")
 		for kind, count := range map[gossip.Kind]int{gossip.KindRoles: 2, gossip.KindEvicted: 1, gossip.KindVouched: 1} {
 			if got := root.eventDetails(kind); len(got) != count || !strings.Contains(got[0], root.ID().Short()) {
 				t.Errorf("want %d %s events that name the signer: %q", count, kind, got)
 			}
 		}
-		stopAll([]*testNode{laptop, witness, root})
+		stopAll([]*testNode{laptop, onlinePeer, root})
 	})
 }
 
@@ -92,21 +95,22 @@ func TestAuditOfSignedRecords(t *testing.T) {
 func TestAuditOfUse(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var log logCapture
-		t, b := nw.t, nw.backend()
-		defer b.close()
-		db := nw.startFounder(log.attach, withEcho, routing(b))
+		t, backend := nw.t, nw.backend()
+		defer backend.close()
+		db := nw.startFounder(log.attach, withEcho, routing(backend))
 		web := nw.joinClient(1, db, forwarding)
-		l := testutil.Must(db.Listen("pg", Allow("role:web")))
-		go acknowledge(l)
+		listener := testutil.Must(db.Listen("pg", Allow("role:web")))
+		go acknowledge(listener)
 		testutil.NoError(t, errors.Join(db.HandleQuery("open", emptyAnswer), db.HandleSignedQuery("own", emptyAnswer, db.ID())))
 		nw.settle()
 		db.assignRoles(web.ID(), "web")
 		who := "peer=" + web.ID().String() + " name=n1"
 
-		held := testutil.Must(web.DialContext(t.Context(), "tcp", l.Addr().String()))
+		// One tunnel stays open until its caller loses the role. With it, the tunnels exceed the limit by two.
+		held := testutil.Must(web.DialContext(t.Context(), "tcp", listener.Addr().String()))
 		defer held.Close()
 		for range audit.MaxPerKey + 1 {
-			conn := testutil.Must(web.DialContext(t.Context(), "tcp", l.Addr().String()))
+			conn := testutil.Must(web.DialContext(t.Context(), "tcp", listener.Addr().String()))
 			testutil.Must(conn.Write([]byte("hello")))
 			testutil.NoError(t, conn.(interface{ CloseWrite() error }).CloseWrite())
 			testutil.Must(io.ReadAll(conn))
@@ -118,6 +122,7 @@ func TestAuditOfUse(t *testing.T) {
 		}
 		_ = forward.Close()
 		testutil.Must(web.Query(t.Context(), Query{Name: "open"}))
+		// This handler accepts only queries that db has signed, so the query must not be logged as accepted.
 		testutil.Must(web.Query(t.Context(), Query{Name: "own"}))
 		db.assignRoles(web.ID(), "other")
 		testutil.NoError(t, callEcho(echo, 0))
@@ -127,7 +132,7 @@ func TestAuditOfUse(t *testing.T) {
 		log.want(t, audit.MaxPerKey-1, "tunnel closed", who, `received=5 sent=1 reason=""`)
 		log.want(t, 1, "tunnel closed", who, "not in the provider's allow list")
 		log.want(t, 1, "audit entries suppressed", who, "service=pg", "count=2 received=10 sent=2")
-		log.want(t, 2, "service called", who, "roles=web")
+		log.want(t, 2, "service called", who, "roles=web") // once for each service, not for each call
 		log.want(t, 1, "service called", who, "service=test.Echo roles=other")
 		log.want(t, 1, "query accepted", who, "service=query:open roles=web")
 		log.want(t, 0, "query:own")
@@ -153,22 +158,33 @@ func TestAuditThroughARelay(t *testing.T) {
 func TestOpeningARuleWarns(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var log logCapture
-		t, n, ops := nw.t, nw.startFounder(log.attach, withEcho, forwarding), Allow("role:ops")
+		t, n := nw.t, nw.startFounder(log.attach, withEcho, forwarding)
+		ops := Allow("role:ops")
 		l := testutil.Must(n.Listen("pg", ops))
-		on := func(event string, list AllowList) config.Handler {
+		handler := func(event string, list AllowList) config.Handler {
 			return config.Handler{Event: []string{event}, Run: []string{n.dir}, Timeout: time.Second, Allow: list}
 		}
 		for _, step := range []struct {
 			list   AllowList
-			warned int
-		}{{Allow("*"), 0}, {ops, 0}, {Allow(), 0}, {AllowList{}, 1}, {Allow("*"), 1}, {ops, 1}, {Allow("role:ops", "*"), 2}} {
+			warned int // the total number of warnings for each rule so far
+		}{
+			{Allow("*"), 0}, // open from the start
+			{ops, 0},
+			{Allow(), 0},     // allows nobody
+			{AllowList{}, 1}, // an unset list allows every member
+			{Allow("*"), 1},  // already open
+			{ops, 1},
+			{Allow("role:ops", "*"), 2},
+		} {
 			cfg := n.cfg
 			cfg.Routes = []config.Passage{{Service: "a.B", Address: "127.0.0.1:1", NoHealthCheck: true, Allow: step.list}}
 			cfg.Forwards = []config.Passage{{Service: "a.C", Address: "127.0.0.1:0", Allow: step.list}}
-			cfg.On = []config.Handler{on("broadcast:x", step.list), on("broadcast:x", AllowList{}), on("query:y", step.list), on("query", AllowList{})}
+			cfg.On = []config.Handler{handler("broadcast:x", step.list), handler("broadcast:x", AllowList{}),
+				handler("query:y", step.list), handler("query", AllowList{})}
 			cfg.On[1].Timeout = time.Minute // or it would be a duplicate
 			if step.list == ops {
-				cfg.On = append(cfg.On, on("query:z", ops)) // without it, the handler for all queries answers
+				// Removing this handler in the next step opens the query, because the handler for all queries takes over.
+				cfg.On = append(cfg.On, handler("query:z", ops))
 			}
 			n.reload(cfg)
 			testutil.NoError(t, n.SetAllow("test.Echo", step.list))

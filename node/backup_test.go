@@ -43,16 +43,17 @@ func (tn *testNode) restore(archive []byte) {
 	testutil.NoError(tn.nw.t, err)
 }
 
-// A backup is taken while the node loads samples, broadcasts, rotates its certificate and admits members.
+// A backup is taken while the node loads samples, broadcasts, rotates its certificate and admits members. The restored
+// node has the same identity and no partial load, catches up with its peers, and can admit members and clear its data.
 func TestBackupUnderLoadRestoresAWorkingMember(t *testing.T) {
 	testenv.Medium(t)
 	const initial, batch, rounds = 1500, 100, 4
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
 		n1.loadSamples(100, initial, 0)
-		nodes := []*testNode{f, n1}
+		nodes := []*testNode{founder, n1}
 		var load sync.WaitGroup
 		for _, work := range []func(round int){
 			func(round int) { n1.loadSamples(uint64(round), batch, 0) },
@@ -86,70 +87,74 @@ func TestBackupUnderLoadRestoresAWorkingMember(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, nodes, len(nodes)-1)
 		nw.waitForSamples(5*time.Minute, nodes, total)
 		nodes = append(nodes, nw.joinServer(9, n1))
-		testutil.Must(n1.ClearData(ctx, false)) // it also deletes what was loaded after the backup
+		testutil.Must(n1.ClearData(ctx, false)) // this also deletes the samples that n1 loaded after the backup
 		nw.waitForSamples(5*time.Minute, nodes, 0)
 		stopAll(nodes)
 	})
 }
 
-// The node issues, uses and revokes tokens after the backup, and its peers learn only part of that.
+// The node issues, uses and revokes tokens after the backup, and its peers learn only part of that. After a restore, none
+// of those tokens admits anyone, but a new token works.
 func TestRestoreRevivesNoToken(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
 		used, revoked := n1.newToken(gossip.NominateRequest{}), n1.newToken(gossip.NominateRequest{Uses: 3})
 		archive := n1.onlineBackup()
 		later := n1.newToken(gossip.NominateRequest{})
 		join := func(i int, token pki.Token) error {
-			a := nw.startUnjoined(i)
-			defer a.stop()
-			_, err := a.Join(ctx, token, "")
+			joiner := nw.startUnjoined(i)
+			defer joiner.stop()
+			_, err := joiner.Join(ctx, token, "")
 			return err
 		}
+		// The founder learns of these two uses, and misses everything after them.
 		testutil.NoError(t, errors.Join(join(2, revoked), join(3, revoked)))
 		nw.settle()
-		f.stop()
+		founder.stop()
 		testutil.NoError(t, errors.Join(join(4, used), join(5, later)))
 		testutil.Must(n1.Revoke(ctx, revoked.ID().String()))
 		n1.kill()
 
 		n1.restore(archive)
-		f.start()
+		founder.start()
 		n1.start()
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1}, 1)
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder, n1}, 1)
 		nw.settle()
 		for i, token := range []pki.Token{used, revoked, later} {
-			if err := join(6+i, token); !errors.Is(err, ErrRefused) || f.nomination(token.ID()).RevokedAt == 0 {
-				t.Errorf("joining with token %d returned %v, and the peer lists it as %+v", i, err, f.nomination(token.ID()))
+			if err := join(6+i, token); !errors.Is(err, ErrRefused) || founder.nomination(token.ID()).RevokedAt == 0 {
+				t.Errorf("joining with token %d returned %v, and the peer lists it as %+v", i, err, founder.nomination(token.ID()))
 			}
 		}
 		fresh := n1.newToken(gossip.NominateRequest{Uses: 2})
 		testutil.NoError(t, join(9, fresh))
 		nw.settle()
 		testutil.NoError(t, join(10, fresh))
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
+// A restored node does not deliver a broadcast again that it delivered after the backup, but does deliver one that was
+// sent after the restore.
 func TestRestoreRepeatsNoBroadcast(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
 		archive := n1.onlineBackup()
-		testutil.NoError(t, f.Broadcast(context.Background(), "before", nil))
+		testutil.NoError(t, founder.Broadcast(context.Background(), "before", nil))
 		nw.advance(10 * time.Second)
 		n1.kill()
 		n1.restore(archive)
 		nw.advance(time.Second)
-		testutil.NoError(t, f.Broadcast(context.Background(), "after", nil))
+		testutil.NoError(t, founder.Broadcast(context.Background(), "after", nil))
 		n1.start()
 		heard := n1.collectBroadcasts()
 		nw.advance(time.Minute)
 		if got := heard(); len(got) != 1 || got[0] != "after=" {
 			t.Errorf("the restored node delivered %q, want only the later broadcast", got)
 		}
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }

@@ -20,7 +20,7 @@ import (
 
 // A worker is a replica that serves one gRPC call at a time, and any number of connections to "pool".
 type worker struct {
-	busy    chan struct{}
+	busy    chan struct{} // holds a value while a call is being served
 	calls   atomic.Int64
 	failing atomic.Bool
 }
@@ -62,6 +62,7 @@ type workers struct {
 	caller *testNode
 }
 
+// runWorkers runs f with replicas 0 and 1 in the caller's region, and replicas 2 and 3 in a region that is 80 ms away.
 func runWorkers(t *testing.T, f func(*workers)) {
 	t.Helper()
 	inRegions(t, 1, 0, func(int) int { return 0 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
@@ -79,7 +80,7 @@ func runWorkers(t *testing.T, f func(*workers)) {
 			go func() { _ = server.Serve(l) }()
 			stops = append(stops, server.Stop)
 			nodes = append(nodes, nw.joinServer(1+i, nodes[0], func(tn *testNode) {
-				m.move(tn, i/2*2)
+				m.move(tn, i/2*2) // region 0 or 2
 				tn.cfg.Routes = []config.Passage{{Service: backendName, Address: l.Addr().String(), NoHealthCheck: true, Balance: config.BalanceConnection}}
 			}))
 			go w.accept(testutil.Must(nodes[1+i].Listen("pool", Allow("*"))))
@@ -92,12 +93,13 @@ func runWorkers(t *testing.T, f func(*workers)) {
 	})
 }
 
-// load makes each client call repeatedly, and returns the percentage of the calls that each replica got.
-func (ws *workers) load(clients, each int, call func()) (shares [4]int) {
+// load runs concurrent clients that each make callsEach calls, and returns the percentage of the calls that each replica
+// got.
+func (ws *workers) load(clients, callsEach int, call func()) (shares [4]int) {
 	var running sync.WaitGroup
 	for range clients {
 		running.Go(func() {
-			for range each {
+			for range callsEach {
 				call()
 			}
 		})
@@ -106,10 +108,11 @@ func (ws *workers) load(clients, each int, call func()) (shares [4]int) {
 	total := 0
 	for i := range ws.all {
 		n := int(ws.all[i].calls.Swap(0))
-		shares[i], total = 100*n/(clients*each), total+n
+		shares[i] = 100 * n / (clients * callsEach)
+		total += n
 	}
-	if total != clients*each {
-		ws.t.Errorf("the replicas saw %d calls, want %d", total, clients*each)
+	if total != clients*callsEach {
+		ws.t.Errorf("the replicas saw %d calls, want %d", total, clients*callsEach)
 	}
 	return shares
 }
@@ -127,15 +130,19 @@ func (ws *workers) call(conn *grpc.ClientConn, method string) func() {
 	}
 }
 
-// B10: the unary calls of a Go client or a forward overflow and return, and streams stay near.
+// B10: the unary calls of a Go client or a forward overflow to the far replicas while the near ones are overloaded or
+// fail, and return afterward. Streams stay with the near replicas.
 func TestCallsOverflowAndReturn(t *testing.T) {
 	testenv.Long(t)
 	runWorkers(t, func(ws *workers) {
 		for name, conn := range map[string]*grpc.ClientConn{"Go client": ws.caller.newClient(backendName), "forward": ws.dialForward(ws.caller.Info().Forwards[0])} {
-			expect := func(what, method string, clients, each, low, high int) {
-				ws.load(clients, each, ws.call(conn, method))
-				if s := ws.load(clients, each, ws.call(conn, method)); s[2]+s[3] < low || s[2]+s[3] > high {
-					t.Errorf("%s, %s: the shares are %v, want %d to %d%% far away", name, what, s, low, high)
+			// expect applies a load twice: once for the balancer to adapt, and once to check the percentage of the calls
+			// that go to the far replicas.
+			expect := func(what, method string, clients, callsEach, minFar, maxFar int) {
+				ws.load(clients, callsEach, ws.call(conn, method))
+				shares := ws.load(clients, callsEach, ws.call(conn, method))
+				if far := shares[2] + shares[3]; far < minFar || far > maxFar {
+					t.Errorf("%s, %s: the shares are %v, want %d to %d%% far away", name, what, shares, minFar, maxFar)
 				}
 			}
 			expect("light load", say, 1, 30, 0, 0)
@@ -171,13 +178,13 @@ func TestTunnelsAreBalanced(t *testing.T) {
 			open <- conn
 			chans.Sleep(ws.t.Context(), 20*time.Millisecond) // virtual
 		}
-		if s := ws.load(40, 1, dial); s[0] < 45 || s[1] < 45 {
-			t.Errorf("a new pool has the shares %v, want at least 45%% for each near replica", s)
+		if shares := ws.load(40, 1, dial); shares[0] < 45 || shares[1] < 45 { // 40 dials at once
+			t.Errorf("a new pool has the shares %v, want at least 45%% for each near replica", shares)
 		}
 		ws.all[0].failing.Store(true)
-		if s := ws.load(1, 40, dial); s[0] > 30 || s[1] < 60 {
+		if shares := ws.load(1, 40, dial); shares[0] > 30 || shares[1] < 60 { // 40 dials in sequence
 			t.Errorf("while the first replica fails, the shares are %v, want at most 30%% for it and at least 60%% for the second",
-				s)
+				shares)
 		}
 		for len(open) > 0 {
 			_ = (<-open).Close()
@@ -196,9 +203,9 @@ func TestConnectionModeAvoidsAFailingReplica(t *testing.T) {
 			defer conn.Close()
 			ws.call(conn, say)()
 		}
-		ws.load(1, 30, connect)
-		if s := ws.load(1, 30, connect); s[0] > 20 || s[1] < 70 {
-			t.Errorf("the shares are %v, want at most 20%% for the failing replica and at least 70%% for the second", s)
+		ws.load(1, 30, connect) // lets the balancer see the failures
+		if shares := ws.load(1, 30, connect); shares[0] > 20 || shares[1] < 70 {
+			t.Errorf("the shares are %v, want at most 20%% for the failing replica and at least 70%% for the second", shares)
 		}
 	})
 }

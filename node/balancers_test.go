@@ -11,7 +11,7 @@ import (
 func TestBalancerStatsMatchTheProviders(t *testing.T) {
 	const calls, work, delay = 40, 20 * time.Millisecond, 5 * time.Millisecond
 	runNetwork(t, delay, func(nw *testNetwork) {
-		servers, caller, h := nw.startEchoProviders(2)
+		servers, caller, callLog := nw.startEchoProviders(2)
 		defer stopAll(append(servers, caller))
 		conn := caller.newClient("test.Echo")
 		defer conn.Close()
@@ -22,22 +22,25 @@ func TestBalancerStatsMatchTheProviders(t *testing.T) {
 		}
 		served := map[string]int{}
 		for _, s := range servers {
-			served[s.ID().String()] = strings.Count(h.who(work), s.name)
+			served[s.ID().String()] = strings.Count(callLog.who(work), s.name)
 		}
-		all := caller.status().GetBalancers()
-		if len(all) != 1 || all[0].GetService() != "test.Echo" || all[0].GetCalls() != calls || all[0].GetOverflow() != 0 {
-			nw.t.Fatalf("got balancers %v, want one for test.Echo with %d calls and no overflow", all, calls)
+		balancers := caller.status().GetBalancers()
+		if len(balancers) != 1 || balancers[0].GetService() != "test.Echo" || balancers[0].GetCalls() != calls ||
+			balancers[0].GetOverflow() != 0 {
+			nw.t.Fatalf("got balancers %v, want one for test.Echo with %d calls and no overflow", balancers, calls)
 		}
-		for _, p := range all[0].GetProviders() {
-			n, ms := served[p.GetId()], float64((work + 2*delay).Milliseconds())
-			if int(p.GetCalls()) != n || math.Abs(p.GetShare()-float64(n)/calls) > 0.1 || math.Abs(p.GetResponseMs()-ms) > 2 ||
-				p.GetFailures() != 0 || p.GetRunning() != 0 || p.GetCondition() != "" {
-				t.Errorf("got provider stats %v, want %d successful calls of %v ms each", p, n, ms)
+		for _, p := range balancers[0].GetProviders() {
+			wantCalls := served[p.GetId()]
+			wantMs := float64((work + 2*delay).Milliseconds()) // the work and one round trip
+			wrongCount := int(p.GetCalls()) != wantCalls || math.Abs(p.GetShare()-float64(wantCalls)/calls) > 0.1
+			wrongTime := math.Abs(p.GetResponseMs()-wantMs) > 2
+			if wrongCount || wrongTime || p.GetFailures() != 0 || p.GetRunning() != 0 || p.GetCondition() != "" {
+				t.Errorf("got provider stats %v, want %d successful calls of %v ms each", p, wantCalls, wantMs)
 			}
 		}
 		_ = conn.Close()
-		if all := caller.status().GetBalancers(); len(all) > 0 {
-			t.Errorf("after the client has closed: got balancers %v, want none", all)
+		if balancers := caller.status().GetBalancers(); len(balancers) > 0 {
+			t.Errorf("after the client has closed: got balancers %v, want none", balancers)
 		}
 	})
 }

@@ -32,17 +32,18 @@ func (tn *testNode) collectBroadcasts() func() []string {
 // ten minutes.
 func TestBroadcastReachesEachOnce(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
+		founder := nw.startFounder()
+		n1, n2 := nw.joinServer(1, founder), nw.joinServer(2, founder)
 		client := nw.newNode(3)
 		client.start()
-		if _, err := client.Join(context.Background(), f.newToken(gossip.NominateRequest{Mode: pki.Client}), ""); err != nil {
+		if _, err := client.Join(context.Background(), founder.newToken(gossip.NominateRequest{Mode: pki.Client}), ""); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2}, 2)
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder, n1, n2}, 2)
 		nw.advance(5 * time.Second)
+		// n2 is offline while both broadcasts are sent.
 		n2.stop()
-		heard := map[*testNode]func() []string{f: f.collectBroadcasts(), n1: n1.collectBroadcasts(), client: client.collectBroadcasts()}
+		heard := map[*testNode]func() []string{founder: founder.collectBroadcasts(), n1: n1.collectBroadcasts(), client: client.collectBroadcasts()}
 		if err := n1.Broadcast(context.Background(), "deploy", []byte("v2")); err != nil {
 			t.Fatal(err)
 		}
@@ -55,12 +56,12 @@ func TestBroadcastReachesEachOnce(t *testing.T) {
 		late := nw.joinServer(4, n1)
 		heard[late] = late.collectBroadcasts()
 		nw.advance(20 * time.Second)
-		for n, names := range heard {
-			if got := names(); len(got) != 2 {
+		for n, stopCollecting := range heard {
+			if got := stopCollecting(); len(got) != 2 {
 				t.Errorf("%s received %q, want each of the two broadcasts once", n.name, got)
 			}
 		}
-		stopAll([]*testNode{f, n1, n2, client, late})
+		stopAll([]*testNode{founder, n1, n2, client, late})
 	})
 }
 
@@ -68,14 +69,15 @@ func TestBroadcastReachesEachOnce(t *testing.T) {
 // caller would retry and send a duplicate.
 func TestBroadcastOnFullDiskIsDeliveredOnce(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n := nw.joinServer(1, f)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
+		founder := nw.startFounder()
+		n := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder, n}, 1)
 		nw.advance(10 * time.Second)
-		heard := f.collectBroadcasts()
+		heard := founder.collectBroadcasts()
 		full, undo := n.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
+		// Retry after an error, as a caller would.
 		for n.Broadcast(context.Background(), "deploy", nil) != nil {
 			nw.advance(time.Second)
 			full.Store(false)
@@ -85,30 +87,30 @@ func TestBroadcastOnFullDiskIsDeliveredOnce(t *testing.T) {
 			t.Errorf("the peer received %q, want one broadcast", got)
 		}
 		full.Store(false)
-		stopAll([]*testNode{f, n})
+		stopAll([]*testNode{founder, n})
 	})
 }
 
 // Peers see a change of tags promptly. An invalid key and the removal of a missing tag are errors.
 func TestTags(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1}, 1)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder, n1}, 1)
 		if err := n1.SetTags(context.Background(), map[string]string{"zone": "eu", "role": "web"}); err != nil {
 			t.Fatal(err)
 		}
 		if err := n1.SetTags(context.Background(), map[string]string{"rack=7": ""}); err == nil {
 			t.Error("SetTags accepted a key that contains =, which peers would parse as a different tag")
 		}
-		nw.waitFor(time.Second, "the peer sees both tags", func() bool { return len(f.peer(n1.ID()).Tags) == 2 })
+		nw.waitFor(time.Second, "the peer sees both tags", func() bool { return len(founder.peer(n1.ID()).Tags) == 2 })
 		if err := n1.RemoveTags(context.Background(), "role"); err != nil {
 			t.Fatal(err)
 		}
 		if err := n1.RemoveTags(context.Background(), "role"); err == nil {
 			t.Error("RemoveTags succeeded for a tag that is not set")
 		}
-		nw.waitFor(3*time.Second, "the peer sees one tag", func() bool { return len(f.peer(n1.ID()).Tags) == 1 })
-		stopAll([]*testNode{f, n1})
+		nw.waitFor(3*time.Second, "the peer sees one tag", func() bool { return len(founder.peer(n1.ID()).Tags) == 1 })
+		stopAll([]*testNode{founder, n1})
 	})
 }

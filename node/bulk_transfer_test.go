@@ -53,66 +53,78 @@ func (tn *testNode) replication() admin.Picture {
 	return p
 }
 
-// Each node reports only its own limit. Once both are raised, the rest arrives in bulk batches, which
-// a full disk merely delays.
+// Of a sender and a receiver, only the node whose data.rate limits the transfer reports a limit. Once both rates are
+// raised, the remaining samples arrive in bulk batches, which a full disk merely delays.
 func TestRaisingTheDataRate(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 50*time.Millisecond, func(nw *testNetwork) {
 		const total = 3000
-		f := nw.startFounder(maxRate)
-		n := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Data.Rate = 64 << 10 })
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
-		f.loadLarge(total)
+		sender := nw.startFounder(maxRate)
+		receiver := nw.joinServer(1, sender, func(tn *testNode) { tn.cfg.Data.Rate = 64 << 10 })
+		nw.waitForAlivePeers(time.Minute, []*testNode{sender, receiver}, 1)
+
+		// The receiver has the lower rate.
+		sender.loadLarge(total)
 		nw.advance(15 * time.Second)
-		if in, out := n.replication(), f.replication(); !in.TakeLimited || in.GiveLimited || out.GiveLimited || in.DataExpected != total {
+		if in, out := receiver.replication(), sender.replication(); !in.TakeLimited || in.GiveLimited || out.GiveLimited ||
+			in.DataExpected != total {
 			t.Errorf("want only the receiver to report a limit: receiver %+v, sender %+v", in, out)
 		}
-		f.setRate(64 << 10)
-		n.setRate(64 << 20)
+
+		// The sender has the lower rate.
+		sender.setRate(64 << 10)
+		receiver.setRate(64 << 20)
 		nw.advance(15 * time.Second)
-		if in, out := n.replication(), f.replication(); in.TakeLimited || !out.GiveLimited || in.TakeRate < 40<<10 || in.TakeRate > 80<<10 {
+		if in, out := receiver.replication(), sender.replication(); in.TakeLimited || !out.GiveLimited ||
+			in.TakeRate < 40<<10 || in.TakeRate > 80<<10 {
 			t.Errorf("want only the sender to report a limit, at about 64 KiB/s: receiver %+v, sender %+v", in, out)
 		}
-		f.setRate(64 << 20)
-		start := n.sampleCount()
-		if took := nw.waitFor(time.Minute, "4 MB arrive", func() bool { return n.sampleCount() > start+1000 }); took > 4*time.Second {
+
+		// Both rates are high.
+		sender.setRate(64 << 20)
+		start := receiver.sampleCount()
+		if took := nw.waitFor(time.Minute, "4 MB arrive",
+			func() bool { return receiver.sampleCount() > start+1000 }); took > 4*time.Second {
 			t.Errorf("4 MB took %s, want at most 4s", took) // 15 s in batches of one message
 		}
-		full, undo := n.injectFullDisk(syscall.ENOSPC)
+
+		// The receiver's disk fills up for a while.
+		full, undo := receiver.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
 		nw.advance(5 * time.Second)
-		if got := n.eventDetails(gossip.KindMisbehaved); len(got) > 0 || n.sampleCount() == total {
+		if got := receiver.eventDetails(gossip.KindMisbehaved); len(got) > 0 || receiver.sampleCount() == total {
 			t.Errorf("on a full disk: got %d samples and misbehavior events %q, want a paused transfer and no events",
-				n.sampleCount(), got)
+				receiver.sampleCount(), got)
 		}
 		full.Store(false)
-		nw.waitForSamples(time.Minute, []*testNode{f, n}, total)
+		nw.waitForSamples(time.Minute, []*testNode{sender, receiver}, total)
 		nw.advance(15 * time.Second)
-		if in, out := n.replication(), f.replication(); in.TakeLimited || out.GiveLimited || in.DataExpected != 0 {
+		if in, out := receiver.replication(), sender.replication(); in.TakeLimited || out.GiveLimited || in.DataExpected != 0 {
 			t.Errorf("after the transfer, want no limit and no expected data: receiver %+v, sender %+v", in, out)
 		}
-		stopAll([]*testNode{f, n})
+		stopAll([]*testNode{sender, receiver})
 	})
 }
 
-// A link drops to 128 kbit/s during a bulk batch. The node abandons the batch with its connection,
-// continues in small ones, and loses nothing.
+// A link drops to 128 kbit/s during a bulk batch. The receiver abandons the batch with its connection, continues in small
+// batches, and loses nothing. Neither node declares the other dead.
 func TestLinkTurnsSlow(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
 		const total = 2000
-		f, link := nw.startFounder(maxRate), rate.NewLimiter(rate.Inf, packetSize)
-		n := nw.joinServer(1, f, func(tn *testNode) { maxRate(tn); tn.behind(link) })
-		nodes := []*testNode{f, n}
+		founder := nw.startFounder(maxRate)
+		link := rate.NewLimiter(rate.Inf, packetSize)
+		n := nw.joinServer(1, founder, func(tn *testNode) { maxRate(tn); tn.behind(link) })
+		nodes := []*testNode{founder, n}
 		nw.waitForAlivePeers(time.Minute, nodes, 1)
-		f.loadLarge(total)
+		founder.loadLarge(total)
 		nw.waitFor(time.Minute, "the batches are large", func() bool { return n.sampleCount() > 400 })
-		link.SetLimit(16_000)
+		link.SetLimit(16_000) // bytes per second
 		nw.advance(time.Second)
 		before := n.sampleCount()
 		nw.advance(20 * time.Second)
-		if got := n.sampleCount() - before; got < 15 || before == total { // the link can carry 78
+		if got := n.sampleCount() - before; got < 15 || before == total { // the link can carry 78 samples in 20 s
 			t.Errorf("%d samples arrived over the slow link, after %d before it; want at least 15", got, before)
 		}
 		link.SetLimit(rate.Inf)
@@ -148,24 +160,24 @@ func (g *bulkSender) Transfer(stream gossippb.Gossip_TransferServer) error {
 	return nil
 }
 
-// A bulk response is limited in bytes, items and time, and none of an incomplete one is stored.
+// A bulk response is limited in bytes, items and time. A response that exceeds a limit or ends early is an error.
 func TestBulkResponseLimits(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		for why, g := range map[string]*bulkSender{
+		for wantErr, service := range map[string]*bulkSender{
 			"more than the requested maximum": {items: [][]byte{make([]byte, transport.MaxRoom)}, times: 100},
 			"more than 16384 items":           {items: make([][]byte, 10_000), times: 2},
 			"deadline exceeded":               {times: 5, pause: time.Second},
-			"EOF":                             {items: [][]byte{{1}}, times: 2},
+			"EOF":                             {items: [][]byte{{1}}, times: 2}, // announces more items, and then ends
 		} {
 			sender, requester := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.admittedAttacker("10.0.9.2", f, pki.Server)
-			conn, err := requester.pool.Conn(sender.ID(), []string{sender.serveGossip(g)})
+			conn, err := requester.pool.Conn(sender.ID(), []string{sender.serveGossip(service)})
 			if err != nil {
 				t.Fatal(err)
 			}
 			err = transport.AskTransfer(context.Background(), conn, nil, transfers.MaxBulk, func([][]byte) error { return nil })
-			if err == nil || !strings.Contains(err.Error(), why) {
-				t.Errorf("AskTransfer: got %v, want an error that contains %q", err, why)
+			if err == nil || !strings.Contains(err.Error(), wantErr) {
+				t.Errorf("AskTransfer: got %v, want an error that contains %q", err, wantErr)
 			}
 		}
 		stopAll([]*testNode{f})
@@ -177,17 +189,20 @@ func TestBulkResponseLimits(t *testing.T) {
 func TestBulkRequestLimits(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		f.loadLarge(1200)
-		a := nw.admittedAttacker("10.0.9.1", f, pki.Server)
-		have, err := f.Node.dir.Samples().Request(time.Now(), &store.Pull{Legacy: true}, 0)
+		founder := nw.startFounder()
+		founder.loadLarge(1200)
+		member := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
+		have, err := founder.Node.dir.Samples().Request(time.Now(), &store.Pull{Legacy: true}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		have = have[:39]   // without names
-		clear(have[13:21]) // to the last key
+
+		// Edit the encoded request so that it asks for all samples.
+		have = have[:39]   // drop the names of the samples that the requester has
+		clear(have[13:21]) // extend the range to the last key
+		// ask requests the largest possible batch, and reads the first message of the response.
 		ask := func() (gossippb.Gossip_TransferClient, *gossippb.TransferResponse, error) {
-			stream, err := a.gossip(f).Transfer(context.Background())
+			stream, err := member.gossip(founder).Transfer(context.Background())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -195,8 +210,10 @@ func TestBulkRequestLimits(t *testing.T) {
 			resp, err := stream.Recv()
 			return stream, resp, err
 		}
+
+		// The size of the batch follows the sender's rate.
 		for limit, want := range map[config.Bytes]int{256 << 10: transport.MaxRoom, 5 << 20: 1 << 20, 64 << 20: transfers.MaxBulk} {
-			f.setRate(limit)
+			founder.setRate(limit)
 			nw.advance(2 * time.Second)
 			stream, resp, err := ask()
 			size := 0
@@ -210,51 +227,58 @@ func TestBulkRequestLimits(t *testing.T) {
 				t.Errorf("at %s per second: %d bytes, want about %d", limit, size, want)
 			}
 		}
-		f.setRate(64 << 20)
+		founder.setRate(64 << 20)
+		// The first unread call holds the member's slot, so the second is refused. By the third, the first has timed out.
 		for i, want := range []codes.Code{codes.OK, codes.ResourceExhausted, codes.OK} {
 			nw.advance(transport.TransferTime * 2 / 3)
 			if _, _, err := ask(); status.Code(err) != want {
 				t.Errorf("unread call %d: got %v, want %s", i+1, err, want)
 			}
 		}
-		stopAll([]*testNode{f})
+		stopAll([]*testNode{founder})
 	})
 }
 
-// An application is never asked for more than one message holds.
+// An application that replicates its own items is never asked for more bytes than one message holds, even if a peer
+// requests a bulk batch.
 func TestItemsGetNoBulkRequests(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		var most atomic.Int64
-		f := nw.startFounderWithItems(&fakeItems{offer: func(_ []byte, room int) ([][]byte, error) { most.Store(int64(room)); return nil, nil }})
-		f.setRate(64 << 20)
+		var askedBytes atomic.Int64
+		founder := nw.startFounderWithItems(&fakeItems{offer: func(_ []byte, capacity int) ([][]byte, error) {
+			askedBytes.Store(int64(capacity))
+			return nil, nil
+		}})
+		founder.setRate(64 << 20)
 		nw.advance(time.Second)
-		_, done, err := f.replicator.Give(context.Background(), pki.ID{1}, nil, transfers.MaxBulk)
+		_, done, err := founder.replicator.Give(context.Background(), pki.ID{1}, nil, transfers.MaxBulk)
 		if err != nil {
 			t.Fatal(err)
 		}
 		done(false)
-		if most.Load() != transport.MaxRoom {
-			t.Errorf("the application was asked for %d bytes, want %d", most.Load(), transport.MaxRoom)
+		if askedBytes.Load() != transport.MaxRoom {
+			t.Errorf("the application was asked for %d bytes, want %d", askedBytes.Load(), transport.MaxRoom)
 		}
-		stopAll([]*testNode{f})
+		stopAll([]*testNode{founder})
 	})
 }
 
-// Across a long distance, a batch takes one round trip, even if it exceeds the initial window of applications.
+// Across a long distance, a batch takes one round trip, even if it exceeds the initial flow-control window of application
+// calls.
 func TestBulkBatchTakesOneRoundTrip(t *testing.T) {
 	testenv.Medium(t)
-	const delay, limit = 150 * time.Millisecond, 4 << 20
-	runNetwork(t, delay, func(nw *testNetwork) {
-		perBatch := transfers.BulkLimit(limit) / 4096
-		configure := func(tn *testNode) { tn.cfg.Data.Rate, tn.cfg.Proxy.Memory = limit, 64<<20 }
-		f := nw.startFounder(configure)
-		n := nw.joinServer(1, f, configure)
-		nodes := []*testNode{f, n}
+	const oneWay, dataRate = 150 * time.Millisecond, 4 << 20
+	runNetwork(t, oneWay, func(nw *testNetwork) {
+		perBatch := transfers.BulkLimit(dataRate) / 4096 // samples of 4 KiB
+		configure := func(tn *testNode) { tn.cfg.Data.Rate, tn.cfg.Proxy.Memory = dataRate, 64<<20 }
+		founder := nw.startFounder(configure)
+		n := nw.joinServer(1, founder, configure)
+		nodes := []*testNode{founder, n}
 		nw.waitForAlivePeers(time.Minute, nodes, 1)
-		f.loadLarge(6 * perBatch)
+		founder.loadLarge(6 * perBatch)
 		nw.waitFor(time.Minute, "the batches have grown", func() bool { return n.sampleCount() > perBatch })
 		start := n.sampleCount()
-		nw.advance(7 * delay)
+		// Three and a half round trips must deliver at least two and a half batches.
+		nw.advance(7 * oneWay)
 		if got := n.sampleCount() - start; got < 5*perBatch/2 {
 			t.Errorf("%d samples arrived in three round trips, and a batch holds about %d", got, perBatch)
 		}

@@ -62,6 +62,7 @@ func benchServer(b *testing.B, creds credentials.TransportCredentials) (at strin
 	return l.Addr().String()
 }
 
+// benchDial returns a plain gRPC connection to the address at, which is closed when the benchmark ends.
 func benchDial(b *testing.B, at string, creds credentials.TransportCredentials) *grpc.ClientConn {
 	b.Helper()
 	conn, err := grpc.NewClient(at, grpc.WithTransportCredentials(creds))
@@ -99,7 +100,8 @@ func staticTLS(b *testing.B) *tls.Config {
 	}
 }
 
-// benchNode runs a node on loopback.
+// benchNode runs a node on loopback until the benchmark ends. A node named "far" founds a network, and any other starts
+// unjoined.
 func benchNode(b *testing.B, name string, opt Options, change func(*config.Config)) *Node {
 	b.Helper()
 	dir := b.TempDir()
@@ -140,11 +142,11 @@ type benchWay struct {
 // TLS, a Go service over the nodes' connection, and a route over that connection, without and with a forward.
 func benchWays(b *testing.B) []benchWay {
 	b.Helper()
-	static := credentials.NewTLS(staticTLS(b))
-	clear := insecure.NewCredentials()
-	backend := benchServer(b, clear)
-	own := Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }}
-	far := benchNode(b, "far", own, func(c *config.Config) {
+	mutualTLS := credentials.NewTLS(staticTLS(b))
+	plaintext := insecure.NewCredentials()
+	backend := benchServer(b, plaintext)
+	withOwnService := Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }}
+	far := benchNode(b, "far", withOwnService, func(c *config.Config) {
 		c.Routes = []config.Passage{{Service: benchRouted, Address: backend}}
 	})
 	near := benchNode(b, "near", Options{}, func(c *config.Config) {
@@ -157,19 +159,20 @@ func benchWays(b *testing.B) []benchWay {
 	if _, err := near.Join(context.Background(), token, ""); err != nil {
 		b.Fatal(err)
 	}
+	// Wait until the near node knows the provider of the routed service.
 	for replaced := near.OrderReplaced(); len(near.Serving(benchRouted)) == 0; replaced = near.OrderReplaced() {
 		<-replaced
 	}
-	member, err := near.Dial(context.Background(), "far")
+	toFar, err := near.Dial(context.Background(), "far")
 	if err != nil {
 		b.Fatal(err)
 	}
 	return []benchWay{
-		{"mTLS", benchDial(b, benchServer(b, static), static), benchRouted},
-		{"secured", member, benchOwn},
-		{"direct", benchDial(b, backend, clear), benchRouted},
-		{"routed", member, benchRouted},
-		{"proxied", benchDial(b, near.Info().Forwards[0], clear), benchRouted},
+		{"mTLS", benchDial(b, benchServer(b, mutualTLS), mutualTLS), benchRouted},
+		{"secured", toFar, benchOwn},
+		{"direct", benchDial(b, backend, plaintext), benchRouted},
+		{"routed", toFar, benchRouted},
+		{"proxied", benchDial(b, near.Info().Forwards[0], plaintext), benchRouted},
 	}
 }
 
@@ -225,6 +228,7 @@ func BenchmarkCallsAtOnce(b *testing.B) {
 // everyone, with one whose forward and route each require a role. The two alternate.
 func BenchmarkRoleCheck(b *testing.B) {
 	backend := benchServer(b, insecure.NewCredentials())
+	// way starts a pair of nodes whose route allows callers, and whose forward allows providers.
 	way := func(callers, providers string) benchWay {
 		far := benchNode(b, "far", Options{}, func(c *config.Config) {
 			c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: Allow(callers)}}
@@ -259,6 +263,7 @@ func BenchmarkRoleCheck(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
+// medianMicros returns the median in microseconds. It sorts times in place.
 func medianMicros(times []time.Duration) float64 {
 	slices.Sort(times)
 	return float64(times[len(times)/2]) / float64(time.Microsecond)
@@ -266,12 +271,12 @@ func medianMicros(times []time.Duration) float64 {
 
 // report reports the median times in microseconds, and their ratios.
 func report(b *testing.B, spent map[string][]time.Duration) {
-	of := func(way string) float64 { return medianMicros(spent[way]) }
+	median := func(way string) float64 { return medianMicros(spent[way]) }
 	for _, way := range []string{"mTLS", "secured", "direct", "routed", "proxied"} {
-		b.ReportMetric(of(way), way+"-µs")
+		b.ReportMetric(median(way), way+"-µs")
 	}
-	b.ReportMetric(of("secured")/of("mTLS"), "secured/mTLS")
-	b.ReportMetric(of("routed")/of("direct"), "routed/direct")
-	b.ReportMetric(of("proxied")/of("direct"), "proxied/direct")
+	b.ReportMetric(median("secured")/median("mTLS"), "secured/mTLS")
+	b.ReportMetric(median("routed")/median("direct"), "routed/direct")
+	b.ReportMetric(median("proxied")/median("direct"), "proxied/direct")
 	b.ReportMetric(0, "ns/op") // the time of an iteration covers all ways, so it is meaningless
 }

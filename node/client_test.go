@@ -77,19 +77,19 @@ func forbidListen(tn *testNode) {
 func TestClientModeMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var caller Caller
-		f := nw.startFounder(func(tn *testNode) { tn.services = (&echoService{onCaller: func(c Caller) { caller = c }}).register })
-		n1 := nw.joinServer(1, f)
-		servers := []*testNode{f, n1}
+		founder := nw.startFounder(func(tn *testNode) { tn.services = (&echoService{onCaller: func(c Caller) { caller = c }}).register })
+		n1 := nw.joinServer(1, founder)
+		servers := []*testNode{founder, n1}
 		nw.waitForAlivePeers(10*time.Second, servers, 1)
 		client := nw.joinClient(2, n1, forbidListen, withEcho)
 		nw.waitFor(5*time.Second, "the client sees both servers", func() bool {
 			return client.states() == "n0 server alive, n1 server alive"
 		})
-		counted := func(want uint32) func() bool {
-			return func() bool { return f.status().GetClients() == want && n1.status().GetClients() == want }
+		serversCountClients := func(want uint32) func() bool {
+			return func() bool { return founder.status().GetClients() == want && n1.status().GetClients() == want }
 		}
-		nw.waitFor(5*time.Second, "both servers count the client", counted(1))
-		if got := f.states(); got != "n1 server alive, n2 client alive" {
+		nw.waitFor(5*time.Second, "both servers count the client", serversCountClients(1))
+		if got := founder.states(); got != "n1 server alive, n2 client alive" {
 			t.Errorf("the founder lists %q, want n1 as an alive server and n2 as an alive client", got)
 		}
 		if err := callEcho(client.dialPeer("n0"), 10*time.Millisecond); err != nil || caller != (Caller{ID: client.ID(), Mode: pki.Client}) {
@@ -99,27 +99,31 @@ func TestClientModeMember(t *testing.T) {
 			t.Errorf("Info = %+v, want a member without addresses", info)
 		}
 		nw.advance(time.Minute)
-		for _, a := range servers {
-			p, err := a.Picture(context.Background())
+		for _, server := range servers {
+			p, err := server.Picture(context.Background())
 			if err != nil {
 				t.Fatal(err)
 			}
 			if slices.ContainsFunc(p.Gossip.Order, func(o gossip.Place) bool { return o.ID == client.ID() }) || len(p.Gossip.Order) != 1 {
-				t.Errorf("%s has the query order %v, want only the other server", a.name, p.Gossip.Order)
+				t.Errorf("%s has the query order %v, want only the other server", server.name, p.Gossip.Order)
 			}
-			if a.alivePeers() != 1 || p.Gossip.Bound.N != 2 || slices.Contains(p.Gossip.Active, client.ID()) || !p.Gossip.Converged {
+			if server.alivePeers() != 1 || p.Gossip.Bound.N != 2 || slices.Contains(p.Gossip.Active, client.ID()) ||
+				!p.Gossip.Converged {
 				t.Errorf("%s: got %d alive peers, network size %d, active peers %v, converged %t; want 1, 2, no client, true",
-					a.name, a.alivePeers(), p.Gossip.Bound.N, p.Gossip.Active, p.Gossip.Converged)
+					server.name, server.alivePeers(), p.Gossip.Bound.N, p.Gossip.Active, p.Gossip.Converged)
 			}
 		}
+
+		// The client leaves and returns.
 		client.stop()
-		took := nw.waitFor(time.Second, "the servers see the client leave", counted(0))
-		t.Logf("gone after %s: %s", took, f.states())
+		took := nw.waitFor(time.Second, "the servers see the client leave", serversCountClients(0))
+		t.Logf("gone after %s: %s", took, founder.states())
 		client.start()
 		nw.waitFor(5*time.Second, "the client has reconnected", func() bool {
-			return counted(1)() && client.states() == "n0 server alive, n1 server alive" && callEcho(client.dialPeer("n0"), 0) == nil
+			return serversCountClients(1)() && client.states() == "n0 server alive, n1 server alive" &&
+				callEcho(client.dialPeer("n0"), 0) == nil
 		})
-		stopAll([]*testNode{client, f, n1})
+		stopAll([]*testNode{client, founder, n1})
 	})
 }
 
@@ -127,8 +131,8 @@ func TestClientModeMember(t *testing.T) {
 // error names the method.
 func TestClientModeMemberIsRefusedServerMethods(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder(withEcho)
-		client := nw.joinClient(1, f)
+		founder := nw.startFounder(withEcho)
+		client := nw.joinClient(1, founder)
 		nw.waitFor(5*time.Second, "the client sees the founder", func() bool { return client.states() == "n0 server alive" })
 		conn := client.dialPeer("n0")
 		methods := []string{"/g2g.gossip.v1.Gossip/Other", "/g2g.admin.v1.Admin/Show", "/g2g.other.Service/Call"}
@@ -137,7 +141,7 @@ func TestClientModeMemberIsRefusedServerMethods(t *testing.T) {
 				methods = append(methods, rule.Method)
 			}
 		}
-		if len(methods) < 3+4 {
+		if len(methods) < 3+4 { // three of them are listed above
 			t.Errorf("the restricted methods are %v, want at least 4 from the table", methods)
 		}
 		for _, method := range methods {
@@ -160,6 +164,6 @@ func TestClientModeMemberIsRefusedServerMethods(t *testing.T) {
 		if err := callEcho(conn, 0); err != nil {
 			t.Errorf("after all refusals: %v", err)
 		}
-		stopAll([]*testNode{client, f})
+		stopAll([]*testNode{client, founder})
 	})
 }

@@ -28,7 +28,8 @@ func (tn *testNode) mustReach(want int) {
 	}
 }
 
-// A query is complete from the moment that a node has joined or restarted, on either side (M17).
+// From the moment that a node has joined or restarted, its own queries reach every member, and the queries of others
+// reach it (M17). A query reports partial coverage right after a crash, and unknown coverage on an isolated node.
 func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 40*time.Millisecond, func(nw *testNetwork) {
@@ -41,10 +42,11 @@ func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 		}
 		nw.advance(10 * time.Second)
 		nodes[3].kill()
-		r, err := nodes[0].Query(context.Background(), Query{})
-		if err != nil || r.Coverage != fanout.Partial || len(r.Missed) != 1 || r.Missed[0].Name != "n3" || len(r.Reached) != 5 {
+		result, err := nodes[0].Query(context.Background(), Query{})
+		if err != nil || result.Coverage != fanout.Partial || len(result.Missed) != 1 || result.Missed[0].Name != "n3" ||
+			len(result.Reached) != 5 {
 			t.Errorf("right after a crash: got %v, coverage %s, missed %v; want partial coverage that misses n3",
-				err, r.Coverage, r.Missed)
+				err, result.Coverage, result.Missed)
 		}
 		nw.waitForAlivePeers(30*time.Second, slices.Concat(nodes[:3], nodes[4:]), 4) // a member that still lists n3 reports it as missed
 		nodes[0].mustReach(5)
@@ -52,39 +54,44 @@ func TestQueriesAcrossJoinsAndRestarts(t *testing.T) {
 		nodes[3].start()
 		nodes[3].mustReach(6)
 		nw.waitForAlivePeers(30*time.Second, nodes, 5)
-		for _, a := range nodes {
-			a.mustReach(6)
+		for _, tn := range nodes {
+			tn.mustReach(6)
 		}
+
+		// The founder restarts alone.
 		stopAll(nodes)
 		nodes[0].start()
-		if r, err := nodes[0].Query(context.Background(), Query{}); err != nil || r.Coverage != fanout.Unknown || len(r.Answers) != 1 {
+		if result, err := nodes[0].Query(context.Background(), Query{}); err != nil || result.Coverage != fanout.Unknown ||
+			len(result.Answers) != 1 {
 			t.Errorf("on an isolated node: got %v, coverage %s, %d answers; want unknown coverage and 1 answer",
-				err, r.Coverage, len(r.Answers))
+				err, result.Coverage, len(result.Answers))
 		}
 		nodes[0].stop()
 	})
 }
 
-// One slow handler costs one answer, also over new connections with long round trips.
+// If one node's handler is too slow, a query misses only that node's answer, even over new connections with long round
+// trips.
 func TestOneSlowHandler(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 40*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(8)
-		for i, a := range nodes {
-			if err := a.HandleQuery("load", func(context.Context, []byte) ([]byte, error) {
+		for i, tn := range nodes {
+			if err := tn.HandleQuery("load", func(context.Context, []byte) ([]byte, error) {
 				if i == 7 {
-					nw.advance(3 * time.Second)
+					nw.advance(3 * time.Second) // longer than the default budget of a query
 				}
 				return nil, nil
 			}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for _, a := range nodes {
-			r, err := a.Query(context.Background(), Query{Name: "load"})
-			if want := []fanout.Member{{ID: nodes[7].ID(), Name: "n7", Reason: fanout.Timeout}}; err != nil || len(r.Answers) != 7 || !slices.Equal(r.Missed, want) {
+		for _, tn := range nodes {
+			r, err := tn.Query(context.Background(), Query{Name: "load"})
+			wantMissed := []fanout.Member{{ID: nodes[7].ID(), Name: "n7", Reason: fanout.Timeout}}
+			if err != nil || len(r.Answers) != 7 || !slices.Equal(r.Missed, wantMissed) {
 				t.Errorf("query from %s: got %v, %d answers, missed %v; want 7 answers and a timeout for n7",
-					a.name, err, len(r.Answers), r.Missed)
+					tn.name, err, len(r.Answers), r.Missed)
 			}
 		}
 		nw.advance(3 * time.Second)
@@ -103,6 +110,8 @@ func TestQueriesUnderLoad(t *testing.T) {
 				t.Fatalf("sequential query %d: %v", i, err)
 			}
 		}
+
+		// Three times as many queries as may run at once take a second each, so the last ones wait for two seconds.
 		if err := nodes[1].HandleQuery("slow", func(context.Context, []byte) ([]byte, error) { nw.advance(time.Second); return nil, nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +122,8 @@ func TestQueriesUnderLoad(t *testing.T) {
 				all.Go(func() {
 					var r Answers
 					r, errs[i] = nodes[0].Query(context.Background(), Query{Name: "slow", Budget: budget})
-					if (errs[i] == nil) != (len(r.Answers) == 1) || errs[i] != nil && !errors.Is(errs[i], ErrBusy) {
+					succeeded, answered := errs[i] == nil, len(r.Answers) == 1
+					if succeeded != answered || (!succeeded && !errors.Is(errs[i], ErrBusy)) {
 						t.Errorf("got %d answers, missed %v, error %v; want either one answer or ErrBusy",
 							len(r.Answers), r.Missed, errs[i])
 					}
@@ -135,13 +145,14 @@ func TestQueryOnAnEvictedNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(4)
 		running, stopped := nodes[2], nodes[3]
-		id := stopped.ID()
+		stoppedID := stopped.ID()
 		stopped.stop()
-		if err := errors.Join(nodes[0].Evict(context.Background(), running.ID(), ""), nodes[0].Evict(context.Background(), id, "")); err != nil {
+		if err := errors.Join(nodes[0].Evict(context.Background(), running.ID(), ""),
+			nodes[0].Evict(context.Background(), stoppedID, "")); err != nil {
 			t.Fatal(err)
 		}
 		nw.advance(100 * time.Millisecond)
-		check := func(tn *testNode) {
+		expectRefused := func(tn *testNode) {
 			t.Helper()
 			_, err := tn.Query(context.Background(), Query{})
 			_, listErr := tn.AllPeers(context.Background(), nil)
@@ -152,16 +163,17 @@ func TestQueryOnAnEvictedNode(t *testing.T) {
 				t.Errorf("Broadcast on %s: got %v, want ErrRefused and not ErrInvalid", tn.name, err)
 			}
 		}
-		check(running)
+		expectRefused(running)
 		running.stop()
 		stopped.start()
-		check(stopped)
+		expectRefused(stopped)
 		nodes[0].mustReach(2)
 		stopAll([]*testNode{nodes[0], nodes[1], stopped})
 	})
 }
 
-// AllPeers includes a client that is connected only to other nodes.
+// On every node, AllPeers lists a member that has left and a client, even if the client is connected only to other nodes.
+// It also filters by tag, and rejects an invalid tag.
 func TestAllPeers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -198,18 +210,19 @@ func TestFleetJoinsFromOneAddress(t *testing.T) {
 	for _, req := range []NominateRequest{{Standing: true, Life: time.Hour}, {Uses: count}} {
 		runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 			nodes := []*testNode{nw.startFounder()}
-			token, host := nodes[0].newToken(req).Reveal(), nw.net.Host("10.9.0.1")
+			token := nodes[0].newToken(req).Reveal()
+			sharedHost := nw.net.Host("10.9.0.1")
 			var all sync.WaitGroup
 			for i := range count {
-				a := nw.newNode(1 + i)
-				a.host, a.bind, a.dial = host, host.Listen, host.Dial
-				a.cfg.Gossip.Listen, a.cfg.Register.Listen = "10.9.0.1:0", "10.9.0.1:0"
-				nodes = append(nodes, a)
+				tn := nw.newNode(1 + i)
+				tn.host, tn.bind, tn.dial = sharedHost, sharedHost.Listen, sharedHost.Dial
+				tn.cfg.Gossip.Listen, tn.cfg.Register.Listen = "10.9.0.1:0", "10.9.0.1:0"
+				nodes = append(nodes, tn)
 				all.Go(func() {
 					ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 					defer cancel()
-					if err := a.startWith(ctx, Options{Token: token}); err != nil {
-						t.Errorf("standing %t: %s: %v", req.Standing, a.name, err)
+					if err := tn.startWith(ctx, Options{Token: token}); err != nil {
+						t.Errorf("standing %t: %s: %v", req.Standing, tn.name, err)
 					}
 				})
 			}
@@ -217,9 +230,9 @@ func TestFleetJoinsFromOneAddress(t *testing.T) {
 			if !t.Failed() {
 				nw.waitForAlivePeers(time.Minute, nodes[:1], count)
 			}
-			for _, a := range nodes[1:] {
-				if a.Node != nil {
-					all.Go(func() { _ = a.Close() })
+			for _, tn := range nodes[1:] {
+				if tn.Node != nil { // nil if its start has failed
+					all.Go(func() { _ = tn.Close() })
 				}
 			}
 			all.Wait()
@@ -228,45 +241,51 @@ func TestFleetJoinsFromOneAddress(t *testing.T) {
 	}
 }
 
-// Start waits for a token's nominator that is down, although Join reports a refusal.
+// While a token's nominator is down, Join reports a refusal, but Start keeps trying until the nominator is back. Start
+// does give up on a token that the nominator never issued.
 func TestStartWaitsForTheNominator(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		token := nodes[0].newToken(NominateRequest{})
 		nw.advance(10 * time.Second)
 		nodes[0].kill()
-		a, started := nw.newNode(2), make(chan error, 1)
+		joiner := nw.newNode(2)
+		started := make(chan error, 1)
 		go func() {
-			started <- a.startWith(context.Background(), Options{Token: token.Reveal(), At: nodes[1].Info().Register})
+			started <- joiner.startWith(context.Background(), Options{Token: token.Reveal(), At: nodes[1].Info().Register})
 		}()
 		nw.advance(20 * time.Second)
 		nodes[0].start()
 		if err := <-started; err != nil {
 			t.Error(err)
-		} else if err := a.Close(); err != nil {
+		} else if err := joiner.Close(); err != nil {
 			t.Error(err)
 		}
-		unknown := testutil.Must(pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour),
+		neverIssued := testutil.Must(pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour),
 			nodes[0].self.Member().Genesis.Network(), nodes[0].ID(), token.Addresses))
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if err := nw.newNode(3).startWith(ctx, Options{Token: unknown.Reveal()}); !errors.Is(err, ErrRefused) || ctx.Err() != nil {
+		if err := nw.newNode(3).startWith(ctx, Options{Token: neverIssued.Reveal()}); !errors.Is(err, ErrRefused) ||
+			ctx.Err() != nil {
 			t.Errorf("a token that nobody issued must be refused at once: %v", err)
 		}
 		stopAll(nodes)
 	})
 }
 
-// Revoking a standing token keeps a client that its issuer does not list.
+// Revoking a standing token keeps the members that joined with it, including a client that the token's issuer does not
+// list as a peer.
 func TestRevokedTokenKeepsUnlistedMembers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		token := nodes[0].newToken(NominateRequest{Standing: true, Mode: pki.Client, Life: time.Hour})
 		nw.advance(time.Second)
-		client, blocked := nw.newNode(2), nodes[0].Info().Gossip
+		// The client cannot dial the issuer, and joins through the other server.
+		client := nw.newNode(2)
+		issuerAddress := nodes[0].Info().Gossip
 		dial := client.dial
 		client.dial = func(ctx context.Context, address string) (net.Conn, error) {
-			if address == blocked {
+			if address == issuerAddress {
 				return nil, net.ErrClosed
 			}
 			return dial(ctx, address)
@@ -285,18 +304,23 @@ func TestRevokedTokenKeepsUnlistedMembers(t *testing.T) {
 	})
 }
 
-// Members are never dropped because they could not be listed, and an eviction by ID needs no list.
+// Revoking a token, or evicting a node while keeping its descendants, needs a list of the members to keep. An isolated
+// node cannot get that list, so it refuses both instead of dropping members. A plain eviction by ID needs no list, and
+// succeeds at once.
 func TestEvictionsWithoutAList(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()
 		token := founder.newToken(NominateRequest{Standing: true, Life: time.Hour})
 		parent := nw.joinServer(1, founder)
-		child, id := nw.joinServer(2, parent), parent.ID()
+		child := nw.joinServer(2, parent)
+		parentID := parent.ID()
 		stopAll([]*testNode{founder, parent, child})
+		// The founder restarts alone, and all its dials hang.
 		founder.dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
-		_, keepErr := adminBackend{founder.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
+		_, keepErr := adminBackend{founder.Node}.Rule(context.Background(),
+			admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parentID, KeepOthers: true}})
 		if !errors.Is(err, ErrUnreachable) || !errors.Is(keepErr, ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v; want ErrUnreachable from both", err, keepErr)
 		}
@@ -304,7 +328,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.start()
 		ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 		defer cancel()
-		if err := founder.Evict(ctx, id, ""); err != nil {
+		if err := founder.Evict(ctx, parentID, ""); err != nil {
 			t.Errorf("evict by ID: %v", err)
 		}
 		founder.stop()
@@ -315,20 +339,21 @@ func TestEvictionsWithoutAList(t *testing.T) {
 func TestQueriesIncludeAFlappingNode(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		nodes, held := nw.startServers(4), 0
+		nodes := nw.startServers(4)
+		roundsMarkedDead := 0
 		for range 7 {
 			nodes[3].kill()
 			nw.advance(3 * time.Second)
 			nodes[3].start()
 			nw.advance(time.Second)
-			if nodes[0].alivePeers() == 2 {
-				held++
+			if nodes[0].alivePeers() == 2 { // n3 is running, but still marked dead
+				roundsMarkedDead++
 			}
 			nodes[0].mustReach(4)
 			nw.waitForAlivePeers(time.Minute, nodes, 3)
 			nw.advance(2 * time.Second)
 		}
-		if held == 0 {
+		if roundsMarkedDead == 0 {
 			t.Error("the node was never held as dead, so the test shows nothing")
 		}
 		stopAll(nodes)

@@ -17,7 +17,8 @@ import (
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
-// The queues of the client's link fill up, so that the RTT rises from 50 ms to a peak within a second.
+// The queues of the client's link fill up, so that the RTT rises from 50 ms to a peak within a second. Two peers keep
+// using each other, unless the peak exceeds the longest timeout.
 func TestCongestedPeerStaysAvailable(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
@@ -33,7 +34,7 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				var queued atomic.Int64
+				var queued atomic.Int64                      // the queuing delay in each direction
 				congested := netip.MustParseAddr("10.0.0.2") // the client's
 				nw := &testNetwork{t: t, net: memnet.New(func(from, to netip.Addr) time.Duration {
 					if from != congested && to != congested {
@@ -49,6 +50,7 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 				var transfer sync.WaitGroup
 				transfer.Go(func() { _, _ = io.Copy(io.Discard, dialed) })
 				transfer.Go(func() { _, _ = io.Copy(accepted, accepted) })
+				// Send a byte every 50 ms for 40 s. The delay grows during the first 20 ticks.
 				for tick := range 800 {
 					testutil.Must(dialed.Write([]byte{1}))
 					queued.Store(int64(c.peak/2) * int64(min(tick, 20)) / 20)
@@ -59,6 +61,7 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 						return e.Peer == peer.ID() && slices.Contains([]gossip.Kind{gossip.KindUnreached, gossip.KindLate, gossip.KindDead}, e.Kind)
 					})
 					if c.blip {
+						// Earlier events are acceptable, so only the current query order counts.
 						lost = !slices.ContainsFunc(tn.self.Order(), func(p gossip.Place) bool { return p.ID == peer.ID() })
 					}
 					if lost != c.lost {

@@ -36,46 +36,46 @@ func expectInvalid(t *testing.T, err error, reason string) {
 // network, or with another node's chain. It also introduces itself with another member's record.
 func TestForgedMemberRecordsAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
 		nw.settle()
-		mallory, other := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.foreignFounder(f)
-		real := n1.self.Contact()
-		genuine := wire.Envelope(real.Sealed)
+		mallory, foreigner := nw.admittedAttacker("10.0.9.1", founder, pki.Server), nw.foreignFounder(founder)
+		record := n1.self.Contact()
+		genuine := wire.Envelope(record.Sealed)
 		// The same payload, signed by mallory.
-		envelope, err := mallory.identity.Seal(pki.DomainContact, mallory.genesis.Network(), real.Sealed.Payload)
+		resigned, err := mallory.identity.Seal(pki.DomainContact, mallory.genesis.Network(), record.Sealed.Payload)
 		if err != nil {
 			t.Fatal(err)
 		}
 		// A non-member's record that carries mallory's chain, and a record that has expired.
-		outsider := nw.unauthenticatedAttacker("10.0.9.2", f)
-		lent := outsider.malformedRecord(func(pb *gossippb.Contact) { pb.Chain = mallory.chain.Bytes() })
+		outsider := nw.unauthenticatedAttacker("10.0.9.2", founder)
+		borrowedChain := outsider.malformedRecord(func(pb *gossippb.Contact) { pb.Chain = mallory.chain.Bytes() })
 		expired := mallory.contact(func(c *view.Contact) { c.NotAfter = time.Now().Add(-time.Hour).Unix() })
-		check := expectUnchanged(f, n1)
+		check := expectUnchanged(founder, n1)
 		for _, c := range []struct {
 			contact *gossippb.Envelope
 			reason  string
 		}{
 			{forged(genuine), "read member record: invalid signature"},
-			{wire.Envelope(envelope), "read member record: the key in the record does not match the signing key"},
-			{wire.Envelope(other.contact().Sealed), "read member record: invalid signature"},
+			{wire.Envelope(resigned), "read member record: the key in the record does not match the signing key"},
+			{wire.Envelope(foreigner.contact().Sealed), "read member record: invalid signature"},
 			{wire.Envelope(outsider.contact().Sealed), "read member record of " + outsider.ID().Short() + ": missing admission chain"},
-			{lent, "read member record of " + outsider.ID().Short() + ": the admission chain belongs to another node (" + mallory.ID().Short() + ")"},
+			{borrowedChain, "read member record of " + outsider.ID().Short() + ": the admission chain belongs to another node (" + mallory.ID().Short() + ")"},
 		} {
-			expectInvalid(t, mallory.push(f, nil, genuine, c.contact), "read push: "+c.reason)
-			_, err := mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: c.contact})
+			expectInvalid(t, mallory.push(founder, nil, genuine, c.contact), "read push: "+c.reason)
+			_, err := mallory.gossip(founder).Join(context.Background(), &gossippb.JoinRequest{Contact: c.contact})
 			expectInvalid(t, err, "read join: "+c.reason)
 		}
 		// An expired record in a push is skipped without an error, because the receiver's own clock may be wrong.
-		if err := mallory.push(f, nil, genuine, wire.Envelope(expired.Sealed)); err != nil {
+		if err := mallory.push(founder, nil, genuine, wire.Envelope(expired.Sealed)); err != nil {
 			t.Errorf("a push with an expired member record: %v", err)
 		}
-		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: wire.Envelope(expired.Sealed)})
+		_, err = mallory.gossip(founder).Join(context.Background(), &gossippb.JoinRequest{Contact: wire.Envelope(expired.Sealed)})
 		expectInvalid(t, err, "read join: read member record of "+mallory.ID().Short()+": the record expired 1h ago")
-		_, err = mallory.gossip(f).Join(context.Background(), &gossippb.JoinRequest{Contact: genuine})
+		_, err = mallory.gossip(founder).Join(context.Background(), &gossippb.JoinRequest{Contact: genuine})
 		expectInvalid(t, err, "read join: the contact is not the caller's")
 		check()
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
@@ -104,66 +104,75 @@ func (a *attacker) malformedRecord(change func(*gossippb.Contact)) *gossippb.Env
 func TestReplayedMemberRecordsReviveNobody(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
-		nodes := []*testNode{f, n1, n2}
+		founder := nw.startFounder()
+		n1, n2 := nw.joinServer(1, founder), nw.joinServer(2, founder)
+		nodes := []*testNode{founder, n1, n2}
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
-		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
-		old := wire.Envelope(n2.self.Contact().Sealed)
+		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
+		oldRecord := wire.Envelope(n2.self.Contact().Sealed)
 		id := n2.ID()
 		n2.stop()
 		n2.start() // signs a new member record
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
-		sequence := f.peer(id).Sequence
-		if err := mallory.push(f, nil, old); err != nil {
+		sequence := founder.peer(id).Sequence
+
+		// Replay the outdated record while n2 is alive.
+		if err := mallory.push(founder, nil, oldRecord); err != nil {
 			t.Error(err)
 		}
-		if p := f.peer(id); p.Sequence != sequence || p.State != view.Alive {
+		if p := founder.peer(id); p.Sequence != sequence || p.State != view.Alive {
 			t.Errorf("after replaying an old record: got sequence %d and state %s, want %d and alive",
 				p.Sequence, p.State, sequence)
 		}
-		last, heartbeat := wire.Envelope(n2.self.Contact().Sealed), mallory.lastHeartbeat(f, n2)
+
+		// Replay the last record and heartbeat once n2 is dead.
+		lastRecord, heartbeat := wire.Envelope(n2.self.Contact().Sealed), mallory.lastHeartbeat(founder, n2)
 		n2.kill()
-		nw.waitFor(time.Minute, "n2 is dead", func() bool { return f.peer(id) != nil && f.peer(id).State == view.Dead })
-		if err := mallory.push(f, heartbeat, last); err != nil {
+		nw.waitFor(time.Minute, "n2 is dead", func() bool { return founder.peer(id) != nil && founder.peer(id).State == view.Dead })
+		if err := mallory.push(founder, heartbeat, lastRecord); err != nil {
 			t.Error(err)
 		}
-		if p := f.peer(id); p.State != view.Dead {
+		if p := founder.peer(id); p.State != view.Dead {
 			t.Errorf("after replaying a heartbeat: got state %s, want dead", p.State)
 		}
+
+		// Replay both records once n2 is forgotten.
 		nw.advance(view.Forget + time.Minute)
-		if p := f.peer(id); p != nil {
+		if p := founder.peer(id); p != nil {
 			t.Fatalf("the dead peer is still listed as %s, want it forgotten", p.State)
 		}
-		for contact, heartbeat := range map[*gossippb.Envelope][]byte{old: nil, last: heartbeat} {
-			if err := mallory.push(f, heartbeat, contact); err != nil {
+		for contact, heartbeat := range map[*gossippb.Envelope][]byte{oldRecord: nil, lastRecord: heartbeat} {
+			if err := mallory.push(founder, heartbeat, contact); err != nil {
 				t.Error(err)
 			}
 			nw.settle()
-			if f.alivePeers() != 1 || f.peer(id) != nil {
-				t.Errorf("a replay revived the forgotten peer: got %d alive peers, want 1", f.alivePeers())
+			if founder.alivePeers() != 1 || founder.peer(id) != nil {
+				t.Errorf("a replay revived the forgotten peer: got %d alive peers, want 1", founder.alivePeers())
 			}
 		}
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
 // lastHeartbeat fetches a peer's newest heartbeat from the victim with an exchange, and returns it in the form that a
 // push carries.
-func (a *attacker) lastHeartbeat(victim, of *testNode) []byte {
+func (a *attacker) lastHeartbeat(victim, peer *testNode) []byte {
 	a.nw.t.Helper()
-	c := of.self.Contact()
-	asked := wire.Encode(gossip.ExchangeRequest{Salt: 1, Digest: []view.Version{{Hash: view.SaltedHash(1, of.ID()), Contact: uint32(c.Sequence)}}})
-	resp, err := a.gossip(victim).Exchange(context.Background(), asked.(*gossippb.ExchangeRequest))
+	record := peer.self.Contact()
+	request := wire.Encode(gossip.ExchangeRequest{Salt: 1,
+		Digest: []view.Version{{Hash: view.SaltedHash(1, peer.ID()), Contact: uint32(record.Sequence)}}})
+	resp, err := a.gossip(victim).Exchange(context.Background(), request.(*gossippb.ExchangeRequest))
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
-	for b := resp.GetBeats(); len(b) >= 24; b = b[24:] {
+	// Each heartbeat starts with the index of its member in the digest, which has only one entry here.
+	const heartbeatSize = 24
+	for b := resp.GetBeats(); len(b) >= heartbeatSize; b = b[heartbeatSize:] {
 		if binary.BigEndian.Uint16(b) == 0 {
-			return b[:24]
+			return b[:heartbeatSize]
 		}
 	}
-	a.nw.t.Fatalf("the exchange returned no heartbeat of %s", of.name)
+	a.nw.t.Fatalf("the exchange returned no heartbeat of %s", peer.name)
 	return nil
 }
 
@@ -171,27 +180,29 @@ func (a *attacker) lastHeartbeat(victim, of *testNode) []byte {
 // the peer knows the next link of its hash chain, so they are rejected, and the operator gets an event.
 func TestForgedHeartbeatsAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
-		heartbeat := mallory.lastHeartbeat(f, n1)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
+		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
+		heartbeat := mallory.lastHeartbeat(founder, n1)
 		id := n1.ID()
-		before := f.peer(id).BeatSequence
+		before := founder.peer(id).BeatSequence
 		sequence := binary.BigEndian.Uint16(heartbeat[4:])
 		contact := wire.Envelope(n1.self.Contact().Sealed)
+		// Raise the sequence number, but keep the old link of the hash chain.
 		for _, ahead := range []uint16{1, 100, view.LadderLength - sequence} {
 			binary.BigEndian.PutUint16(heartbeat[4:], sequence+ahead)
-			if err := mallory.push(f, heartbeat, contact); err != nil {
+			if err := mallory.push(founder, heartbeat, contact); err != nil {
 				t.Error(err)
 			}
 		}
-		if after := f.peer(id).BeatSequence; after > before+1 { // the peer's real next heartbeat may have arrived
+		if after := founder.peer(id).BeatSequence; after > before+1 { // the peer's real next heartbeat may have arrived
 			t.Errorf("the heartbeat sequence went from %d to %d, want an increase of at most 1", before, after)
 		}
-		if got := f.eventDetails(gossip.KindMisbehaved); len(got) != 1 || got[0] != "sent a heartbeat for n1 that failed hash chain verification" {
+		if got := founder.eventDetails(gossip.KindMisbehaved); len(got) != 1 ||
+			got[0] != "sent a heartbeat for n1 that failed hash chain verification" {
 			t.Errorf("got misbehavior events %q, want one about the forged heartbeat", got)
 		}
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }

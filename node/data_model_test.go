@@ -19,23 +19,25 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// A valueSet is a set of samples, each of which has a single coordinate.
 type valueSet map[float32]bool
 
 // A dataOrigin is a node and what the model knows about the samples that it loaded.
 type dataOrigin struct {
 	*testNode
 	id      ID
-	must    valueSet // every member has these
-	may     valueSet // a superset of must: a restore can lose changes that had not reached a peer
-	ever    valueSet
-	spread  valueSet // the part of must that every member had at the last check
-	deleted valueSet // since the last check
-	ghosts  valueSet // deleted before a restore; a load brings them back unless the node has caught up
-	file    [][]float32
+	must    valueSet    // every member has these
+	may     valueSet    // a superset of must: a restore can lose changes that had not reached a peer
+	ever    valueSet    // every sample that it has loaded
+	spread  valueSet    // the part of must that every member had at the last check
+	deleted valueSet    // since the last check
+	ghosts  valueSet    // deleted before a restore; a load brings them back unless the node has caught up
+	file    [][]float32 // the samples of its latest or next load
 	backup  []byte
 	purged  bool // at any time
 }
 
+// A dataModel runs random operations on real nodes, and predicts which samples they store. See TestDataModel.
 type dataModel struct {
 	*testNetwork
 	random  *rand.Rand
@@ -74,6 +76,7 @@ func TestDataModel(t *testing.T) {
 	}
 }
 
+// members returns the origins that are not evicted.
 func (m *dataModel) members() []*dataOrigin {
 	return slices.DeleteFunc(slices.Clone(m.origins), func(o *dataOrigin) bool { return o == m.evicted })
 }
@@ -85,20 +88,22 @@ func (m *dataModel) nodes() (nodes []*testNode) {
 	return nodes
 }
 
+// step performs one random operation. The ranges of roll weight the operations.
 func (m *dataModel) step() {
 	members := m.members()
-	switch o, op := members[m.random.IntN(len(members))], m.random.IntN(20); {
-	case op < 8:
+	switch o, roll := members[m.random.IntN(len(members))], m.random.IntN(20); {
+	case roll < 8:
 		m.change(o)
-	case op < 11:
+	case roll < 11:
 		m.disturb(m.random, m.nodes())
-	case op < 14:
+	case roll < 14:
 		m.backUp(o)
-	case op < 18:
+	case roll < 18:
 		m.restore(o)
 	case m.evicted == nil:
 		m.evictAndPurge()
 	default:
+		// Reinstate the evicted node.
 		m.settle()
 		testutil.NoError(m.t, m.origins[0].Vouch(context.Background(), m.evicted.id))
 		m.evicted.start()
@@ -107,9 +112,10 @@ func (m *dataModel) step() {
 	}
 }
 
-// change loads a new file or the previous one, replaces the samples or clears them.
+// change usually edits the origin's file, and then loads the file, replaces the origin's samples with it, or clears them.
 func (m *dataModel) change(o *dataOrigin) {
-	ctx, op := context.Background(), m.random.IntN(7)
+	ctx := context.Background()
+	op := m.random.IntN(7) // 0 to 3 load, 4 clears, 5 and 6 replace
 	if o.file == nil || m.random.IntN(3) > 0 {
 		o.file = o.file[:len(o.file)/2]
 		for range 1 + m.random.IntN(60) {
@@ -121,7 +127,8 @@ func (m *dataModel) change(o *dataOrigin) {
 		return
 	}
 	maps.Copy(o.deleted, o.may)
-	o.must, o.may, o.spread, o.ghosts = valueSet{}, valueSet{}, nil, nil
+	o.must, o.may = valueSet{}, valueSet{}
+	o.spread, o.ghosts = nil, nil
 	if op == 4 {
 		testutil.Must(o.ClearData(ctx, false))
 		return
@@ -129,11 +136,13 @@ func (m *dataModel) change(o *dataOrigin) {
 	testutil.Must(o.ReplaceData(ctx, o.readFile))
 }
 
+// load adds the samples of the origin's file to its data.
 func (m *dataModel) load(o *dataOrigin) {
 	maps.Copy(o.may, o.ghosts)
 	testutil.Must(o.LoadData(context.Background(), o.readFile))
 }
 
+// readFile is the callback of a load. It returns the origin's file, and records its samples as loaded.
 func (o *dataOrigin) readFile() ([][]float32, bool, error) {
 	for _, sample := range o.file {
 		o.must[sample[0]], o.may[sample[0]], o.ever[sample[0]] = true, true, true
@@ -141,6 +150,7 @@ func (o *dataOrigin) readFile() ([][]float32, bool, error) {
 	return o.file, false, nil
 }
 
+// backUp replaces the origin's backup. One backup in four omits the samples.
 func (m *dataModel) backUp(o *dataOrigin) {
 	var archive bytes.Buffer
 	testutil.NoError(m.t, adminBackend{o.Node}.Backup(context.Background(), &archive, admin.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
@@ -160,7 +170,8 @@ func (m *dataModel) restore(o *dataOrigin) {
 			o.must[v] = true
 		}
 	}
-	if maps.Copy(o.may, o.deleted); o.purged { // overriding a purge has the effect of a load
+	maps.Copy(o.may, o.deleted)
+	if o.purged { // overriding a purge has the effect of a load
 		maps.Copy(o.may, o.ghosts)
 	}
 	o.partitioned.Store(true)
@@ -171,8 +182,8 @@ func (m *dataModel) restore(o *dataOrigin) {
 	o.partitioned.Store(false)
 }
 
-// evictAndPurge purges a node while it and another member are away. Those two then run alone, and the
-// evicted node loads again.
+// evictAndPurge evicts a node and purges its samples while it and another member are stopped. Those two then run alone,
+// and the evicted node loads a new sample, which the other one fetches. At the end, only the evicted node is stopped.
 func (m *dataModel) evictAndPurge() {
 	m.settle()
 	ctx, order := context.Background(), m.random.Perm(3)
@@ -186,7 +197,7 @@ func (m *dataModel) evictAndPurge() {
 	stopAll([]*testNode{signer.testNode, other.testNode})
 	target.start()
 	cutOff.start()
-	target.file = [][]float32{{float32(1000 + len(target.ever))}}
+	target.file = [][]float32{{float32(1000 + len(target.ever))}} // a value that no other load uses
 	m.load(target)
 	m.waitFor(2*time.Minute, "the member that is cut off fetches the new sample", func() bool { return m.held(cutOff)[target.file[0][0]] })
 	target.stop()
@@ -232,7 +243,8 @@ func (m *dataModel) settle() {
 	m.waitForAlivePeers(2*time.Minute, m.nodes(), len(m.members())-1)
 	for deadline, matches := time.Now().Add(3*time.Minute), 0; matches < 2; m.advance(2 * time.Second) { // hashes lag behind
 		problem := m.problem()
-		if matches++; problem != "" {
+		matches++
+		if problem != "" {
 			matches = 0
 		}
 		if problem != "" && time.Now().After(deadline) {
@@ -241,35 +253,39 @@ func (m *dataModel) settle() {
 		}
 	}
 	for _, o := range m.members() {
-		o.spread, o.deleted, o.ghosts = maps.Clone(o.must), valueSet{}, nil
+		o.spread = maps.Clone(o.must)
+		o.deleted = valueSet{}
+		o.ghosts = nil
 	}
 }
 
-// A purged node that joins again can load, although the purging node never saw it rejoin.
+// A node whose samples were purged joins again and loads new ones. Every member stores them, including the purging node,
+// which never saw it rejoin.
 func TestRejoinedOriginLoadsAgain(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		ctx, f := context.Background(), nw.startFounder()
-		purger := nw.joinServer(1, f)
+		ctx, founder := context.Background(), nw.startFounder()
+		purger := nw.joinServer(1, founder)
 		origin := nw.joinServer(2, purger)
 		id := origin.ID()
 		origin.loadSamples(1, 30, 0)
-		nw.waitForSamples(time.Minute, []*testNode{f, purger}, 30)
-		purger.evictAndWait(origin, f, purger)
+		nw.waitForSamples(time.Minute, []*testNode{founder, purger}, 30)
+		purger.evictAndWait(origin, founder, purger)
 		testutil.Must(purger.PurgeData(ctx, id))
-		nw.waitForSamples(time.Minute, []*testNode{f, purger}, 0)
+		nw.waitForSamples(time.Minute, []*testNode{founder, purger}, 0)
 		stopAll([]*testNode{purger, origin})
 
+		// The origin keeps only its identity, and rejoins while the purger is stopped.
 		key := testutil.Must(os.ReadFile(filepath.Join(origin.dir, store.IdentityFile)))
 		origin.dir = t.TempDir()
 		testutil.NoError(t, os.WriteFile(filepath.Join(origin.dir, store.IdentityFile), key, 0o600))
 		origin.start()
-		testutil.Must(origin.Join(ctx, f.newToken(gossip.NominateRequest{}), ""))
+		testutil.Must(origin.Join(ctx, founder.newToken(gossip.NominateRequest{}), ""))
 		origin.loadSamples(2, 10, 0)
-		nw.waitForSamples(time.Minute, []*testNode{f}, 10)
-		stopAll([]*testNode{origin, f})
-		f.start() // its view no longer lists the origin
+		nw.waitForSamples(time.Minute, []*testNode{founder}, 10)
+		stopAll([]*testNode{origin, founder})
+		founder.start() // its view no longer lists the origin
 		purger.start()
-		nw.waitForSamples(time.Minute, []*testNode{f, purger}, 10)
-		stopAll([]*testNode{f, purger})
+		nw.waitForSamples(time.Minute, []*testNode{founder, purger}, 10)
+		stopAll([]*testNode{founder, purger})
 	})
 }

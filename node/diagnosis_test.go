@@ -42,13 +42,13 @@ func (tn *testNode) awaitFindings(limit time.Duration, want ...health.Kind) {
 	}
 }
 
-// keepFindings checks that the nodes stay ready and report exactly the given findings.
+// keepFindings checks once a second, for the duration d, that the nodes stay ready and report exactly the given findings.
 func (nw *testNetwork) keepFindings(d time.Duration, nodes []*testNode, want ...health.Kind) {
 	nw.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); nw.advance(time.Second) {
-		for _, a := range nodes {
-			if got, ready := a.diagnosis(); !ready || !slices.Equal(got, want) {
-				nw.t.Fatalf("%s reports %v and ready = %t, want %v", a.name, got, ready, want)
+		for _, tn := range nodes {
+			if got, ready := tn.diagnosis(); !ready || !slices.Equal(got, want) {
+				nw.t.Fatalf("%s reports %v and ready = %t, want %v", tn.name, got, ready, want)
 			}
 		}
 	}
@@ -71,6 +71,8 @@ func (p firewalledPort) Accept() (net.Conn, error) {
 	}
 }
 
+// A node whose ports are firewalled, and that uses no relay, reports that it is unreachable and is not ready. Its peers
+// report nothing, and the finding clears when the firewall opens.
 func TestNodeFindsItselfUnreachable(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -96,11 +98,11 @@ func TestNodeFindsItselfUnreachable(t *testing.T) {
 			t.Errorf("the node is ready behind its firewall, and reports %v", got)
 		}
 		blocked.Store(false)
-		hidden.awaitFindings(35 * time.Second)
+		hidden.awaitFindings(35 * time.Second) // no findings
 	})
 }
 
-// Silence alone must not make a node unready: its only peer may just gossip rarely.
+// A node that gets no calls for a minute must stay ready, because its only peer may just gossip rarely.
 func TestRarelyCalledNodeIsReachable(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
@@ -111,6 +113,8 @@ func TestRarelyCalledNodeIsReachable(t *testing.T) {
 	})
 }
 
+// As its five peers crash, a node reports nothing after the first, a partition after the fourth, and isolation after the
+// last. It stays ready throughout.
 func TestLostPeersLeaveNodesReady(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -134,10 +138,13 @@ func TestLostPeersLeaveNodesReady(t *testing.T) {
 	})
 }
 
+// A node whose application must publish its signature reports a stall whenever the application does not, and its peer
+// lists it as alive only while it does.
 func TestNodeFindsItselfStalled(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
 		app := nw.joinServer(1, root, func(tn *testNode) { tn.cfg.Signature.Source = config.SourceApplication })
+		// There are no findings while the node waits for the first signature.
 		app.awaitFindings(5 * time.Second)
 		nw.keepFindings(health.FirstHeartbeat-10*time.Second, []*testNode{app})
 		app.awaitFindings(15*time.Second, health.Stalled)
@@ -148,6 +155,8 @@ func TestNodeFindsItselfStalled(t *testing.T) {
 			}
 		}
 		checkListed(false)
+
+		// The application publishes for 40 s, and then stops again.
 		for range 20 {
 			if _, err := app.Publish(context.Background(), []float64{1}, []float64{1}, 1); err != nil {
 				t.Fatal(err)
@@ -164,20 +173,21 @@ func TestNodeFindsItselfStalled(t *testing.T) {
 func TestDirectLimitPredictsTheVerdict(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		nodes := nw.startServers(8) // in a smaller one, gossip has too little delay
+		nodes := nw.startServers(8) // in a smaller network, gossip has too little delay to set the two thresholds apart
 		root := nodes[0]
 		app := nw.joinServer(8, root, func(tn *testNode) { tn.cfg.Signature.Source = config.SourceApplication })
 		for range 60 {
 			testutil.Must(app.Publish(context.Background(), []float64{1}, []float64{1}, 1))
 			nw.advance(time.Second)
 		}
-		seen := func() gossip.Peer {
+		appAsSeenByRoot := func() gossip.Peer {
 			peers := testutil.Must(root.Picture(context.Background())).Gossip.Peers
 			return peers[slices.IndexFunc(peers, func(p gossip.Peer) bool { return p.ID == app.ID() })]
 		}
-		healthy := seen()
-		nw.waitFor(time.Minute, "the stall is detected", func() bool { return seen().Verdict != nil })
-		if v := seen().Verdict; (v.Limit - healthy.DirectLimit).Abs() > 250*time.Millisecond {
+		// The application publishes nothing from here on, so its node stalls.
+		healthy := appAsSeenByRoot()
+		nw.waitFor(time.Minute, "the stall is detected", func() bool { return appAsSeenByRoot().Verdict != nil })
+		if v := appAsSeenByRoot().Verdict; (v.Limit - healthy.DirectLimit).Abs() > 250*time.Millisecond {
 			t.Errorf("got verdict %+v, want a limit near the direct threshold of %s (via gossip: %s)",
 				v, healthy.DirectLimit, healthy.Limit)
 		}

@@ -12,13 +12,17 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// A node warns when a peer's samples have another dimension than its own, and reports when they match again. A repeated
+// warning is delayed by the rate limit.
 func TestPeerOfAnotherDimensionIsReported(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
+		// A rate of 0 turns replication off, so each node has only its own samples.
 		a := nw.startFounder(func(tn *testNode) { tn.cfg.Data.Rate = 0 })
 		b := nw.joinServer(1, a, func(b *testNode) { b.cfg.Data.Rate = 0 })
-		var last Event
+		var lastEvent Event
+		// wantAfter reads the first node's events for d, and checks the severities of those about dimensions.
 		wantAfter := func(d time.Duration, want string) {
 			t.Helper()
 			reading, cancel := context.WithTimeout(ctx, d)
@@ -26,27 +30,27 @@ func TestPeerOfAnotherDimensionIsReported(t *testing.T) {
 			var got []string
 			for e := range a.Events(reading) {
 				if e.Kind == string(gossip.KindDimension) {
-					got, last = append(got, e.Severity), e
+					got, lastEvent = append(got, e.Severity), e
 				}
 			}
 			if strings.Join(got, " ") != want {
 				t.Fatalf("got events %q, want %q", got, want)
 			}
 		}
-		replace := func(n *testNode, dimension int) {
+		setDimension := func(n *testNode, dimension int) {
 			_, err := n.ReplaceData(ctx, func() ([][]float32, bool, error) { return [][]float32{make([]float32, dimension)}, false, nil })
 			testutil.NoError(t, err)
 		}
-		replace(a, 2)
+		setDimension(a, 2)
 		wantAfter(30*time.Second, "") // the peer has no data
-		replace(b, 3)
+		setDimension(b, 3)
 		wantAfter(time.Minute, "warning")
-		if last.Peer != b.ID() || !strings.Contains(last.Detail, "dimension 3 but this node's has 2") {
-			t.Errorf("got event %+v, want one about the peer that names both dimensions", last)
+		if lastEvent.Peer != b.ID() || !strings.Contains(lastEvent.Detail, "dimension 3 but this node's has 2") {
+			t.Errorf("got event %+v, want one about the peer that names both dimensions", lastEvent)
 		}
-		replace(b, 2)
+		setDimension(b, 2)
 		wantAfter(time.Minute, "info")
-		replace(b, 3)
+		setDimension(b, 3)
 		wantAfter(time.Minute, "") // rate limited
 		wantAfter(replication.DimensionSpacing, "warning")
 	})

@@ -35,6 +35,7 @@ type directNetwork struct {
 	meet    sync.Map                    // for each pair of addresses, a channel that passes one end of the socket
 }
 
+// runDirectNetwork runs f on a directNetwork, once both edges have their relay. It applies changes to every node.
 func runDirectNetwork(t *testing.T, f func(*directNetwork), changes ...func(*testNode)) {
 	t.Helper()
 	d := &directNetwork{}
@@ -61,7 +62,8 @@ func (d *directNetwork) plugIn(tn *testNode) {
 	}
 }
 
-// open returns a socket if the other end dials the opposite way at the same time.
+// open simulates a TCP simultaneous open. It returns a socket if the other end dials the opposite way at the same time,
+// and otherwise blocks until ctx ends.
 func (d *directNetwork) open(ctx context.Context, tn *testNode, from, to netip.AddrPort) (net.Conn, error) {
 	pair := [2]netip.AddrPort{from, to}
 	slices.SortFunc(pair[:], netip.AddrPort.Compare)
@@ -69,8 +71,9 @@ func (d *directNetwork) open(ctx context.Context, tn *testNode, from, to netip.A
 	meet := stored.(chan net.Conn)
 	d.dials.Add(1)
 	if d.blocked.Load() {
-		meet = nil
+		meet = nil // the two ends never meet
 	}
+	// Each end makes a connected pair of sockets. One end passes half of its pair to the other.
 	l := testutil.Must(tn.host.Listen(":0"))
 	defer l.Close()
 	ours := testutil.Must(tn.host.Dial(context.Background(), l.Addr().String()))
@@ -84,7 +87,8 @@ func (d *directNetwork) open(ctx context.Context, tn *testNode, from, to netip.A
 	}
 }
 
-// expectPath calls the database, and checks why the path is not direct once any attempt has ended.
+// expectPath calls db from the given node, for long enough that any attempt at a direct connection ends. It checks that
+// the path is relayed for the given reason, or direct if reason is empty.
 func (d *directNetwork) expectPath(from *testNode, reason string) {
 	d.t.Helper()
 	testutil.NoError(d.t, callEcho(from.dialPeer(d.db.name), direct.AttemptTime+time.Second))
@@ -109,6 +113,8 @@ func TestConnectionsLeaveTheRelay(t *testing.T) {
 		if rtt := d.laptop.peer(d.db.ID()).Path.Distance; rtt != 10*time.Millisecond {
 			t.Errorf("RTT: got %s, want 10ms", rtt)
 		}
+
+		// With the relay's data.rate this low, the samples can arrive quickly only from db itself.
 		d.relay.setRate(32 << 10)
 		d.db.loadLarge(1500)
 		d.waitFor(time.Minute, "the transfer begins", func() bool { return d.laptop.sampleCount() > 300 })
@@ -118,10 +124,12 @@ func TestConnectionsLeaveTheRelay(t *testing.T) {
 	}, maxRate)
 }
 
+// Calls and streams over direct connections continue when the relay that set them up is killed, stops, or no longer
+// offers to relay. No node is declared dead.
 func TestDirectConnectionOutlivesItsRelay(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
-	for name, fail := range map[string]func(*directNetwork){
+	for name, loseRelay := range map[string]func(*directNetwork){
 		"killed":    func(d *directNetwork) { d.relay.kill() },
 		"stopped":   func(d *directNetwork) { d.relay.stop() },
 		"withdrawn": func(d *directNetwork) { d.relay.changeRelay(func(c *config.Relay) { c.Offer = false }) },
@@ -134,15 +142,15 @@ func TestDirectConnectionOutlivesItsRelay(t *testing.T) {
 				d.advance(5 * time.Second)
 				service := d.laptop.newClient("test.Echo?role=db")
 				defer service.Close()
-				streams := []chan error{d.laptop.openStream(d.db), client.openStream(d.db)}
+				streamEnded := []chan error{d.laptop.openStream(d.db), client.openStream(d.db)}
 				testutil.NoError(d.t, callEcho(service, time.Second))
-				fail(d)
+				loseRelay(d)
 				for range 15 {
 					testutil.NoError(d.t, callEcho(service, 5*time.Second))
 					testutil.NoError(d.t, callEcho(client.dialPeer(d.db.name), 5*time.Second))
 					d.laptop.self.Member().Pool.Freshen(d.db.ID()) // as after a lost exchange
 				}
-				if len(streams[0])+len(streams[1]) > 0 {
+				if len(streamEnded[0])+len(streamEnded[1]) > 0 {
 					t.Error("a stream has ended")
 				}
 				d.expectNoAlarm(gossip.KindDead)
@@ -151,7 +159,8 @@ func TestDirectConnectionOutlivesItsRelay(t *testing.T) {
 	}
 }
 
-// Whatever ends another connection ends a direct one, although the relay is out of the path.
+// Every loss of access that ends an ordinary connection also ends a direct one within two seconds, although the relay is
+// out of the path. So does turning off relays or direct connections.
 func TestDirectConnectionEnds(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
@@ -182,25 +191,31 @@ func TestDirectConnectionEnds(t *testing.T) {
 	}
 }
 
-// Without a report from the end that has moved, its callers would wait 30 s for their keepalive.
+// An edge that loses its address reports its lost direct connections to their callers. Otherwise, the callers would wait
+// 30 s for their keepalive to time out.
 func TestMovedEdgeReportsItsLostConnections(t *testing.T) {
 	runDirectNetwork(t, func(d *directNetwork) {
 		client := d.joinClient(50, d.relay, d.configure)
 		d.others = append(d.others, client)
 		d.advance(5 * time.Second)
-		ofServer, ofClient := d.laptop.openStream(d.db), client.openStream(d.db)
+		serverStreamEnded, clientStreamEnded := d.laptop.openStream(d.db), client.openStream(d.db)
 		d.expectPath(client, "")
+
+		// Silence the existing direct sockets, and close them on db as the loss of its address would.
 		d.lost.Swap(new(atomic.Bool)).Store(true)
 		d.db.self.Member().Registry.CloseFrom([]netip.Addr{netip.MustParseAddrPort(d.db.Info().Gossip).Addr()})
-		d.waitFor(2*time.Second, "the server's stream ends", func() bool { return len(ofServer) > 0 })
+		d.waitFor(2*time.Second, "the server's stream ends", func() bool { return len(serverStreamEnded) > 0 })
+
+		// The client learns of the move from the new member record of db.
 		d.db.cfg.Gossip.Advertise = []string{strings.Replace(d.db.cfg.Gossip.Advertise[0], ".2:", ".3:", 1)}
 		d.db.reload(d.db.cfg)
-		d.waitFor(8*time.Second, "the client's stream ends", func() bool { return len(ofClient) > 0 })
+		d.waitFor(8*time.Second, "the client's stream ends", func() bool { return len(clientStreamEnded) > 0 })
 		testutil.NoError(d.t, callEcho(client.dialPeer(d.db.name), 0))
 	})
 }
 
-// At full size, most pairs of members are not active peers, and cannot probe each other without the relay.
+// The direct streams of many edges survive the death of their relay, and no edge is declared dead. In the largest test
+// tier, most pairs of members are not active peers, and cannot probe each other without the relay.
 func TestManyDirectMembersOutliveTheirRelay(t *testing.T) {
 	testenv.Long(t)
 	runDirectNetwork(t, func(d *directNetwork) {
@@ -225,6 +240,8 @@ func TestManyDirectMembersOutliveTheirRelay(t *testing.T) {
 	})
 }
 
+// If either end has relay.direct turned off, uses an outbound proxy or has a custom dialer, neither end dials directly.
+// The caller reports the reason, and which end it applies to.
 func TestNodesThatNeverDialDirectly(t *testing.T) {
 	testenv.Medium(t)
 	runDirectNetwork(t, func(d *directNetwork) {
@@ -232,7 +249,8 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 		for reason, change := range map[string]func(*testNode){
 			"had relay.direct turned off when the connection began": func(tn *testNode) { tn.cfg.Relay.Direct = false },
 			"uses an outbound proxy":                                func(tn *testNode) { tn.cfg.Outbound.Proxy = "http://" + proxyAddress },
-			"uses a custom Options.Dial":                            func(tn *testNode) { tn.editOptions = nil },
+			// Without the dialFrom hook that plugIn installs, only the harness's dialer remains.
+			"uses a custom Options.Dial": func(tn *testNode) { tn.editOptions = nil },
 		} {
 			for who, tn := range map[string]*testNode{"this node ": d.laptop, "the peer ": d.db} {
 				stopAll(d.edges)
@@ -256,24 +274,26 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 // An edge offers a direct connection only to a caller that is a member.
 func TestOnlyAMemberGetsAnOffer(t *testing.T) {
 	runDirectNetwork(t, func(d *directNetwork) {
-		for member, a := range map[bool]*attacker{
+		for isMember, caller := range map[bool]*attacker{
 			true: d.admittedAttacker("203.0.113.1", d.relay, pki.Client), false: d.unauthenticatedAttacker("203.0.113.2", d.relay),
 		} {
 			var offered atomic.Bool
-			a.registry.Direct.Obstacle = func() direct.State { return direct.Trying }
-			a.registry.Direct.Dial = func(context.Context, net.Conn, netip.AddrPort) (net.Conn, error) {
+			caller.registry.Direct.Obstacle = func() direct.State { return direct.Trying }
+			caller.registry.Direct.Dial = func(context.Context, net.Conn, netip.AddrPort) (net.Conn, error) {
 				offered.Store(true)
 				return nil, net.ErrClosed
 			}
-			_, _ = transport.Ping(d.t.Context(), a.through(d.relay.Info().Gossip, d.db.ID()))
-			if offered.Load() != member {
-				t.Errorf("caller is a member: %v, but got an offer: %v", member, offered.Load())
+			// Only the offer matters, not the result of the ping.
+			_, _ = transport.Ping(d.t.Context(), caller.through(d.relay.Info().Gossip, d.db.ID()))
+			if offered.Load() != isMember {
+				t.Errorf("caller is a member: %v, but got an offer: %v", isMember, offered.Load())
 			}
 		}
 	})
 }
 
-// Calls go on through the relay, and later ones become direct once the routers allow it.
+// After a direct connection fails, calls continue through the relay, and a new connection makes no second attempt at
+// once. A later attempt succeeds once the routers allow it.
 func TestFailedAttemptIsRepeated(t *testing.T) {
 	testenv.Long(t)
 	runDirectNetwork(t, func(d *directNetwork) {

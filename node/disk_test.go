@@ -24,22 +24,23 @@ var errDisk = errors.New("the disk is gone")
 // A diskFault makes one write step in a data directory fail, or simulates a crash at that step. After a crash, the node
 // can neither write nor dial, and a copy of the directory preserves its state at that moment.
 type diskFault struct {
-	t    *testing.T
-	node *testNode
-	dir  string // the node's data directory when the fault was injected
-	dies bool   // simulate a crash instead of one failed step
-	at   int    // the step that fails, counted from 1
+	t       *testing.T
+	node    *testNode
+	dir     string // the node's data directory when the fault was injected
+	crashes bool   // simulate a crash instead of one failed step
+	failAt  int    // the step that fails, counted from 1
 
-	mu   sync.Mutex
-	n    int
-	what string // the step that failed; empty while none has
-	left string // the copy of the data directory at the time of the crash
-	undo func()
+	mu         sync.Mutex
+	steps      int    // write steps so far
+	failedStep string // the step that failed; empty while none has
+	crashCopy  string // the copy of the data directory at the time of the crash
+	undo       func()
 }
 
-// failAtStep injects a fault at the given write step in the node's data directory.
-func (tn *testNode) failAtStep(at int, dies bool) *diskFault {
-	d := &diskFault{t: tn.nw.t, node: tn, dir: tn.dir, dies: dies, at: at}
+// failAtStep injects a fault at the given write step in the node's data directory. If crashes is true, the node crashes
+// at that step. Otherwise, only that write fails.
+func (tn *testNode) failAtStep(at int, crashes bool) *diskFault {
+	d := &diskFault{t: tn.nw.t, node: tn, dir: tn.dir, crashes: crashes, failAt: at}
 	d.undo = store.InjectFaults(d.dir, d.beforeStep)
 	return d
 }
@@ -51,16 +52,16 @@ func (d *diskFault) beforeStep(dir, step string) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.n++
+	d.steps++
 	switch {
-	case d.n == d.at:
-		d.what = step
-		if d.dies {
-			d.left = copyDataDir(d.t, d.dir)
+	case d.steps == d.failAt:
+		d.failedStep = step
+		if d.crashes {
+			d.crashCopy = copyDataDir(d.t, d.dir)
 			d.node.offline.Store(true)
 		}
 		return errDisk
-	case d.dies && d.n > d.at:
+	case d.crashes && d.steps > d.failAt:
 		return errDisk
 	}
 	return nil
@@ -72,15 +73,15 @@ func (d *diskFault) repair() (failed bool) {
 	d.undo()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.left != "" {
-		d.node.dir = d.left
+	if d.crashCopy != "" {
+		d.node.dir = d.crashCopy
 	}
 	d.node.offline.Store(false)
-	return d.what != ""
+	return d.failedStep != ""
 }
 
 func (d *diskFault) String() string {
-	return fmt.Sprintf("step %d (%s), dies %t", d.at, d.what, d.dies)
+	return fmt.Sprintf("step %d (%s), dies %t", d.failAt, d.failedStep, d.crashes)
 }
 
 // runDuring starts the node, runs the scenario and stops the node. It returns the errors of both.
@@ -118,33 +119,35 @@ func (tn *testNode) savedCounters() gossip.Own {
 // disk.
 func (tn *testNode) expectSavedBeforeSent(id pki.ID, peers ...*testNode) {
 	tn.nw.t.Helper()
-	own := tn.savedCounters()
-	for _, p := range peers {
-		if e := p.peer(id); e != nil {
-			c := e.Contact
-			if c.Sequence > own.Sequence || c.Incarnation > own.Incarnation || c.Epoch > own.Epoch || c.MinEpoch > own.MinEpoch {
+	saved := tn.savedCounters()
+	for _, peer := range peers {
+		if listed := peer.peer(id); listed != nil {
+			sent := listed.Contact
+			if sent.Sequence > saved.Sequence || sent.Incarnation > saved.Incarnation || sent.Epoch > saved.Epoch ||
+				sent.MinEpoch > saved.MinEpoch {
 				tn.nw.t.Errorf("%s holds sequence %d, incarnation %d, epochs %d and %d, but the node saved only %+v",
-					p.name, c.Sequence, c.Incarnation, c.Epoch, c.MinEpoch, own)
+					peer.name, sent.Sequence, sent.Incarnation, sent.Epoch, sent.MinEpoch, saved)
 			}
 		}
-		if leaf, ok := p.self.Member().Registry.Leaf(id); ok && leaf.Epoch > own.Epoch {
-			tn.nw.t.Errorf("%s saw a certificate of epoch %d, but the node saved only %+v", p.name, leaf.Epoch, own)
+		if leaf, ok := peer.self.Member().Registry.Leaf(id); ok && leaf.Epoch > saved.Epoch {
+			tn.nw.t.Errorf("%s saw a certificate of epoch %d, but the node saved only %+v", peer.name, leaf.Epoch, saved)
 		}
 	}
 }
 
-// everyStep runs a scenario once for each write step, first with a failed write and then with a crash. It stops when
-// the scenario reports that it finished without reaching the fault.
-func everyStep(t *testing.T, scenario func(nw *testNetwork, step int, dies bool) (broke bool)) {
+// everyStep runs a scenario once for each write step, first with a failed write and then with a crash. It stops when the
+// scenario reports that it finished without reaching the fault. The scenarios of one kind of fault share a network, so a
+// scenario can start its nodes at step 1 and reuse them.
+func everyStep(t *testing.T, scenario func(nw *testNetwork, step int, crashes bool) (faulted bool)) {
 	parallel(t)
-	for _, dies := range []bool{false, true} {
-		t.Run(fmt.Sprintf("dies %t", dies), func(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		t.Run(fmt.Sprintf("dies %t", crashes), func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				step, stride := 1, 1
 				if testenv.Race || testenv.Quick() {
 					stride = 5 // only the full run tries every step
 				}
-				for scenario(nw, step, dies) {
+				for scenario(nw, step, crashes) {
 					step += stride
 				}
 				t.Logf("%d steps", step-1)
@@ -160,7 +163,7 @@ func everyStep(t *testing.T, scenario func(nw *testNetwork, step int, dies bool)
 // file, which the next start does again, and saving seeds, which the node does not need and retries.
 func (d *diskFault) expectReported(err error) {
 	d.t.Helper()
-	if err == nil && !strings.HasPrefix(d.what, "unlink ") && !strings.Contains(d.what, " seeds") {
+	if err == nil && !strings.HasPrefix(d.failedStep, "unlink ") && !strings.Contains(d.failedStep, " seeds") {
 		d.t.Errorf("%s: the fault was not reported", d)
 	}
 	if err != nil && !strings.Contains(err.Error(), errDisk.Error()) {
@@ -171,38 +174,41 @@ func (d *diskFault) expectReported(err error) {
 // The disk fails, or the process crashes, at each step of founding a network. A second Found continues with the
 // existing keys, or reports that the network exists. The node then starts as a member.
 func TestFoundingSurvivesDiskFaults(t *testing.T) {
-	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
-		a := nw.newNode(0)
-		a.cfg = config.Default() // with fixed ports, Found issues tokens
-		d := a.failAtStep(step, dies)
-		_, err := Found(a.dir, a.cfg, "test")
-		broke := d.repair()
-		if broke {
-			d.expectReported(err)
+	everyStep(t, func(nw *testNetwork, step int, crashes bool) bool {
+		tn := nw.newNode(0)
+		tn.cfg = config.Default() // with fixed ports, Found issues tokens
+		fault := tn.failAtStep(step, crashes)
+		_, err := Found(tn.dir, tn.cfg, "test")
+		faulted := fault.repair()
+		if faulted {
+			fault.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
+
+		// The key files that survived the fault must not change when the node founds again.
 		keys := map[string]string{}
 		for _, name := range []string{store.IdentityFile, store.FounderFile} {
-			if data, err := os.ReadFile(filepath.Join(a.dir, name)); err == nil {
+			if data, err := os.ReadFile(filepath.Join(tn.dir, name)); err == nil {
 				keys[name] = string(data)
 			}
 		}
-		f, err := Found(a.dir, a.cfg, "test")
+		founded, err := Found(tn.dir, tn.cfg, "test")
 		if err != nil && !errors.Is(err, ErrHasNetwork) {
-			t.Fatalf("%s: founding again: %v", d, err)
+			t.Fatalf("%s: founding again: %v", fault, err)
 		}
-		a.start()
-		if !a.Info().Member || err == nil && (f.ID != a.ID().String() || f.ServerToken == "" || len(a.gossipSnapshot().Nominations) != 2) {
-			t.Errorf("%s: got member %t and Found result %+v, want a member with its ID and tokens", d, a.Info().Member, f)
+		tn.start()
+		if !tn.Info().Member || err == nil &&
+			(founded.ID != tn.ID().String() || founded.ServerToken == "" || len(tn.gossipSnapshot().Nominations) != 2) {
+			t.Errorf("%s: got member %t and Found result %+v, want a member with its ID and tokens", fault, tn.Info().Member, founded)
 		}
-		a.stop()
+		tn.stop()
 		for name, data := range keys {
-			if got, err := os.ReadFile(filepath.Join(a.dir, name)); err != nil || string(got) != data {
-				t.Errorf("%s: %s changed after the second Found (read error: %v)", d, name, err)
+			if got, err := os.ReadFile(filepath.Join(tn.dir, name)); err != nil || string(got) != data {
+				t.Errorf("%s: %s changed after the second Found (read error: %v)", fault, name, err)
 			}
 		}
-		return broke
+		return faulted
 	})
 }
 
@@ -210,15 +216,15 @@ func TestFoundingSurvivesDiskFaults(t *testing.T) {
 // member. After a restart, it is the same member, or it joins with the same token, whose single use is counted once.
 func TestJoiningSurvivesDiskFaults(t *testing.T) {
 	testenv.Long(t)
-	var f, acceptor *testNode
-	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
+	var nominator, acceptor *testNode
+	everyStep(t, func(nw *testNetwork, step int, crashes bool) bool {
 		if step == 1 {
-			f = nw.startFounder()
-			acceptor = nw.joinServer(1, f)
+			nominator = nw.startFounder()
+			acceptor = nw.joinServer(1, nominator)
 		}
-		token := f.newToken(gossip.NominateRequest{})
+		token := nominator.newToken(gossip.NominateRequest{})
 		joiner := nw.newNode(10 + step)
-		d := joiner.failAtStep(step, dies)
+		fault := joiner.failAtStep(step, crashes)
 		var id pki.ID
 		err := joiner.runDuring(func() error {
 			id = joiner.ID()
@@ -228,38 +234,38 @@ func TestJoiningSurvivesDiskFaults(t *testing.T) {
 			}
 			return err
 		})
-		broke := d.repair()
-		if broke {
-			d.expectReported(err)
+		faulted := fault.repair()
+		if faulted {
+			fault.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		if !id.IsZero() {
-			joiner.expectSavedBeforeSent(id, f, acceptor)
+		if !id.IsZero() { // zero if the fault kept the joiner from starting
+			joiner.expectSavedBeforeSent(id, nominator, acceptor)
 		}
 		joiner.start()
 		if !id.IsZero() && joiner.ID() != id {
-			t.Errorf("%s: the node restarted with a different ID", d)
+			t.Errorf("%s: the node restarted with a different ID", fault)
 		}
 		if !joiner.Info().Member {
 			if err == nil {
-				t.Errorf("%s: its membership is gone", d)
+				t.Errorf("%s: its membership is gone", fault)
 			}
 			if _, err := joiner.Join(context.Background(), token, acceptor.Info().Register); err != nil {
-				t.Errorf("%s: joining again: %v", d, err)
+				t.Errorf("%s: joining again: %v", fault, err)
 			}
 		}
-		if n := f.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
-			t.Errorf("%s: the token was used %d times, want once, by the joiner", d, n.Used)
+		if n := nominator.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
+			t.Errorf("%s: the token was used %d times, want once, by the joiner", fault, n.Used)
 		}
 		nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
-			return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+			return seesAlive(nominator, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, nominator, acceptor)
 		})
 		joiner.stop()
-		if !broke {
-			stopAll([]*testNode{f, acceptor})
+		if !faulted {
+			stopAll([]*testNode{nominator, acceptor})
 		}
-		return broke
+		return faulted
 	})
 }
 
@@ -267,61 +273,63 @@ func TestJoiningSurvivesDiskFaults(t *testing.T) {
 // admitted durably or not at all. In the latter case, it joins with the same token once the nominator is back.
 func TestNominatorSurvivesDiskFaults(t *testing.T) {
 	testenv.Long(t)
-	var acceptor, f *testNode
-	var id pki.ID
-	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
+	var acceptor, nominator *testNode
+	var nominatorID pki.ID
+	everyStep(t, func(nw *testNetwork, step int, crashes bool) bool {
 		if step == 1 {
 			acceptor = nw.startFounder()
-			f = nw.joinServer(1, acceptor)
-			id = f.ID()
-			f.stop()
+			nominator = nw.joinServer(1, acceptor)
+			nominatorID = nominator.ID()
+			nominator.stop()
 		}
 		joiner := nw.startUnjoined(10 + step)
 		var token pki.Token
-		minted := false
-		d := f.failAtStep(step, dies)
+		issued := false
+		fault := nominator.failAtStep(step, crashes)
 		var joinErr error
-		err := f.runDuring(func() error {
+		err := nominator.runDuring(func() error {
 			var err error
-			if token, _, err = f.Nominate(context.Background(), gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server}); err != nil {
+			if token, _, err = nominator.Nominate(context.Background(),
+				gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server}); err != nil {
 				return err
 			}
-			minted = true
+			issued = true
 			nw.advance(3 * time.Second) // the acceptor hears of it
 			_, joinErr = joiner.Join(context.Background(), token, acceptor.Info().Register)
 			nw.advance(6 * time.Second)
 			return nil
 		})
-		broke := d.repair()
-		if broke {
-			d.expectReported(err)
+		faulted := fault.repair()
+		if faulted {
+			fault.expectReported(err)
 		} else if err != nil || joinErr != nil {
 			t.Fatalf("without a fault: nominator: %v; joiner: %v", err, joinErr)
 		}
-		f.expectSavedBeforeSent(id, acceptor)
-		f.start()
-		nw.waitFor(rejoinTimeout, "the nominator is back", func() bool { return seesAlive(acceptor, f) && seesAlive(f, acceptor) })
+		nominator.expectSavedBeforeSent(nominatorID, acceptor)
+		nominator.start()
+		nw.waitFor(rejoinTimeout, "the nominator is back",
+			func() bool { return seesAlive(acceptor, nominator) && seesAlive(nominator, acceptor) })
 		switch {
-		case !minted:
-			stopAll([]*testNode{joiner, f})
-			return broke
+		case !issued:
+			stopAll([]*testNode{joiner, nominator})
+			return faulted
 		case joinErr != nil: // the acceptor may wait a moment before it dials the nominator again
 			nw.waitFor(10*time.Second, "it joins with the same token", func() bool {
 				_, err := joiner.Join(context.Background(), token, acceptor.Info().Register)
 				return err == nil
 			})
 		}
-		if n := f.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
-			t.Errorf("%s: the token was used %d times, want once, by the joiner", d, n.Used)
+		if n := nominator.nomination(token.ID()); n.Used != 1 || n.Users[0].Joiner != joiner.ID() {
+			t.Errorf("%s: the token was used %d times, want once, by the joiner", fault, n.Used)
 		}
 		nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
-			return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+			return seesAlive(nominator, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, nominator, acceptor)
 		})
-		stopAll([]*testNode{joiner, f})
-		if !broke {
+		stopAll([]*testNode{joiner, nominator})
+		if !faulted {
 			acceptor.stop()
 		}
-		return broke
+		return faulted
 	})
 }
 
@@ -334,34 +342,34 @@ type acknowledged struct {
 }
 
 // serve performs each operation that a member persists, and records those that succeed.
-func (p *acknowledged) serve(nw *testNetwork, a *testNode) (err error) {
+func (p *acknowledged) serve(nw *testNetwork, tn *testNode) (err error) {
 	ctx := context.Background()
-	token, _, err := a.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Client})
+	token, _, err := tn.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Client})
 	if err != nil {
 		return err
 	}
 	p.token = token.ID()
-	if err := a.AddService(ctx, "mesh.example:7401"); err != nil {
+	if err := tn.AddService(ctx, "mesh.example:7401"); err != nil {
 		return err
 	}
 	p.services = []string{"mesh.example:7401"}
-	rotated, err := a.Rotate(ctx, false)
+	rotated, err := tn.Rotate(ctx, false)
 	if err != nil {
 		return err
 	}
 	p.epoch = rotated.Leaf.Epoch
 	nw.advance(2 * time.Second) // the peers hear of it
-	if rotated, err = a.Rotate(ctx, true); err != nil {
+	if rotated, err = tn.Rotate(ctx, true); err != nil {
 		return err
 	}
 	p.minEpoch = rotated.MinEpoch
 	nw.advance(2 * time.Second)
-	if _, err = a.Revoke(ctx, p.token.String()); err != nil {
+	if _, err = tn.Revoke(ctx, p.token.String()); err != nil {
 		return err
 	}
 	p.revoked = true
-	p.services = nil
-	err = a.RemoveService(ctx, "mesh.example:7401")
+	p.services = nil // a failed removal may or may not have taken effect
+	err = tn.RemoveService(ctx, "mesh.example:7401")
 	if err == nil {
 		nw.advance(6 * time.Second) // the address cache is saved
 	}
@@ -369,24 +377,24 @@ func (p *acknowledged) serve(nw *testNetwork, a *testNode) (err error) {
 }
 
 // expectKept checks that the restarted node still has the acknowledged changes.
-func (p *acknowledged) expectKept(d *diskFault, a *testNode) {
-	a.nw.t.Helper()
+func (p *acknowledged) expectKept(fault *diskFault, tn *testNode) {
+	tn.nw.t.Helper()
 	if !p.token.IsZero() {
-		if n := a.nomination(p.token); p.revoked && n.RevokedAt == 0 {
-			a.nw.t.Errorf("%s: a revoked token is valid again", d)
+		if n := tn.nomination(p.token); p.revoked && n.RevokedAt == 0 {
+			tn.nw.t.Errorf("%s: a revoked token is valid again", fault)
 		}
 	}
-	if c := a.self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
-		a.nw.t.Errorf("%s: got epoch %d and minimum epoch %d, want more than %d and at least %d",
-			d, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
+	if c := tn.self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
+		tn.nw.t.Errorf("%s: got epoch %d and minimum epoch %d, want more than %d and at least %d",
+			fault, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}
-	list, err := a.Services(context.Background())
+	list, err := tn.Services(context.Background())
 	if err != nil {
-		a.nw.t.Fatal(err)
+		tn.nw.t.Fatal(err)
 	}
 	for _, s := range p.services {
 		if !slices.ContainsFunc(list, func(e gossip.Service) bool { return e.Address == s && e.Origin == "added" }) {
-			a.nw.t.Errorf("%s: seed address %s was lost", d, s)
+			tn.nw.t.Errorf("%s: seed address %s was lost", fault, s)
 		}
 	}
 }
@@ -396,43 +404,43 @@ func (p *acknowledged) expectKept(d *diskFault, a *testNode) {
 // seen of it.
 func TestMemberSurvivesDiskFaults(t *testing.T) {
 	testenv.Long(t)
-	var f, n1, n2 *testNode
+	var founder, n1, n2 *testNode
 	var id pki.ID
-	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
+	everyStep(t, func(nw *testNetwork, step int, crashes bool) bool {
 		if step == 1 {
-			f = nw.startFounder()
-			n1, n2 = nw.joinServer(1, f), nw.joinServer(2, f)
+			founder = nw.startFounder()
+			n1, n2 = nw.joinServer(1, founder), nw.joinServer(2, founder)
 			id = n2.ID()
 			n2.stop()
 		}
-		var p acknowledged
-		d := n2.failAtStep(step, dies)
+		var acked acknowledged
+		fault := n2.failAtStep(step, crashes)
 		err := n2.runDuring(func() error {
-			nw.advance(2 * time.Second) // it is listed
-			return p.serve(nw, n2)
+			nw.advance(2 * time.Second) // until its peers list it
+			return acked.serve(nw, n2)
 		})
-		broke := d.repair()
-		if broke {
-			d.expectReported(err)
+		faulted := fault.repair()
+		if faulted {
+			fault.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		n2.expectSavedBeforeSent(id, f, n1)
+		n2.expectSavedBeforeSent(id, founder, n1)
 		n2.start()
 		if n2.ID() != id || !n2.Info().Member {
-			t.Errorf("%s: restarted as %s with member = %t, want member %s", d, n2.ID(), n2.Info().Member, id)
+			t.Errorf("%s: restarted as %s with member = %t, want member %s", fault, n2.ID(), n2.Info().Member, id)
 		}
-		p.expectKept(d, n2)
+		acked.expectKept(fault, n2)
 		nw.waitFor(rejoinTimeout, "all members see each other alive", func() bool {
-			return seesAlive(f, n2) && seesAlive(n1, n2) && seesAlive(n2, f, n1)
+			return seesAlive(founder, n2) && seesAlive(n1, n2) && seesAlive(n2, founder, n1)
 		})
 		if events := n2.eventDetails(gossip.KindClone); len(events) > 0 {
-			t.Errorf("%s: peers had newer state than the node's disk: %q", d, events)
+			t.Errorf("%s: peers had newer state than the node's disk: %q", fault, events)
 		}
 		n2.stop()
-		if !broke {
-			stopAll([]*testNode{f, n1})
+		if !faulted {
+			stopAll([]*testNode{founder, n1})
 		}
-		return broke
+		return faulted
 	})
 }

@@ -50,24 +50,27 @@ func (tn *testNode) silentAt(hosts ...string) {
 // when the first name server is down, and some of the name's addresses do not respond.
 func TestSlowNamesWithSilentAddresses(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		slow := func(tn *testNode) {
+		slowDNS := func(tn *testNode) {
+			// Only the last address, the founder's, responds.
 			tn.resolve = resolver(5*time.Second, "10.99.0.1", "10.99.0.2", "10.0.0.1")
 			tn.silentAt("10.99.0.1", "10.99.0.2")
 		}
-		f := nw.startFounder(slow)
-		named := func(bound string) string {
+		f := nw.startFounder(slowDNS)
+		byName := func(bound string) string {
 			_, port, _ := net.SplitHostPort(bound)
 			return "mesh.example:" + port
 		}
-		f.cfg.Gossip.Advertise = []string{named(f.Info().Gossip)}
+		f.cfg.Gossip.Advertise = []string{byName(f.Info().Gossip)}
 		f.reload(f.cfg)
 		n := nw.newNode(1)
-		slow(n)
+		slowDNS(n)
 		n.start()
-		if _, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), named(f.Info().Register)); err != nil {
+		if _, err := n.Join(context.Background(), f.newToken(gossip.NominateRequest{}), byName(f.Info().Register)); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
+
+		// After a restart without cached addresses, the node has only the name as a seed address.
 		n.stop()
 		forgetAddresses(t, n)
 		n.cfg.Services = f.cfg.Gossip.Advertise
@@ -85,15 +88,15 @@ func TestSlowNamesWithSilentAddresses(t *testing.T) {
 // first.
 func TestSharedNameLeadsToOthers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		at := func(own, other string) func(*testNode) {
+		listenAt := func(own, other string) func(*testNode) {
 			return func(tn *testNode) {
 				tn.resolve = resolver(time.Millisecond, own, other)
 				tn.cfg.Gossip.Listen = own + ":7401"
 			}
 		}
-		f := nw.startFounder(at("10.0.0.1", "10.0.0.2"))
-		n := nw.joinServer(1, f, at("10.0.0.2", "10.0.0.1"))
-		nodes := []*testNode{f, n}
+		founder := nw.startFounder(listenAt("10.0.0.1", "10.0.0.2"))
+		n := nw.joinServer(1, founder, listenAt("10.0.0.2", "10.0.0.1"))
+		nodes := []*testNode{founder, n}
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
 		stopAll(nodes)
 		for _, a := range nodes {
@@ -101,8 +104,11 @@ func TestSharedNameLeadsToOthers(t *testing.T) {
 			a.cfg.Services = []string{"mesh.example:7401"}
 			a.start()
 		}
-		t.Logf("they meet after %s", nw.waitForAlivePeers(3*time.Second, nodes, 1))
-		f.stop()
+		took := nw.waitForAlivePeers(3*time.Second, nodes, 1)
+		t.Logf("they meet after %s", took)
+
+		// With its peer gone, the node gets its own address as a second seed.
+		founder.stop()
 		if err := n.AddService(context.Background(), "10.0.0.2:7401"); err != nil {
 			t.Fatal(err)
 		}
@@ -124,21 +130,21 @@ func TestIsolationNamesDNS(t *testing.T) {
 			return &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 		},
 	} {
-		for _, of := range []string{"peer", "seed"} {
-			t.Run(name+" "+of, func(t *testing.T) {
+		for _, whoseName := range []string{"peer", "seed"} {
+			t.Run(name+" "+whoseName, func(t *testing.T) {
 				runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 					resolves := func(tn *testNode) { tn.resolve = resolver(time.Millisecond, "10.0.0.1") }
-					f := nw.startFounder(resolves)
-					_, port, _ := net.SplitHostPort(f.Info().Gossip)
+					founder := nw.startFounder(resolves)
+					_, port, _ := net.SplitHostPort(founder.Info().Gossip)
 					named := []string{"mesh.example:" + port}
-					if of == "peer" {
-						f.cfg.Gossip.Advertise = named
-						f.reload(f.cfg)
+					if whoseName == "peer" {
+						founder.cfg.Gossip.Advertise = named
+						founder.reload(founder.cfg)
 					}
-					n := nw.joinServer(1, f, resolves)
-					nw.waitForAlivePeers(20*time.Second, []*testNode{f, n}, 1)
-					stopAll([]*testNode{n, f})
-					if of == "seed" {
+					n := nw.joinServer(1, founder, resolves)
+					nw.waitForAlivePeers(20*time.Second, []*testNode{founder, n}, 1)
+					stopAll([]*testNode{n, founder})
+					if whoseName == "seed" {
 						n.cfg.Services = named
 					}
 					n.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) { return nil, failure(ctx, host) }

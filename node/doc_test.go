@@ -72,12 +72,13 @@ func TestPackageCommentProgram(t *testing.T) {
 		return c
 	}
 
+	// The first process founds a network and prints a token. The second joins with it and prints a greeting.
 	alder := command("alder", "FOUND=forest")
 	stdout, err := alder.StdoutPipe()
 	testutil.NoError(t, err)
 	testutil.NoError(t, alder.Start())
 	defer alder.Wait()
-	defer cancel() // before the wait
+	defer cancel() // runs first, and kills the process that Wait waits for
 	token, err := bufio.NewReader(stdout).ReadString('\n')
 	testutil.NoError(t, err)
 	if page, err := command("birch", "TOKEN="+token).Output(); err != nil || !strings.HasPrefix(string(page), "hello, g2gn1_") {

@@ -13,9 +13,9 @@ func TestEventsReportPeerStates(t *testing.T) {
 	runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		f := nw.startFounder()
-		events := f.Events(ctx)
-		n := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		events := founder.Events(ctx)
+		n := nw.joinServer(1, founder)
 		id := n.ID()
 		go func() {
 			nw.advance(10 * time.Second)
@@ -31,8 +31,8 @@ func TestEventsReportPeerStates(t *testing.T) {
 			if e.Peer == id && slices.Contains(want, e.Kind) {
 				got = append(got, e.Kind)
 			}
-			if len(got) == 2 {
-				peers, err := f.Peers(ctx)
+			if len(got) == 2 { // the peer has just left
+				peers, err := founder.Peers(ctx)
 				if err != nil || len(peers) != 1 || peers[0].State != StateLeft || peers[0].Latency < 40*time.Millisecond || peers[0].Latency > time.Second {
 					t.Errorf("Peers = %+v, %v; want one peer that has left, with a latency between 40ms and 1s", peers, err)
 				}
@@ -44,7 +44,7 @@ func TestEventsReportPeerStates(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("got events %v, want %v", got, want)
 		}
-		f.stop()
+		founder.stop()
 		nw.advance(time.Minute)
 	})
 }
@@ -52,13 +52,13 @@ func TestEventsReportPeerStates(t *testing.T) {
 // Errors match the sentinels that package node exports.
 func TestErrorsMatchExportedSentinels(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		if _, err := f.Query(context.Background(), Query{Fanout: 1000}); !errors.Is(err, ErrInvalid) {
+		founder := nw.startFounder()
+		if _, err := founder.Query(context.Background(), Query{Fanout: 1000}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("invalid query: got %v, want ErrInvalid", err)
 		}
-		if _, err := f.Revoke(context.Background(), "abcdefgh"); !errors.Is(err, ErrNoToken) {
+		if _, err := founder.Revoke(context.Background(), "abcdefgh"); !errors.Is(err, ErrNoToken) {
 			t.Errorf("revoking an unknown token: got %v, want ErrNoToken", err)
 		}
-		f.stop()
+		founder.stop()
 	})
 }

@@ -27,14 +27,14 @@ import (
 func keyOf(of *testNode) thief { return thief{of.self, of.self.Leaf()} }
 
 // expectRefusedBy calls each of others on a new connection with the node's credentials, and checks that the error
-// contains why.
-func (tn *testNode) expectRefusedBy(why string, others ...*testNode) {
+// contains reason.
+func (tn *testNode) expectRefusedBy(reason string, others ...*testNode) {
 	tn.nw.t.Helper()
 	pool := transport.NewPool(transport.PoolConfig{Source: keyOf(tn), Registry: transport.NewRegistry(), Dial: tn.host.Dial})
 	defer pool.Close()
 	for _, other := range others {
-		if err := keyOf(tn).call(other, pool); err == nil || !strings.Contains(err.Error(), why) {
-			tn.nw.t.Errorf("call from %s to %s: got %v, want an error that contains %q", tn.name, other.name, err, why)
+		if err := keyOf(tn).call(other, pool); err == nil || !strings.Contains(err.Error(), reason) {
+			tn.nw.t.Errorf("call from %s to %s: got %v, want an error that contains %q", tn.name, other.name, err, reason)
 		}
 	}
 }
@@ -62,26 +62,29 @@ func (tn *testNode) openStream(to *testNode) (ended chan error) {
 // a backup. A vouch reinstates it and its descendant.
 func TestEvictedMemberIsRefusedEverywhere(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder(withEcho)
-		n1 := nw.joinServer(1, f, withEcho)
-		n2 := nw.joinServer(2, n1)
-		n3, n4, n5 := nw.joinServer(3, f), nw.joinServer(4, f), nw.joinServer(5, f)
-		client := nw.joinClient(6, f)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3, n4, n5}, 5)
+		founder := nw.startFounder(withEcho)
+		evicted := nw.joinServer(1, founder, withEcho)
+		descendant := nw.joinServer(2, evicted)
+		sibling, offline, restored := nw.joinServer(3, founder), nw.joinServer(4, founder), nw.joinServer(5, founder)
+		client := nw.joinClient(6, founder)
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder, evicted, descendant, sibling, offline, restored}, 5)
 		nw.advance(20 * time.Second) // until the state is on disk
-		n4.stop()
-		n5.stop()
-		n5.dir = n5.backup()
-		if err := n3.Evict(context.Background(), n1.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
+		offline.stop()
+		restored.stop()
+		restored.dir = restored.backup()
+		if err := sibling.Evict(context.Background(), evicted.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("evicting a sibling: got %v, want ErrNotAbove", err)
 		}
+
+		// The eviction ends every open stream.
 		streams := map[string]chan error{
-			"to the evicted node": f.openStream(n1), "from the evicted node": n1.openStream(f), "from its descendant": n2.openStream(f),
-			"from a client to the evicted node": client.openStream(n1),
+			"to the evicted node": founder.openStream(evicted), "from the evicted node": evicted.openStream(founder), "from its descendant": descendant.openStream(founder),
+			"from a client to the evicted node": client.openStream(evicted),
 		}
-		f.evictAndWait(n1, f, n3)
+		founder.evictAndWait(evicted, founder, sibling)
 		nw.waitFor(10*time.Second, "the descendant is evicted, and the client knows of both evictions", func() bool {
-			return allInState(peerStates([]*testNode{f, n3, client}, n2), view.Evicted) && allInState(peerStates([]*testNode{client}, n1), view.Evicted)
+			return allInState(peerStates([]*testNode{founder, sibling, client}, descendant), view.Evicted) &&
+				allInState(peerStates([]*testNode{client}, evicted), view.Evicted)
 		})
 		nw.advance(100 * time.Millisecond)
 		for what, ended := range streams {
@@ -92,61 +95,63 @@ func TestEvictedMemberIsRefusedEverywhere(t *testing.T) {
 			}
 		}
 		nw.waitFor(2*time.Second, "the evicted node is no longer a provider", func() bool {
-			serving := n3.Serving("test.Echo")
-			return len(serving) == 1 && serving[0].ID == f.ID()
+			serving := sibling.Serving("test.Echo")
+			return len(serving) == 1 && serving[0].ID == founder.ID()
 		})
 		const why = "evicted by g2gn1_"
-		n1.expectRefusedBy(why, f, n3)
-		n2.expectRefusedBy("its ancestor n1 was "+why, f, n3)
-		for _, a := range []*testNode{f, n3, client} {
-			if _, err := a.self.Ping(context.Background(), n1.ID()); err == nil || !strings.Contains(err.Error(), why) {
-				t.Errorf("ping from %s to the evicted node: got %v, want an error that names the eviction", a.name, err)
+		evicted.expectRefusedBy(why, founder, sibling)
+		descendant.expectRefusedBy("its ancestor n1 was "+why, founder, sibling)
+		for _, tn := range []*testNode{founder, sibling, client} {
+			if _, err := tn.self.Ping(context.Background(), evicted.ID()); err == nil || !strings.Contains(err.Error(), why) {
+				t.Errorf("ping from %s to the evicted node: got %v, want an error that names the eviction", tn.name, err)
 			}
 		}
 
 		// Nodes that were offline, are restored or join later learn of the eviction.
-		n4.start()
-		n5.start()
-		n7 := nw.joinServer(7, n3)
-		honest := []*testNode{f, n3, n4, n5, n7}
+		offline.start()
+		restored.start()
+		newcomer := nw.joinServer(7, sibling)
+		honest := []*testNode{founder, sibling, offline, restored, newcomer}
 		nw.waitFor(20*time.Second, "the offline, restored and new nodes have the revocation record", func() bool {
-			for _, a := range honest {
-				if len(a.gossipSnapshot().Rulings) != 1 {
+			for _, tn := range honest {
+				if len(tn.gossipSnapshot().Rulings) != 1 {
 					return false
 				}
 			}
 			return true
 		})
-		n1.expectRefusedBy(why, honest...)
+		evicted.expectRefusedBy(why, honest...)
+
+		// The revocation record survives a restart.
 		stopAll(honest)
-		for _, a := range honest {
-			a.start()
-			n1.expectRefusedBy(why, a) // before it has contacted any peer
+		for _, tn := range honest {
+			tn.start()
+			evicted.expectRefusedBy(why, tn) // before it has contacted any peer
 		}
 		nw.waitForAlivePeers(20*time.Second, honest, len(honest)-1)
 
-		if err := f.Vouch(context.Background(), n1.ID()); err != nil {
+		if err := founder.Vouch(context.Background(), evicted.ID()); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitForAlivePeers(time.Minute, append([]*testNode{n1, n2}, honest...), len(honest)+1)
-		stopAll(append([]*testNode{n1, n2, client}, honest...))
+		nw.waitForAlivePeers(time.Minute, append([]*testNode{evicted, descendant}, honest...), len(honest)+1)
+		stopAll(append([]*testNode{evicted, descendant, client}, honest...))
 	})
 }
 
 // An evicted client-mode member loses its open stream, and its new calls are refused.
 func TestEvictedClientIsRefused(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder(withEcho)
-		n1 := nw.joinServer(1, f, withEcho)
-		client := nw.joinClient(2, f)
+		founder := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, founder, withEcho)
+		client := nw.joinClient(2, founder)
 		nw.settle()
 		ended := client.openStream(n1)
-		if err := f.Evict(context.Background(), client.ID(), ""); err != nil {
+		if err := founder.Evict(context.Background(), client.ID(), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Second, "its stream ends", func() bool { return len(ended) > 0 })
-		client.expectRefusedBy("evicted by g2gn1_", f, n1)
-		stopAll([]*testNode{f, n1, client})
+		client.expectRefusedBy("evicted by g2gn1_", founder, n1)
+		stopAll([]*testNode{founder, n1, client})
 	})
 }
 
@@ -156,25 +161,28 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		token := f.newToken(gossip.NominateRequest{Uses: 3})
-		n1, n2, n3, late := nw.startUnjoined(1), nw.startUnjoined(2), nw.joinServer(3, f), nw.startUnjoined(9)
-		for _, a := range []*testNode{n1, n2} {
-			if _, err := a.Join(context.Background(), token, ""); err != nil {
+		user1, user2 := nw.startUnjoined(1), nw.startUnjoined(2)
+		bystander := nw.joinServer(3, f) // with another token
+		late := nw.startUnjoined(9)
+		for _, tn := range []*testNode{user1, user2} {
+			if _, err := tn.Join(context.Background(), token, ""); err != nil {
 				t.Fatal(err)
 			}
 		}
-		n4 := nw.joinServer(4, n1)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3, n4}, 4)
-		if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}); err != nil {
+		descendant := nw.joinServer(4, user1)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
+		byPrefix := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
+		if _, err := (adminBackend{f.Node}).Rule(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
-		for _, out := range []*testNode{n1, n2, n4} {
-			nw.waitFor(2*time.Second, out.name+" is evicted", func() bool {
-				return allInState(peerStates([]*testNode{f, n3}, out), view.Evicted)
+		for _, evicted := range []*testNode{user1, user2, descendant} {
+			nw.waitFor(2*time.Second, evicted.name+" is evicted", func() bool {
+				return allInState(peerStates([]*testNode{f, bystander}, evicted), view.Evicted)
 			})
 		}
-		late.expectJoinRefused(token, "", "its token "+token.ID().String()+" was evicted by "+f.ID().Short(), f, n3)
-		nw.waitForAlivePeers(time.Second, []*testNode{f, n3}, 1)
-		stopAll([]*testNode{f, n1, n2, n3, n4, late})
+		late.expectJoinRefused(token, "", "its token "+token.ID().String()+" was evicted by "+f.ID().Short(), f, bystander)
+		nw.waitForAlivePeers(time.Second, []*testNode{f, bystander}, 1)
+		stopAll([]*testNode{f, user1, user2, bystander, descendant, late})
 	})
 }
 
@@ -182,17 +190,19 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 // can evict it and keep its descendants. The evictions that the thief signs afterward have no effect.
 func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		key := f.founderKey()
-		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
+		stolen := nw.startFounder()
+		founderKey := stolen.founderKey()
+		n1, n2 := nw.joinServer(1, stolen), nw.joinServer(2, stolen)
 		n3 := nw.joinServer(3, n2)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3}, 3)
-		req := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: f.ID(), KeepOthers: true, Founder: true}}
+		nw.waitForAlivePeers(time.Minute, []*testNode{stolen, n1, n2, n3}, 3)
+
+		// Plan the eviction on n1, sign it with the founder key, and submit it there.
+		req := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
 		planned, err := adminBackend{n1.Node}.Rule(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		signed, err := key.Seal(pki.DomainRuling, planned.Network, planned.Rulings[0].Payload())
+		signed, err := founderKey.Seal(pki.DomainRuling, planned.Network, planned.Rulings[0].Payload())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -201,17 +211,20 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		}
 		honest := []*testNode{n1, n2, n3}
 		nw.waitFor(2*time.Second, "every node sees the first member as evicted", func() bool {
-			return allInState(peerStates(honest, f), view.Evicted)
+			return allInState(peerStates(honest, stolen), view.Evicted)
 		})
-		f.expectRefusedBy("evicted by the founder key", honest...)
-		for _, below := range honest {
-			if err := f.Evict(context.Background(), below.ID(), "revenge"); err != nil && !errors.Is(err, gossip.ErrNotAbove) {
+		stolen.expectRefusedBy("evicted by the founder key", honest...)
+
+		// Whether or not the stolen node accepts these requests, the others must stay members.
+		for _, descendant := range honest {
+			if err := stolen.Evict(context.Background(), descendant.ID(), "revenge"); err != nil &&
+				!errors.Is(err, gossip.ErrNotAbove) {
 				t.Error(err)
 			}
 		}
 		honest = append(honest, nw.joinServer(4, n3))
 		nw.waitForAlivePeers(20*time.Second, honest, 3)
-		stopAll(append(honest, f))
+		stopAll(append(honest, stolen))
 	})
 }
 
@@ -221,18 +234,18 @@ func TestEvictedIsListedWhileItCalls(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1, n2}, 2)
-		f.evictAndWait(n1, f)
-		f.evictAndWait(n2, f)
-		gone := n2.ID()
-		n2.kill()
+		founder := nw.startFounder()
+		calling, stopped := nw.joinServer(1, founder), nw.joinServer(2, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, calling, stopped}, 2)
+		founder.evictAndWait(calling, founder)
+		founder.evictAndWait(stopped, founder)
+		stoppedID := stopped.ID()
+		stopped.kill()
 		nw.advance(15 * time.Minute)
-		if p := f.peer(n1.ID()); p == nil || p.State != view.Evicted || f.peer(gone) != nil {
-			t.Errorf("the calling node is listed as %v and the stopped one as %v, want evicted and nil", p, f.peer(gone))
+		if p := founder.peer(calling.ID()); p == nil || p.State != view.Evicted || founder.peer(stoppedID) != nil {
+			t.Errorf("the calling node is listed as %v and the stopped one as %v, want evicted and nil", p, founder.peer(stoppedID))
 		}
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, calling})
 	})
 }
 
@@ -258,44 +271,46 @@ func (a *attacker) ping(victim *testNode) error {
 // if the eviction keeps the node's real descendants. Those stay members and can admit others.
 func TestEvictedKeyAdmitsNobody(t *testing.T) {
 	testenv.Long(t)
-	for _, keep := range []bool{false, true} {
+	for _, keepOthers := range []bool{false, true} {
 		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-			f := nw.startFounder()
-			n1 := nw.joinServer(1, f)
-			n2, n3 := nw.joinServer(2, n1), nw.joinServer(3, f)
-			nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3}, 3)
+			founder := nw.startFounder()
+			n1 := nw.joinServer(1, founder)
+			descendant, n3 := nw.joinServer(2, n1), nw.joinServer(3, founder)
+			nw.waitForAlivePeers(time.Minute, []*testNode{founder, n1, descendant, n3}, 3)
 			year := 365 * 24 * time.Hour
-			before := n1.accomplice("10.0.9.1", time.Now().Add(-year))
-			if err := before.ping(f); err != nil {
+			earlyAccomplice := n1.accomplice("10.0.9.1", time.Now().Add(-year))
+			if err := earlyAccomplice.ping(founder); err != nil {
 				t.Fatal(err)
 			}
 			token := n1.newToken(gossip.NominateRequest{})
 			nw.settle()
-			if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keep}}); err != nil {
+			if _, err := (adminBackend{founder.Node}).Rule(context.Background(),
+				admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
 			nw.waitFor(2*time.Second, "every node sees the eviction", func() bool {
-				return allInState(peerStates([]*testNode{f, n3}, n1), view.Evicted)
+				return allInState(peerStates([]*testNode{founder, n3}, n1), view.Evicted)
 			})
 			const why = "its ancestor n1 was evicted by g2gn1_"
-			for _, a := range []*attacker{before, n1.accomplice("10.0.9.2", time.Now().Add(-year)), n1.accomplice("10.0.9.3", time.Now())} {
-				for _, victim := range []*testNode{f, n3} {
+			for _, a := range []*attacker{earlyAccomplice, n1.accomplice("10.0.9.2", time.Now().Add(-year)),
+				n1.accomplice("10.0.9.3", time.Now())} {
+				for _, victim := range []*testNode{founder, n3} {
 					expectErrorContains(t, a.ping(victim), why)
 				}
 			}
 			joiner := nw.startUnjoined(4)
-			if _, err := joiner.Join(context.Background(), token, f.Info().Register); err == nil {
+			if _, err := joiner.Join(context.Background(), token, founder.Info().Register); err == nil {
 				t.Error("a token of the evicted node still admits a joiner")
 			}
-			honest := []*testNode{f, n3}
-			if keep {
-				honest = append(honest, n2, nw.joinServer(5, n2))
+			honest := []*testNode{founder, n3}
+			if keepOthers {
+				honest = append(honest, descendant, nw.joinServer(5, descendant))
 			} else {
-				n2.expectRefusedBy(why, f, n3)
+				descendant.expectRefusedBy(why, founder, n3)
 			}
 			nw.waitForAlivePeers(time.Minute, honest, len(honest)-1)
-			if !keep {
-				honest = append(honest, n2)
+			if !keepOthers {
+				honest = append(honest, descendant) // only to stop it
 			}
 			stopAll(append(honest, n1, joiner))
 		})
@@ -306,37 +321,42 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 // member of another branch can admit it.
 func TestEvictedIdentityRejoinsOnlyInAnotherBranch(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f)
-		n3, n4, used := nw.joinServer(3, n1), nw.startUnjoined(4), n1.newToken(gossip.NominateRequest{})
-		if _, err := n4.Join(context.Background(), used, ""); err != nil {
+		founder := nw.startFounder()
+		evictor, otherBranch := nw.joinServer(1, founder), nw.joinServer(2, founder)
+		descendant := nw.joinServer(3, evictor)
+		evicted := nw.startUnjoined(4)
+		used := evictor.newToken(gossip.NominateRequest{})
+		if _, err := evicted.Join(context.Background(), used, ""); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3, n4}, 4)
-		n1.evictAndWait(n4, f, n1, n2, n3)
-		key, err := os.ReadFile(filepath.Join(n4.dir, store.IdentityFile))
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder, evictor, otherBranch, descendant, evicted}, 4)
+		evictor.evictAndWait(evicted, founder, evictor, otherBranch, descendant)
+
+		// The evicted node keeps only its identity.
+		key, err := os.ReadFile(filepath.Join(evicted.dir, store.IdentityFile))
 		if err != nil {
 			t.Fatal(err)
 		}
-		n4.stop()
-		n4.dir = t.TempDir()
-		if err := os.WriteFile(filepath.Join(n4.dir, store.IdentityFile), key, 0o600); err != nil {
+		evicted.stop()
+		evicted.dir = t.TempDir()
+		if err := os.WriteFile(filepath.Join(evicted.dir, store.IdentityFile), key, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		n4.start()
-		fresh, below := n1.newToken(gossip.NominateRequest{}), n3.newToken(gossip.NominateRequest{})
-		for _, token := range []pki.Token{used, fresh, below} {
-			_, err := n4.Join(context.Background(), token, "")
-			expectErrorContains(t, err, "evicted by "+n1.ID().Short()+": laptop stolen; with a new identity it can join")
+		evicted.start()
+		fresh, ofDescendant := evictor.newToken(gossip.NominateRequest{}), descendant.newToken(gossip.NominateRequest{})
+		for _, token := range []pki.Token{used, fresh, ofDescendant} {
+			_, err := evicted.Join(context.Background(), token, "")
+			expectErrorContains(t, err, "evicted by "+evictor.ID().Short()+": laptop stolen; with a new identity it can join")
 		}
-		if n1.nomination(fresh.ID()).Used+n3.nomination(below.ID()).Used != 0 {
+		if evictor.nomination(fresh.ID()).Used+descendant.nomination(ofDescendant.ID()).Used != 0 {
 			t.Error("a refused join consumed a use of its token")
 		}
-		if _, err := n4.Join(context.Background(), n2.newToken(gossip.NominateRequest{}), ""); err != nil {
+		if _, err := evicted.Join(context.Background(), otherBranch.newToken(gossip.NominateRequest{}), ""); err != nil {
 			t.Errorf("joining in another branch: %v", err)
 		}
-		nodes := []*testNode{f, n1, n2, n3, n4}
-		t.Log(nw.waitForAlivePeers(20*time.Second, nodes, 4))
+		nodes := []*testNode{founder, evictor, otherBranch, descendant, evicted}
+		took := nw.waitForAlivePeers(20*time.Second, nodes, 4)
+		t.Log(took)
 		stopAll(nodes)
 	})
 }
@@ -365,55 +385,56 @@ func (tn *testNode) forceEvict(id pki.ID) error {
 // or sent to a peer is on its disk, and after a restart both nodes agree.
 func TestRevocationRecordsSurviveDiskFaults(t *testing.T) {
 	testenv.Long(t)
-	var f, a *testNode
-	everyStep(t, func(nw *testNetwork, step int, dies bool) bool {
+	var peer, signer *testNode
+	everyStep(t, func(nw *testNetwork, step int, crashes bool) bool {
 		if step == 1 {
-			f = nw.startFounder()
-			a = nw.joinServer(1, f)
-			nw.waitForAlivePeers(10*time.Second, []*testNode{f, a}, 1)
-			a.stop()
+			peer = nw.startFounder()
+			signer = nw.joinServer(1, peer)
+			nw.waitForAlivePeers(10*time.Second, []*testNode{peer, signer}, 1)
+			signer.stop()
 		}
 		id := pki.ID{1, byte(step)}
-		d := a.failAtStep(step, dies)
-		done := false
-		err := a.runDuring(func() error {
-			err := errors.Join(a.forceEvict(pki.ID{2, byte(step)}), a.forceEvict(id))
-			done = err == nil
+		fault := signer.failAtStep(step, crashes)
+		acked := false
+		err := signer.runDuring(func() error {
+			err := errors.Join(signer.forceEvict(pki.ID{2, byte(step)}), signer.forceEvict(id))
+			acked = err == nil
 			nw.advance(3 * time.Second)
 			return err
 		})
-		broke := d.repair()
-		if broke {
-			d.expectReported(err)
+		faulted := fault.repair()
+		if faulted {
+			fault.expectReported(err)
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		if kept := a.hasSavedRevocation(id, f.genesis()); !kept && (done || f.hasRevocation(id)) {
-			t.Errorf("%s: the revocation record is not on disk: acknowledged %t, sent to the peer %t", d, done, f.hasRevocation(id))
+		if saved := signer.hasSavedRevocation(id, peer.genesis()); !saved && (acked || peer.hasRevocation(id)) {
+			t.Errorf("%s: the revocation record is not on disk: acknowledged %t, sent to the peer %t", fault, acked,
+				peer.hasRevocation(id))
 		}
-		a.start()
+		signer.start()
 		nw.waitFor(rejoinTimeout, "both nodes agree on the revocation record", func() bool {
-			return seesAlive(f, a) && seesAlive(a, f) && f.hasRevocation(id) == a.hasRevocation(id)
+			return seesAlive(peer, signer) && seesAlive(signer, peer) && peer.hasRevocation(id) == signer.hasRevocation(id)
 		})
-		if done && !f.hasRevocation(id) {
-			t.Errorf("%s: the acknowledged revocation record is lost", d)
+		if acked && !peer.hasRevocation(id) {
+			t.Errorf("%s: the acknowledged revocation record is lost", fault)
 		}
-		a.stop()
-		if !broke {
-			f.stop()
+		signer.stop()
+		if !faulted {
+			peer.stop()
 		}
-		return broke
+		return faulted
 	})
 }
 
 // If both copies of the revocation records are damaged, the node starts, says so, and gets them from its peers.
 func TestDamagedRevocationRecordsAreFetchedAgain(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 		for i := range 5 {
-			if err := f.forceEvict(pki.ID{1, byte(i)}); err != nil {
+			if err := founder.forceEvict(pki.ID{1, byte(i)}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -444,30 +465,32 @@ func TestDamagedRevocationRecordsAreFetchedAgain(t *testing.T) {
 				t.Errorf("%s: the log does not report the damage: %s", what, log)
 			}
 		}
-		f.stop()
+		founder.stop()
 	})
 }
 
+// A member that joined with a standing token can neither evict a node that is not its descendant, nor undo an eviction by
+// the token's issuer.
 func TestEvictWithoutAuthorityIsRefused(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		f := nw.startFounder()
-		pods := nw.joinManyWithToken(1, 2, f.newStandingToken(time.Hour), f)
-		all := []*testNode{f, pods[0], pods[1]}
+		issuer := nw.startFounder()
+		pods := nw.joinManyWithToken(1, 2, issuer.newStandingToken(time.Hour), issuer)
+		all := []*testNode{issuer, pods[0], pods[1]}
 		nw.waitForAlivePeers(20*time.Second, all, 2)
-		refused := func(what string, err error) {
+		expectRefused := func(what string, err error) {
 			t.Helper()
 			if !errors.Is(err, ErrRefused) || !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("%s: got %v, want ErrRefused and ErrNotAbove", what, err)
 			}
 		}
-		refused("evict a member of the same token", pods[0].Evict(ctx, pods[1].ID(), ""))
-		refused("evict the token's issuer", pods[0].Evict(ctx, f.ID(), ""))
-		refused("evict an unknown node", pods[0].Evict(ctx, ID{1}, ""))
-		if err := f.Evict(ctx, pods[1].ID(), ""); err != nil {
+		expectRefused("evict a member of the same token", pods[0].Evict(ctx, pods[1].ID(), ""))
+		expectRefused("evict the token's issuer", pods[0].Evict(ctx, issuer.ID(), ""))
+		expectRefused("evict an unknown node", pods[0].Evict(ctx, ID{1}, ""))
+		if err := issuer.Evict(ctx, pods[1].ID(), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.advance(5 * time.Second)
-		refused("undo the issuer's eviction", pods[0].Vouch(ctx, pods[1].ID()))
+		expectRefused("undo the issuer's eviction", pods[0].Vouch(ctx, pods[1].ID()))
 	})
 }

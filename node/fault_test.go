@@ -16,7 +16,7 @@ import (
 // A connCutter breaks a dialer's connections after a total number of reads and writes.
 type connCutter struct {
 	left atomic.Int64 // operations until the cut; negative if disabled
-	used atomic.Int64
+	used atomic.Int64 // operations since the cut was scheduled
 }
 
 // off disables the cut.
@@ -83,41 +83,41 @@ func TestRegistrationSurvivesACutAtEachStep(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
 	for _, c := range []struct {
-		what    string
-		nominee bool // the acceptor's connection to the nominator is cut, not the joiner's to the acceptor
-		restart bool // the joiner is killed and restarted before it tries again
-		lose    bool // so is the nominator
+		what          string
+		cutAcceptor   bool // the acceptor's connection to the nominator is cut, not the joiner's to the acceptor
+		killJoiner    bool // the joiner is killed and restarted before it tries again
+		killNominator bool // the nominator is killed and restarted too
 	}{
-		{"joiner", false, false, false},
-		{"joiner, killed", false, true, false},
-		{"acceptor to nominator", true, false, false},
-		{"joiner and nominator killed", false, true, true},
+		{what: "joiner"},
+		{what: "joiner, killed", killJoiner: true},
+		{what: "acceptor to nominator", cutAcceptor: true},
+		{what: "joiner and nominator killed", killJoiner: true, killNominator: true},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				cut := &connCutter{}
 				cut.off()
-				f := nw.startFounder()
+				nominator := nw.startFounder()
 				acceptor := nw.newNode(1)
-				if c.nominee {
-					acceptor.dial = cut.wrap(acceptor.dial, "10.0.0.1")
+				if c.cutAcceptor {
+					acceptor.dial = cut.wrap(acceptor.dial, "10.0.0.1") // the nominator's host
 				}
 				acceptor.start()
-				if _, err := acceptor.Join(context.Background(), f.newToken(gossip.NominateRequest{}), ""); err != nil {
+				if _, err := acceptor.Join(context.Background(), nominator.newToken(gossip.NominateRequest{}), ""); err != nil {
 					t.Fatal(err)
 				}
 				failed, completed := 0, false
 				for step := 0; !completed; step++ {
-					token := f.newToken(gossip.NominateRequest{Label: fmt.Sprint("step ", step)})
+					token := nominator.newToken(gossip.NominateRequest{Label: fmt.Sprint("step ", step)})
 					nw.settle()
 					joiner := nw.newNode(10 + step)
-					if !c.nominee {
-						joiner.dial = cut.wrap(joiner.dial, "10.0.0.2")
+					if !c.cutAcceptor {
+						joiner.dial = cut.wrap(joiner.dial, "10.0.0.2") // the acceptor's host
 					}
 					joiner.start()
 					cut.at(step)
 					_, err := joiner.Join(context.Background(), token, acceptor.Info().Register)
-					completed = cut.left.Load() > 0
+					completed = cut.left.Load() > 0 // the registration ended before the cut, so this is the last step
 					cut.off()
 					if err != nil {
 						failed++
@@ -126,13 +126,13 @@ func TestRegistrationSurvivesACutAtEachStep(t *testing.T) {
 						t.Errorf("step %d: Join returned %v, but the data directory has member = %t",
 							step, err, joiner.isMemberOnDisk())
 					}
-					if c.restart {
+					if c.killJoiner {
 						joiner.kill()
 						joiner.start()
 					}
-					if c.lose {
-						f.kill()
-						f.start()
+					if c.killNominator {
+						nominator.kill()
+						nominator.start()
 						nw.settle()
 					}
 					if !joiner.Info().Member {
@@ -141,18 +141,18 @@ func TestRegistrationSurvivesACutAtEachStep(t *testing.T) {
 							t.Errorf("step %d: joining again: %v", step, err)
 						}
 					}
-					n := f.nomination(token.ID())
+					n := nominator.nomination(token.ID())
 					if n.Used != 1 || n.Version != 2 || n.Users[0].Joiner != joiner.ID() {
 						t.Errorf("step %d: got %d uses and version %d, want 1 use by the joiner and version 2",
 							step, n.Used, n.Version)
 					}
 					nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
-						return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+						return seesAlive(nominator, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, nominator, acceptor)
 					})
 					joiner.stop()
 				}
 				t.Logf("%d attempts failed", failed)
-				stopAll([]*testNode{f, acceptor})
+				stopAll([]*testNode{nominator, acceptor})
 			})
 		})
 	}
@@ -163,14 +163,14 @@ func TestRegistrationSurvivesACutAtEachStep(t *testing.T) {
 func TestRegistrationSurvivesAnAbortAtAnyTime(t *testing.T) {
 	parallel(t)
 	testenv.Long(t)
-	for _, killed := range []bool{false, true} {
-		t.Run(fmt.Sprintf("acceptor killed %t", killed), func(t *testing.T) {
+	for _, killAcceptor := range []bool{false, true} {
+		t.Run(fmt.Sprintf("acceptor killed %t", killAcceptor), func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-				f := nw.startFounder()
-				acceptor := nw.joinServer(1, f)
+				nominator := nw.startFounder()
+				acceptor := nw.joinServer(1, nominator)
 				failed := 0
 				for moment := time.Duration(0); moment < 80*time.Millisecond; moment += 4 * time.Millisecond {
-					token := f.newToken(gossip.NominateRequest{})
+					token := nominator.newToken(gossip.NominateRequest{})
 					nw.settle()
 					joiner := nw.startUnjoined(10 + int(moment/time.Millisecond))
 					at := acceptor.Info().Register
@@ -181,7 +181,7 @@ func TestRegistrationSurvivesAnAbortAtAnyTime(t *testing.T) {
 						done <- err
 					}()
 					nw.advance(moment)
-					if killed {
+					if killAcceptor {
 						acceptor.kill()
 					} else {
 						cancel()
@@ -195,25 +195,25 @@ func TestRegistrationSurvivesAnAbortAtAnyTime(t *testing.T) {
 						t.Errorf("abort after %s: Join returned %v, but the node has member = %t and its data directory %t",
 							moment, err, member, joiner.isMemberOnDisk())
 					}
-					if killed {
+					if killAcceptor {
 						acceptor.start()
-						at = f.Info().Register
+						at = nominator.Info().Register
 					}
 					if err != nil {
 						if _, err := joiner.Join(context.Background(), token, at); err != nil {
 							t.Errorf("abort after %s: joining again: %v", moment, err)
 						}
 					}
-					if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
+					if n := nominator.nomination(token.ID()); n.Used != 1 || n.Version != 2 {
 						t.Errorf("abort after %s: got %d uses and version %d, want 1 and 2", moment, n.Used, n.Version)
 					}
 					nw.waitFor(20*time.Second, "the members and the joiner see each other alive", func() bool {
-						return seesAlive(f, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, f, acceptor)
+						return seesAlive(nominator, joiner) && seesAlive(acceptor, joiner) && seesAlive(joiner, nominator, acceptor)
 					})
 					joiner.stop()
 				}
 				t.Logf("%d attempts failed", failed)
-				stopAll([]*testNode{f, acceptor})
+				stopAll([]*testNode{nominator, acceptor})
 			})
 		})
 	}

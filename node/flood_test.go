@@ -94,24 +94,25 @@ func (a *attacker) inventedRecords(n int) (contacts []*gossippb.Envelope) {
 func TestMemberPushesInventedRecords(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
-	const rounds, workers, each = 10, 4, 16 // records of one member
+	const rounds, workers = 10, 4
+	const recordsPerMember = 16
 	records := 100_000
 	if testenv.Race {
 		records /= 10
 	}
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		mallory := nw.rootAttacker("10.0.9.1", f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
+		mallory := nw.rootAttacker("10.0.9.1", founder)
 		heap := newHeapMeter(t)
 		for range rounds {
 			var all sync.WaitGroup
 			for range workers {
 				all.Go(func() {
-					for range records / rounds / workers / each {
-						for contacts := range slices.Chunk(mallory.inventedRecords(each), gossip.MaxPushed) {
-							if err := mallory.push(f, nil, contacts...); err != nil {
+					for range records / rounds / workers / recordsPerMember {
+						for contacts := range slices.Chunk(mallory.inventedRecords(recordsPerMember), gossip.MaxPushed) {
+							if err := mallory.push(founder, nil, contacts...); err != nil {
 								t.Error(err)
 							}
 						}
@@ -122,14 +123,14 @@ func TestMemberPushesInventedRecords(t *testing.T) {
 			heap.sample()
 		}
 		heap.done(fmt.Sprintf("%d invented records", records))
-		if n := len(f.gossipSnapshot().Peers); n > view.MaxServers+view.MaxClients+view.MaxFallen {
+		if n := len(founder.gossipSnapshot().Peers); n > view.MaxServers+view.MaxClients+view.MaxFallen {
 			t.Errorf("got %d peers, want at most %d", n, view.MaxServers+view.MaxClients+view.MaxFallen)
 		}
 		n2 := nw.joinServer(2, n1)
 		nw.waitFor(time.Minute, "the honest nodes see each other alive", func() bool {
-			return seesAlive(f, n1, n2) && seesAlive(n1, f, n2) && seesAlive(n2, f, n1)
+			return seesAlive(founder, n1, n2) && seesAlive(n1, founder, n2) && seesAlive(n2, founder, n1)
 		})
-		stopAll([]*testNode{f, n1, n2})
+		stopAll([]*testNode{founder, n1, n2})
 	})
 }
 
@@ -145,24 +146,26 @@ func (nw *testNetwork) rootAttacker(ip string, of *testNode) *attacker {
 	return a
 }
 
-// A member sends a message of 1 GiB to each method of the Gossip port. The node rejects it after reading its length.
+// A member sends a message of 1 GiB to each method of the Gossip port. The node rejects it after reading its length. Its
+// heap stays small, and it keeps its peer.
 func TestMemberSendsAHugeMessage(t *testing.T) {
 	serial(t)
 	runNetwork(t, 0, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
 		heap := newHeapMeter(t)
 		for _, method := range gossipMethods() {
-			err := mallory.to(f).Invoke(context.Background(), method, huge(1<<30), &emptypb.Empty{}, grpc.ForceCodecV2(hugeCodec{}), grpc.MaxCallSendMsgSize(1<<31-1))
+			err := mallory.to(founder).Invoke(context.Background(), method, huge(1<<30), &emptypb.Empty{},
+				grpc.ForceCodecV2(hugeCodec{}), grpc.MaxCallSendMsgSize(1<<31-1))
 			if status.Code(err) != codes.ResourceExhausted {
 				t.Errorf("%s: got %v, want ResourceExhausted", method, err)
 			}
 			heap.sample()
 		}
 		heap.done("5 messages of 1 GB")
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		stopAll([]*testNode{f, n1})
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
@@ -190,9 +193,9 @@ func TestConnectionFloodDoesNotBlockJoins(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 		heap := newHeapMeter(t)
 		var open []net.Conn
 		defer func() {
@@ -200,7 +203,7 @@ func TestConnectionFloodDoesNotBlockJoins(t *testing.T) {
 				_ = c.Close()
 			}
 		}()
-		info := f.Info()
+		info := founder.Info()
 		for i := range 5000 {
 			host := nw.net.Host(fmt.Sprintf("10.%d.%d.%d", 20+i%4, i/4%250, 1+i%100))
 			conn, err := host.Dial(context.Background(), []string{info.Gossip, info.Register}[i%2])
@@ -219,10 +222,10 @@ func TestConnectionFloodDoesNotBlockJoins(t *testing.T) {
 				heap.sample()
 			}
 		}
-		n2 := nw.joinServer(2, f)
+		n2 := nw.joinServer(2, founder)
 		heap.done("5,000 connections")
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1, n2}, 2)
-		stopAll([]*testNode{f, n1, n2})
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1, n2}, 2)
+		stopAll([]*testNode{founder, n1, n2})
 	})
 }
 
@@ -232,12 +235,12 @@ func TestHalfOpenConnectionsDoNotBlockJoins(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 		heap := newHeapMeter(t)
-		info := f.Info()
-		nodes := []*testNode{f, n1}
+		info := founder.Info()
+		nodes := []*testNode{founder, n1}
 		for round := range 6 {
 			var open []net.Conn
 			for i := range 400 {
@@ -245,11 +248,11 @@ func TestHalfOpenConnectionsDoNotBlockJoins(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				_, _ = conn.Write([]byte{22, 3, 1, 2, 0})
+				_, _ = conn.Write([]byte{22, 3, 1, 2, 0}) // the header of a TLS handshake record, without its body
 				open = append(open, conn)
 			}
 			heap.sample()
-			nodes = append(nodes, nw.joinServer(2+round, f))
+			nodes = append(nodes, nw.joinServer(2+round, founder))
 			nw.advance(10 * time.Second)
 			for _, c := range open {
 				_ = c.Close()

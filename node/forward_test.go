@@ -55,8 +55,8 @@ func (s *callLoad) run(nw *testNetwork, conn grpc.ClientConnInterface, n int) {
 	}
 }
 
-// check waits for the calls, and returns how many failed. No call may arrive twice, and only calls that went to the
-// lost peer may fail.
+// check waits for the calls, and returns how many failed. No call may arrive twice, and only calls that went to the peer
+// with the ID lost may fail. The keys of backends are the IDs of their peers.
 func (s *callLoad) check(t *testing.T, lost string, backends map[string]*backend) (failed int) {
 	t.Helper()
 	s.all.Wait()
@@ -66,7 +66,7 @@ func (s *callLoad) check(t *testing.T, lost string, backends map[string]*backend
 			arrived[id] = append(arrived[id], peer)
 		}
 	}
-	unseen := 0
+	neverArrived := 0
 	for id, o := range s.calls {
 		switch at := arrived[id]; {
 		case len(at) > 1:
@@ -75,15 +75,17 @@ func (s *callLoad) check(t *testing.T, lost string, backends map[string]*backend
 			t.Errorf("%s was answered by %q and arrived at %v", id, o.by, at)
 		case o.err != nil:
 			failed++
-			if status.Code(o.err) != codes.Unavailable || o.by != lost || len(at) == 1 && at[0] != lost {
+			arrivedElsewhere := len(at) == 1 && at[0] != lost
+			if status.Code(o.err) != codes.Unavailable || o.by != lost || arrivedElsewhere {
 				t.Errorf("%s: got %v via %q, arrived at %v; want only Unavailable from the lost peer", id, o.err, o.by, at)
 			}
 			if len(at) == 0 {
-				unseen++
+				neverArrived++
 			}
 		}
 	}
-	t.Logf("%d of %d calls failed; %d of these had arrived at the backend, the others were on their way", failed, len(s.calls), failed-unseen)
+	t.Logf("%d of %d calls failed; %d of these had arrived at the backend, the others were on their way", failed, len(s.calls),
+		failed-neverArrived)
 	return failed
 }
 
@@ -95,20 +97,20 @@ func runWithTwoProviders(t *testing.T, f func(nw *testNetwork, conn *grpc.Client
 		b0, b1 := nw.backend(), nw.backend()
 		n0 := nw.startFounder(routing(b0))
 		n1 := nw.joinServer(1, n0, routing(b1))
-		own := nw.joinServer(2, n0, func(tn *testNode) { forwarding(tn); tn.cfg.Order.Rebuild = time.Hour })
-		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
+		caller := nw.joinServer(2, n0, func(tn *testNode) { forwarding(tn); tn.cfg.Order.Rebuild = time.Hour })
+		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(caller.Serving(backendName)) == 2 })
 		nw.advance(20 * time.Second) // until both are measured and the order is stable
 		first, second := n0, n1
-		if own.Serving(backendName)[0].ID != n0.ID() {
+		if caller.Serving(backendName)[0].ID != n0.ID() {
 			first, second = n1, n0
 		}
-		conn := nw.dialForward(own.Info().Forwards[0])
+		conn := nw.dialForward(caller.Info().Forwards[0])
 		f(nw, conn, first, second, map[string]*backend{n0.ID().String(): b0, n1.ID().String(): b1})
 		_ = conn.Close()
-		own.stop()
-		for _, a := range []*testNode{n0, n1} {
-			if a.Node != nil {
-				a.stop()
+		caller.stop()
+		for _, provider := range []*testNode{n0, n1} {
+			if provider.Node != nil {
+				provider.stop()
 			}
 		}
 		b0.close()
@@ -121,15 +123,15 @@ func runWithTwoProviders(t *testing.T, f func(nw *testNetwork, conn *grpc.Client
 func TestForwardWhosePreferredPeerDies(t *testing.T) {
 	testenv.Medium(t)
 	runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
-		lost := first.ID().String()
-		var s callLoad
-		s.run(nw, conn, 200)
+		lostID := first.ID().String()
+		var load callLoad
+		load.run(nw, conn, 200)
 		killed := make(chan struct{})
 		go func() { defer close(killed); first.kill() }()
-		s.run(nw, conn, 200)
+		load.run(nw, conn, 200)
 		<-killed
-		failed := s.check(t, lost, backends)
-		if failed == 0 || failed > 40 { // 5 ms one way and a call each millisecond
+		failed := load.check(t, lostID, backends)
+		if failed == 0 || failed > 40 { // with 5 ms one way and a call each millisecond, only a few dozen are in flight
 			t.Errorf("%d calls failed, want 1 to 40", failed)
 		}
 		if n := len(backends[second.ID().String()].all()); n < 150 {
@@ -141,14 +143,14 @@ func TestForwardWhosePreferredPeerDies(t *testing.T) {
 // No call fails when the preferred peer leaves gracefully.
 func TestForwardWhosePreferredPeerLeaves(t *testing.T) {
 	runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
-		var s callLoad
-		s.run(nw, conn, 100)
-		halted := make(chan struct{})
-		lost := first.ID().String()
-		go func() { defer close(halted); first.stop() }()
-		s.run(nw, conn, 300)
-		<-halted
-		if failed := s.check(t, lost, backends); failed != 0 {
+		var load callLoad
+		load.run(nw, conn, 100)
+		stopped := make(chan struct{})
+		lostID := first.ID().String()
+		go func() { defer close(stopped); first.stop() }()
+		load.run(nw, conn, 300)
+		<-stopped
+		if failed := load.check(t, lostID, backends); failed != 0 {
 			t.Errorf("%d calls failed, want 0", failed)
 		}
 		if n := len(backends[second.ID().String()].all()); n < 100 {
@@ -179,20 +181,21 @@ func TestForwardWhosePeersAreAllDown(t *testing.T) {
 // If a forward's port is in use, Run fails with an error that names the service.
 func TestForwardPortInUse(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		a := nw.newNode(0)
-		local(a)
-		l, err := nw.net.Host("127.0.0.1").Listen(":0")
+		tn := nw.newNode(0)
+		local(tn)
+		occupied, err := nw.net.Host("127.0.0.1").Listen(":0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.cfg.Forwards = []config.Passage{{Service: "a.B", Address: "127.0.0.1:0"}, {Service: backendName, Address: l.Addr().String()}}
-		if err := a.startAsync(); err != nil {
+		tn.cfg.Forwards = []config.Passage{{Service: "a.B", Address: "127.0.0.1:0"},
+			{Service: backendName, Address: occupied.Addr().String()}}
+		if err := tn.startAsync(); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-a.runErr; err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
+		if err := <-tn.runErr; err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
 			t.Errorf("Run: got %v, want an error that names the forward", err)
 		}
-		_ = l.Close()
+		_ = occupied.Close()
 	})
 }
 
@@ -238,13 +241,13 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 		n0 := nw.startFounder(routing(b0))
 		n1 := nw.joinServer(1, n0, routing(b1))
 		var dropping sync.Map // by dialed address
-		own := nw.joinServer(2, n0, func(tn *testNode) {
+		caller := nw.joinServer(2, n0, func(tn *testNode) {
 			forwarding(tn)
 			tn.cfg.Order.Rebuild = time.Hour
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				on, _ := dropping.LoadOrStore(address, &atomic.Bool{})
-				if on.(*atomic.Bool).Load() {
+				drops, _ := dropping.LoadOrStore(address, &atomic.Bool{})
+				if drops.(*atomic.Bool).Load() {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
@@ -253,22 +256,23 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 					return nil, err
 				}
 				closed, end := context.WithCancel(context.Background())
-				return blackHoleConn{c, on.(*atomic.Bool), closed, end}, nil
+				return blackHoleConn{c, drops.(*atomic.Bool), closed, end}, nil
 			}
 		})
-		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
+		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(caller.Serving(backendName)) == 2 })
 		nw.advance(20 * time.Second)
-		first := own.Serving(backendName)[0]
-		conn := nw.dialForward(own.Info().Forwards[0])
+		preferred := caller.Serving(backendName)[0]
+		conn := nw.dialForward(caller.Info().Forwards[0])
 		ended := make(chan error, 1)
+		// The backend never answers "wait", so this call is in flight when the connection falls silent.
 		go func() {
 			_, err := ask(context.Background(), conn, say, "wait")
 			ended <- err
 		}()
 		nw.advance(time.Second)
-		for _, address := range first.Addresses {
-			on, _ := dropping.Load(address)
-			on.(*atomic.Bool).Store(true)
+		for _, address := range preferred.Addresses {
+			drops, _ := dropping.Load(address)
+			drops.(*atomic.Bool).Store(true)
 		}
 		began := time.Now()
 		took := nw.waitFor(10*time.Second, "the other provider answers a call", func() bool {
@@ -287,7 +291,7 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 			t.Error("a call on a dead connection has not ended after a minute")
 		}
 		_ = conn.Close()
-		stopAll([]*testNode{own, n0, n1})
+		stopAll([]*testNode{caller, n0, n1})
 		b0.close()
 		b1.close()
 	})
@@ -296,22 +300,23 @@ func TestForwardOverAConnectionThatFellSilent(t *testing.T) {
 // A stopping node waits up to stop.timeout for the calls that pass through it. It then cancels them and exits.
 func TestStopDrainsProxiedCalls(t *testing.T) {
 	testenv.Medium(t)
-	for _, stops := range []string{"the forward's", "the route's"} {
+	for _, whichNode := range []string{"the forward's", "the route's"} {
 		runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
-			own := first
-			if stops == "the forward's" {
-				own = nw.joinServer(3, second, forwarding)
-				nw.waitFor(10*time.Second, "both are in its order", func() bool { return len(own.Serving(backendName)) == 2 })
-				conn = nw.dialForward(own.Info().Forwards[0])
+			stopping := first
+			if whichNode == "the forward's" {
+				stopping = nw.joinServer(3, second, forwarding)
+				nw.waitFor(10*time.Second, "both are in its order", func() bool { return len(stopping.Serving(backendName)) == 2 })
+				conn = nw.dialForward(stopping.Info().Forwards[0])
 				defer conn.Close()
 			} else {
 				second.stop() // so that both calls go to the first
 			}
-			nw.expectCall(conn, codes.OK) // so that neither is held as part of a first burst
-			cfg := own.cfg
+			nw.expectCall(conn, codes.OK) // so that neither of the two calls below is held as part of a first burst
+			cfg := stopping.cfg
 			cfg.Stop.Timeout = 5 * time.Second
-			own.reload(cfg)
+			stopping.reload(cfg)
 			short, long := make(chan error, 1), make(chan error, 1)
+			// The backend answers "think" after 300 ms, and never answers "wait".
 			for what, ended := range map[string]chan error{"think": short, "wait": long} {
 				go func() {
 					_, err := ask(context.Background(), conn, say, what)
@@ -320,14 +325,16 @@ func TestStopDrainsProxiedCalls(t *testing.T) {
 			}
 			nw.advance(100 * time.Millisecond)
 			began := time.Now()
-			own.stop()
-			t.Logf("%s node stops: %s", stops, time.Since(began))
+			stopping.stop()
+			t.Logf("%s node stops: %s", whichNode, time.Since(began))
 			if err := <-short; err != nil {
-				t.Errorf("%s node: a call that takes 300 ms: %v", stops, err)
+				t.Errorf("%s node: a call that takes 300 ms: %v", whichNode, err)
 			}
-			if err := <-long; status.Code(err) != codes.Unavailable && status.Code(err) != codes.Canceled || time.Since(began) < 4*time.Second || time.Since(began) > 7*time.Second {
+			err := <-long
+			wrongCode := status.Code(err) != codes.Unavailable && status.Code(err) != codes.Canceled
+			if wrongCode || time.Since(began) < 4*time.Second || time.Since(began) > 7*time.Second {
 				t.Errorf("%s node: the endless call ended %s after the stop with %v, want Unavailable or Canceled after about 5s",
-					stops, time.Since(began), err)
+					whichNode, time.Since(began), err)
 			}
 		})
 	}
@@ -337,9 +344,11 @@ func TestStopDrainsProxiedCalls(t *testing.T) {
 func TestForwardWhileTheNodeStarts(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		const address = "127.0.0.1:9100"
-		conn, result, bind := p.dialForward(address), make(chan error, 1), p.own.bind
+		conn := p.dialForward(address)
+		result := make(chan error, 1)
+		bind := p.own.bind
 		defer conn.Close()
-		call := sync.OnceFunc(func() {
+		callAndPause := sync.OnceFunc(func() {
 			go func() {
 				_, err := ask(p.t.Context(), conn, say, "hello")
 				result <- err
@@ -348,9 +357,10 @@ func TestForwardWhileTheNodeStarts(t *testing.T) {
 		})
 		p.own.stop()
 		p.own.cfg.Forwards[0].Address = address
+		// The node opens the forward's port first. When it opens the next port, make the call and delay the start.
 		p.own.bind = func(at string) (net.Listener, error) {
 			if at != address {
-				call()
+				callAndPause()
 			}
 			return bind(at)
 		}

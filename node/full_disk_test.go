@@ -17,12 +17,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// injectFullDisk makes writes to the node's data directory fail with why while full is set.
-func (tn *testNode) injectFullDisk(why error) (full *atomic.Bool, undo func()) {
+// injectFullDisk makes writes to the node's data directory fail with cause while full is set.
+func (tn *testNode) injectFullDisk(cause error) (full *atomic.Bool, undo func()) {
 	full, dir := new(atomic.Bool), tn.dir
 	return full, store.InjectFaults(dir, func(at, _ string) error {
 		if at == dir && full.Load() {
-			return errors.New("file resize error: " + why.Error()) // like bbolt, which does not wrap the system's error
+			return errors.New("file resize error: " + cause.Error()) // like bbolt, which does not wrap the system's error
 		}
 		return nil
 	})
@@ -52,117 +52,120 @@ func TestMemberSurvivesAFullDisk(t *testing.T) {
 	for _, why := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
 		t.Run(why.Error(), func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-				f := nw.startFounder()
-				a := nw.joinServer(1, f)
-				token, open := a.newToken(gossip.NominateRequest{}), a.newToken(gossip.NominateRequest{})
-				nw.waitForAlivePeers(10*time.Second, []*testNode{f, a}, 1)
-				full, undo := a.injectFullDisk(why)
+				founder := nw.startFounder()
+				member := nw.joinServer(1, founder)
+				token, unused := member.newToken(gossip.NominateRequest{}), member.newToken(gossip.NominateRequest{})
+				nw.waitForAlivePeers(10*time.Second, []*testNode{founder, member}, 1)
+				full, undo := member.injectFullDisk(why)
 				defer undo()
 				full.Store(true)
-				learned := f.newToken(gossip.NominateRequest{})
-				if err := f.forceEvict(pki.ID{2}); err != nil {
+				learned := founder.newToken(gossip.NominateRequest{})
+				if err := founder.forceEvict(pki.ID{2}); err != nil {
 					t.Fatal(err)
 				}
 				nw.waitFor(20*time.Second, "the node learns of a nomination and a revocation record", func() bool {
-					return a.hasNomination(learned) && a.hasRevocation(pki.ID{2})
+					return member.hasNomination(learned) && member.hasRevocation(pki.ID{2})
 				})
 
-				a.expectDurableRequestsFail(open.ID(), why)
+				member.expectDurableRequestsFail(unused.ID(), why)
 				joiner := nw.startUnjoined(2)
-				for _, at := range []string{"", f.Info().Register} {
+				for _, at := range []string{"", founder.Info().Register} {
 					if _, err := joiner.Join(context.Background(), token, at); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "the disk of the token's nominator takes no writes") {
 						t.Errorf("join at %q: got %v, want ErrRefused because of the nominator's disk", at, err)
 					}
 				}
 				nw.advance(time.Minute)
-				nw.waitForAlivePeers(time.Second, []*testNode{f, a}, 1)
+				nw.waitForAlivePeers(time.Second, []*testNode{founder, member}, 1)
 
 				full.Store(false)
 				if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 					t.Errorf("joining right after space is available again: %v", err)
 				}
-				if severities := a.severities(gossip.KindDisk); severities != "error info " || a.status().GetDiskError() != "" {
+				if severities := member.severities(gossip.KindDisk); severities != "error info " ||
+					member.status().GetDiskError() != "" {
 					t.Errorf("got disk events %q and disk error %q, want an error event, an info event and no disk error",
-						severities, a.status().GetDiskError())
+						severities, member.status().GetDiskError())
 				}
-				a.stop()
-				if !a.hasSavedRevocation(pki.ID{2}, f.genesis()) {
+				member.stop()
+				if !member.hasSavedRevocation(pki.ID{2}, founder.genesis()) {
 					t.Error("the revocation record that arrived while the disk was full is not saved")
 				}
-				a.start()
-				if !a.hasNomination(learned) {
+				member.start()
+				if !member.hasNomination(learned) {
 					t.Error("the nomination that arrived while the disk was full is lost after a restart")
 				}
-				stopAll([]*testNode{f, a, joiner})
+				stopAll([]*testNode{founder, member, joiner})
 			})
 		})
 	}
 }
 
 // expectDurableRequestsFail checks that each request that needs the disk fails with ErrNoRoom and the cause, and leaves
-// the nominations unchanged. open is an unused token of the node.
-func (tn *testNode) expectDurableRequestsFail(open pki.TokenID, why error) {
-	t, ctx, held := tn.nw.t, context.Background(), len(tn.gossipSnapshot().Nominations)
-	_, _, nominate := tn.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server})
-	_, revoke := tn.Revoke(ctx, open.String())
-	_, rotate := tn.Rotate(ctx, true)
+// the nominations unchanged. unused is a valid token of the node, which the check tries to revoke.
+func (tn *testNode) expectDurableRequestsFail(unused pki.TokenID, cause error) {
+	t, ctx := tn.nw.t, context.Background()
+	before := len(tn.gossipSnapshot().Nominations)
+	_, _, nominateErr := tn.Nominate(ctx, gossip.NominateRequest{Life: time.Hour, Uses: 1, Mode: pki.Server})
+	_, revokeErr := tn.Revoke(ctx, unused.String())
+	_, rotateErr := tn.Rotate(ctx, true)
 	for what, err := range map[string]error{
-		"nominate": nominate, "revoke": revoke, "revoke certificates": rotate,
+		"nominate": nominateErr, "revoke": revokeErr, "revoke certificates": rotateErr,
 		"add a seed address": tn.AddService(ctx, "mesh.example:7401"), "evict": tn.forceEvict(pki.ID{1}),
 	} {
-		if !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), why.Error()) {
-			t.Errorf("%s: got %v, want ErrNoRoom with the cause %q", what, err, why)
+		if !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), cause.Error()) {
+			t.Errorf("%s: got %v, want ErrNoRoom with the cause %q", what, err, cause)
 		}
 	}
-	if n := len(tn.gossipSnapshot().Nominations); n != held || tn.nomination(open).RevokedAt != 0 {
-		t.Errorf("a refused request changed the nominations: got %d, want %d with the token not revoked", n, held)
+	if n := len(tn.gossipSnapshot().Nominations); n != before || tn.nomination(unused).RevokedAt != 0 {
+		t.Errorf("a refused request changed the nominations: got %d, want %d with the token not revoked", n, before)
 	}
 	if _, err := tn.Rotate(ctx, false); err != nil {
 		t.Errorf("a plain rotation must not need the disk: %v", err)
 	}
-	if diskErr := tn.status().GetDiskError(); !strings.Contains(diskErr, why.Error()) {
-		t.Errorf("status: got disk error %q, want %q", diskErr, why)
+	if diskErr := tn.status().GetDiskError(); !strings.Contains(diskErr, cause.Error()) {
+		t.Errorf("status: got disk error %q, want %q", diskErr, cause)
 	}
 }
 
-// The first request that hits a full disk is refused too. Its change is saved once space is available, without another
-// request.
+// The request that first hits a full disk is refused. Once space is available, its change is saved and the disk error
+// clears, without another request.
 func TestRequestFindsTheDiskFull(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		full, undo := f.injectFullDisk(syscall.ENOSPC)
+		founder := nw.startFounder()
+		full, undo := founder.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
-		if err := f.AddService(context.Background(), "mesh.example:7401"); !errors.Is(err, ErrNoRoom) {
+		if err := founder.AddService(context.Background(), "mesh.example:7401"); !errors.Is(err, ErrNoRoom) {
 			t.Errorf("AddService: got %v, want ErrNoRoom", err)
 		}
 		full.Store(false)
-		nw.waitFor(10*time.Second, "the disk error clears", func() bool { return f.status().GetDiskError() == "" })
-		stopAll([]*testNode{f})
+		nw.waitFor(10*time.Second, "the disk error clears", func() bool { return founder.status().GetDiskError() == "" })
+		stopAll([]*testNode{founder})
 	})
 }
 
-// A node restarts while its disk is full and another program has taken its port.
+// A node restarts while its disk is full and another program has taken its port. It starts at another port and rejoins
+// its peer, although it cannot save anything.
 func TestMemberStartsOnAFullDisk(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		a := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, a}, 1)
-		at := a.Info().Gossip
-		a.stop()
-		taken, err := a.host.Listen(at)
+		founder := nw.startFounder()
+		member := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, member}, 1)
+		oldAddress := member.Info().Gossip
+		member.stop()
+		taken, err := member.host.Listen(oldAddress)
 		if err != nil {
 			t.Fatal(err)
 		}
-		full, undo := a.injectFullDisk(syscall.ENOSPC)
+		full, undo := member.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
-		a.start()
-		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, a}, 1)
-		if a.Info().Gossip == at {
+		member.start()
+		nw.waitForAlivePeers(rejoinTimeout, []*testNode{founder, member}, 1)
+		if member.Info().Gossip == oldAddress {
 			t.Error("the node kept its old port, so the test shows nothing")
 		}
-		stopAll([]*testNode{f, a})
+		stopAll([]*testNode{founder, member})
 		_ = taken.Close()
 	})
 }

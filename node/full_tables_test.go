@@ -24,12 +24,14 @@ type operatorAt struct {
 	founder *pki.Identity
 }
 
+// signGrants signs the grants with the founder key, and returns them encoded.
 func (o operatorAt) signGrants(grants ...pki.Grant) [][]byte {
 	return lists.Map(grants, func(g pki.Grant) []byte {
 		return testutil.Must(g.Sign(o.founder, o.genesis().Network())).AppendBinary(nil)
 	})
 }
 
+// signRulings signs the revocation records with the founder key, and returns them encoded.
 func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
 	return lists.Map(list, func(r pki.Ruling) []byte {
 		return testutil.Must(r.Seal(o.founder, o.genesis().Network())).AppendBinary(nil)
@@ -57,11 +59,12 @@ func (o operatorAt) changeRoles(req access.RoleRequest) (admin.Ruled, error) {
 	return plan, err
 }
 
+// smallTable is a capacity for the tables of grants and revocation records that a test can fill.
 const smallTable = 16
 
 func withSmallTables(tn *testNode) { tn.editOptions = func(o *Options) { o.tableLimit = smallTable } }
 
-// fillTables signs records about unknown subjects until each table holds the given number.
+// fillTables signs grants and revocation records about unknown subjects until each of the two tables holds total records.
 func (tn *testNode) fillTables(total int) {
 	testutil.NoError(tn.nw.t, tn.loop.Durably(context.Background(), tn.loop.Do, func(now time.Time, machine *gossip.Machine) (err error) {
 		for i := len(machine.Roles().All()); i < total; i++ {
@@ -76,13 +79,16 @@ func (tn *testNode) fillTables(total int) {
 	tn.nw.advance(10 * time.Second)
 }
 
-// A member has filled both tables. Retiring it needs records in both, and must displace only its own.
+// A member has filled the tables of grants and revocation records. Evicting that member while keeping its descendants
+// needs new records in both tables. They must displace only the records that it has signed, so other evictions and roles
+// stay in effect.
 func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 	testenv.Medium(t)
 	for _, withKey := range []bool{false, true} {
 		t.Run(fmt.Sprint("founder key ", withKey), func(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-				web, nodes := roleSet("web"), []*testNode{nw.startFounder(withSmallTables)}
+				web := roleSet("web")
+				nodes := []*testNode{nw.startFounder(withSmallTables)}
 				admit := func(issuer *testNode) *testNode {
 					token := issuer.newToken(gossip.NominateRequest{Roles: web, MayGrant: web})
 					nodes = append(nodes, testutil.Must(nw.joinWithToken(len(nodes), token.Reveal(), issuer, withSmallTables)))
@@ -93,6 +99,8 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				if withKey {
 					root.founder = root.founderKey()
 				}
+				// One branch leads from the root through ops to app. Another leads through one more member to deep and
+				// its laptop.
 				ops, deep := admit(root.testNode), admit(admit(root.testNode))
 				app, laptop := admit(ops), admit(deep)
 				deep.evictAndWait(laptop, root.testNode)
@@ -109,6 +117,8 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				if _, err := (adminBackend{root.Node}).Rule(nw.t.Context(), admin.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
 					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
+
+				// Evicting the signer succeeds, and frees enough capacity for a new token with a role.
 				testutil.NoError(t, evict(ops))
 				root.roleToken("web", time.Hour)
 				nw.advance(30 * time.Second)
@@ -130,16 +140,20 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		tn := nw.startFounder(withSmallTables)
 		defer tn.stop()
 		tn.fillTables(smallTable * 7 / 8)
-		before, o := len(tn.gossipSnapshot().Nominations), operatorAt{tn, tn.founderKey()}
-		token, record, err := pki.NewStanding(rand.Reader, o.founder, pki.Chain{}, tn.genesis().Network(), pki.Server, time.Now(), time.Hour, "", nil)
+		before := len(tn.gossipSnapshot().Nominations)
+		operator := operatorAt{tn, tn.founderKey()}
+		token, record, err := pki.NewStanding(rand.Reader, operator.founder, pki.Chain{}, tn.genesis().Network(), pki.Server,
+			time.Now(), time.Hour, "", nil)
 		testutil.NoError(t, err)
 		grant := pki.Grant{Token: token.ID(), Version: 1, Until: token.Ends(), Roles: roleSet("web")}
 
+		// Request a token with roles and a standing token, first from the node and then, in reverse order, with the
+		// founder key.
 		var errs [4]error
 		_, _, errs[0] = tn.Nominate(nw.t.Context(), NominateRequest{Roles: grant.Roles})
 		_, _, errs[1] = tn.Nominate(nw.t.Context(), NominateRequest{Standing: true})
-		_, errs[2] = adminBackend{tn.Node}.Rule(nw.t.Context(), admin.RuleRequest{Sealed: o.signRulings(record)})
-		_, errs[3] = adminBackend{tn.Node}.ChangeRoles(nw.t.Context(), admin.RolesRequest{Signed: o.signGrants(grant)})
+		_, errs[2] = adminBackend{tn.Node}.Rule(nw.t.Context(), admin.RuleRequest{Sealed: operator.signRulings(record)})
+		_, errs[3] = adminBackend{tn.Node}.ChangeRoles(nw.t.Context(), admin.RolesRequest{Signed: operator.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {
 				t.Errorf("request %d: got %v, want ErrFull", i, err)
@@ -151,9 +165,12 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 	})
 }
 
+// A month after three tokens with a role have expired, only the grant of the one token that was used remains, and its
+// member keeps the role.
 func TestOnlyAUsedTokenKeepsItsGrant(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root, web := nw.startFounder(), roleSet("web")
+		// Nobody uses the first two tokens.
 		root.newToken(gossip.NominateRequest{Roles: web})
 		root.roleToken("web", time.Hour)
 		app := testutil.Must(nw.joinWithToken(1, root.newToken(gossip.NominateRequest{Roles: web}).Reveal(), root))

@@ -61,7 +61,8 @@ var failingTests = []struct {
 
 func blockForever() { select {} }
 
-// The test runs failingTests in a child process, followed by a test that must still pass.
+// However a test on the harness fails, it reports one message and does not affect later tests. This test runs
+// failingTests in a child process, followed by a test that must still pass.
 func TestFailingTestFailsAlone(t *testing.T) {
 	const childEnv = "TEST_FAIL_ON_PURPOSE"
 	if os.Getenv(childEnv) != "" {
@@ -84,6 +85,7 @@ func TestFailingTestFailsAlone(t *testing.T) {
 	for _, c := range failingTests {
 		name := t.Name() + "/" + c.name
 		expectContains(t, c.name, out, "--- FAIL: "+name+" ")
+		// Extract the output of this subtest.
 		_, log, _ := strings.Cut(out, "=== RUN   "+name+"\n")
 		log, _, _ = strings.Cut(log, "=== RUN")
 		expectContains(t, c.name, log, c.want)

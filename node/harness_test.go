@@ -88,7 +88,8 @@ func runNetwork(t *testing.T, oneWay time.Duration, f func(nw *testNetwork)) {
 // systemHosts reads the machine's interfaces once, instead of at every check of every node.
 var systemHosts = sync.OnceValue(dialer.SystemHosts())
 
-// newNode returns a node named n<i> with an empty data directory. It does not start the node.
+// newNode returns a node named n<i> with an empty data directory. Node 0 has the IP address 10.0.0.1, node 1 has
+// 10.0.0.2, and so on. newNode does not start the node.
 func (nw *testNetwork) newNode(i int, configure ...func(*testNode)) *testNode {
 	tn := &testNode{nw: nw, name: fmt.Sprintf("n%d", i), dir: nw.t.TempDir()}
 	ip := fmt.Sprintf("10.0.%d.%d", i/250, i%250+1)
@@ -144,10 +145,10 @@ func (nw *testNetwork) joinClient(i int, nominator *testNode, configure ...func(
 }
 
 // joinRoot starts node i and joins it as a root with the founder key, through the server at.
-func (nw *testNetwork) joinRoot(i int, founder *pki.Identity, at *testNode, configure ...func(*testNode)) *testNode {
+func (nw *testNetwork) joinRoot(i int, founderKey *pki.Identity, at *testNode, configure ...func(*testNode)) *testNode {
 	nw.t.Helper()
 	tn := nw.startUnjoined(i, configure...)
-	chain := tn.rootChain(founder, at.genesis())
+	chain := tn.rootChain(founderKey, at.genesis())
 	if _, _, err := tn.enroller.JoinRoot(context.Background(), at.Info().Register, chain.Bytes()); err != nil {
 		nw.t.Fatalf("join %s: %v", tn.name, err)
 	}
@@ -155,10 +156,12 @@ func (nw *testNetwork) joinRoot(i int, founder *pki.Identity, at *testNode, conf
 }
 
 // rootChain signs the node's admission as g2g join --founder-key does.
-func (tn *testNode) rootChain(founder *pki.Identity, genesis pki.Genesis) pki.Chain {
-	return testutil.Must(pki.AdmitRoot(founder, genesis, tn.self.Identity.Key(), time.Unix(max(time.Now().Unix(), genesis.CreatedAt+1), 0)))
+func (tn *testNode) rootChain(founderKey *pki.Identity, genesis pki.Genesis) pki.Chain {
+	afterFounding := time.Unix(max(time.Now().Unix(), genesis.CreatedAt+1), 0)
+	return testutil.Must(pki.AdmitRoot(founderKey, genesis, tn.self.Identity.Key(), afterFounding))
 }
 
+// joinAs starts node i and joins it in the given mode with a token from nominator.
 func (nw *testNetwork) joinAs(mode pki.Mode, i int, nominator *testNode, configure ...func(*testNode)) *testNode {
 	nw.t.Helper()
 	tn := nw.startUnjoined(i, configure...)
@@ -181,24 +184,24 @@ func (nw *testNetwork) startServers(count int) []*testNode {
 
 // joinWithToken starts node i and joins it through the member at. It returns the running node even if the
 // join fails.
-func (nw *testNetwork) joinWithToken(i int, text string, at *testNode, configure ...func(*testNode)) (tn *testNode, err error) {
+func (nw *testNetwork) joinWithToken(i int, tokenText string, at *testNode, configure ...func(*testNode)) (tn *testNode, err error) {
 	nw.t.Helper()
 	tn = nw.startUnjoined(i, configure...)
-	err = tn.joinVia(text, at)
+	err = tn.joinVia(tokenText, at)
 	return tn, err
 }
 
-// joinManyWithToken joins n nodes with one token. Their numbers start at from.
-func (nw *testNetwork) joinManyWithToken(from, n int, text string, at *testNode, configure ...func(*testNode)) (list []*testNode) {
+// joinManyWithToken joins count nodes with one token, through the member at. Their numbers start at first.
+func (nw *testNetwork) joinManyWithToken(first, count int, tokenText string, at *testNode, configure ...func(*testNode)) (joined []*testNode) {
 	nw.t.Helper()
-	for i := range n {
-		tn, err := nw.joinWithToken(from+i, text, at, configure...)
+	for i := range count {
+		tn, err := nw.joinWithToken(first+i, tokenText, at, configure...)
 		if err != nil {
 			nw.t.Fatalf("join %s: %v", tn.name, err)
 		}
-		list = append(list, tn)
+		joined = append(joined, tn)
 	}
-	return list
+	return joined
 }
 
 // joinVia joins the network through the member at, with a token in text form.
@@ -301,6 +304,7 @@ func (tn *testNode) supervise(run func(context.Context) error) {
 	// The cleanup leaves tn.Node set, because goroutines of a failed test may still use it.
 	tn.nw.t.Cleanup(func() {
 		cancel()
+		// A test that has called Close checks the result itself.
 		if !closed.Load() {
 			tn.expectCleanExit(runErr)
 		}
@@ -360,6 +364,7 @@ func (tn *testNode) kill() {
 	if tn.Node == nil {
 		return
 	}
+	// With no connection left and no way to dial, the node cannot announce that it leaves.
 	tn.offline.Store(true)
 	if m := tn.self.Member(); m != nil {
 		m.Registry.CloseAll()
@@ -382,24 +387,25 @@ func (tn *testNode) reload(cfg config.Config) {
 	}
 }
 
-// evictAndWait evicts a member and waits until all of others see it as evicted.
-func (tn *testNode) evictAndWait(peer *testNode, others ...*testNode) {
+// evictAndWait evicts peer with the reason "laptop stolen", and waits until every observer sees it as evicted.
+func (tn *testNode) evictAndWait(peer *testNode, observers ...*testNode) {
 	tn.nw.t.Helper()
 	if err := tn.Evict(context.Background(), peer.ID(), "laptop stolen"); err != nil {
 		tn.nw.t.Fatal(err)
 	}
-	tn.nw.waitFor(2*time.Second, "every node sees the eviction", func() bool { return allInState(peerStates(others, peer), view.Evicted) })
+	tn.nw.waitFor(2*time.Second, "every node sees the eviction",
+		func() bool { return allInState(peerStates(observers, peer), view.Evicted) })
 }
 
-// loadSamples loads n random samples whose coordinates lie between center and center+1.
-func (tn *testNode) loadSamples(seed uint64, n int, center float32) {
+// loadSamples loads n random samples, each with 50 coordinates between offset and offset+1.
+func (tn *testNode) loadSamples(seed uint64, n int, offset float32) {
 	tn.nw.t.Helper()
 	random := rand.New(rand.NewPCG(seed, 0))
 	samples := make([][]float32, n)
 	for i := range samples {
 		samples[i] = make([]float32, 50)
 		for k := range samples[i] {
-			samples[i][k] = center + random.Float32()
+			samples[i][k] = offset + random.Float32()
 		}
 	}
 	if _, err := tn.LoadData(context.Background(), func() ([][]float32, bool, error) { return samples, false, nil }); err != nil {
@@ -414,6 +420,7 @@ func copyDataDir(t *testing.T, dir string) string {
 	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
+	// CopyFS does not preserve permissions, and the key files must stay private.
 	for _, name := range []string{store.IdentityFile, store.FounderFile} {
 		if err := os.Chmod(filepath.Join(to, name), 0o600); err != nil && !os.IsNotExist(err) {
 			t.Fatal(err)
@@ -432,8 +439,8 @@ func (nw *testNetwork) settle() { nw.advance(5 * time.Second) }
 // repeatedly.
 const rejoinTimeout = time.Minute
 
-// waitFor polls ok until it returns true, and returns the virtual time that this took. It stops the test
-// after limit.
+// waitFor polls ok until it returns true, and returns the virtual time that this took. It stops the test after limit. The
+// failure message names the condition with what.
 func (nw *testNetwork) waitFor(limit time.Duration, what string, ok func() bool) time.Duration {
 	nw.t.Helper()
 	began := time.Now()
@@ -507,7 +514,7 @@ func (tn *testNode) peer(id pki.ID) *gossip.Peer {
 	return nil
 }
 
-// seesAlive reports whether the first node sees all of others as alive.
+// seesAlive reports whether tn sees all of others as alive.
 func seesAlive(tn *testNode, others ...*testNode) bool {
 	for _, o := range others {
 		if p := tn.peer(o.ID()); p == nil || p.State != view.Alive {
@@ -644,16 +651,16 @@ func expectUnchanged(nodes ...*testNode) func() {
 	}
 }
 
-// expectJoinRefused checks that joining with token is refused for the given reason, and that the attempt
-// changes neither this node nor others.
+// expectJoinRefused checks that joining with token at the address at is refused for the given reason, and that the
+// attempt changes neither this node nor others. If at is empty, the node uses the token's addresses.
 func (tn *testNode) expectJoinRefused(token pki.Token, at, reason string, others ...*testNode) {
 	tn.nw.t.Helper()
-	check := expectUnchanged(append(others, tn)...)
+	checkUnchanged := expectUnchanged(append(others, tn)...)
 	_, err := tn.Join(context.Background(), token, at)
 	if !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), ": "+strings.TrimPrefix(reason, "registration refused: ")) {
 		tn.nw.t.Errorf("join %s: got %v, want ErrRefused with reason %q", tn.name, err, reason)
 	}
-	check()
+	checkUnchanged()
 }
 
 // expectErrorContains fails the test unless err is an error whose message contains want.
@@ -693,9 +700,10 @@ func (tn *testNode) newClient(service string) *grpc.ClientConn {
 }
 
 // dialForward connects to a forward's local address with a plain gRPC client.
-func (nw *testNetwork) dialForward(at string) *grpc.ClientConn {
+func (nw *testNetwork) dialForward(address string) *grpc.ClientConn {
 	nw.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+at, grpc.WithContextDialer(nw.net.Host("127.0.0.1").Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(nw.net.Host("127.0.0.1").Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		nw.t.Fatal(err)
 	}
@@ -741,6 +749,7 @@ func (e *echoService) register(r grpc.ServiceRegistrar) {
 	}, nil)
 }
 
+// answer reports the call to the hooks, waits for the requested duration, and returns the request.
 func (e *echoService) answer(ctx context.Context, in *durationpb.Duration) (*durationpb.Duration, error) {
 	if caller, ok := CallerFrom(ctx); !ok {
 		return nil, status.Error(codes.Internal, "the caller is not known")

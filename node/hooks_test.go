@@ -31,11 +31,12 @@ func (tn *testNode) logged() *bytes.Buffer {
 func TestLoadDataSurvivesItsCallback(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var log *bytes.Buffer
-		f := nw.startFounder(func(tn *testNode) { log = tn.logged() })
+		founder := nw.startFounder(func(tn *testNode) { log = tn.logged() })
 		load := func(next func() ([][]float32, bool, error)) (int, error) {
-			loaded, err := f.LoadData(context.Background(), next)
+			loaded, err := founder.LoadData(context.Background(), next)
 			return loaded.Added, err
 		}
+		// The callback returns one batch and then panics. That batch must not be stored.
 		calls := 0
 		if _, err := load(func() ([][]float32, bool, error) {
 			calls++
@@ -46,6 +47,8 @@ func TestLoadDataSurvivesItsCallback(t *testing.T) {
 		}); err == nil || !strings.Contains(err.Error(), "no such file") {
 			t.Errorf("load with a panicking callback: got %v, want an error with the panic value", err)
 		}
+
+		// The callback exits its goroutine.
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
@@ -55,10 +58,10 @@ func TestLoadDataSurvivesItsCallback(t *testing.T) {
 		if n, err := load(func() ([][]float32, bool, error) { return [][]float32{{3, 4}, {5, 6}}, false, nil }); n != 2 || err != nil {
 			t.Errorf("load of a single, final batch: got %d samples and %v, want 2", n, err)
 		}
-		if stat, err := f.DataStat(context.Background()); stat.Count != 2 || err != nil {
+		if stat, err := founder.DataStat(context.Background()); stat.Count != 2 || err != nil {
 			t.Errorf("DataStat = %+v, %v; want 2 samples", stat, err)
 		}
-		f.stop()
+		founder.stop()
 		if !strings.Contains(log.String(), "hooks_test.go") {
 			t.Errorf("the log lacks the panic's stack trace: %s", log)
 		}
@@ -69,49 +72,55 @@ func TestLoadDataSurvivesItsCallback(t *testing.T) {
 func TestNodeSurvivesPanickingCallbacks(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var broken atomic.Bool
-		fails := func() {
+		panicIfBroken := func() {
 			if broken.Load() {
 				panic("broken")
 			}
 		}
 		var log *bytes.Buffer
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f, func(tn *testNode) {
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder, func(tn *testNode) {
 			log = tn.logged()
-			logs := tn.editOptions
+			setLogger := tn.editOptions
 			tn.editOptions = func(o *Options) {
-				logs(o)
+				setLogger(o)
 				dial := o.Dial
 				o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-					fails()
+					panicIfBroken()
 					c, err := dial(ctx, address)
-					return panickyConn{c, fails}, err
+					return panickyConn{c, panicIfBroken}, err
 				}
-				o.Stalled = func() bool { fails(); return false }
-				o.Services = (&echoService{onCaller: func(Caller) { fails() }}).register
+				o.Stalled = func() bool { panicIfBroken(); return false }
+				o.Services = (&echoService{onCaller: func(Caller) { panicIfBroken() }}).register
 			}
 		})
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
+
+		// The handler panics, because it slices an empty question.
 		if err := n1.HandleQuery("break", func(_ context.Context, q []byte) ([]byte, error) { return q[:1], nil }); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := f.Query(context.Background(), fanout.Query{Name: "break"}); err != nil || len(r.Answers) != 1 || r.Answers[0].Error != "internal error" {
+		if r, err := founder.Query(context.Background(), fanout.Query{Name: "break"}); err != nil || len(r.Answers) != 1 ||
+			r.Answers[0].Error != "internal error" {
 			t.Errorf("query to a panicking handler: got %+v, %v; want one answer with an internal error", r, err)
 		}
-		if err := n1.Ping(context.Background(), f.ID(), 1, func(time.Duration, error) error { panic("no ears") }); err == nil || !strings.Contains(err.Error(), "no ears") {
+		if err := n1.Ping(context.Background(), founder.ID(), 1,
+			func(time.Duration, error) error { panic("no ears") }); err == nil || !strings.Contains(err.Error(), "no ears") {
 			t.Errorf("Ping with a panicking callback: got %v, want an error with the panic value", err)
 		}
+
+		// The dialer, its connections, the Stalled hook and the service all panic for 30 s.
 		broken.Store(true)
-		if err := callEcho(f.dialPeer("n1"), 0); err == nil {
+		if err := callEcho(founder.dialPeer("n1"), 0); err == nil {
 			t.Error("the broken service answered")
 		}
 		nw.advance(30 * time.Second)
 		broken.Store(false)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1}, 1)
-		if err := callEcho(f.dialPeer("n1"), 0); err != nil {
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder, n1}, 1)
+		if err := callEcho(founder.dialPeer("n1"), 0); err != nil {
 			t.Error(err)
 		}
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 		for _, what := range []string{"Options.Dial", "connection from Options.Dial or Options.Listen", "Options.Stalled", echoUnary, "query break", "Ping callback"} {
 			if !strings.Contains(log.String(), what) {
 				t.Errorf("the log does not mention %s", what)
@@ -131,6 +140,7 @@ func (b panickyConn) Read(p []byte) (int, error) {
 	return b.Conn.Read(p)
 }
 
+// A reader adapts a function to io.Reader.
 type reader func([]byte) (int, error)
 
 func (r reader) Read(b []byte) (int, error) { return r(b) }
@@ -143,9 +153,10 @@ func (panickyLog) Handle(context.Context, slog.Record) error { panic("the log is
 // A panic or nil value in an option becomes an error, and releases the data directory.
 func TestOptionsThatPanic(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		f.stop()
-		for what, o := range map[string]Options{
+		founder := nw.startFounder()
+		founder.stop()
+		// All cases open the same data directory, so each one shows that the previous one has released it.
+		for wantErr, o := range map[string]Options{
 			"Options.Services panicked":  {Services: func(grpc.ServiceRegistrar) { panic("no service") }},
 			"Options.Random panicked":    {Random: reader(func([]byte) (int, error) { panic("no chance") })},
 			"unary interceptor 0 is nil": {UnaryInterceptors: []grpc.UnaryServerInterceptor{nil}},
@@ -153,23 +164,26 @@ func TestOptionsThatPanic(t *testing.T) {
 			"returned a nil listener":    {Listen: func(string, string) (net.Listener, error) { return nil, nil }},
 		} {
 			o.NoAdmin = true
-			n, err := OpenWith(f.dir, f.cfg, o)
+			n, err := OpenWith(founder.dir, founder.cfg, o)
 			if err == nil {
 				err = n.Run(context.Background())
 			}
-			if err == nil || !strings.Contains(err.Error(), what) {
-				t.Errorf("got %v, want %s", err, what)
+			if err == nil || !strings.Contains(err.Error(), wantErr) {
+				t.Errorf("got %v, want %s", err, wantErr)
 			}
 		}
-		f.editOptions = func(o *Options) { o.Log = slog.New(panickyLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
-		f.resolve = func(context.Context, string) ([]netip.Addr, error) { panic("no names") }
-		f.start()
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		if _, err := f.dialer.Dial(context.Background(), "mesh.example:7401"); err == nil || !strings.Contains(err.Error(), "Options.Resolve panicked") {
+
+		// A log handler or a resolver that panics does not keep the node from running.
+		founder.editOptions = func(o *Options) { o.Log = slog.New(panickyLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
+		founder.resolve = func(context.Context, string) ([]netip.Addr, error) { panic("no names") }
+		founder.start()
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
+		if _, err := founder.dialer.Dial(context.Background(), "mesh.example:7401"); err == nil ||
+			!strings.Contains(err.Error(), "Options.Resolve panicked") {
 			t.Errorf("dial with a panicking resolver: got %v, want an error that names Options.Resolve", err)
 		}
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
@@ -177,7 +191,7 @@ func TestOptionsThatPanic(t *testing.T) {
 func TestInterceptorsKnowTheCaller(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var seen []string
-		f := nw.startFounder(withEcho, func(tn *testNode) {
+		founder := nw.startFounder(withEcho, func(tn *testNode) {
 			tn.editOptions = func(o *Options) {
 				o.UnaryInterceptors = []grpc.UnaryServerInterceptor{func(ctx context.Context, in any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 					caller, _ := CallerFrom(ctx)
@@ -191,8 +205,8 @@ func TestInterceptorsKnowTheCaller(t *testing.T) {
 				}}
 			}
 		})
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 		if err := callEcho(n1.dialPeer("n0"), 0); err != nil {
 			t.Error(err)
 		}
@@ -206,6 +220,6 @@ func TestInterceptorsKnowTheCaller(t *testing.T) {
 		if want := []string{echoUnary + " by " + n1.ID().String(), echoStream + " by " + n1.ID().String()}; !slices.Equal(seen, want) {
 			t.Errorf("got %q, want %q", seen, want)
 		}
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }

@@ -34,7 +34,8 @@ func (l *defaultLog) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
-// expect checks that the lines since the last call contain the given texts, one each.
+// expect checks that one line has been logged for each of texts since the last call, and that each text appears. Without
+// texts, it checks that nothing has been logged.
 func (l *defaultLog) expect(t *testing.T, texts ...string) {
 	t.Helper()
 	l.mu.Lock()
@@ -51,64 +52,73 @@ func (l *defaultLog) expect(t *testing.T, texts ...string) {
 	}
 }
 
-// A program without a logger learns of what Start ignores. The test replaces the default logger's
-// output, so it does not run in parallel.
+// If a program sets no logger, the default logger warns it of input that Start ignores, and of problems with the node's
+// membership. The test replaces the default logger's output, so it does not run in parallel.
 func TestStartWarnsWithoutALogger(t *testing.T) {
 	var logged defaultLog
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := &testNetwork{t: t, net: memnet.New(func(netip.Addr, netip.Addr) time.Duration { return 40 * time.Millisecond })}
-		ctx, a, b, c := context.Background(), nw.newNode(0), nw.newNode(1), nw.newNode(2)
-		restart := func(a *testNode, opt Options) {
+		ctx := context.Background()
+		founder, member, outsider := nw.newNode(0), nw.newNode(1), nw.newNode(2)
+		restart := func(tn *testNode, opt Options) {
 			t.Helper()
-			testutil.NoError(t, a.Close())
-			testutil.NoError(t, a.startWith(ctx, opt))
+			testutil.NoError(t, tn.Close())
+			testutil.NoError(t, tn.startWith(ctx, opt))
 		}
-		testutil.NoError(t, a.startWith(ctx, Options{Found: "forest"}))
-		token := a.newToken(NominateRequest{}).Reveal()
-		testutil.NoError(t, b.startWith(ctx, Options{Token: token}))
-		restart(b, Options{Token: token})
-		restart(b, Options{Found: "forest"})
-		testutil.NoError(t, b.Membership())
+
+		// Options that agree with the node's membership cause no warning, but the name of another network does.
+		testutil.NoError(t, founder.startWith(ctx, Options{Found: "forest"}))
+		token := founder.newToken(NominateRequest{}).Reveal()
+		testutil.NoError(t, member.startWith(ctx, Options{Token: token}))
+		restart(member, Options{Token: token})
+		restart(member, Options{Found: "forest"})
+		testutil.NoError(t, member.Membership())
 		logged.expect(t)
-		restart(b, Options{Found: "meadow"})
+		restart(member, Options{Found: "meadow"})
 		logged.expect(t, "ignoring Options.Found")
 
-		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
-		testutil.NoError(t, a.Evict(ctx, b.ID(), "stolen"))
-		nw.waitFor(10*time.Second, "the node knows of its eviction", func() bool { return errors.Is(b.Membership(), ErrRefused) })
+		// An evicted node warns of its eviction, and that it ignores a new token.
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, member}, 1)
+		testutil.NoError(t, founder.Evict(ctx, member.ID(), "stolen"))
+		nw.waitFor(10*time.Second, "the node knows of its eviction",
+			func() bool { return errors.Is(member.Membership(), ErrRefused) })
 		logged.expect(t, "stolen")
-		restart(b, Options{Token: a.newToken(NominateRequest{}).Reveal()})
-		if err := b.Membership(); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "stolen") {
+		restart(member, Options{Token: founder.newToken(NominateRequest{}).Reveal()})
+		if err := member.Membership(); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "stolen") {
 			t.Errorf("Membership right after the start of an evicted node: got %v, want ErrRefused with the reason", err)
 		}
 		logged.expect(t, "instead of using the token", "stolen")
-		testutil.NoError(t, b.Close())
-		if err := b.Membership(); !errors.Is(err, ErrStopped) {
+		testutil.NoError(t, member.Close())
+		if err := member.Membership(); !errors.Is(err, ErrStopped) {
 			t.Errorf("Membership after Close: got %v, want ErrStopped", err)
 		}
 
-		testutil.NoError(t, c.startWith(ctx, Options{Unjoined: true}))
-		if err := c.Membership(); !errors.Is(err, ErrNoNetwork) {
+		// A node founds a second network of the same name, although its seed address leads to the first.
+		testutil.NoError(t, outsider.startWith(ctx, Options{Unjoined: true}))
+		if err := outsider.Membership(); !errors.Is(err, ErrNoNetwork) {
 			t.Errorf("Membership before a join: got %v, want ErrNoNetwork", err)
 		}
-		c.cfg.Services = []string{a.Info().Gossip}
-		restart(c, Options{Found: "forest"})
+		outsider.cfg.Services = []string{founder.Info().Gossip}
+		restart(outsider, Options{Found: "forest"})
 		nw.advance(time.Minute)
 		logged.expect(t, "a seed address leads to a node outside this network")
 
-		testutil.NoError(t, os.WriteFile(filepath.Join(a.dir, store.ConfigFile), []byte("name = 'old'\ntags = ['a=b']\n"), 0o600))
-		restart(a, Options{})
+		// Start ignores the configuration file, and warns while the file's tags are missing from the program's settings.
+		testutil.NoError(t, os.WriteFile(filepath.Join(founder.dir, store.ConfigFile), []byte("name = 'old'\ntags = ['a=b']\n"),
+			0o600))
+		restart(founder, Options{})
 		logged.expect(t, "settings=[tags]")
-		loaded, err := config.Load(a.dir, func(string) string { return "" }, nil)
+		loaded, err := config.Load(founder.dir, func(string) string { return "" }, nil)
 		testutil.NoError(t, err)
-		a.cfg.Tags = loaded.Config.Tags
-		restart(a, Options{})
+		founder.cfg.Tags = loaded.Config.Tags
+		restart(founder, Options{})
 		logged.expect(t)
 
-		token = a.newToken(NominateRequest{}).Reveal()
-		testutil.NoError(t, errors.Join(a.Close(), c.Close()))
+		// No member is running when a node tries to join.
+		token = founder.newToken(NominateRequest{}).Reveal()
+		testutil.NoError(t, errors.Join(founder.Close(), outsider.Close()))
 		short, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
 		defer cancel()
 		if err := nw.newNode(3).startWith(short, Options{Token: token}); !errors.Is(err, ErrUnreachable) {
@@ -122,23 +132,28 @@ func TestStartWarnsWithoutALogger(t *testing.T) {
 func TestStartExplainsAFailedJoin(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes, joiner := nw.startServers(2), nw.newNode(2)
-		fails := func(limit time.Duration, token pki.Token, at string, kind error, text string) error {
+		// fails checks that Start fails with wantErr and wantText. With a limit of an hour, Start must give up by itself.
+		// With a shorter one, it must keep trying until the deadline.
+		fails := func(limit time.Duration, token pki.Token, at string, wantErr error, wantText string) error {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(context.Background(), limit)
 			defer cancel()
 			err := joiner.startWith(ctx, Options{Token: token.Reveal(), At: at, Log: slog.New(slog.DiscardHandler)})
-			if !errors.Is(err, kind) || !strings.Contains(err.Error(), text) || errors.Is(err, context.DeadlineExceeded) != (limit < time.Hour) {
-				t.Errorf("got %v, want %v with %q", err, kind, text)
+			wantDeadline := limit < time.Hour
+			if !errors.Is(err, wantErr) || !strings.Contains(err.Error(), wantText) ||
+				errors.Is(err, context.DeadlineExceeded) != wantDeadline {
+				t.Errorf("got %v, want %v with %q", err, wantErr, wantText)
 			}
 			return err
 		}
-		token, orphan := nodes[0].newToken(NominateRequest{Life: time.Minute}), nodes[1].newToken(NominateRequest{})
+		token, ofEvicted := nodes[0].newToken(NominateRequest{Life: time.Minute}), nodes[1].newToken(NominateRequest{})
 		fails(time.Hour, token, nodes[0].Info().Gossip, ErrUnreachable, "this is a gossip port")
 		nw.advance(5 * time.Second)
 		testutil.NoError(t, nodes[0].Evict(context.Background(), nodes[1].ID(), "stolen"))
-		fails(time.Hour, orphan, nodes[0].Info().Register, ErrRefused, "issuer is no longer a member")
+		fails(time.Hour, ofEvicted, nodes[0].Info().Register, ErrRefused, "issuer is no longer a member")
 		stopAll(nodes)
 
+		// Dials fail for 100 ms and then hang. The error must name the earlier failure, not only the deadline.
 		dial, hangAt := joiner.dial, time.Now().Add(100*time.Millisecond)
 		joiner.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if time.Now().Before(hangAt) {
@@ -156,7 +171,8 @@ func TestStartExplainsAFailedJoin(t *testing.T) {
 	})
 }
 
-// A token names the host that registration is bound to, if that is not the gossip port's.
+// If the registration port is bound to another host than the gossip port, tokens name the registration host, so a join
+// works. The node does not offer that port to relayed members.
 func TestJoinWithPortsOnDifferentHosts(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder(func(tn *testNode) {

@@ -70,18 +70,18 @@ func (a *attacker) relayTo(acceptor string) (*interceptor, string) {
 
 // carry copies between a joiner's connection and the acceptor, and records the joiner's plaintext in r.
 func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
-	careless := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, InsecureSkipVerify: true}
+	unverified := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, InsecureSkipVerify: true}
 	out, err := a.host.Dial(context.Background(), acceptor)
 	if err != nil {
 		_ = in.Close()
 		return
 	}
-	ours := careless.Clone()
+	ours := unverified.Clone()
 	ours.Certificates = []tls.Certificate{a.Leaf().Certificate}
-	joiner, real := tls.Server(in, ours), tls.Client(out, careless)
+	joiner, upstream := tls.Server(in, ours), tls.Client(out, unverified)
 	var both sync.WaitGroup
-	both.Go(func() { _, _ = io.Copy(io.MultiWriter(real, r), joiner); _ = real.Close() })
-	both.Go(func() { _, _ = io.Copy(joiner, real); _ = joiner.Close() })
+	both.Go(func() { _, _ = io.Copy(io.MultiWriter(upstream, r), joiner); _ = upstream.Close() })
+	both.Go(func() { _, _ = io.Copy(joiner, upstream); _ = joiner.Close() })
 	both.Wait()
 }
 
@@ -90,26 +90,27 @@ func (a *attacker) carry(in net.Conn, acceptor string, r *interceptor) {
 // record, and sends nothing but a hello.
 func TestRelayThatTerminatesTLS(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		token := f.newToken(gossip.NominateRequest{})
-		member, outsider := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", f)
+		founder := nw.startFounder()
+		token := founder.newToken(gossip.NominateRequest{})
+		member, outsider := nw.admittedAttacker("10.0.9.1", founder, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", founder)
 		joiner := nw.startUnjoined(1)
 		for _, c := range []struct {
 			who    *attacker
 			reason string
 		}{
-			{member, fmt.Sprintf("register: refused: the remote node sent the member record of %s, but its certificate belongs to %s", f.ID().Short(), member.ID().Short())},
+			{member, fmt.Sprintf("register: refused: the remote node sent the member record of %s, but its certificate belongs to %s", founder.ID().Short(), member.ID().Short())},
 			{outsider, "register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
 		} {
-			r, at := c.who.relayTo(f.Info().Register)
-			joiner.expectJoinRefused(token, at, c.reason, f)
+			recorded, at := c.who.relayTo(founder.Info().Register)
+			joiner.expectJoinRefused(token, at, c.reason, founder)
 			hello, _ := proto.Marshal(&gossippb.RegisterHello{ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion})
-			if !r.sent(hello) {
+			if !recorded.sent(hello) {
 				t.Error("the relay did not even see the hello")
 			}
-			key, id := token.Key(), joiner.self.Identity.Key()
-			for what, secret := range map[string][]byte{"token's key": key[:], "joiner's key": id[:], "joiner's name": []byte(joiner.name)} {
-				if r.sent(secret) {
+			tokenKey, joinerKey := token.Key(), joiner.self.Identity.Key()
+			for what, secret := range map[string][]byte{"token's key": tokenKey[:], "joiner's key": joinerKey[:],
+				"joiner's name": []byte(joiner.name)} {
+				if recorded.sent(secret) {
 					t.Errorf("the relay saw the %s", what)
 				}
 			}
@@ -117,21 +118,22 @@ func TestRelayThatTerminatesTLS(t *testing.T) {
 		if _, err := joiner.Join(context.Background(), token, ""); err != nil {
 			t.Error(err)
 		}
-		stopAll([]*testNode{f, joiner})
+		stopAll([]*testNode{founder, joiner})
 	})
 }
 
-// A member acts as an acceptor, and replays the joiner's claim elsewhere, unchanged and with another member record.
-// Both signatures of a claim are bound to the connection that it was made for.
+// A member acts as an acceptor, and replays the joiner's claim elsewhere, unchanged and with another member record. Both
+// signatures of a claim are bound to the connection that it was made for. Every replay is therefore refused, and the
+// joiner can still use its token.
 func TestReplayedRegistration(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		token := f.newToken(gossip.NominateRequest{})
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		token := founder.newToken(gossip.NominateRequest{})
 		nw.settle()
-		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
-		accomplice := nw.unauthenticatedAttacker("10.0.9.2", f)
+		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
+		accomplice := nw.unauthenticatedAttacker("10.0.9.2", founder)
 		var captured *gossippb.RegisterClaim
 		fake := &fakeAcceptor{welcome: mallory.honestWelcome}
 		fake.decide = func(c *gossippb.RegisterClaim, _ *gossippb.RegisterWelcome, _ [pki.ExporterSize]byte) (*gossippb.RegisterAdmitted, error) {
@@ -139,26 +141,26 @@ func TestReplayedRegistration(t *testing.T) {
 			return nil, errors.New("nothing comes back")
 		}
 		joiner := nw.startUnjoined(2)
-		check := expectUnchanged(f, n1, joiner)
+		check := expectUnchanged(founder, n1, joiner)
 		if _, err := joiner.Join(context.Background(), token, mallory.serve(fake)); err == nil {
 			t.Error("joined at a fake acceptor")
 		}
 		altered := proto.Clone(captured).(*gossippb.RegisterClaim)
 		altered.Contact = wire.Envelope(accomplice.contact().Sealed)
 		for what, claim := range map[string]*gossippb.RegisterClaim{"unchanged": captured, "with another member record": altered} {
-			for _, at := range []*testNode{f, n1} {
+			for _, at := range []*testNode{founder, n1} {
 				err := accomplice.register(at.Info().Register).sendClaim(claim)
 				if err == nil || !strings.HasSuffix(err.Error(), pki.ErrUniform) {
 					t.Errorf("%s, at %s: got %v, want the uniform refusal", what, at.name, err)
 				}
 			}
 		}
-		nw.expectClaimRefused(mallory, f, captured, "the token's seal does not fit this connection")
+		nw.expectClaimRefused(mallory, founder, captured, "the token's seal does not fit this connection")
 		check()
 		if _, err := joiner.Join(context.Background(), token, n1.Info().Register); err != nil {
 			t.Error(err)
 		}
-		stopAll([]*testNode{f, n1, joiner})
+		stopAll([]*testNode{founder, n1, joiner})
 	})
 }
 
@@ -178,19 +180,19 @@ func (nw *testNetwork) expectClaimRefused(a *attacker, nominator *testNode, c *g
 // An attacker sends an acceptor's own member record back to it, in a claim and in a ready message. Neither is accepted.
 func TestReflectedRegistration(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		token := f.newToken(gossip.NominateRequest{})
-		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
-		check := expectUnchanged(f)
-		r := mallory.register(f.Info().Register)
+		founder := nw.startFounder()
+		token := founder.newToken(gossip.NominateRequest{})
+		mallory := nw.unauthenticatedAttacker("10.0.9.1", founder)
+		check := expectUnchanged(founder)
+		r := mallory.register(founder.Info().Register)
 		claim := r.claim(mallory, token, mallory.contact())
 		claim.Contact = r.welcome.GetContact()
-		expectErrorContains(t, r.sendClaim(claim), "InvalidArgument desc = read claim: read member record of "+f.ID().Short()+": a joining node must not already have an admission chain")
-		r = mallory.register(f.Info().Register)
+		expectErrorContains(t, r.sendClaim(claim), "InvalidArgument desc = read claim: read member record of "+founder.ID().Short()+": a joining node must not already have an admission chain")
+		r = mallory.register(founder.Info().Register)
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: &gossippb.RegisterReady{Contact: r.welcome.GetContact()}}})
 		expectErrorContains(t, err, "InvalidArgument desc = register: the claim follows the hello")
 		check()
-		stopAll([]*testNode{f})
+		stopAll([]*testNode{founder})
 	})
 }
 
@@ -198,12 +200,12 @@ func TestReflectedRegistration(t *testing.T) {
 // claim. The claim is refused, because its signatures name another connection and another acceptor.
 func TestForwardedClaimIsRefused(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		token := f.newToken(gossip.NominateRequest{})
-		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
+		founder := nw.startFounder()
+		token := founder.newToken(gossip.NominateRequest{})
+		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
 		var toReal registration
 		fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome {
-			toReal = mallory.register(f.Info().Register)
+			toReal = mallory.register(founder.Info().Register)
 			welcome := mallory.honestWelcome()
 			welcome.Nonce = toReal.welcome.GetNonce()
 			return welcome
@@ -212,7 +214,7 @@ func TestForwardedClaimIsRefused(t *testing.T) {
 			return nil, toReal.sendClaim(c)
 		}
 		joiner := nw.startUnjoined(1)
-		joiner.expectJoinRefused(token, mallory.serve(fake), pki.ErrUniform, f)
-		stopAll([]*testNode{f, joiner})
+		joiner.expectJoinRefused(token, mallory.serve(fake), pki.ErrUniform, founder)
+		stopAll([]*testNode{founder, joiner})
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
+// ips parses IP addresses.
 func ips(texts ...string) (out []netip.Addr) {
 	for _, t := range texts {
 		out = append(out, netip.MustParseAddr(t))
@@ -36,61 +37,62 @@ func (e wildcardListener) Addr() net.Addr {
 // host has none, the node keeps the last ones.
 func TestNewHostAddressIsAdvertised(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		var now atomic.Pointer[[]netip.Addr]
-		at := func(texts ...string) { list := ips(texts...); now.Store(&list) }
-		at("10.0.0.2")
-		f := nw.startFounder()
-		n := nw.joinServer(1, f, func(tn *testNode) {
+		var hostAddresses atomic.Pointer[[]netip.Addr]
+		setAddresses := func(texts ...string) { list := ips(texts...); hostAddresses.Store(&list) }
+		setAddresses("10.0.0.2")
+		founder := nw.startFounder()
+		n := nw.joinServer(1, founder, func(tn *testNode) {
 			bind := tn.bind
 			tn.bind = func(address string) (net.Listener, error) {
 				l, err := bind(address)
 				return wildcardListener{l}, err
 			}
-			tn.hosts = func() []netip.Addr { return *now.Load() }
+			tn.hosts = func() []netip.Addr { return *hostAddresses.Load() }
 		})
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n}, 1)
 		_, port, _ := net.SplitHostPort(n.Info().Gossip)
 		advertises := func(hosts ...string) func() bool {
 			var want []string
 			for _, h := range hosts {
 				want = append(want, net.JoinHostPort(h, port))
 			}
-			return func() bool { p := f.peer(n.ID()); return p != nil && slices.Equal(p.Addresses, want) }
+			return func() bool { p := founder.peer(n.ID()); return p != nil && slices.Equal(p.Addresses, want) }
 		}
 		nw.waitFor(time.Second, "the peer sees the initial address", advertises("10.0.0.2"))
-		at("10.0.0.2", "10.3.0.2")
+		setAddresses("10.0.0.2", "10.3.0.2")
 		// Other changes to the member record must not hide this one.
 		testutil.NoError(nw.t, n.SetTags(nw.t.Context(), map[string]string{"zone": "eu"}))
 		testutil.NoError(nw.t, n.Reload(nw.t.Context(), n.cfg))
 		nw.waitFor(5*time.Second, "the peer sees both addresses", advertises("10.0.0.2", "10.3.0.2"))
-		at()
+		setAddresses() // none
 		nw.advance(10 * time.Second)
-		at("10.0.0.2")
+		setAddresses("10.0.0.2")
 		nw.waitFor(5*time.Second, "the peer sees only the first address", advertises("10.0.0.2"))
 		if hosts := n.dialer.TokenAddresses(); len(hosts) != 1 || hosts[0][:9] != "10.0.0.2:" {
 			t.Errorf("token addresses: got %v, want only 10.0.0.2", hosts)
 		}
-		if events := n.eventDetails("address"); len(events) != 2 {
+		if events := n.eventDetails("address"); len(events) != 2 { // one for the added address and one for its removal
 			t.Errorf("got address events %s, want 2", fmt.Sprint(events))
 		}
-		stopAll([]*testNode{f, n})
+		stopAll([]*testNode{founder, n})
 	})
 }
 
 // A laptop is a host that changes networks. Its connections from the old one vanish.
 type laptop struct{ moved atomic.Bool }
 
+// configure makes the node dial from the laptop's current address. Once moved is set, earlier connections go silent.
 func (l *laptop) configure(tn *testNode) {
-	var stays atomic.Bool
-	at := func() (ip string, gone *atomic.Bool) {
+	var neverGone atomic.Bool
+	current := func() (ip string, gone *atomic.Bool) {
 		if l.moved.Load() {
-			return "198.18.2.2", &stays
+			return "198.18.2.2", &neverGone
 		}
 		return "198.18.1.2", &l.moved
 	}
-	tn.hosts = func() []netip.Addr { ip, _ := at(); return ips(ip) }
+	tn.hosts = func() []netip.Addr { ip, _ := current(); return ips(ip) }
 	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-		ip, gone := at()
+		ip, gone := current()
 		conn, err := tn.nw.net.Host(ip).Dial(ctx, address)
 		if err != nil {
 			return nil, err
@@ -99,10 +101,13 @@ func (l *laptop) configure(tn *testNode) {
 	}
 }
 
+// A relayed server and a client move to another network at the same time. Within six seconds, calls work again in all
+// directions, and no node is declared dead.
 func TestLaptopChangesNetworks(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		var l laptop
-		relay, other, edge := n.public[0], n.edges[0], n.addEdge(l.configure)
+		relay, other := n.public[0], n.edges[0]
+		edge := n.addEdge(l.configure)
 		n.settle(1)
 		client := n.joinClient(50, relay, l.configure)
 		n.others = append(n.others, client)
@@ -127,13 +132,13 @@ func TestLaptopChangesNetworks(t *testing.T) {
 // address returns soon.
 func TestStreamSurvivesABriefLossOfItsAddress(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		var gone atomic.Bool
-		var missed atomic.Int32
+		var addressGone atomic.Bool
+		var missed atomic.Int32 // how often the node has read its addresses while that one was gone
 		var received atomic.Int64
 		server := nw.startFounder(withEcho, serveBulk(&received))
 		n := nw.joinServer(1, server, func(tn *testNode) {
 			tn.hosts = func() []netip.Addr {
-				if gone.Load() {
+				if addressGone.Load() {
 					missed.Add(1)
 					return ips("10.9.9.9")
 				}
@@ -150,14 +155,14 @@ func TestStreamSurvivesABriefLossOfItsAddress(t *testing.T) {
 			_ = sink(s, &received)
 			ended.Store(true)
 		}()
-		gone.Store(true)
+		addressGone.Store(true)
 		nw.waitFor(10*time.Second, "the node misses the address", func() bool { return missed.Load() > 0 })
-		gone.Store(false)
+		addressGone.Store(false)
 		nw.advance(10 * time.Second)
 		if ended.Load() {
 			t.Error("a brief loss ended the stream")
 		}
-		gone.Store(true)
+		addressGone.Store(true)
 		nw.waitFor(7*time.Second, "a lasting loss ends the stream", ended.Load)
 	})
 }

@@ -41,7 +41,8 @@ func (a *attacker) expectDenied(victim *testNode, method, reason string) {
 	if status.Code(err) != codes.PermissionDenied || status.Convert(err).Message() != "refused "+method+": "+reason {
 		a.nw.t.Errorf("got  %v\nwant %s", err, reason)
 	}
-	a.nw.advance(time.Second) // the connection is closed
+	a.nw.advance(time.Second) // until the victim has closed the connection
+	// With the highest epoch, CloseBelow counts every connection to the victim that is still open.
 	if n := a.registry.CloseBelow(victim.ID(), math.MaxUint64); n > 0 {
 		a.nw.t.Errorf("%d connections are still open after %s", n, method)
 	}
@@ -51,62 +52,67 @@ func (a *attacker) expectDenied(victim *testNode, method, reason string) {
 func TestGossipPortRefusesNonMembers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
 		nw.settle()
-		other := nw.foreignFounder(f)
-		other.genesis = f.genesis() // so that the attacker's side of the handshake accepts the victim
+		foreigner := nw.foreignFounder(founder)
+		foreigner.genesis = founder.genesis() // so that the attacker's side of the handshake accepts the victim
 		memberChain := n1.self.Member().Chain()
-		check := expectUnchanged(f, n1)
+		check := expectUnchanged(founder, n1)
 		for _, c := range []struct {
 			what   string
 			who    *attacker
-			leaf   func(a *attacker)
+			leaf   func(a *attacker) // replaces the attacker's certificate; optional
 			reason string
 		}{
-			{"without a network", nw.unauthenticatedAttacker("10.0.9.1", f), withoutNetwork, "its leaf is for another network"},
-			{"without a chain", nw.unauthenticatedAttacker("10.0.9.2", f), nil, "parse chain: truncated input: 0 bytes left, need 1"},
-			{"of another network", nw.foreignFounder(f), nil, "its leaf is for another network"},
-			{"with a chain of another network", other, withChain(other.chain), "verify chain: link 1: belongs to network"},
-			{"with a member's chain", nw.unauthenticatedAttacker("10.0.9.3", f), withChain(memberChain), "the chain is " + n1.ID().Short() + "'s"},
+			{"without a network", nw.unauthenticatedAttacker("10.0.9.1", founder), withoutNetwork, "its leaf is for another network"},
+			{"without a chain", nw.unauthenticatedAttacker("10.0.9.2", founder), nil,
+				"parse chain: truncated input: 0 bytes left, need 1"},
+			{"of another network", nw.foreignFounder(founder), nil, "its leaf is for another network"},
+			{"with a chain of another network", foreigner, withChain(foreigner.chain), "verify chain: link 1: belongs to network"},
+			{"with a member's chain", nw.unauthenticatedAttacker("10.0.9.3", founder), withChain(memberChain),
+				"the chain is " + n1.ID().Short() + "'s"},
 		} {
 			if c.leaf != nil {
 				c.leaf(c.who)
 			}
-			c.who.genesis = f.genesis()
+			c.who.genesis = founder.genesis()
 			if strings.HasPrefix(c.reason, "verify chain") {
-				c.reason += " " + chainNetwork(c.who) + ", expected " + f.genesis().Network().String()
+				c.reason += " " + chainNetwork(c.who) + ", expected " + founder.genesis().Network().String()
 			}
 			for _, method := range gossipMethods() {
 				t.Log(c.what, method)
-				c.who.expectDenied(f, method, "not a member of this network: "+c.reason)
+				c.who.expectDenied(founder, method, "not a member of this network: "+c.reason)
 			}
 		}
 		check()
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
+// chainNetwork returns the ID of the network that the attacker's chain belongs to.
 func chainNetwork(a *attacker) string { return a.chain.Links()[0].Network.String() }
 
 // A client-mode member is refused what only server-mode members may do.
 func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
 		nw.settle()
-		client := nw.admittedAttacker("10.0.9.1", f, pki.Client)
-		check := expectUnchanged(f, n1)
+		client := nw.admittedAttacker("10.0.9.1", founder, pki.Client)
+		check := expectUnchanged(founder, n1)
 		for _, rule := range transport.Table() {
 			if !rule.Client && !rule.Anonymous {
-				client.expectDenied(f, rule.Method, "not allowed in client mode")
+				client.expectDenied(founder, rule.Method, "not allowed in client mode")
 			}
 		}
+		// A client may call Exchange, but may not send hints about other members in it.
 		hint := wire.Encode(gossip.ExchangeRequest{Hints: []gossip.Hint{{ID: n1.ID(), Incarnation: 1 << 40, Sequence: 1}}})
-		_, err := client.gossip(f).Exchange(context.Background(), hint.(*gossippb.ExchangeRequest))
+		_, err := client.gossip(founder).Exchange(context.Background(), hint.(*gossippb.ExchangeRequest))
 		expectErrorContains(t, err, "read exchange: a client-mode member hints at nobody")
 		// The Registration port does not serve Gossip methods either.
-		conn, _, err := transport.DialRegistration(context.Background(), client.host.Dial, f.Info().Register, client.genesis.Network().Pin())
+		conn, _, err := transport.DialRegistration(context.Background(), client.host.Dial, founder.Info().Register,
+			client.genesis.Network().Pin())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +122,7 @@ func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 		}
 		_ = conn.Close()
 		check()
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
@@ -124,45 +130,47 @@ func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 // certificate, and closes connections that are already open.
 func TestRevokedEpochIsRefused(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
 		nw.settle()
-		thief := nw.unauthenticatedAttacker("10.0.9.1", f)
+		thief := nw.unauthenticatedAttacker("10.0.9.1", founder)
 		thief.leaf.Store(n1.self.Leaf()) // certificate and key, as if read from the node's memory
-		if _, err := thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
+		if _, err := thief.gossip(founder).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Fatalf("before the revocation: %v", err)
 		}
+
+		// Raise the owner's minimum epoch above that of the stolen certificate, by editing its data directory.
 		n1.stop()
-		d, err := store.Open(n1.dir)
+		dir, err := store.Open(n1.dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		saved, err := d.Load()
+		saved, err := dir.Load()
 		if err != nil {
 			t.Fatal(err)
 		}
 		saved.Own.MinEpoch = saved.Own.Epoch + 1
 		saved.Own.Epoch++
-		if err := d.Save(gossip.Save{Own: &saved.Own}); err != nil {
+		if err := dir.Save(gossip.Save{Own: &saved.Own}); err != nil {
 			t.Fatal(err)
 		}
-		_ = d.Close()
+		_ = dir.Close()
 		n1.start()
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 		nw.waitFor(100*time.Millisecond, "the thief's open connection is closed", func() bool {
 			return len(thief.registry.Chains()) == 0
 		})
-		_, err = thief.gossip(f).Exchange(context.Background(), &gossippb.ExchangeRequest{})
+		_, err = thief.gossip(founder).Exchange(context.Background(), &gossippb.ExchangeRequest{})
 		expectErrorContains(t, err, "is revoked, ")
-		stopAll([]*testNode{f, n1})
+		stopAll([]*testNode{founder, n1})
 	})
 }
 
 // forge returns a certificate with the key and extensions of an existing one, and a different validity period. If
 // tamper is not nil, it modifies the identity extension.
-func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, tamper func(vouch []byte)) *pki.Leaf {
+func (a *attacker) forge(original *pki.Leaf, notBefore, notAfter time.Time, tamper func(extension []byte)) *pki.Leaf {
 	a.nw.t.Helper()
-	old, err := x509.ParseCertificate(of.Certificate.Certificate[0])
+	old, err := x509.ParseCertificate(original.Certificate.Certificate[0])
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
@@ -170,20 +178,21 @@ func (a *attacker) forge(of *pki.Leaf, notBefore, notAfter time.Time, tamper fun
 		SerialNumber: big.NewInt(1), Subject: old.Subject, NotBefore: notBefore, NotAfter: notAfter, KeyUsage: old.KeyUsage,
 		ExtKeyUsage: old.ExtKeyUsage, BasicConstraintsValid: true,
 	}
+	const identityOID, chainOID = "2.25.1793266418.1", "2.25.1793266418.2"
 	for _, e := range old.Extensions {
-		if e.Id.String() == "2.25.1793266418.1" || e.Id.String() == "2.25.1793266418.2" {
+		if e.Id.String() == identityOID || e.Id.String() == chainOID {
 			value := append([]byte(nil), e.Value...)
-			if tamper != nil && e.Id.String() == "2.25.1793266418.1" {
+			if tamper != nil && e.Id.String() == identityOID {
 				tamper(value)
 			}
 			template.ExtraExtensions = append(template.ExtraExtensions, pkix.Extension{Id: e.Id, Value: value})
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, old.PublicKey, of.Certificate.PrivateKey)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, old.PublicKey, original.Certificate.PrivateKey)
 	if err != nil {
 		a.nw.t.Fatal(err)
 	}
-	return &pki.Leaf{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: of.Certificate.PrivateKey}}
+	return &pki.Leaf{Certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: original.Certificate.PrivateKey}}
 }
 
 // The handshake rejects a member's certificate that has expired, has been re-dated by a thief of its key, has an
@@ -202,7 +211,7 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 		}
 		now, live := time.Now(), n1.self.Leaf()
 		flipSignature := func(b []byte) { b[len(b)-1] ^= 1 }
-		raiseEpoch := func(b []byte) { b[1+32+32+7]++ }
+		raiseEpoch := func(b []byte) { b[1+32+32+7]++ } // the last byte of the epoch in the identity extension
 		check := expectUnchanged(f, n1, joiner)
 		for _, c := range []struct {
 			what, reason string
@@ -226,7 +235,7 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 			_, err := joiner.Join(context.Background(), token, thief.serve(fake))
 			expectErrorContains(t, err, c.reason)
 			fake.expectOnlyHellos(t, 0)
-			thief.pool.Keep(func(id pki.ID) bool { return id != f.ID() })
+			thief.pool.Keep(func(id pki.ID) bool { return id != f.ID() }) // so that the next case dials with its own certificate
 		}
 		check()
 		thief.leaf.Store(live)

@@ -20,26 +20,28 @@ import (
 func TestIsolatedNodeSaysWhy(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		var down atomic.Bool
-		n := nw.joinServer(1, f, func(tn *testNode) {
+		founder := nw.startFounder()
+		var linkDown atomic.Bool
+		n := nw.joinServer(1, founder, func(tn *testNode) {
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				if down.Load() {
+				if linkDown.Load() {
 					return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ENETUNREACH}
 				}
 				return dial(ctx, address)
 			}
 		})
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
-		down.Store(true)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n}, 1)
+
+		// For five minutes, the node's link is down. For five more, only its peer is.
+		linkDown.Store(true)
 		n.self.Member().Registry.CloseAll()
-		f.kill()
+		founder.kill()
 		nw.advance(5 * time.Minute)
-		down.Store(false)
+		linkDown.Store(false)
 		nw.advance(5 * time.Minute)
-		f.start()
-		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, n}, 1)
+		founder.start()
+		nw.waitForAlivePeers(rejoinTimeout, []*testNode{founder, n}, 1)
 		nw.waitFor(10*time.Second, "the node reports that it has reconnected", func() bool {
 			return len(n.eventDetails(gossip.KindIsolated)) == 3
 		})
@@ -47,7 +49,7 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 		expectErrorContains(t, errors.New(events[0]), "cannot reach any peer: Error while dialing: dial tcp: network is unreachable; check this machine's network connection")
 		expectErrorContains(t, errors.New(events[1]), "g2g seeds add")
 		expectErrorContains(t, errors.New(events[2]), "reconnected to a peer")
-		stopAll([]*testNode{f, n})
+		stopAll([]*testNode{founder, n})
 	})
 }
 
@@ -65,8 +67,8 @@ func (c *narrowConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Behind an MTU black hole, both a join and an isolated member name the MTU. Both recover with the
-// link.
+// Behind a link that silently drops large packets, both the error of a join and the event of an isolated member name the
+// MTU. The member reconnects once the link is repaired.
 func TestMTUBlackHoleIsNamed(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var narrow atomic.Bool
@@ -80,14 +82,15 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 				return &narrowConn{Conn: c}, nil
 			}
 		}
-		f := nw.startFounder(behindLink)
-		n := nw.joinServer(1, f, behindLink)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
+		founder := nw.startFounder(behindLink)
+		n := nw.joinServer(1, founder, behindLink)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n}, 1)
 		n.stop()
 		narrow.Store(true)
 		n.start()
 
-		_, _, err := n.dialer.DialRegistration(nw.t.Context(), f.newToken(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
+		_, _, err := n.dialer.DialRegistration(nw.t.Context(),
+			founder.newToken(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
 		if !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrCrowded) {
 			t.Errorf("DialRegistration: got %v, want ErrUnreachable and not ErrCrowded", err)
 		}
@@ -98,7 +101,7 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 		expectErrorContains(t, errors.New(n.eventDetails(gossip.KindIsolated)[0]),
 			"cannot reach any peer: "+transport.ErrHandshakeTimeout.Error()+"; if the peers are running, check the path MTU with ping ")
 		narrow.Store(false)
-		nw.waitForAlivePeers(rejoinTimeout, []*testNode{f, n}, 1)
-		stopAll([]*testNode{f, n})
+		nw.waitForAlivePeers(rejoinTimeout, []*testNode{founder, n}, 1)
+		stopAll([]*testNode{founder, n})
 	})
 }

@@ -39,18 +39,20 @@ func (m *regions) latency(from, to netip.Addr) time.Duration {
 	return time.Duration(rtt / 2 * max(0.5, 1+m.jitter*m.random.NormFloat64()))
 }
 
-func (m *regions) move(a *testNode, region int) {
+// move places a node in a region, which changes its latencies at once.
+func (m *regions) move(tn *testNode, region int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.of[m.host(a)] = region
+	m.of[m.host(tn)] = region
 }
 
 func (m *regions) host(tn *testNode) netip.Addr {
 	return netip.MustParseAddrPort(tn.cfg.Gossip.Listen).Addr()
 }
 
-// inRegions runs n nodes, of which the i-th is in region of(i).
-func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(nw *testNetwork, m *regions, nodes []*testNode)) {
+// inRegions runs f with n nodes, of which the i-th is in region regionOf(i). jitter is the standard deviation of each
+// delay, as a fraction of that delay. The race detector changes the count to half of n, but at least 8.
+func inRegions(t *testing.T, n int, jitter float64, regionOf func(int) int, f func(nw *testNetwork, m *regions, nodes []*testNode)) {
 	t.Helper()
 	if testenv.Race {
 		n = max(8, n/2)
@@ -61,7 +63,7 @@ func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(nw 
 		nw := &testNetwork{t: t, net: memnet.New(m.latency)}
 		var nodes []*testNode
 		for i := range n {
-			place := func(tn *testNode) { m.move(tn, of(i)) }
+			place := func(tn *testNode) { m.move(tn, regionOf(i)) }
 			if i == 0 {
 				nodes = append(nodes, nw.startFounder(place))
 				continue
@@ -75,17 +77,17 @@ func inRegions(t *testing.T, n int, jitter float64, of func(int) int, f func(nw 
 }
 
 // mismatch describes how a node's latency groups differ from the regions, or returns "".
-func (m *regions) mismatch(a *testNode, nodes []*testNode) string {
+func (m *regions) mismatch(tn *testNode, nodes []*testNode) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	want := map[time.Duration][]string{}
-	for _, b := range nodes {
-		if b != a {
-			band := bands[m.of[m.host(a)]^m.of[m.host(b)]]
-			want[band] = append(want[band], b.name)
+	namesByBand := map[time.Duration][]string{}
+	for _, peer := range nodes {
+		if peer != tn {
+			band := bands[m.of[m.host(tn)]^m.of[m.host(peer)]]
+			namesByBand[band] = append(namesByBand[band], peer.name)
 		}
 	}
-	s := a.gossipSnapshot()
+	s := tn.gossipSnapshot()
 	var got, wanted []string
 	for _, g := range s.Groups {
 		var names []string
@@ -95,17 +97,18 @@ func (m *regions) mismatch(a *testNode, nodes []*testNode) string {
 		slices.Sort(names)
 		got = append(got, strings.Join(names, " "))
 	}
+	// The snapshot lists the farthest group first.
 	for _, band := range slices.Backward(bands[:]) {
-		slices.Sort(want[band])
-		if len(want[band]) > 0 {
-			wanted = append(wanted, strings.Join(want[band], " "))
+		slices.Sort(namesByBand[band])
+		if len(namesByBand[band]) > 0 {
+			wanted = append(wanted, strings.Join(namesByBand[band], " "))
 		}
 	}
 	if !slices.Equal(got, wanted) {
-		return fmt.Sprintf("%s has the groups %q, want %q", a.name, got, wanted)
+		return fmt.Sprintf("%s has the groups %q, want %q", tn.name, got, wanted)
 	}
 	if len(s.Order) != len(nodes)-1 {
-		return fmt.Sprintf("%s has %d peers in its query order, want %d", a.name, len(s.Order), len(nodes)-1)
+		return fmt.Sprintf("%s has %d peers in its query order, want %d", tn.name, len(s.Order), len(nodes)-1)
 	}
 	return ""
 }
@@ -131,13 +134,12 @@ func (m *regions) waitForGroups(nw *testNetwork, limit time.Duration, nodes []*t
 	}
 }
 
-// minutes returns the virtual duration of a long test: TEST_MINUTES if that is set, and otherwise few, which keeps the
-// suite quick.
-func minutes(few int) time.Duration {
+// minutes returns the virtual duration of a long test: TEST_MINUTES minutes if that is set, and otherwise count minutes.
+func minutes(count int) time.Duration {
 	if n, err := strconv.Atoi(os.Getenv("TEST_MINUTES")); err == nil && n > 0 {
-		few = n
+		count = n
 	}
-	return time.Duration(few) * time.Minute
+	return time.Duration(count) * time.Minute
 }
 
 // With 24 nodes in four regions and 10% jitter, the latency groups match the regions, stay stable, and follow a node
@@ -146,22 +148,25 @@ func TestGroupsAreTheRegions(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	inRegions(t, 24, .10, func(i int) int { return i % 4 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
-		t.Logf("every node has the true groups %s after the last join", m.waitForGroups(nw, time.Minute, nodes))
-		seen := make([]uint64, len(nodes))
-		for i, a := range nodes {
-			seen[i] = a.regroupings(0)
+		took := m.waitForGroups(nw, time.Minute, nodes)
+		t.Logf("every node has the true groups %s after the last join", took)
+
+		regroupedBefore := make([]uint64, len(nodes))
+		for i, tn := range nodes {
+			regroupedBefore[i] = tn.regroupings(0)
 		}
 		nw.advance(minutes(2))
-		for i, a := range nodes {
-			if n := a.regroupings(seen[i]); n > 0 {
-				t.Errorf("%s regrouped %d times although no node had moved", a.name, n)
+		for i, tn := range nodes {
+			if n := tn.regroupings(regroupedBefore[i]); n > 0 {
+				t.Errorf("%s regrouped %d times although no node had moved", tn.name, n)
 			}
 		}
 		m.waitForGroups(nw, 0, nodes)
 
-		far := nodes[5] // from region 1 to region 2: 200 ms further from those it was among
-		m.move(far, 2)
-		t.Logf("a node that moved is regrouped by all after %s", m.waitForGroups(nw, 6*time.Minute, nodes))
+		moved := nodes[5] // moves from region 1 to region 2, 200 ms away from its former neighbors
+		m.move(moved, 2)
+		took = m.waitForGroups(nw, 6*time.Minute, nodes)
+		t.Logf("a node that moved is regrouped by all after %s", took)
 	})
 }
 
@@ -175,6 +180,7 @@ func (tn *testNode) regroupings(seen uint64) (n uint64) {
 	return n - seen
 }
 
+// Nodes in a single region form one latency group, which jitter has not split two minutes later.
 func TestOneSiteIsOneGroup(t *testing.T) {
 	testenv.Long(t)
 	inRegions(t, 8, .10, func(int) int { return 0 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
@@ -191,28 +197,30 @@ func TestRTTSamplesExcludeHandshakes(t *testing.T) {
 	parallel(t)
 	inRegions(t, 20, 0, func(i int) int { return i % 2 }, func(nw *testNetwork, m *regions, nodes []*testNode) {
 		nw.advance(time.Minute)
-		for _, a := range nodes[:2] {
-			if _, err := a.Rotate(context.Background(), true); err != nil {
+		// Revoking their certificates forces two nodes to open new connections.
+		for _, tn := range nodes[:2] {
+			if _, err := tn.Rotate(context.Background(), true); err != nil {
 				t.Error(err)
 			}
 			nw.advance(10 * time.Second)
 		}
 		nw.advance(time.Minute)
-		for i, a := range nodes {
-			of := map[string]int{}
-			for j, b := range nodes {
-				of[b.name] = (i ^ j) & 1
+		for i, tn := range nodes {
+			// The band is 0 for a peer in the same region, and 1 for a peer in the other.
+			bandOf := map[string]int{}
+			for j, peer := range nodes {
+				bandOf[peer.name] = (i ^ j) & 1
 			}
-			for _, p := range a.gossipSnapshot().Peers {
-				if p.ID == a.ID() {
-					t.Errorf("%s measures itself", a.name)
+			for _, p := range tn.gossipSnapshot().Peers {
+				if p.ID == tn.ID() {
+					t.Errorf("%s measures itself", tn.name)
 				}
 				if p.Path.N < latency.Enough {
-					t.Errorf("%s measured %s %d times, want at least %d", a.name, p.Name, p.Path.N, latency.Enough)
+					t.Errorf("%s measured %s %d times, want at least %d", tn.name, p.Name, p.Path.N, latency.Enough)
 				}
 				for _, s := range p.Path.Samples {
-					if want := bands[of[p.Name]]; s.RTT != want {
-						t.Errorf("%s: a round trip to %s took %s, the network takes %s", a.name, p.Name, s.RTT, want)
+					if want := bands[bandOf[p.Name]]; s.RTT != want {
+						t.Errorf("%s: a round trip to %s took %s, the network takes %s", tn.name, p.Name, s.RTT, want)
 					}
 				}
 			}

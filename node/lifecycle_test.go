@@ -58,35 +58,35 @@ var stoppableMethods = map[string]func(context.Context, *Node) error{
 func TestCloseStopsTheNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
-		a := nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Source = "application" })
-		changes := a.Events(ctx)
-		if err := a.Run(ctx); !errors.Is(err, ErrRunning) {
+		founder := nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Source = "application" })
+		events := founder.Events(ctx)
+		if err := founder.Run(ctx); !errors.Is(err, ErrRunning) {
 			t.Errorf("a second Run: got %v, want ErrRunning", err)
 		}
-		if _, err := a.Peers(ctx); err != nil {
+		if _, err := founder.Peers(ctx); err != nil {
 			t.Errorf("Peers after a second Run: %v", err)
 		}
-		for range 2 {
-			if err := a.Close(); err != nil {
+		for range 2 { // a second Close succeeds too
+			if err := founder.Close(); err != nil {
 				t.Error(err)
 			}
 		}
-		if err := <-a.runErr; err != nil {
+		if err := <-founder.runErr; err != nil {
 			t.Errorf("Run: %v", err)
 		}
-		for range changes {
+		for range events {
 			continue // the sequence must end
 		}
 		for name, use := range stoppableMethods {
-			if err := use(ctx, a.Node); !errors.Is(err, ErrStopped) {
+			if err := use(ctx, founder.Node); !errors.Is(err, ErrStopped) {
 				t.Errorf("%s on a stopped node: got %v, want ErrStopped", name, err)
 			}
 		}
-		if err := a.Leave(ctx); err != nil {
+		if err := founder.Leave(ctx); err != nil {
 			t.Errorf("Leave of a stopped node: %v", err)
 		}
-		a.start() // in the same data directory
-		a.stop()
+		founder.start() // in the same data directory
+		founder.stop()
 	})
 }
 
@@ -140,33 +140,33 @@ func TestInfoDuringStart(t *testing.T) {
 // A stopping node lets unary and streaming application calls finish. Meanwhile, its snapshot shows that it is leaving.
 func TestStopLetsCallsFinish(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder(withEcho)
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		founder := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 		conn := n1.dialPeer("n0")
-		const takes = 10 * time.Second
+		const callTime = 10 * time.Second
 		unary, stream := make(chan error, 1), make(chan error, 1)
-		go func() { unary <- callEcho(conn, takes) }()
+		go func() { unary <- callEcho(conn, callTime) }()
 		go func() {
 			s, err := conn.NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, echoStream)
 			if err == nil {
-				err = errors.Join(s.SendMsg(durationpb.New(takes)), s.CloseSend(), s.RecvMsg(new(durationpb.Duration)))
+				err = errors.Join(s.SendMsg(durationpb.New(callTime)), s.CloseSend(), s.RecvMsg(new(durationpb.Duration)))
 			}
 			stream <- err
 		}()
 		nw.advance(time.Second)
 		leaving := make(chan bool, 1)
-		time.AfterFunc(takes/2, func() {
-			p, err := f.Picture(context.Background())
+		time.AfterFunc(callTime/2, func() {
+			p, err := founder.Picture(context.Background())
 			leaving <- err == nil && p.Leaving && p.Gossip != nil
 		})
 		began := time.Now()
-		f.stop()
+		founder.stop()
 		if !<-leaving {
 			t.Error("the snapshot does not show Leaving while calls finish")
 		}
-		if took := time.Since(began); took < takes-2*time.Second || took > takes+2*time.Second {
-			t.Errorf("the node stopped after %s, want about %s", took, takes)
+		if took := time.Since(began); took < callTime-2*time.Second || took > callTime+2*time.Second {
+			t.Errorf("the node stopped after %s, want about %s", took, callTime)
 		}
 		for _, ended := range []chan error{unary, stream} {
 			if err := <-ended; err != nil {
@@ -180,18 +180,18 @@ func TestStopLetsCallsFinish(t *testing.T) {
 // The handler of a long-lived stream learns from Stopping that its node stops, and so does not delay the shutdown.
 func TestLongLivedStreamsEndOnStopping(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		var f *testNode
-		f = nw.startFounder(func(tn *testNode) {
+		var founder *testNode
+		founder = nw.startFounder(func(tn *testNode) {
 			tn.editOptions = func(o *Options) {
 				o.Services = func(r grpc.ServiceRegistrar) {
 					r.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Watch", Streams: []grpc.StreamDesc{{
-						StreamName: "Stream", ServerStreams: true, Handler: func(any, grpc.ServerStream) error { <-f.Stopping(); return nil },
+						StreamName: "Stream", ServerStreams: true, Handler: func(any, grpc.ServerStream) error { <-founder.Stopping(); return nil },
 					}}}, nil)
 				}
 			}
 		})
-		n1 := nw.joinServer(1, f)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 		s, err := n1.dialPeer("n0").NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true}, "/test.Watch/Stream")
 		if err == nil {
 			err = errors.Join(s.SendMsg(new(durationpb.Duration)), s.CloseSend())
@@ -201,7 +201,7 @@ func TestLongLivedStreamsEndOnStopping(t *testing.T) {
 		}
 		nw.advance(time.Second)
 		began := time.Now()
-		f.stop()
+		founder.stop()
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("the node stopped after %s, want at most 5s", took)
 		}

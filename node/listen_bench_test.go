@@ -50,13 +50,13 @@ func BenchmarkListen(b *testing.B) {
 	for _, load := range []struct {
 		name, unit          string
 		conns, writes, size int
-		amount              float64
+		amount              float64 // the work of one iteration, in megabytes or connections
 	}{
 		{"bulk", "MB/s", 1, 4096, 64 << 10, 4096 * 64 << 10 / 1e6},
 		{"connect", "conns/s", 200, 1, 1, 200},
 	} {
 		b.Run(load.name, func(b *testing.B) {
-			var rates [2][]float64
+			var rates [2][]float64 // in the order of dials: g2g, then TLS
 			var ratios []float64
 			data := make([]byte, load.size)
 			for b.Loop() {
@@ -73,7 +73,8 @@ func BenchmarkListen(b *testing.B) {
 					}
 					rates[i] = append(rates[i], load.amount/time.Since(began).Seconds())
 				}
-				ratios = append(ratios, rates[0][len(ratios)]/rates[1][len(ratios)])
+				iteration := len(ratios)
+				ratios = append(ratios, rates[0][iteration]/rates[1][iteration])
 			}
 			for unit, values := range map[string][]float64{"g2g-" + load.unit: rates[0], "tls-" + load.unit: rates[1], "ratio": ratios} {
 				slices.Sort(values)

@@ -37,7 +37,7 @@ func TestConnConformance(t *testing.T) {
 	nodes := nodetest.Start(t, 3, func(i int, cfg *node.Config, _ *node.Options) {
 		cfg.Relay.Rate = 0
 		if i == 2 {
-			cfg.Gossip.Advertise = []string{"127.0.0.1:1"} // refuses connections
+			cfg.Gossip.Advertise = []string{"127.0.0.1:1"} // refuses connections, so this node needs a relay
 		}
 	})
 	for path, to := range map[string]*node.Node{"self": nodes[1], "direct": nodes[0], "relay": nodes[2]} {
@@ -46,7 +46,8 @@ func TestConnConformance(t *testing.T) {
 			t.Run(path+"/"+first, func(t *testing.T) {
 				nettest.TestConn(t, func() (c1, c2 net.Conn, stop func(), err error) {
 					c1 = dialWhenReachable(t, func() (net.Conn, error) { return nodes[1].DialContext(t.Context(), "tcp", l.Addr().String()) })
-					if c2, err = l.Accept(); first == "accepted" {
+					c2, err = l.Accept()
+					if first == "accepted" {
 						c1, c2 = c2, c1
 					}
 					return c1, c2, func() { _, _ = c1.Close(), c2.Close() }, err
@@ -87,6 +88,8 @@ func TestListenAndDialWithSidecars(t *testing.T) {
 		}
 		_, _ = ends[0].Close(), ends[1].Close()
 	}
+
+	// The sidecar also reaches its own route.
 	own := testutil.Must(sidecar.DialContext(t.Context(), "tcp", "node-1:routed"))
 	defer own.Close()
 	testutil.NoError(t, testutil.Must(backend.Accept()).Close())

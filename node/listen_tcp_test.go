@@ -33,6 +33,7 @@ const streamText = "a text whose length, 41, is a prime count"
 
 var streamData = []byte(strings.Repeat(streamText, 1<<15))
 
+// streamBytes returns n bytes of the endless stream that each end sends, starting at offset.
 func streamBytes(offset, n int) []byte { return streamData[offset%len(streamText):][:n] }
 
 // errorKind classifies an error by the properties that an application can test for.
@@ -77,15 +78,21 @@ func (e *connEnd) readUpTo(n int, within time.Duration) error {
 	return nil
 }
 
-// step makes one operation, and describes the part of its result that does not depend on timing or buffer sizes.
+// step makes one operation, and describes the part of its result that does not depend on timing or buffer sizes. The
+// value of op selects the operation: 0 to 2 write size bytes, 3 and 4 fill the buffers, 5 reads some data, 6 and 7 read
+// all data, 8 uses an expired deadline, 9 half-closes, and 10 closes.
 func (e *connEnd) step(op, size int, pause func()) string {
-	const patience, brief = 30 * time.Second, 2 * time.Millisecond
+	const (
+		patience = 30 * time.Second     // for an operation that must finish
+		brief    = 2 * time.Millisecond // for an operation that may block
+	)
 	unread := e.other.written - e.read
 	e.pending = e.pending || op < 5
 	switch {
 	case op < 5 && e.shut:
 		return "write: " + errorKind(e.write(size, patience))
 	case op < 5 && e.other.closed:
+		// The first writes to a closed end may succeed, until its reset arrives.
 		var err error
 		for end := time.Now().Add(patience); err == nil && time.Now().Before(end); pause() {
 			err = e.write(1+size, patience)
@@ -100,8 +107,9 @@ func (e *connEnd) step(op, size int, pause func()) string {
 		return "write: " + errorKind(err)
 	case op < 5:
 		var err error
-		for moved := -1; moved < e.written; pause() {
-			moved = e.written
+		// Write until a write makes no progress.
+		for writtenBefore := -1; writtenBefore < e.written; pause() {
+			writtenBefore = e.written
 			err = e.write(1<<20, brief)
 		}
 		return "fill the buffers: " + errorKind(err)
@@ -116,15 +124,20 @@ func (e *connEnd) step(op, size int, pause func()) string {
 	case op < 8:
 		err := e.readUpTo(unread, patience)
 		e.other.pending = false
-		if within := map[bool]time.Duration{true: patience, false: brief}[e.other.shut]; err == nil {
+		// One more read returns EOF if the other end has finished writing, and otherwise times out.
+		within := brief
+		if e.other.shut {
+			within = patience
+		}
+		if err == nil {
 			err = e.readUpTo(1, within)
 		}
 		return "read all and then more: " + errorKind(err)
 	case op == 8:
-		set := e.SetDeadline(time.Now().Add(-time.Second))
-		_, read := e.Read(make([]byte, size%2))
-		_, written := e.Write(make([]byte, size/2%2))
-		return fmt.Sprintf("use after the deadline: %s, %s, %s", errorKind(set), errorKind(read), errorKind(written))
+		deadlineErr := e.SetDeadline(time.Now().Add(-time.Second))
+		_, readErr := e.Read(make([]byte, size%2))
+		_, writeErr := e.Write(make([]byte, size/2%2))
+		return fmt.Sprintf("use after the deadline: %s, %s, %s", errorKind(deadlineErr), errorKind(readErr), errorKind(writeErr))
 	case op == 9:
 		err := e.Conn.(interface{ CloseWrite() error }).CloseWrite()
 		if errors.Is(err, syscall.ENOTCONN) { // the kernel has already forgotten the connection
@@ -143,11 +156,14 @@ func (e *connEnd) isTCP() bool { _, ok := e.Conn.(*net.TCPConn); return ok }
 // playSequence makes the operations that a seed chooses on both ends of a connection, and lists their results.
 // Pause waits until written data has reached the other end.
 func playSequence(seed uint64, dialed, accepted net.Conn, pause func()) (results []string) {
-	random, ends := rand.New(rand.NewPCG(seed, 79)), [2]*connEnd{{Conn: dialed}, {Conn: accepted}}
+	random := rand.New(rand.NewPCG(seed, 79))
+	ends := [2]*connEnd{{Conn: dialed}, {Conn: accepted}}
 	ends[0].other, ends[1].other = ends[1], ends[0]
 	defer func() { _, _ = dialed.Close(), accepted.Close() }()
 	for range 14 {
-		i, op, size := random.IntN(2), random.IntN(11), random.IntN(1<<(2*random.IntN(11)))
+		i := random.IntN(2)
+		op := random.IntN(11)
+		size := random.IntN(1 << (2 * random.IntN(11))) // below 1 MiB, with a bias toward small sizes
 		results = append(results, fmt.Sprintf("%s, size %d: %s", []string{"dialer", "server"}[i], size, ends[i].step(op, size, pause)))
 	}
 	return results
@@ -159,6 +175,7 @@ func TestConnectionsBehaveLikeTCP(t *testing.T) {
 	tcp := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer tcp.Close()
 	var want [][]string
+	// Record the results of each sequence on a real TCP connection.
 	for seed := range uint64(testenv.ByTier(60, 200, 2000)) {
 		want = append(want, playSequence(seed, testutil.Must(net.Dial("tcp", tcp.Addr().String())), testutil.Must(tcp.Accept()), func() {}))
 	}
@@ -166,7 +183,7 @@ func TestConnectionsBehaveLikeTCP(t *testing.T) {
 		nodes := nw.startServers(2)
 		l := testutil.Must(nodes[0].Listen("pipe", Allow("*")))
 		for seed, want := range want {
-			dialed, accepted := nodes[min(1, seed%3)].connect("n0:pipe", l)
+			dialed, accepted := nodes[min(1, seed%3)].connect("n0:pipe", l) // every third time, n0 dials itself
 			if got := playSequence(uint64(seed), dialed, accepted, func() { nw.advance(50 * time.Millisecond) }); !slices.Equal(got, want) {
 				t.Errorf("seed %d:\n%s\nwith TCP:\n%s", seed, strings.Join(got, "\n"), strings.Join(want, "\n"))
 			}
@@ -177,13 +194,15 @@ func TestConnectionsBehaveLikeTCP(t *testing.T) {
 	})
 }
 
-// However much an end has written before it closes, the writes of the other end fail although it does not read.
+// However much an end has written before it closes, the writes of the other end fail, even though that other end has not
+// read the data.
 func TestWritesToAClosedEndFail(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		l := testutil.Must(nodes[0].Listen("pipe", Allow("*")))
 		kept, other := nodes[1].connect("n0:pipe", l) // shares the connection between the nodes
+		// Cover a node that dials itself and one that dials a peer, with either end as the one that closes.
 		for round := range 4 {
 			from, dialerCloses := nodes[round/2], round%2 == 0
 			ends := func() (closer, writer *connEnd) {
@@ -193,12 +212,12 @@ func TestWritesToAClosedEndFail(t *testing.T) {
 				}
 				return &connEnd{Conn: accepted}, &connEnd{Conn: dialed}
 			}
-			full := nw.writeToClosedEnd(ends, 1<<30)
+			capacity := nw.writeToClosedEnd(ends, 1<<30)
 			for _, unread := range []int{0, 1, 140_000} {
 				nw.writeToClosedEnd(ends, unread)
 			}
 			for less := 30_000; less < 300_000; less += 30_000 { // the last bytes wait in one buffer after another
-				nw.writeToClosedEnd(ends, full-less)
+				nw.writeToClosedEnd(ends, capacity-less)
 			}
 		}
 		nw.expectExchange("beside the resets", kept, other)
@@ -206,7 +225,9 @@ func TestWritesToAClosedEndFail(t *testing.T) {
 	})
 }
 
-// writeToClosedEnd closes one end after it has written up to unread bytes, and returns how many it could.
+// writeToClosedEnd closes one end after it has written up to unread bytes, and returns how many it could write. It checks
+// that the other end's writes then fail, and that this end can still read all the data. From 128 KiB of unread data on, a
+// reset may cut the data short.
 func (nw *testNetwork) writeToClosedEnd(ends func() (closer, writer *connEnd), unread int) int {
 	closer, writer := ends()
 	defer writer.Close()
@@ -216,7 +237,7 @@ func (nw *testNetwork) writeToClosedEnd(ends func() (closer, writer *connEnd), u
 	}
 	err = closer.Close()
 	size, limit := 50_000, 5*time.Second
-	if unread == 140_000 {
+	if unread == 140_000 { // this case checks that even single bytes lead to a failure
 		size, limit = 1, 20*time.Second
 	}
 	for end := time.Now().Add(limit); err == nil && time.Now().Before(end); nw.advance(limit / 20) {
@@ -227,8 +248,9 @@ func (nw *testNetwork) writeToClosedEnd(ends func() (closer, writer *connEnd), u
 			closer.written, writer.LocalAddr(), err)
 	}
 	err = writer.readUpTo(closer.written+1, time.Minute)
-	whole, cut := writer.read == closer.written && errors.Is(err, io.EOF), errorKind(err) == "read: broken"
-	if !whole && (!cut || unread < 128<<10) {
+	readAll := writer.read == closer.written && errors.Is(err, io.EOF)
+	wasReset := errorKind(err) == "read: broken"
+	if !readAll && (!wasReset || unread < 128<<10) {
 		nw.t.Errorf("%s read %d of %d bytes, and then %v", writer.LocalAddr(), writer.read, closer.written, err)
 	}
 	return closer.written
@@ -249,7 +271,7 @@ func TestSlowReaderThatWritesGetsEverything(t *testing.T) {
 			var err error
 			for ; err == nil; nw.advance(100 * time.Millisecond) {
 				err = reader.readUpTo(8000, time.Minute)
-				_ = reader.write(10, time.Second)
+				_ = reader.write(10, time.Second) // may fail, because the other end has closed
 			}
 			_ = reader.Close()
 			if reader.read != closer.written || !errors.Is(err, io.EOF) {

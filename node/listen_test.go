@@ -23,7 +23,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// connect returns both ends of a new connection to l. It cancels the dial's context at once.
+// connect dials address, which must lead to l, and returns both ends of the new connection. It cancels the dial's context
+// on return, which must not affect the connection.
 func (tn *testNode) connect(address string, l net.Listener) (dialed, accepted net.Conn) {
 	tn.nw.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -43,7 +44,7 @@ func (tn *testNode) expectDial(address string, want error, text string) {
 	expectContains(tn.nw.t, "dial "+address, fmt.Sprint(err), text)
 }
 
-// expectExchange sends a byte each way.
+// expectExchange sends a byte each way between a and b, and stops the test if that fails.
 func (nw *testNetwork) expectExchange(what string, a, b net.Conn) {
 	nw.t.Helper()
 	for _, ends := range [][2]net.Conn{{a, b}, {b, a}} {
@@ -72,40 +73,44 @@ func (nw *testNetwork) expectReset(what string, conns ...net.Conn) {
 func TestCloseDeliversWrittenData(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		nodes, random := nw.startServers(2), rand.New(rand.NewPCG(57, 1))
+		nodes := nw.startServers(2)
+		random := rand.New(rand.NewPCG(57, 1))
 		l := testutil.Must(nodes[0].Listen("sink", Allow("*")))
-		source := make([]byte, 256<<10)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(source)
+		payload := make([]byte, 256<<10)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(payload)
+		// In the first 100 rounds, every fifth connection is from n0 to itself. In the last six, the writer's node
+		// restarts. In odd rounds, the accepting end is the writer.
 		for round := range 106 {
-			from := nodes[1]
+			writerNode := nodes[1]
 			if round%5 == 0 && round < 100 {
-				from = nodes[0]
+				writerNode = nodes[0]
 			}
-			writer, reader := from.connect(l.Addr().String(), l)
+			writer, reader := writerNode.connect(l.Addr().String(), l)
 			if round%2 == 1 {
-				writer, reader, from = reader, writer, nodes[0]
+				writer, reader, writerNode = reader, writer, nodes[0]
 			}
-			pause, talks := time.Duration(random.IntN(4)/3)*3*time.Second, random.IntN(3) == 0
+			pause := time.Duration(random.IntN(4)/3) * 3 * time.Second // 3 s in a quarter of the rounds, otherwise 0
+			readerWrites := random.IntN(3) == 0
 			var reading sync.WaitGroup
 			reading.Go(func() {
 				defer reader.Close()
-				if talks {
+				if readerWrites {
 					_, _ = reader.Write([]byte("never read"))
 				}
 				nw.advance(pause)
-				if got, err := io.ReadAll(reader); err != nil || !bytes.Equal(got, source) {
+				if got, err := io.ReadAll(reader); err != nil || !bytes.Equal(got, payload) {
 					t.Errorf("round %d (pause %s, reader writes: %t): read %d bytes, %v; want all that was written",
-						round, pause, talks, len(got), err)
+						round, pause, readerWrites, len(got), err)
 				}
 			})
-			testutil.Must(writer.Write(source))
+			testutil.Must(writer.Write(payload))
 			testutil.NoError(t, writer.Close())
 			if round >= 100 {
-				from.stop()
-				from.start()
+				writerNode.stop()
+				writerNode.start()
 				nw.waitForAlivePeers(time.Minute, nodes, 1)
-				if from == nodes[0] {
-					l = testutil.Must(from.Listen("sink", Allow("*")))
+				if writerNode == nodes[0] {
+					l = testutil.Must(writerNode.Listen("sink", Allow("*")))
 				}
 			}
 			reading.Wait()
@@ -113,12 +118,14 @@ func TestCloseDeliversWrittenData(t *testing.T) {
 	})
 }
 
+// When the node at either end of a connection crashes, both ends read a reset, so that neither mistakes the data for
+// complete.
 func TestBrokenConnectionIsNotEOF(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(3)
 		for i, victim := range nodes[1:] {
 			from, to := nodes[0], victim
-			if i == 1 {
+			if i == 1 { // the second victim is the dialer
 				from, to = to, from
 			}
 			l := testutil.Must(to.Listen("pipe", Allow("*")))
@@ -135,9 +142,9 @@ func TestBrokenConnectionIsNotEOF(t *testing.T) {
 func TestHTTPThroughRotations(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		short := func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute }
-		server := nw.startFounder(short)
-		client := nw.joinServer(1, server, short)
+		shortLivedCertificates := func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute }
+		server := nw.startFounder(shortLivedCertificates)
+		client := nw.joinServer(1, server, shortLivedCertificates)
 		server.assignRoles(client.ID(), "web")
 		web := &http.Server{ConnContext: ConnContext, Handler: http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 			caller, _ := CallerFrom(r.Context())
@@ -148,13 +155,14 @@ func TestHTTPThroughRotations(t *testing.T) {
 		l := testutil.Must(server.Listen("pipe", Allow("*")))
 		dialed, accepted := client.connect("n0:pipe", l)
 		defer func() { _, _ = dialed.Close(), accepted.Close() }()
-		transport, roles := &http.Transport{DialContext: client.DialContext}, "web"
+		transport := &http.Transport{DialContext: client.DialContext}
+		roles := "web"
 		defer transport.CloseIdleConnections()
 		for i := range 400 {
-			if i%20 == 0 {
+			if i%20 == 0 { // the two nodes rotate in turn
 				go func() { _, _ = []*testNode{server, client}[i/20%2].Rotate(nw.t.Context(), false) }()
 			}
-			if i == 201 { // the connection stays open
+			if i == 201 { // this request reuses the connection of the previous one
 				roles = "ops"
 				server.assignRoles(client.ID(), roles)
 			}
@@ -162,7 +170,8 @@ func TestHTTPThroughRotations(t *testing.T) {
 			request.Close = i%3 == 0
 			response, err := transport.RoundTrip(request)
 			testutil.NoError(t, err)
-			got, want := testutil.Must(io.ReadAll(response.Body)), fmt.Sprintf("%[1]s:0 %[1]s %s", client.ID(), roles)
+			got := testutil.Must(io.ReadAll(response.Body))
+			want := fmt.Sprintf("%[1]s:0 %[1]s %s", client.ID(), roles)
 			_ = response.Body.Close()
 			if string(got) != want {
 				t.Fatalf("request %d: got %q, want %q", i, got, want)
@@ -173,6 +182,8 @@ func TestHTTPThroughRotations(t *testing.T) {
 	})
 }
 
+// A listener refuses callers outside its allow list. An open connection is reset when the list changes to exclude the
+// caller, or when either end loses a required role or is evicted. Closing the listener leaves its connections open.
 func TestLosingAccessEndsConnections(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -201,6 +212,7 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 			t.Errorf("SetAllow without a list: got %v, want ErrInvalid", err)
 		}
 
+		// The listener now allows role:web. assignRoles without a role removes all roles of a member.
 		root.assignRoles(client.ID(), "web")
 		root.assignRoles(other.ID(), "web")
 		root.assignRoles(server.ID(), "db")
@@ -234,6 +246,8 @@ func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
 		root, unlisted, evicted, kept := nodes[0], nodes[1], nodes[2], nodes[3]
 		l := testutil.Must(root.Listen("db", Allow("*")))
 		var accepted []net.Conn
+		// Each caller sends its name and closes. The program accepts the first two connections without reading them, and
+		// the other three wait in the backlog.
 		for i, caller := range []*testNode{unlisted, evicted, unlisted, evicted, kept} {
 			conn := testutil.Must(caller.DialContext(nw.t.Context(), "tcp", "n0:db"))
 			testutil.Must(io.WriteString(conn, caller.name))
@@ -259,21 +273,26 @@ func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
 	})
 }
 
+// If a node stops while closed connections still hold data that their readers have not taken, Close reports how many, and
+// the readers get a reset.
 func TestCloseReportsUndeliveredData(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
-		dialed, reader := nodes[0].connect("n1:a", testutil.Must(nodes[1].Listen("a", Allow("*"))))
-		other, accepted := nodes[1].connect("n0:a", testutil.Must(nodes[0].Listen("a", Allow("*"))))
+		// n0 has the dialing end of one connection and the accepting end of another. n1 reads from neither.
+		dialed, reader1 := nodes[0].connect("n1:a", testutil.Must(nodes[1].Listen("a", Allow("*"))))
+		reader2, accepted := nodes[1].connect("n0:a", testutil.Must(nodes[0].Listen("a", Allow("*"))))
 		for _, writer := range []net.Conn{dialed, accepted} {
 			_ = writer.SetWriteDeadline(time.Now().Add(time.Second))
 			_, _ = writer.Write(make([]byte, 16<<20)) // more than the window
 			testutil.NoError(t, writer.Close())
 		}
 		expectContains(t, "Close", fmt.Sprint(nodes[0].Close()), "before all data was delivered; closed connections affected: 2")
-		nw.expectReset("after the stop", reader, other)
+		nw.expectReset("after the stop", reader1, reader2)
 	})
 }
 
+// A dial never falls back to a provider other than the one it names. The only provider here is an evicted identity that
+// has rejoined in another branch. Dials to its ID, to a role that it lacks, and to another member all fail.
 func TestDialReachesOnlyWhomItNames(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -295,13 +314,14 @@ func TestDialReachesOnlyWhomItNames(t *testing.T) {
 	})
 }
 
-// The bubble fails the test if a goroutine remains.
+// A node with idle, unaccepted and half-finished connections stops within half a second and resets those that are open.
+// Its listeners and dials then fail. The synctest bubble fails the test if a goroutine remains.
 func TestIdleConnectionsDoNotDelayClose(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		var conns []net.Conn
 		listeners := []net.Listener{testutil.Must(nodes[0].Listen("a", Allow("*"))), testutil.Must(nodes[1].Listen("a", Allow("*")))}
-		for _, path := range [][2]int{{0, 0}, {0, 1}, {1, 0}} {
+		for _, path := range [][2]int{{0, 0}, {0, 1}, {1, 0}} { // the indexes of the dialing and the listening node
 			dialed, accepted := nodes[path[0]].connect(listeners[path[1]].Addr().String(), listeners[path[1]])
 			nw.expectExchange("before the stop", dialed, accepted)
 			conns = append(conns, dialed, accepted)
@@ -320,14 +340,15 @@ func TestIdleConnectionsDoNotDelayClose(t *testing.T) {
 		if _, err := listeners[0].Accept(); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Accept after the stop: got %v, want net.ErrClosed", err)
 		}
-		_, listened := stopped.Listen("b", Allow("*"))
-		_, dialed := stopped.DialContext(nw.t.Context(), "tcp", listeners[1].Addr().String())
-		if !errors.Is(listened, ErrStopped) || !errors.Is(dialed, ErrStopped) {
-			t.Errorf("on a stopped node: Listen returned %v and DialContext %v, want ErrStopped from both", listened, dialed)
+		_, listenErr := stopped.Listen("b", Allow("*"))
+		_, dialErr := stopped.DialContext(nw.t.Context(), "tcp", listeners[1].Addr().String())
+		if !errors.Is(listenErr, ErrStopped) || !errors.Is(dialErr, ErrStopped) {
+			t.Errorf("on a stopped node: Listen returned %v and DialContext %v, want ErrStopped from both", listenErr, dialErr)
 		}
 	})
 }
 
+// A stopping node waits for a connection that is still sending, so the reader gets all ten bytes.
 func TestTransferFinishesBeforeClose(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
@@ -394,44 +415,53 @@ func TestCloseReportsUnconfirmedData(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 2, 0, func(n *natNetwork) {
 		server, caller := n.public[0], n.public[1]
 		dialed, accepted := caller.connect("n0:a", testutil.Must(server.Listen("a", Allow("*"))))
+		// With both nodes frozen, the data is written but never confirmed.
 		n.frozen[server].Store(true)
 		n.frozen[caller].Store(true)
 		testutil.Must(accepted.Write(make([]byte, 128<<10)))
 		testutil.NoError(t, accepted.Close())
 		expectContains(t, "Close", fmt.Sprint(server.Close()), "before all data was delivered")
-		server.Node = nil
+		server.Node = nil // marks it as stopped
 		n.expectReset("after the stop", dialed)
 	})
 }
 
+// A dial to a listener that requires a role waits, instead of failing, while the restarted provider still waits for the
+// grants of its peers.
 func TestDialWaitsForTheRolesOfAProvider(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
-		a := nodes[1]
-		nodes[0].assignRoles(a.ID(), "web")
+		provider := nodes[1]
+		nodes[0].assignRoles(provider.ID(), "web")
 		stopAll(nodes)
-		a.start() // with no peer to fetch grants from
-		l := testutil.Must(a.Listen("a", Allow("role:web")))
-		a.connect(l.Addr().String(), l)
-		a.expectDial("n0:a", ErrNoPeer, "has not found any running peer")
+		provider.start() // with no peer to fetch grants from
+		l := testutil.Must(provider.Listen("a", Allow("role:web")))
+		provider.connect(l.Addr().String(), l) // the node dials itself; connect stops the test if that fails
+		provider.expectDial("n0:a", ErrNoPeer, "has not found any running peer")
 	})
 }
 
+// Each misuse of Listen and DialContext returns the error that identifies it.
 func TestListenAndDialReportMistakes(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder(withEcho)
+		// Two members have the same name.
 		twin := nw.joinServer(1, root, func(tn *testNode) { tn.cfg.Name = "twin" })
 		other := nw.joinServer(2, root, func(tn *testNode) { tn.cfg.Name = "twin" })
 		other.expectDial("twin:80", ErrAmbiguous, "")
+
+		// A node listens before it joins, and then joins in client mode.
 		laptop := nw.newNode(3)
 		laptop.start()
 		early := testutil.Must(laptop.Listen("early", Allow("*")))
 		laptop.expectDial("n0:80", ErrNoNetwork, "")
 		testutil.Must(laptop.Join(nw.t.Context(), root.newToken(gossip.NominateRequest{Mode: pki.Client}), ""))
-		_, accepted := early.Accept()
-		if _, listened := laptop.Listen("late", Allow("*")); !errors.Is(listened, ErrNoPort) || !errors.Is(accepted, ErrNoPort) {
-			t.Errorf("in client mode: Accept returned %v and Listen %v, want ErrNoPort from both", accepted, listened)
+		_, acceptErr := early.Accept()
+		if _, listenErr := laptop.Listen("late", Allow("*")); !errors.Is(listenErr, ErrNoPort) || !errors.Is(acceptErr, ErrNoPort) {
+			t.Errorf("in client mode: Accept returned %v and Listen %v, want ErrNoPort from both", acceptErr, listenErr)
 		}
+
+		// Service names and allow lists that are invalid or conflict. The port 80 is the service port_80.
 		l := testutil.Must(root.Listen(net.JoinHostPort("", "80"), Allow("*")))
 		for service, want := range map[string]error{
 			"": ErrInvalid, "a b": ErrInvalid, "g2g.a": ErrInvalid, "a?b=c": ErrInvalid, "port_80": syscall.EADDRINUSE, "test.Echo": syscall.EADDRINUSE,
@@ -454,6 +484,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		_, _ = dialed.Close(), end.Close()
 
 		nw.advance(5 * time.Second)
+		// Addresses that are malformed or lead to no listener.
 		for _, address := range []string{"", "n0", ":80", "n0:", "n0:a b", "role:A:80", "n0:80?a=b"} {
 			twin.expectDial(address, ErrInvalid, "")
 		}
@@ -468,6 +499,7 @@ func TestListenAndDialReportMistakes(t *testing.T) {
 		twin.stop()
 		root.expectDial(id.String()+":80", ErrUnreachable, "")
 
+		// The number of services is limited.
 		var err error
 		for i := 0; err == nil; i++ {
 			if _, err = root.Listen(fmt.Sprint("s", i), Allow("*")); i > view.MaxServes {
@@ -528,23 +560,26 @@ func TestDialFollowsAMember(t *testing.T) {
 	})
 }
 
+// Members lists the live servers and the node itself, and reports whether that list is complete. It fails on an evicted
+// node.
 func TestMembers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		expect := func(a *testNode, wantComplete bool, want ...string) {
+		expect := func(tn *testNode, wantComplete bool, want ...string) {
 			t.Helper()
-			members, complete, err := a.Members(nw.t.Context())
+			members, complete, err := tn.Members(nw.t.Context())
 			var names []string
 			for _, m := range members {
 				names = append(names, m.Name)
 			}
 			slices.Sort(names)
 			if err != nil || complete != wantComplete || !slices.Equal(names, want) {
-				t.Errorf("%s lists %q, complete %t, %v; want %q, %t", a.name, names, complete, err, want, wantComplete)
+				t.Errorf("%s lists %q, complete %t, %v; want %q, %t", tn.name, names, complete, err, want, wantComplete)
 			}
 		}
 		root := nw.startFounder()
 		expect(root, true, "n0")
 		nodes := []*testNode{root, nw.joinServer(1, root), nw.joinServer(2, root), nw.joinServer(3, root)}
+		// The newest member must not call its list complete before it knows all four servers.
 		for began := time.Now(); time.Since(began) < 6*time.Second; nw.advance(5 * time.Millisecond) {
 			if members, complete, _ := nodes[3].Members(nw.t.Context()); complete && len(members) != 4 {
 				t.Fatalf("a new member lists %d members as complete", len(members))
@@ -560,6 +595,8 @@ func TestMembers(t *testing.T) {
 		if _, _, err := nodes[2].Members(nw.t.Context()); !errors.Is(err, ErrRefused) {
 			t.Errorf("Members on an evicted node: got %v, want ErrRefused", err)
 		}
+
+		// Without any peer, the root cannot know whether its list is complete.
 		stopAll([]*testNode{laptop, nodes[2], nodes[1]})
 		nw.advance(10 * time.Second)
 		expect(root, false, "n0")
@@ -583,9 +620,11 @@ func TestDialAfterARestart(t *testing.T) {
 				}
 				return err
 			}
+			// Restart either node or both, gracefully or by a crash. While the provider is down, the caller keeps
+			// dialing.
 			for _, restarted := range [][]*testNode{{caller}, {provider}, {caller, provider}} {
 				for _, stop := range []func(*testNode){(*testNode).stop, (*testNode).kill} {
-					for _, down := range []time.Duration{0, 8 * time.Second} {
+					for _, downtime := range []time.Duration{0, 8 * time.Second} {
 						nw.advance(31 * time.Second) // more failures would count as flapping
 						_ = dial()
 						for _, tn := range restarted {
@@ -595,14 +634,15 @@ func TestDialAfterARestart(t *testing.T) {
 							caller.start()
 						}
 						if restarted[len(restarted)-1] == provider {
-							for end := time.Now().Add(down); time.Now().Before(end); nw.advance(300 * time.Millisecond) {
+							for end := time.Now().Add(downtime); time.Now().Before(end); nw.advance(300 * time.Millisecond) {
 								_ = dial()
 							}
 							provider.start()
 							go acceptAndClose(testutil.Must(provider.Listen("a", Allow("*"))))
 						}
 						if err := dial(); err != nil {
-							t.Errorf("after %d nodes from %s on were down for %s: %v", len(restarted), restarted[0].name, down, err)
+							t.Errorf("after %d nodes from %s on were down for %s: %v", len(restarted), restarted[0].name,
+								downtime, err)
 						}
 					}
 				}
@@ -611,6 +651,7 @@ func TestDialAfterARestart(t *testing.T) {
 	})
 }
 
+// acceptAndClose closes each connection that it accepts, until l is closed.
 func acceptAndClose(l net.Listener) {
 	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 		_ = conn.Close()

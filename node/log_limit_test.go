@@ -15,25 +15,30 @@ import (
 // list. After a burst, its refusals are suppressed and counted. The refusal of a real token is still listed.
 func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		f := nw.startFounder()
-		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
-		guess, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), f.genesis().Network(), f.ID(), nil)
+		founder := nw.startFounder()
+		mallory := nw.unauthenticatedAttacker("10.0.9.1", founder)
+		guess, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), founder.genesis().Network(), founder.ID(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		const more = 20
-		for range eventlog.Burst + more {
-			expectErrorContains(t, mallory.claimAt(f.Info().Register, guess, mallory.contact()), pki.ErrUniform)
+		const suppressed = 20
+		for range eventlog.Burst + suppressed {
+			expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
 			nw.advance(time.Second / 4)
 		}
-		expectErrorContains(t, mallory.claimAt(f.Info().Register, f.newToken(gossip.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
+
+		// A real token, which is meant for another node, is refused while guesses are suppressed.
+		expectErrorContains(t, mallory.claimAt(founder.Info().Register,
+			founder.newToken(gossip.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
+
+		// The next guess that is listed carries the count of the suppressed ones.
 		nw.advance(eventlog.Spacing)
-		expectErrorContains(t, mallory.claimAt(f.Info().Register, guess, mallory.contact()), pki.ErrUniform)
-		events := f.eventDetails(gossip.KindRefused)
+		expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
+		events := founder.eventDetails(gossip.KindRefused)
 		if n := len(events); n != eventlog.Burst+2 || !strings.Contains(events[n-2], "the token is for node") || !strings.HasSuffix(events[n-1], " (20 similar events suppressed)") {
 			t.Errorf("got %d refusal events that end with %q, want %d that end with the real token's and a summary",
 				n, events[max(0, n-2):], eventlog.Burst+2)
 		}
-		stopAll([]*testNode{f})
+		stopAll([]*testNode{founder})
 	})
 }

@@ -40,6 +40,8 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		outdated := nodes[1].self.Contact()
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "replica"}))
 		nw.advance(5 * time.Second)
+
+		// Build a finder on n0 whose every search is answered with the outdated record, and search for the outdated tag.
 		n := nodes[0].Node
 		directory := lookup.NewDirectory(n.queries.Cache, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
 		engine := fanout.New(fanout.Config{

@@ -66,7 +66,8 @@ func (l *lossyLinks) attach(tn *testNode) {
 	}
 }
 
-// stream returns the delays of the segments in one direction of a connection. For a SYN, that covers the reply too.
+// stream returns a function that gives the delay of the next segment in one direction of a connection. If firstTimeout is
+// synTimeout, the segment is a SYN, and the delay covers the reply too.
 func (l *lossyLinks) stream(from, to string, firstTimeout time.Duration, dropped *atomic.Bool) memnet.Latency {
 	var blockedUntil time.Time
 	return func() time.Duration {
@@ -79,6 +80,7 @@ func (l *lossyLinks) stream(from, to string, firstTimeout time.Duration, dropped
 		if sent.Before(blockedUntil) {
 			sent = blockedUntil
 		}
+		// Retransmit with exponential backoff until a copy gets through.
 		for timeout := firstTimeout; ; timeout = min(2*timeout, maxTimeout) {
 			if queue, delivered := l.send(sent, from, to); delivered {
 				blockedUntil = sent
@@ -92,7 +94,8 @@ func (l *lossyLinks) stream(from, to string, firstTimeout time.Duration, dropped
 	}
 }
 
-// send returns the fate of one packet. The caller holds the lock.
+// send reports whether a packet that is sent at the given time is delivered, and with what queuing delay. The caller
+// holds the lock.
 func (l *lossyLinks) send(at time.Time, from, to string) (queue time.Duration, delivered bool) {
 	for _, i := range slices.Concat(l.impairments[from], l.impairments[to]) {
 		if at.Before(i.from) || !at.Before(i.until) {
