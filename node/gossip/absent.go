@@ -33,8 +33,9 @@ type absentMembers struct {
 	recoverAt   time.Time // when the members from before the start are overdue; zero afterward
 }
 
-func newAbsentMembers(p part[absentHost], table *rulings.Table, now time.Time, saved Saved) *absentMembers {
-	am := &absentMembers{part: p, rulings: table, lastMissing: now, recoverAt: now.Add(returnPatience)}
+// newAbsentMembers loads the saved record of admissions. It only reads revocationRecords.
+func newAbsentMembers(p part[absentHost], revocationRecords *rulings.Table, now time.Time, saved Saved) *absentMembers {
+	am := &absentMembers{part: p, rulings: revocationRecords, lastMissing: now, recoverAt: now.Add(returnPatience)}
 	am.openAdmissions(now, saved)
 	return am
 }

@@ -29,7 +29,8 @@ func (am *absentMembers) openAdmissions(now time.Time, saved Saved) {
 	newestFirst := slices.SortedFunc(slices.Values(saved.Claims), func(a, b tokens.ClaimRecord) int {
 		return cmp.Compare(b.At, a.At)
 	})
-	for _, c := range newestFirst[:min(len(newestFirst), admissions.Max/2)] { // an older version may have run since
+	// The claims name members that the table may lack, because an older version may have run since it was saved.
+	for _, c := range newestFirst[:min(len(newestFirst), admissions.Max/2)] {
 		if chain, err := pki.VerifyChainKnowing(c.Chain, am.cfg.Genesis, admissions.Trusted{}); err == nil {
 			am.recordAdmission(admissions.Record{Chain: chain, Seen: c.At * 1000, Witnessed: true})
 		}
@@ -53,6 +54,7 @@ func (am *absentMembers) recordAdmission(r admissions.Record) {
 		am.host.emitEvent(Notice{Kind: KindRoles, Severity: Warning, Peer: r.Chain.Subject().ID(), Name: r.Name,
 			Detail: "joined as a root with the founder key; it may admit members and grant every role"})
 	}
+	// The history of evictions lists the revoked chains, so a revoked chain makes it outdated.
 	if _, err := am.rulings.Set().Judge(r.Chain); err != nil && am.history != nil {
 		am.outdateHistory()
 		am.host.orderChanged() // the driver reads the history with the order
@@ -84,6 +86,7 @@ func (am *absentMembers) evictionHistory() *allow.History {
 	return am.history
 }
 
+// admissionOf returns the admission record for the owner of c, who was last seen at the given time.
 func admissionOf(c *view.Contact, seen time.Time) admissions.Record {
 	return admissions.Record{Chain: c.Chain, Name: c.Name, Signed: c.Sealed, Seen: seen.UnixMilli()}
 }
@@ -110,7 +113,7 @@ func (am *absentMembers) noteConnection(now time.Time, c pki.Chain) {
 // recordAdmissions stores admissions that other nodes reported.
 func (am *absentMembers) recordAdmissions(now time.Time, reported []admissions.Record) {
 	for _, r := range reported {
-		r.Former = nil // unproven, so they must not take the place of names that this node sees
+		r.Former = nil // reported former names are unproven, and must not displace those that this node has seen
 		am.recordAdmission(r)
 	}
 	am.saveAdmissions(now, true)
@@ -155,20 +158,20 @@ func (am *absentMembers) completeSave(s *Save) {
 func (am *absentMembers) known(now time.Time) admissions.Log {
 	own := admissionOf(am.host.Contact(), now)
 	own.Running = !am.host.hasLeft()
-	l := am.table.All()
-	l.Records = slices.Insert(l.Records, 0, own)
-	index := make(map[pki.ChainPin]int, len(l.Records))
-	for i, r := range l.Records {
+	all := am.table.All()
+	all.Records = slices.Insert(all.Records, 0, own)
+	index := make(map[pki.ChainPin]int, len(all.Records))
+	for i, r := range all.Records {
 		index[r.Chain.Pin()] = i
 	}
 	for _, e := range am.view.Entries() {
 		r := admissionOf(e.Contact, e.Born())
 		r.Running = running(e)
 		if i, ok := index[r.Chain.Pin()]; ok {
-			l.Records[i] = l.Records[i].Merge(r)
+			all.Records[i] = all.Records[i].Merge(r)
 		} else {
-			l.Records = append(l.Records, r)
+			all.Records = append(all.Records, r)
 		}
 	}
-	return l
+	return all
 }

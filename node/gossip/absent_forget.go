@@ -24,6 +24,7 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 	case inView && !e.State.Fallen():
 		return false, fmt.Errorf("%s is %s there", e.Name, e.State)
 	case sender != am.id && mode != pki.Server:
+		// A client may not make this node forget a peer, but its request is no error if there is nothing to forget.
 		if !missing && !e.Listed() {
 			return false, nil
 		}
@@ -34,16 +35,16 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 	am.table.SetAbsence(id, admissions.Absence{Since: max(now.UnixMilli(), absence.Since+1)})
 	am.table.Expect(id, admissions.Record{})
 	am.saveAdmissions(now, true)
-	was := "missing"
+	formerState := "missing"
 	unlisted := false
 	if inView {
 		unlisted = am.view.Unlist(e)
 	}
 	if unlisted {
-		was = e.State.String()
+		formerState = e.State.String()
 	} else if !missing {
 		return false, nil
 	}
-	am.emit(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", was, sender.Short())
+	am.emit(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", formerState, sender.Short())
 	return true, nil
 }

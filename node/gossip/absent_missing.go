@@ -77,7 +77,8 @@ func (am *absentMembers) expected(now time.Time) []admissions.Record {
 	return lists.Filter(unlisted, func(r admissions.Record) bool { return checkChain(now, am.rulings, r.Chain) == nil })
 }
 
-// expect records a running member for Expected. Clients rely on servers, because g2g forget skips them.
+// expect records a running member for [Machine.Expected]. A client-mode node records none and relies on the servers,
+// because g2g forget skips clients.
 func (am *absentMembers) expect(now time.Time, c *view.Contact) {
 	if am.mode() == pki.Server {
 		am.table.Expect(c.ID, admissionOf(c, now))
@@ -100,8 +101,8 @@ func (am *absentMembers) noteLeave(now time.Time, id pki.ID) {
 	am.table.SetAbsence(id, admissions.Absence{Since: now.UnixMilli()})
 }
 
-// watchMembers saves which members are running. A node that crashes cannot judge those that fail
-// with it or just before it, so it counts the ones that it does not find again as silent.
+// watchMembers saves which members are running. A node that crashes cannot declare dead the members that fail with it
+// or just before it. After its restart, it therefore counts as silent the saved members that it does not find again.
 func (am *absentMembers) watchMembers(now time.Time) {
 	whole := am.host.Whole(now)
 	isRunning := func(id pki.ID) bool { e := am.view.Get(id); return running(e) && e.Server() }
@@ -151,20 +152,20 @@ func (am *absentMembers) reportMissing(now time.Time) {
 // takeAbsences adopts the reports that are newer than this node's knowledge, and corrects the older
 // ones. It ignores reports about members that it sees running or has no record of.
 func (am *absentMembers) takeAbsences(now time.Time, from pki.ID, reports []admissions.Report) {
-	var newer []admissions.Report
+	var corrections []admissions.Report
 	for _, r := range reports {
 		own := am.table.Absence(r.ID)
 		since := min(r.Since, now.UnixMilli()) // a report from the future would override all later ones
 		switch {
 		case r.ID == am.id || running(am.view.Get(r.ID)):
 		case own.Since > r.Since:
-			newer = append(newer, admissions.Report{ID: r.ID, Absence: own})
+			corrections = append(corrections, admissions.Report{ID: r.ID, Absence: own})
 		case own.Since < since:
 			am.table.SetAbsence(r.ID, admissions.Absence{Silent: r.Silent, Since: since})
 		}
 	}
-	if len(newer) > 0 && am.view.Get(from) != nil {
-		am.host.send(now, from, PushRequest{Absences: newer})
+	if len(corrections) > 0 && am.view.Get(from) != nil {
+		am.host.send(now, from, PushRequest{Absences: corrections})
 	}
 }
 
@@ -197,7 +198,7 @@ func (am *absentMembers) departed(now time.Time, absent ...admissions.Record) ma
 }
 
 // pruneCache drops the addresses of departed and former members, which would otherwise take the dials
-// that heal a partition, and delay the catch-up after a restart. One that returns calls this node.
+// that heal a partition, and delay the catch-up after a restart. A member that returns calls this node.
 func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 	// Only a connected node with a whole view can conclude that a member which it does not list is gone.
 	informed := am.host.Whole(now) && len(am.host.ActivePeers()) > 0 && am.recoverAt.IsZero()
@@ -218,9 +219,10 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 		return
 	}
 	departed := am.departed(now, absent...)
-	// The other side of a partition keeps dialing a permanent server. Without one, both sides could give up.
+	// The other side of a partition keeps dialing a permanent server. If this side has no such server, it keeps
+	// the addresses, because otherwise both sides could stop dialing.
 	permanent := func(c *view.Contact) bool { return c.Mode == pki.Server && !admissionOf(c, now).Standing() }
-	anchored := permanent(am.host.Contact()) || slices.ContainsFunc(am.view.Entries(), func(e *view.Entry) bool {
+	hasPermanentServer := permanent(am.host.Contact()) || slices.ContainsFunc(am.view.Entries(), func(e *view.Entry) bool {
 		return running(e) && !e.Unreachable && permanent(e.Contact)
 	})
 	for _, r := range absent {
@@ -228,7 +230,7 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 		replaced := informed && r.Standing() && now.Sub(time.UnixMilli(r.Seen)) > admissions.StandingPatience &&
 			!slices.ContainsFunc(missing, func(p Missing) bool { return p.ID == id })
 		finished := departed[r.Chain.Subject()] || replaced
-		safeToDrop := anchored && finished
+		safeToDrop := hasPermanentServer && finished
 		if safeToDrop || checkChain(now, am.rulings, r.Chain) != nil {
 			am.cache.drop(id)
 		}

@@ -49,22 +49,24 @@ func (m *Machine) linked(i int) *view.Entry {
 	return l.entry
 }
 
+// activate makes id an active peer, unless it is one already. It neither checks for a free slot nor notifies the peer.
 func (m *Machine) activate(id pki.ID) {
 	i, ok := m.active.find(id)
 	if ok {
 		return
 	}
-	a := m.peerState(id)
-	a.mutual = false
+	state := m.peerState(id)
+	state.mutual = false
 	m.reach.noteLink(id)
 	m.active.ids = slices.Insert(m.active.ids, i, id)
-	m.active.links = slices.Insert(m.active.links, i, link{state: a})
+	m.active.links = slices.Insert(m.active.links, i, link{state: state})
 	m.effects.Links = true
 	if e := m.view.Get(id); e != nil {
 		e.Active = true
 	}
 }
 
+// deactivate removes id from the active peers. Unlike dropLink, it does not notify the peer.
 func (m *Machine) deactivate(id pki.ID) {
 	i, ok := m.active.find(id)
 	if !ok {
@@ -96,15 +98,15 @@ func (m *Machine) suspendLink(e *view.Entry) {
 	m.deactivate(e.ID)
 }
 
-// resumeLink reactivates a suspended peer that responds again, or notifies it if no slot is free. A
-// peer that has restarted knows nothing of the link.
+// resumeLink reactivates a suspended peer that responds again. If no slot is free, it notifies the peer that the link
+// is dropped. It does neither if the peer has restarted, because that peer knows nothing of the link.
 func (m *Machine) resumeLink(now time.Time, e *view.Entry) {
-	a := m.peerStates[e.ID]
-	if a == nil || a.lost == 0 {
+	state := m.peerStates[e.ID]
+	if state == nil || state.lost == 0 {
 		return
 	}
-	restarted := a.lost != e.Incarnation
-	a.lost = 0
+	restarted := state.lost != e.Incarnation
+	state.lost = 0
 	bothServers := e.Mode == pki.Server && m.mode() == pki.Server
 	switch {
 	case restarted || !bothServers || e.State.Fallen() || m.Active(e.ID):
@@ -134,10 +136,10 @@ func (m *Machine) linkDropped(now time.Time, from pki.ID) {
 	}
 }
 
-// linkClaimed handles a peer's claim that this node is its active peer, and reports whether to
-// refuse it. An unknown peer must join again. A peer that is unreachable, or not yet considered
-// recovered, keeps its link because it may have no other. An unreachable one is probed at once, as
-// the path may work again.
+// linkClaimed handles a peer's claim that this node is its active peer, and reports whether to refuse the claim. A
+// peer that is not in the view is refused, and must join again. A peer that is unreachable, or not yet considered
+// recovered, keeps its link because it may have no other. An unreachable peer is also probed at once, as the path to
+// it may work again.
 func (m *Machine) linkClaimed(now time.Time, from pki.ID) (refused bool) {
 	e := m.view.Get(from)
 	switch {
@@ -164,10 +166,10 @@ func (m *Machine) linkConfirmed(now time.Time, id pki.ID, resp ExchangeResponse)
 	}
 }
 
-// probeCaller probes an unreachable peer that has called this node.
+// probeCaller probes an unreachable peer that has called this node, at most once per probeSpacing.
 func (m *Machine) probeCaller(now time.Time, e *view.Entry) {
-	if a := m.peerState(e.ID); liveness.Monitored(e) && !a.joining && now.Sub(a.callerProbed) >= probeSpacing {
-		a.callerProbed = now
+	if state := m.peerState(e.ID); liveness.Monitored(e) && !state.joining && now.Sub(state.callerProbed) >= probeSpacing {
+		state.callerProbed = now
 		m.sendProbe(now, e)
 	}
 }

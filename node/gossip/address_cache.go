@@ -25,21 +25,21 @@ type addressCache struct {
 	dialledAt time.Time
 }
 
-// newAddressCache omits the members that were last seen long before the others. It does not go by
-// the clock alone, because a node whose clock is far ahead, or that was off for a year, would
-// forget every address.
+// newAddressCache returns a cache of the saved addresses, without the members that were last seen more than
+// ReserveLife before the most recent one. It does not measure that age from now alone, because a node whose clock is
+// far ahead of the true time, or that was off for a year, would forget every address.
 func newAddressCache(saved []Address, now time.Time) addressCache {
-	var r addressCache
-	var latest int64
+	var cache addressCache
+	var lastHeard int64
 	for _, a := range saved {
-		latest = max(latest, a.Heard)
+		lastHeard = max(lastHeard, a.Heard)
 	}
-	latest = min(latest, now.Unix())
-	r.entries = lists.Filter(saved, func(a Address) bool { return latest-a.Heard <= int64(ReserveLife/time.Second) })
-	slices.SortFunc(r.entries, func(a, b Address) int { return a.ID.Compare(b.ID) })
-	r.saved = len(r.entries)
-	r.prefixes = lists.Map(r.entries, func(a Address) uint64 { return a.ID.Prefix() })
-	return r
+	lastHeard = min(lastHeard, now.Unix())
+	cache.entries = lists.Filter(saved, func(a Address) bool { return lastHeard-a.Heard <= int64(ReserveLife/time.Second) })
+	slices.SortFunc(cache.entries, func(a, b Address) int { return a.ID.Compare(b.ID) })
+	cache.saved = len(cache.entries)
+	cache.prefixes = lists.Map(cache.entries, func(a Address) uint64 { return a.ID.Prefix() })
+	return cache
 }
 
 func (r *addressCache) find(id pki.ID) (int, bool) {
@@ -105,6 +105,7 @@ func (r *addressCache) drop(id pki.ID) {
 	}
 }
 
+// evict removes the least recently seen of the members that v does not list as alive, if there is one.
 func (r *addressCache) evict(v *view.View) {
 	oldest := -1
 	for k := range r.entries {
@@ -122,10 +123,10 @@ func (r *addressCache) evict(v *view.View) {
 	}
 }
 
-// few reports whether to save at once, because the disk has few entries and at most half of the
-// known ones. That costs one write per doubling. A write per newcomer would slow the start of a
-// node that many join at once.
-func (r *addressCache) few() bool {
+// needsEarlySave reports whether to save at once, because the disk has few entries and at most half of the known ones.
+// That costs one write each time the cache doubles. A write per new member would slow the start of a node that many
+// join at once.
+func (r *addressCache) needsEarlySave() bool {
 	return len(r.entries) >= 2*r.saved && r.saved < fewAddresses
 }
 

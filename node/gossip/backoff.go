@@ -15,16 +15,16 @@ type peerState struct {
 	tried        time.Time // last join
 	joining      bool
 	exchanging   bool
-	exchanged    time.Time // when this node last began an exchange with it
-	warm         bool      // the last call was answered
-	known        bool      // it has answered at an address of its own
-	mutual       bool      // an exchange has confirmed that the link is mutual
-	delay        time.Duration
-	failures     int
-	lastFailure  Failure   // how the latest of those failed
-	callerProbed time.Time // when it was last probed because it called while unreachable
-	doubted      time.Time // when it was last probed because it missed a query
-	lastSoon     time.Time
+	exchanged    time.Time     // when this node last began an exchange with it
+	warm         bool          // the last call was answered
+	known        bool          // it has answered at an address of its own
+	mutual       bool          // an exchange has confirmed that the link is mutual
+	delay        time.Duration // the current backoff, before jitter
+	failures     int           // consecutive failed calls
+	lastFailure  Failure       // how the latest failed call ended
+	callerProbed time.Time     // when it was last probed because it called while unreachable
+	doubted      time.Time     // when it was last probed because it missed a query
+	lastSoon     time.Time     // when an early exchange with it was last scheduled
 	soonWait     time.Duration // doubles with each exchange that brings no member record
 	duplicate    duplicateWatch
 	lastAlarm    time.Time // about invalid data
@@ -33,10 +33,10 @@ type peerState struct {
 
 	awaited time.Time // when it was last probed because calls wait for it
 	working time.Time // when it last answered while dead, with a recent heartbeat
-	stalled time.Time // the same, with an overdue one
+	stalled time.Time // when it last answered while dead, with an overdue heartbeat
 
 	closed time.Time // when its host last closed a connection
-	broken time.Time // when it was last probed because of that
+	broken time.Time // when it was last probed because of a closed connection
 	lost   uint64    // its incarnation, if it became unreachable while active
 
 	summary  summary.Peer
@@ -48,16 +48,17 @@ type peerState struct {
 func (m *Machine) peerState(id pki.ID) *peerState { return m.peerStates.of(id) }
 
 // resetBackoff forgets the failed calls, so that the peer may be dialed at once.
-func (a *peerState) resetBackoff() {
-	a.failures = 0
-	a.delay = 0
-	a.next = time.Time{}
+func (s *peerState) resetBackoff() {
+	s.failures = 0
+	s.delay = 0
+	s.next = time.Time{}
 }
 
-// broughtNothing delays the next early exchange. A digest may list peers that its sender does not
-// forward because they have failed, or that do not fit into this view, so they may never arrive.
-func (a *peerState) broughtNothing() {
-	a.soonWait = min(max(soonSpacing, 2*a.soonWait), lastSoonWait)
+// broughtNothing records that an exchange brought no new member record, and doubles the wait for the next early
+// exchange. A digest may list peers that its sender does not forward because they have failed, or that do not fit into
+// this view, so their records may never arrive.
+func (s *peerState) broughtNothing() {
+	s.soonWait = min(max(soonSpacing, 2*s.soonWait), lastSoonWait)
 }
 
 // jittered returns a random duration around d, so that nodes do not all dial at once.
@@ -65,12 +66,12 @@ func jittered(random *rand.Rand, d time.Duration) time.Duration {
 	return time.Duration(float64(d) * (0.5 + random.Float64()))
 }
 
-// due reports whether the peer may be dialed. A node without active peers uses a shorter backoff.
-func (m *Machine) due(now time.Time, a *peerState) bool {
-	if !now.Before(a.next) {
+// dialDue reports whether the peer may be dialed. A node without active peers uses a shorter backoff.
+func (m *Machine) dialDue(now time.Time, state *peerState) bool {
+	if !now.Before(state.next) {
 		return true
 	}
-	return len(m.active.ids) == 0 && now.Sub(a.tried) >= isolatedRetry
+	return len(m.active.ids) == 0 && now.Sub(state.tried) >= isolatedRetry
 }
 
 // sweep drops the state of peers that are in neither the view nor the address cache, once the machine
@@ -80,8 +81,8 @@ func (m *Machine) sweep() {
 		return
 	}
 	unused := func(id pki.ID) bool {
-		a := m.peerStates[id]
-		inCall := a != nil && (a.joining || a.exchanging)
+		state := m.peerStates[id]
+		inCall := state != nil && (state.joining || state.exchanging)
 		return !inCall && m.view.Get(id) == nil && !m.cache.has(id)
 	}
 	m.records.peers.sweep(unused)

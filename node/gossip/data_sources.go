@@ -35,16 +35,20 @@ func (m *Machine) Hold(hash uint64) {
 	}
 }
 
-// dataSource compares a peer's data with this node's. If only one of them has data, they are as far
-// apart as possible: a new node needs everything, and one that was cleared has deletions to report.
-// So may a peer with another dimension, because its data may have replaced the data held here.
+// dataSource compares a peer's data with this node's, and reports whether the peer is a candidate to fetch from. If
+// only one of the two nodes has data, they are as far apart as possible: a new node needs everything, and a node that
+// was cleared has deletions to report. A peer with another dimension may have deletions too, because its data may have
+// replaced the data held here.
 func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 	own := m.ownSummary.Full()
 	if own == nil || e.Summary == nil {
 		return c, false
 	}
-	held := m.peerState(e.ID).dataHash
-	c = transfers.Candidate{ID: e.ID, Distance: 1, Hash: held, Manifests: e.Features&view.FeatureManifests != 0, Relayed: len(e.Relays) > 0}
+	peerHash := m.peerState(e.ID).dataHash
+	c = transfers.Candidate{
+		ID: e.ID, Distance: 1, Hash: peerHash,
+		Manifests: e.Features&view.FeatureManifests != 0, Relayed: len(e.Relays) > 0,
+	}
 	c.Bulk = e.Features&view.FeatureBulk != 0 && !c.Relayed
 	if own.Count == 0 || own.Dimension == e.Summary.Dimension {
 		c.Count = e.Summary.Count
@@ -52,15 +56,15 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 	switch {
 	case own.Count == 0 && e.Summary.Count == 0: // the peer may still know of deletions
 		c.Distance = 0
-		return c, held != 0 && held != m.dataHash
+		return c, peerHash != 0 && peerHash != m.dataHash
 	case own.Count == 0 || e.Summary.Count == 0:
 		return c, true
-	case own.Dimension != e.Summary.Dimension && held != 0 && m.dataHash != 0:
+	case own.Dimension != e.Summary.Dimension && peerHash != 0 && m.dataHash != 0:
 		c.Distance = 0.25 // below a half, so that the peer's rest ends when one of the two sets becomes empty
 		return c, true
 	}
 	c.Distance, ok = m.ownSummary.Distance(e)
-	hashesDiffer := held != 0 && m.dataHash != 0 && held != m.dataHash
+	hashesDiffer := peerHash != 0 && m.dataHash != 0 && peerHash != m.dataHash
 	c.Same = own.Count == e.Summary.Count && slices.Equal(own.Histogram, e.Summary.Histogram) && !hashesDiffer
 	if c.Same && m.dataHash == 0 {
 		c.Hash = 0 // it proves nothing without a hash to compare it with

@@ -94,10 +94,10 @@ func (w *Withheld) alter(h Hashes) Hashes {
 	return h
 }
 
-// omit returns list without the records that have the given keys. It does not modify list, which
-// several calls may share.
-func omit[R any](list []R, keys []uint64, key func(R) uint64) []R {
-	return slices.DeleteFunc(slices.Clone(list), func(r R) bool { return slices.Contains(keys, key(r)) })
+// omit returns a copy of records without those that have the given keys. It does not modify records, which several
+// calls may share.
+func omit[R any](records []R, keys []uint64, key func(R) uint64) []R {
+	return slices.DeleteFunc(slices.Clone(records), func(r R) bool { return slices.Contains(keys, key(r)) })
 }
 
 // CarriesRecords reports whether the request pushes or offers signed records.

@@ -21,33 +21,35 @@ func (m *Machine) Doubted(now time.Time, e *view.Entry) (d patience.Doubt, ok bo
 	if !d.Dead && !unreachable {
 		return d, false
 	}
-	a, since := m.peerState(e.ID), e.Since
+	state, since := m.peerState(e.ID), e.Since
 	if e.Unreachable {
 		since = e.UnreachedAt
 	}
 	if d.Dead {
-		since = latest(since, a.working)
+		since = latest(since, state.working)
 	}
 	d.Alive = !d.Dead && liveness.OneWay(e)
 	d.Recent = now.Sub(since) < patience.Limit
-	d.Closed = a.lastFailure == Absent
-	if a.lastFailure == Declined && !d.Dead {
+	d.Closed = state.lastFailure == Absent
+	if state.lastFailure == Declined && !d.Dead {
 		return d, false
 	}
-	if v := m.detector.Verdict(e); d.Dead {
-		silent := v != nil && v.Cause != liveness.CauseExited && v.Cause != liveness.CauseStalled
-		return d, silent && d.Recent && !a.stalled.After(e.Since)
+	verdict := m.detector.Verdict(e)
+	if d.Dead {
+		silent := verdict != nil && verdict.Cause != liveness.CauseExited && verdict.Cause != liveness.CauseStalled
+		stalledSinceDeath := state.stalled.After(e.Since)
+		return d, silent && d.Recent && !stalledSinceDeath
 	}
 	return d, true
 }
 
-// noteDeadAnswer records whether a dead peer that has answered a probe makes progress. It can stay dead
-// although it does, until its next heartbeat or while it is flapping.
+// noteDeadAnswer records whether a dead peer that has answered a probe is making progress. A peer that makes progress
+// can still be listed as dead, until its next heartbeat or while it is flapping.
 func (m *Machine) noteDeadAnswer(now time.Time, e *view.Entry, reported view.Beat) {
-	if a := m.peerState(e.ID); reported.Age > max(m.detector.Limit(e), 2*e.Period) {
-		a.stalled = now
+	if state := m.peerState(e.ID); reported.Age > max(m.detector.Limit(e), 2*e.Period) {
+		state.stalled = now
 	} else {
-		a.working = now
+		state.working = now
 	}
 }
 
@@ -58,8 +60,8 @@ func (m *Machine) Await(now time.Time, id pki.ID) {
 	if e == nil || !e.Server() || e.State == view.Left || e.State == view.Evicted || m.left {
 		return
 	}
-	if a := m.peerState(id); now.Sub(a.awaited) >= probeSpacing && (!m.Overloaded() || !m.Probing(id)) {
-		a.awaited = now
+	if state := m.peerState(id); now.Sub(state.awaited) >= probeSpacing && (!m.Overloaded() || !m.Probing(id)) {
+		state.awaited = now
 		m.sendProbe(now, e)
 	}
 }

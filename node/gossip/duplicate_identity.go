@@ -39,18 +39,20 @@ func (m *Machine) watchDuplicate(now time.Time, before *view.Entry, c *view.Cont
 	if before == nil || before.Left || c.Incarnation == before.Incarnation || slices.Equal(c.Addresses, before.Addresses) {
 		return
 	}
-	t := &m.peerState(c.ID).duplicate
-	if now.Sub(t.moved) < duplicateWindow && slices.Equal(c.Addresses, t.former) {
-		t.returns++
+	watch := &m.peerState(c.ID).duplicate
+	if now.Sub(watch.moved) < duplicateWindow && slices.Equal(c.Addresses, watch.former) {
+		watch.returns++
 	} else {
-		t.returns = 0
+		watch.returns = 0
 	}
-	t.former, t.moved = before.Addresses, now
-	if t.returns >= 2 {
+	watch.former, watch.moved = before.Addresses, now
+	// One return can be a real move back, but a second in a row means that two nodes take turns.
+	if watch.returns >= 2 {
 		m.alarmDuplicate(now, before.Contact, c)
 	}
 }
 
+// alarmDuplicate reports that the member records a and b come from two nodes with one identity.
 func (m *Machine) alarmDuplicate(now time.Time, a, b *view.Contact) {
 	m.alarm(now, &m.peerState(a.ID).duplicate.alarmed, duplicateAlarmSpacing, KindClone, Error, a.ID,
 		"two nodes are using this peer's identity, one at %s and one at %s", addressList(a), addressList(b))
@@ -61,8 +63,9 @@ func addressList(c *view.Contact) string {
 	return cmp.Or(strings.Join(c.Addresses, ", "), "an unknown address")
 }
 
-// learnOwn handles a member record with this node's own ID. It is from an earlier run if it is
-// older or the node was restored from a backup, and otherwise from a second holder of the identity.
+// learnOwn handles a member record with this node's own ID. The record is from an earlier run if it is older than the
+// current one or the node was restored from a backup, and otherwise from a second holder of the identity. Unless the
+// record is older, the node reclaims the identity by publishing higher counters.
 func (m *Machine) learnOwn(now time.Time, from pki.ID, c *view.Contact) {
 	switch {
 	case slices.Equal(c.Sealed.Payload, m.ownRecord.Sealed.Payload):

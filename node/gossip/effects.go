@@ -221,7 +221,8 @@ func (m *Machine) emitEvent(n Notice) {
 	m.effects.Notices = append(m.effects.Notices, n)
 }
 
-// alarm emits an event at most once per spacing, for events that a peer could cause at will.
+// alarm emits an event at most once per spacing, for events that a peer could cause at will. It stores the time of the
+// event in last.
 func (m *Machine) alarm(now time.Time, last *time.Time, spacing time.Duration, k Kind, s Severity, peer pki.ID, format string, args ...any) {
 	if !last.IsZero() && now.Sub(*last) < spacing {
 		return
@@ -236,7 +237,7 @@ func (m *Machine) send(now time.Time, to pki.ID, req Message) *call {
 	m.lastCall++
 	m.calls[m.lastCall] = c
 	if m.effects.Sends == nil {
-		m.effects.Sends = last(&m.spare.sends)
+		m.effects.Sends = takeBuffer(&m.spare.sends)
 	}
 	m.effects.Sends = append(m.effects.Sends, Send{
 		Call: m.lastCall, To: to, Addresses: m.Addresses(to), Request: req,

@@ -15,7 +15,7 @@ type renewal struct {
 // Rotate begins a new epoch. The driver must issue its certificate before it applies the effects.
 func (m *Machine) Rotate(now time.Time) (epoch uint64, err error) {
 	old := m.own.Epoch
-	m.own.Epoch = next(old, now)
+	m.own.Epoch = nextCounter(old, now)
 	if err := m.publish(now); err != nil {
 		m.own.Epoch = old
 		return 0, err

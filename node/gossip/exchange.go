@@ -12,14 +12,15 @@ import (
 func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 	free, warm := m.scratch.free[:0], m.scratch.warm[:0]
 	for i := range m.active.links {
-		if a := m.active.links[i].state; !a.exchanging && m.wantsExchange(now, m.linked(i)) {
+		if state := m.active.links[i].state; !state.exchanging && m.wantsExchange(now, m.linked(i)) {
 			free = append(free, i)
-			if a.warm {
+			if state.warm {
 				warm = append(warm, i)
 			}
 		}
 	}
 	m.scratch.free, m.scratch.warm = free, warm
+	// A busy node prefers the peers that need no new handshake.
 	if m.busy(now) && len(warm) > 0 {
 		free = warm
 	}
@@ -28,10 +29,10 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 	}
 	m.active.inTurn = !m.active.inTurn
 	if m.active.inTurn {
-		var longest time.Time
+		var oldest time.Time
 		for k, i := range free {
-			if last := m.lastExchange(i); k == 0 || last.Before(longest) {
-				id, longest = m.active.ids[i], last
+			if exchangedAt := m.lastExchange(i); k == 0 || exchangedAt.Before(oldest) {
+				id, oldest = m.active.ids[i], exchangedAt
 			}
 		}
 		return id, true
@@ -48,44 +49,46 @@ func (m *Machine) wantsExchange(now time.Time, e *view.Entry) bool {
 	return e == nil || m.quiet() || now.Sub(e.HashAt) >= 2*quietActive*e.QuietPace()
 }
 
-// lastExchange returns the midpoint between this node's last exchange with an active peer and that
-// peer's last report of its state, or zero if the link is not known to be mutual. The first time
-// alone would be slow to reveal a link that the peer has dropped, and the second a link that loses
-// only this node's messages.
+// lastExchange returns the midpoint between two times for the active peer at index i: this node's last exchange with
+// the peer, and the peer's last report of its state. It returns zero if the link is not known to be mutual. The time
+// of the exchange alone would be slow to reveal a link that the peer has dropped. The time of the report alone would
+// be slow to reveal a link that loses only this node's messages.
 func (m *Machine) lastExchange(i int) time.Time {
-	if e, a := m.linked(i), m.active.links[i].state; e != nil && a.mutual {
-		return e.HashAt.Add(a.exchanged.Sub(e.HashAt) / 2)
+	if e, state := m.linked(i), m.active.links[i].state; e != nil && state.mutual {
+		return e.HashAt.Add(state.exchanged.Sub(e.HashAt) / 2)
 	}
 	return time.Time{}
 }
 
 // exchange sends a peer the digest, and the heartbeats that are new since the last exchange.
 func (m *Machine) exchange(now time.Time, to pki.ID) {
-	a := m.peerState(to)
-	if a.exchanging {
+	state := m.peerState(to)
+	if state.exchanging {
 		return
 	}
-	a.exchanging = true
-	a.exchanged = now
+	state.exchanging = true
+	state.exchanged = now
 	salt := m.cfg.Random.Uint64()
-	most := view.MaxDigest
+	maxEntries := view.MaxDigest
 	if e := m.view.Get(to); e != nil && e.Features&view.FeatureDigests != 0 {
-		most = view.MaxLongDigest
+		maxEntries = view.MaxLongDigest
 	}
-	digest, held, whole := m.view.Digest(salt, m.ownRecord, m.heartbeat.Sequence, most, last(&m.spare.digests), last(&m.spare.held))
+	digest, held, whole := m.view.Digest(salt, m.ownRecord, m.heartbeat.Sequence, maxEntries,
+		takeBuffer(&m.spare.digests), takeBuffer(&m.spare.held))
 	c := m.send(now, to, ExchangeRequest{
-		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, a.lastPulled),
-		AliveHash: m.alive(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
+		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, state.lastPulled),
+		AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
 		Gives: m.cfg.Gives, DataHash: m.dataHash,
 	})
 	c.held = held
-	if a.warm { // a new connection needs longer, and an abandoned dial must be repeated
+	if state.warm { // a new connection needs longer, and an abandoned dial must be repeated
 		m.effects.lastSend().Timeout = m.responseTimeout(to)
 	}
 }
 
-// freshHeartbeats returns this node's heartbeat and those received after since, up to MaxBeats.
+// freshHeartbeats returns this node's heartbeat and those received after since, up to MaxBeats. Held has the view
+// entry for each index of the digest.
 func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.Time) []IndexedBeat {
 	heartbeats := m.scratch.fresh[:0]
 	if own := m.ownIndexedHeartbeat(now); own.Sequence > 0 {
@@ -117,29 +120,30 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 // receiveExchange applies what an exchange request carries, and returns what its digest lacks.
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
 	m.compareState(now, now.Add(-CallTimeout), from, req.AliveHash, req.Hashes) // the request may have waited in a socket
-	a := m.peerState(from)
-	a.gives, a.dataHash = req.Gives, req.DataHash
+	state := m.peerState(from)
+	state.gives, state.dataHash = req.Gives, req.DataHash
 	if len(req.Hints) > 0 && m.mode() == pki.Server {
 		m.receiveHint(now, from, req.Hints, true) // the response refutes them, since the digest lacks newer heartbeats
 	}
 	reader := m.view.Read(req.Salt, req.Digest)
 	held := reader.Entries()
-	pending := len(m.outbox.pending)
+	queuedBefore := len(m.outbox.pending)
 	m.applyHeartbeats(now, from, false, req.Beats, held, nil)
-	m.cancelForwarding(now, pending)
+	m.cancelForwarding(now, queuedBefore)
 	m.metIn(now, from, req.Beats, held)
 	if reader.Lacks() {
 		m.scheduleExchange(now, from)
 	}
 	if req.Full {
 		m.crowded = now
+		// The caller has little space, so one in unknownPeerEvery responses brings one member that it does not know.
 		reader.LimitUnknown(max(0, 1-m.cfg.Random.IntN(unknownPeerEvery)))
 	}
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
 	m.records.inviteOffers(from, &resp.Hashes, req.Hashes)
 	if resp.Hashes[Grants] == req.Hashes[Grants] {
-		resp.Hashes[Grants] = 0 // which also means that there is nothing to pull, and is not sent
+		resp.Hashes[Grants] = 0 // like an equal hash, 0 means that there is nothing to pull, but it is not sent
 	}
 	resp.Passive = req.Active && m.linkClaimed(now, from)
 	resp.Summary, resp.SummaryHeld = m.summaryFor(now, from), m.heldSummary(from)
@@ -157,7 +161,8 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	}
 	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
 	resp := ExchangeResponse{
-		Contacts: d.Contacts, AliveHash: m.alive(), Hashes: m.records.recordHashes(), Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now),
+		Contacts: d.Contacts, AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(),
+		Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now),
 	}
 	resp.Beats = m.cfg.Spare.heartbeats(len(d.Beats))
 	for i, b := range d.Beats {
@@ -171,19 +176,19 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	if m.left {
 		return
 	}
-	a := m.peerState(c.to)
-	a.lastPulled = now
+	state := m.peerState(c.to)
+	state.lastPulled = now
 	if resp.Idle {
 		m.detector.Relax(now, max(m.cfg.Interval, calmAtMost))
 	}
 	m.linkConfirmed(now, c.to, resp)
 	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
-	a.gives, a.dataHash = resp.Gives, resp.DataHash
+	state.gives, state.dataHash = resp.Gives, resp.DataHash
 	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
-	pending := len(m.outbox.pending)
+	queuedBefore := len(m.outbox.pending)
 	newer := m.learnAll(now, c.to, resp.Contacts)
 	m.applyHeartbeats(now, c.to, true, resp.Beats, c.held, resp.Contacts)
-	m.cancelForwarding(now, pending)
+	m.cancelForwarding(now, queuedBefore)
 	if !m.detector.Outdated(now, c.begun) {
 		m.metIn(now, c.to, resp.Beats, c.held)
 	}
@@ -191,29 +196,29 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 		m.answeredHints(now, c.to, resp.Hints, true)
 	}
 	if newer == 0 {
-		a.broughtNothing()
+		state.broughtNothing()
 		return
 	}
-	a.soonWait = 0
-	if full(resp.Contacts) {
+	state.soonWait = 0
+	if fillsMessage(resp.Contacts) {
 		m.scheduleExchange(now, c.to) // there may be more
 	}
 }
 
-// full reports whether a message may have had no space for another member record.
-func full(contacts []*view.Contact) bool {
+// fillsMessage reports whether a message with these member records may have no space for another.
+func fillsMessage(records []*view.Contact) bool {
 	bytes := 0
-	for _, c := range contacts {
+	for _, c := range records {
 		bytes += c.Size()
 	}
-	return len(contacts) == MaxContacts || bytes > MaxContactBytes-pki.MaxPayload-pki.SealSize
+	return len(records) == MaxContacts || bytes > MaxContactBytes-pki.MaxPayload-pki.SealSize
 }
 
-// compareState handles the hashes with which an exchange partner summarizes its state.
-func (m *Machine) compareState(now, asOf time.Time, from pki.ID, alive uint64, hashes Hashes) {
+// compareState handles the hashes with which an exchange partner summarizes its state. They are no older than asOf.
+func (m *Machine) compareState(now, asOf time.Time, from pki.ID, aliveHash uint64, hashes Hashes) {
 	if e := m.view.Get(from); e != nil {
 		e.LastExchange = now
-		e.AliveHash = alive
+		e.AliveHash = aliveHash
 		e.HashAt = now
 		m.records.compareRecords(now, asOf, e, hashes)
 	}
@@ -228,22 +233,23 @@ type earlyExchanges struct {
 // scheduleExchange schedules an early exchange with a peer, at most once per soonSpacing, and less
 // often if the peer's exchanges bring nothing.
 func (m *Machine) scheduleExchange(now time.Time, id pki.ID) {
-	a := m.peerState(id)
-	if now.Sub(a.lastSoon) < max(soonSpacing, a.soonWait) || m.left {
+	state := m.peerState(id)
+	if now.Sub(state.lastSoon) < max(soonSpacing, state.soonWait) || m.left {
 		return
 	}
-	a.lastSoon = now
+	state.lastSoon = now
 	m.early.peers = append(m.early.peers, id)
 	if m.early.next.IsZero() {
 		m.early.next = now.Add(soonDelay)
 	}
 }
 
+// runEarlyExchanges begins the exchanges that scheduleExchange has queued.
 func (m *Machine) runEarlyExchanges(now time.Time) {
 	m.early.next = time.Time{}
-	soon := m.early.peers
+	peers := m.early.peers
 	m.early.peers = nil
-	for _, id := range soon {
+	for _, id := range peers {
 		handshakeCanWait := m.busy(now) && !m.peerState(id).warm
 		tooCostly := m.Overloaded() || handshakeCanWait
 		if tooCostly && len(m.active.ids) >= fewActive {

@@ -7,11 +7,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// applyHeartbeats handles a message's heartbeats and returns how many were new. Their indexes refer
-// to held, and continue into contacts. Asked is true if the message is a response. A heartbeat that
-// exceeds the message's remaining hash budget is skipped, so a lying peer wastes only its own.
-func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, asked bool, heartbeats []IndexedBeat, held []*view.Entry, contacts []*view.Contact) (news int) {
-	left := uint64(maxHashes)
+// applyHeartbeats handles a message's heartbeats and returns how many were new. Their indexes refer to held, and
+// continue into contacts. A heartbeat that exceeds the message's remaining hash budget is skipped, so a lying peer
+// wastes only the budget of its own message.
+func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, isResponse bool, heartbeats []IndexedBeat,
+	held []*view.Entry, contacts []*view.Contact,
+) (news int) {
+	budget := uint64(maxHashes)
 	for _, b := range heartbeats {
 		var e *view.Entry
 		switch {
@@ -21,11 +23,11 @@ func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, asked bool, heartb
 			e = m.view.Get(contacts[b.Index-len(held)].ID)
 		}
 		cost := e.Steps(b.Contact, b.Beat)
-		if cost > left {
+		if cost > budget {
 			continue
 		}
-		left -= cost
-		switch m.applyHeartbeat(now, from, asked, e, b) {
+		budget -= cost
+		switch m.applyHeartbeat(now, from, isResponse, e, b) {
 		case view.Advanced, view.Revived:
 			news++
 		case view.FalseLink, view.Known, view.Unheld:
@@ -35,25 +37,25 @@ func (m *Machine) applyHeartbeats(now time.Time, from pki.ID, asked bool, heartb
 }
 
 // applyHeartbeat handles one heartbeat of the peer e, which may be nil.
-func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, asked bool, e *view.Entry, b IndexedBeat) view.BeatVerdict {
+func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, isResponse bool, e *view.Entry, b IndexedBeat) view.BeatVerdict {
 	if e == nil {
 		return view.Unheld
 	}
 	if !e.Server() && e.ID != from {
 		return view.Unheld // no peer passes on a client's heartbeat
 	}
-	seen := e.Seen
+	previouslySeen := e.Seen
 	var age time.Duration
 	if e.BeatSequence < b.Sequence {
 		age = e.Completed(now) // before the update
 	}
 	verdict := e.Advance(now, b.Contact, b.Beat)
-	if asked && m.detector.Slack() == 0 && (verdict == view.Advanced || verdict == view.Revived) {
+	if isResponse && m.detector.Slack() == 0 && (verdict == view.Advanced || verdict == view.Revived) {
 		e.Relied()
 	}
 	switch verdict {
 	case view.Advanced:
-		m.detector.Progressed(now, e, age, seen)
+		m.detector.Progressed(now, e, age, previouslySeen)
 	case view.Revived:
 		m.revive(now, e)
 	case view.FalseLink:
@@ -70,21 +72,21 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 		m.effects.Links = m.effects.Links || e.State == view.Dead
 		return
 	}
-	was, ok := m.resurrect(now, e)
+	formerState, ok := m.resurrect(now, e)
 	if !ok {
 		return
 	}
 	m.aliveChanged(now)
 	m.absent.noteReturn(now, e)
-	if a := m.peerStates[e.ID]; a != nil {
-		a.resetBackoff()
+	if state := m.peerStates[e.ID]; state != nil {
+		state.resetBackoff()
 	}
-	detail := "heartbeat received (was " + was.String() + ")"
-	if was == view.Unheard {
+	detail := "heartbeat received (was " + formerState.String() + ")"
+	if formerState == view.Unheard {
 		detail = "first heartbeat received"
 	}
 	m.emit(KindAlive, Info, e.ID, "%s", detail)
-	if was == view.Unheard {
+	if formerState == view.Unheard {
 		m.detector.Came(now)
 		m.distances.Came(e)
 		m.hastenExchange(now)
@@ -92,7 +94,7 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 	if e.Mode == pki.Server {
 		m.wake(now)
 		m.cache.heard(now, e.Contact, m.view)
-		if was == view.Dead || !e.Instead {
+		if formerState == view.Dead || !e.Instead {
 			m.queue(now, e.ID)
 		}
 		m.resumeLink(now, e)

@@ -13,6 +13,7 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 	if req.Contact.ID != from {
 		return resp // already checked; a join introduces only the caller
 	}
+	// A member's first join is urgent, so this is where the node records its admission.
 	if req.Urgent {
 		m.absent.recordMember(now, req.Contact, true)
 		if req.Contact.Mode == pki.Server && req.Beat.Sequence == 0 && !req.Active {
@@ -35,12 +36,13 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 		}
 	}
 	if req.Urgent {
-		resp.Contacts = m.introduce(from) // others learn of peers by exchanges
+		resp.Contacts = m.introduce(from) // a caller with enough active peers learns of others by exchanges
 	}
 	return resp
 }
 
-// admitActive activates a peer if a slot is free. An urgent request may displace another peer.
+// admitActive activates a peer if a slot is free, and reports whether the peer is now active. An urgent request may
+// displace another peer.
 func (m *Machine) admitActive(now time.Time, id pki.ID, urgent bool) bool {
 	switch {
 	case m.mode() != pki.Server || m.left:
@@ -81,9 +83,9 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 			m.met(now, c.to, resp.Beat)
 		}
 	}
-	pending := len(m.outbox.pending)
+	queuedBefore := len(m.outbox.pending)
 	m.learnAll(now, c.to, resp.Contacts)
-	m.cancelForwarding(now, pending)
+	m.cancelForwarding(now, queuedBefore)
 	e := m.view.Get(c.to)
 	if e == nil {
 		if resp.Active {
@@ -93,7 +95,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	}
 	e.LastExchange = now
 	m.reached(now, c.to)
-	a := m.peerState(c.to)
+	state := m.peerState(c.to)
 	accepted := resp.Active && !e.State.Fallen()
 	switch {
 	case accepted || m.mode() == pki.Client: // a client's links are one-way, so it needs no consent
@@ -101,12 +103,12 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 		if m.Active(c.to) || len(m.active.ids) < m.maxActive() {
 			m.activate(c.to)
 		} else if m.mode() == pki.Server {
-			m.dropLink(now, c.to) // others came first
+			m.dropLink(now, c.to) // other peers have taken the last slots meanwhile
 		}
 	case len(m.active.ids) < fewActive:
-		a.next = now.Add(jittered(m.cfg.Random, firstRetry)) // it may just be rate-limiting this node's member record
+		state.next = now.Add(jittered(m.cfg.Random, firstRetry)) // it may just be rate-limiting this node's member record
 	default:
-		a.next = now.Add(jittered(m.cfg.Random, lastRetry)) // it has enough; ask again later
+		state.next = now.Add(jittered(m.cfg.Random, lastRetry)) // the peer has enough active peers; ask again later
 	}
 	m.scheduleExchange(now, c.to)
 	if len(m.active.ids) < soonActive {

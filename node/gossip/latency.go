@@ -67,6 +67,7 @@ func (m *Machine) MeasureProviders(now time.Time, ids []pki.ID) {
 	}
 }
 
+// sendPings sends the RTT probes. A probe of several round trips gets a longer timeout.
 func (m *Machine) sendPings(now time.Time, pings []distance.Ping) {
 	for _, p := range pings {
 		m.send(now, p.To, PingRequest{Count: p.Count})

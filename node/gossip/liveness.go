@@ -35,9 +35,10 @@ func (m detectorHost) Active() []pki.ID { return m.active.ids }
 
 func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 	m.sendProbe(now, e)
-	// It has already been silent for one full timeout. If the path has only become slower, a late answer shows that.
-	if last := m.effects.lastSend(); failed && len(e.Relays) == 0 && !m.peerState(e.ID).roundTrips.slowPath() {
-		last.Timeout = max(ProbeTimeout, last.Timeout/2, m.connectTime(now, e))
+	// After a failed call, the peer has already been silent for one full timeout, so the probe waits less. If the
+	// path has only become slower, a late answer shows that.
+	if probe := m.effects.lastSend(); failed && len(e.Relays) == 0 && !m.peerState(e.ID).roundTrips.slowPath() {
+		probe.Timeout = max(ProbeTimeout, probe.Timeout/2, m.connectTime(now, e))
 	}
 }
 
@@ -47,6 +48,7 @@ func (m detectorHost) Suspect(now time.Time, to pki.ID, hints []Hint) {
 	m.effects.lastSend().Timeout = m.responseTimeout(to)
 }
 
+// Refute pushes the latest heartbeats of live peers to a member that suspects them.
 func (m detectorHost) Refute(now time.Time, to pki.ID, live []pki.ID) {
 	req := PushRequest{Reached: true}
 	for _, id := range live {
@@ -59,6 +61,7 @@ func (m detectorHost) Refute(now time.Time, to pki.ID, live []pki.ID) {
 
 func (m detectorHost) Drop(now time.Time, e *view.Entry) { m.drop(now, e.ID) }
 
+// Judged carries out the failure detector's change of a peer's state, and emits the event for it.
 func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 	m.aliveChanged(now)
 	switch e.State {
@@ -81,7 +84,8 @@ func (m detectorHost) Judged(now time.Time, e *view.Entry, why string) {
 
 // addHeartbeat adds a peer's latest heartbeat and its member record, if they fit.
 func (r *PushRequest) addHeartbeat(now time.Time, e *view.Entry) {
-	if e == nil || e.State.Fallen() || e.BeatSequence == 0 || !e.Current(now) || len(r.Contacts) == MaxPushed || full(r.Contacts) {
+	if e == nil || e.State.Fallen() || e.BeatSequence == 0 || !e.Current(now) ||
+		len(r.Contacts) == MaxPushed || fillsMessage(r.Contacts) {
 		return
 	}
 	r.Beats = append(r.Beats, indexed(len(r.Contacts), e.Contact, e.Beat(now)))
@@ -119,34 +123,35 @@ func (m *Machine) Broken(now time.Time, id pki.ID) {
 	if !liveness.Monitored(m.view.Get(id)) || m.left {
 		return
 	}
-	a := m.peerState(id)
+	state := m.peerState(id)
 	if !m.reach.relayed(now, id) {
-		a.closed = now
+		state.closed = now
 		m.detector.Closed(now, id)
 	}
-	if e := m.view.Get(id); liveness.Monitored(e) && m.Connected(id) && now.Sub(a.broken) >= probeSpacing {
-		a.broken = now
+	if e := m.view.Get(id); liveness.Monitored(e) && m.Connected(id) && now.Sub(state.broken) >= probeSpacing {
+		state.broken = now
 		m.sendProbe(now, e)
 		m.effects.lastSend().Fresh = true
 	}
 }
 
+// sendProbe asks a peer for its latest heartbeat, with enough time to connect first.
 func (m *Machine) sendProbe(now time.Time, e *view.Entry) {
 	m.send(now, e.ID, ProbeRequest{Contact: uint16(e.Sequence), Beat: m.ownIndexedHeartbeat(now)}) //nolint:gosec // low bits are meant
 	m.effects.lastSend().Timeout = max(m.responseTimeout(e.ID), m.connectTime(now, e))
 }
 
-// failed reports an unanswered call to the failure detector. A refused connection counts as such
+// reportFailure reports an unanswered call to the failure detector. A refused connection counts as such
 // only if the peer has answered before, or if other members suspect it too.
-func (m *Machine) failed(now time.Time, c *call, how Failure) {
+func (m *Machine) reportFailure(now time.Time, c *call, how Failure) {
 	_, probe := c.req.(ProbeRequest)
 	_, join := c.req.(JoinRequest)
 	if how != Declined && !m.left {
 		_, witnesses := m.detector.Against(c.to)
-		a := m.peerState(c.to)
+		state := m.peerState(c.to)
 		m.detector.Failed(now, liveness.Call{
 			To: c.to, Begun: c.begun, Probe: probe, Slow: join || how == Congested,
-			Refused: how == Absent && (a.known || witnesses > 0), Closed: a.closed,
+			Refused: how == Absent && (state.known || witnesses > 0), Closed: state.closed,
 			Hidden: m.reach.mayLackRelay(now, c.to),
 		})
 	}
@@ -217,7 +222,7 @@ func (m *Machine) metIn(now time.Time, partner pki.ID, heartbeats []IndexedBeat,
 }
 
 // receiveHint refutes the hints that it can, and passes the others to the failure detector.
-func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bool) (resp HintResponse) {
+func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, inExchange bool) (resp HintResponse) {
 	for i, h := range hints {
 		e := m.view.Get(h.ID)
 		if h.ID == m.ID() {
@@ -237,21 +242,21 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, named bo
 		}
 		refuted := newer && e.Age(now) <= m.cfg.Period/2 // otherwise, it may have failed since this heartbeat
 		if h.ID != m.ID() && !m.left && !refuted {
-			m.detector.Reported(now, from, e, h, named)
+			m.detector.Reported(now, from, e, h, inExchange)
 		}
 	}
 	return resp
 }
 
-// refute adds a heartbeat that is newer than a hint, with its member record if the hint predates
-// that.
-func (r *HintResponse) refute(now time.Time, i, hints int, h Hint, e *view.Entry) {
+// refute adds the heartbeat of e, which is newer than the hint h. It adds the member record too if the hint is about
+// an earlier incarnation. The heartbeat's index then points past the hints, into r.Contacts.
+func (r *HintResponse) refute(now time.Time, hintIndex, hintCount int, h Hint, e *view.Entry) {
 	if len(r.Beats) >= MaxBeats {
 		return
 	}
-	b := indexed(i, e.Contact, e.Beat(now))
-	if e.Incarnation != h.Incarnation && !full(r.Contacts) && e.Current(now) {
-		b.Index = hints + len(r.Contacts)
+	b := indexed(hintIndex, e.Contact, e.Beat(now))
+	if e.Incarnation != h.Incarnation && !fillsMessage(r.Contacts) && e.Current(now) {
+		b.Index = hintCount + len(r.Contacts)
 		r.Contacts = append(r.Contacts, e.Contact)
 	}
 	r.Beats = append(r.Beats, b)
@@ -259,8 +264,8 @@ func (r *HintResponse) refute(now time.Time, i, hints int, h Hint, e *view.Entry
 
 // answeredHints handles the hints in a response. If they name this node, peers may be unable to
 // call it, so it announces itself.
-func (m *Machine) answeredHints(now time.Time, from pki.ID, hints []Hint, named bool) {
-	m.receiveHint(now, from, hints, named)
+func (m *Machine) answeredHints(now time.Time, from pki.ID, hints []Hint, inExchange bool) {
+	m.receiveHint(now, from, hints, inExchange)
 	for _, h := range hints {
 		if h.ID == m.ID() && !h.Stalled && !now.Before(m.nextRefute) {
 			m.nextRefute = now.Add(refuteSpacing)

@@ -206,8 +206,8 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)
 	m.rebuildTrust()
 	m.aliveChanged(now)
-	m.alive()
-	m.own.Epoch = next(m.own.Epoch, now)
+	m.aliveHash() // computes the initial hash
+	m.own.Epoch = nextCounter(m.own.Epoch, now)
 	if err := m.newIncarnation(now); err != nil {
 		return nil, err
 	}
@@ -215,7 +215,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.nextCheck = now
 	m.nextPrune = now
 	m.cache.nextDial = now
-	m.nextExchange = now.Add(m.interval(now))
+	m.nextExchange = now.Add(m.jitteredInterval(now))
 	m.cache.nextSave = now.Add(saveSpacing) // the cache matches the disk
 	return m, nil
 }
@@ -293,7 +293,7 @@ func (m *Machine) Advance(now time.Time) {
 		m.nextExchange = now
 	}
 	if !now.Before(m.nextExchange) {
-		m.nextExchange = now.Add(m.interval(now))
+		m.nextExchange = now.Add(m.jitteredInterval(now))
 		m.hastenExchange(now)
 		m.exchangeNext(now)
 	}
@@ -327,13 +327,14 @@ func (m *Machine) coalesceTimers(now time.Time) {
 	}
 }
 
+// exchangeNext begins a regular exchange, if some active peer is free for one.
 func (m *Machine) exchangeNext(now time.Time) {
 	if to, ok := m.partner(now); ok {
 		m.exchange(now, to)
 	}
 }
 
-// interval returns the time until the next exchange, with jitter.
-func (m *Machine) interval(now time.Time) time.Duration {
+// jitteredInterval returns the time until the next exchange, with jitter.
+func (m *Machine) jitteredInterval(now time.Time) time.Duration {
 	return time.Duration(float64(m.exchangeInterval(now)) * (1 + jitter*(2*m.cfg.Random.Float64()-1)))
 }

@@ -58,5 +58,5 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 func (m *Machine) Lost(now time.Time) []Missing { return m.absent.lost(now) }
 
 // Expected returns the members that ought to answer queries, but that the view does not list. A view
-// that does not hold the whole network cannot tell who is absent.
+// that does not hold the whole network cannot determine who is absent.
 func (m *Machine) Expected(now time.Time) []admissions.Record { return m.absent.expected(now) }

@@ -11,7 +11,7 @@ import (
 
 // This file connects reachability to the machine.
 
-// keepDirectPeers joins a peer that has no relays if too few active peers are like that.
+// keepDirectPeers joins a peer that has no relays, if this node has relays and too few of its active peers have none.
 func (m *Machine) keepDirectPeers(now time.Time) {
 	if !m.reach.lacksDirectPeers() || m.joining() > 0 {
 		return
@@ -24,7 +24,8 @@ func (m *Machine) keepDirectPeers(now time.Time) {
 	}
 }
 
-// freeSlotForDirect drops a relayed active peer if e is a direct one that this node lacks.
+// freeSlotForDirect drops a random active peer that has relays, if that makes space for e. It does so only if e has no
+// relays, and this node has too few active peers without relays.
 func (m *Machine) freeSlotForDirect(now time.Time, e *view.Entry) {
 	if len(m.active.ids) == m.maxActive() && len(e.Relays) == 0 && !m.Active(e.ID) && m.reach.lacksDirectPeers() {
 		relayed := m.reach.relayedPeers()

@@ -20,7 +20,7 @@ func (h partHost) checkSoon(now time.Time) { h.nextCheck = earliest(h.nextCheck,
 // tryExchange begins an exchange with a peer and reports that, unless one is in flight or the peer is in backoff.
 func (h partHost) tryExchange(now time.Time, id pki.ID) bool {
 	a := h.peerState(id)
-	if a.exchanging || !h.due(now, a) {
+	if a.exchanging || !h.dialDue(now, a) {
 		return false
 	}
 	h.exchange(now, id)
@@ -36,14 +36,14 @@ func (h partHost) postponesCall(now time.Time, id pki.ID) bool {
 	return h.busy(now) && !h.peerState(id).warm
 }
 
-// keepCarrier has a client-mode node join one more server if none of its own carries grants. Every
-// version that does carries the other access records too.
+// keepCarrier makes a client-mode node join one more server if none of its active peers runs a version that carries
+// grants. Every version that carries grants carries the other access records too.
 func (m *Machine) keepCarrier(now time.Time) {
 	if m.mode() != pki.Client || len(m.active.ids) < ClientServers || m.joining() > 0 ||
 		slices.ContainsFunc(m.active.ids, func(id pki.ID) bool { return m.records.carries(id, Grants) }) {
 		return
 	}
-	if e := m.records.otherCarrier(Grants); e != nil && m.due(now, m.peerState(e.ID)) {
+	if e := m.records.otherCarrier(Grants); e != nil && m.dialDue(now, m.peerState(e.ID)) {
 		m.join(now, e.ID)
 	}
 }
@@ -51,11 +51,11 @@ func (m *Machine) keepCarrier(now time.Time) {
 // enforceRulings evicts the peers whose chains are no longer valid. It removes reinstated peers
 // from the view, and their next call adds them again.
 func (m *Machine) enforceRulings(now time.Time) {
-	var back []*view.Entry
+	var reinstated []*view.Entry
 	for _, e := range slices.Clone(m.view.Entries()) { // evicting hundreds drops some entries
-		switch why := m.records.checkChain(now, e.Chain); {
-		case m.view.Still(e) == nil:
-		case why != nil && e.State != view.Evicted:
+		switch err := m.records.checkChain(now, e.Chain); {
+		case m.view.Still(e) == nil: // an earlier eviction in this loop has dropped the entry
+		case err != nil && e.State != view.Evicted:
 			m.effects.Trust = true // the new trust data closes its connections
 			m.view.Evict(now, e.ID)
 			m.deactivate(e.ID)
@@ -63,12 +63,12 @@ func (m *Machine) enforceRulings(now time.Time) {
 			m.cache.drop(e.ID)
 			m.records.stopAwaiting(e.ID)
 			m.aliveChanged(now)
-			m.emit(KindEvicted, Warning, e.ID, "%v", why)
-		case why == nil && e.State == view.Evicted:
-			back = append(back, e)
+			m.emit(KindEvicted, Warning, e.ID, "%v", err)
+		case err == nil && e.State == view.Evicted:
+			reinstated = append(reinstated, e)
 		}
 	}
-	for _, e := range back {
+	for _, e := range reinstated {
 		m.emit(KindVouched, Info, e.ID, "membership restored%s", m.records.vouchedBy(e.Chain))
 		m.drop(now, e.ID)
 	}

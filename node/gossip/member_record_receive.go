@@ -19,8 +19,8 @@ func (m *Machine) learnAll(now time.Time, from pki.ID, contacts []*view.Contact)
 	return newer
 }
 
-// learn stores a member record if it is newer. A client's record counts only if that client sent
-// it.
+// learn stores a member record if it is newer, and returns how it compares with the view. A client's record counts
+// only if that client sent it.
 func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdict {
 	if c.Mode == pki.Client && c.ID != from && c.ID != m.ID() {
 		return view.Old
@@ -86,7 +86,7 @@ func (m *Machine) enforceMinEpoch(now time.Time, c *view.Contact) {
 func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	// Put changes this entry in place, so every comparison with the old record comes first.
 	before := m.view.Get(c.ID)
-	if c.Mode == pki.Server && !routine(before, c) {
+	if c.Mode == pki.Server && !isRenewal(before, c) {
 		m.wake(now)
 	}
 	if before != nil && before.Period != c.Period {
@@ -104,11 +104,12 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	modeChanged := before != nil && before.Mode != c.Mode
 	if before != nil && !slices.Equal(before.Tags, c.Tags) {
 		m.distances.ContactsChanged()
+		// Deferred, so that the event has the name and roles from the new record.
 		defer m.emit(KindTags, Info, c.ID, "%s", strings.Join(c.Tags, " "))
 	}
-	var relays []view.Relay
+	var oldRelays []view.Relay
 	if before != nil {
-		relays = before.Relays
+		oldRelays = before.Relays
 	}
 	m.absent.recordMember(now, c, c.Mode == pki.Client)
 	if running(before) && (!slices.Equal(before.Tags, c.Tags) || before.Chain.Hash() != c.Chain.Hash()) {
@@ -131,15 +132,15 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	}
 	if moved {
 		m.peerState(c.ID).next = time.Time{} // the backoff was for the old addresses
-		if len(relays) > 0 {
+		if len(oldRelays) > 0 {
 			m.effects.Rerouted = append(m.effects.Rerouted, c.ID)
 		}
 	}
 	if e.Mode == pki.Server {
-		m.reroute(now, e, relays)
+		m.reroute(now, e, oldRelays)
 		firstSeen := !m.cache.has(c.ID)
 		m.cache.keep(now, c)
-		if firstSeen && m.cache.few() {
+		if firstSeen && m.cache.needsEarlySave() {
 			m.saveCache(now) // so that the node can rejoin after a crash
 		}
 	}

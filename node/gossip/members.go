@@ -16,14 +16,14 @@ import (
 
 // evaluate runs the failure detector, and a maintenance round if one is due.
 func (m *Machine) evaluate(now time.Time) {
-	soon := m.detector.Check(now, m.published)
+	recheckIn := m.detector.Check(now, m.published)
 	if !now.Before(m.nextRound) {
 		m.nextRound = now.Add(m.checkSpacing(now) + roundSlack) // or earlier with a heartbeat, so that rounds rarely need their own turn
 		m.maintain(now)
 	}
 	m.nextCheck = m.nextRound
-	if soon > 0 {
-		m.nextCheck = earliest(m.nextCheck, now.Add(soon))
+	if recheckIn > 0 {
+		m.nextCheck = earliest(m.nextCheck, now.Add(recheckIn))
 	}
 }
 
@@ -75,6 +75,7 @@ func (m *Machine) maintain(now time.Time) {
 	}
 }
 
+// saveCache has the address cache saved at the end of this turn.
 func (m *Machine) saveCache(now time.Time) {
 	m.cache.nextSave = now.Add(saveSpacing)
 	m.effects.Save.ReserveChanged = true
@@ -93,8 +94,8 @@ func (m *Machine) aliveChanged(now time.Time) {
 	m.distances.PeersChanged()
 }
 
-// alive returns the hash of the set of live members.
-func (m *Machine) alive() uint64 {
+// aliveHash returns the hash of the set of live members.
+func (m *Machine) aliveHash() uint64 {
 	if m.aliveSet.changed.IsZero() {
 		return m.aliveSet.hash
 	}
@@ -108,23 +109,23 @@ func (m *Machine) alive() uint64 {
 
 // hashAlive hashes the IDs of the live servers in sorted order, with this node's own in its place.
 func (m *Machine) hashAlive() uint64 {
-	ids := m.scratch.ids[:0]
-	all := m.view.IDs()
+	buf := m.scratch.ids[:0]
+	ids := m.view.IDs()
 	selfPending := m.mode() == pki.Server
 	for i, e := range m.view.Entries() {
-		if selfPending && m.id.Compare(all[i]) < 0 {
-			ids = append(ids, m.id[:]...)
+		if selfPending && m.id.Compare(ids[i]) < 0 {
+			buf = append(buf, m.id[:]...)
 			selfPending = false
 		}
 		if e.State == view.Alive && e.Server() {
-			ids = append(ids, all[i][:]...)
+			buf = append(buf, ids[i][:]...)
 		}
 	}
 	if selfPending {
-		ids = append(ids, m.id[:]...)
+		buf = append(buf, m.id[:]...)
 	}
-	m.scratch.ids = ids
-	sum := sha256.Sum256(ids)
+	m.scratch.ids = buf
+	sum := sha256.Sum256(buf)
 	return binary.BigEndian.Uint64(sum[:])
 }
 
@@ -211,43 +212,43 @@ func (m *Machine) takeCandidate(now time.Time) (pki.ID, bool) {
 	return pki.ID{}, false
 }
 
-// joinable reports whether this node may ask a peer to become active. Its state a may be nil.
-func (m *Machine) joinable(now time.Time, e *view.Entry, a *peerState) bool {
+// joinable reports whether this node may ask a peer to become active. The state may be nil.
+func (m *Machine) joinable(now time.Time, e *view.Entry, state *peerState) bool {
 	if !e.Server() || e.State.Fallen() {
 		return false
 	}
 	if e.QuietPace() != 0 && len(m.active.ids) >= fewActive {
 		return false // a quiet peer is a last resort
 	}
-	if a == nil {
+	if state == nil {
 		return true
 	}
-	return !a.joining && m.due(now, a)
+	return !state.joining && m.dialDue(now, state)
 }
 
 // drawCandidates draws up to candidatesAtOnce peers that may be joined.
 func (m *Machine) drawCandidates(now time.Time) {
 	candidates := m.scratch.indexes[:0] // indexes into the view
-	all := m.view.IDs()
+	ids := m.view.IDs()
 	for i, e := range m.view.Entries() {
-		if !m.Active(all[i]) && m.joinable(now, e, m.peerStates[all[i]]) {
+		if !m.Active(ids[i]) && m.joinable(now, e, m.peerStates[ids[i]]) {
 			candidates = append(candidates, i)
 		}
 	}
 	m.scratch.indexes = candidates
 	m.cfg.Random.Shuffle(len(candidates), func(i, j int) { candidates[i], candidates[j] = candidates[j], candidates[i] })
 	if len(m.active.ids) >= fewActive { // prefer those connected for RTT probes, which are random too and need no handshake
-		first := 0
+		connected := 0
 		for k, i := range candidates {
-			if m.distances.Connected(now, all[i]) {
-				candidates[first], candidates[k] = i, candidates[first]
-				first++
+			if m.distances.Connected(now, ids[i]) {
+				candidates[connected], candidates[k] = i, candidates[connected]
+				connected++
 			}
 		}
 	}
 	entries := m.view.Entries()
 	slices.SortStableFunc(candidates, func(a, b int) int { return cmp.Compare(entries[a].QuietPace(), entries[b].QuietPace()) })
-	m.active.candidates = lists.Map(candidates[:min(len(candidates), candidatesAtOnce)], func(i int) pki.ID { return all[i] })
+	m.active.candidates = lists.Map(candidates[:min(len(candidates), candidatesAtOnce)], func(i int) pki.ID { return ids[i] })
 	m.active.drawnAt = now
 }
 
@@ -272,13 +273,13 @@ func (m *Machine) askUnreachable(now time.Time) {
 	if !m.unreachable {
 		return
 	}
-	m.unreachable = false
+	m.unreachable = false // the loop sets it again if some peer is still unreachable
 	for _, e := range m.view.Entries() {
 		m.unreachable = m.unreachable || e.Unreachable
 		if !e.Unreachable || !liveness.Monitored(e) || m.detector.Suspects(e.ID) {
 			continue
 		}
-		if a := m.peerState(e.ID); !a.joining && m.due(now, a) {
+		if state := m.peerState(e.ID); !state.joining && m.dialDue(now, state) {
 			m.sendProbe(now, e)
 			return
 		}
@@ -310,9 +311,9 @@ func (m *Machine) wantActive(now time.Time) int {
 
 // join introduces this node to a peer.
 func (m *Machine) join(now time.Time, id pki.ID) {
-	a := m.peerState(id)
-	a.joining = true
-	a.tried = now
+	state := m.peerState(id)
+	state.joining = true
+	state.tried = now
 	m.send(now, id, m.Greeting(now))
 	if m.busy(now) {
 		m.effects.lastSend().Timeout = busyTimeout
@@ -324,25 +325,25 @@ func (m *Machine) join(now time.Time, id pki.ID) {
 // cacheDialInterval, or less often if all were lost long ago.
 func (m *Machine) dialCache(now time.Time) {
 	if len(m.active.ids) == 0 {
-		n := isolatedDials
+		dials := isolatedDials
 		if m.published.IsZero() || m.heartbeat.Sequence <= 1 {
-			n = firstDials // the first check after startup
+			dials = firstDials // the first check after startup
 		}
-		m.dialLost(now, n)
+		m.dialLost(now, dials)
 		m.cache.nextDial = now.Add(cacheDialInterval)
 		return
 	}
 	if now.Before(m.cache.nextDial) {
 		return
 	}
-	candidates, recent, fallen := m.lost(now, 1)
+	candidates, recent, anyDead := m.lostMembers(now, 1)
 	m.cache.nextDial = now.Add(cacheDialInterval)
 	if len(candidates) == 0 {
 		return
 	}
 	switch {
 	case recent:
-	case m.calm(now) && !fallen:
+	case m.calm(now) && !anyDead:
 		m.cache.nextDial = now.Add(cacheDialCalm)
 	default:
 		m.cache.nextDial = now.Add(cacheDialLater)
@@ -360,6 +361,8 @@ type candidate struct {
 	draw        uint64 // breaks ties
 }
 
+// compare orders the candidates for dialing: those outside a full view last, and otherwise the least recently tried
+// first.
 func (a candidate) compare(b candidate) int {
 	switch {
 	case a.outsideView == b.outsideView:
@@ -370,50 +373,51 @@ func (a candidate) compare(b candidate) int {
 	return -1 // a dead peer may be back, and no active peer may have it in its view
 }
 
-// lost returns up to most cached members that this node neither reaches nor has just tried, least
-// recently tried first. Recent reports whether any such member was alive recently, and fallen
-// whether any is listed as dead. If the view is full, most cached members are merely outside it, so
-// only those in the view count for recent.
-func (m *Machine) lost(now time.Time, most int) (ids []pki.ID, recent, fallen bool) {
-	first := make([]candidate, 0, most+1)
-	full := m.view.Full()
-	held, all := m.view.Entries(), m.view.IDs()
+// lostMembers returns up to limit cached members that this node neither reaches nor has just tried, least recently
+// tried first. Recent reports whether any such member was alive recently, and anyDead whether any cached member is
+// listed as dead. If the view is full, most cached members are merely outside it, so only those in the view count for
+// recent.
+func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, anyDead bool) {
+	best := make([]candidate, 0, limit+1)
+	viewFull := m.view.Full()
+	entries, viewIDs := m.view.Entries(), m.view.IDs()
 	k := 0
 	for i := range m.cache.entries { // both are sorted, so one pass suffices
 		a := &m.cache.entries[i]
-		for k < len(all) && all[k].Compare(a.ID) < 0 {
+		for k < len(viewIDs) && viewIDs[k].Compare(a.ID) < 0 {
 			k++
 		}
-		inView := k < len(all) && all[k] == a.ID
+		inView := k < len(viewIDs) && viewIDs[k] == a.ID
 		if inView {
-			switch e := held[k]; {
+			switch e := entries[k]; {
 			case e.State == view.Dead:
-				fallen = true
+				anyDead = true
 			case e.State != view.Unheard && !m.reach.awaitsRelay(now, e):
-				continue
+				continue // the member is running, has left or is evicted
 			}
 		}
-		c := candidate{id: a.ID, outsideView: full && !inView, draw: m.cfg.Random.Uint64()}
-		if t := m.peerStates[a.ID]; t != nil {
-			c.tried = t.tried
-			lately := now.Sub(t.tried) < isolatedRetry
+		c := candidate{id: a.ID, outsideView: viewFull && !inView, draw: m.cfg.Random.Uint64()}
+		if state := m.peerStates[a.ID]; state != nil {
+			c.tried = state.tried
+			triedRecently := now.Sub(state.tried) < isolatedRetry
 			if len(m.active.ids) == 0 { // the peer may have been about to start
-				lately = !m.due(now, t)
+				triedRecently = !m.dialDue(now, state)
 			}
-			if t.joining || lately {
+			if state.joining || triedRecently {
 				continue
 			}
 		}
 		if !c.outsideView && now.Unix()-a.Heard < int64(recentlyLost/time.Second) {
 			recent = true
 		}
-		at, _ := slices.BinarySearchFunc(first, c, candidate.compare)
-		if at < most {
-			first = slices.Insert(first, at, c)
-			first = first[:min(most, len(first))]
+		// Keep only the best candidates, in order.
+		at, _ := slices.BinarySearchFunc(best, c, candidate.compare)
+		if at < limit {
+			best = slices.Insert(best, at, c)
+			best = best[:min(limit, len(best))]
 		}
 	}
-	return lists.Map(first, func(c candidate) pki.ID { return c.id }), recent, fallen
+	return lists.Map(best, func(c candidate) pki.ID { return c.id }), recent, anyDead
 }
 
 // Introduce stores the member records that an acceptor gave this joining node. They are saved at
@@ -496,6 +500,8 @@ func (m *Machine) Hosts() map[netip.Addr]struct{} {
 	return hosts
 }
 
+// rebuildTrust replaces the data for verifying certificates. A member's minimum epoch is the highest of those in the
+// view, the address cache and the certificate revocations.
 func (m *Machine) rebuildTrust() {
 	epochs := m.view.MinEpochs()
 	for _, a := range m.cache.entries {

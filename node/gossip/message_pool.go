@@ -36,7 +36,7 @@ func (s *Spare) Done(sends []Send) {
 		return
 	}
 	clear(sends)
-	s.sends = kept(s.sends, sends)
+	s.sends = withBuffer(s.sends, sends)
 }
 
 // Take recycles the buffers of a completed exchange. No copy of either message may remain.
@@ -44,29 +44,30 @@ func (s *Spare) Take(req ExchangeRequest, resp ExchangeResponse) {
 	if s == nil {
 		return
 	}
-	s.digests = kept(s.digests, req.Digest)
-	s.heartbeatLists = kept(kept(s.heartbeatLists, req.Beats), resp.Beats)
+	s.digests = withBuffer(s.digests, req.Digest)
+	s.heartbeatLists = withBuffer(withBuffer(s.heartbeatLists, req.Beats), resp.Beats)
 }
 
-func kept[T any](all [][]T, one []T) [][]T {
-	if cap(one) == 0 || len(all) >= maxSpare {
-		return all
+// withBuffer returns the pool with buf added and emptied, unless buf has no capacity or the pool is full.
+func withBuffer[T any](pool [][]T, buf []T) [][]T {
+	if cap(buf) == 0 || len(pool) >= maxSpare {
+		return pool
 	}
-	return append(all, one[:0])
+	return append(pool, buf[:0])
 }
 
-// last removes and returns the most recently used buffer.
-func last[T any](all *[][]T) (one []T) {
-	if n := len(*all) - 1; n >= 0 {
-		one, *all = (*all)[n], (*all)[:n]
+// takeBuffer removes and returns the most recently used buffer in the pool, or nil if the pool is empty.
+func takeBuffer[T any](pool *[][]T) (buf []T) {
+	if n := len(*pool) - 1; n >= 0 {
+		buf, *pool = (*pool)[n], (*pool)[:n]
 	}
-	return one
+	return buf
 }
 
-// recycle takes back a buffer from entries.
+// recycle takes back the buffer that held the view entries of a digest.
 func (s *Spare) recycle(held []*view.Entry) {
 	if s != nil {
-		s.held = kept(s.held, held)
+		s.held = withBuffer(s.held, held)
 	}
 }
 
@@ -75,7 +76,7 @@ func (s *Spare) heartbeats(n int) []IndexedBeat {
 	if s == nil {
 		return make([]IndexedBeat, 0, n)
 	}
-	if b := last(&s.heartbeatLists); cap(b) >= n {
+	if b := takeBuffer(&s.heartbeatLists); cap(b) >= n {
 		return b
 	}
 	return make([]IndexedBeat, 0, MaxBeats)

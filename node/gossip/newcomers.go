@@ -25,12 +25,14 @@ type newcomer struct {
 	joined, next time.Time
 }
 
+// awaitNewcomer remembers to dial a newcomer. It keeps only the latest maxNewcomers.
 func (m *Machine) awaitNewcomer(now time.Time, record *view.Contact) {
-	m.newcomers = append(m.newcomers, newcomer{record, now, now.Add(newcomerPause)})
+	m.newcomers = append(m.newcomers, newcomer{record: record, joined: now, next: now.Add(newcomerPause)})
 	m.newcomers = m.newcomers[max(0, len(m.newcomers)-maxNewcomers):]
 }
 
-// dialNewcomers dials those that are due, and forgets those that have started or lost their membership.
+// dialNewcomers dials the newcomers that are due, and forgets those that have started, joined more than newcomerLife
+// ago or lost their membership.
 func (m *Machine) dialNewcomers(now time.Time) {
 	m.newcomers = slices.DeleteFunc(m.newcomers, func(n newcomer) bool {
 		return m.view.Get(n.record.ID) != nil || m.cache.has(n.record.ID) || now.Sub(n.joined) > newcomerLife ||
@@ -44,6 +46,7 @@ func (m *Machine) dialNewcomers(now time.Time) {
 	}
 }
 
+// newcomerAddresses returns the addresses with which a newcomer last joined, or nil.
 func (m *Machine) newcomerAddresses(id pki.ID) []string {
 	for _, n := range slices.Backward(m.newcomers) {
 		if n.record.ID == id {

@@ -19,7 +19,7 @@ func (m *Machine) Overloaded() bool { return m.detector.Overloaded() }
 // busy reports whether handshakes that are not urgent should be postponed.
 func (m *Machine) busy(now time.Time) bool { return m.detector.Busy(now) || m.Overloaded() }
 
-// noteAnswer tells the failure detector whether a call that needs one round trip and little work was slow.
+// noteAnswer reports to the failure detector whether a call that needs one round trip and little work was slow.
 func (m *Machine) noteAnswer(now time.Time, c *call) {
 	switch c.req.(type) {
 	case ExchangeRequest, ProbeRequest, HintRequest, PushRequest:
@@ -60,7 +60,7 @@ func (m *Machine) nextPush(now time.Time) time.Time {
 	return latest(now.Add(pushDelay), m.outbox.last.Add(spacing))
 }
 
-// mayDial reports whether this maintenance round may open connections, and counts it.
+// mayDial reports whether this maintenance round may open connections, and if so records its time.
 func (m *Machine) mayDial(now time.Time) bool {
 	if m.Overloaded() && len(m.active.ids) >= fewActive && now.Sub(m.dialRound) < overloadDialSpacing {
 		return false

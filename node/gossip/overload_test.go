@@ -29,21 +29,23 @@ func TestOverloadAddsNoCalls(t *testing.T) {
 		return calls
 	}
 	overloaded := func(tn *testNode) bool { return tn.Overloaded() }
-	idle, normal := callsIn(30*time.Second), nw.latency
+	normalCalls := callsIn(30 * time.Second)
+	normalLatency := nw.latency
 	if slices.ContainsFunc(nw.nodes, overloaded) {
 		t.Fatal("an idle node is overloaded")
 	}
 
+	// Each message now takes half a second on average, and some calls time out.
 	nw.slow = true
 	nw.latency = func(r *rand.Rand) time.Duration {
 		return time.Duration((0.1 + r.ExpFloat64()*0.4) * float64(time.Second))
 	}
 	nw.advance(20 * time.Second)
-	if calls := callsIn(30 * time.Second); calls > idle {
-		t.Errorf("got %d calls during the overload, want at most the %d before it", calls, idle)
+	if calls := callsIn(30 * time.Second); calls > normalCalls {
+		t.Errorf("got %d calls during the overload, want at most the %d before it", calls, normalCalls)
 	}
 
-	nw.latency = normal
+	nw.latency = normalLatency
 	nw.advance(35 * time.Second)
 	for _, a := range nw.nodes {
 		if i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead }); i >= 0 {
@@ -55,15 +57,15 @@ func TestOverloadAddsNoCalls(t *testing.T) {
 	}
 }
 
-// Slow responses from a suspected peer do not count toward an overload. An overloaded node ignores late
-// responses, so it would never detect that a repeatedly paused peer has stalled.
+// Slow responses from a suspected peer do not count toward an overload. If they did, a repeatedly paused peer would
+// make the node overloaded. The node would then ignore late responses, and never detect that the peer has stalled.
 func TestSlowSuspectIsNoOverload(t *testing.T) {
 	nw := newNetwork(t, 5)
 	nw.startServers(18)
 	nw.advance(20 * time.Second)
 	a := nw.nodes[0]
 	slow := &call{to: a.active.ids[0], req: ProbeRequest{}, begun: nw.now.Add(-time.Second)}
-	a.failed(nw.now, slow, Unanswered)
+	a.reportFailure(nw.now, slow, Unanswered) // the peer is now suspected
 	for _, suspected := range []bool{true, false} {
 		for range 5 {
 			a.noteAnswer(nw.now, slow)
@@ -71,6 +73,6 @@ func TestSlowSuspectIsNoOverload(t *testing.T) {
 		if a.Overloaded() == suspected {
 			t.Errorf("slow peer suspected: %t; Overloaded: got %t, want %t", suspected, a.Overloaded(), !suspected)
 		}
-		a.detector.Forget(slow.to)
+		a.detector.Forget(slow.to) // ends the suspicion
 	}
 }

@@ -87,7 +87,8 @@ func (m *Machine) wake(now time.Time) {
 	m.pace.wokenAt = now
 }
 
-// checkPace keeps the normal rate while the failure of some member would show only in heartbeat ages.
+// checkPace keeps the normal rate while the failure of some member would show only in heartbeat ages. It also
+// publishes a member record if this node's feature flags have changed.
 func (m *Machine) checkPace(now time.Time) {
 	if m.features(now) != m.pace.features {
 		_ = m.publish(now) // the next round tries again
@@ -113,7 +114,8 @@ func (m *Machine) checkPace(now time.Time) {
 	}
 }
 
-// features returns this node's feature flags. It speaks for its clients, which other members do not list.
+// features returns this node's feature flags. It omits FeatureIdle in strict mode, and on behalf of any of its clients
+// that lacks that flag, because other members do not list those clients.
 func (m *Machine) features(now time.Time) uint32 {
 	clientCannotIdle := func(e *view.Entry) bool { return !e.Server() && e.Listed() && e.Features&view.FeatureIdle == 0 }
 	clientNeedsAges := m.Whole(now) && slices.ContainsFunc(m.view.Entries(), clientCannotIdle)
@@ -123,9 +125,9 @@ func (m *Machine) features(now time.Time) uint32 {
 	return view.Features
 }
 
-// routine reports whether a member record only renews a running member's hash chain or certificate. In a
-// network of any size, some member does that every few minutes.
-func routine(before *view.Entry, c *view.Contact) bool {
+// isRenewal reports whether a member record only renews a running member's hash chain or certificate. In a large
+// network, some member does that every few minutes.
+func isRenewal(before *view.Entry, c *view.Contact) bool {
 	if !running(before) {
 		return false
 	}

@@ -89,7 +89,7 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 }
 
 // makeSpaceForPin is like makeSpace, but gives up an active peer if the view holds only active and pinned
-// ones. Any member can replace an active peer, whereas a pinned one is needed for itself.
+// ones. Any member can replace an active peer, whereas calls need that particular pinned one.
 func (m *Machine) makeSpaceForPin(now time.Time, c *view.Contact) bool {
 	if m.makeSpace(now, c) {
 		return true
@@ -148,8 +148,8 @@ func (m *Machine) Doubt(now time.Time, id pki.ID) {
 	if !liveness.Monitored(e) || m.left || e.Unreachable || m.detector.Suspects(id) {
 		return
 	}
-	if a := m.peerState(id); now.Sub(a.doubted) >= pinProbe {
-		a.doubted = now
+	if state := m.peerState(id); now.Sub(state.doubted) >= pinProbe {
+		state.doubted = now
 		m.sendProbe(now, e)
 	}
 }

@@ -18,8 +18,8 @@ type pending struct {
 // An outbox holds the member records to push.
 type outbox struct {
 	pending []pending // oldest first
-	last    time.Time // push
-	next    time.Time // push; zero for none
+	last    time.Time // when the last push was sent
+	next    time.Time // when the next push is due; zero for none
 }
 
 // queue schedules a push of a member's record and heartbeat.
@@ -55,27 +55,28 @@ type pushItem struct {
 
 // push sends the pending member records to fanOut active peers, except to those that have them.
 func (m *Machine) push(now time.Time) {
-	m.outbox.next, m.outbox.last = time.Time{}, now
+	m.outbox.next = time.Time{}
+	m.outbox.last = now
 	var items []pushItem
-	n := 0                   // pending records that this push sends or discards
-	bytes := MaxContactBytes // that remain in the message
+	handled := 0                 // pending records that this push sends or discards
+	spaceLeft := MaxContactBytes // in bytes
 	for _, p := range m.outbox.pending {
 		e := m.ownEntry()
 		if p.id != m.ID() {
 			e = m.view.Get(p.id)
 		}
 		if e == nil || e.State == view.Dead || e.State == view.Unheard || !e.Current(now) {
-			n++
+			handled++
 			continue
 		}
-		bytes -= e.Size()
-		if bytes < 0 || len(items) == MaxPushed {
+		spaceLeft -= e.Size()
+		if spaceLeft < 0 || len(items) == MaxPushed {
 			break
 		}
-		n++
+		handled++
 		items = append(items, pushItem{p, e})
 	}
-	m.outbox.pending = m.outbox.pending[n:]
+	m.outbox.pending = m.outbox.pending[handled:]
 	if len(m.outbox.pending) > 0 {
 		m.outbox.next = now.Add(pushDelay)
 	}
@@ -89,10 +90,10 @@ func (m *Machine) push(now time.Time) {
 	}
 }
 
-// pushFor returns the push for one peer.
+// pushFor returns the push for one peer, without the member records that this peer has sent.
 func pushFor(now time.Time, to pki.ID, items []pushItem) (req PushRequest) {
-	for _, t := range items {
-		if e := t.entry; !slices.Contains(t.by, to) {
+	for _, item := range items {
+		if e := item.entry; !slices.Contains(item.by, to) {
 			if e.BeatSequence > 0 && e.State != view.Left {
 				req.Beats = append(req.Beats, indexed(len(req.Contacts), e.Contact, e.Beat(now)))
 			}

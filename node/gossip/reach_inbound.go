@@ -35,45 +35,45 @@ func (rc *reachability) noteInbound(now time.Time) { rc.addresses.inbound = inbo
 
 // checkInbound sends the next request of the test, if one is due.
 func (rc *reachability) checkInbound(now time.Time) {
-	c, addresses := &rc.addresses.inbound, rc.host.Contact().Addresses
+	check, addresses := &rc.addresses.inbound, rc.host.Contact().Addresses
 	expectsCalls := rc.mode() == pki.Server && len(rc.host.ActivePeers()) > 0 && len(addresses) > 0 && len(rc.relays.announced) == 0
-	if c.since.IsZero() || !expectsCalls {
-		*c = inboundCheck{since: now}
+	if check.since.IsZero() || !expectsCalls {
+		*check = inboundCheck{since: now}
 		return
 	}
-	calledRecently := now.Sub(c.since) < max(inboundQuiet, inboundExchanges*rc.host.exchangeInterval(now))
-	if c.pending != "" || now.Before(c.next) || calledRecently {
+	calledRecently := now.Sub(check.since) < max(inboundQuiet, inboundExchanges*rc.host.exchangeInterval(now))
+	if check.pending != "" || now.Before(check.next) || calledRecently {
 		return
 	}
-	c.pending = addresses[c.address%len(addresses)]
-	rc.host.send(now, rc.host.ActivePeers()[c.peer%len(rc.host.ActivePeers())], ReachRequest{Address: c.pending})
+	check.pending = addresses[check.address%len(addresses)]
+	rc.host.send(now, rc.host.ActivePeers()[check.peer%len(rc.host.ActivePeers())], ReachRequest{Address: check.pending})
 }
 
 // inboundTested records a peer's attempt to dial address. The reason is empty if it connected.
 func (rc *reachability) inboundTested(now time.Time, peer pki.ID, address, reason string) {
-	c := &rc.addresses.inbound
-	if address != c.pending {
+	check := &rc.addresses.inbound
+	if address != check.pending {
 		return
 	}
-	c.pending = ""
+	check.pending = ""
 	if reason == "" {
-		*c = inboundCheck{since: now, next: now.Add(inboundRetest)}
+		*check = inboundCheck{since: now, next: now.Add(inboundRetest)}
 		return
 	}
-	if c.address == 0 {
-		c.reason = reason
+	if check.address == 0 {
+		check.reason = reason
 	}
-	c.address++
-	if c.address < len(rc.host.Contact().Addresses) {
+	check.address++
+	if check.address < len(rc.host.Contact().Addresses) {
 		return
 	}
 	// The peer has failed at every address.
-	c.nextPeer()
+	check.nextPeer()
 	rc.doubtReach(peer)
-	c.failures++
-	if c.failures >= min(inboundTesters, len(rc.host.ActivePeers())) {
-		c.failed = true
-		c.next = now.Add(inboundRetest)
+	check.failures++
+	if check.failures >= min(inboundTesters, len(rc.host.ActivePeers())) {
+		check.failed = true
+		check.next = now.Add(inboundRetest)
 	}
 }
 

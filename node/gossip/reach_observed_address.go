@@ -63,14 +63,15 @@ func (rc *reachability) observe(observer pki.ID, host string) {
 	}
 }
 
+// dropObservation removes the host with the fewest observers.
 func (rc *reachability) dropObservation() {
-	least := 0
+	fewest := 0
 	for i, o := range rc.addresses.observed {
-		if len(o.observers) < len(rc.addresses.observed[least].observers) {
-			least = i
+		if len(o.observers) < len(rc.addresses.observed[fewest].observers) {
+			fewest = i
 		}
 	}
-	rc.addresses.observed = slices.Delete(rc.addresses.observed, least, least+1)
+	rc.addresses.observed = slices.Delete(rc.addresses.observed, fewest, fewest+1)
 }
 
 func (rc *reachability) observedHosts() []string {
@@ -79,7 +80,7 @@ func (rc *reachability) observedHosts() []string {
 
 // verifyObserved asks peers to dial this node. It tests the advertised addresses if no peer calls,
 // and it tests a host at which peers see this node before advertising it. Two peers must have seen
-// that host, unless only one can: a peer that is called through its relay does not see it.
+// that host. Fewer suffice if fewer active peers can see it: a peer that is called through its relay cannot.
 func (rc *reachability) verifyObserved(now time.Time) {
 	rc.checkInbound(now)
 	if !rc.cfg.Observe || rc.mode() != pki.Server || len(rc.host.ActivePeers()) == 0 || len(rc.cfg.Addresses) == 0 {
@@ -91,7 +92,8 @@ func (rc *reachability) verifyObserved(now time.Time) {
 		if !ok || o.asked || len(o.observers) < min(2, len(rc.host.ActivePeers())-len(rc.relayedPeers())) || now.Sub(o.tried) < reachAgain {
 			continue
 		}
-		o.tried, o.asked = now, true
+		o.tried = now
+		o.asked = true
 		rc.host.send(now, rc.host.ActivePeers()[rc.cfg.Random.IntN(len(rc.host.ActivePeers()))], ReachRequest{Address: address})
 		return
 	}
@@ -100,9 +102,9 @@ func (rc *reachability) verifyObserved(now time.Time) {
 // candidate returns this node's address at a host, and false if that is already advertised or
 // cannot be used by peers.
 func (rc *reachability) candidate(host string) (string, bool) {
-	ip, err := netip.ParseAddr(host)
-	own, err2 := netip.ParseAddrPort(rc.cfg.Addresses[0])
-	if err != nil || err2 != nil || ip.IsLoopback() || ip.IsLinkLocalUnicast() || len(rc.cfg.Addresses) >= view.MaxAddresses {
+	ip, hostErr := netip.ParseAddr(host)
+	own, ownErr := netip.ParseAddrPort(rc.cfg.Addresses[0])
+	if hostErr != nil || ownErr != nil || ip.IsLoopback() || ip.IsLinkLocalUnicast() || len(rc.cfg.Addresses) >= view.MaxAddresses {
 		return "", false
 	}
 	address := netip.AddrPortFrom(ip, own.Port()).String()
@@ -122,7 +124,7 @@ func (rc *reachability) dialedBack(now time.Time, c *call, resp ReachResponse) {
 		candidate, _ := rc.candidate(o.host)
 		return o.asked && candidate == address
 	}) {
-		rc.reachable(now, address, reason)
+		rc.observedTested(now, address, reason)
 	}
 }
 
@@ -135,19 +137,20 @@ func (rc *reachability) reachUnanswered(now time.Time, c *call, address string) 
 		return
 	}
 	rc.inboundUnanswered(address)
-	rc.reachable(now, address, "no response")
+	rc.observedTested(now, address, "no response")
 }
 
 // verifyingObserved reports whether a peer is dialing an address that this node may advertise next.
 func (rc *reachability) verifyingObserved() bool {
 	return slices.ContainsFunc(rc.addresses.observed, func(o observation) bool {
-		_, candidate := rc.candidate(o.host)
-		return o.asked && candidate
+		_, usable := rc.candidate(o.host)
+		return o.asked && usable
 	})
 }
 
-// reachable handles a peer's attempt to dial an observed address, and advertises it on success.
-func (rc *reachability) reachable(now time.Time, address, reason string) {
+// observedTested handles a peer's attempt to dial an observed address, and advertises it on success. The reason is
+// empty if the peer connected.
+func (rc *reachability) observedTested(now time.Time, address, reason string) {
 	for i := range rc.addresses.observed {
 		o := &rc.addresses.observed[i]
 		if a, _ := rc.candidate(o.host); a != address {

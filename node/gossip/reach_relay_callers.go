@@ -32,13 +32,14 @@ type verdict struct {
 // A callerSet has bit i set for reachTest.callers[i].
 type callerSet uint8
 
-// noteCaller records the outcome of a trial of this node's own addresses. Only a peer that has caused
-// a doubt displaces another caller or repeats its tests, so that a working setup costs nothing.
+// noteCaller updates the list of cut-off callers with the outcome of a trial of this node's own addresses. A peer that
+// has failed is added. Only a peer that has caused a doubt displaces a running caller or repeats its tests of the
+// relays, so that a working setup costs nothing.
 func (rc *reachability) noteCaller(t *trial, failed bool) {
-	r := &rc.test
-	known := slices.ContainsFunc(r.callers, func(c *caller) bool { return c.id == t.peer })
+	test := &rc.test
+	known := slices.ContainsFunc(test.callers, func(c *caller) bool { return c.id == t.peer })
 	startsOver := failed && t.doubted
-	r.callers = slices.DeleteFunc(r.callers, func(c *caller) bool {
+	test.callers = slices.DeleteFunc(test.callers, func(c *caller) bool {
 		outdated := c.id == t.peer && (t.reached || startsOver)
 		return outdated || rc.view.Get(c.id) == nil
 	})
@@ -46,17 +47,17 @@ func (rc *reachability) noteCaller(t *trial, failed bool) {
 	if !failed || keepsResults {
 		return
 	}
-	if len(r.callers) == maxCallers {
-		gone := slices.IndexFunc(r.callers, func(c *caller) bool { return rc.view.Get(c.id).State.Fallen() })
+	if len(test.callers) == maxCallers {
+		gone := slices.IndexFunc(test.callers, func(c *caller) bool { return rc.view.Get(c.id).State.Fallen() })
 		if gone < 0 && !t.doubted {
 			return
 		}
 		displaced := max(gone, 0) // the oldest, if all are running
-		r.callers = slices.Delete(r.callers, displaced, displaced+1)
+		test.callers = slices.Delete(test.callers, displaced, displaced+1)
 	}
-	r.callers = append(r.callers, &caller{id: t.peer, verdicts: map[pki.ID]verdict{}})
-	r.pause = 0
-	r.resume = time.Time{}
+	test.callers = append(test.callers, &caller{id: t.peer, verdicts: map[pki.ID]verdict{}})
+	test.pause = 0
+	test.resume = time.Time{}
 }
 
 // callersThat returns the callers in the view that match.
@@ -69,10 +70,11 @@ func (rc *reachability) callersThat(match func(*view.Entry) bool) (set callerSet
 	return set
 }
 
+// askable reports whether this node can ask a peer to dial an address.
 func askable(e *view.Entry) bool { return e.State == view.Alive && !e.Unreachable }
 
 // reachers returns the callers that can connect to a relay, and those that have yet to be asked.
-func (rc *reachability) reachers(now time.Time, relay *view.Contact) (yes, open callerSet) {
+func (rc *reachability) reachers(now time.Time, relay *view.Contact) (reaching, unasked callerSet) {
 	for i, c := range rc.test.callers {
 		e := rc.view.Get(c.id)
 		if e == nil {
@@ -84,12 +86,12 @@ func (rc *reachability) reachers(now time.Time, relay *view.Contact) (yes, open 
 		presumed := e.Unreachable && rc.otherFamily(e) && familiesOf(e.Addresses)&familiesOf(relay.Addresses) != 0
 		switch {
 		case proven || presumed:
-			yes |= 1 << i
+			reaching |= 1 << i
 		case askable(e) && !v.rulesOut(now, relay):
-			open |= 1 << i
+			unasked |= 1 << i
 		}
 	}
-	return yes, open
+	return reaching, unasked
 }
 
 // rulesOut reports whether v is a failure that still counts, because the relay has neither restarted nor moved.
@@ -100,20 +102,20 @@ func (v verdict) rulesOut(now time.Time, relay *view.Contact) bool {
 // served returns the callers that can connect to a chosen relay other than except.
 func (rc *reachability) served(now time.Time, except *relayLink) (set callerSet) {
 	for _, l := range rc.relays.chosen() {
-		if yes, _ := rc.reachers(now, l.record); l != except {
-			set |= yes
+		if reaching, _ := rc.reachers(now, l.record); l != except {
+			set |= reaching
 		}
 	}
 	return set
 }
 
-// coverage returns how many of the callers are alive.
+// coverage returns how many callers in set are in the view and have not failed, left or been evicted.
 func (rc *reachability) coverage(set callerSet) int {
 	return bits.OnesCount8(uint8(set & rc.callersThat(func(e *view.Entry) bool { return !e.State.Fallen() })))
 }
 
-// improves reports whether a relay that the callers in set can reach is worth a free slot, or that of
-// another relay. A replacement must raise the coverage, so the choice cannot oscillate.
+// improves reports whether to take a relay that the callers in set can reach: a slot is free, or the relay is worth
+// the slot of another. A replacement must raise the coverage, so the choice cannot oscillate.
 func (rc *reachability) improves(now time.Time, set callerSet) bool {
 	chosen := rc.relays.chosen()
 	return set != 0 && (len(chosen) < MaxRelays || slices.ContainsFunc(chosen, func(l *relayLink) bool {
@@ -121,16 +123,17 @@ func (rc *reachability) improves(now time.Time, set callerSet) bool {
 	}))
 }
 
-// testRelay asks the next caller to dial a relay. The caller expects this node there, so its error
-// names the member that it found instead.
+// testRelay asks the next caller to dial a relay. The caller expects to find this node at the relay's address, so even
+// a successful dial ends in an error, which names the member that the caller found instead.
 func (rc *reachability) testRelay(now time.Time, l *relayLink) {
-	_, open := rc.reachers(now, l.record)
+	_, unasked := rc.reachers(now, l.record)
 	inProgress := l.trial != nil && !l.trial.over()
-	if open == 0 || inProgress {
+	if unasked == 0 || inProgress {
 		return
 	}
-	next := rc.test.callers[bits.TrailingZeros8(uint8(open))]
+	next := rc.test.callers[bits.TrailingZeros8(uint8(unasked))]
 	addresses := rankAddresses(l.record, "", nil)
+	// As in beginTrial, the first address gets a second try.
 	l.trial = &trial{peer: next.id, relay: l.record, queue: append(addresses, addresses[0])}
 	rc.continueTrial(now, l.trial, 1)
 }
@@ -142,8 +145,8 @@ func (rc *reachability) relayTested(now time.Time, t *trial, address string, res
 	if !t.reached {
 		rc.continueTrial(now, t, 1) // in order, so that the best address wins
 	}
-	r := &rc.test
-	c := lists.Find(r.callers, func(c *caller) bool { return c.id == t.peer })
+	test := &rc.test
+	c := lists.Find(test.callers, func(c *caller) bool { return c.id == t.peer })
 	if c == nil || !t.over() {
 		return
 	}
@@ -153,15 +156,15 @@ func (rc *reachability) relayTested(now time.Time, t *trial, address string, res
 		return
 	}
 	// A failure is retested sooner if it may be due to load, or if the caller has no other relay.
-	life := reachEvery
+	validFor := reachEvery
 	if t.slow {
-		life = reachConfirm
-	} else if rc.served(now, nil)&(1<<slices.Index(r.callers, c)) == 0 {
-		life = reachDoubt
+		validFor = reachConfirm
+	} else if rc.served(now, nil)&(1<<slices.Index(test.callers, c)) == 0 {
+		validFor = reachDoubt
 	}
-	c.verdicts[t.relay.ID] = verdict{record: t.relay, expires: now.Add(life)}
-	r.pause = min(max(firstRetry, 2*r.pause), lastRetry)
-	r.resume = now.Add(r.pause)
+	c.verdicts[t.relay.ID] = verdict{record: t.relay, expires: now.Add(validFor)}
+	test.pause = min(max(firstRetry, 2*test.pause), lastRetry)
+	test.resume = now.Add(test.pause)
 }
 
 // unserved returns the callers that can connect to none of the chosen relays, as far as is known.

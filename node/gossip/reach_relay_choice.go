@@ -46,7 +46,7 @@ func (rc *reachability) chooseRelay(now time.Time) *view.Entry {
 	return best[rc.cfg.Random.IntN(len(best))]
 }
 
-// mayRelay reports whether a peer is a candidate.
+// mayRelay reports whether a peer is a candidate to relay for this node.
 func (rc *reachability) mayRelay(now time.Time, e *view.Entry) bool {
 	if !e.OffersRelay || e.State != view.Alive || e.Unreachable || rc.relays.find(e.ID) != nil ||
 		now.Before(rc.peers.of(e.ID).relay.next) || !rc.cfg.Relay.allows(e.Contact) {
@@ -55,26 +55,28 @@ func (rc *reachability) mayRelay(now time.Time, e *view.Entry) bool {
 	if !rc.cfg.Relay.auto() {
 		return true
 	}
-	yes, open := rc.reachers(now, e.Contact)
+	reaching, unasked := rc.reachers(now, e.Contact)
 	if now.Before(rc.test.resume) {
-		open = 0
+		unasked = 0 // tests of relays are paused after a failure
 	} else if len(e.Relays) > 0 { // some peer cannot reach it, so it is a last resort
-		open &^= rc.served(now, nil)
+		unasked &^= rc.served(now, nil)
 	}
-	return rc.improves(now, yes|open)
+	return rc.improves(now, reaching|unasked)
 }
 
 // rankRelay returns a number that is higher for a candidate to try earlier. Need is the IP version that
 // some peer has and this node lacks, if there is one.
 func (rc *reachability) rankRelay(e *view.Entry, need families, unserved []*view.Entry) int {
 	public := slices.ContainsFunc(e.Addresses, view.IsPublic)
-	caller := rc.callersThat(func(c *view.Entry) bool { return c == e }) != 0
-	sure := rc.test.pause > 0 && // a guess has failed
+	isCaller := rc.callersThat(func(c *view.Entry) bool { return c == e }) != 0
+	surelyReachable := rc.test.pause > 0 && // a caller has failed to reach a relay that was chosen by guess
 		slices.ContainsFunc(unserved, func(c *view.Entry) bool { return c == e || relaysFor(e, c) })
-	apart := !slices.ContainsFunc(rc.relays.links, func(l *relayLink) bool { return sameSubnet(rc.relayAddresses(l)[0], e.Addresses) })
+	otherSubnet := !slices.ContainsFunc(rc.relays.links, func(l *relayLink) bool {
+		return sameSubnet(rc.relayAddresses(l)[0], e.Addresses)
+	})
 	hasNeededFamily := familiesOf(e.Addresses)&need != 0
 	direct := len(e.Relays) == 0
-	return rankBy(sure, hasNeededFamily, direct, public, !public && caller, apart)
+	return rankBy(surelyReachable, hasNeededFamily, direct, public, !public && isCaller, otherSubnet)
 }
 
 // rankBy returns a number in which each criterion outweighs all later ones together.
@@ -101,17 +103,17 @@ func rankAddresses(relay *view.Contact, dialed string, reached []string) []strin
 // serve other callers or that this node dialed, and the relay's first, which its own site uses.
 func (rc *reachability) relayAddresses(l *relayLink) []string {
 	reached := lists.Map(rc.test.callers, func(c *caller) string { return c.verdicts[l.record.ID].address })
-	all := rankAddresses(l.record, l.Dialed, reached)
-	second := slices.IndexFunc(all, func(a string) bool {
-		best := all[0]
+	ranked := rankAddresses(l.record, l.Dialed, reached)
+	second := slices.IndexFunc(ranked, func(a string) bool {
+		best := ranked[0]
 		usefulPublic := view.IsPublic(a) && (a == l.Dialed || !view.IsPublic(best))
 		servesOthers := slices.Contains(reached, a) || familyOf(a) != familyOf(best) || usefulPublic
 		return a != best && servesOthers
 	})
-	if second < 0 && all[0] != l.Dialed {
-		second = slices.Index(all, l.Dialed)
+	if second < 0 && ranked[0] != l.Dialed {
+		second = slices.Index(ranked, l.Dialed)
 	}
-	list := slices.Compact([]string{all[0], all[max(second, 0)]})
+	list := slices.Compact([]string{ranked[0], ranked[max(second, 0)]})
 	if !slices.Contains(list, l.record.Addresses[0]) {
 		list = append(list, l.record.Addresses[0])
 	}
@@ -127,8 +129,9 @@ func (rc *reachability) whyNoRelay(now time.Time) string {
 		}
 	}
 	for _, e := range rc.view.Entries() {
-		if a := rc.peers[e.ID]; a != nil && rc.failedAsRelay(now, e.ID, a) && !e.State.Fallen() && rc.cfg.Relay.allows(e.Contact) {
-			reasons = append(reasons, e.Name+": "+a.relay.reason)
+		state := rc.peers[e.ID]
+		if state != nil && rc.failedAsRelay(now, e.ID, state) && !e.State.Fallen() && rc.cfg.Relay.allows(e.Contact) {
+			reasons = append(reasons, e.Name+": "+state.relay.reason)
 		} else if e.OffersRelay && (e.State == view.Dead || e.State == view.Left) && rc.cfg.Relay.auto() {
 			reasons = append(reasons, "relay "+e.Name+" is down")
 		}
@@ -147,13 +150,14 @@ func (rc *reachability) whyNoRelay(now time.Time) string {
 }
 
 // failedAsRelay reports whether the node is waiting to try a relay again, or is doing so now.
-func (rc *reachability) failedAsRelay(now time.Time, id pki.ID, a *peerReach) bool {
+func (rc *reachability) failedAsRelay(now time.Time, id pki.ID, state *peerReach) bool {
 	if l := rc.relays.find(id); l != nil {
-		return !l.up() && a.relay.reason != ""
+		return !l.up() && state.relay.reason != ""
 	}
-	return now.Before(a.relay.next.Add(2 * checkInterval))
+	return now.Before(state.relay.next.Add(2 * checkInterval))
 }
 
+// whyNotNamed returns why the member that an entry of relay.use names cannot be a relay, or "" if it can.
 func (rc *reachability) whyNotNamed(use string) string {
 	if names(use, rc.host.Contact()) {
 		return "is this node"

@@ -44,6 +44,7 @@ type Relay struct {
 	Since     time.Time
 }
 
+// relayStatus describes this node's use of relays, for a snapshot.
 func (rc *reachability) relayStatus(now time.Time) RelayStatus {
 	s := RelayStatus{Use: rc.cfg.Relay.Use, Pending: rc.relaysPending(now), Error: rc.relays.tooLarge}
 	s.Starting = s.Pending && !rc.test.settled && rc.seemsHidden()

@@ -39,10 +39,12 @@ type RelaySettings struct {
 
 func (s RelaySettings) auto() bool { return len(s.Use) == 1 && s.Use[0] == relayAuto }
 
+// allows reports whether the settings permit the owner of c as a relay. A relay needs an address.
 func (s RelaySettings) allows(c *view.Contact) bool {
 	return len(c.Addresses) > 0 && (s.auto() || slices.ContainsFunc(s.Use, func(use string) bool { return names(use, c) }))
 }
 
+// names reports whether an entry of relay.use names the owner of c, by its name or its ID.
 func names(use string, c *view.Contact) bool { return use == c.Name || use == c.ID.String() }
 
 // relays holds the relays of this node, and the edges that it relays for.
@@ -87,7 +89,8 @@ type relayBackoff struct {
 
 func (l *relayLink) up() bool { return !l.since.IsZero() }
 
-// throttled stays true for a while, so that a relay cannot make the node publish record after record.
+// throttled reports whether the relay is limiting this node's connections. It stays true for relayGrace after the
+// limiting began, so that a relay cannot make the node publish one member record after another.
 func (l *relayLink) throttled(now time.Time) bool {
 	return l.Throttled || now.Sub(l.slowed) < relayGrace
 }
@@ -137,19 +140,19 @@ func (rc *reachability) relayDown(now time.Time, id pki.ID, reason string, full 
 	if l == nil {
 		return
 	}
-	b := &rc.peers.of(id).relay
-	if full && b.reason != reason {
+	backoff := &rc.peers.of(id).relay
+	if full && backoff.reason != reason {
 		rc.emit(KindRelay, Warning, id, "cannot use relay %s: %s", l.record.Name, reason)
 	}
 	if l.up() && now.Sub(l.since) >= relayRetry {
-		b.delay = 0
+		backoff.delay = 0 // the relay has worked for a long time, so the backoff starts over
 	}
-	b.delay = min(max(firstRetry, 2*b.delay), relayRetry)
+	backoff.delay = min(max(firstRetry, 2*backoff.delay), relayRetry)
 	if full {
-		b.delay = relayRetry
+		backoff.delay = relayRetry
 	}
-	b.reason = reason
-	b.next = now.Add(jittered(rc.cfg.Random, b.delay))
+	backoff.reason = reason
+	backoff.next = now.Add(jittered(rc.cfg.Random, backoff.delay))
 	rc.dropRelay(now, l, reason)
 	rc.tendRelays(now)
 }
@@ -213,8 +216,8 @@ func (rc *reachability) tendRelays(now time.Time) {
 		rc.relays.links = append(rc.relays.links, &relayLink{record: e.Contact, asked: now})
 	}
 	for _, l := range rc.relays.links {
-		yes, _ := rc.reachers(now, l.record)
-		if !l.chosen && (!rc.cfg.Relay.auto() || rc.improves(now, yes)) {
+		reaching, _ := rc.reachers(now, l.record)
+		if !l.chosen && (!rc.cfg.Relay.auto() || rc.improves(now, reaching)) {
 			l.chosen = true
 			rc.effects.Relays = true
 			rc.relays.nextPin = time.Time{}
@@ -233,13 +236,14 @@ func (rc *reachability) seeksReplacement(now time.Time) bool {
 		return false
 	}
 	hasUntestedCaller := func(l *relayLink) bool {
-		_, open := rc.reachers(now, l.record)
-		return open != 0
+		_, unasked := rc.reachers(now, l.record)
+		return unasked != 0
 	}
 	return !slices.ContainsFunc(rc.relays.links, hasUntestedCaller)
 }
 
-// reviewRelay reports whether to drop a relay, and why.
+// reviewRelay reports whether to drop a relay, and why. The reason is empty if the node merely no longer wants the
+// relay. It also updates the member record in l.
 func (rc *reachability) reviewRelay(now time.Time, l *relayLink) (reason string, drop bool) {
 	switch e := rc.view.Get(l.record.ID); {
 	case rc.wantRelays() == 0:
@@ -259,13 +263,14 @@ func (rc *reachability) reviewRelay(now time.Time, l *relayLink) (reason string,
 	default:
 		rc.effects.Relays = rc.effects.Relays || e.Contact != l.record
 		l.record = e.Contact
-		yes, open := rc.reachers(now, l.record)
-		return "", !l.chosen && rc.cfg.Relay.auto() && !rc.improves(now, yes|open)
+		reaching, unasked := rc.reachers(now, l.record)
+		return "", !l.chosen && rc.cfg.Relay.auto() && !rc.improves(now, reaching|unasked)
 	}
 }
 
-// offersRelay reports whether this node should offer to relay. One that some peer cannot reach does
-// so only if it has edges, or if another peer can and it may be public. Edges test the offer.
+// offersRelay reports whether this node should offer to relay. If some peer cannot reach the node, it offers only if
+// it already has edges, or if another peer can reach it and it has a public address. The edges then test whether the
+// offer is usable.
 func (rc *reachability) offersRelay() bool {
 	if !rc.cfg.Relay.Offer || rc.mode() != pki.Server {
 		return false
@@ -296,12 +301,13 @@ func (rc *reachability) relaysToAnnounce(now time.Time) (list []view.Relay) {
 // member records in a row.
 func (rc *reachability) delaysAnnouncement(now time.Time, list []view.Relay) bool {
 	r := &rc.relays
-	// Good news waits a moment for the other relay.
+	// A list that is no shorter than the announced one waits a moment for a relay that was just asked.
 	justAsked := func(l *relayLink) bool { return !l.up() && now.Sub(l.asked) < checkInterval/2 }
 	if len(list) >= len(r.announced) && slices.ContainsFunc(r.links, justAsked) {
 		return true
 	}
-	// The last relay may be restarting. In a large network, two new records from each edge would use up its rate.
+	// An empty list waits, because the last relay may be restarting. In a large network, two new member records from
+	// each edge would use up the relay's rate limit.
 	e := rc.view.Get(r.lost)
 	mayReturn := now.Sub(r.lostAt) < relayMemory && e != nil && e.OffersRelay && e.State != view.Evicted && rc.cfg.Relay.allows(e.Contact)
 	largeNetwork := len(rc.view.IDs()) > 2*MaxActive
@@ -370,8 +376,8 @@ func (rc *reachability) registerAddress(l *relayLink) string {
 	if l.RegisterPort == 0 {
 		return ""
 	}
-	gossip := rc.relayAddresses(l)[0]
-	return gossip[:strings.LastIndexByte(gossip, ':')+1] + strconv.Itoa(int(l.RegisterPort))
+	gossipAddress := rc.relayAddresses(l)[0]
+	return gossipAddress[:strings.LastIndexByte(gossipAddress, ':')+1] + strconv.Itoa(int(l.RegisterPort))
 }
 
 // tokenAddresses returns the registration addresses for a token, given this node's own. See

@@ -88,9 +88,9 @@ func (rc *reachability) doubtReach(peer pki.ID) {
 
 // testReach starts a test if one is due.
 func (rc *reachability) testReach(now time.Time) {
-	r := &rc.test
+	test := &rc.test
 	if !rc.testsReach() {
-		*r = reachTest{}
+		*test = reachTest{}
 		return
 	}
 	for _, id := range rc.host.ActivePeers() {
@@ -98,30 +98,30 @@ func (rc *reachability) testReach(now time.Time) {
 			p.linked = now
 		}
 	}
-	if len(rc.host.ActivePeers()) == 0 || len(r.trials) > 0 || rc.verifyingObserved() {
+	if len(rc.host.ActivePeers()) == 0 || len(test.trials) > 0 || rc.verifyingObserved() {
 		return
 	}
-	unasked := r.failed != nil && rc.callersThat(askable) == 0
-	if unasked && !r.unasked { // a new relay needs a caller to test it
-		r.next = now
+	unasked := test.failed != nil && rc.callersThat(askable) == 0
+	if unasked && !test.unasked { // a new relay needs a caller to test it
+		test.next = now
 	}
-	r.unasked = unasked
+	test.unasked = unasked
 	switch {
-	case r.next.IsZero():
-		r.next = now.Add(reachFirst - 2*roundSlack) // the next round
+	case test.next.IsZero():
+		test.next = now.Add(reachFirst - 2*roundSlack) // the next round
 		return
-	case r.addresses != nil && !slices.Equal(r.addresses, rc.host.Contact().Addresses):
-		r.routine = false
-	case r.decided && now.Sub(r.doubted) >= r.doubtSpacing() && rc.findDoubter(now):
-		r.doubted = now
-	case now.Before(r.next):
+	case test.addresses != nil && !slices.Equal(test.addresses, rc.host.Contact().Addresses):
+		test.routine = false // the addresses have changed, so a full test starts at once
+	case test.decided && now.Sub(test.doubted) >= test.doubtSpacing() && rc.findDoubter(now):
+		test.doubted = now
+	case now.Before(test.next):
 		return
 	}
-	r.addresses = rc.host.Contact().Addresses
+	test.addresses = rc.host.Contact().Addresses
 	for _, e := range rc.chooseTesters(now) {
-		r.trials = append(r.trials, rc.beginTrial(now, e))
+		test.trials = append(test.trials, rc.beginTrial(now, e))
 	}
-	r.doubter = pki.ID{}
+	test.doubter = pki.ID{}
 	rc.concludeReach(now)
 }
 
@@ -138,6 +138,7 @@ func (rc *reachability) findDoubter(now time.Time) bool {
 		p := rc.peers.of(id)
 		limit := reachConfirm
 		if p.called.After(p.linked) {
+			// A peer that has called once gets the time for two idle rounds through all of its active peers.
 			limit += 2 * MaxActive * slowed(rc.cfg.Interval, idleIntervals)
 		}
 		overdue := now.Sub(latest(p.called, p.linked)) > limit
@@ -155,8 +156,9 @@ func (rc *reachability) findDoubter(now time.Time) bool {
 	return !rc.test.doubter.IsZero()
 }
 
-// doubtRelaysOf schedules a test by a peer's relay that has never called this node. The peer may be a
-// neighbor, and in a large site most members are not active peers of the caller that is cut off.
+// doubtRelaysOf schedules a test by a peer's relay, if that relay has never called or tested this node. The peer may
+// be at this node's site and need its relay for the same reason. In a large site, most members are not active peers of
+// the caller that is cut off, so they would not notice it otherwise.
 func (rc *reachability) doubtRelaysOf(peer *view.Entry) {
 	for _, e := range rc.view.Entries() {
 		if relaysFor(e, peer) && askable(e) && latest(rc.peers.of(e.ID).called, rc.peers.of(e.ID).tested).IsZero() {
@@ -184,6 +186,7 @@ func (rc *reachability) chooseTesters(now time.Time) []*view.Entry {
 			peers = append(peers, e)
 		}
 	}
+	// Quiet peers come last. Otherwise, the peer that has not called for longest comes first.
 	slices.SortStableFunc(peers, func(a, b *view.Entry) int {
 		return cmp.Or(cmp.Compare(a.QuietPace(), b.QuietPace()), rc.peers.of(a.ID).called.Compare(rc.peers.of(b.ID).called))
 	})
@@ -205,15 +208,15 @@ func (rc *reachability) chooseTesters(now time.Time) []*view.Entry {
 // secondTester prefers a peer without relays, in another latency group than the first. Others are the
 // remaining active peers, which may all have relays.
 func (rc *reachability) secondTester(now time.Time, first *view.Entry, others []*view.Entry) *view.Entry {
-	plain := func(e *view.Entry) bool {
+	direct := func(e *view.Entry) bool {
 		return e != first && e.Server() && e.State == view.Alive && !e.Unreachable && len(e.Relays) == 0 && !rc.otherFamily(e)
 	}
 	paths := rc.distances.Paths(now)
-	elsewhere := func(e *view.Entry) bool { return plain(e) && paths[e.ID].Group != paths[first.ID].Group }
-	if e := cmp.Or(lists.Find(others, elsewhere), lists.Find(others, plain)); e != nil {
+	elsewhere := func(e *view.Entry) bool { return direct(e) && paths[e.ID].Group != paths[first.ID].Group }
+	if e := cmp.Or(lists.Find(others, elsewhere), lists.Find(others, direct)); e != nil {
 		return e
 	}
-	if inactive := lists.Filter(rc.view.Entries(), plain); len(inactive) > 0 {
+	if inactive := lists.Filter(rc.view.Entries(), direct); len(inactive) > 0 {
 		return inactive[rc.cfg.Random.IntN(len(inactive))]
 	}
 	return cmp.Or(others...)
@@ -248,6 +251,7 @@ func (rc *reachability) otherFamily(e *view.Entry) bool {
 	return len(e.Addresses) > 0 && len(rc.host.Contact().Addresses) > 0 && familiesOf(e.Addresses)&familiesOf(rc.host.Contact().Addresses) == 0
 }
 
+// otherFamilyPeer returns an alive peer that has no IP version in common with this node, or nil.
 func (rc *reachability) otherFamilyPeer() *view.Entry {
 	return lists.Find(rc.view.Entries(), func(e *view.Entry) bool { return e.State == view.Alive && rc.otherFamily(e) })
 }
@@ -310,63 +314,63 @@ func (rc *reachability) trialAnswered(now time.Time, t *trial, address string, r
 
 // concludeReach ends the test once all of its trials are over, and schedules the next.
 func (rc *reachability) concludeReach(now time.Time) {
-	r := &rc.test
-	if slices.ContainsFunc(r.trials, func(t *trial) bool { return !t.over() }) {
+	test := &rc.test
+	if slices.ContainsFunc(test.trials, func(t *trial) bool { return !t.over() }) {
 		return
 	}
-	trials := r.trials
-	r.trials = nil
-	r.next = now.Add(reachEvery)
+	trials := test.trials
+	test.trials = nil
+	test.next = now.Add(reachEvery)
 	if slices.ContainsFunc(trials, func(t *trial) bool { return t.slow && !t.reached }) {
-		r.slow++
+		test.slow++
 	} else {
-		r.slow = 0
+		test.slow = 0
 	}
 	reached := slices.ContainsFunc(trials, func(t *trial) bool { return t.reached })
 	fails := func(t *trial) bool {
-		mayBeOverload := t.slow && r.slow < reachGood
+		mayBeOverload := t.slow && test.slow < reachGood
 		return !t.reached && !t.unclear && !mayBeOverload
 	}
-	failed := slices.IndexFunc(trials, fails)
+	firstFailed := slices.IndexFunc(trials, fails)
 	for _, t := range trials {
 		rc.noteCaller(t, fails(t))
 	}
 	switch {
-	case !slices.Equal(r.addresses, rc.host.Contact().Addresses): // the next round tests the new ones
-	case r.routine && !reached: // one peer is not enough, so a full test follows at once
-		r.routine = false
-		r.next = now
-		if failed >= 0 {
-			r.doubter = trials[failed].peer
+	case !slices.Equal(test.addresses, rc.host.Contact().Addresses): // the next round tests the new ones
+	case test.routine && !reached: // one peer is not enough, so a full test follows at once
+		test.routine = false
+		test.next = now
+		if firstFailed >= 0 {
+			test.doubter = trials[firstFailed].peer
 		}
-	case failed >= 0: // the node needs relays
-		r.decided = true
-		r.retry = 0
-		r.failed = trials[failed]
-		r.partly = reached
-		r.good = 0
-		r.next = now.Add(max(reachDoubt, quietRounds*rc.host.Contact().QuietPace()))
+	case firstFailed >= 0: // the node needs relays
+		test.decided = true
+		test.retry = 0
+		test.failed = trials[firstFailed]
+		test.partly = reached
+		test.good = 0
+		test.next = now.Add(max(reachDoubt, quietRounds*rc.host.Contact().QuietPace()))
 	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }): // some trial was inconclusive
-		r.decided = r.decided || reached
-		r.retry = min(max(reachFirst, 2*r.retry), reachEvery)
-		r.next = now.Add(jittered(rc.cfg.Random, r.retry))
+		test.decided = test.decided || reached
+		test.retry = min(max(reachFirst, 2*test.retry), reachEvery)
+		test.next = now.Add(jittered(rc.cfg.Random, test.retry))
 	case rc.awaitsFailedTester(trials):
-		r.next = now.Add(reachDoubt)
-	case r.failed != nil && len(rc.relays.links) > 0 && r.good+1 < reachGood: // too early to give up the relays
-		r.good++
-		r.retry = 0
-		r.next = now.Add(reachConfirm)
+		test.next = now.Add(reachDoubt)
+	case test.failed != nil && len(rc.relays.links) > 0 && test.good+1 < reachGood: // too early to give up the relays
+		test.good++
+		test.retry = 0
+		test.next = now.Add(reachConfirm)
 	default: // every peer seems able to connect
-		r.decided = true
-		r.retry = 0
-		r.failed = nil
-		r.callers = nil
-		r.routine = true
+		test.decided = true
+		test.retry = 0
+		test.failed = nil
+		test.callers = nil
+		test.routine = true
 	}
 }
 
-// awaitsFailedTester reports whether the peer that failed had no part in a test, but may return. Without
-// it, the neighbors behind a NAT would assure each other that all is well.
+// awaitsFailedTester reports whether the peer that last failed to connect had no part in these trials, but may return.
+// If a test without that peer counted, the neighbors behind a NAT would confirm each other's reachability.
 func (rc *reachability) awaitsFailedTester(trials []*trial) bool {
 	failed := rc.test.failed
 	if failed == nil || slices.ContainsFunc(trials, func(t *trial) bool { return t.peer == failed.peer }) {

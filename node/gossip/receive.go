@@ -67,20 +67,20 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	m.renewal.accepted = true
 	m.records.clearRejection(now, c.to)
 	m.detector.HeardAnswer(now, c.to, c.begun)
-	a := m.peerState(c.to)
-	a.known = !m.reach.relayed(now, c.to)
-	m.timed(now, c)
-	if a.failures > 0 { // otherwise, keep the backoff of a peer that declined to be active
-		a.resetBackoff()
+	state := m.peerState(c.to)
+	state.known = !m.reach.relayed(now, c.to)
+	m.recordRoundTrip(now, c)
+	if state.failures > 0 { // otherwise, keep the backoff of a peer that declined to be active
+		state.resetBackoff()
 	}
-	a.warm = true
+	state.warm = true
 	m.reached(now, c.to)
 	switch resp := resp.(type) {
 	case JoinResponse:
-		a.joining = false
+		state.joining = false
 		m.joined(now, c, resp)
 	case ExchangeResponse:
-		a.exchanging = false
+		state.exchanging = false
 		m.exchanged(now, c, resp)
 		m.cfg.Spare.recycle(c.held)
 	case PullResponse:
@@ -105,14 +105,14 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		return
 	}
 	delete(m.calls, id)
-	a := m.peerState(c.to)
+	state := m.peerState(c.to)
 	switch req := c.req.(type) {
 	case JoinRequest:
-		a.joining = false
+		state.joining = false
 	case ExchangeRequest:
-		a.exchanging = false
-		a.broughtNothing()
-	case ReachRequest:
+		state.exchanging = false
+		state.broughtNothing()
+	case ReachRequest: // its failure does not count against the peer
 		m.reach.reachUnanswered(now, c, req.Address)
 		return
 	case PingRequest:
@@ -122,36 +122,36 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	case PullRequest:
 		defer m.records.pullFailed(now, c)
 	}
-	if m.tooHasty(now, c, how) {
-		m.failed(now, c, Congested)
+	if m.timeoutWasTooShort(now, c, how) {
+		m.reportFailure(now, c, Congested)
 		if !m.Probing(c.to) {
 			m.Await(now, c.to) // to learn how long an answer takes now
 		}
 		return
 	}
-	a.warm = false
+	state.warm = false
 	mayBeRelaysFault := how == Absent && m.reach.relayed(now, c.to)
 	if how == Congested || mayBeRelaysFault {
 		how = Unanswered
 	}
 	if how == Unanswered && m.detector.Blames(c.begun) {
-		a.next = now.Add(jittered(m.cfg.Random, firstRetry))
-		m.failed(now, c, how)
+		state.next = now.Add(jittered(m.cfg.Random, firstRetry))
+		m.reportFailure(now, c, how)
 		return // this node may have been paused meanwhile
 	}
 	if how == Absent {
 		m.records.noteStopped(now, c.to)
 	}
-	a.failures++
-	a.lastFailure = how
-	a.delay = min(max(m.firstRetry(how), 2*a.delay), lastRetry)
-	a.next = now.Add(jittered(m.cfg.Random, a.delay))
-	m.failed(now, c, how)
-	if a.failures >= failuresAllowed || how != Unanswered {
+	state.failures++
+	state.lastFailure = how
+	state.delay = min(max(m.firstRetry(how), 2*state.delay), lastRetry)
+	state.next = now.Add(jittered(m.cfg.Random, state.delay))
+	m.reportFailure(now, c, how)
+	if state.failures >= failuresAllowed || how != Unanswered {
 		m.unreached(now, c.to)
 	}
 	if _, join := c.req.(JoinRequest); join && how == Absent {
-		m.dialNext(now, a.next)
+		m.dialNext(now, state.next)
 	}
 }
 

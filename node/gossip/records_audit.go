@@ -81,9 +81,9 @@ func (sr *signedRecords) signedBy(signer pki.Chain) string {
 	return "; signed by " + cmp.Or(name, "unknown") + " (" + signer.Subject().ID().Short() + ")"
 }
 
-// vouchedBy returns that clause for the latest record that reinstates a link of c, or "".
+// vouchedBy returns the clause that names the signer of the latest record that reinstates a link of c, or "".
 func (sr *signedRecords) vouchedBy(c pki.Chain) (clause string) {
-	var latest uint64
+	var latestVersion uint64
 	links := c.Links()
 	for i, link := range links {
 		token, _ := c.Token(i)
@@ -91,8 +91,8 @@ func (sr *signedRecords) vouchedBy(c pki.Chain) (clause string) {
 		var signer pki.Chain
 		for j, above := range links[:i+1] {
 			for _, subject := range []pki.Ruling{{Node: link.Subject.ID()}, {Token: token}} {
-				if r, ok := sr.rulings.Held(above.Nominator, subject); ok && !r.Out && r.Version > latest {
-					latest = r.Version
+				if r, ok := sr.rulings.Held(above.Nominator, subject); ok && !r.Out && r.Version > latestVersion {
+					latestVersion = r.Version
 					clause = sr.signedBy(signer)
 				}
 			}
@@ -109,12 +109,13 @@ func (sr *signedRecords) reportRoles(old *roles.Set) {
 		return
 	}
 	report := func(peer pki.ID, subject string, c pki.Chain) {
-		was, _ := old.Explain(c)
-		if is := sr.rolesOf(c); is != was {
-			detail := subject + "now holds " + cmp.Or(is.Roles.String(), "no roles")
-			if is.MayGrant != was.MayGrant {
-				detail += " and may grant " + cmp.Or(is.MayGrant.String(), "none")
+		before, _ := old.Explain(c)
+		if after := sr.rolesOf(c); after != before {
+			detail := subject + "now holds " + cmp.Or(after.Roles.String(), "no roles")
+			if after.MayGrant != before.MayGrant {
+				detail += " and may grant " + cmp.Or(after.MayGrant.String(), "none")
 			}
+			// Name the signers of the new grants that are in effect.
 			_, verdicts := sr.grants.Set().Explain(c)
 			for _, v := range verdicts {
 				if v.Version != 0 && v.Why != roles.Overridden && v.Hash() != old.Held(v.Grant).Hash() {

@@ -50,9 +50,9 @@ func (sr *signedRecords) broadcastTable() recordTable {
 // IDs were lost, because only delivered broadcasts are saved.
 func (sr *signedRecords) openBroadcasts(now time.Time, saved Tables) {
 	sr.broadcasts.Table = broadcasts.New(saved.Heard)
-	unlisted, _ := sr.broadcasts.Take(now, saved.Broadcasts)
+	withoutSavedID, _ := sr.broadcasts.Take(now, saved.Broadcasts)
 	someDropped := len(sr.broadcasts.Held()) < len(saved.Broadcasts)
-	if len(unlisted) > 0 || someDropped {
+	if len(withoutSavedID) > 0 || someDropped {
 		sr.broadcastsChanged()
 	}
 	sr.withholdBroadcasts(now)
@@ -124,8 +124,8 @@ func (sr *signedRecords) takeBroadcasts(now time.Time, from pki.ID, list []broad
 	if sr.host.hasLeft() && from != sr.id {
 		return false // handlers have stopped, and get these after a restart
 	}
-	good := lists.Filter(list, func(b broadcasts.Sealed) bool { return sr.checkChain(now, b.Chain) == nil })
-	news, changed := sr.broadcasts.Take(now, good)
+	fromMembers := lists.Filter(list, func(b broadcasts.Sealed) bool { return sr.checkChain(now, b.Chain) == nil })
+	news, changed := sr.broadcasts.Take(now, fromMembers)
 	if len(news) == 0 {
 		sr.broadcasts.unsaved = sr.broadcasts.unsaved || changed
 		return changed

@@ -97,7 +97,8 @@ func (sr *signedRecords) stopAwaiting(id pki.ID) { delete(sr.catchUp.pending, id
 
 // noteTurn begins a catch-up if the node has been suspended since its previous turn.
 func (sr *signedRecords) noteTurn(now time.Time) {
-	c, wall := &sr.catchUp, now.Round(0)
+	c := &sr.catchUp
+	wall := now.Round(0) // drops the monotonic clock, which stands still while the host sleeps
 	if wall.Sub(c.lastTurn) > records.SuspendedAfter && !sr.host.hasLeft() {
 		sr.beginCatchUp(now)
 		c.resumed = now
@@ -109,7 +110,8 @@ func (sr *signedRecords) noteTurn(now time.Time) {
 // noteContact records a request or response from a peer.
 func (sr *signedRecords) noteContact(now time.Time) {
 	sr.noteTurn(now)
-	c, wall := &sr.catchUp, now.Round(0)
+	c := &sr.catchUp
+	wall := now.Round(0) // as in noteTurn
 	if !c.lastContact.IsZero() && wall.Sub(c.lastContact) > awayAfter {
 		sr.beginCatchUp(now)
 	}
@@ -142,7 +144,8 @@ func (sr *signedRecords) askAwaitedPeers(now time.Time) {
 	}
 }
 
-// syncedWith records that a peer had nothing more to pull of one table at the time asOf.
+// syncedWith records that a peer had nothing more to pull of one table at the time asOf. The peer is no longer awaited
+// once that holds for every table of access records.
 func (sr *signedRecords) syncedWith(now, asOf time.Time, id pki.ID, kind RecordKind) {
 	c := &sr.catchUp
 	peer, known := c.pending[id]
@@ -174,8 +177,8 @@ func (sr *signedRecords) noteStopped(now time.Time, id pki.ID) {
 	}
 }
 
-// checkCatchUp releases what no longer has to wait. Roles wait for stopped peers too, because the only
-// one that runs may be the member whose role was removed.
+// checkCatchUp releases the calls and broadcasts that no longer have to wait. Calls that depend on a role wait for
+// stopped peers too, because the only running peer may be the member whose role was removed.
 func (sr *signedRecords) checkCatchUp(now time.Time) {
 	if sr.host.hasLeft() {
 		return

@@ -49,41 +49,42 @@ func (sr *signedRecords) grantTable() recordTable {
 // collectGrants pulls until a peer has no more, and only then applies the grants. Some of them
 // without the others could give a member a role that it never had.
 func (sr *signedRecords) collectGrants(now time.Time, c *call, in Records) (changed, done bool) {
-	b := sr.staged.endPull(now, c)
-	b.Grants = append(b.Grants, in.Grants...)
+	batch := sr.staged.endPull(now, c)
+	batch.Grants = append(batch.Grants, in.Grants...)
 	if !in.More {
-		if b.stage == awaitingGrants && !sr.grants.Fits(now, b.Grants) {
-			sr.settleRulings(now, c.to, b.Rulings, onGrantsEnd) // a retirement frees space
+		if batch.stage == awaitingGrants && !sr.grants.Fits(now, batch.Grants) {
+			sr.settleRulings(now, c.to, batch.Rulings, onGrantsEnd) // a retirement frees space
 		}
-		changed = sr.takeGrants(now, c.to, b.Grants, true)
-		sr.endPullOfGrants(now, b)
+		changed = sr.takeGrants(now, c.to, batch.Grants, true)
+		sr.endPullOfGrants(now, batch)
 		return changed, true
 	}
-	req := PullRequest{Kind: Grants, Held: sr.grants.Hashes(b.Grants)}
-	withinLimits := len(req.Held) <= roles.MaxHashes && sr.staged.mayContinue(now, b, Grants)
+	req := PullRequest{Kind: Grants, Held: sr.grants.Hashes(batch.Grants)}
+	withinLimits := len(req.Held) <= roles.MaxHashes && sr.staged.mayContinue(now, batch, Grants)
 	if len(in.Grants) > 0 && withinLimits {
-		sr.pullInto(now, b, req)
+		sr.pullInto(now, batch, req)
 	} else {
-		sr.endPullOfGrants(now, b) // the incomplete grants are discarded
+		sr.endPullOfGrants(now, batch) // the incomplete grants are discarded
 	}
 	return false, false
 }
 
-// takeGrants stores, forwards and enforces new grants, and reports whether the table has changed.
+// takeGrants stores, forwards and enforces new grants, and reports whether the table has changed. Whole means that
+// list has all the grants that a peer could add.
 func (sr *signedRecords) takeGrants(now time.Time, from pki.ID, list []roles.Signed, whole bool) bool {
-	old, hash := sr.grants.Set(), sr.grants.Hash()
+	oldSet, oldHash := sr.grants.Set(), sr.grants.Hash()
 	taken := sr.grants.Take(now, list, whole)
-	if sr.grants.Set() == old {
+	if sr.grants.Set() == oldSet {
 		return false
 	}
 	sr.effects.Save.Changed[Grants] = true
 	if from == sr.id {
 		sr.effects.signed.add(Grants, lists.Map(taken, roles.Signed.Hash))
 	}
-	sr.rolesChanged(old)
-	sr.auditGrants(old, taken)
+	sr.rolesChanged(oldSet)
+	sr.auditGrants(oldSet, taken)
 	if len(taken) == 0 {
-		return sr.grants.Hash() != hash
+		return sr.grants.Hash() != oldHash
 	}
 	var batch Records // all or none, for the reason in collectGrants
 	if len(records.Batch(taken)) == len(taken) && sr.grants.pushes.Allow(now, taken[0].Signer) {
@@ -93,8 +94,9 @@ func (sr *signedRecords) takeGrants(now time.Time, from pki.ID, list []roles.Sig
 	return true
 }
 
-// emptyDiscardedGrants replaces the grants that were signed with this node's key while it was evicted.
-// They give no roles, but would once another eviction and vouch have replaced the record that says so.
+// emptyDiscardedGrants replaces the grants that were signed with this node's key while it was evicted with grants of
+// no roles. The vouch that reinstated the node discards them, but they would count again once another eviction and
+// vouch have replaced that record.
 func (sr *signedRecords) emptyDiscardedGrants(now time.Time) {
 	if sr.rulings.Hash() == 0 || !sr.catchUp.resumed.IsZero() {
 		return

@@ -28,8 +28,9 @@ func (sr *signedRecords) needsOffers(from pki.ID) bool {
 	return e == nil || !e.Server() || e.Unreachable
 }
 
-// inviteOffers replaces the hash of each empty table of access records if the caller's is not empty,
-// because a caller does not pull from a peer whose hash is 0.
+// inviteOffers sets the hash of each empty table of access records to 1, if the caller's table is not empty and this
+// node cannot pull from the caller. A caller does not pull from a peer whose hash is 0, and without a pull it makes no
+// offer.
 func (sr *signedRecords) inviteOffers(from pki.ID, ours *Hashes, theirs Hashes) {
 	for _, kind := range accessKinds {
 		if ours[kind] == 0 && theirs[kind] != 0 && sr.needsOffers(from) {
@@ -50,22 +51,23 @@ func (sr *signedRecords) wanted(req PullRequest) (bits []byte) {
 	return bits
 }
 
-// beginOffer offers a peer every record that it is not known to hold, and reports whether there are any.
+// beginOffer offers a peer every record that it is not known to hold, and reports whether there are any. Wanted is the
+// bitmap in the peer's response to pull.
 func (sr *signedRecords) beginOffer(now time.Time, to pki.ID, pull PullRequest, wanted []byte) bool {
 	if len(wanted) == 0 || !sr.supports(to, view.FeatureRecordOffers) {
 		return false
 	}
-	theirs := map[uint64]bool{}
+	peerHolds := map[uint64]bool{}
 	for i, hash := range pull.Held {
 		isWanted := i/8 < len(wanted) && wanted[i/8]&(1<<(i%8)) != 0
-		theirs[hash] = !isWanted
+		peerHolds[hash] = !isWanted
 	}
-	var t Tables
-	sr.tables[pull.Kind].export(&t)
+	var tables Tables
+	sr.tables[pull.Kind].export(&tables)
 	offer := Records{
-		Rulings:     slices.DeleteFunc(t.Rulings, func(s rulings.Sealed) bool { return theirs[s.Hash()] }),
-		Revocations: slices.DeleteFunc(t.Revocations, func(c *view.Contact) bool { return theirs[revocations.Hash(c)] }),
-		Grants:      slices.DeleteFunc(t.Grants, func(g roles.Signed) bool { return theirs[g.Hash()] || g.Dropped }),
+		Rulings:     slices.DeleteFunc(tables.Rulings, func(s rulings.Sealed) bool { return peerHolds[s.Hash()] }),
+		Revocations: slices.DeleteFunc(tables.Revocations, func(c *view.Contact) bool { return peerHolds[revocations.Hash(c)] }),
+		Grants:      slices.DeleteFunc(tables.Grants, func(g roles.Signed) bool { return peerHolds[g.Hash()] || g.Dropped }),
 	}
 	if !offer.IsZero() {
 		sr.sendOffer(now, to, pull.Kind, offer.counts()[pull.Kind], offer)

@@ -30,30 +30,31 @@ type ownMembership struct {
 // enforceOwn reports when this node loses or regains its membership. An evicted node keeps calling
 // its peers, so that it recovers by itself once a member vouches for it.
 func (sr *signedRecords) enforceOwn(now time.Time) {
-	why, was := "", sr.own.lost
+	oldWhy := sr.own.lost
+	why := ""
 	if err := sr.checkChain(now, sr.cfg.Chain); err != nil {
 		why = err.Error()
 	}
 	sr.own.lost = why
 	switch {
-	case why != "" && was == "":
+	case why != "" && oldWhy == "":
 		sr.emit(KindEvicted, Error, pki.ID{}, "this node is no longer a member: %s", why)
-	case why == "" && was != "":
+	case why == "" && oldWhy != "":
 		sr.emit(KindVouched, Info, pki.ID{}, "this node is a member again")
 	}
 }
 
 // noteRejection records that a peer rejected this node as a non-member. See [Machine.Rejected].
 func (sr *signedRecords) noteRejection(now time.Time, who pki.ID, why string) {
-	i, above := sr.cfg.Chain.Place(who)
-	if above && sr.own.lost == "" && sr.checkChain(now, sr.cfg.Chain.Until(i)) != nil {
+	i, isAncestor := sr.cfg.Chain.Place(who)
+	if isAncestor && sr.own.lost == "" && sr.checkChain(now, sr.cfg.Chain.Until(i)) != nil {
 		return // an evicted ancestor does not know that its records are void
 	}
 	if sr.own.rejection == "" {
 		sr.emit(KindEvicted, Error, who, "peer rejected this node: %s", why)
 	}
 	// Only an ancestor's rejection disables operations, so another peer's must not replace it.
-	if above || sr.ancestorRejection(now) == "" {
+	if isAncestor || sr.ancestorRejection(now) == "" {
 		sr.own.rejection = why
 		sr.own.rejectedBy = who
 		sr.own.rejectedAt = now
@@ -72,7 +73,7 @@ func (sr *signedRecords) lostMembership(now time.Time) string {
 // ancestorRejection returns why an ancestor rejects this node, or "". Any other peer could claim
 // the same to escape its own eviction.
 func (sr *signedRecords) ancestorRejection(now time.Time) string {
-	if _, above := sr.cfg.Chain.Place(sr.own.rejectedBy); !above || now.Sub(sr.own.rejectedAt) > rejectionLife {
+	if _, isAncestor := sr.cfg.Chain.Place(sr.own.rejectedBy); !isAncestor || now.Sub(sr.own.rejectedAt) > rejectionLife {
 		return ""
 	}
 	return sr.own.rejection
@@ -114,8 +115,8 @@ func (sr *signedRecords) clearRejection(now time.Time, by pki.ID) {
 // node missed its reinstatement. Without a reinstatement, it is the accepting peer that lacks a record.
 func (sr *signedRecords) contradictsRejection(acceptor pki.ID) bool {
 	e := sr.view.Get(acceptor)
-	ancestor, above := sr.cfg.Chain.Place(sr.own.rejectedBy)
-	if e == nil || !above || sr.sharesBranch(e.Chain, ancestor) {
+	ancestor, isAncestor := sr.cfg.Chain.Place(sr.own.rejectedBy)
+	if e == nil || !isAncestor || sr.sharesBranch(e.Chain, ancestor) {
 		return false // a peer that was evicted together with this node would accept it too
 	}
 	reachesMostPeers := sr.isolatedRejection() == ""
@@ -141,11 +142,11 @@ func (sr *signedRecords) sharesBranch(other pki.Chain, ancestor int) bool {
 
 // decidesOwnMembership reports whether s is about a link of this node's chain, and signed by one of its nominators.
 func (sr *signedRecords) decidesOwnMembership(s rulings.Sealed) bool {
-	i, about := sr.cfg.Chain.Place(s.Node)
+	i, inChain := sr.cfg.Chain.Place(s.Node)
 	if s.Node.IsZero() {
-		i, about = sr.cfg.Chain.PlaceOfToken(s.Token)
+		i, inChain = sr.cfg.Chain.PlaceOfToken(s.Token)
 	}
-	return about && slices.ContainsFunc(sr.cfg.Chain.Links()[:i+1], func(a pki.Admission) bool { return a.Nominator == s.Sealer })
+	return inChain && slices.ContainsFunc(sr.cfg.Chain.Links()[:i+1], func(a pki.Admission) bool { return a.Nominator == s.Sealer })
 }
 
 // outdateRejection forgets a rejection because the node's membership has changed. The peer that sent it may
@@ -160,7 +161,7 @@ func (sr *signedRecords) outdateRejection(now time.Time) {
 // membership returns when this node's membership began and when it expires, in Unix seconds. See
 // [Machine.Membership].
 func (sr *signedRecords) membership() (from, until int64) {
-	until, _ = sr.rulings.Set().Judge(sr.cfg.Chain)
+	until, _ = sr.rulings.Set().Judge(sr.cfg.Chain) // whyEvicted reports the error
 	return sr.cfg.Chain.IssuedAt(), until
 }
 

@@ -57,12 +57,12 @@ func (sr *signedRecords) readmits(now time.Time, list []rulings.Sealed) bool {
 }
 
 // voids reports whether an eviction loses its effect in the table after, and no ancestor of its signer has
-// replaced it. This is all that a node can tell about a token, or a member whose chain it does not know.
+// replaced it. This is all that a node can know about a token, or a member whose chain it does not know.
 func (sr *signedRecords) voids(after *rulings.Table, s rulings.Sealed) bool {
 	if admits(after, s.Chain) {
 		return false
 	}
-	lost := admits(sr.rulings, s.Chain) // its signer is a member now, but not afterward
+	losesEffect := admits(sr.rulings, s.Chain) // its signer is a member now, but not afterward
 	signer := pki.Ruling{Node: s.Sealer.ID()}
 	for _, link := range s.Chain.Links() {
 		if replacement, _ := after.Held(link.Nominator, s.Ruling); replacement.Out {
@@ -72,10 +72,10 @@ func (sr *signedRecords) voids(after *rulings.Table, s rulings.Sealed) bool {
 		old, _ := sr.rulings.Held(link.Nominator, signer)
 		latest, _ := after.Held(link.Nominator, signer)
 		if latest.Version > old.Version && len(latest.Kept) > 0 {
-			lost = true
+			losesEffect = true
 		}
 	}
-	return lost
+	return losesEffect
 }
 
 // displacesRecordInForce reports whether the table is so full that list would push out a record that has an

@@ -67,9 +67,9 @@ func (sr *signedRecords) plan(now time.Time, req RuleRequest, reported []admissi
 		return plan, err
 	}
 	keepsExpiry := slices.ContainsFunc(plan.Rulings, func(r pki.Ruling) bool { return r.KeepsExpiry })
-	if old := sr.host.PeersWithout(view.FeatureAdmissions); keepsExpiry && len(old) > 0 {
+	if olderPeers := sr.host.PeersWithout(view.FeatureAdmissions); keepsExpiry && len(olderPeers) > 0 {
 		plan.Warnings = append(plan.Warnings, "these peers run an older version of g2g and will accept the kept members "+
-			"even after their memberships expire: "+strings.Join(old, ", "))
+			"even after their memberships expire: "+strings.Join(olderPeers, ", "))
 	}
 	if sr.host.Stranded() {
 		plan.Warnings = append(plan.Warnings, warnStranded)

@@ -87,19 +87,20 @@ func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []ruling
 // reached, and only then settles the records.
 func (sr *signedRecords) collectRulings(now time.Time, c *call, in Records) (changed, done bool) {
 	held := records.Set(sr.rulings.Hashes())
-	b := sr.staged.endPull(now, c)
-	b.Rulings = append(b.Rulings, lists.Filter(in.Rulings, func(s rulings.Sealed) bool { return !held[s.Hash()] })...)
-	b.received += len(in.Rulings)
+	batch := sr.staged.endPull(now, c)
+	batch.Rulings = append(batch.Rulings, lists.Filter(in.Rulings, func(s rulings.Sealed) bool { return !held[s.Hash()] })...)
+	batch.received += len(in.Rulings)
 
-	// No record fills half a message, so a response that would fit twice has left nothing out.
-	last := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
-	withinLimits := sr.staged.mayContinue(now, b, Rulings) && b.received <= 2*rulings.Max
-	if last || !withinLimits {
-		return sr.settleRulings(now, c.to, b.Rulings, onPullEnd)
+	// No record fills half a message. If the response would fit into a message twice, the peer had space for
+	// another record, so it has none left.
+	isLastBatch := len(records.Batch(slices.Repeat(in.Rulings, 2))) == 2*len(in.Rulings)
+	withinLimits := sr.staged.mayContinue(now, batch, Rulings) && batch.received <= 2*rulings.Max
+	if isLastBatch || !withinLimits {
+		return sr.settleRulings(now, c.to, batch.Rulings, onPullEnd)
 	}
 	// Peers accept only rulings.Max hashes. Those that are cut off move to the front if the peer sends their records.
 	hashes := append(lists.Map(in.Rulings, rulings.Sealed.Hash), c.req.(PullRequest).Held...)
-	sr.pullInto(now, b, PullRequest{Kind: Rulings, Held: hashes[:min(len(hashes), rulings.Max)]})
+	sr.pullInto(now, batch, PullRequest{Kind: Rulings, Held: hashes[:min(len(hashes), rulings.Max)]})
 	return false, false
 }
 
@@ -193,7 +194,7 @@ func (sr *signedRecords) answeredPull(peer pki.ID) {
 	}
 }
 
-// saveWaitingRetirements stores those that would be lost when the node stops.
+// saveWaitingRetirements stores the waiting retirements that would be lost when the node stops.
 func (sr *signedRecords) saveWaitingRetirements(now time.Time) {
 	onlyCopies := lists.Filter(sr.staged.in(awaitingReplacements), func(b *stagedBatch) bool { return b.onlyCopy })
 	sr.settleRulings(now, pki.ID{}, rulingsIn(onlyCopies), onStop)

@@ -45,6 +45,7 @@ func (p *pullState) has(theirs, ours uint64) bool {
 	return theirs == ours || theirs == 0 || p.empty == [2]uint64{theirs, ours}
 }
 
+// recordHashes returns the hash of each table.
 func (sr *signedRecords) recordHashes() (h Hashes) {
 	for kind := range NumRecordKinds {
 		h[kind] = sr.tables[kind].hash()
@@ -62,21 +63,21 @@ func (sr *signedRecords) compareRecords(now, asOf time.Time, peer *view.Entry, h
 
 // compareTable is compareRecords for one kind.
 func (sr *signedRecords) compareTable(now, asOf time.Time, peer *view.Entry, kind RecordKind, theirs uint64) {
-	t, p := &sr.tables[kind], sr.pullsFrom(peer.ID, kind)
+	table, state := &sr.tables[kind], sr.pullsFrom(peer.ID, kind)
 	if peer.Mode != pki.Server {
-		if p.lacking != 0 { // it has sent a broadcast, and may have pulled since
-			p.lacking = theirs
+		if state.lacking != 0 { // it has sent a broadcast, and may have pulled since
+			state.lacking = theirs
 		}
 		return
 	}
-	ours := t.hash()
+	ours := table.hash()
 	if slices.Contains(accessKinds, kind) {
 		if theirs == ours || theirs == 0 {
-			p.empty = [2]uint64{} // a restore can bring the same hashes back
+			state.empty = [2]uint64{} // a restore can bring the same hashes back
 		}
-		p.lacking = theirs
-		if p.has(theirs, ours) {
-			p.lacking = 0
+		state.lacking = theirs
+		if state.has(theirs, ours) {
+			state.lacking = 0
 			sr.syncedWith(now, asOf, peer.ID, kind)
 		}
 	}
@@ -84,10 +85,10 @@ func (sr *signedRecords) compareTable(now, asOf time.Time, peer *view.Entry, kin
 		return
 	}
 	offered, ok := Records{}, theirs != 0
-	if t.shouldPull != nil {
-		offered, ok = t.shouldPull(now, peer, theirs)
+	if table.shouldPull != nil {
+		offered, ok = table.shouldPull(now, peer, theirs)
 	}
-	if ok && p.begin(now, theirs, ours) {
+	if ok && state.begin(now, theirs, ours) {
 		sr.pull(now, kind, peer.ID, offered)
 	}
 }
@@ -128,7 +129,7 @@ func (sr *signedRecords) receivePull(now time.Time, from pki.ID, req PullRequest
 		sr.takeRecords(now, from, req.Offered, req.Hashes)
 	case req.Total > 0:
 		if sr.receiveOffer(now, from, req) {
-			resp.Wanted = []byte{1}
+			resp.Wanted = []byte{1} // any nonempty value accepts the batch
 		}
 		sr.checkCatchUp(now)
 		return resp
@@ -150,32 +151,32 @@ func (sr *signedRecords) pulled(now time.Time, c *call, resp PullResponse) {
 		sr.offered(now, from, req, rest, len(resp.Wanted) > 0)
 		return
 	}
-	t, p := &sr.tables[resp.Kind], sr.pullsFrom(from, resp.Kind)
+	table, state := &sr.tables[resp.Kind], sr.pullsFrom(from, resp.Kind)
 	changed, done := false, true
-	if t.collect == nil {
-		changed = t.take(now, from, resp.Records)
+	if table.collect == nil {
+		changed = table.take(now, from, resp.Records)
 	} else {
-		changed, done = t.collect(now, c, resp.Records)
+		changed, done = table.collect(now, c, resp.Records)
 	}
 	if !done {
 		return
 	}
-	latest := !c.begun.Before(p.at) // otherwise, the response says nothing about p.hash
+	isLatestPull := !c.begun.Before(state.at) // otherwise, the response says nothing about state.hash
 	if changed {
 		// An offer follows only a pull that brings nothing, so a peer that wants one is asked again too.
-		repeats := t.pullAll || len(resp.Wanted) > 0
-		if repeats && p.hash != t.hash() {
+		repeats := table.pullAll || len(resp.Wanted) > 0
+		if repeats && state.hash != table.hash() {
 			sr.pull(now, resp.Kind, from, Records{})
 			return
 		}
 	} else {
 		offering := sr.beginOffer(now, from, req, resp.Wanted)
-		if !offering && latest {
-			p.empty = [2]uint64{p.hash, t.hash()}
+		if !offering && isLatestPull {
+			state.empty = [2]uint64{state.hash, table.hash()}
 		}
 	}
-	if p.lacking == p.hash && latest {
-		p.lacking = 0
+	if state.lacking == state.hash && isLatestPull {
+		state.lacking = 0
 	}
 	if slices.Contains(accessKinds, resp.Kind) {
 		sr.syncedWith(now, c.begun, from, resp.Kind)
@@ -198,7 +199,8 @@ func (sr *signedRecords) hashesFor(batch Records) (h Hashes) {
 	return h
 }
 
-// takeRecords handles the records that a peer pushed or offered.
+// takeRecords handles the records that a peer pushed or offered. Announced holds the hashes of the peer's tables, or 0
+// for those that it did not send.
 func (sr *signedRecords) takeRecords(now time.Time, from pki.ID, in Records, announced Hashes) {
 	for _, kind := range accessKinds {
 		if hash := announced[kind]; hash != 0 {
@@ -224,21 +226,22 @@ func (sr *signedRecords) takeRecords(now time.Time, from pki.ID, in Records, ann
 // up exchanges, which spread the records that the batch leaves out.
 func (sr *signedRecords) spreadRecords(now time.Time, kind RecordKind, from pki.ID, batch Records) {
 	sr.host.markChanged(now)
-	t, client := &sr.tables[kind], sr.mode() == pki.Client
-	offersOwn := t.clientsOffer && from == sr.id
-	maySend := !client || offersOwn
+	table := &sr.tables[kind]
+	isClient := sr.mode() == pki.Client
+	offersOwn := table.clientsOffer && from == sr.id
+	maySend := !isClient || offersOwn
 	if batch.IsZero() || !maySend {
 		return
 	}
 	receives := func(e *view.Entry) bool {
-		if e.ID == from || e.Features&t.feature == 0 {
+		if e.ID == from || e.Features&table.feature == 0 {
 			return false
 		}
-		return !t.membersOnly || sr.checkChain(now, e.Chain) == nil
+		return !table.membersOnly || sr.checkChain(now, e.Chain) == nil
 	}
-	for _, id := range sr.pushTargets(t.fanOut, receives) {
-		if client {
-			sr.pull(now, kind, id, batch)
+	for _, id := range sr.pushTargets(table.fanOut, receives) {
+		if isClient {
+			sr.pull(now, kind, id, batch) // a client may not push, so it offers the batch in a pull
 		} else {
 			sr.host.send(now, id, PushRequest{Records: batch, Hashes: sr.hashesFor(batch)})
 		}

@@ -60,6 +60,7 @@ func (sr *signedRecords) nominationTable() recordTable {
 	}
 }
 
+// nominationKey returns the key by which [Withheld] identifies a nomination.
 func nominationKey(n tokens.Sealed) uint64 {
 	id := n.TokenID()
 	return binary.BigEndian.Uint64(id[:])
@@ -125,11 +126,11 @@ func (sr *signedRecords) issuerAdvice() string {
 }
 
 // counted formats a count with its noun, as in "2 uses".
-func counted(n int, what string) string {
+func counted(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // nomination returns the public record of any member's token.
@@ -157,7 +158,8 @@ func (sr *signedRecords) admit(now time.Time, c pki.Claim) (pki.Chain, error) {
 	return chain, nil
 }
 
-// verifyClaim refuses if this node has been evicted, because the new member would be rejected everywhere.
+// verifyClaim checks a claim on a token, and returns the joiner's chain and whether this is the joiner's first claim.
+// It refuses the claim if this node has been evicted, because the new member would be rejected everywhere.
 func (sr *signedRecords) verifyClaim(now time.Time, c pki.Claim) (chain pki.Chain, first bool, err error) {
 	_, known := sr.tokens.Nomination(c.Binding.Token)
 	if why := sr.ancestorRejection(now); why != "" && known && c.Verify() == nil {

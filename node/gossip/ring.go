@@ -27,7 +27,7 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	if now.Before(m.ring.next) || m.mode() != pki.Server || m.busy(now) {
 		return
 	}
-	last := m.ring
+	previous := m.ring
 	m.ring = ring{next: now.Add(m.cfg.Interval - 2*roundSlack)} // rounds may come this early
 	if !m.Whole(now) {
 		return
@@ -42,7 +42,7 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	}
 	if e != nil {
 		m.ring.successor = e.ID
-		m.ring.answered = last.answered && last.successor == e.ID
+		m.ring.answered = previous.answered && previous.successor == e.ID
 		m.sendProbe(now, e)
 		if m.idle(now) {
 			m.ring.control = now.Add(m.effects.lastSend().Timeout / 3)

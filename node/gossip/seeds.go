@@ -33,9 +33,9 @@ type seeds struct {
 	replaced     int       // counts those dials
 }
 
-// peerSeeds returns up to most seed addresses that only peers advertise. It takes the first of each
+// peerSeeds returns up to limit seed addresses that only peers advertise. It takes the first of each
 // peer, then the second, so that no peer crowds out the others.
-func (m *Machine) peerSeeds(most int) (out []string) {
+func (m *Machine) peerSeeds(limit int) (out []string) {
 	seen := map[string]bool{}
 	for _, s := range m.services.entries {
 		seen[s.Address] = true
@@ -43,7 +43,7 @@ func (m *Machine) peerSeeds(most int) (out []string) {
 	for k := range view.MaxServices {
 		more := false
 		for _, e := range m.view.Entries() {
-			if len(out) == most {
+			if len(out) == limit {
 				return out
 			}
 			more = more || k+1 < len(e.Services)
@@ -71,13 +71,13 @@ func (m *Machine) Remember(addresses []string) {
 }
 
 // add prepends seeds, and drops the oldest of each kind beyond its limit.
-func (s *seeds) add(list []Seed) {
-	capacity := map[bool]int{false: view.MaxServices, true: pki.MaxTokenAddresses}
+func (s *seeds) add(newer []Seed) {
+	capacity := map[bool]int{false: view.MaxServices, true: pki.MaxTokenAddresses} // by Seed.Register
 	kept := make([]Seed, 0, MaxSeeds)
-	for _, e := range slices.Concat(list, s.list) {
-		if capacity[e.Register] > 0 && !slices.Contains(kept, e) {
-			kept = append(kept, e)
-			capacity[e.Register]--
+	for _, seed := range slices.Concat(newer, s.list) {
+		if capacity[seed.Register] > 0 && !slices.Contains(kept, seed) {
+			kept = append(kept, seed)
+			capacity[seed.Register]--
 		}
 	}
 	s.list = kept

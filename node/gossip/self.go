@@ -8,9 +8,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// next returns the following epoch or incarnation. It tracks the clock, so that it does not
-// decrease after a restore from a backup, which would make peers ignore this node's updates.
-func next(number uint64, now time.Time) uint64 {
+// nextCounter returns the epoch or incarnation that follows number. The result is at least the Unix time, so that it
+// does not decrease after a restore from a backup, which would make peers ignore this node's updates.
+func nextCounter(number uint64, now time.Time) uint64 {
 	return max(number+1, uint64(max(0, now.Unix())))
 }
 
@@ -19,7 +19,7 @@ func next(number uint64, now time.Time) uint64 {
 func (m *Machine) newIncarnation(now time.Time) error {
 	oldOwn := m.own
 	oldChain, oldHeartbeat := m.hashChain, m.heartbeat
-	m.own.Incarnation = next(m.own.Incarnation, now)
+	m.own.Incarnation = nextCounter(m.own.Incarnation, now)
 	chain, err := view.NewLadder(m.cfg.Secrets, m.ID(), m.own.Incarnation)
 	if err == nil {
 		m.hashChain, m.heartbeat = chain, view.Beat{}

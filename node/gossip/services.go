@@ -63,6 +63,7 @@ func (s *services) find(address string) (int, bool) {
 	return slices.BinarySearchFunc(s.entries, address, func(e Service, a string) int { return strings.Compare(e.Address, a) })
 }
 
+// add inserts e and reports whether it did. It does not if the address is listed already or the list is full.
 func (s *services) add(e Service) bool {
 	i, ok := s.find(e.Address)
 	if !ok && len(s.entries) < view.MaxServices {
@@ -96,6 +97,7 @@ func (m *Machine) dialServices(now time.Time) {
 	m.dialReplaced(now)
 }
 
+// dialService asks the driver to dial one seed address, if that is due and no dial of it is in flight.
 func (m *Machine) dialService(now time.Time, s *Service) {
 	if s.pending || now.Before(s.next) {
 		return
@@ -170,6 +172,7 @@ func (m *Machine) RemoveService(now time.Time, address string) (bool, error) {
 	return true, m.servicesChanged(now)
 }
 
+// servicesChanged saves the added seed addresses, brings the next check forward and publishes a member record.
 func (m *Machine) servicesChanged(now time.Time) error {
 	m.effects.Save.Services, m.effects.Save.ServicesChanged = m.services.added(), true
 	m.nextCheck = now

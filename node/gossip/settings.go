@@ -50,7 +50,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	m.reach.tendRelays(now)
 	m.wake(now)
 	m.nextCheck = now
-	if soon := now.Add(m.interval(now)); soon.Before(m.nextExchange) {
+	if soon := now.Add(m.jitteredInterval(now)); soon.Before(m.nextExchange) {
 		m.nextExchange = soon
 	}
 	return nil

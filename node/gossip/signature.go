@@ -28,6 +28,7 @@ func (m *Machine) Publish(now time.Time, s signature.Signature) (sequence uint64
 	return m.heartbeat.Sequence, nil
 }
 
+// publishSignature is [Machine.Publish] without the work that is timed to coincide with a heartbeat.
 func (m *Machine) publishSignature(now time.Time, s signature.Signature) error {
 	switch {
 	case m.left:

@@ -129,7 +129,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		p.ShortLived = departed[e.Key]
 		s.Peers = append(s.Peers, p)
 	}
-	alive := m.alive()
+	alive := m.aliveHash()
 	s.Disagree = lists.Filter(m.active.ids, func(id pki.ID) bool {
 		e := m.view.Get(id)
 		return e != nil && e.QuietPace() == 0 && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
@@ -140,6 +140,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	return s
 }
 
+// stallLimit returns the heartbeat age above which this node considers itself stalled.
 func (m *Machine) stallLimit() time.Duration {
 	bound, _ := m.detector.Judgement()
 	return max(minStallLimit, stallPeriods*m.cfg.Period, bound.Floor-bound.Slack)
@@ -158,8 +159,12 @@ func (m *Machine) Isolated() bool {
 	}))
 }
 
-func (m *Machine) peer(now time.Time, e *view.Entry, a stale.Age) Peer {
-	p := Peer{Entry: *e, Age: e.Age(now), Active: m.Active(e.ID), Own: a.Own, Trusted: a.Trusted, Suspect: a.Suspect}
+// peer returns the snapshot of one peer, given its result in the latest failure detection pass.
+func (m *Machine) peer(now time.Time, e *view.Entry, evaluated stale.Age) Peer {
+	p := Peer{
+		Entry: *e, Age: e.Age(now), Active: m.Active(e.ID),
+		Own: evaluated.Own, Trusted: evaluated.Trusted, Suspect: evaluated.Suspect,
+	}
 	p.Distance, p.Comparable = m.ownSummary.Distance(e)
 	if e.State != view.Evicted {
 		p.Roles = m.records.rolesOf(e.Chain).Roles

@@ -19,18 +19,18 @@ func (m *Machine) gathering(now time.Time) bool { return m.detector.Gathering(no
 // hastenExchange brings the next exchange forward while new peers arrive, because pushes miss some
 // of them. It does nothing if the view is full.
 func (m *Machine) hastenExchange(now time.Time) {
-	if soon := now.Add(m.interval(now) / startExchanges); m.gathering(now) && !m.view.Full() && soon.Before(m.nextExchange) {
+	if soon := now.Add(m.jitteredInterval(now) / startExchanges); m.gathering(now) && !m.view.Full() && soon.Before(m.nextExchange) {
 		m.nextExchange = soon
 	}
 }
 
-// cancelForwarding removes the pushes queued from the given index on, if the node is starting. To a
-// new node everything is news, but its peers already know it. The node's own member record stays
-// queued, as peers may have one from an earlier run.
-func (m *Machine) cancelForwarding(now time.Time, from int) {
+// cancelForwarding removes the pending pushes after the first queuedBefore, if the node is starting. To a new node
+// every member record is new, but its peers already have those records. The node's own member record stays queued, as
+// peers may have one from an earlier run.
+func (m *Machine) cancelForwarding(now time.Time, queuedBefore int) {
 	if m.detector.Starting(now) {
-		own := slices.DeleteFunc(m.outbox.pending[from:], func(p pending) bool { return p.id != m.ID() })
-		m.outbox.pending = m.outbox.pending[:from+len(own)]
+		own := slices.DeleteFunc(m.outbox.pending[queuedBefore:], func(p pending) bool { return p.id != m.ID() })
+		m.outbox.pending = m.outbox.pending[:queuedBefore+len(own)]
 	}
 }
 
@@ -44,22 +44,22 @@ func (m *Machine) firstRetry(how Failure) time.Duration {
 
 // dialNext dials another cached member after a refused connection, and schedules the retry. A node
 // without active peers must quickly find the first running member among many that have not started.
-func (m *Machine) dialNext(now, again time.Time) {
+func (m *Machine) dialNext(now, retryAt time.Time) {
 	if len(m.active.ids) > 0 || m.left {
 		return
 	}
 	m.dialLost(now, 1)
-	if again.Before(m.nextCheck) {
-		m.nextCheck, m.nextRound = again, again
+	if retryAt.Before(m.nextCheck) {
+		m.nextCheck, m.nextRound = retryAt, retryAt
 	}
 }
 
-// dialLost dials up to n cached members, within the limit of startDials.
-func (m *Machine) dialLost(now time.Time, n int) {
+// dialLost dials up to limit cached members, within the limit of startDials.
+func (m *Machine) dialLost(now time.Time, limit int) {
 	if now.Sub(m.cache.dialledAt) >= checkInterval {
 		m.cache.dialled, m.cache.dialledAt = 0, now
 	}
-	candidates, _, _ := m.lost(now, min(n, startDials-m.cache.dialled))
+	candidates, _, _ := m.lostMembers(now, min(limit, startDials-m.cache.dialled))
 	for _, id := range candidates {
 		m.cache.dialled++
 		m.join(now, id)

@@ -43,8 +43,8 @@ func (r *roundTrips) measure(took time.Duration) {
 }
 
 // needsFresh reports whether the peer's connection may be dead; see [Send.Fresh].
-func (a *peerState) needsFresh() bool {
-	return a.failures > 0 || a.roundTrips.atLeast >= patience.MaxResponseTime
+func (s *peerState) needsFresh() bool {
+	return s.failures > 0 || s.roundTrips.atLeast >= patience.MaxResponseTime
 }
 
 // responseTimeout returns how long to wait for a peer's response.
@@ -65,27 +65,28 @@ func (m *Machine) responseTimeout(id pki.ID) time.Duration {
 func (m *Machine) connectTime(now time.Time, e *view.Entry) time.Duration {
 	rtt := m.distances.Estimate(now, e).Distance
 	if rtt == 0 { // assume the upper quartile of the distinct RTTs, which a few distant peers do not raise
-		all := lists.Map(m.view.Entries(), func(o *view.Entry) time.Duration { return m.distances.Estimate(now, o).Distance })
-		all = slices.Compact(slices.Sorted(slices.Values(append(all, 0))))
-		rtt = all[len(all)*3/4]
+		rtts := lists.Map(m.view.Entries(), func(o *view.Entry) time.Duration { return m.distances.Estimate(now, o).Distance })
+		rtts = slices.Compact(slices.Sorted(slices.Values(append(rtts, 0))))
+		rtt = rtts[len(rtts)*3/4]
 	}
-	return min(rtt*7/2, CallTimeout)
+	return min(rtt*7/2, CallTimeout) // with half a round trip to spare
 }
 
-// timed records a call's round-trip time. It skips one that may include a handshake, unless the path is
+// recordRoundTrip records a call's round-trip time. It skips one that may include a handshake, unless the path is
 // known to be slow: the timeout must then follow the path even if it is too long for a while.
-func (m *Machine) timed(now time.Time, c *call) {
+func (m *Machine) recordRoundTrip(now time.Time, c *call) {
 	connected := m.Connected(c.to)
 	if c.to == m.ring.successor {
-		m.ring.answered, m.ring.control = true, time.Time{}
+		m.ring.answered = true
+		m.ring.control = time.Time{}
 	}
-	a := m.peerState(c.to)
-	r := &a.roundTrips
+	state := m.peerState(c.to)
+	r := &state.roundTrips
 	r.answered = latest(r.answered, c.begun)
 	if _, join := c.req.(JoinRequest); join {
 		return
 	}
-	clean := connected && a.failures == 0
+	clean := connected && state.failures == 0
 	if clean {
 		m.noteAnswer(now, c)
 	}
@@ -95,11 +96,12 @@ func (m *Machine) timed(now time.Time, c *call) {
 	r.atLeast = 0
 }
 
-// tooHasty reports whether a call timed out only because the path has become slower, and gives the next calls
+// timeoutWasTooShort reports whether a call timed out only because the path has become slower, and gives the next calls
 // more time. Such a call is no evidence against the peer. Moving data alone does not excuse the longest
 // timeout, because a hung node can still move data.
-func (m *Machine) tooHasty(now time.Time, c *call, how Failure) bool {
-	r, waited := &m.peerState(c.to).roundTrips, now.Sub(c.begun)
+func (m *Machine) timeoutWasTooShort(now time.Time, c *call, how Failure) bool {
+	r := &m.peerState(c.to).roundTrips
+	waited := now.Sub(c.begun)
 	e := m.view.Get(c.to)
 	progresses := e != nil && e.Born().After(c.begun)
 	switch {
@@ -107,7 +109,7 @@ func (m *Machine) tooHasty(now time.Time, c *call, how Failure) bool {
 		r.atLeast = max(r.atLeast, waited)
 		return true
 	case how == Unanswered && waited >= ProbeTimeout && waited < r.atLeast:
-		return true // it was sent before the node knew better
+		return true // the call had less time than a later result has shown to be necessary
 	}
 	r.atLeast = 0
 	return false

@@ -7,7 +7,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// makeSpace drops a peer from a full view in favor of c. It never drops an active peer.
+// makeSpace drops a peer from a full view in favor of c, and reports whether it could. It never drops an active peer.
 func (m *Machine) makeSpace(now time.Time, c *view.Contact) bool {
 	dropped, ok := m.view.Squeeze(c)
 	if ok {
