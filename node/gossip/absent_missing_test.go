@@ -40,7 +40,8 @@ func expectMissing(t *testing.T, when string, observers, missing []*testNode) {
 		for _, m := range a.Snapshot(a.nw.now).Missing {
 			got = append(got, m.Name)
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("%s: %s reports %q as missing, want %q", when, a.name, got, want)
 		}
 	}
@@ -55,30 +56,30 @@ func TestPartitionStaysVisible(t *testing.T) {
 		nodes := slices.Clone(nw.nodes)
 		nw.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		near, far := nodes[:3], nodes[3:]
-		a, backup := near[0], cloneSaved(near[0].disk)
-		silent := near
+		disturbed, backup := near[0], cloneSaved(near[0].disk)
+		missingForFar := near
 		if seed%4 == 0 {
-			a.stop() // it is not running when the partition begins
-			silent = near[1:]
+			disturbed.stop() // it is not running when the partition begins
+			missingForFar = near[1:]
 		}
 		nw.split(near)
 		nw.advance(pastListing)
 		switch seed % 4 {
-		case 1:
-			a.stop()
-		case 2:
-			a.kill()
-		case 3:
-			a.kill()
-			a.disk.Admissions = backup.Admissions
+		case 1: // a graceful restart
+			disturbed.stop()
+		case 2: // a crash
+			disturbed.kill()
+		case 3: // a restore of the admissions from before the partition
+			disturbed.kill()
+			disturbed.disk.Admissions = backup.Admissions
 		}
-		a.start()
-		if seed%4 == 1 || seed%4 == 2 {
+		disturbed.start()
+		if seed%4 == 1 || seed%4 == 2 { // only in these cases does the node have the silences on disk
 			expectMissing(t, "at the start", near[:1], far)
 		}
 		nw.advance(pastListing)
 		expectMissing(t, "during the split", near, far)
-		expectMissing(t, "during the split", far, silent)
+		expectMissing(t, "during the split", far, missingForFar)
 
 		far[0].stop() // the near side cannot see these leave
 		far[1].stop()
@@ -162,7 +163,7 @@ func TestOrdinaryAbsencesAreNotReportedAsMissing(t *testing.T) {
 				c.step(func() { c.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
 			}
 			nw.advance(10 * time.Second)
-			for _, c := range nw.nodes[6:] {
+			for _, c := range nw.nodes[6:] { // the three clients
 				c.kill()
 			}
 		},
@@ -196,6 +197,7 @@ func TestOrdinaryAbsencesAreNotReportedAsMissing(t *testing.T) {
 		},
 	} {
 		nw := convergedNetwork(t, 1, 6, 10*time.Second)
+		// In every scenario, a is the root and gone holds the last three servers.
 		scenario(nw, nw.nodes[0], nw.nodes[3:6])
 		nw.advance(time.Minute)
 		expectMissing(t, name, nw.nodes[:3], nil)
@@ -214,6 +216,8 @@ func TestAbsenceReportsAreValidated(t *testing.T) {
 	if _, err := a.Forget(nw.now, gone[0].identity.ID(), unknownID(1), pki.Client); err == nil {
 		t.Error("a client made the node forget a missing member")
 	}
+
+	// The liar reports every member as silent since a year from now.
 	var lies []admissions.Report
 	for _, b := range nw.nodes {
 		absence := admissions.Absence{Silent: true, Since: nw.now.AddDate(1, 0, 0).UnixMilli()}

@@ -12,13 +12,13 @@ import (
 )
 
 // The absent members run here without a machine. Of four peers that the view has dropped, one has left and three
-// went silent together. Those stay missing across a restart, until they return or are forgotten.
+// went silent together. The three stay missing across a restart, until they return or are forgotten.
 func TestSilentMembersAreMissingUntilTheyReturn(t *testing.T) {
 	h := newFakeHost()
 	table := rulings.New(h.cfg.Identity.Key(), nil)
 	am := newAbsentMembers(fakePart[absentHost](h), table, startTime, Saved{})
 	now := startTime.Add(time.Minute)
-	expect := func(when string, want ...string) {
+	expectMissingNames := func(when string, want ...string) {
 		t.Helper()
 		got := lists.Map(am.missing(now), func(m Missing) string { return m.Name })
 		slices.Sort(got)
@@ -31,26 +31,26 @@ func TestSilentMembersAreMissingUntilTheyReturn(t *testing.T) {
 		members[name] = h.admit(name, h.record)
 		am.recordMember(startTime, members[name], true)
 	}
-	expect("at the start")
+	expectMissingNames("at the start")
 
 	am.noteLeave(startTime, members["left"].ID)
 	for _, name := range []string{"a", "b", "c"} {
 		am.noteSilence(members[name].ID, startTime)
 	}
-	expect("after the silence", "a", "b", "c")
+	expectMissingNames("after the silence", "a", "b", "c")
 
 	var save Save
 	am.saveAdmissions(now, true)
 	am.completeSave(&save)
 	am = newAbsentMembers(fakePart[absentHost](h), table, now, Saved{Admissions: save.Admissions})
-	expect("after a restart", "a", "b", "c")
+	expectMissingNames("after a restart", "a", "b", "c")
 
 	if forgotten, err := am.forget(now, members["a"].ID, am.id, pki.Server); !forgotten || err != nil {
 		t.Fatalf("forget a missing member: got %t, %v, want true, nil", forgotten, err)
 	}
-	expect("after forgetting a", "b", "c")
+	expectMissingNames("after forgetting a", "b", "c")
 
 	am.noteReturn(now, h.connect(members["b"]))
 	am.noteReturn(now, h.connect(members["c"]))
-	expect("after the others returned")
+	expectMissingNames("after the others returned")
 }

@@ -52,6 +52,7 @@ func TestDroppedActivePeerIsNotified(t *testing.T) {
 	}
 	b.activate(a.ID())
 	nw.strict = false
+	// b has accepted the join, but a has no slot left and must notify b.
 	a.joined(nw.now, &call{to: b.ID(), req: JoinRequest{}}, JoinResponse{Contact: b.Contact(), Active: true})
 	a.step(func() { a.deactivate(a.active.ids[0]) })
 	nw.waitFor(time.Second, func() string {
@@ -70,6 +71,7 @@ func TestJoinedPeerIsNotifiedIfViewIsFull(t *testing.T) {
 	nw.waitFor(5*time.Second, nw.allAlive)
 	nw.strict = false
 	a, b := nw.nodes[0], nw.nodes[2]
+	// Remove b from a's view, and give its slot to a fake member.
 	a.view.Drop(b.ID())
 	a.forget(nw.now, b.ID())
 	a.fillView()
@@ -79,7 +81,7 @@ func TestJoinedPeerIsNotifiedIfViewIsFull(t *testing.T) {
 	if !b.Active(a.ID()) {
 		t.Error("b did not accept the join")
 	}
-	nw.advance(20 * time.Millisecond)
+	nw.advance(20 * time.Millisecond) // the notification has now arrived
 	if b.Active(a.ID()) {
 		t.Error("b still has a as an active peer, although a's view has no space for it")
 	}
@@ -88,6 +90,7 @@ func TestJoinedPeerIsNotifiedIfViewIsFull(t *testing.T) {
 // If one end silently loses a link, the next exchange over it detects that, and the link is restored or dropped.
 func TestOneSidedLinksAreRepaired(t *testing.T) {
 	nw := crowdedNetwork(t, 4)
+	// For every node, one random active peer drops the link without a notification.
 	for _, a := range nw.nodes {
 		b := nw.byID[a.active.ids[nw.random.IntN(len(a.active.ids))]]
 		b.deactivate(a.ID())
@@ -112,6 +115,7 @@ func TestNewLinksAreTriedFirst(t *testing.T) {
 		b.deactivate(a.ID())
 		a.peerState(b.ID()).mutual = false // as if a had accepted a join, and its response was lost
 	}
+	// TestOneSidedLinksAreRepaired allows 25 s for links that were known to be mutual.
 	nw.waitFor(6*time.Second, nw.linksSymmetric)
 }
 
@@ -144,36 +148,38 @@ func TestLinksAreRestoredAfterIsolation(t *testing.T) {
 	}
 }
 
-// A faulty or malicious peer, c, keeps calling but never responds. It must still be chosen for exchanges
+// A faulty or malicious peer keeps calling but never responds. It must still be chosen for exchanges
 // regularly, and not only by chance.
 func TestPeerThatOnlyCallsIsStillChosenAsPartner(t *testing.T) {
 	nw := newNetwork(t, 9)
 	nw.startServers(3)
 	nw.advance(5 * time.Second)
 	a := nw.nodes[0]
-	b, c := nw.nodes[1].ID(), nw.nodes[2].ID()
-	for _, id := range []pki.ID{b, c} {
+	responsive, onlyCalls := nw.nodes[1].ID(), nw.nodes[2].ID()
+	for _, id := range []pki.ID{responsive, onlyCalls} {
 		a.activate(id)
-		a.peerState(id).mutual, a.peerState(id).exchanging = true, false
+		a.peerState(id).mutual = true
+		a.peerState(id).exchanging = false
 	}
-	waited, longest := 0, 0
+	skipped, mostSkipped := 0, 0
 	for range 400 {
 		nw.now = nw.now.Add(time.Second)
-		a.compareState(nw.now, nw.now, c, 0, Hashes{})
+		a.compareState(nw.now, nw.now, onlyCalls, 0, Hashes{}) // its request arrives
 		to, ok := a.partner(nw.now)
 		if !ok {
 			t.Fatal("partner found no peer to exchange with")
 		}
 		a.exchange(nw.now, to)
 		a.peerState(to).exchanging = false
-		if waited++; to == c {
-			waited = 0
+		skipped++
+		if to == onlyCalls {
+			skipped = 0
 		} else {
-			a.compareState(nw.now, nw.now, b, 0, Hashes{})
+			a.compareState(nw.now, nw.now, responsive, 0, Hashes{}) // its response arrives
 		}
-		longest = max(longest, waited)
+		mostSkipped = max(mostSkipped, skipped)
 	}
-	if longest > 3 {
-		t.Errorf("the peer was skipped %d times in a row, want at most 3", longest)
+	if mostSkipped > 3 {
+		t.Errorf("the peer was skipped %d times in a row, want at most 3", mostSkipped)
 	}
 }

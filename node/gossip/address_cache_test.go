@@ -19,6 +19,7 @@ func TestAddressCacheKeepsMostRecentMembers(t *testing.T) {
 	var cache addressCache
 	var ids []pki.ID
 	for i := range MaxReserve + 50 {
+		// The first byte has only four values and the next eight are zero, so the IDs share four prefixes.
 		id := pki.ID{byte(r.IntN(4)), 9: byte(r.IntN(256)), 10: byte(r.IntN(256)), 31: byte(i)}
 		cache.heard(at.Add(time.Duration(i)*time.Second), &view.Contact{ID: id, Addresses: []string{"[::1]:1"}}, emptyView)
 		if !slices.Contains(ids, id) {
@@ -30,8 +31,9 @@ func TestAddressCacheKeepsMostRecentMembers(t *testing.T) {
 	}
 	dropped := len(ids) - MaxReserve
 	for i, id := range ids {
-		if cache.has(id) == (i < dropped) {
-			t.Errorf("member %d of %d is cached: got %t, want %t", i, len(ids), i < dropped, i >= dropped)
+		wantDropped := i < dropped
+		if cache.has(id) == wantDropped {
+			t.Errorf("member %d of %d is cached: got %t, want %t", i, len(ids), wantDropped, !wantDropped)
 		}
 	}
 	if !slices.IsSortedFunc(cache.entries, func(a, b Address) int { return a.ID.Compare(b.ID) }) || len(cache.entries) != MaxReserve {

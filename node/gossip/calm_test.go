@@ -21,6 +21,7 @@ func TestCalmViewSlowsExchanges(t *testing.T) {
 		}
 		return nw, a
 	}
+	// A client keeps its normal interval even with a full view.
 	nw, a := setup(true)
 	client := nw.addNode("client", a, pki.Client)
 	client.fillView()
@@ -28,26 +29,36 @@ func TestCalmViewSlowsExchanges(t *testing.T) {
 		t.Errorf("exchange interval of a client: got %s, want %s, because peers know it only by its exchanges",
 			got, client.cfg.Interval)
 	}
+
+	// The slower interval is capped.
 	a.cfg.Interval = calmAtMost / 2
 	if got := a.exchangeInterval(nw.now); got != calmAtMost {
 		t.Errorf("exchange interval with the setting %s: got %s, want the cap of %s", a.cfg.Interval, got, calmAtMost)
 	}
+
+	// Only a full view is calm, and it is calm from the start.
 	nw, a = setup(false)
 	if got := a.exchangeInterval(nw.now); got != a.cfg.Interval {
 		t.Errorf("exchange interval of a view that is not full: got %s, want %s", got, a.cfg.Interval)
 	}
-	if _, a = setup(true); !a.calm(startTime) {
+	_, a = setup(true)
+	if !a.calm(startTime) {
 		t.Error("a full view is not calm at the node's start")
 	}
+
+	// Each change restores the normal interval for exactly calmAfter.
 	nomination := NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}
 	for name, change := range map[string]func(nw *testNetwork, a *testNode){
 		"nothing": func(_ *testNetwork, _ *testNode) {},
 		"a death": func(nw *testNetwork, a *testNode) {
 			a.declareDead(nw.now, a.view.Entries()[0])
-			a.fillView()
+			a.fillView() // the death has freed a slot
 		},
 		"a nomination": func(nw *testNetwork, a *testNode) { mustFirst(a.Nominate(nw.now, nomination)) },
-		"a revocation": func(nw *testNetwork, a *testNode) { a.own.Epoch++; _ = a.RevokeLeaves(nw.now) },
+		"a revocation": func(nw *testNetwork, a *testNode) {
+			a.own.Epoch++
+			_ = a.RevokeLeaves(nw.now)
+		},
 		"a peer's revocation": func(nw *testNetwork, a *testNode) {
 			b := nw.nodes[1]
 			b.own.Epoch++
@@ -110,9 +121,9 @@ func TestCalmViewSlowsChecks(t *testing.T) {
 				c.change(nw, a)
 				switch name {
 				case "free slot", "few active":
-					continue
+					continue // these have no effect until the next check
 				case "a suspicion":
-					check = calmCheckInterval + roundSlack
+					check = calmCheckInterval + roundSlack // the check that is already scheduled may stay
 				case "a change":
 					check, round = roundSlack, roundSlack
 				}
@@ -133,12 +144,17 @@ func TestCalmViewSlowsChecks(t *testing.T) {
 func TestFullActiveSetIsShuffled(t *testing.T) {
 	for _, c := range []struct {
 		active int
-		full   bool
-		want   int
-	}{{MaxActive, true, 1}, {MaxActive - 1, true, 0}, {MaxActive, false, 0}} {
+		full   bool // the view
+		want   int  // dropped peers
+	}{
+		{active: MaxActive, full: true, want: 1},
+		{active: MaxActive - 1, full: true, want: 0},
+		{active: MaxActive, full: false, want: 0},
+	} {
 		nw := newNetwork(t, 3)
 		nw.startServers(1)
 		a := nw.nodes[0]
+		// Negative numbers keep these members apart from those of fillView.
 		for i := range c.active {
 			a.putMember(a.fakeMember(-1-i), view.Alive)
 			a.activate(a.fakeMember(-1 - i).ID)
@@ -147,7 +163,7 @@ func TestFullActiveSetIsShuffled(t *testing.T) {
 			a.fillView()
 		}
 		a.Effects()
-		a.shuffleActive(nw.now)
+		a.shuffleActive(nw.now) // only schedules the first drop
 		if len(a.active.ids) != c.active {
 			t.Fatalf("%+v: got %d active peers after the first call, want none dropped yet", c, len(a.active.ids))
 		}
@@ -169,9 +185,9 @@ func TestFullActiveSetIsShuffled(t *testing.T) {
 // is calm, unless it lists a dead peer, which may have recovered.
 func TestCalmViewSlowsDialsOfCachedAddresses(t *testing.T) {
 	for name, c := range map[string]struct {
-		state   view.State
+		state   view.State // of the cached member that is in the view
 		changed bool
-		want    time.Duration
+		want    time.Duration // until the next dial
 	}{
 		"no dead peer":         {view.Alive, false, cacheDialCalm},
 		"a peer died long ago": {view.Dead, false, cacheDialLater},
@@ -196,19 +212,21 @@ func TestCalmViewSlowsDialsOfCachedAddresses(t *testing.T) {
 	}
 }
 
-// A check that declares a peer dead is soon followed by a maintenance round, although the check schedules its
-// own successor.
+// A check that declares a peer dead is soon followed by a maintenance round, even in a calm view whose next round was
+// scheduled for later.
 func TestDeathFoundByACheckBringsTheNextCheckForward(t *testing.T) {
 	nw := convergedNetwork(t, 7, 4, 20*time.Second)
 	a := nw.nodes[0]
 	client := nw.addNode("client", a, pki.Client)
 	nw.advance(5 * time.Second)
 	a.fillView()
+	// Add a client that was last seen a minute ago, which the next check declares dead.
 	e, _ := a.view.Put(nw.now, client.Contact())
 	e.State, e.Seen = view.Alive, nw.now.Add(-time.Minute)
 	nw.now = nw.now.Add(10 * time.Second)
 	a.nextRound = nw.now.Add(calmCheckInterval)
-	if a.evaluate(nw.now); a.view.Get(client.ID()).State != view.Dead {
+	a.evaluate(nw.now)
+	if a.view.Get(client.ID()).State != view.Dead {
 		t.Fatalf("the silent client is %s, want dead", a.view.Get(client.ID()).State)
 	}
 	if got := a.nextCheck.Sub(nw.now); got > roundSlack {

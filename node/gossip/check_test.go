@@ -78,7 +78,7 @@ func (tn *testNode) checkMessage(m Message) {
 			t.Fatalf("%s passes on the expired member record of %s", tn.name, c.Name)
 		}
 	}
-	maxRecords, indexes := 0, 0
+	maxRecords, indexLimit := 0, 0
 	if s := carriedSummary(m); s != nil {
 		tn.signaturesSent++
 		if s.ID != tn.ID() {
@@ -91,22 +91,22 @@ func (tn *testNode) checkMessage(m Message) {
 	case JoinRequest:
 		maxRecords = 1
 	case ExchangeRequest:
-		indexes = len(m.Digest)
+		indexLimit = len(m.Digest)
 		if len(m.Digest) > MaxDigest {
 			t.Fatalf("%s sends a digest of %d entries, want at most %d", tn.name, len(m.Digest), MaxDigest)
 		}
 	case ExchangeResponse:
-		maxRecords, indexes = MaxContacts, MaxDigest+len(m.Contacts)
+		maxRecords, indexLimit = MaxContacts, MaxDigest+len(m.Contacts)
 	case PushRequest:
-		maxRecords, indexes = MaxPushed, len(m.Contacts)
+		maxRecords, indexLimit = MaxPushed, len(m.Contacts)
 	case ProbeResponse:
-		maxRecords, indexes = 1, 1
+		maxRecords, indexLimit = 1, 1
 	case HintRequest:
 		if len(m.Hints) > MaxHints {
 			t.Fatalf("%s sends %d hints, want at most %d", tn.name, len(m.Hints), MaxHints)
 		}
 	case HintResponse:
-		maxRecords, indexes = MaxContacts, MaxHints+len(m.Contacts)
+		maxRecords, indexLimit = MaxContacts, MaxHints+len(m.Contacts)
 	case PullRequest:
 		if len(m.Versions) > tokens.MaxNominations {
 			t.Fatalf("%s sends %d versions, want at most %d", tn.name, len(m.Versions), tokens.MaxNominations)
@@ -122,9 +122,9 @@ func (tn *testNode) checkMessage(m Message) {
 	}
 	seen := map[int]bool{}
 	for _, b := range beats {
-		if b.Index < 0 || b.Index >= indexes || seen[b.Index] || b.Sequence == 0 || b.Sequence > view.LadderLength {
+		if b.Index < 0 || b.Index >= indexLimit || seen[b.Index] || b.Sequence == 0 || b.Sequence > view.LadderLength {
 			t.Fatalf("%s sends an invalid or duplicate heartbeat in a %T: sequence %d at index %d of %d",
-				tn.name, m, b.Sequence, b.Index, indexes)
+				tn.name, m, b.Sequence, b.Index, indexLimit)
 		}
 		seen[b.Index] = true
 	}
@@ -149,7 +149,8 @@ func (tn *testNode) checkInvariants() {
 		if old == current && nw.scheduled%16 > 0 {
 			continue // the age of an unchanged entry is checked only occasionally
 		}
-		if current.contact < old.contact || current.incarnation < old.incarnation || current.incarnation == old.incarnation && current.beat < old.beat {
+		heartbeatDecreased := current.incarnation == old.incarnation && current.beat < old.beat
+		if current.contact < old.contact || current.incarnation < old.incarnation || heartbeatDecreased {
 			t.Fatalf("%s: the version of %s decreased from %+v to %+v", tn.name, e.Name, old, current)
 		}
 		tn.seen[e.ID] = current

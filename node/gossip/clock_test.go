@@ -22,7 +22,8 @@ func TestWrongClockForgetsNothing(t *testing.T) {
 	for _, n := range nw.nodes {
 		n.kill()
 	}
-	correct, cached := nw.now, len(a.disk.Reserve)
+	correct := nw.now
+	cached := len(a.disk.Reserve)
 	if cached != 3 {
 		t.Fatalf("got %d addresses on disk, want 3", cached)
 	}

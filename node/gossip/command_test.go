@@ -124,7 +124,7 @@ func snapshotCommand(s *script, a *testNode, _ []string) {
 func twinCommand(s *script, a *testNode, args []string) {
 	c := *a.Contact()
 	c.Sequence += uint64(number(option(args, "later", "0")))
-	c.Anchor[0] ^= 1
+	c.Anchor[0] ^= 1 // a clone has its own hash chain
 	s.records[args[0]] = testutil.Must(a.sign(c))
 }
 
@@ -138,8 +138,8 @@ func pushCommand(s *script, a *testNode, args []string) {
 
 // lieCommand implements "lie a b c", in which a pushes to b a forged heartbeat of c, followed by a valid one of its own.
 func lieCommand(s *script, a *testNode, args []string) {
-	b, c := s.node(args[0]), s.node(args[1])
-	e := b.view.Get(c.ID())
+	receiver, victim := s.node(args[0]), s.node(args[1])
+	e := receiver.view.Get(victim.ID())
 	own := a.Beat(s.nw.now)
 	own.Sequence++
 	own.Link = a.hashChain.Link(own.Sequence)
@@ -150,9 +150,9 @@ func lieCommand(s *script, a *testNode, args []string) {
 			{Index: 1, Contact: uint16(a.Contact().Sequence), Beat: own},
 		},
 	}
-	before := b.view.Get(a.ID()).BeatSequence
-	b.step(func() { b.Receive(s.nw.now, a.ID(), req) })
-	s.printf("%s accepts the forged heartbeat: %t, the valid one after it: %t", b.name, e.Beat(s.nw.now).Link == (view.Link{1}), b.view.Get(a.ID()).BeatSequence > before)
+	before := receiver.view.Get(a.ID()).BeatSequence
+	receiver.step(func() { receiver.Receive(s.nw.now, a.ID(), req) })
+	s.printf("%s accepts the forged heartbeat: %t, the valid one after it: %t", receiver.name, e.Beat(s.nw.now).Link == (view.Link{1}), receiver.view.Get(a.ID()).BeatSequence > before)
 }
 
 // joinCommand implements "join a b [urgent=yes]", which asks b to take a as an active peer. a's machine is not involved.
@@ -172,7 +172,8 @@ func joinCommand(s *script, a *testNode, args []string) {
 func nominateCommand(s *script, a *testNode, args []string) {
 	req := NominateRequest{Mode: mode(args), Life: s.duration(option(args, "life", "30m")), Uses: uint32(number(option(args, "uses", "1")))}
 	if who := option(args, "for", ""); who != "" {
-		req.For, s.joiners = testutil.Identity(who).ID(), append(s.joiners, who)
+		req.For = testutil.Identity(who).ID()
+		s.joiners = append(s.joiners, who)
 	}
 	a.step(func() {
 		token, _, err := a.Nominate(s.nw.now, req)

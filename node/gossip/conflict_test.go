@@ -19,6 +19,7 @@ func TestConflictingRecordTakesEffectAtOnce(t *testing.T) {
 		"revocation": func(c *view.Contact) { c.Epoch, c.MinEpoch = 1<<40, 1<<40 },
 		"goodbye":    func(c *view.Contact) { c.Left = true },
 	} {
+		// Keep the sequence, but raise the incarnation so that this record wins.
 		c := *a.view.Get(b.ID()).Contact
 		c.Incarnation++
 		c.Sealed.Payload = []byte(what)

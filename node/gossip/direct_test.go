@@ -35,7 +35,8 @@ func TestStallIsDetectedFromDirectHeartbeats(t *testing.T) {
 	nw.startServers(12)
 	nw.waitFor(30*time.Second, nw.allAlive)
 	nw.advance(time.Minute)
-	victim, others := nw.nodes[4], slices.Delete(slices.Clone(nw.nodes), 4, 5)
+	victim := nw.nodes[4]
+	others := slices.Delete(slices.Clone(nw.nodes), 4, 5)
 	for range 2 {
 		for _, a := range others {
 			a.events = nil
@@ -66,6 +67,7 @@ func TestOverstatedOwnHeartbeatAgeRaisesNoThreshold(t *testing.T) {
 	})
 	expectNoFalseVerdicts(t, liar, honest)
 	honest[0].stall()
+	// The same limit as without a liar, in TestStallIsDetectedFromDirectHeartbeats.
 	nw.waitFor(6*time.Second, nw.allListAsStalled(honest[0]))
 }
 
@@ -74,10 +76,10 @@ func TestOverstatedOwnHeartbeatAgeRaisesNoThreshold(t *testing.T) {
 func TestUnderstatedOwnHeartbeatAgeHidesNoStall(t *testing.T) {
 	nw, liar, honest := networkWithLiar(t)
 	liar.stall()
-	stalled := nw.allListAsStalled(liar)
-	for begun := nw.now; stalled() != ""; {
+	undetected := nw.allListAsStalled(liar) // returns "" once every node has detected the stall
+	for begun := nw.now; undetected() != ""; {
 		if nw.now.Sub(begun) > 10*time.Second {
-			t.Fatalf("the stall is not detected after 10s: %s", stalled())
+			t.Fatalf("the stall is not detected after 10s: %s", undetected())
 		}
 		sendLies(nw, 200*time.Millisecond, liar, honest, func(*testNode) Message {
 			return JoinRequest{Contact: liar.ownRecord, Beat: view.Beat{Sequence: liar.heartbeat.Sequence, Link: liar.heartbeat.Link}}

@@ -24,20 +24,20 @@ func (nw *testNetwork) converged() string {
 // injectFaults runs the network for d with random loss, latency, partitions, crashes, leaves and restarts.
 func (nw *testNetwork) injectFaults(d time.Duration) {
 	nw.loss = nw.random.Float64() / 3
-	slow := time.Duration(1+nw.random.IntN(300)) * time.Millisecond
-	nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(slow))) }
+	maxLatency := time.Duration(1+nw.random.IntN(300)) * time.Millisecond
+	nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(maxLatency))) }
 	for end := nw.now.Add(d); nw.now.Before(end); nw.advance(time.Duration(nw.random.IntN(8000)) * time.Millisecond) {
 		a := nw.nodes[nw.random.IntN(len(nw.nodes))]
 		switch nw.random.IntN(6) {
-		case 0:
+		case 0: // split the network at random
 			side := map[*testNode]bool{}
 			for _, b := range nw.nodes {
 				side[b] = nw.random.IntN(2) == 0
 			}
 			nw.partitioned = func(x, y *testNode) bool { return side[x] != side[y] }
-		case 1:
+		case 1: // isolate one node
 			nw.partitioned = func(x, y *testNode) bool { return x == a || y == a }
-		case 2:
+		case 2: // end the partition
 			nw.partitioned = func(_, _ *testNode) bool { return false }
 		case 3:
 			if a.Machine != nil {
@@ -58,7 +58,8 @@ func (nw *testNetwork) injectFaults(d time.Duration) {
 
 // heal ends all faults and starts the stopped nodes.
 func (nw *testNetwork) heal() {
-	nw.loss, nw.partitioned = 0, func(_, _ *testNode) bool { return false }
+	nw.loss = 0
+	nw.partitioned = func(_, _ *testNode) bool { return false }
 	nw.latency = func(*rand.Rand) time.Duration { return 10 * time.Millisecond }
 	for _, a := range nw.nodes {
 		if a.Machine == nil {
@@ -75,19 +76,20 @@ const maxPenalty = time.Minute
 // others as alive again.
 func TestNetworkRecoversFromRandomFaults(t *testing.T) {
 	t.Parallel()
-	for i, n := range []int{5, 5, 5, 8, 13, 20, 60} {
-		t.Run(fmt.Sprintf("seed %d, %d nodes", i, n), func(t *testing.T) {
+	for seed, n := range []int{5, 5, 5, 8, 13, 20, 60} {
+		t.Run(fmt.Sprintf("seed %d, %d nodes", seed, n), func(t *testing.T) {
 			if n > 8 {
 				testenv.Long(t)
 			}
-			nw := newNetwork(t, uint64(i))
+			nw := newNetwork(t, uint64(seed))
 			nw.startServers(n)
-			first := nw.waitFor(30*time.Second, nw.allAlive)
-			nw.injectFaults(time.Duration(max(1, 4-n/16)) * time.Minute)
+			afterStart := nw.waitFor(30*time.Second, nw.allAlive)
+			nw.injectFaults(time.Duration(max(1, 4-n/16)) * time.Minute) // shorter for a large network
 			nw.heal()
-			again := nw.waitFor(maxPenalty, nw.allAlive)
+			afterFaults := nw.waitFor(maxPenalty, nw.allAlive)
+			untilConverged := nw.waitFor(time.Minute, nw.converged)
 			t.Logf("all alive %s after the start and %s after the faults; converged %s later",
-				first, again, nw.waitFor(time.Minute, nw.converged))
+				afterStart, afterFaults, untilConverged)
 		})
 	}
 }
@@ -100,26 +102,27 @@ func TestPartitionHalvesDeclareEachOtherDead(t *testing.T) {
 		nw := newNetwork(t, uint64(n))
 		nw.startServers(n)
 		nw.waitFor(30*time.Second, nw.allAlive)
-		half := map[*testNode]bool{}
+		inFirstHalf := map[*testNode]bool{}
 		for i, a := range nw.nodes {
-			half[a] = i < n/2
+			inFirstHalf[a] = i < n/2
 		}
-		nw.partitioned = func(a, b *testNode) bool { return half[a] != half[b] }
+		nw.partitioned = func(a, b *testNode) bool { return inFirstHalf[a] != inFirstHalf[b] }
 		nw.advance(time.Minute)
 		for i, a := range nw.nodes {
-			own, other := n/2, n-n/2
+			own, other := n/2, n-n/2 // the sizes of a's half and of the other
 			if i >= n/2 {
 				own, other = other, own
 			}
 			if own == 1 {
-				other = 0
+				other = 0 // an isolated node declares nobody dead
 			}
 			if alive, dead := a.states()[view.Alive], a.states()[view.Dead]; alive != own-1 || dead != other {
 				t.Errorf("%d nodes: %s lists %d alive and %d dead, want %d and %d", n, a.name, alive, dead, own-1, other)
 			}
 		}
 		nw.partitioned = func(_, _ *testNode) bool { return false }
-		t.Logf("%d nodes: merged after %s", n, nw.waitFor(time.Minute, nw.allAlive))
+		took := nw.waitFor(time.Minute, nw.allAlive)
+		t.Logf("%d nodes: merged after %s", n, took)
 	}
 }
 
@@ -132,7 +135,7 @@ func (tn *testNode) states() map[view.State]int {
 	return states
 }
 
-// Every node is killed, and all restart at the same moment.
+// Every node is killed, and all restart at the same moment. Within 10 s, each lists all others as alive again.
 func TestNetworkRecoversAfterAllNodesCrash(t *testing.T) {
 	nw := newNetwork(t, 1)
 	nw.startServers(16)
@@ -142,8 +145,9 @@ func TestNetworkRecoversAfterAllNodesCrash(t *testing.T) {
 		a.kill()
 	}
 	nw.advance(time.Second)
-	nw.heal()
-	t.Logf("all alive again after %s", nw.waitFor(10*time.Second, nw.allAlive))
+	nw.heal() // starts all nodes
+	took := nw.waitFor(10*time.Second, nw.allAlive)
+	t.Logf("all alive again after %s", took)
 }
 
 // A seed reproduces a run, including its random faults.
@@ -166,7 +170,11 @@ func TestSameSeedSameTrace(t *testing.T) {
 // In an idle network of n nodes, each node's timer wakeups (turns) and requests per minute are bounded.
 func TestIdleNetworkDoesLittleWork(t *testing.T) {
 	testenv.Long(t)
-	for _, c := range []struct{ n, turns, requests int }{{1, 170, 0}, {5, 400, 140}, {40, 400, 200}} {
+	for _, c := range []struct{ n, turns, requests int }{
+		{n: 1, turns: 170, requests: 0},
+		{n: 5, turns: 400, requests: 140},
+		{n: 40, turns: 400, requests: 200},
+	} {
 		nw := newNetwork(t, 7)
 		nw.startServers(c.n)
 		nw.advance(2 * time.Minute)

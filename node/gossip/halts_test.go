@@ -14,14 +14,15 @@ func TestHaltedNodeShowsNoProgress(t *testing.T) {
 	a := nw.nodes[0]
 	now := nw.now
 	a.Effects()
-	progress := func() bool {
+	producesHeartbeat := func() bool {
 		before := a.heartbeat.Sequence
 		a.Advance(now)
 		return a.heartbeat.Sequence > before
 	}
 	for i, want := range []bool{true, false, false} {
+		// A pause: the node gets its turn at least 3 s after its deadline.
 		now = latest(now.Add(time.Second), a.Deadline()).Add(3 * time.Second)
-		if got := progress(); got != want {
+		if got := producesHeartbeat(); got != want {
 			t.Errorf("after pause %d: produced a heartbeat: got %t, want %t", i+1, got, want)
 		}
 	}
@@ -34,12 +35,14 @@ func TestHaltedNodeShowsNoProgress(t *testing.T) {
 	if reports != 1 {
 		t.Errorf("got %d halted events, want 1", reports)
 	}
+
+	// The node runs steadily again.
 	for range 10 {
 		now = now.Add(time.Second)
 		a.Advance(now)
 	}
 	now = now.Add(a.cfg.Period)
-	if !progress() {
+	if !producesHeartbeat() {
 		t.Error("no heartbeat after running steadily for 10s")
 	}
 }

@@ -113,19 +113,21 @@ func newNetwork(t testing.TB, seed uint64) *testNetwork {
 
 // addNode starts a member admitted by nominator. If nominator is nil, the founder admits it.
 func (nw *testNetwork) addNode(name string, nominator *testNode, mode pki.Mode) *testNode {
-	a := &testNode{nw: nw, name: name, identity: testutil.Identity(name)}
+	tn := &testNode{nw: nw, name: name, identity: testutil.Identity(name)}
 	if nominator == nil {
-		a.chain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, a.identity.Key(), startTime))
+		tn.chain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, tn.identity.Key(), startTime))
 	} else {
-		n := pki.Nomination{Network: nw.genesis.Network(), Nominator: nominator.identity.Key(), Mode: mode, MayNominate: mode == pki.Server}
-		a.chain = testutil.Must(nominator.chain.Admit(nominator.identity, a.identity.Key(), n, startTime))
+		nomination := pki.Nomination{Network: nw.genesis.Network(), Nominator: nominator.identity.Key(), Mode: mode, MayNominate: mode == pki.Server}
+		tn.chain = testutil.Must(nominator.chain.Admit(nominator.identity, tn.identity.Key(), nomination, startTime))
 	}
-	nw.nodes, nw.byID[a.identity.ID()] = append(nw.nodes, a), a
-	a.start()
-	return a
+	nw.nodes = append(nw.nodes, tn)
+	nw.byID[tn.identity.ID()] = tn
+	tn.start()
+	return tn
 }
 
-// startServers starts n server-mode members and introduces each to the first.
+// startServers starts n server-mode members, named n00, n01 and so on. The first is the root. It admits the others,
+// and each of those is introduced to it.
 func (nw *testNetwork) startServers(n int) {
 	for i := range n {
 		a := nw.addNode(fmt.Sprintf("n%02d", i), nw.firstNode(), pki.Server)
@@ -155,14 +157,17 @@ func (tn *testNode) start() {
 	if tn.chain.Mode() == pki.Server {
 		cfg.Addresses = []string{tn.name + ":7401"}
 	}
-	tn.Machine, tn.sent, tn.seen = testutil.Must(New(cfg, nw.now, cloneSaved(tn.disk))), map[string]int{}, map[pki.ID]version{}
+	tn.Machine = testutil.Must(New(cfg, nw.now, cloneSaved(tn.disk)))
+	tn.sent = map[string]int{}
+	tn.seen = map[pki.ID]version{}
 	tn.nextHeartbeat = nw.now
 	tn.flush()
 }
 
 // timerHeartbeat simulates a driver that publishes once per period. A late call produces only one heartbeat.
 func (tn *testNode) timerHeartbeat(now time.Time) {
-	if tn.nextHeartbeat = tn.nextHeartbeat.Add(tn.cfg.Period); !tn.nextHeartbeat.After(now) {
+	tn.nextHeartbeat = tn.nextHeartbeat.Add(tn.cfg.Period)
+	if !tn.nextHeartbeat.After(now) {
 		tn.nextHeartbeat = now.Add(tn.cfg.Period)
 	}
 	if err := tn.advanceHeartbeat(now); err != nil {
@@ -205,8 +210,11 @@ func (tn *testNode) sign(c view.Contact) (*view.Contact, error) {
 	return &c, nil
 }
 
+// cloneSaved returns s with copies of the lists that a later save may change in place.
 func cloneSaved(s Saved) Saved {
-	s.Nominations, s.Claims, s.Reserve = slices.Clone(s.Nominations), slices.Clone(s.Claims), slices.Clone(s.Reserve)
+	s.Nominations = slices.Clone(s.Nominations)
+	s.Claims = slices.Clone(s.Claims)
+	s.Reserve = slices.Clone(s.Reserve)
 	s.Admissions.Records = slices.Clone(s.Admissions.Records)
 	return s
 }
@@ -214,12 +222,13 @@ func cloneSaved(s Saved) Saved {
 // kill stops the node without a leave. Connected peers see the connection break, unless they are
 // partitioned from it.
 func (tn *testNode) kill() {
-	tn.Machine, tn.timerGeneration = nil, tn.timerGeneration+1
-	for _, b := range tn.nw.nodes {
-		if m := b.Machine; m != nil && m.Connected(tn.identity.ID()) && !tn.nw.partitioned(tn, b) {
+	tn.Machine = nil
+	tn.timerGeneration++ // cancels the pending timer
+	for _, peer := range tn.nw.nodes {
+		if machine := peer.Machine; machine != nil && machine.Connected(tn.identity.ID()) && !tn.nw.partitioned(tn, peer) {
 			tn.nw.schedule(tn.nw.latency(tn.nw.random), func() {
-				if b.Machine == m {
-					b.step(func() { b.Broken(tn.nw.now, tn.identity.ID()) })
+				if peer.Machine == machine { // the peer has not stopped or restarted meanwhile
+					peer.step(func() { peer.Broken(tn.nw.now, tn.identity.ID()) })
 				}
 			})
 		}
@@ -267,8 +276,8 @@ func (tn *testNode) flush() {
 		nw.onEffects(tn, e)
 	}
 	tn.save(e.Save)
-	if b := tn.heartbeat.Sequence; b > 0 {
-		nw.heartbeatTimes[heartbeatKey{tn.ID(), tn.own.Incarnation, b}] = tn.published
+	if sequence := tn.heartbeat.Sequence; sequence > 0 {
+		nw.heartbeatTimes[heartbeatKey{tn.ID(), tn.own.Incarnation, sequence}] = tn.published
 	}
 	for _, s := range e.Sends {
 		tn.sent[messageName(s.Request)]++
@@ -276,7 +285,7 @@ func (tn *testNode) flush() {
 		nw.tracef("%s sends %d to %s: gossip.%s %d", tn.name, s.Call, s.To, messageName(s.Request), size(s.Request))
 		nw.deliver(tn, s)
 	}
-	e.Notices = slices.DeleteFunc(e.Notices, func(n Notice) bool { return n.Record != nil }) // they are not events
+	e.Notices = slices.DeleteFunc(e.Notices, func(n Notice) bool { return n.Record != nil }) // audit entries are not events
 	for _, n := range e.Notices {
 		nw.tracef("%s emits %+v", tn.name, n)
 		if nw.strict && (n.Kind == KindMisbehaved || n.Kind == KindClone) {
@@ -289,12 +298,12 @@ func (tn *testNode) flush() {
 		nw.afterStep(tn)
 	}
 	tn.timerGeneration++
-	generation, m := tn.timerGeneration, tn.Machine
+	generation, machine := tn.timerGeneration, tn.Machine
 	nw.schedule(max(0, tn.Deadline().Sub(nw.now)), func() {
-		if tn.timerGeneration == generation && tn.Machine == m {
+		if tn.timerGeneration == generation && tn.Machine == machine {
 			tn.advances++
 			tn.step(func() { tn.Advance(nw.now) })
-			if tn.Machine == m && !tn.Deadline().After(nw.now) {
+			if tn.Machine == machine && !tn.Deadline().After(nw.now) {
 				nw.t.Fatalf("%s: work is still due after Advance, so a driver would spin", tn.name)
 			}
 		}
@@ -316,11 +325,11 @@ func messageName(m Message) string {
 // twice.
 func (tn *testNode) save(s Save) {
 	if s.Own != nil {
-		o, d := *s.Own, tn.disk.Own
-		if o.Sequence < d.Sequence || o.Incarnation < d.Incarnation || o.Epoch < d.Epoch || o.MinEpoch < d.MinEpoch {
-			tn.nw.t.Fatalf("%s: a saved counter decreased: saved %+v after %+v", tn.name, o, d)
+		own, old := *s.Own, tn.disk.Own
+		if own.Sequence < old.Sequence || own.Incarnation < old.Incarnation || own.Epoch < old.Epoch || own.MinEpoch < old.MinEpoch {
+			tn.nw.t.Fatalf("%s: a saved counter decreased: saved %+v after %+v", tn.name, own, old)
 		}
-		tn.disk.Own = o
+		tn.disk.Own = own
 	}
 	for _, n := range s.Nominations {
 		tn.disk.Nominations = append(slices.DeleteFunc(tn.disk.Nominations, func(o tokens.Sealed) bool { return o.TokenID() == n.TokenID() }), n)
@@ -359,19 +368,20 @@ func withRTTs(req, resp Message, rtt func() time.Duration) Message {
 	return answer
 }
 
-// deliver sends a request to its peer and returns the response, subject to latency, loss and partitions.
-func (nw *testNetwork) deliver(a *testNode, s Send) {
-	m, b := a.Machine, nw.byID[s.To]
+// deliver schedules the arrival of a request at its peer and of the response at the caller, subject to latency, loss
+// and partitions. The caller gets no result if it has stopped or restarted meanwhile.
+func (nw *testNetwork) deliver(caller *testNode, s Send) {
+	machine, callee := caller.Machine, nw.byID[s.To]
 	failAs := func(how Failure) func() {
 		return func() {
-			if a.Machine == m {
-				a.step(func() { a.Fail(nw.now, s.Call, how) })
+			if caller.Machine == machine {
+				caller.step(func() { caller.Fail(nw.now, s.Call, how) })
 			}
 		}
 	}
 	fail := failAs(Unanswered)
-	lost := func() bool { return nw.partitioned(a, b) || nw.random.Float64() < nw.loss }
-	if b == nil || lost() || len(s.Addresses) == 0 {
+	lost := func() bool { return nw.partitioned(caller, callee) || nw.random.Float64() < nw.loss }
+	if callee == nil || lost() || len(s.Addresses) == 0 {
 		nw.schedule(s.Timeout, fail)
 		return
 	}
@@ -379,7 +389,7 @@ func (nw *testNetwork) deliver(a *testNode, s Send) {
 		nw.schedule(s.Timeout, fail) // the machine ignores the second result of a call
 	}
 	nw.schedule(nw.latency(nw.random), func() {
-		if b.Machine == nil {
+		if callee.Machine == nil {
 			nw.schedule(nw.latency(nw.random), failAs(Absent))
 			return
 		}
@@ -387,32 +397,32 @@ func (nw *testNetwork) deliver(a *testNode, s Send) {
 			r.Observed = "192.0.2.1"
 			s.Request = r
 		}
-		b.called++
-		resp := b.Receive(nw.now, a.identity.ID(), s.Request)
+		callee.called++
+		resp := callee.Receive(nw.now, caller.identity.ID(), s.Request)
 		if nw.onResponse != nil {
-			resp = nw.onResponse(a, b, s.Request, resp)
+			resp = nw.onResponse(caller, callee, s.Request, resp)
 		}
-		b.flush()
-		b.checkMessage(resp)
+		callee.flush()
+		callee.checkMessage(resp)
 		if lost() {
 			nw.schedule(s.Timeout, fail)
 			return
 		}
 		nw.schedule(nw.latency(nw.random), func() {
-			if a.Machine == m {
-				resp = withRTTs(s.Request, resp, func() time.Duration { return nw.rtt(a, b) })
-				if r, ok := resp.(PingResponse); ok && len(r.RTTs) >= latency.Enough && b.Machine != nil { // the peer measures the same round trips
-					b.step(func() { b.Timed(nw.now, a.ID(), r.RTTs[:latency.Enough]) })
+			if caller.Machine == machine {
+				resp = withRTTs(s.Request, resp, func() time.Duration { return nw.rtt(caller, callee) })
+				if r, ok := resp.(PingResponse); ok && len(r.RTTs) >= latency.Enough && callee.Machine != nil { // the peer measures the same round trips
+					callee.step(func() { callee.Timed(nw.now, caller.ID(), r.RTTs[:latency.Enough]) })
 				}
-				nw.tracef("%s receives response %d: gossip.%s %d", a.name, s.Call, messageName(resp), size(resp))
-				a.step(func() { a.Reply(nw.now, s.Call, resp) })
+				nw.tracef("%s receives response %d: gossip.%s %d", caller.name, s.Call, messageName(resp), size(resp))
+				caller.step(func() { caller.Reply(nw.now, s.Call, resp) })
 			}
 		})
 	})
 }
 
-// convergedNetwork returns a network that has converged and then run for idle. It turns strict off, so
-// that the test may edit a machine's state directly.
+// convergedNetwork returns a network of servers that has converged and then run for idle. Its first node is the root
+// and has admitted the others. It turns strict off, so that the test may edit a machine's state directly.
 func convergedNetwork(t *testing.T, seed uint64, nodes int, idle time.Duration) *testNetwork {
 	t.Helper()
 	nw := newNetwork(t, seed)
@@ -423,7 +433,8 @@ func convergedNetwork(t *testing.T, seed uint64, nodes int, idle time.Duration) 
 	return nw
 }
 
-// convergedPair returns two nodes that know each other and have nothing left to exchange.
+// convergedPair returns two nodes that know each other and have nothing left to exchange. The first is the root, and
+// has admitted the second.
 func convergedPair(t *testing.T) (*testNetwork, *testNode, *testNode) {
 	t.Helper()
 	nw := convergedNetwork(t, 3, 2, 5*time.Second)
@@ -457,7 +468,8 @@ func (nw *testNetwork) allAlive() string {
 				want++
 			}
 		}
-		s, alive := a.Snapshot(nw.now), 0
+		s := a.Snapshot(nw.now)
+		alive := 0
 		for _, p := range s.Peers {
 			if p.State == view.Alive && p.Mode == pki.Server {
 				alive++
@@ -470,7 +482,8 @@ func (nw *testNetwork) allAlive() string {
 	return ""
 }
 
-// fakeMember returns the record of a member that does not exist. The record carries this node's chain.
+// fakeMember returns the record of a member that does not exist. The same node and n always give the same ID. The
+// record carries this node's chain, so evicting this node evicts the fake member too.
 func (tn *testNode) fakeMember(n int) *view.Contact {
 	id := pki.ID(sha256.Sum256(fmt.Appendf(nil, "%s %d", tn.name, n)))
 	return &view.Contact{

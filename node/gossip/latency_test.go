@@ -36,6 +36,7 @@ func TestEveryPeerIsMeasured(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	nw := newNetwork(t, 21)
+	// The last digit of a node's name selects one of three sites.
 	nw.placeAtSites(func(name string) int { return int(name[2]-'0') % 3 }, []time.Duration{time.Millisecond, 20 * time.Millisecond, 90 * time.Millisecond})
 	nw.startServers(40)
 	nw.waitFor(10*time.Second, nw.allAlive)
@@ -52,8 +53,9 @@ func TestEveryPeerIsMeasured(t *testing.T) {
 	nw.advance(10 * time.Minute)
 	for _, a := range nw.nodes {
 		// Each of the 16 active peers is measured every 45 s, and one of the others every 15 s.
-		if got := a.sent["PingRequest"]; got > 16*14+40+MaxActive {
-			t.Errorf("%s sent %d pings in ten minutes, want at most %d", a.name, got, 16*14+40+MaxActive)
+		const maxPings = 16*14 + 40 + MaxActive // for ten minutes, plus one more per active peer
+		if got := a.sent["PingRequest"]; got > maxPings {
+			t.Errorf("%s sent %d pings in ten minutes, want at most %d", a.name, got, maxPings)
 		}
 		s := a.Snapshot(nw.now)
 		if len(s.Order) != 39 || len(s.Groups) != 3 && len(s.Groups) != 2 {
@@ -103,6 +105,7 @@ func TestUnreachablePeerLeavesQueryOrder(t *testing.T) {
 		t.Error("b is still in the order after 20s of partition")
 	}
 	nw.partitioned = func(_, _ *testNode) bool { return false }
+	// Wait for the longest backoff, including its jitter.
 	nw.advance(lastRetry * 3 / 2)
 	if !inOrder() {
 		t.Error("b has not returned to the order after the partition")

@@ -65,7 +65,7 @@ func meanThreshold(nodes []*testNode) (mean time.Duration) {
 func TestFalseHintsAboutAllPeersAreHarmless(t *testing.T) {
 	testenv.Long(t)
 	nw, liar, honest := networkWithLiar(t)
-	stalled := false
+	stalled := false // alternates, so that both kinds of hint are sent
 	for _, a := range honest {
 		a.events, a.sent = nil, map[string]int{}
 	}
@@ -81,21 +81,23 @@ func TestFalseHintsAboutAllPeersAreHarmless(t *testing.T) {
 	for _, a := range honest {
 		// Hints from peers are followed up with a burst of 64, and then 8 per second.
 		// Each probe involves at most one more peer.
-		if n, most := a.sent["ProbeRequest"], 2*(64+60*8); n > most || n == 0 {
-			t.Errorf("%s sent %d probes, want between 1 and %d", a.name, n, most)
+		if n, maxProbes := a.sent["ProbeRequest"], 2*(64+60*8); n > maxProbes || n == 0 {
+			t.Errorf("%s sent %d probes, want between 1 and %d", a.name, n, maxProbes)
 		}
 	}
 }
 
-// A member that claims to have reached a dead peer delays the verdict only until the failure threshold.
+// A member that keeps claiming to have reached a dead peer delays the verdict only until the failure threshold. The
+// test allows twice the mean threshold for all honest nodes to reach the verdict.
 func TestFalseRefutationsDoNotKeepDeadPeerAlive(t *testing.T) {
 	nw, liar, honest := networkWithLiar(t)
 	victim := honest[5]
 	id := victim.ID()
-	held := liar.view.Get(id)
+	lastKnown := liar.view.Get(id)
 	victim.kill()
-	died, limit := nw.now, meanThreshold(append(honest[:5:5], honest[6:]...))
-	dead := func() string {
+	died := nw.now
+	threshold := meanThreshold(append(honest[:5:5], honest[6:]...)) // of all but the victim
+	notYetDead := func() string {
 		for _, a := range honest {
 			if a.Machine == nil {
 				continue
@@ -106,18 +108,18 @@ func TestFalseRefutationsDoNotKeepDeadPeerAlive(t *testing.T) {
 		}
 		return ""
 	}
-	for dead() != "" {
+	for notYetDead() != "" {
 		sendLies(nw, 200*time.Millisecond, liar, honest, func(*testNode) Message {
 			return PushRequest{
-				Reached: true, Contacts: []*view.Contact{held.Contact},
-				Beats: []IndexedBeat{{Contact: uint16(held.Sequence), Beat: view.Beat{Sequence: held.BeatSequence, Link: held.Beat(nw.now).Link}}},
+				Reached: true, Contacts: []*view.Contact{lastKnown.Contact},
+				Beats: []IndexedBeat{{Contact: uint16(lastKnown.Sequence), Beat: view.Beat{Sequence: lastKnown.BeatSequence, Link: lastKnown.Beat(nw.now).Link}}},
 			}
 		})
-		if nw.now.Sub(died) > 2*limit {
-			t.Fatalf("not dead everywhere after %s, with a threshold of %s: %s", nw.now.Sub(died), limit, dead())
+		if nw.now.Sub(died) > 2*threshold {
+			t.Fatalf("not dead everywhere after %s, with a threshold of %s: %s", nw.now.Sub(died), threshold, notYetDead())
 		}
 	}
-	t.Logf("dead everywhere after %s, with a threshold of %s", nw.now.Sub(died), limit)
+	t.Logf("dead everywhere after %s, with a threshold of %s", nw.now.Sub(died), threshold)
 }
 
 // A member that relays every heartbeat as very old, or as brand new, causes no false verdict. Old ages raise the
@@ -129,7 +131,7 @@ func TestFalseHeartbeatAgesAreHarmless(t *testing.T) {
 		for _, a := range honest {
 			a.events = nil
 		}
-		var before, after time.Duration
+		var before, after time.Duration // the mean threshold over 30 s, without and with the lies
 		for range 30 {
 			nw.advance(time.Second)
 			before += meanThreshold(honest) / 30
@@ -157,7 +159,7 @@ func TestFalseHeartbeatAgesAreHarmless(t *testing.T) {
 	}
 }
 
-// A dead peer's last heartbeat is replayed with age 0.
+// A dead peer's last heartbeat is replayed with age 0. Every honest node keeps listing the peer as dead.
 func TestReplayedHeartbeatRevivesNoPeer(t *testing.T) {
 	nw, liar, honest := networkWithLiar(t)
 	victim := honest[3]

@@ -41,8 +41,9 @@ func TestIrreconcilableDigestsCauseNoExchangeLoop(t *testing.T) {
 		nw.advance(20 * time.Second)
 		for _, x := range []*testNode{a, b} {
 			x.countRequests(time.Minute)
-			if n := x.sent["ExchangeRequest"]; n > 60*5/2 {
-				t.Errorf("%s: %s started %d exchanges in a minute, want at most %d", name, x.name, n, 60*5/2)
+			const maxExchanges = 60 * 5 / 2 // 2.5 times the regular one per second
+			if n := x.sent["ExchangeRequest"]; n > maxExchanges {
+				t.Errorf("%s: %s started %d exchanges in a minute, want at most %d", name, x.name, n, maxExchanges)
 			}
 		}
 	}
@@ -52,18 +53,19 @@ func TestIrreconcilableDigestsCauseNoExchangeLoop(t *testing.T) {
 // again, and they do not block a new nomination.
 func TestUselessNominationsAreNotPulledRepeatedly(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	gone := testutil.Identity("gone")
+	unknownNominator := testutil.Identity("gone")
 	for range 300 {
-		_, n, err := tokens.NewNomination(randomReader{nw.random}, gone, nw.genesis.Network(), nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
+		_, n, err := tokens.NewNomination(randomReader{nw.random}, unknownNominator, nw.genesis.Network(), nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.disk.Nominations = append(a.disk.Nominations, tokens.Sealed{Nomination: n, Sealed: testutil.Must(n.Seal(gone))})
+		a.disk.Nominations = append(a.disk.Nominations, tokens.Sealed{Nomination: n, Sealed: testutil.Must(n.Seal(unknownNominator))})
 	}
 	a.kill()
-	a.start()
+	a.start() // loads the nominations from its disk
 	nw.advance(10 * time.Second)
 	b.countRequests(5 * time.Minute)
+	// A pull that brings nothing is repeated once per emptySyncSpacing, which is a minute.
 	if n := b.sent["NominationsRequest"]; n > 6 {
 		t.Errorf("got %d pulls of nominations in 5 minutes, want at most 6", n)
 	}
@@ -83,6 +85,7 @@ func TestUselessNominationsAreNotPulledRepeatedly(t *testing.T) {
 // A member that invents peers can neither grow a node's address cache beyond its limit nor keep live members out of it.
 func TestFloodOfMemberRecordsDisplacesNoLiveAddress(t *testing.T) {
 	nw, a, b := convergedPair(t)
+	// b invents more members than the cache holds.
 	for i := range 2500 {
 		a.step(func() { a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{b.fakeMember(i)}}) })
 		if i%100 == 0 {
@@ -92,6 +95,8 @@ func TestFloodOfMemberRecordsDisplacesNoLiveAddress(t *testing.T) {
 	if len(a.cache.entries) != MaxReserve {
 		t.Fatalf("the flood did not fill the address cache: got %d entries, want %d", len(a.cache.entries), MaxReserve)
 	}
+
+	// A real member joins after the cache has filled up.
 	late := nw.addNode("late", nw.firstNode(), pki.Server)
 	late.step(func() { late.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
 	nw.advance(5 * time.Second)
@@ -108,6 +113,7 @@ func TestFloodOfCallersLeavesLittleState(t *testing.T) {
 	for i := range 20_000 {
 		from := pki.ID(sha256.Sum256(fmt.Appendf(nil, "caller %d", i)))
 		a.step(func() {
+			// The digest and the hash differ from the node's own, so the request leaves state behind.
 			a.Receive(nw.now, from, ExchangeRequest{Salt: 1, Digest: []view.Version{{Hash: uint32(i)}, {Hash: uint32(i) + 1}}, Hashes: Hashes{Nominations: 9}})
 		})
 		if i%1000 == 0 {
@@ -144,19 +150,21 @@ func TestMinEpochOutlivesDroppedPeer(t *testing.T) {
 	}
 }
 
-// A live peer's expired member record is sent neither to new members nor in a push. The assertion is in checkMessage.
+// A live peer's expired member record is sent neither to new members nor in a push. The harness checks every
+// outgoing message for that, in checkMessage.
 func TestExpiredMemberRecordIsNotPassedOn(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	c := b.fakeMember(1)
 	c.NotAfter = nw.now.Add(2 * time.Second).Unix()
 	e := a.putMember(c, view.Alive)
 	e.BeatSequence = 1
-	nw.advance(5 * time.Second)
+	nw.advance(5 * time.Second) // the record expires
+	// Two new members join through a.
 	for _, from := range []*testNode{a, b} {
 		late := nw.addNode("late of "+from.name, nw.firstNode(), pki.Server)
 		late.step(func() { late.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
 	}
-	a.queue(nw.now, c.ID)
+	a.queue(nw.now, c.ID) // schedules a push of the expired record
 	nw.advance(10 * time.Second)
 }
 
@@ -169,9 +177,10 @@ func TestExhaustedHashChainStartsNewIncarnation(t *testing.T) {
 	for _, a := range nw.nodes {
 		a.events = nil
 	}
-	first := nw.nodes[0].own.Incarnation
+	first := nw.nodes[0].own.Incarnation // the same for all nodes, which started together
 	nw.advance((view.LadderLength + 60) * time.Second)
 	for _, a := range nw.nodes {
+		// The new hash chain has been in use for about 60 heartbeats.
 		if a.own.Incarnation == first || a.heartbeat.Sequence > 100 || len(a.events) > 0 {
 			t.Errorf("%s has incarnation %d, heartbeat %d and the events %v, want an incarnation other than %d, at most 100 and none",
 				a.name, a.own.Incarnation, a.heartbeat.Sequence, a.events, first)
@@ -187,9 +196,10 @@ func TestHeartbeatsStopWithoutRandomnessForHashChain(t *testing.T) {
 	nw.waitFor(5*time.Second, nw.allAlive)
 	a, b := nw.nodes[0], nw.nodes[1]
 	nw.strict = false
-	source, first := a.cfg.Secrets, a.own.Incarnation
+	source := a.cfg.Secrets
+	first := a.own.Incarnation
 	a.cfg.Secrets = failingReader{}
-	nw.advance((view.LadderLength + 5) * time.Second)
+	nw.advance((view.LadderLength + 5) * time.Second) // uses up the hash chain
 	if a.own.Incarnation != first || a.heartbeat.Sequence != view.LadderLength || a.disk.Own.Incarnation != first {
 		t.Fatalf("got incarnation %d, heartbeat %d and the saved counters %+v, want incarnation %d and heartbeat %d",
 			a.own.Incarnation, a.heartbeat.Sequence, a.disk.Own, first, view.LadderLength)
@@ -213,14 +223,21 @@ func TestStaleHeartbeatRevivesNoPeer(t *testing.T) {
 	nw.startServers(3)
 	nw.waitFor(5*time.Second, nw.allAlive)
 	a, b, c := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+	// Cut a off, so that b gets heartbeats of c that a lacks.
 	nw.partitioned = func(x, y *testNode) bool { return x == a || y == a }
 	nw.advance(5 * time.Second)
 	last := *b.view.Get(c.ID())
 	c.kill()
 	for _, age := range []time.Duration{11 * time.Second, 31 * time.Second} {
-		a.view.Convict(nw.now, last.ID, "silent")
+		a.view.Convict(nw.now, last.ID, "silent") // marks c as dead
 		a.step(func() {
-			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{last.Contact}, Beats: []IndexedBeat{{Contact: uint16(last.Sequence), Beat: view.Beat{Sequence: last.BeatSequence, Link: last.Beat(nw.now).Link, Age: age}}}})
+			a.Receive(nw.now, b.ID(), PushRequest{
+				Contacts: []*view.Contact{last.Contact},
+				Beats: []IndexedBeat{{
+					Contact: uint16(last.Sequence),
+					Beat:    view.Beat{Sequence: last.BeatSequence, Link: last.Beat(nw.now).Link, Age: age},
+				}},
+			})
 		})
 		if state := a.view.Get(last.ID).State; state != view.Dead {
 			t.Errorf("after a heartbeat of age %s, the peer is %s, want dead", age, state)
@@ -233,13 +250,14 @@ func TestDuplicateAndUnknownCallResultsAreIgnored(t *testing.T) {
 	_, a, b := convergedPair(t)
 	a.exchange(a.nw.now, b.ID())
 	send := a.Effects().Sends[0]
-	if a.Fail(a.nw.now, send.Call, Unanswered); a.peerState(b.ID()).failures != 1 {
+	a.Fail(a.nw.now, send.Call, Unanswered)
+	if a.peerState(b.ID()).failures != 1 {
 		t.Fatalf("got %d failures after the first one, want 1", a.peerState(b.ID()).failures)
 	}
 	a.Effects() // discard the retry
 	a.Fail(a.nw.now, send.Call, Unanswered)
 	a.Reply(a.nw.now, send.Call, ExchangeResponse{})
-	a.Reply(a.nw.now, 1<<60, ExchangeResponse{})
+	a.Reply(a.nw.now, 1<<60, ExchangeResponse{}) // no call has this number
 	if e := a.Effects(); a.peerState(b.ID()).failures != 1 || len(e.Sends)+len(e.Notices) > 0 {
 		t.Errorf("got %d failures and the effects %+v, want 1 and no sends or events", a.peerState(b.ID()).failures, e)
 	}
@@ -254,12 +272,13 @@ func TestNodeSendsNothingAfterLeave(t *testing.T) {
 		a.Leave(nw.now)
 	})
 	a.sent, a.advances = map[string]int{}, 0
-	last := a.lastCall
+	lastCall := a.lastCall
+	// On a running node, a new member record, a hint and a failed call would each cause calls.
 	for i := range 50 {
 		a.step(func() {
 			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{b.fakeMember(i)}})
 			a.Receive(nw.now, b.ID(), HintRequest{Hints: []Hint{liveness.HintOf(a.view.Get(c.ID()), i%2 > 0)}})
-			a.Fail(nw.now, last, Unanswered)
+			a.Fail(nw.now, lastCall, Unanswered)
 		})
 		nw.advance(time.Second)
 	}
@@ -274,10 +293,11 @@ func TestDeclinedJoinIsRetriedAfterBackoff(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	a.deactivate(b.ID())
 	a.join(nw.now, b.ID())
-	a.Reply(nw.now, a.lastCall, JoinResponse{Contact: b.Contact()})
+	a.Reply(nw.now, a.lastCall, JoinResponse{Contact: b.Contact()}) // Active is false, so b declines
 	a.exchange(nw.now, b.ID())
 	a.Reply(nw.now, a.lastCall, ExchangeResponse{})
 	a.Effects()
+	// With jitter, the backoff is at least half of firstRetry.
 	if a.Active(b.ID()) || a.peerState(b.ID()).next.Sub(nw.now) < firstRetry/2 {
 		t.Errorf("got active %t and a retry in %s, want false and at least %s",
 			a.Active(b.ID()), a.peerState(b.ID()).next.Sub(nw.now), firstRetry/2)
@@ -290,7 +310,7 @@ func TestMemberRecordCarriesCertificateExpiry(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	nw.advance(5 * time.Second)
 	a.step(func() { testutil.Must(a.Rotate(nw.now)) })
-	ends := nw.now.Add(24 * time.Hour).Unix()
+	ends := nw.now.Add(24 * time.Hour).Unix() // the LeafLife of a test node
 	nw.advance(5 * time.Second)
 	a.step(func() { a.Leave(nw.now) }) // a new member record with the same certificate
 	nw.advance(5 * time.Second)
@@ -304,8 +324,8 @@ func TestMemberRecordCarriesCertificateExpiry(t *testing.T) {
 func TestRejectedCertificateRotatesOnlyIfNoPeerAcceptsIt(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	epoch := a.Epoch()
-	refuse := func() { a.step(func() { a.LeafRefused(nw.now) }) }
-	refuse()
+	reject := func() { a.step(func() { a.LeafRefused(nw.now) }) }
+	reject()
 	if a.Epoch() != epoch {
 		t.Fatalf("a rejection while peers accept calls: got epoch %d, want %d", a.Epoch(), epoch)
 	}
@@ -313,13 +333,13 @@ func TestRejectedCertificateRotatesOnlyIfNoPeerAcceptsIt(t *testing.T) {
 	a.step(func() { testutil.Must(a.Rotate(nw.now)) })
 	epoch = a.Epoch()
 	for range 100 {
-		refuse()
+		reject()
 	}
 	if got := a.Epoch(); got != epoch+1 {
 		t.Fatalf("100 rejections right after a rotation: got epoch %d, want %d", got, epoch+1)
 	}
 	nw.advance(5 * time.Second)
-	refuse()
+	reject()
 	if got := a.Epoch(); got != epoch+1 {
 		t.Fatalf("a rejection after peers accepted the new certificate: got epoch %d, want %d", got, epoch+1)
 	}
@@ -328,8 +348,8 @@ func TestRejectedCertificateRotatesOnlyIfNoPeerAcceptsIt(t *testing.T) {
 		t.Errorf("the peer has epoch %d, want %d", got, a.Epoch())
 	}
 	a.step(func() { a.Leave(nw.now) })
-	a.renewal.accepted = false
-	refuse()
+	a.renewal.accepted = false // so that only the leave prevents a rotation
+	reject()
 	if a.Epoch() != epoch+1 {
 		t.Errorf("a rejection after the leave: got epoch %d, want %d", a.Epoch(), epoch+1)
 	}
@@ -339,7 +359,7 @@ func TestRejectedCertificateRotatesOnlyIfNoPeerAcceptsIt(t *testing.T) {
 // is ignored, but one in the next message is accepted.
 func TestHashBudgetIsPerMessage(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	const maxForged = maxHashes / view.LadderLength
+	const maxForged = maxHashes / view.LadderLength // each costs a whole hash chain to verify
 	var contacts []*view.Contact
 	var forged []IndexedBeat
 	for i := range maxForged {
@@ -348,6 +368,8 @@ func TestHashBudgetIsPerMessage(t *testing.T) {
 		contacts = append(contacts, c)
 		forged = append(forged, IndexedBeat{Index: i, Contact: uint16(c.Sequence), Beat: view.Beat{Sequence: view.LadderLength}})
 	}
+	// acceptedAfter pushes the forged heartbeats to b, followed by a new, valid one of a. It reports whether b has
+	// accepted the valid one.
 	acceptedAfter := func(forged []IndexedBeat) (accepted bool) {
 		a.timerHeartbeat(nw.now)
 		own := IndexedBeat{Index: len(forged), Contact: uint16(a.Contact().Sequence), Beat: a.Beat(nw.now)}

@@ -16,8 +16,9 @@ func TestLostPushOfNewAddressIsRepeated(t *testing.T) {
 		nw.startServers(4)
 		nw.waitFor(10*time.Second, nw.allAlive)
 		nw.advance(20 * time.Second)
-		a, moved := nw.nodes[0], nw.now
-		nw.partitioned = func(from, _ *testNode) bool { return from != a || nw.now.Before(moved.Add(time.Second)) }
+		a, movedAt := nw.nodes[0], nw.now
+		// All messages are lost for a second. After that, only a's own calls work.
+		nw.partitioned = func(from, _ *testNode) bool { return from != a || nw.now.Before(movedAt.Add(time.Second)) }
 		a.step(func() {
 			s := Settings{Name: a.name, Addresses: []string{"elsewhere:7401"}, Interval: time.Second}
 			if err := a.Configure(nw.now, s); err != nil {
@@ -40,20 +41,20 @@ func TestStrainedNodeRepeatsItsPushOnce(t *testing.T) {
 	nw.advance(20 * time.Second)
 	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	late := a.Deadline().Add(lateness)
-	a.Advance(late)
+	a.Advance(late) // the node is now strained
 	a.send(late, peer, PushRequest{Contacts: []*view.Contact{a.ownRecord}})
 	a.Effects()
-	for i, want := range []int{1, 0} {
+	for i, wantRepeated := range []int{1, 0} {
 		a.Fail(late, a.lastCall, Unanswered)
-		again := 0
+		repeated := 0
 		for _, s := range a.Effects().Sends {
 			if _, ok := s.Request.(PushRequest); ok && s.To == peer {
-				again++
+				repeated++
 			}
 		}
-		if again != want || !a.detector.Strained() || !a.Active(peer) {
+		if repeated != wantRepeated || !a.detector.Strained() || !a.Active(peer) {
 			t.Fatalf("after failure %d: got %d repeated pushes, strained %t and active %t, want %d, true and true",
-				i+1, again, a.detector.Strained(), a.Active(peer), want)
+				i+1, repeated, a.detector.Strained(), a.Active(peer), wantRepeated)
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	untilIdle = calmAfter + 30*time.Second
-	slowPace  = 30 * time.Second
+	untilIdle = calmAfter + 30*time.Second // long enough for an unchanged network to become idle
+	slowPace  = 30 * time.Second           // an interval that makes a member quiet
 )
 
 // addMember adds and introduces a member with the given interval (0 for a second), whose member record omits the
@@ -53,6 +53,7 @@ func TestWhichMembersPreventIdling(t *testing.T) {
 		add  func(*testNetwork)
 		idle bool
 	}{
+		// The last two arguments of addMember are the interval (0 for a second) and the feature flags to omit.
 		"a client":       {func(nw *testNetwork) { nw.addMember(pki.Client, 0, 0) }, true},
 		"a quiet client": {func(nw *testNetwork) { nw.addMember(pki.Client, slowPace, 0) }, true},
 		"a quiet server": {func(nw *testNetwork) { nw.addMember(pki.Server, slowPace, 0) }, true},
@@ -77,7 +78,7 @@ func TestWhichMembersPreventIdling(t *testing.T) {
 			nw := convergedNetwork(t, 1, 8, untilIdle)
 			c.add(nw)
 			nw.advance(3 * time.Minute)
-			if n := countIdle(nw.nodes[:8]); c.idle && n != 8 || !c.idle && n != 0 {
+			if n := countIdle(nw.nodes[:8]); (c.idle && n != 8) || (!c.idle && n != 0) {
 				t.Errorf("%d of 8 nodes are idle; want the network idle: %t", n, c.idle)
 			}
 			nw.expectNoAlarms()
@@ -100,7 +101,8 @@ func TestRenewalsWakeNobody(t *testing.T) {
 	}
 }
 
-// Servers and clients detect a partition of an idle network soon, and attribute it to one cause.
+// The servers of an idle network detect a partition within 25 s, and a client does within a minute. All members of the
+// far side appear to have gone silent at about the same time, and are later reported as missing.
 func TestPartitionOfAnIdleNetwork(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -108,7 +110,7 @@ func TestPartitionOfAnIdleNetwork(t *testing.T) {
 		nw := convergedNetwork(t, seed, 24, untilIdle)
 		client := nw.addMember(pki.Client, 0, 0)
 		nw.advance(2 * time.Minute)
-		near, far := nw.nodes[:4+8*(seed%3)], nw.nodes[4+8*(seed%3):24]
+		near, far := nw.nodes[:4+8*(seed%3)], nw.nodes[4+8*(seed%3):24] // 4, 12 or 20 servers are near
 		nw.split(far)
 		var took time.Duration
 		for _, gone := range far {
@@ -140,11 +142,12 @@ func TestQuietMembers(t *testing.T) {
 				nw := convergedNetwork(t, seed, size.normal, 4*time.Minute)
 				for range size.quiet {
 					nw.addMember(pki.Server, slowPace, 0)
-					nw.advance(1700 * time.Millisecond)
+					nw.advance(1700 * time.Millisecond) // so that their timers do not coincide
 				}
 				nw.advance(3 * time.Minute)
 				nw.waitFor(0, nw.allAlive)
 				normal, quiet := nw.nodes[:size.normal], nw.nodes[size.normal:]
+				// A quiet member makes and receives at most 8 calls per interval.
 				if calls := nw.maxCalls(quiet, 20*slowPace); calls > 8*20 || countIdle(normal) != len(normal) {
 					t.Errorf("got %d calls of a quiet member in 20 intervals and %d idle nodes, want at most %d and %d",
 						calls, countIdle(normal), 8*20, len(normal))
@@ -160,19 +163,24 @@ func TestQuietMembers(t *testing.T) {
 				// The quiet members learn of a normal member's death, and then of its eviction.
 				last := len(normal) - 1
 				nw.split(normal[last:])
-				t.Log("a normal member is dead after", nw.waitFor(10*time.Second, allListAs(normal[last], view.Dead, normal[:last]...)))
-				t.Log("the quiet ones know after another", nw.waitFor(slowPace, allListAs(normal[last], view.Dead, quiet...)))
+				took := nw.waitFor(10*time.Second, allListAs(normal[last], view.Dead, normal[:last]...))
+				t.Log("a normal member is dead after", took)
+				took = nw.waitFor(slowPace, allListAs(normal[last], view.Dead, quiet...))
+				t.Log("the quiet ones know after another", took)
 				nw.advance(untilIdle)
 				normal[0].planAndRule(RuleRequest{Peer: normal[last].ID()})
 				nw.waitFor(time.Second, allListAs(normal[last], view.Evicted, quiet...))
 
+				// The normal members detect that a quiet member is cut off, and then that it is back.
 				nw.advance(untilIdle)
 				normal[last].kill()
 				nw.split(quiet[:1])
-				t.Log("a quiet member is dead after", nw.waitFor(3*slowPace, allListAs(quiet[0], view.Dead, normal[:last]...)))
+				took = nw.waitFor(3*slowPace, allListAs(quiet[0], view.Dead, normal[:last]...))
+				t.Log("a quiet member is dead after", took)
 				nw.advance(5 * time.Minute)
 				nw.split(nil)
-				t.Log("it is back after", nw.waitFor(slowPace, allListAs(quiet[0], view.Alive, normal[:last]...)))
+				took = nw.waitFor(slowPace, allListAs(quiet[0], view.Alive, normal[:last]...))
+				t.Log("it is back after", took)
 			})
 		}
 	}

@@ -130,6 +130,8 @@ func inspectSources(t *testing.T, pattern string, f func(file, function string, 
 	}
 }
 
+// The files of the three parts must not name the Machine or its adapter, so that a part depends only on its host
+// interface.
 func TestPartsDoNotUseTheMachine(t *testing.T) {
 	for _, pattern := range []string{"parts.go", "records*.go", "reach*.go", "absent*.go"} {
 		inspectSources(t, pattern, func(file, _ string, n ast.Node) {

@@ -42,7 +42,8 @@ func (nw *testNetwork) expectNoVerdicts() {
 	}
 }
 
-// A member may use its whole period, however often it has published before. A hang is still found.
+// A member is not marked late for using its whole declared period between heartbeats, however often it has published
+// before. If it then hangs, it is still declared dead after about three periods.
 func TestMemberMayUseItsWholePeriod(t *testing.T) {
 	const period = 30 * time.Second
 	for _, mode := range []pki.Mode{pki.Server, pki.Client} {
@@ -52,7 +53,7 @@ func TestMemberMayUseItsWholePeriod(t *testing.T) {
 				worker := nw.addWorker(mode, period)
 				worker.work(quickTasks, time.Second)
 				worker.work(2, period)
-				worker.work(1, 0)
+				worker.work(1, 0) // its last heartbeat
 				nw.expectNoVerdicts()
 				nw.waitFor(3*period+5*time.Second, allListAs(worker, view.Dead, nw.nodes[0]))
 			})

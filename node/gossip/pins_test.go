@@ -17,7 +17,7 @@ func TestPins(t *testing.T) {
 	for i := 0; !a.view.Full(); i++ {
 		a.putMember(b.fakeMember(i), view.Alive)
 	}
-	pinned := func() (n int) {
+	countPinned := func() (n int) {
 		for _, e := range a.Entries() {
 			if e.Pinned {
 				n++
@@ -25,31 +25,36 @@ func TestPins(t *testing.T) {
 		}
 		return n
 	}
-	kept := b.fakeMember(1000)
+	inUse := b.fakeMember(1000)
+	// Pin three times as many members as fit, and keep renewing the pin of inUse.
 	for i := range 3 * MaxPinned {
-		a.step(func() { a.Pin(nw.now, kept); a.Pin(nw.now, b.fakeMember(2000+i)) })
+		a.step(func() {
+			a.Pin(nw.now, inUse)
+			a.Pin(nw.now, b.fakeMember(2000+i))
+		})
 	}
-	if e := a.Held(kept.ID); e == nil || !e.Pinned || pinned() != MaxPinned || a.view.FreeSlots() != 0 || a.Held(b.ID()) == nil || a.Whole(nw.now) {
+	if e := a.Held(inUse.ID); e == nil || !e.Pinned || countPinned() != MaxPinned || a.view.FreeSlots() != 0 || a.Held(b.ID()) == nil || a.Whole(nw.now) {
 		t.Errorf("got %d pinned peers and %d free slots, want %d and 0, in a partial view that keeps b and the peer in use: %v",
-			pinned(), a.view.FreeSlots(), MaxPinned, e)
+			countPinned(), a.view.FreeSlots(), MaxPinned, e)
 	}
-	if a.Responsive(nw.now, kept.ID) || !a.Responsive(nw.now, b.ID()) {
+	if a.Responsive(nw.now, inUse.ID) || !a.Responsive(nw.now, b.ID()) {
 		t.Error("Responsive: want false for the pinned peer that never answered, and true for b")
 	}
-	if nw.advance(PinLife + 5*time.Second); pinned() != 0 || len(a.pins) != 0 {
-		t.Errorf("after PinLife: got %d pinned peers and %d pins, want none", pinned(), len(a.pins))
+	nw.advance(PinLife + 5*time.Second)
+	if countPinned() != 0 || len(a.pins) != 0 {
+		t.Errorf("after PinLife: got %d pinned peers and %d pins, want none", countPinned(), len(a.pins))
 	}
 }
 
-// A lookup may find an outdated record before the current one. Each new path is probed at once, and
-// a path that has just failed is not.
+// A lookup may find an outdated record before the current one. Each new path is probed at once, but
+// neither a path that was just probed nor that of an outdated record is probed again.
 func TestPinProbesNewPaths(t *testing.T) {
 	for name, change := range map[string]func(*view.Contact){
 		"moved":   func(c *view.Contact) { c.Addresses = []string{"elsewhere:1"} },
 		"relayed": func(c *view.Contact) { c.Relays = []view.Relay{{Address: "relay:1"}} },
 	} {
 		nw, a, b := convergedPair(t)
-		probes := func(c *view.Contact) int {
+		probesOnPin := func(c *view.Contact) int {
 			before := len(a.effects.Sends)
 			a.Pin(nw.now, c)
 			return len(a.effects.Sends) - before
@@ -57,7 +62,7 @@ func TestPinProbesNewPaths(t *testing.T) {
 		outdated, current := b.fakeMember(1), b.fakeMember(1)
 		current.Sequence++
 		change(current)
-		got := []int{probes(outdated), probes(outdated), probes(current), probes(current), probes(outdated)}
+		got := []int{probesOnPin(outdated), probesOnPin(outdated), probesOnPin(current), probesOnPin(current), probesOnPin(outdated)}
 		if want := []int{1, 0, 1, 0, 0}; !slices.Equal(got, want) {
 			t.Errorf("%s: sent %v probes, want %v", name, got, want)
 		}
@@ -67,9 +72,11 @@ func TestPinProbesNewPaths(t *testing.T) {
 // If the view holds only pinned and active peers, a new pin displaces an active peer, as long as soonActive remain.
 func TestPinDisplacesAnActivePeer(t *testing.T) {
 	nw, a, b := convergedPair(t)
+	// Fill the view with soonActive+1 active peers, and pinned ones in all other slots.
 	for i := 0; !a.view.Full(); i++ {
 		c := b.fakeMember(i)
-		if a.putMember(c, view.Alive); len(a.active.ids) <= soonActive {
+		a.putMember(c, view.Alive)
+		if len(a.active.ids) <= soonActive {
 			a.activate(c.ID)
 		} else {
 			a.view.Get(c.ID).Pinned = true
@@ -77,7 +84,8 @@ func TestPinDisplacesAnActivePeer(t *testing.T) {
 	}
 	for i, fits := range []bool{true, false} {
 		c := b.fakeMember(1000 + i)
-		if a.Pin(nw.now, c); (a.Held(c.ID) != nil) != fits || len(a.active.ids) != soonActive {
+		a.Pin(nw.now, c)
+		if (a.Held(c.ID) != nil) != fits || len(a.active.ids) != soonActive {
 			t.Errorf("pin %d: got %d active peers and the entry %v, want %d and an entry: %t",
 				i, len(a.active.ids), a.Held(c.ID), soonActive, fits)
 		}

@@ -16,10 +16,12 @@ func TestPeerWithoutARelayStaysRelayedUntilReachable(t *testing.T) {
 		t.Error("a peer that never had relays counts as relayed")
 	}
 	e := a.view.Get(peer)
+	// The peer's previous member record had a relay, and its current one has none.
 	a.reach.relaysChanged(nw.now, e, []view.Relay{{Address: "relay:1"}})
 	for _, reachable := range []bool{false, true} {
 		record := *e.Contact
-		record.OffersRelay, e.Contact = reachable, &record
+		record.OffersRelay = reachable // a peer shows that it is reachable by offering to relay
+		e.Contact = &record
 		if a.reach.relayed(nw.now.Add(time.Hour), peer) == reachable {
 			t.Errorf("peer is reachable: %t; relayed: got %t, want %t", reachable, reachable, !reachable)
 		}
@@ -30,7 +32,9 @@ func TestPeerWithoutARelayStaysRelayedUntilReachable(t *testing.T) {
 // show that it is alive, so it gets the longer grace period.
 func TestPeerMayLackARelay(t *testing.T) {
 	nw := convergedNetwork(t, 1, 3, 5*time.Second)
-	a, peer, relay := nw.nodes[0], nw.nodes[0].view.Get(nw.nodes[1].ID()), nw.nodes[0].view.Get(nw.nodes[2].ID())
+	a := nw.nodes[0]
+	peer := a.view.Get(nw.nodes[1].ID())
+	relay := a.view.Get(nw.nodes[2].ID())
 	check := func(what string, after time.Duration, want bool) {
 		t.Helper()
 		if a.reach.mayLackRelay(nw.now.Add(after), peer.ID) != want {
@@ -43,8 +47,10 @@ func TestPeerMayLackARelay(t *testing.T) {
 	check("a new peer that has not answered", 0, true)
 	check("the same peer later", relaySearch, false)
 
+	// Replace both member records, so that peer lists relay as its relay.
 	edge, offer := *peer.Contact, *relay.Contact
-	edge.Relays, offer.OffersRelay = []view.Relay{{Address: relay.Addresses[0]}}, true
+	edge.Relays = []view.Relay{{Address: relay.Addresses[0]}}
+	offer.OffersRelay = true
 	peer.Contact, relay.Contact = &edge, &offer
 	check("a peer whose relay runs", 0, false)
 	a.view.Convict(nw.now, relay.ID, "silent")

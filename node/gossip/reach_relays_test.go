@@ -29,8 +29,11 @@ func newBench(t *testing.T, seed uint64, peers ...string) bench {
 		t.Fatal(err)
 	}
 	for i, peer := range peers {
-		c, fields := b.fakeMember(i), strings.Fields(peer)
-		c.Name, c.Addresses, c.OffersRelay = fields[0], nil, true
+		c := b.fakeMember(i)
+		fields := strings.Fields(peer)
+		c.Name = fields[0]
+		c.Addresses = nil
+		c.OffersRelay = true
 		for _, host := range fields[1:] {
 			c.Addresses = append(c.Addresses, host+":1")
 		}
@@ -40,8 +43,9 @@ func newBench(t *testing.T, seed uint64, peers ...string) bench {
 	return b
 }
 
-// runReachTest runs one reachability test. The function answer gives each tester's response, or nil for none.
-// Every peer can connect to every other of the same IP version, except at the addresses in 192.168.0.0/16.
+// runReachTest runs one reachability test, and the tests of relays that follow from it. For the node's own addresses,
+// answer gives each tester's response, or nil for none. Every peer can connect to every other of the same IP version,
+// except at the addresses in 192.168.0.0/16.
 func (b bench) runReachTest(answer func(peer string) *ReachResponse) {
 	b.reach.test.next = startTime
 	b.reach.testReach(startTime)
@@ -52,6 +56,8 @@ func (b bench) runReachTest(answer func(peer string) *ReachResponse) {
 				continue
 			}
 			if e := lists.Find(b.view.Entries(), func(e *view.Entry) bool { return slices.Contains(e.Addresses, req.Address) }); e != nil {
+				// The address is a relay's. A tester that connects there reports that it found the relay instead of
+				// this node.
 				resp := ReachResponse{Error: "expected node " + b.ID().String() + ", found " + e.ID.String()}
 				if strings.HasPrefix(req.Address, "192.168.") || familyOf(req.Address)&familiesOf(b.Held(s.To).Addresses) == 0 {
 					resp.Error = "timeout"
@@ -66,7 +72,8 @@ func (b bench) runReachTest(answer func(peer string) *ReachResponse) {
 	}
 }
 
-// failsAt returns responses for runReachTest in which only the named tester fails to connect.
+// failsAt returns responses for runReachTest in which only the named tester fails to connect. If no peer has that
+// name, all testers connect.
 func failsAt(name string) func(string) *ReachResponse {
 	return func(peer string) *ReachResponse {
 		if peer == name {
@@ -86,12 +93,12 @@ func (b bench) wantedNames() string {
 }
 
 // A node that a tester cannot reach chooses up to two relays. Each case lists all choices that 40 seeds must produce.
-// The peer named "witness" is the tester that fails to connect.
+// The first peer, usually named "witness", is the tester that fails to connect.
 func TestChoiceOfRelays(t *testing.T) {
 	testenv.Long(t)
 	for name, c := range map[string]struct {
 		peers []string // the first fails to connect, and the others have called
-		want  string   // the possible outcomes
+		want  string   // the possible outcomes, separated by commas; each lists the relays in order
 	}{
 		"public before the tester": {[]string{"witness 10.1.0.1", "public 198.51.100.1", "private 10.2.0.1"}, "public witness"},
 		"the tester before others": {[]string{"witness 10.1.0.1", "a 10.2.0.1", "cgnat 100.64.0.1"}, "witness a,witness cgnat"},
@@ -116,13 +123,16 @@ func TestChoiceOfRelays(t *testing.T) {
 	}
 }
 
+// No tester can reach the node. Of three relays that differ only in their RTT, it chooses the two within twice the
+// lowest.
 func TestNearRelaysAreChosen(t *testing.T) {
 	for seed := range uint64(20) {
 		b := newBench(t, seed, "a 198.51.100.1", "b 198.51.101.1", "far 198.51.102.1")
 		for name, ms := range map[string]int{"a": 10, "b": 19, "far": 60} {
 			b.Timed(startTime, b.peers[name].ID, slices.Repeat([]time.Duration{time.Duration(ms) * time.Millisecond}, 8))
 		}
-		if b.runReachTest(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} }); b.wantedNames() != "a b" && b.wantedNames() != "b a" {
+		b.runReachTest(func(string) *ReachResponse { return &ReachResponse{Error: "timeout"} })
+		if b.wantedNames() != "a b" && b.wantedNames() != "b a" {
 			t.Errorf("seed %d: chose %q, want a and b", seed, b.wantedNames())
 		}
 	}
@@ -132,22 +142,26 @@ func TestNearRelaysAreChosen(t *testing.T) {
 // tests in a row.
 func TestEvidenceForRelays(t *testing.T) {
 	b := newBench(t, 1, "a 198.51.100.1", "b 203.0.113.1")
-	expect := func(when string, needed bool) {
+	expectRelays := func(when string, needed bool) {
 		t.Helper()
 		if s := b.Snapshot(startTime); s.Relay.Needed != needed || (b.wantedNames() != "") != needed {
 			t.Fatalf("%s: got the status %+v and the relays %q, want relays: %t", when, s.Relay, b.wantedNames(), needed)
 		}
 	}
+
+	// Testers that do not respond are no evidence.
 	for range 5 {
 		b.runReachTest(func(string) *ReachResponse { return nil })
-		expect("without an answer", false)
+		expectRelays("without an answer", false)
 	}
 	if b.peers["a"].Unreachable || b.detector.Suspects(b.peers["a"].ID) {
 		t.Error("a tester that did not respond is suspected or marked unreachable")
 	}
+
+	// Slow handshakes count as a failure only after reachGood tests in a row.
 	for i := range reachGood {
 		b.runReachTest(func(string) *ReachResponse { return &ReachResponse{Error: "timeout", Slow: true} })
-		expect("after a slow handshake", i == reachGood-1)
+		expectRelays("after a slow handshake", i == reachGood-1)
 	}
 
 	// Each failure restarts the count of successful tests.
@@ -155,22 +169,24 @@ func TestEvidenceForRelays(t *testing.T) {
 		b.runReachTest(failsAt("b"))
 		for range reachGood - 1 {
 			b.runReachTest(failsAt("nobody"))
-			expect("after a good test", true)
+			expectRelays("after a good test", true)
 		}
 	}
 	b.runReachTest(failsAt("nobody"))
-	if expect("after enough good tests", false); !b.Contact().OffersRelay {
+	expectRelays("after enough good tests", false)
+	if !b.Contact().OffersRelay {
 		t.Error("the node does not offer to relay again")
 	}
 
 	// After a peer has called, one failed routine test only triggers a full test.
 	b.calledBy(startTime, b.peers["a"].ID, PushRequest{})
 	b.runReachTest(failsAt("b"))
-	if expect("after a routine test that failed", false); b.reach.test.next.After(startTime) {
+	expectRelays("after a routine test that failed", false)
+	if b.reach.test.next.After(startTime) {
 		t.Error("the full test is not due at once after the failed routine test")
 	}
 	b.runReachTest(failsAt("b"))
-	expect("after the full test", true)
+	expectRelays("after the full test", true)
 }
 
 // relayAddresses selects and orders the addresses at which a node announces a relay. It is given all of the relay's
@@ -185,6 +201,7 @@ func TestRelayAddresses(t *testing.T) {
 		{"10.244.0.1:1 10.0.0.1:30001", "10.244.0.1:1", "10.0.0.1:30001", "10.0.0.1:30001 10.244.0.1:1"},
 		{"10.244.0.1:1 pod.svc:1 lb.example:1", "lb.example:1", "pod.svc:1", "pod.svc:1 lb.example:1 10.244.0.1:1"},
 	} {
+		// The node has one caller, which has reached the relay at c.reached. The relay has the zero ID.
 		rc := reachability{test: reachTest{callers: []*caller{{verdicts: map[pki.ID]verdict{{}: {address: c.reached}}}}}}
 		l := &relayLink{record: &view.Contact{Addresses: strings.Fields(c.all)}, RelayState: RelayState{Dialed: c.dialed}}
 		if got := strings.Join(rc.relayAddresses(l), " "); got != c.want {
@@ -222,6 +239,8 @@ func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 		b.RelayUp(startTime.Add(time.Duration(i)*100*time.Millisecond), relay, RelayState{Throttled: i%2 == 0})
 		records[b.Contact().Sequence] = true
 	}
+	// Throttling is announced for at least relayGrace (10 s). That allows two changes in each of six such periods, in
+	// addition to the first record.
 	if len(records) > 13 {
 		t.Errorf("published %d member records in a minute, want at most 13", len(records))
 	}
@@ -230,6 +249,7 @@ func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 // A relayed node whose active slots are nearly all taken by relayed peers frees one for a directly reachable peer.
 func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 	b, _ := relayedBench(t)
+	// The relay has one active slot. Fill all others with relayed peers.
 	for i := 1; i < MaxActive; i++ {
 		c := b.fakeMember(i)
 		c.Relays = []view.Relay{{Address: "198.51.100.1:1"}}
@@ -254,7 +274,8 @@ func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 		nw := convergedNetwork(t, 3, 4, 10*time.Second)
 		a, edge := nw.nodes[0], nw.nodes[1]
 		edge.cfg.Relay.Offer = true // as by default
-		edge.step(func() {          // the next round withdraws it
+		// The edge announces a relay. It has no link to that relay, so its next round withdraws the announcement.
+		edge.step(func() {
 			edge.reach.relays.announced = []view.Relay{{Address: "relay:1"}}
 			if err := edge.publish(nw.now); err != nil {
 				t.Fatal(err)
@@ -270,6 +291,8 @@ func TestRefusalsProveNothingAboutARelayedPeer(t *testing.T) {
 			t.Errorf("%s after it had a relay, the peer is %s, want the closed connection to prove it dead: %t",
 				since, a.Held(id).State, wantDead)
 		}
+
+		// In both cases, the peer is declared dead eventually.
 		nw.advance(10 * time.Second)
 		i := slices.IndexFunc(a.events, func(n Notice) bool { return n.Kind == KindDead })
 		if i < 0 || strings.Contains(a.events[i].Detail, "refused") != wantDead {
@@ -287,7 +310,8 @@ func TestOneTesterIsReachedDirectly(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		b.peers[name].Relays = []view.Relay{{Address: "198.51.100.1:1"}}
 	}
-	if b.runReachTest(failsAt("direct")); !b.Snapshot(startTime).Relay.Needed {
+	b.runReachTest(failsAt("direct"))
+	if !b.Snapshot(startTime).Relay.Needed {
 		t.Error("the direct peer was not asked")
 	}
 }
@@ -300,11 +324,13 @@ func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
 	vm := nw.addNode("vm", acceptor, pki.Server) // it knows no address
 	record := vm.Contact()
 	vm.kill()
+	// A response without a heartbeat is that of a joining node that is about to exit.
 	acceptor.step(func() { acceptor.Meet(nw.now, record, JoinResponse{Contact: record}) })
-	if nw.advance(time.Minute); acceptor.Held(record.ID) != nil {
+	nw.advance(time.Minute)
+	if acceptor.Held(record.ID) != nil {
 		t.Error("the node is listed before it has started")
 	}
-	if len(acceptor.Reserve()) != 1 {
+	if len(acceptor.Reserve()) != 1 { // only the other server
 		t.Error("the node is cached, so a lone acceptor would count itself as isolated")
 	}
 	vm.start()
@@ -316,9 +342,10 @@ func TestAcceptorDialsANodeThatStartsLater(t *testing.T) {
 func TestSeedDialsDoNotHideACutOffCaller(t *testing.T) {
 	b := newBench(t, 1, "vm 10.1.0.1")
 	b.runReachTest(failsAt("nobody"))
-	now := startTime.Add(reachConfirm + time.Second)
+	now := startTime.Add(reachConfirm + time.Second) // by now, a new active peer should have called
 	vm := b.peers["vm"]
-	if b.Receive(now, vm.ID, JoinRequest{Contact: vm.Contact}); !b.reach.findDoubter(now) {
+	b.Receive(now, vm.ID, JoinRequest{Contact: vm.Contact})
+	if !b.reach.findDoubter(now) {
 		t.Error("the peer is not asked to test the node's addresses")
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// Reachability runs here without a machine. The node's only peer cannot connect to it and offers to relay.
+// Reachability runs here without a machine. The node's only peer cannot connect to it and offers to relay. The node
+// takes that peer as its relay, announces it once it is up, and withdraws it when it fails.
 func TestFailedReachTestLeadsToARelay(t *testing.T) {
 	h := newFakeHost()
 	relay := h.admit("relay", h.record)

@@ -50,8 +50,8 @@ func TestBroadcastOfACutOffClient(t *testing.T) {
 	}
 }
 
-// After a clock that was ahead is corrected, new broadcasts must not continue from the future number, which every
-// peer would reject.
+// A broadcast's number follows its sender's clock. After a clock that was an hour fast is corrected, new broadcasts
+// must not continue from the number in the future, which every peer would reject.
 func TestBroadcastAfterTheClockWasSetBack(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	broadcast := func(now time.Time, name string) {
@@ -76,6 +76,7 @@ func TestBackdatedBroadcastsAreRateLimited(t *testing.T) {
 	testenv.Long(t)
 	nw, a, b := convergedPair(t)
 	rogue := nw.addNode("rogue", a, pki.Server)
+	// Every minute for an hour, the rogue sends a whole quota of broadcasts that expire a second later.
 	for range 60 {
 		var list []broadcasts.Sealed
 		for i := range broadcasts.MaxOfOne {
@@ -85,9 +86,12 @@ func TestBackdatedBroadcastsAreRateLimited(t *testing.T) {
 		b.step(func() { b.Receive(nw.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: list}}) })
 		nw.advance(time.Minute)
 	}
+	// An honest member gets 6 quotas in an hour, and the rogue may get four times as many.
 	if n := len(b.deliveredBroadcasts()); n > 24*broadcasts.MaxOfOne {
 		t.Errorf("delivered %d broadcasts of one member in an hour, want at most %d", n, 24*broadcasts.MaxOfOne)
 	}
+
+	// The honest member a uses its whole quota six times.
 	b.events = nil
 	for range 6 {
 		for range broadcasts.MaxOfOne {
@@ -108,7 +112,7 @@ func TestBackdatedBroadcastsAreRateLimited(t *testing.T) {
 }
 
 // A compromised node broadcasts and is evicted. A member that pulls later does not get the broadcast, because it may
-// not know of the eviction yet.
+// not know of the eviction yet. After a vouch for the sender, the broadcast is passed on again.
 func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 	nw := convergedNetwork(t, 3, 3, 5*time.Second)
 	a, thief, late := nw.nodes[0], nw.nodes[1], nw.nodes[2]
@@ -118,23 +122,25 @@ func TestBroadcastOfTheEvictedIsNotPassedOn(t *testing.T) {
 		}
 	})
 	nw.advance(time.Second)
-	pulled := func() int {
+	countPulled := func() int {
 		return len(a.Receive(nw.now, late.ID(), PullRequest{Kind: Broadcasts}).(PullResponse).Broadcasts)
 	}
 	a.planAndRule(RuleRequest{Peer: thief.ID()})
-	if pulled() != 0 {
+	if countPulled() != 0 {
 		t.Error("the broadcast is passed on after its sender was evicted")
 	}
 	a.planAndRule(RuleRequest{Peer: thief.ID(), Vouch: true})
-	if pulled() != 1 {
+	if countPulled() != 1 {
 		t.Error("the broadcast is not passed on after its sender was reinstated")
 	}
 }
 
-// An evicted node broadcasts through a member that does not know of the eviction.
+// An evicted node broadcasts through a member that does not know of the eviction. A node that knows of it does not
+// deliver the broadcast.
 func TestRelayedBroadcastOfEvictedSenderIsDropped(t *testing.T) {
 	nw := convergedNetwork(t, 3, 3, 5*time.Second)
 	a, thief, relay := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+	// Without a step, the effects are not carried out, so the broadcast is not sent yet.
 	if err := thief.Broadcast(nw.now, "deploy", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -179,13 +185,14 @@ func TestBroadcastsSurviveRestarts(t *testing.T) {
 			}
 			nw.advance(time.Duration(nw.random.IntN(8000)) * time.Millisecond)
 			for _, a := range nw.nodes {
+				// Three in four running nodes stop, half of them gracefully.
 				if a.Machine == nil || nw.random.IntN(4) == 0 {
 					continue
 				}
 				if nw.random.IntN(2) == 0 {
 					a.step(func() { a.Leave(nw.now) })
 					if nw.random.IntN(2) == 0 {
-						a.disk.Heard = nil
+						a.disk.Heard = nil // it loses its list of delivered IDs
 					}
 				}
 				a.kill()
@@ -227,7 +234,8 @@ func TestRestartRevivesNoBroadcast(t *testing.T) {
 	if got := offeredAfter(broadcasts.Life); len(got) > 0 {
 		t.Errorf("offers %d expired broadcasts", len(got))
 	}
-	if nw.advance(10 * time.Second); len(a.disk.Broadcasts) > 0 {
+	nw.advance(10 * time.Second)
+	if len(a.disk.Broadcasts) > 0 {
 		t.Errorf("keeps %d expired broadcasts on disk", len(a.disk.Broadcasts))
 	}
 }

@@ -15,22 +15,25 @@ func TestCatchUpAfterAPartition(t *testing.T) {
 	nw := convergedNetwork(t, 4, 5, 10*time.Second)
 	away, rogue := nw.nodes[1], nw.nodes[2]
 	nw.partitioned = func(x, y *testNode) bool { return x == away || y == away }
-	side := []*testNode{rogue}
+	attackers := []*testNode{rogue}
 	for _, name := range []string{"x", "y", "z"} {
-		side = append(side, rogue.admitMember(name, pki.Server))
+		attackers = append(attackers, rogue.admitMember(name, pki.Server))
 	}
 	nw.advance(2 * awayAfter)
 	rogue.step(func() { testutil.NoError(t, rogue.Broadcast(nw.now, "deploy", nil)) })
+
+	// Now away reaches only the attackers, and each of them claims to have no records to pull.
 	nw.partitioned = func(x, y *testNode) bool {
-		return x == away && !slices.Contains(side, y) || y == away && !slices.Contains(side, x)
+		return (x == away && !slices.Contains(attackers, y)) || (y == away && !slices.Contains(attackers, x))
 	}
-	for _, x := range side {
+	for _, x := range attackers {
 		away.step(func() { away.Receive(nw.now, x.ID(), x.Greeting(nw.now)) })
 		away.step(func() { away.records.compareRecords(nw.now, nw.now, away.view.Get(x.ID()), Hashes{}) })
 	}
 	away.step(func() {
 		away.Receive(nw.now, rogue.ID(), PushRequest{Records: Records{Broadcasts: rogue.records.broadcasts.Missing(nil, nw.random)}})
 	})
+	// The first check comes before catchUpLimit, and the second after it.
 	for _, want := range []int{0, 1} {
 		nw.advance(catchUpLimit * 3 / 4)
 		if got := away.deliveredBroadcasts(); len(got) != want {
@@ -39,7 +42,7 @@ func TestCatchUpAfterAPartition(t *testing.T) {
 	}
 }
 
-// B9: however long a node was away, a broadcast does not overtake the grants that preceded it.
+// Requirement B9: however long a node was away, a broadcast does not overtake the grants that preceded it.
 func TestBroadcastsWaitForGrants(t *testing.T) {
 	for _, away := range []time.Duration{0, 20 * time.Second, 2 * awayAfter} {
 		nw, a, b := convergedPair(t)
@@ -52,6 +55,7 @@ func TestBroadcastsWaitForGrants(t *testing.T) {
 		nw.advance(away)
 		nw.partitioned = func(*testNode, *testNode) bool { return false }
 		a.step(func() { testutil.NoError(t, a.Broadcast(nw.now, "deploy", nil)) })
+		// Stop at the moment of delivery, when b must already have all grants.
 		for end := nw.now.Add(catchUpLimit); len(b.deliveredBroadcasts()) == 0 && nw.now.Before(end); {
 			nw.advance(time.Millisecond)
 		}
@@ -71,8 +75,10 @@ func TestPeerCannotHoldABroadcastForever(t *testing.T) {
 	b.step(func() {
 		b.Receive(nw.now, a.ID(), PushRequest{Hashes: Hashes{Grants: 7}, Records: Records{Broadcasts: a.records.broadcasts.All()}})
 	})
+	// The first check comes before catchUpLimit, and the second after it.
 	for want := range 2 {
-		if nw.advance(catchUpLimit * 3 / 4); len(b.deliveredBroadcasts()) != want {
+		nw.advance(catchUpLimit * 3 / 4)
+		if len(b.deliveredBroadcasts()) != want {
 			t.Errorf("delivered %q, want %d", b.deliveredBroadcasts(), want)
 		}
 	}
@@ -82,13 +88,17 @@ func TestPeerCannotHoldABroadcastForever(t *testing.T) {
 // must not end the catch-up, during which calls wait.
 func TestCatchUpAfterASuspension(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	queued, machine := ExchangeRequest{Hashes: a.records.recordHashes()}, b.Machine
+	queued := ExchangeRequest{Hashes: a.records.recordHashes()}
+	machine := b.Machine
 	nw.partitioned = func(*testNode, *testNode) bool { return true }
 	nw.advance(100 * time.Millisecond)
-	b.Machine = nil
+	b.Machine = nil // suspends b: it keeps its state, but gets no turns
 	a.grantRoles(a, web)
 	nw.advance(20 * time.Second)
-	b.Machine, nw.partitioned = machine, func(*testNode, *testNode) bool { return false }
+
+	// b resumes. It reads the old request, and its calls from before the suspension time out.
+	b.Machine = machine
+	nw.partitioned = func(*testNode, *testNode) bool { return false }
 	b.step(func() {
 		b.Receive(nw.now, a.ID(), queued)
 		for id, c := range b.calls {
@@ -106,20 +116,24 @@ func TestCatchUpAfterASuspension(t *testing.T) {
 	}
 }
 
+// A restarted node does not wait for a stopped peer that has been evicted, whether it learned of the eviction before
+// it stopped or learns of it afterward.
 func TestRestartDoesNotWaitForEvictedPeers(t *testing.T) {
-	for _, whileStopped := range []bool{false, true} {
+	for _, evictedWhileStopped := range []bool{false, true} {
 		nw := convergedNetwork(t, 1, 3, 10*time.Second)
-		root, provider, spare := nw.nodes[0], nw.nodes[1], nw.nodes[2].ID()
+		root, provider, evicted := nw.nodes[0], nw.nodes[1], nw.nodes[2].ID()
 		nw.nodes[2].kill()
-		if whileStopped {
+		if evictedWhileStopped {
 			provider.kill()
 		}
-		root.planAndRule(RuleRequest{Peer: spare})
+		root.planAndRule(RuleRequest{Peer: evicted})
 		nw.advance(100 * time.Millisecond)
 		provider.kill()
 		provider.start()
-		if nw.advance(time.Second); !provider.RolesSynchronized() {
-			t.Errorf("roles are not synchronized a second after the restart (evicted while the node was stopped: %t)", whileStopped)
+		nw.advance(time.Second)
+		if !provider.RolesSynchronized() {
+			t.Errorf("roles are not synchronized a second after the restart (evicted while the node was stopped: %t)",
+				evictedWhileStopped)
 		}
 	}
 }

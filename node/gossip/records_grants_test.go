@@ -29,6 +29,7 @@ func TestInterruptedPullOfGrants(t *testing.T) {
 		list[i] = pki.Grant{Chain: unknownID(i), Version: 1}
 	}
 	a.step(func() { testutil.NoError(t, a.SignGrants(nw.now, list...)) })
+	// The network fails as soon as b sends its second pull.
 	nw.partitioned = func(*testNode, *testNode) bool { return b.sent["GrantsRequest"] >= 2 }
 	nw.advance(10 * time.Second)
 	if b.sent["GrantsRequest"] < 2 || len(b.records.grants.All()) > 0 {
@@ -36,7 +37,8 @@ func TestInterruptedPullOfGrants(t *testing.T) {
 			len(b.records.grants.All()), b.sent["GrantsRequest"])
 	}
 	nw.partitioned = func(*testNode, *testNode) bool { return false }
-	if nw.advance(time.Minute); len(b.records.grants.All()) != len(list) {
+	nw.advance(time.Minute)
+	if len(b.records.grants.All()) != len(list) {
 		t.Errorf("%d grants were applied after the partition, want %d", len(b.records.grants.All()), len(list))
 	}
 }
@@ -46,7 +48,8 @@ func TestInterruptedPullOfGrants(t *testing.T) {
 func TestRolesAreSynchronizedAfterAStart(t *testing.T) {
 	for seed := range uint64(6) {
 		nw := convergedNetwork(t, seed, 6, 10*time.Second)
-		root, away, holder, isolated := nw.nodes[0], nw.nodes[1], nw.nodes[2], seed == 0
+		root, away, holder := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+		isolated := seed == 0 // away never reaches a peer other than holder
 		root.grantRoles(holder, web)
 		nw.advance(2 * saveSpacing)
 
@@ -57,8 +60,10 @@ func TestRolesAreSynchronizedAfterAStart(t *testing.T) {
 		root.grantRoles(holder, pki.Roles{})
 		nw.advance(time.Second)
 		nw.partitioned = func(x, y *testNode) bool {
-			return (x == away || y == away) && x != holder && y != holder || x != away && y != away
+			return ((x == away || y == away) && x != holder && y != holder) || (x != away && y != away)
 		}
+
+		// Unless it is isolated, away starts without grants, so only holder could give it the stale one.
 		away.disk.Grants = nil
 		if isolated {
 			away.disk.Grants = stale
@@ -68,7 +73,8 @@ func TestRolesAreSynchronizedAfterAStart(t *testing.T) {
 		if !isolated && away.rolesOf(holder) == web {
 			t.Fatal("a caller's grants count before the synchronization")
 		}
-		if nw.advance(3 * time.Second); !isolated {
+		nw.advance(3 * time.Second)
+		if !isolated {
 			nw.partitioned = func(*testNode, *testNode) bool { return false }
 		}
 		began := nw.now
@@ -86,21 +92,26 @@ func TestRolesAreSynchronizedAfterAStart(t *testing.T) {
 // In a network of three, a restarted node is synchronized before catchUpLimit only if both of its peers are running.
 func TestSynchronizationOfSmallNetworks(t *testing.T) {
 	nw := convergedNetwork(t, 1, 3, 10*time.Second)
-	for running, want := range []time.Duration{catchUpLimit, catchUpLimit, 0} {
+	// The index is the number of peers that are running.
+	for running, wantWait := range []time.Duration{catchUpLimit, catchUpLimit, 0} {
 		for i, a := range nw.nodes {
-			if a.kill(); i > 0 && i <= running {
+			a.kill()
+			if i > 0 && i <= running {
 				a.start()
 			}
 		}
 		first := nw.nodes[0]
 		first.start()
-		if nw.advance(catchUpLimit / 2); first.RolesSynchronized() != (want == 0) {
+		nw.advance(catchUpLimit / 2)
+		if first.RolesSynchronized() != (wantWait == 0) {
 			t.Errorf("with %d of 2 peers running, RolesSynchronized: got %t, want %t",
-				running, first.RolesSynchronized(), want == 0)
+				running, first.RolesSynchronized(), wantWait == 0)
 		}
 	}
 }
 
+// The root gives a role to the second node. Each of the three nodes emits one event that names the role and the
+// signer.
 func TestChangeOfRolesIsReported(t *testing.T) {
 	nw := convergedNetwork(t, 1, 3, 2*catchUpLimit)
 	nw.nodes[0].grantRoles(nw.nodes[1], web)
@@ -113,6 +124,8 @@ func TestChangeOfRolesIsReported(t *testing.T) {
 	}
 }
 
+// A restarted node is synchronized only once its peer has confirmed every table of access records, whichever comes
+// last.
 func TestSynchronizationNeedsEveryTable(t *testing.T) {
 	for first := range accessKinds {
 		nw := convergedNetwork(t, 1, 2, 10*time.Second)
@@ -120,7 +133,8 @@ func TestSynchronizationNeedsEveryTable(t *testing.T) {
 		a.kill()
 		a.start()
 		for i, kind := range slices.Concat(accessKinds[first:], accessKinds[:first]) {
-			if a.records.syncedWith(nw.now, nw.now, peer, kind); a.RolesSynchronized() != (i == len(accessKinds)-1) {
+			a.records.syncedWith(nw.now, nw.now, peer, kind)
+			if a.RolesSynchronized() != (i == len(accessKinds)-1) {
 				t.Errorf("after %d of %d tables, RolesSynchronized is %t, want true only after all",
 					i+1, len(accessKinds), a.RolesSynchronized())
 			}
@@ -137,16 +151,20 @@ func TestSecondVouchRevivesNoDiscardedGrant(t *testing.T) {
 		testutil.NoError(t, root.SignGrants(nw.now, pki.Grant{Chain: signer.chain.Hash(), Version: 1, MayGrant: web}))
 	})
 	for round := range 2 {
+		// The root is cut off, so the signer does not learn of its eviction and can still sign.
 		nw.partitioned = func(x, y *testNode) bool { return x == root || y == root }
 		root.planAndRule(RuleRequest{Peer: signer.ID()})
-		if nw.advance(5 * time.Second); round == 0 {
+		nw.advance(5 * time.Second)
+		if round == 0 {
 			signer.grantRoles(child, web)
 			signer.grantRoles(signer, web)
 		}
 		nw.advance(5 * time.Second)
 		root.planAndRule(RuleRequest{Peer: signer.ID(), Vouch: true})
 		nw.partitioned = func(*testNode, *testNode) bool { return false }
-		if nw.advance(2 * time.Minute); len(root.records.grants.All()) != 3 || root.rolesOf(child) == web || root.rolesOf(signer) == web {
+		nw.advance(2 * time.Minute)
+		// The root holds its own grant and the signer's two, which must give no role.
+		if len(root.records.grants.All()) != 3 || root.rolesOf(child) == web || root.rolesOf(signer) == web {
 			t.Errorf("after vouch %d: got %d grants and the roles %q and %q, want 3 grants and no role web",
 				round+1, len(root.records.grants.All()), root.rolesOf(child), root.rolesOf(signer))
 		}
@@ -157,7 +175,7 @@ func TestSecondVouchRevivesNoDiscardedGrant(t *testing.T) {
 // grant permanent.
 func TestIssuerKeepsTheGrantOfAUsedToken(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	token, _ := b.chain.Token(1)
+	token, _ := b.chain.Token(1) // the token with which a admitted b
 	g := pki.Grant{Signer: a.identity.Key(), Token: token, Version: pki.Ruling{}.Next(nw.now), Until: nw.now.Unix()}
 	a.step(func() { testutil.NoError(t, a.SignGrants(nw.now, g)) })
 	nw.advance(2 * time.Minute)

@@ -12,6 +12,7 @@ import (
 // A member whose records exceed the rate limit stays alive, also if it starts a new hash chain meanwhile.
 func TestHeartbeatsOutliveRateLimitedRecords(t *testing.T) {
 	const interval = 200 * time.Millisecond
+	// newChainAt is the index of the member record that starts a new hash chain, or -1 for none.
 	for name, newChainAt := range map[string]int{"one hash chain": -1, "a new hash chain": 22} {
 		t.Run(name, func(t *testing.T) {
 			nw := newNetwork(t, 1)
@@ -42,11 +43,13 @@ func TestHeartbeatsOutliveRateLimitedRecords(t *testing.T) {
 // A heartbeat that names another member record may belong to another hash chain. It raises no alarm,
 // and still counts toward the hash budget of its message.
 func TestUnverifiableHeartbeatsAreBounded(t *testing.T) {
-	const steps = 256
+	const steps = 256 // hashes that each unverifiable heartbeat costs
 	nw, a, b := convergedPair(t)
-	nw.strict = true
+	nw.strict = true // an alarm fails the test
 	c := a.fakeMember(1)
 	b.putMember(c, view.Alive)
+	// heardAfter pushes that many unverifiable heartbeats to b, followed by a new, valid one of a. It reports whether
+	// b has accepted the valid one.
 	heardAfter := func(unverifiable int) bool {
 		a.step(func() { a.timerHeartbeat(nw.now) })
 		req := PushRequest{Contacts: []*view.Contact{c, a.Contact()}}

@@ -32,7 +32,7 @@ func (tn *testNode) loseTables() {
 	tn.start()
 }
 
-// B9: a client restores the records that its server has lost. They apply all at once, whether they take one request
+// Requirement B9: a client restores the records that its server has lost. They apply all at once, whether they take one request
 // or several, and are offered again after another loss.
 func TestClientOffersWhatItsServerLacks(t *testing.T) {
 	for _, kind := range accessKinds {
@@ -42,6 +42,7 @@ func TestClientOffersWhatItsServerLacks(t *testing.T) {
 				if restore > 0 {
 					hub.loseTables()
 				}
+				// Stop as soon as the server has any record, when it must have all of them.
 				for end := hub.nw.now.Add(10 * time.Second); recordCases[kind].held(hub) == 0 && hub.nw.now.Before(end); {
 					hub.nw.advance(5 * time.Millisecond)
 				}
@@ -50,22 +51,27 @@ func TestClientOffersWhatItsServerLacks(t *testing.T) {
 				}
 			}
 			hub.nw.advance(time.Second)
-			if client.countRequests(2 * time.Minute); client.sent[kindNames[kind]+"Request"] > 0 {
+			client.countRequests(2 * time.Minute)
+			if client.sent[kindNames[kind]+"Request"] > 0 {
 				t.Errorf("%s: the client keeps sending requests after the server has the records: %v", kindNames[kind], client.sent)
 			}
 		}
 	}
 }
 
+// An offer that a partition interrupts applies no grant. The client repeats it afterward, and all grants apply.
 func TestInterruptedOfferIsRepeated(t *testing.T) {
 	hub, _ := restoredHub(t, Grants, 200)
+	// The network fails as soon as the server has staged the first batch.
 	hub.nw.partitioned = func(*testNode, *testNode) bool { return len(hub.records.staged.in(awaitingOffer)) > 0 }
-	if hub.nw.advance(10 * time.Second); len(hub.records.staged.in(awaitingOffer)) != 1 || len(hub.records.grants.All()) > 0 {
+	hub.nw.advance(10 * time.Second)
+	if len(hub.records.staged.in(awaitingOffer)) != 1 || len(hub.records.grants.All()) > 0 {
 		t.Fatalf("got %d incomplete offers and %d applied grants, want 1 and 0",
 			len(hub.records.staged.in(awaitingOffer)), len(hub.records.grants.All()))
 	}
 	hub.nw.partitioned = func(*testNode, *testNode) bool { return false }
-	if hub.nw.advance(15 * time.Second); len(hub.records.grants.All()) != 200 {
+	hub.nw.advance(15 * time.Second)
+	if len(hub.records.grants.All()) != 200 {
 		t.Errorf("got %d grants after the partition, want 200", len(hub.records.grants.All()))
 	}
 }
@@ -75,8 +81,10 @@ func TestOffersAreLimited(t *testing.T) {
 	hub, client := restoredHub(t, Grants, 1)
 	batch := Records{Grants: client.records.grants.All()}
 	client.kill()
-	accepts := func(from, offset, total int) bool {
-		resp := hub.Receive(hub.nw.now, unknownID(from), PullRequest{Kind: Grants, Offered: batch, Offset: offset, Total: total})
+	// accepts sends one grant from the numbered caller, at an offset in an offer of total grants. It reports whether
+	// the server has accepted that batch.
+	accepts := func(caller, offset, total int) bool {
+		resp := hub.Receive(hub.nw.now, unknownID(caller), PullRequest{Kind: Grants, Offered: batch, Offset: offset, Total: total})
 		return len(resp.(PullResponse).Wanted) > 0
 	}
 	if accepts(0, 0, roles.Max+1) || accepts(0, 1, 2) {
@@ -90,7 +98,8 @@ func TestOffersAreLimited(t *testing.T) {
 	if len(hub.records.grants.All()) > 0 || !accepts(2*maxOffers, 0, 1) {
 		t.Error("incomplete offers were applied, or blocked an offer that fits into one request")
 	}
-	if hub.nw.advance(collectLimit + 5*time.Second); len(hub.records.staged.in(awaitingOffer)) > 0 {
+	hub.nw.advance(collectLimit + 5*time.Second)
+	if len(hub.records.staged.in(awaitingOffer)) > 0 {
 		t.Errorf("%d abandoned offers remain", len(hub.records.staged.in(awaitingOffer)))
 	}
 }
@@ -105,25 +114,30 @@ func TestOffersDoNotCountTowardCatchingUp(t *testing.T) {
 	a.nw.advance(10 * time.Second)
 	b.kill()
 	a.loseTables()
-	if a.nw.advance(catchUpLimit - time.Second); a.rolesOf(b) != web || a.RolesSynchronized() {
+	a.nw.advance(catchUpLimit - time.Second)
+	if a.rolesOf(b) != web || a.RolesSynchronized() {
 		t.Errorf("got the roles %q and synchronized %t, want %q and false", a.rolesOf(b), a.RolesSynchronized(), web)
 	}
 }
 
+// A client does not offer its grants to a server whose version does not accept offers, so that server stays without
+// them.
 func TestOlderServerGetsNoOffer(t *testing.T) {
 	hub, _ := restoredHub(t, Grants, 1)
 	hub.lacks = view.FeatureRecordOffers
 	hub.loseTables()
-	if hub.nw.advance(time.Minute); len(hub.records.grants.All()) > 0 {
+	hub.nw.advance(time.Minute)
+	if len(hub.records.grants.All()) > 0 {
 		t.Error("the client has made an offer")
 	}
 }
 
-// B9: a removal reaches a member whose active peers all have a version without grants.
+// Requirement B9: a new grant, which could be a removal, reaches a member whose active peers all have a version without grants.
 func TestGrantsBypassOlderPeers(t *testing.T) {
 	for _, mode := range []pki.Mode{pki.Client, pki.Server} {
 		nw := convergedNetwork(t, 2, 1+ClientServers, 10*time.Second)
 		root := nw.nodes[0]
+		// Every server but the root acts as an older version, which neither advertises nor pulls grants.
 		for _, old := range nw.nodes[1:] {
 			old.kill()
 			old.lacks = view.FeatureGrants | view.FeatureRecordOffers
@@ -138,11 +152,13 @@ func TestGrantsBypassOlderPeers(t *testing.T) {
 		limit := 3 * time.Second
 		if mode == pki.Server { // as if neither had a free slot
 			root.deactivate(member.ID())
-			root.peerState(member.ID()).next, member.peerState(root.ID()).next = nw.now.Add(time.Hour), nw.now.Add(time.Hour)
+			root.peerState(member.ID()).next = nw.now.Add(time.Hour)
+			member.peerState(root.ID()).next = nw.now.Add(time.Hour)
 			limit += crossCheckEvery
 		}
 		root.grantRoles(root, web)
-		if nw.advance(limit); member.rolesOf(root) != web {
+		nw.advance(limit)
+		if member.rolesOf(root) != web {
 			t.Errorf("a member in %s mode lacks the grant after %s", mode, limit)
 		}
 	}

@@ -79,7 +79,8 @@ func TestDescendantsContradictNoRejection(t *testing.T) {
 	}
 }
 
-// A member that was never reinstated believes its ancestor, because the others may not know yet.
+// A member that was never reinstated keeps believing its ancestor's rejection while other peers accept its calls,
+// because those peers may not know of the eviction yet.
 func TestFirstRejectionOutlastsAcceptance(t *testing.T) {
 	nw := convergedNetwork(t, 3, 4, 5*time.Second)
 	root, member := nw.nodes[0].ID(), nw.nodes[1]

@@ -29,15 +29,17 @@ func (tn *testNode) evictionsOfUnknown(n int) (list []rulings.Sealed) {
 // replacements for them. A member that is evicted before and after a retirement is never admitted in between, on any node.
 func TestRetirementReadmitsNobody(t *testing.T) {
 	for _, c := range []struct {
-		// carried is the number of evictions to replace, used the size of the table, and limit its capacity.
-		name                        string
-		carried, used, limit, seeds int
+		name    string
+		carried int // evictions that the retirement has to replace
+		used    int // records in the table
+		limit   int // capacity of the table
+		seeds   int
 	}{
-		{"one push", 8, 16, 16, 2},
-		{"more than a burst of pushes", records.PushBurst + 6, 80, 80, 3},
-		{"several pulls", 200, 210, 210, 3},
-		{"several pulls with free space", 200, 210, rulings.Max, 3},
-		{"more hashes than a pull can list", 250, rulings.Max, rulings.Max, 1},
+		{name: "one push", carried: 8, used: 16, limit: 16, seeds: 2},
+		{name: "more than a burst of pushes", carried: records.PushBurst + 6, used: 80, limit: 80, seeds: 3},
+		{name: "several pulls", carried: 200, used: 210, limit: 210, seeds: 3},
+		{name: "several pulls with free space", carried: 200, used: 210, limit: rulings.Max, seeds: 3},
+		{name: "more hashes than a pull can list", carried: 250, used: rulings.Max, limit: rulings.Max, seeds: 1},
 	} {
 		for seed := range uint64(c.seeds) {
 			t.Run(fmt.Sprint(c.name, "/", seed), func(t *testing.T) {
@@ -52,6 +54,8 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				kept, deep := retired.admitMember("kept", pki.Server), away.admitMember("deep", pki.Server)
 				members := []*testNode{root, away, kept, deep, root.admitMember("client", pki.Client)}
 
+				// Give every node the same table. Each call of evict admits a new member below parent, and has signer
+				// evict it.
 				var evicted []pki.Chain
 				var table []rulings.Sealed
 				evict := func(signer, parent *testNode) {
@@ -71,11 +75,12 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 				for _, tn := range nw.nodes {
 					tn.step(func() { tn.records.takeRulings(nw.now, retired.ID(), table) })
 				}
-				nw.advance(records.PushBurst * time.Second)
+				nw.advance(records.PushBurst * time.Second) // lets the rate limits for pushes recover
 				retirement := RuleRequest{Peer: retired.ID(), KeepOthers: true, Force: true}
 				retired.kill()
 				away.kill()
 
+				// After every step of any node, check the size of its pulls, and that it admits no evicted member.
 				checked := map[*pki.Rulings]bool{}
 				nw.afterStep = func(tn *testNode) {
 					for _, call := range tn.calls {
@@ -93,6 +98,8 @@ func TestRetirementReadmitsNobody(t *testing.T) {
 						}
 					}
 				}
+
+				// The root signs the retirement while away is stopped, so away has to pull it.
 				signed := lists.Map(testutil.Must(root.Plan(nw.now, retirement, nil)).Rulings, func(r pki.Ruling) pki.Envelope { return root.signRuling(r).Statement })
 				root.step(func() { testutil.NoError(t, root.Rule(nw.now, signed...)) })
 				nw.advance(time.Second)
@@ -122,10 +129,13 @@ type partialRetirement struct {
 	all, part                     []rulings.Sealed
 }
 
-// newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew.
+// newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew. The
+// peer's version omits the feature flags in peerLacks. If reinstate is set, the retirement is meant to readmit stolen.
+// Otherwise, the test fails after any step in which member admits stolen.
 func newPartialRetirement(t *testing.T, peerLacks uint32, skew time.Duration, reinstate bool) partialRetirement {
 	nw := convergedNetwork(t, 1, 4, 5*time.Second)
-	root, r := nw.nodes[0], partialRetirement{nw: nw, retired: nw.nodes[1], peer: nw.nodes[2], member: nw.nodes[3]}
+	root := nw.nodes[0]
+	r := partialRetirement{nw: nw, retired: nw.nodes[1], peer: nw.nodes[2], member: nw.nodes[3]}
 	r.peer.kill()
 	r.peer.lacks = peerLacks
 	r.peer.start()
@@ -151,16 +161,21 @@ func newPartialRetirement(t *testing.T, peerLacks uint32, skew time.Duration, re
 // mustApplyWithin advances time by d, and checks that member has then applied the retirement.
 func (r partialRetirement) mustApplyWithin(t *testing.T, d time.Duration) {
 	t.Helper()
-	if r.nw.advance(d); r.member.records.checkChain(r.nw.now, r.retired.chain) == nil {
+	r.nw.advance(d)
+	if r.member.records.checkChain(r.nw.now, r.retired.chain) == nil {
 		t.Error("the retired member is still admitted")
 	}
 }
 
-// Version 0.4 pushes and applies the records of a retirement in parts, and in any order.
+// Version 0.4 pushes and applies the records of a retirement in parts, and in any order. A node that gets only the
+// last part from such a peer waits for the rest, and meanwhile does not readmit the evicted member. If there is no
+// rest, it applies the retirement after retirementSpread.
 func TestPartOfRetirementFromOlderPeer(t *testing.T) {
 	for name, c := range map[string]struct {
-		peerHasAll, reinstate bool
-		skew, within          time.Duration
+		peerHasAll bool // when the member pulls; otherwise, the peer gets the rest a second later
+		reinstate  bool
+		skew       time.Duration // of the signer's clock
+		within     time.Duration // until the retirement must have been applied
 	}{
 		"the peer pushes a part":          {peerHasAll: true, within: time.Second},
 		"the peer holds only a part":      {within: retirementSpread / 2},
@@ -181,7 +196,9 @@ func TestPartOfRetirementFromOlderPeer(t *testing.T) {
 	}
 }
 
-// Pushes can be lost or overtake each other, and the node cannot ask a sender behind a firewall for the rest.
+// Pushes can be lost or overtake each other, and the node cannot ask a sender behind a firewall for the rest. The node
+// holds the part that it has, and applies it as soon as the rest is pushed, or after retirementSpread if there is no
+// rest.
 func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
 	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
 		for _, reinstate := range []bool{false, true} {
@@ -198,14 +215,15 @@ func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
 					r.mustApplyWithin(t, 3*time.Second)
 					return
 				}
-				r.member.receiveRulings(r.peer, r.all[:len(r.all)-1]...)
+				r.member.receiveRulings(r.peer, r.all[:len(r.all)-1]...) // the rest
 				r.mustApplyWithin(t, 0)
 			})
 		}
 	}
 }
 
-// Version 0.4 makes no offers, so behind a firewall its push can be the only way in which records arrive.
+// Version 0.4 makes no offers, so behind a firewall its push can be the only way in which records arrive. In each
+// case, the node must apply a retirement that such a peer has pushed, although it cannot pull from that peer.
 func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 	t.Run("the pull fails", func(t *testing.T) {
 		for _, reinstate := range []bool{false, true} {
@@ -237,6 +255,7 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 	t.Run("the node is catching up and cannot wait", func(t *testing.T) {
 		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
 		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+		// The node resumed so long ago that a retirement has no time left to wait.
 		r.member.records.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
 		r.member.receiveRulings(r.peer, r.part...)
 		r.mustApplyWithin(t, 0)
@@ -249,6 +268,7 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 		peer.start()
 		nw.advance(time.Minute)
 		nw.partitioned = func(*testNode, *testNode) bool { return true }
+		// The first push waits for grants. The second adds an eviction of other, which must not be lost either.
 		member.receiveRulings(peer, root.signRuling(plan.Rulings[0]))
 		member.receiveRulings(peer, root.signRuling(plan.Rulings[0]), root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
 		nw.advance(2 * CallTimeout)
@@ -261,11 +281,12 @@ func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
 }
 
 // A node does not apply a partial retirement at a restart if the peer answers pulls or makes offers, because it will
-// get the whole retirement afterward. The assertion is in the afterStep of newPartialRetirement.
+// get the whole retirement afterward. newPartialRetirement fails the test if the node ever readmits the evicted member.
 func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
 	for name, c := range map[string]struct {
-		lacks        uint32
-		cut, unknown bool
+		lacks   uint32 // the feature flags that the peer omits
+		cut     bool   // the network is partitioned
+		unknown bool   // the push comes from an ID that is not in the view
 	}{
 		"the peer makes offers":       {cut: true},
 		"the peer answers pulls":      {lacks: view.FeatureRecordOffers},
@@ -279,7 +300,8 @@ func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
 				r.peer = &testNode{Machine: &Machine{id: unknownID(0)}}
 			}
 			r.member.receiveRulings(r.peer, r.part...)
-			if r.nw.advance(time.Second); len(r.member.records.staged.in(awaitingReplacements)) == 0 {
+			r.nw.advance(time.Second)
+			if len(r.member.records.staged.in(awaitingReplacements)) == 0 {
 				t.Fatal("the retirement does not wait")
 			}
 			r.member.restart()
@@ -301,17 +323,21 @@ func (tn *testNode) restart() {
 }
 
 // A waiting retirement is not applied at its deadline while a pull that brings the rest is in progress.
+// newPartialRetirement fails the test if the node ever readmits the evicted member.
 func TestWaitingRetirementYieldsToPull(t *testing.T) {
 	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, false)
 	r.member.receiveRulings(r.peer, r.part...)
 	r.nw.advance(retirementSpread - 100*time.Millisecond)
+	// Just before the deadline, another push starts a slow pull, which ends after the deadline.
 	r.nw.latency = func(*rand.Rand) time.Duration { return 700 * time.Millisecond }
 	r.peer.records.rulings.Take(r.nw.now, r.all)
 	r.member.receiveRulings(r.peer, r.part...)
 	r.mustApplyWithin(t, 2*time.Second)
 }
 
-// A node that has joined later, or is in a large network, has no chain by which to notice a readmission.
+// A node that has joined later, or is in a large network, does not know the chain of the evicted member, and so cannot
+// see that part of a retirement would readmit it. It must still wait for the rest, and then apply the retirement.
+// newPartialRetirement fails the test if the node ever readmits the evicted member.
 func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 	for name, prepare := range map[string]func(partialRetirement){
 		"the retired member has evicted it": func(partialRetirement) {},
@@ -356,7 +382,8 @@ func TestWaitingRetirementAppliesDuringCatchUp(t *testing.T) {
 	r.mustApplyWithin(t, catchUpLimit-time.Second)
 }
 
-// An eviction that a node receives together with the retirement that voids it has never been in force there.
+// An eviction that a node receives together with the retirement that voids it has never been in force there. The node
+// therefore applies the retirement at once, without waiting for a replacement.
 func TestNewNodeDelaysNoRetirement(t *testing.T) {
 	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
 	r.peer.records.rulings.Take(r.nw.now, r.all)
@@ -368,12 +395,18 @@ func TestNewNodeDelaysNoRetirement(t *testing.T) {
 // A peer that fills the queue of waiting retirements blocks no eviction, and other retirements never wait.
 func TestWaitingRetirementsAreLimited(t *testing.T) {
 	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
-	root, unknown, retirement := r.nw.nodes[0], &testNode{Machine: &Machine{id: unknownID(0)}}, r.part[0].Ruling
+	root := r.nw.nodes[0]
+	unknown := &testNode{Machine: &Machine{id: unknownID(0)}} // a sender that the member cannot pull from
+	retirement := r.part[0].Ruling
+
+	// The first retirement waits. That of r.peer voids no eviction, so it applies at once.
 	r.member.receiveRulings(unknown, r.part...)
 	r.member.receiveRulings(unknown, root.signRuling(pki.Ruling{Node: r.peer.ID(), Version: 1, Out: true, Kept: retirement.Kept}))
 	if r.member.records.checkChain(r.nw.now, r.peer.chain) == nil {
 		t.Error("a retirement that readmits nobody waits")
 	}
+
+	// Newer versions of the first retirement fill the queue. The last does not fit, and applies at once.
 	for i := range maxWaitingRetirements {
 		if r.member.records.checkChain(r.nw.now, r.retired.chain) != nil {
 			t.Fatalf("one of %d waiting retirements was applied", i+1)
@@ -382,7 +415,8 @@ func TestWaitingRetirementsAreLimited(t *testing.T) {
 		r.member.receiveRulings(unknown, root.signRuling(retirement))
 	}
 	r.mustApplyWithin(t, 0)
-	if r.nw.advance(2 * retirementSpread); len(r.member.records.staged.in(awaitingReplacements)) > 0 {
+	r.nw.advance(2 * retirementSpread)
+	if len(r.member.records.staged.in(awaitingReplacements)) > 0 {
 		t.Errorf("%d retirements still wait", len(r.member.records.staged.in(awaitingReplacements)))
 	}
 }
@@ -390,9 +424,9 @@ func TestWaitingRetirementsAreLimited(t *testing.T) {
 // A peer that never ends a series of pulls delays no other eviction, and its records apply at the limit.
 func TestEndlessPullOfRevocationRecords(t *testing.T) {
 	for name, c := range map[string]struct {
-		delay    time.Duration
-		held     bool
-		maxPulls int
+		delay    time.Duration // of each response
+		held     bool          // the node already has the records that the peer sends
+		maxPulls int           // within which a limit on records or time must end the series
 	}{
 		"new records":  {maxPulls: 120},
 		"held records": {held: true, maxPulls: 200},
@@ -405,17 +439,19 @@ func TestEndlessPullOfRevocationRecords(t *testing.T) {
 			if c.held {
 				a.receiveRulings(peer, batch...)
 			}
-			series := &call{to: peer.ID(), req: PullRequest{Kind: Rulings}}
-			for pulls := 0; series != nil; pulls++ {
+
+			// Answer each pull with the same full batch, until the node makes no further one.
+			pull := &call{to: peer.ID(), req: PullRequest{Kind: Rulings}}
+			for pulls := 0; pull != nil; pulls++ {
 				if pulls == c.maxPulls {
 					t.Fatalf("the series continues after %d pulls", pulls)
 				}
 				nw.now = nw.now.Add(c.delay)
 				clear(a.calls)
-				a.records.pulled(nw.now, series, PullResponse{Kind: Rulings, Records: Records{Rulings: batch}})
-				series = nil
+				a.records.pulled(nw.now, pull, PullResponse{Kind: Rulings, Records: Records{Rulings: batch}})
+				pull = nil
 				for _, next := range a.records.staged.pulling() {
-					series = next.call
+					pull = next.call
 				}
 				a.receiveRulings(root, root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
 				if a.stateOf(other.ID()) != view.Evicted {
@@ -447,7 +483,7 @@ func newRetirementWithRole(t *testing.T) (nw *testNetwork, retired, kept *testNo
 
 // A member that holds a role before and after a retirement never loses it in between, on any node.
 func TestRetirementInterruptsNoRole(t *testing.T) {
-	for name, absent := range map[string]int{"the grants are pushed": 0, "the grants need several pulls": 250} {
+	for name, extraGrants := range map[string]int{"the grants are pushed": 0, "the grants need several pulls": 250} {
 		t.Run(name, func(t *testing.T) {
 			nw, retired, kept, plan := newRetirementWithRole(t)
 			nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(30)) * time.Millisecond }
@@ -459,7 +495,7 @@ func TestRetirementInterruptsNoRole(t *testing.T) {
 				}
 			}
 			grants := plan.Unsigned()
-			for i := range absent {
+			for i := range extraGrants {
 				grants = append(grants, pki.Grant{Chain: unknownID(i), Version: 1})
 			}
 			root.step(func() {
@@ -480,12 +516,14 @@ func TestRetirementInterruptsNoRole(t *testing.T) {
 	}
 }
 
+// A retirement that would change roles waits for the sender's grants. If the pull of those fails, it applies anyway.
 func TestRetirementAppliesIfPullOfGrantsFails(t *testing.T) {
 	nw, retired, _, plan := newRetirementWithRole(t)
 	root, member := nw.nodes[0], nw.nodes[2]
 	nw.partitioned = func(*testNode, *testNode) bool { return true }
 	member.receiveRulings(root, root.signRuling(plan.Rulings[0]))
-	if nw.advance(2 * CallTimeout); member.records.checkChain(nw.now, retired.chain) == nil {
+	nw.advance(2 * CallTimeout)
+	if member.records.checkChain(nw.now, retired.chain) == nil {
 		t.Error("the retired member is still admitted")
 	}
 }

@@ -113,24 +113,24 @@ func TestReplayedEvictionIsIgnored(t *testing.T) {
 // The node skips those, whether or not it knew them, and accepts the rest of the message.
 func TestEvictedMemberRecordDoesNotSpoilMessage(t *testing.T) {
 	nw := convergedNetwork(t, 6, 4, 5*time.Second)
-	a, b, c, old := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
-	a.planAndRule(RuleRequest{Peer: b.ID()})
-	nw.waitFor(2*time.Second, allListAs(b, view.Evicted, a, c))
-	descendant := b.fakeMember(1) // admitted by the evicted member, and unknown so far
-	newer := *b.Contact()
+	root, evicted, receiver, olderPeer := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
+	root.planAndRule(RuleRequest{Peer: evicted.ID()})
+	nw.waitFor(2*time.Second, allListAs(evicted, view.Evicted, root, receiver))
+	descendant := evicted.fakeMember(1) // admitted by the evicted member, and unknown so far
+	newer := *evicted.Contact()
 	newer.Sequence++
 	for i, deliver := range []func(list ...*view.Contact){
-		func(list ...*view.Contact) { c.Receive(nw.now, old.ID(), PushRequest{Contacts: list}) },
-		func(list ...*view.Contact) { c.Introduce(nw.now, old.ID(), list) },
+		func(list ...*view.Contact) { receiver.Receive(nw.now, olderPeer.ID(), PushRequest{Contacts: list}) },
+		func(list ...*view.Contact) { receiver.Introduce(nw.now, olderPeer.ID(), list) },
 	} {
-		good := a.fakeMember(10 + i)
-		c.step(func() { deliver(&newer, descendant, good) })
-		if c.view.Get(good.ID) == nil {
+		good := root.fakeMember(10 + i)
+		receiver.step(func() { deliver(&newer, descendant, good) })
+		if receiver.view.Get(good.ID) == nil {
 			t.Errorf("message %d: the valid member record after the evicted ones was lost", i)
 		}
-		if c.view.Get(descendant.ID) != nil || c.stateOf(b.ID()) != view.Evicted {
+		if receiver.view.Get(descendant.ID) != nil || receiver.stateOf(evicted.ID()) != view.Evicted {
 			t.Errorf("message %d: the evicted member is %s and its descendant has the entry %v, want evicted and none",
-				i, c.stateOf(b.ID()), c.view.Get(descendant.ID))
+				i, receiver.stateOf(evicted.ID()), receiver.view.Get(descendant.ID))
 		}
 	}
 }
@@ -138,6 +138,7 @@ func TestEvictedMemberRecordDoesNotSpoilMessage(t *testing.T) {
 // One revocation record evicts more members than view.MaxFallen, as when hundreds joined with an evicted token.
 func TestHundredsAreEvictedAtOnce(t *testing.T) {
 	nw, a, b := convergedPair(t)
+	// The fake members carry b's chain, so the eviction of b covers them all.
 	for i := range view.MaxFallen + 50 {
 		a.putMember(b.fakeMember(i), view.Alive)
 	}
@@ -147,7 +148,7 @@ func TestHundredsAreEvictedAtOnce(t *testing.T) {
 			t.Fatalf("%s is %s, want evicted", e.Name, e.State)
 		}
 	}
-	nw.advance(time.Minute)
+	nw.advance(time.Minute) // the harness checks its invariants meanwhile
 }
 
 // During a partition, each half evicts on its own: different members, the same member, and one that the other half
@@ -156,31 +157,31 @@ func TestRevocationRecordsConvergeAfterPartition(t *testing.T) {
 	nw := newNetwork(t, 7)
 	nw.startServers(6)
 	left := nw.nodes[:3]
-	a, d := nw.nodes[0], nw.nodes[3]
-	child := nw.addNode("low", d, pki.Server) // admitted by d
-	child.step(func() { child.Introduce(nw.now, d.ID(), []*view.Contact{d.Contact()}) })
+	root, rightSigner := nw.nodes[0], nw.nodes[3]
+	child := nw.addNode("low", rightSigner, pki.Server) // on the right side, like its nominator
+	child.step(func() { child.Introduce(nw.now, rightSigner.ID(), []*view.Contact{rightSigner.Contact()}) })
 	nw.waitFor(20*time.Second, nw.allAlive)
 	nw.strict = false
 	nw.partitioned = func(x, y *testNode) bool { return slices.Contains(left, x) != slices.Contains(left, y) }
 	nw.advance(time.Minute)
-	a.planAndRule(RuleRequest{Peer: nw.nodes[1].ID()})
-	a.planAndRule(RuleRequest{Peer: child.ID()})
-	a.planAndRule(RuleRequest{Peer: nw.nodes[5].ID()})
-	d.planAndRule(RuleRequest{Peer: child.ID(), Reason: "by who let it in"})
-	d.planAndRule(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Reason: "by mistake"})
+	root.planAndRule(RuleRequest{Peer: nw.nodes[1].ID()})
+	root.planAndRule(RuleRequest{Peer: child.ID()})
+	root.planAndRule(RuleRequest{Peer: nw.nodes[5].ID()})
+	rightSigner.planAndRule(RuleRequest{Peer: child.ID(), Reason: "by who let it in"})
+	rightSigner.planAndRule(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Reason: "by mistake"})
 	nw.advance(time.Minute)
-	d.planAndRule(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Vouch: true})
+	rightSigner.planAndRule(RuleRequest{Peer: nw.nodes[5].ID(), Founder: true, Vouch: true})
 	nw.advance(time.Minute)
 	nw.partitioned = func(_, _ *testNode) bool { return false }
 	nw.waitFor(2*time.Minute, func() string {
 		for _, x := range nw.nodes {
-			if x.records.rulings.Hash() != a.records.rulings.Hash() {
+			if x.records.rulings.Hash() != root.records.rulings.Hash() {
 				return x.name + " holds different revocation records"
 			}
 		}
 		return ""
 	})
-	members := []*testNode{a, nw.nodes[2], d, nw.nodes[4]}
+	members := []*testNode{root, nw.nodes[2], rightSigner, nw.nodes[4]}
 	for _, evicted := range []*testNode{nw.nodes[1], child, nw.nodes[5]} {
 		if missing := allListAs(evicted, view.Evicted, members...)(); missing != "" {
 			t.Error(missing)
@@ -195,11 +196,16 @@ func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 	var all []rulings.Sealed
 	for i := range 48 { // two for each signer, subject, version and verdict
 		signer := []*testNode{a, b}[i%2]
-		all = append(all, signer.signRuling(pki.Ruling{Node: unknownID(i / 2 % 3), Version: uint64(1 + i/6%2), Out: i/12%2 == 0, Reason: fmt.Sprint(i / 24)}))
+		all = append(all, signer.signRuling(pki.Ruling{
+			Node:    unknownID(i / 2 % 3), // three subjects
+			Version: uint64(1 + i/6%2),    // 1 or 2
+			Out:     i/12%2 == 0,          // an eviction or a vouch
+			Reason:  fmt.Sprint(i / 24),   // makes the two copies differ
+		}))
 	}
-	first := rulings.New(pki.Key{}, nil)
-	first.Take(nw.now, all)
-	for _, s := range first.All() {
+	reference := rulings.New(pki.Key{}, nil)
+	reference.Take(nw.now, all)
+	for _, s := range reference.All() {
 		if !s.Out || s.Version != 2 {
 			t.Errorf("the table holds %+v, want the eviction of version 2", s.Ruling)
 		}
@@ -211,8 +217,8 @@ func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 		for part := range slices.Chunk(all, 1+r.IntN(len(all))) {
 			other.Take(nw.now, part)
 		}
-		if other.Hash() != first.Hash() {
-			t.Fatalf("the order from seed %d gave the hash %x, want %x", seed, other.Hash(), first.Hash())
+		if other.Hash() != reference.Hash() {
+			t.Fatalf("the order from seed %d gave the hash %x, want %x", seed, other.Hash(), reference.Hash())
 		}
 	}
 }
@@ -222,20 +228,24 @@ func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 func TestFloodOfRevocationRecords(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	for name, kept := range map[string]int{"by number": 0, "by size": pki.MaxKept} {
+	for name, keptPerRecord := range map[string]int{"by number": 0, "by size": pki.MaxKept} {
 		t.Run(name, func(t *testing.T) {
 			nw := convergedNetwork(t, 8, 6, 5*time.Second)
-			a, rogue, victim, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
-			honest := append([]*testNode{a}, nw.nodes[2:]...)
+			root, rogue, victim, other := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
+			honest := append([]*testNode{root}, nw.nodes[2:]...)
 			for _, x := range honest {
 				x.sent = map[string]int{}
 			}
-			count, sentBytes, batches := 0, 0, 0
+
+			// Send a quarter more than a table holds, by number or by size, in batches that nearly fill a message.
+			var count, sentBytes, batches int
 			for ; count < rulings.Max*5/4 && sentBytes < rulings.MaxBytes*5/4; batches++ {
 				var batch []rulings.Sealed
 				for size := 0; size < rulings.MaxBatchBytes*9/10; count++ {
-					s := rogue.signRuling(pki.Ruling{Node: unknownID(count), Version: 1 << 60, Out: true, Kept: make([]pki.ChainPin, kept)})
-					batch, size, sentBytes = append(batch, s), size+s.Size(), sentBytes+s.Size()
+					s := rogue.signRuling(pki.Ruling{Node: unknownID(count), Version: 1 << 60, Out: true, Kept: make([]pki.ChainPin, keptPerRecord)})
+					batch = append(batch, s)
+					size += s.Size()
+					sentBytes += s.Size()
 				}
 				victim.receiveRulings(rogue, batch...)
 				nw.advance(100 * time.Millisecond)
@@ -243,35 +253,36 @@ func TestFloodOfRevocationRecords(t *testing.T) {
 			if n := victim.sent["PushRequest"]; n > batches {
 				t.Errorf("the victim sent %d pushes, want at most the %d that it received", n, batches)
 			}
-			bytes := 0
+			heldBytes := 0
 			for _, s := range victim.records.rulings.All() {
-				bytes += s.Size()
+				heldBytes += s.Size()
 			}
-			if n := len(victim.records.rulings.All()); n > rulings.Max || bytes > rulings.MaxBytes || n < rulings.Max && bytes < rulings.MaxBytes*9/10 {
+			if n := len(victim.records.rulings.All()); n > rulings.Max || heldBytes > rulings.MaxBytes || n < rulings.Max && heldBytes < rulings.MaxBytes*9/10 {
 				t.Errorf("of %d records, the victim holds %d with %d bytes, want a full table within %d records and %d bytes",
-					count, n, bytes, rulings.Max, rulings.MaxBytes)
+					count, n, heldBytes, rulings.Max, rulings.MaxBytes)
 			}
 
 			// The root's eviction of another member spreads despite the full tables, and the pulls die down.
-			a.receiveRulings(victim, a.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true})) // as if signed before the flood arrived
-			nw.waitFor(2*time.Second, allListAs(other, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
+			root.receiveRulings(victim, root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true})) // as if signed before the flood arrived
+			nw.waitFor(2*time.Second, allListAs(other, view.Evicted, root, victim, nw.nodes[4], nw.nodes[5]))
 			nw.advance(time.Minute)
 			for _, x := range honest {
 				x.sent = map[string]int{}
 			}
 			nw.advance(5 * time.Minute)
 			for _, x := range honest {
+				// A pull that brings nothing is repeated once a minute for each peer.
 				if n := x.sent["RulingsRequest"]; n > 6*len(honest) {
 					t.Errorf("%s pulled revocation records %d times in 5 minutes, want at most %d", x.name, n, 6*len(honest))
 				}
 			}
 
 			// A further eviction is refused with the advice to evict the rogue, which frees the space.
-			if _, err := a.Plan(nw.now, RuleRequest{Peer: victim.ID()}, nil); !strings.Contains(fmt.Sprint(err), "g2g evict "+rogue.ID().Short()) {
+			if _, err := root.Plan(nw.now, RuleRequest{Peer: victim.ID()}, nil); !strings.Contains(fmt.Sprint(err), "g2g evict "+rogue.ID().Short()) {
 				t.Errorf("Plan with a full table: got %v, want the advice to evict the rogue", err)
 			}
-			a.planAndRule(RuleRequest{Peer: rogue.ID()})
-			nw.waitFor(2*time.Second, allListAs(rogue, view.Evicted, a, victim, nw.nodes[4], nw.nodes[5]))
+			root.planAndRule(RuleRequest{Peer: rogue.ID()})
+			nw.waitFor(2*time.Second, allListAs(rogue, view.Evicted, root, victim, nw.nodes[4], nw.nodes[5]))
 			record := nw.nodes[4].signRuling(pki.Ruling{Node: unknownID(-1), Version: 1, Out: true})
 			victim.receiveRulings(nw.nodes[4], record)
 			if _, held := victim.heldRuling(record.Ruling); !held {
@@ -349,16 +360,17 @@ func (tn *testNode) admitMember(name string, mode pki.Mode) *testNode {
 // A compromised node rejects every call as "evicted", so that its nominator would consider itself evicted. The
 // nominator can still evict it. Only a rejection by an ancestor prevents that.
 func TestRejectionByDescendantBlocksNoEviction(t *testing.T) {
-	nw, a, b := convergedPair(t)
-	thief := b.admitMember("thief", pki.Server)
+	nw, root, nominator := convergedPair(t)
+	thief := nominator.admitMember("thief", pki.Server)
 	evict := RuleRequest{Peer: thief.ID()}
-	b.Rejected(nw.now, thief.ID(), "evicted by the founder key")
-	if _, err := b.Plan(nw.now, evict, nil); err != nil {
+	nominator.Rejected(nw.now, thief.ID(), "evicted by the founder key")
+	if _, err := nominator.Plan(nw.now, evict, nil); err != nil {
 		t.Errorf("Plan after a rejection by a descendant: got %v, want nil", err)
 	}
-	b.Rejected(nw.now, a.ID(), "evicted by the founder key")
-	b.Rejected(nw.now, thief.ID(), "evicted by the founder key")
-	if _, err := b.Plan(nw.now, evict, nil); !errors.Is(err, ErrNotAbove) {
+	// The descendant's later rejection must not replace the ancestor's.
+	nominator.Rejected(nw.now, root.ID(), "evicted by the founder key")
+	nominator.Rejected(nw.now, thief.ID(), "evicted by the founder key")
+	if _, err := nominator.Plan(nw.now, evict, nil); !errors.Is(err, ErrNotAbove) {
 		t.Errorf("Plan after a rejection by an ancestor: got %v, want ErrNotAbove", err)
 	}
 }
@@ -366,12 +378,12 @@ func TestRejectionByDescendantBlocksNoEviction(t *testing.T) {
 // A node that an ancestor rejects cannot issue usable tokens or deliver broadcasts, and says so.
 // A rejection by any other peer must not disable those operations.
 func TestEvictedNodeReportsNoSuccess(t *testing.T) {
-	nw, a, b := convergedPair(t)
+	nw, ancestor, b := convergedPair(t)
 	child := b.admitMember("child", pki.Server)
 	for _, c := range []struct {
 		rejectedBy *testNode
 		evicted    bool
-	}{{child, false}, {a, true}} {
+	}{{rejectedBy: child, evicted: false}, {rejectedBy: ancestor, evicted: true}} {
 		b.Rejected(nw.now, c.rejectedBy.ID(), "evicted by the founder key")
 		for _, standing := range []bool{false, true} {
 			_, _, err := b.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1, Standing: standing})
@@ -401,7 +413,8 @@ func TestReinstatementOutdatesRejection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			nw, root, signer := convergedPair(t)
 			evicted := signer.admitMember("evicted", pki.Server)
-			child, signerID := evicted.admitMember("child", pki.Client), signer.ID()
+			child := evicted.admitMember("child", pki.Client)
+			signerID := signer.ID()
 			nw.advance(5 * time.Second)
 			signer.planAndRule(RuleRequest{Peer: evicted.ID()})
 			nw.advance(time.Second)
@@ -412,7 +425,7 @@ func TestReinstatementOutdatesRejection(t *testing.T) {
 			for _, req := range requests(signerID, evicted.ID()) {
 				root.planAndRule(req)
 			}
-			nw.advance(rejectionLife / 3)
+			nw.advance(rejectionLife / 3) // too short for the rejection to expire by itself
 			for _, tn := range []*testNode{evicted, child} {
 				if why := tn.Evicted(nw.now); why != "" {
 					t.Errorf("%s is still locked out: %s", tn.name, why)
@@ -430,19 +443,24 @@ func TestRejectionNeedsAuthority(t *testing.T) {
 	nw.advance(5 * time.Second)
 	root.planAndRule(RuleRequest{Peer: parent.ID(), KeepOthers: true})
 	nw.advance(time.Second)
-	if member.Rejected(nw.now, parent.ID(), "evicted"); member.Evicted(nw.now) != "" {
+	member.Rejected(nw.now, parent.ID(), "evicted")
+	if member.Evicted(nw.now) != "" {
 		t.Error("the rejection by an evicted ancestor counts")
 	}
+	// The root's rejection counts, and the child's vouch for the member does not lift it.
 	member.Rejected(nw.now, root.ID(), "evicted")
-	if member.receiveRulings(child, child.signRuling(pki.Ruling{Node: member.ID(), Version: 1})); member.Evicted(nw.now) == "" {
+	member.receiveRulings(child, child.signRuling(pki.Ruling{Node: member.ID(), Version: 1}))
+	if member.Evicted(nw.now) == "" {
 		t.Error("a descendant's record has lifted the rejection")
 	}
 }
 
+// A node that its nominator has rejected no longer considers itself evicted once it has renewed its membership.
 func TestRenewalOutdatesRejection(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	b.Rejected(nw.now, a.ID(), "the membership has expired")
-	if b.RenewMembership(nw.now, b.chain); b.Evicted(nw.now) != "" {
+	b.RenewMembership(nw.now, b.chain)
+	if b.Evicted(nw.now) != "" {
 		t.Error("the rejection still counts")
 	}
 }
@@ -485,6 +503,8 @@ func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
 	admit := func(name string) pki.Chain {
 		return testutil.Must(a.chain.Admit(a.identity, testutil.Identity(name).Key(), n, nw.now))
 	}
+	// All three have chains from the token, but late is not in the view, and stands for a later use of it. Kept is a
+	// descendant of stolen that survives its eviction.
 	good, stolen, late := admit("good"), admit("stolen"), admit("late")
 	kept := testutil.Must(stolen.Admit(testutil.Identity("stolen"), testutil.Identity("kept").Key(), pki.Nomination{Mode: pki.Server}, nw.now))
 	for i, chain := range []pki.Chain{good, stolen, kept} {
@@ -534,8 +554,8 @@ func TestIneffectiveRevocationRequestsAreRefused(t *testing.T) {
 	})
 }
 
-// A pod's token is revoked, replaced, and then evicted. The pod must renew with the new token, although the revocation
-// that kept it has lifted the expiry of its membership.
+// A pod's token is revoked, with a record that keeps the pod and so lifts the expiry of its membership. The pod may
+// still renew with a newer token, unlike a member whose membership has always been permanent.
 func TestKeptPodTakesANewerToken(t *testing.T) {
 	nw, a, _ := convergedPair(t)
 	old, newer := a.standingToken(time.Hour), a.standingToken(2*time.Hour)
@@ -546,6 +566,8 @@ func TestKeptPodTakesANewerToken(t *testing.T) {
 	if pod.CheckRenewal(nw.now, admit(newer)) == nil {
 		t.Error("CheckRenewal let a permanent member take an expiring membership")
 	}
+
+	// Make it a member by the old token, and revoke that token while keeping the pod.
 	pod.RenewMembership(nw.now, admit(old))
 	pod.receiveRulings(a, a.signRuling(pki.Ruling{Token: old.ID(), Out: true, Version: 1 << 60, Kept: []pki.ChainPin{pod.cfg.Chain.Pin()}}))
 	if err := pod.CheckRenewal(nw.now, admit(newer)); err != nil {
@@ -564,10 +586,10 @@ func TestReadmittedMembersCannotOverfillView(t *testing.T) {
 		a.putMember(b.fakeMember(i), view.Alive)
 	}
 	for _, pod := range pods {
-		back := *pod
-		back.Sequence++
-		back.Chain = testutil.Must(b.chain.Admit(b.identity, pod.Chain.Subject(), pki.Nomination{Mode: pki.Server}, nw.now))
-		a.learn(nw.now, b.ID(), &back)
+		readmitted := *pod
+		readmitted.Sequence++
+		readmitted.Chain = testutil.Must(b.chain.Admit(b.identity, pod.Chain.Subject(), pki.Nomination{Mode: pki.Server}, nw.now))
+		a.learn(nw.now, b.ID(), &readmitted)
 		if a.stateOf(pod.ID) == view.Evicted {
 			t.Errorf("%s is still listed as evicted", pod.Name)
 		}
@@ -639,7 +661,7 @@ func TestPeerWithoutRevocationRecordsIsNamedAndSkipped(t *testing.T) {
 	if named := a.PeersWithout(view.FeatureRulings); !slices.Equal(named, []string{old.name}) {
 		t.Errorf("PeersWithout: got %v, want only %s", named, old.name)
 	}
-	a.countRequests(0)
+	a.countRequests(0) // resets a.sent
 	a.planAndRule(evict)
 	if a.sent["PushRequest"] > 0 {
 		t.Errorf("the node sent %d pushes to the old peer, want 0", a.sent["PushRequest"])
@@ -661,6 +683,7 @@ func TestOneRejectionDoesNotMakeNodeEvicted(t *testing.T) {
 	}
 }
 
+// Evicting a member again keeps the earlier reason, unless the operator gives a new one.
 func TestRepeatedEvictionKeepsReason(t *testing.T) {
 	nw, a, _ := convergedPair(t)
 	peer := pki.ID{1}

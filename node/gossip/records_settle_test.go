@@ -28,7 +28,7 @@ type retirementCase struct {
 	replacement rulings.Sealed // evicts stolen again
 }
 
-// newRetirementCase returns a case whose peer lacks the given features.
+// newRetirementCase returns a case whose peer lacks the given feature flags, or none if lacks is 0.
 func newRetirementCase(lacks uint32) retirementCase {
 	h := newFakeHost()
 	c := retirementCase{fake: h, peer: h.admit("peer", h.record), retired: h.admit("retired", h.record)}
@@ -54,6 +54,7 @@ func newRetirementCase(lacks uint32) retirementCase {
 	return c
 }
 
+// push delivers revocation records as a push from the peer.
 func (c retirementCase) push(list ...rulings.Sealed) {
 	c.takeRecords(startTime, c.peer.ID, Records{Rulings: list}, Hashes{})
 }
@@ -167,7 +168,8 @@ func (c retirementCase) grantByRetired() []roles.Signed {
 	return []roles.Signed{testutil.Must(roles.Open(signed, c.retired.Chain, network))}
 }
 
-// A second way into the table would bypass the staging that keeps part of a retirement from readmitting a member.
+// Only the listed functions may call those that add revocation records to the table. A second way into the table would
+// bypass the staging that keeps part of a retirement from readmitting a member.
 func TestOneFunctionAppliesTheRevocationRecordsOfPeers(t *testing.T) {
 	want := map[string][]string{
 		"sr.rulings.Take": {"storeRulings"},

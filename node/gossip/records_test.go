@@ -109,6 +109,8 @@ func TestRecordKinds(t *testing.T) {
 	}
 }
 
+// A new record is pushed in the turn that signs it, unless its kind is only pulled. The receiver does not push it
+// back.
 func (r recordTest) pushedAtOnce() {
 	sends := r.signed().Sends
 	if pushed := len(sends) == 1 && sends[0].CarriesRecords(); pushed == r.pullOnly {
@@ -123,19 +125,23 @@ func (r recordTest) pushedAtOnce() {
 	}
 }
 
+// If the push of a record is lost, the peer gets the record with one pull, and then stops pulling.
 func (r recordTest) lostPushIsRepaired() {
-	r.a.save(r.signed().Save)
+	r.a.save(r.signed().Save) // the sends are dropped
 	r.b.countRequests(5 * time.Second)
 	r.expect(r.b, 1, "after a few exchanges")
 	if r.pulls(r.b) != 1 || r.a.records.recordHashes() != r.b.records.recordHashes() {
 		r.Errorf("got %d pulls and the hashes %x and %x, want 1 pull and equal hashes",
 			r.pulls(r.b), r.a.records.recordHashes(), r.b.records.recordHashes())
 	}
-	if r.b.countRequests(2 * emptySyncSpacing); r.pulls(r.b) > 0 {
+	r.b.countRequests(2 * emptySyncSpacing)
+	if r.pulls(r.b) > 0 {
 		r.Errorf("got %d pulls of an equal table, want 0", r.pulls(r.b))
 	}
 }
 
+// Two records survive a restart: at the peer that received them, and at their signer, whether it has saved merged
+// changes or its whole state.
 func (r recordTest) survivesRestart() {
 	restart := func(a *testNode, when string) {
 		r.Helper()
@@ -174,15 +180,18 @@ func (r recordTest) olderPeerIsLeftOut() {
 	hashes := r.a.records.recordHashes()
 	hashes[r.kind] = 0
 	r.a.records.compareRecords(r.nw.now, r.nw.now, peer, hashes)
-	if sends = append(sends, r.a.Effects().Sends...); len(sends) > 0 {
+	sends = append(sends, r.a.Effects().Sends...)
+	if len(sends) > 0 {
 		r.Errorf("got the sends %+v, want none to a peer without the feature", sends)
 	}
 }
 
+// A peer whose hash differs, but that answers pulls with nothing, is pulled from only once per emptySyncSpacing.
 func (r recordTest) emptyPullsSlowDown() {
 	r.a.save(r.signed().Save)
 	r.a.records.tables[r.kind].missing = func(PullRequest) Records { return Records{} }
-	if r.b.countRequests(emptySyncSpacing + 10*time.Second); r.pulls(r.b) != 2 {
+	r.b.countRequests(emptySyncSpacing + 10*time.Second)
+	if r.pulls(r.b) != 2 {
 		r.Errorf("%d pulls in a little over a minute, want 2", r.pulls(r.b))
 	}
 }

@@ -136,6 +136,7 @@ func sortRuns(list []Notice) {
 	}
 }
 
+// node returns the node with the given name, or stops the test.
 func (s *script) node(name string) *testNode {
 	i := slices.IndexFunc(s.nw.nodes, func(tn *testNode) bool { return tn.name == name })
 	if i < 0 {

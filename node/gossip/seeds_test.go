@@ -12,9 +12,9 @@ func TestRegistrationPortsAreDialedOnlyWithoutActivePeers(t *testing.T) {
 	nw.startServers(2)
 	nw.advance(10 * time.Second)
 	a := nw.nodes[0]
-	a.Remember([]string{"acceptor:7402"})
-	a.seeds.add([]Seed{{Address: "shared:7401"}})
-	visits := func() map[string]int {
+	a.Remember([]string{"acceptor:7402"})         // a registration address
+	a.seeds.add([]Seed{{Address: "shared:7401"}}) // a seed address
+	countDials := func() map[string]int {
 		seen := map[string]int{}
 		for range 100 {
 			nw.now = nw.now.Add(2 * seedDialSoon)
@@ -25,11 +25,11 @@ func TestRegistrationPortsAreDialedOnlyWithoutActivePeers(t *testing.T) {
 		}
 		return seen
 	}
-	if seen := visits(); seen["acceptor:7402"] > 0 || seen["shared:7401"] == 0 {
+	if seen := countDials(); seen["acceptor:7402"] > 0 || seen["shared:7401"] == 0 {
 		t.Errorf("dials with an active peer: got %v, want only shared:7401", seen)
 	}
 	a.active.ids = nil
-	if seen := visits(); seen["acceptor:7402"] == 0 || seen["shared:7401"] == 0 {
+	if seen := countDials(); seen["acceptor:7402"] == 0 || seen["shared:7401"] == 0 {
 		t.Errorf("dials without an active peer: got %v, want both addresses", seen)
 	}
 }

@@ -47,7 +47,8 @@ func TestOnlyPublishProducesHeartbeats(t *testing.T) {
 	a, b := nw.nodes[0], nw.nodes[1]
 	a.publishManually()
 	a.mustPublish(t, signatureOf(1))
-	before, sent := a.heartbeat.Sequence, a.sent["ExchangeRequest"]
+	before := a.heartbeat.Sequence
+	sent := a.sent["ExchangeRequest"]
 	nw.advance(8 * time.Second)
 	if a.heartbeat.Sequence != before || a.sent["ExchangeRequest"] == sent {
 		t.Errorf("without Publish: got heartbeat %d and %d exchanges, want heartbeat %d and some exchanges",
@@ -60,6 +61,8 @@ func TestOnlyPublishProducesHeartbeats(t *testing.T) {
 	if a.heartbeat.Sequence != before+1 {
 		t.Errorf("after one Publish: got heartbeat %d, want %d", a.heartbeat.Sequence, before+1)
 	}
+
+	// Publish fails if it comes too soon, or if the data signature is invalid.
 	if _, err := a.Publish(nw.now, signatureOf(2)); !errors.Is(err, ErrHasty) || a.ownSummary.Full().Mean[0] != 1 || a.heartbeat.Sequence != before+1 {
 		t.Errorf("a second Publish at once: got %v and heartbeat %d, want ErrHasty and no change", err, a.heartbeat.Sequence)
 	}
@@ -100,12 +103,13 @@ func TestSignaturesSpread(t *testing.T) {
 		a.mustPublish(t, signatureOf(float64(i), 0))
 	}
 	nw.advance(12 * time.Second)
-	distances := func() bool {
+	divergencesMatch := func() bool {
 		for i, a := range nw.nodes {
 			for k, b := range nw.nodes {
-				d, ok := a.ownSummary.Distance(testutil.Must(a.entryOf(b)))
-				r := math.Abs(float64(i-k)) / math.Sqrt2
-				if i != k && (!ok || math.Abs(d-r/(1+r)/2) > 1e-6) {
+				got, ok := a.ownSummary.Distance(testutil.Must(a.entryOf(b)))
+				// The means of nodes i and k differ by i-k in one of two dimensions, and their histograms are equal.
+				scaled := math.Abs(float64(i-k)) / math.Sqrt2
+				if i != k && (!ok || math.Abs(got-scaled/(1+scaled)/2) > 1e-6) {
 					return false
 				}
 			}
@@ -121,7 +125,7 @@ func TestSignaturesSpread(t *testing.T) {
 			}
 		}
 	}
-	if !distances() {
+	if !divergencesMatch() {
 		t.Error("a divergence is missing or does not match the difference of the means")
 	}
 
@@ -146,6 +150,8 @@ func TestSignaturesSpread(t *testing.T) {
 	if n := signaturesSent() - before; n > 3*(20/2+1) {
 		t.Errorf("40 changes in 20s were sent %d times to 3 peers, want at most %d", n, 3*(20/2+1))
 	}
+
+	// One node clears its data.
 	nw.nodes[1].mustPublish(t, signature.Signature{})
 	nw.advance(10 * time.Second)
 	if _, ok := nw.nodes[0].ownSummary.Distance(testutil.Must(nw.nodes[0].entryOf(nw.nodes[1]))); ok {
@@ -171,6 +177,7 @@ func TestOnlyNewerSignatureOfSenderIsAccepted(t *testing.T) {
 	nw.startServers(3)
 	nw.waitFor(10*time.Second, nw.allAlive)
 	a, liar, victim := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+	// send has the liar send a data signature that owner has signed.
 	send := func(owner *testNode, incarnation, version uint64, mean float64) {
 		s := testutil.Must(owner.sealSummary(signature.Statement{Incarnation: incarnation, Version: version, Signature: signatureOf(mean)}))
 		a.step(func() { a.Receive(nw.now, liar.ID(), ExchangeRequest{Summary: s}) })
@@ -181,7 +188,7 @@ func TestOnlyNewerSignatureOfSenderIsAccepted(t *testing.T) {
 		t.Error("a data signature was accepted from a member other than its owner")
 	}
 	send(liar, 2, 2, 1)
-	for _, old := range [][2]uint64{{2, 1}, {1, 9}, {2, 2}} {
+	for _, old := range [][2]uint64{{2, 1}, {1, 9}, {2, 2}} { // incarnation and version; none is newer than 2, 2
 		send(liar, old[0], old[1], 5)
 	}
 	if s := held(liar); s == nil || s.Mean[0] != 1 {
@@ -201,13 +208,15 @@ func TestOnlyNewerSignatureOfSenderIsAccepted(t *testing.T) {
 	}
 }
 
-// Work that is almost due is done together with a heartbeat, which does not make it more frequent.
+// An exchange or maintenance round that is almost due is done together with a heartbeat, and the next one is a whole
+// interval later. Work that is due later is not brought forward.
 func TestTimersCoalesceWithHeartbeat(t *testing.T) {
 	nw := newNetwork(t, 6)
 	nw.startServers(3)
 	nw.waitFor(10*time.Second, nw.allAlive)
 	a := nw.nodes[0]
 	nw.advance(5 * time.Second)
+	// An exchange may move by jitter times the interval, which is 200 ms.
 	a.nextExchange, a.nextRound = nw.now.Add(150*time.Millisecond), nw.now.Add(150*time.Millisecond)
 	a.step(func() { a.coalesceTimers(nw.now) })
 	if least := nw.now.Add(a.cfg.Interval); a.nextExchange.Before(least) || a.nextRound.Before(least) {
@@ -222,12 +231,14 @@ func TestTimersCoalesceWithHeartbeat(t *testing.T) {
 	}
 }
 
-// A node of an older version would reject the whole message, and so declare its sender dead.
+// A data signature with many dimensions is not sent to a node of an older version. That node would reject the whole
+// message, and so declare its sender dead.
 func TestWideSignaturesAreNotSentToOldNodes(t *testing.T) {
 	nw := newNetwork(t, 13)
 	nw.startServers(3)
 	nw.waitFor(10*time.Second, nw.allAlive)
 	a, b, old := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+	// Make a believe that old advertises no features.
 	e := a.view.Get(old.ID())
 	contact := *e.Contact
 	contact.Features = 0

@@ -59,12 +59,14 @@ func TestChangesSpreadInAnIdleNetwork(t *testing.T) {
 		nw := convergedNetwork(t, seed, 32, 0)
 		nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(50)) * time.Millisecond }
 		by, subject := nw.nodes[0], nw.nodes[31]
-		by.grantRoles(subject, testutil.Must(pki.NewRoles("web")))
+		by.grantRoles(subject, testutil.Must(pki.NewRoles("web"))) // for the role removal
 		for i, c := range changes {
-			nw.advance(calmAfter + 20*time.Second)
-			began, knows := nw.now, c.make(by, subject)
+			nw.advance(calmAfter + 20*time.Second) // until the network is idle
+			began := nw.now
+			knows := c.make(by, subject)
 			for slices.ContainsFunc(nw.nodes[:31], func(tn *testNode) bool { return !knows(tn) }) {
-				if nw.advance(5 * time.Millisecond); nw.now.Sub(began) > c.limit {
+				nw.advance(5 * time.Millisecond)
+				if nw.now.Sub(began) > c.limit {
 					t.Fatalf("seed %d: the %s has not reached every member after %s", seed, c.name, c.limit)
 				}
 			}

@@ -28,10 +28,11 @@ func TestOnlyRunningMemberIsFoundAtOnce(t *testing.T) {
 	nw := stoppedNetwork(t, 1, 30)
 	nw.nodes[11].start()
 	nw.advance(time.Second)
-	last := nw.nodes[23]
-	last.start()
-	if nw.advance(checkInterval / 5); len(last.active.ids) == 0 {
-		t.Errorf("no active peer after %d joins", last.sent["JoinRequest"])
+	starting := nw.nodes[23]
+	starting.start()
+	nw.advance(checkInterval / 5)
+	if len(starting.active.ids) == 0 {
+		t.Errorf("no active peer after %d joins", starting.sent["JoinRequest"])
 	}
 }
 
@@ -41,10 +42,12 @@ func TestIsolatedNodeLimitsItsDials(t *testing.T) {
 	nw := stoppedNetwork(t, 2, 100)
 	a := nw.nodes[0]
 	a.start()
-	if nw.advance(checkInterval * 9 / 10); a.sent["JoinRequest"] > startDials {
+	nw.advance(checkInterval * 9 / 10)
+	if a.sent["JoinRequest"] > startDials {
 		t.Errorf("got %d dials in the first interval, want at most %d", a.sent["JoinRequest"], startDials)
 	}
-	if nw.advance(checkInterval); a.sent["JoinRequest"] <= startDials {
+	nw.advance(checkInterval)
+	if a.sent["JoinRequest"] <= startDials {
 		t.Errorf("got %d dials after the second interval, want more than %d", a.sent["JoinRequest"], startDials)
 	}
 }
@@ -55,10 +58,11 @@ func TestRefusedDialIsRepeatedSoon(t *testing.T) {
 	nw := stoppedNetwork(t, 3, 2)
 	a, b := nw.nodes[0], nw.nodes[1]
 	b.start()
-	nw.advance(checkInterval / 10)
+	nw.advance(checkInterval / 10) // b's first dial is refused
 	a.start()
 	a.step(func() { a.cache = addressCache{} }) // so that only b can make the connection
-	if nw.advance(checkInterval / 2); len(b.active.ids) == 0 {
+	nw.advance(checkInterval / 2)
+	if len(b.active.ids) == 0 {
 		t.Errorf("b has no active peer half a second after a started; it made %d dials", b.sent["JoinRequest"])
 	}
 }
@@ -78,8 +82,9 @@ func TestStartingNodeExchangesMoreOften(t *testing.T) {
 	nw.advance(20 * time.Second)
 	nw.addNode("late", a, pki.Server).step(func() { nw.nodes[5].Introduce(nw.now, a.ID(), nil) })
 	a.nextExchange = nw.now.Add(a.cfg.Interval)
-	a.detector.Came(nw.now)
-	if a.hastenExchange(nw.now); a.nextExchange.Sub(nw.now) != a.cfg.Interval {
+	a.detector.Came(nw.now) // records the arrival of a new peer
+	a.hastenExchange(nw.now)
+	if a.nextExchange.Sub(nw.now) != a.cfg.Interval {
 		t.Errorf("long after the start, the next exchange is in %s, want %s", a.nextExchange.Sub(nw.now), a.cfg.Interval)
 	}
 
@@ -94,7 +99,8 @@ func TestStartingNodeExchangesMoreOften(t *testing.T) {
 			a.view.Drop(a.view.Entries()[0].ID)
 		}
 		a.nextExchange = nw.now.Add(a.cfg.Interval)
-		if a.hastenExchange(nw.now); (a.nextExchange.Sub(nw.now) < a.cfg.Interval) == full {
+		a.hastenExchange(nw.now)
+		if (a.nextExchange.Sub(nw.now) < a.cfg.Interval) == full {
 			t.Errorf("view is full: %t; the next exchange is in %s, want less than %s only if it is not full",
 				full, a.nextExchange.Sub(nw.now), a.cfg.Interval)
 		}
@@ -109,6 +115,7 @@ func TestNewNodeDoesNotPushRecordsFromExchanges(t *testing.T) {
 	nw.advance(10 * time.Second)
 	a := nw.addNode("late", nw.nodes[0], pki.Server)
 	a.step(func() { a.Introduce(nw.now, nw.nodes[0].ID(), []*view.Contact{nw.nodes[0].Contact()}) })
+	// For two seconds, sample the outbox more often than it is pushed.
 	pushed := map[pki.ID]bool{}
 	for range 400 {
 		nw.advance(5 * time.Millisecond)
@@ -135,9 +142,11 @@ func TestStartingNodePushesItsOwnRecord(t *testing.T) {
 	a.start()
 	nw.strict = false // the node will report a possible clone
 	newer := *a.Contact()
-	newer.Sequence, newer.Sealed.Payload = newer.Sequence+10, []byte("of another run")
+	newer.Sequence += 10
+	newer.Sealed.Payload = []byte("of another run")
 	a.learn(nw.now, b.ID(), b.Contact())
 	a.outbox.pending = nil
+	// The response has the node's own newer record, and that of a third node, which must not be pushed.
 	a.exchanged(nw.now, &call{to: b.ID(), begun: nw.now}, ExchangeResponse{Contacts: []*view.Contact{&newer, nw.nodes[0].Contact()}})
 	if len(a.outbox.pending) != 1 || a.outbox.pending[0].id != a.ID() {
 		t.Errorf("pending pushes: got %+v, want only the node's own record", a.outbox.pending)
@@ -155,7 +164,8 @@ func TestStartingNodePostponesPullOfNominations(t *testing.T) {
 	a.step(func() {
 		token = mustFirst(a.Nominate(nw.now, NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1}))
 	})
-	late, began := nw.addNode("late", a, pki.Server), nw.now
+	late := nw.addNode("late", a, pki.Server)
+	began := nw.now
 	late.step(func() { late.Introduce(nw.now, a.ID(), []*view.Contact{a.Contact()}) })
 	for late.sent["NominationsRequest"] == 0 && nw.now.Sub(began) < 20*time.Second {
 		nw.advance(5 * time.Millisecond)

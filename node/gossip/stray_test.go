@@ -8,16 +8,16 @@ import (
 )
 
 // When a peer dies, its last heartbeats are still spreading. They are new to a node, but do not revive a peer that
-// it declared dead because calls failed. A heartbeat from after the verdict does.
+// it declared dead because calls failed. A heartbeat from after the verdict does revive it.
 func TestHeartbeatFromBeforeDeathRevivesNoPeer(t *testing.T) {
 	nw := newNetwork(t, 3)
 	nw.startServers(4)
 	nw.advance(5 * time.Second)
 	nw.strict = false // the test forges heartbeats that the peer never produced
 	a, b, dead := nw.nodes[0], nw.nodes[1], nw.nodes[3]
-	last := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.Beat(nw.now)}
-	last.Sequence++
-	last.Link = dead.hashChain.Link(last.Sequence) // as if produced just before the crash
+	heartbeat := IndexedBeat{Contact: uint16(dead.Contact().Sequence), Beat: dead.Beat(nw.now)}
+	heartbeat.Sequence++
+	heartbeat.Link = dead.hashChain.Link(heartbeat.Sequence) // as if produced just before the crash
 	produced := nw.now
 	contact, hashChain := dead.Contact(), dead.hashChain
 	dead.kill()
@@ -27,8 +27,10 @@ func TestHeartbeatFromBeforeDeathRevivesNoPeer(t *testing.T) {
 		}
 		return ""
 	})
+	// push has b pass the heartbeat to a, with the age that it has if it was produced at the given time. It returns
+	// the state in which a then lists the killed peer.
 	push := func(produced time.Time) view.State {
-		beat := last
+		beat := heartbeat
 		beat.Age = nw.now.Sub(produced)
 		a.step(func() {
 			a.Receive(nw.now, b.ID(), PushRequest{Contacts: []*view.Contact{contact}, Beats: []IndexedBeat{beat}})
@@ -38,8 +40,8 @@ func TestHeartbeatFromBeforeDeathRevivesNoPeer(t *testing.T) {
 	if got := push(produced); got != view.Dead {
 		t.Errorf("after a heartbeat from before the crash, the peer is %s, want dead", got)
 	}
-	last.Sequence++
-	last.Link = hashChain.Link(last.Sequence)
+	heartbeat.Sequence++
+	heartbeat.Link = hashChain.Link(heartbeat.Sequence)
 	nw.advance(time.Second)
 	if got := push(nw.now); got != view.Alive {
 		t.Errorf("after a fresh heartbeat, the peer is %s, want alive", got)
@@ -58,11 +60,12 @@ func TestPausedNodeMarksNoPeerUnreachable(t *testing.T) {
 	for range failuresAllowed {
 		a.send(nw.now, peer, PushRequest{})
 	}
-	last := a.lastCall
+	lastCall := a.lastCall
 	a.Effects() // discard the requests
-	woke := nw.now.Add(10 * time.Second)
+	// The node gets no turn for 10 s, as if it were paused, and then learns that both calls have failed.
+	afterPause := nw.now.Add(10 * time.Second)
 	for i := range failuresAllowed {
-		a.Fail(woke, last-uint64(i), Unanswered)
+		a.Fail(afterPause, lastCall-uint64(i), Unanswered)
 	}
 	if e := a.view.Get(peer); e.Unreachable || a.detector.Suspects(peer) || a.peerState(peer).failures != 0 {
 		t.Errorf("got unreachable %t, %d failures and suspected %t, want false, 0 and false",
@@ -98,7 +101,8 @@ func TestStrainedNodeBlamesNobody(t *testing.T) {
 
 	// Leave only one peer with an open connection. The node must call no other.
 	for id := range a.peerStates {
-		a.peerState(id).warm, a.peerState(id).exchanging = id == peer, false
+		a.peerState(id).warm = id == peer
+		a.peerState(id).exchanging = false
 	}
 	a.measure(late)
 	a.push(late)
@@ -143,7 +147,8 @@ func TestReconnectionProducesNoHeartbeat(t *testing.T) {
 	nw.advance(20 * time.Second)
 	a, peer := nw.nodes[0], nw.nodes[1].ID()
 	a.stall()
-	before, now := a.heartbeat.Sequence, nw.now.Add(time.Minute)
+	before := a.heartbeat.Sequence
+	now := nw.now.Add(time.Minute)
 	a.unreached(now, peer)
 	a.Receive(now, peer, ProbeRequest{})
 	a.reached(now, peer)

@@ -24,7 +24,7 @@ func (tn *testNode) fillView() (others map[pki.ID]bool) {
 // that took the free slots is dropped, and no active peer.
 func TestReturningPeerGetsSlotInFullView(t *testing.T) {
 	for name, c := range map[string]struct {
-		state               view.State
+		state               view.State // in which the peer is listed while it is gone
 		disappear, reappear func(nw *testNetwork, gone *testNode)
 	}{
 		"cut off": {
@@ -61,19 +61,20 @@ func TestReturningPeerGetsSlotInFullView(t *testing.T) {
 			}
 			c.disappear(nw, gone)
 			nw.waitFor(10*time.Second, listedAs(c.state))
-			others := a.fillView()
+			fakes := a.fillView()
 			c.reappear(nw, gone)
 			nw.waitFor(10*time.Second, listedAs(view.Alive))
 			if !a.view.Full() {
 				t.Error("the view is no longer full, so more than one peer was dropped")
 			}
-			for id := range others {
+			// Leave in fakes only the members that were dropped from the view.
+			for id := range fakes {
 				if a.view.Get(id) != nil {
-					delete(others, id)
+					delete(fakes, id)
 				}
 			}
-			if len(others) != 1 {
-				t.Errorf("%d of the fake members were dropped, want 1", len(others))
+			if len(fakes) != 1 {
+				t.Errorf("%d of the fake members were dropped, want 1", len(fakes))
 			}
 		})
 	}
@@ -94,7 +95,9 @@ func TestReturningPeerWithoutSlotIsForgotten(t *testing.T) {
 			a.revive(nw.now, e)
 		} else {
 			leave, back := *c, *c
-			leave.Left, leave.Sequence, back.Sequence = true, 2, 3
+			leave.Left = true
+			leave.Sequence = 2
+			back.Sequence = 3
 			a.view.Put(nw.now, &leave)
 			a.learn(nw.now, c.ID, &back)
 		}
@@ -110,34 +113,36 @@ func TestReturningPeerWithoutSlotIsForgotten(t *testing.T) {
 func TestFullViewMakesSpaceForActivePeers(t *testing.T) {
 	nw := convergedNetwork(t, 7, 5, 5*time.Second)
 	a := nw.nodes[0]
+	// Replace all real peers in a's view with fake members.
 	for _, other := range nw.nodes[1:] {
 		a.view.Drop(other.ID())
 		a.forget(nw.now, other.ID())
 	}
 	a.fillView()
-	joins := func(n int) bool {
-		other := nw.nodes[n]
+	acceptsJoinFrom := func(index int) bool {
+		other := nw.nodes[index]
 		req := other.Greeting(nw.now)
 		req.Urgent = false
 		return a.receiveJoin(nw.now, other.ID(), req).(JoinResponse).Active && a.Active(other.ID()) && a.view.Full()
 	}
-	if !joins(1) {
+	if !acceptsJoinFrom(1) {
 		t.Error("a member outside the full view was declined")
 	}
-	if joins(2) {
+	if acceptsJoinFrom(2) {
 		t.Error("a second member was accepted within urgentSpacing")
 	}
 	nw.now = nw.now.Add(urgentSpacing)
-	if !joins(2) {
+	if !acceptsJoinFrom(2) {
 		t.Error("the second member was declined after urgentSpacing")
 	}
 	nw.now = nw.now.Add(urgentSpacing)
+	// Fill all active slots.
 	for _, id := range a.view.IDs() {
 		if len(a.active.ids) < MaxActive {
 			a.activate(id)
 		}
 	}
-	if joins(3) || a.view.Get(nw.nodes[3].ID()) != nil {
+	if acceptsJoinFrom(3) || a.view.Get(nw.nodes[3].ID()) != nil {
 		t.Error("a member was accepted or added to the view although no active slot is free")
 	}
 }
@@ -147,11 +152,14 @@ func TestFullViewMakesSpaceForActivePeers(t *testing.T) {
 // a listed member are pushed as usual.
 func TestFullViewPushesOnlyNewcomersThatCalledIt(t *testing.T) {
 	nw := convergedNetwork(t, 7, 5, 5*time.Second)
-	a, b, other := nw.nodes[0], nw.nodes[1].ID(), nw.nodes[4]
-	id, c := other.ID(), *other.Contact()
+	a, newcomer := nw.nodes[0], nw.nodes[4]
+	thirdNode := nw.nodes[1].ID()
+	id, c := newcomer.ID(), *newcomer.Contact()
 	beat := func() IndexedBeat {
-		return IndexedBeat{Contact: uint16(c.Sequence), Beat: other.Greeting(nw.now).Beat}
+		return IndexedBeat{Contact: uint16(c.Sequence), Beat: newcomer.Greeting(nw.now).Beat}
 	}
+	// pushesRecordFrom gives a the newcomer's record and heartbeat, as sent by from. It reports whether a queues a
+	// push.
 	pushesRecordFrom := func(from pki.ID) (pushed bool) {
 		a.outbox.pending = nil
 		record := c
@@ -162,24 +170,26 @@ func TestFullViewPushesOnlyNewcomersThatCalledIt(t *testing.T) {
 		}
 		return slices.ContainsFunc(a.outbox.pending, func(p pending) bool { return p.id == id })
 	}
-	forget := func() {
+	// replaceWithFakes drops the newcomer from a's view, and fills the view from the branch of the third node.
+	replaceWithFakes := func() {
 		a.view.Drop(id)
 		a.forget(nw.now, id)
-		other.step(func() { other.timerHeartbeat(nw.now) })
+		newcomer.step(func() { newcomer.timerHeartbeat(nw.now) })
 		for i := 0; !a.view.Full(); i++ {
 			a.putMember(nw.nodes[1].fakeMember(i), view.Alive).Addresses = nil
 		}
 	}
-	forget()
-	if pushesRecordFrom(b) {
+	replaceWithFakes()
+	if pushesRecordFrom(thirdNode) {
 		t.Error("a new member's record from a third node was pushed")
 	}
-	c.Sequence, c.Addresses = c.Sequence+1, []string{"moved:1"}
+	c.Sequence++
+	c.Addresses = []string{"moved:1"}
 	c.Sealed.Payload = []byte("moved")
-	if !pushesRecordFrom(b) {
+	if !pushesRecordFrom(thirdNode) {
 		t.Error("a listed member's new address was not pushed")
 	}
-	forget()
+	replaceWithFakes()
 	if !pushesRecordFrom(id) {
 		t.Error("a new member's record from that member itself was not pushed")
 	}
