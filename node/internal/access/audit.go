@@ -54,6 +54,7 @@ type Audit struct {
 	Limits []LimitWarning // set by that caller too
 }
 
+// isRevoked reports whether any record evicts s, whether or not its signer has the authority to.
 func (n *Network) isRevoked(s subject) bool {
 	return slices.ContainsFunc(n.about[s], func(r rulings.Sealed) bool { return r.Out })
 }
@@ -80,6 +81,7 @@ func (n *Network) Audit() Audit {
 		a.Tokens[nomination.TokenID()] = n.tokenStatus(nomination.TokenID(), nomination.Nominator)
 	}
 	for _, s := range n.Existing {
+		// Standing tokens have no nomination. A record that does not evict announces them.
 		if !s.Token.IsZero() && !s.Out {
 			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
 		}
@@ -92,6 +94,7 @@ func (n *Network) Audit() Audit {
 			v.Members = slices.Sorted(slices.Values(evicted[recordKey{s.Sealer, subjectOf(s.Ruling)}]))
 		}
 		if s.Out && !s.Token.IsZero() && v.Status != Void {
+			// The signer of a revocation need not be the token's issuer, so no issuer is passed.
 			token := n.tokenStatus(s.Token, pki.Key{})
 			token.RevokedAt = signedAt(s.Ruling)
 			token.Roles = cmp.Or(token.Roles, a.Tokens[s.Token].Roles)
@@ -142,6 +145,7 @@ func (n *Network) evictedBy() map[recordKey][]string {
 	return names
 }
 
+// status returns the status of a record that evicts its subject, and the reason if that status is Void.
 func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 	links := n.bySubject[subjectOf(s.Ruling)]
 	signerEvicted := !s.Chain.IsZero() && n.byChain[s.Chain.Hash()].denied != nil
@@ -151,14 +155,14 @@ func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 	status = Enforced
 	for _, l := range links {
 		switch {
-		case l.denied != nil:
+		case l.denied != nil: // this chain has no access, as the record demands
 		case n.hasAuthority(s.Sealer, l) && s.Node.IsZero(): // a member that a revocation keeps
-		case n.hasAuthority(s.Sealer, l):
+		case n.hasAuthority(s.Sealer, l): // the record applies, but the chain has access all the same
 			status = Superseded
 		case l.ancestor(s.Sealer) == nil:
 			return Void, fmt.Sprintf("it was admitted through %s, over which the signer has no authority",
 				n.label(l.Chain.Nominator()))
-		case !slices.Contains(s.Kept, l.Chain.Pin()):
+		case !slices.Contains(s.Kept, l.Chain.Pin()): // the signer is an ancestor, but has no access itself
 			return Void, whySignerEvicted
 		default:
 			status = Superseded
@@ -169,6 +173,7 @@ func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 		return Superseded, ""
 	case len(links) > 0:
 		return status, ""
+	// No chain of the subject is known. Only these two kinds of record count as enforced without one.
 	case s.Node.IsZero() && !signerEvicted, s.Sealer == n.Founder && len(s.Kept) == 0:
 		return Enforced, ""
 	}
@@ -188,7 +193,7 @@ func (n *Network) vouchedInSpiteOf(r pki.Ruling) bool {
 // tokenStatus returns the roles and the expiry of a token's members, and the time of its issuer's eviction if
 // that has made the token unusable.
 func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatus) {
-	usable := false
+	standingAndUsable := false
 	if l := n.current(issuer.ID()); l != nil {
 		status.Roles = n.Granted.ForToken(issuer, l.Chain, id)
 	} else if issuer == n.Founder {
@@ -199,7 +204,7 @@ func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatu
 			status.Roles, _ = n.Granted.Explain(l.Chain)
 		}
 		if l.standing && hasAccess(l) {
-			usable = true
+			standingAndUsable = true
 		}
 		for _, member := range l.children {
 			status.Ends = max(status.Ends, member.ends)
@@ -208,7 +213,7 @@ func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatu
 			}
 		}
 	}
-	if l := n.current(issuer.ID()); l != nil && !usable {
+	if l := n.current(issuer.ID()); l != nil && !standingAndUsable {
 		if e, ok := errors.AsType[*pki.Eviction](l.denied); ok && e.Ended == 0 {
 			status.RevokedAt = signedAt(e.Ruling)
 		}

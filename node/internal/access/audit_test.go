@@ -11,32 +11,33 @@ import (
 // EvictedAt returns the time of the earliest eviction that still applies to a node, and zero if none does.
 func TestEvictedAt(t *testing.T) {
 	w, root := newWorld(t)
-	parent, other := w.admit(root, "parent", 1), w.admit(root, "other", 2)
-	child := w.admit(parent, "child", 3)
-	want := func(what string, id pki.ID, at time.Time) {
+	parent, other := w.admit(root, "parent", token1), w.admit(root, "other", token2)
+	child := w.admit(parent, "child", token3)
+	wantEvictedAt := func(what string, id pki.ID, at time.Time) {
 		t.Helper()
 		if got := New(w.Facts).EvictedAt(id); !got.Equal(at) {
 			t.Errorf("%s: got %v, want %v", what, got, at)
 		}
 	}
-	// record stores an eviction or a reinstatement one minute later, and returns its time.
-	record := func(signer *member, id pki.ID, out bool) time.Time {
+	const eviction, reinstatement = true, false
+	// storeRecord stores an eviction or a reinstatement one minute later, and returns its time.
+	storeRecord := func(signer *member, id pki.ID, evicts bool) time.Time {
 		w.Now = w.Now.Add(time.Minute)
-		w.store(signer, pki.Ruling{Node: id, Out: out, Version: pki.Ruling{}.Next(w.Now)})
+		w.store(signer, pki.Ruling{Node: id, Out: evicts, Version: pki.Ruling{}.Next(w.Now)})
 		return w.Now
 	}
-	record(other, child.ID(), true)
-	want("a record without authority", child.ID(), time.Time{})
-	first := record(root, parent.ID(), true)
-	want("a descendant", child.ID(), first)
-	second := record(nil, parent.ID(), true)
-	want("two evictions", parent.ID(), first)
-	record(root, parent.ID(), false)
-	want("one of them undone", parent.ID(), second)
-	w.admit(other, "child", 4)
-	record(other, child.ID(), false)
-	want("a new chain", child.ID(), time.Time{})
+	storeRecord(other, child.ID(), eviction)
+	wantEvictedAt("a record without authority", child.ID(), time.Time{})
+	first := storeRecord(root, parent.ID(), eviction)
+	wantEvictedAt("a descendant", child.ID(), first)
+	second := storeRecord(founderKey, parent.ID(), eviction)
+	wantEvictedAt("two evictions", parent.ID(), first)
+	storeRecord(root, parent.ID(), reinstatement)
+	wantEvictedAt("one of them undone", parent.ID(), second)
+	w.admit(other, "child", token4)
+	storeRecord(other, child.ID(), reinstatement)
+	wantEvictedAt("a new chain", child.ID(), time.Time{})
 	unknown := testutil.Identity("stranger").ID()
-	want("an unknown node", unknown, time.Time{})
-	want("an unknown chain", unknown, record(root, unknown, true))
+	wantEvictedAt("an unknown node", unknown, time.Time{})
+	wantEvictedAt("an unknown chain", unknown, storeRecord(root, unknown, eviction))
 }

@@ -32,10 +32,12 @@ type usage struct {
 	bySigner map[pki.Key]int // of those that are used
 }
 
+// newUsage returns an empty usage of a table with the given limit. Facts.TableLimit overrides the limit.
 func (n *Network) newUsage(noun string, limit int) usage {
 	return usage{noun: noun, limit: float64(cmp.Or(n.TableLimit, limit)), bySigner: map[pki.Key]int{}}
 }
 
+// isHigh reports whether the records that cannot be dropped fill enough of the table for a warning.
 func (u usage) isHigh() bool { return u.used >= warnFraction*u.limit }
 
 // mayDrop reports whether the table is full enough that it may have dropped records, or soon will.
@@ -45,32 +47,34 @@ func (u usage) String() string {
 	return fmt.Sprintf("the network stores %.0f %s; the limit is %.0f", u.used, u.noun, u.limit)
 }
 
-// howToFree advises to retire the member that has signed the most.
+// howToFree returns advice on freeing space in a table: to retire the member that has signed the most records in it.
 func (n *Network) howToFree(u usage) string {
 	members := lists.Filter(slices.Collect(maps.Keys(u.bySigner)), func(k pki.Key) bool { return k != n.Founder })
 	if len(members) == 0 {
 		return "the founder key signed all of them, and its records never expire; plan the move to a new network"
 	}
-	top := slices.MaxFunc(members, func(a, b pki.Key) int { return cmp.Or(u.bySigner[a]-u.bySigner[b], a.ID().Compare(b.ID())) })
+	topSigner := slices.MaxFunc(members, func(a, b pki.Key) int { return cmp.Or(u.bySigner[a]-u.bySigner[b], a.ID().Compare(b.ID())) })
 	var commands []string
-	for l := range n.current(top.ID()).subtree() { // its grants matter while they can override those of a descendant
+	// A signer's grants stay needed while they can override those of a descendant, so descendants that have signed
+	// grants must be retired too.
+	for l := range n.current(topSigner.ID()).subtree() {
 		key := l.Chain.Subject()
 		signsGrants := u.noun == grantsNoun && u.bySigner[key] > 0
-		if hasAccess(l) && (key == top || signsGrants) {
+		if hasAccess(l) && (key == topSigner || signsGrants) {
 			commands = append(commands, "g2g evict "+l.id.Short()+" --keep-others")
 		}
 	}
 	// Descendants come before their ancestors.
 	slices.Reverse(commands)
-	if len(commands) == 0 { // the plan reinstates it
-		commands = []string{"g2g evict " + top.ID().Short() + " --keep-others"}
+	if len(commands) == 0 { // the signer has no access now, but the plan that is being checked reinstates it
+		commands = []string{"g2g evict " + topSigner.ID().Short() + " --keep-others"}
 	}
 	how := "retire it on an ancestor or with --founder-key"
-	if n.chainOf(top).Depth() == 1 {
+	if n.chainOf(topSigner).Depth() == 1 {
 		how = "add a root with g2g join --founder-key, then retire this one with --founder-key"
 	}
 	return fmt.Sprintf("to free the %d that %s signed, %s (%s), and put short-lived machines on standing tokens",
-		u.bySigner[top], n.label(top.ID()), how, listFirst(commands))
+		u.bySigner[topSigner], n.label(topSigner.ID()), how, listFirst(commands))
 }
 
 // listFirst joins the first few names, and counts the others.
@@ -97,22 +101,23 @@ func (n *Network) asSigned(planned []pki.Ruling) []rulings.Sealed {
 	})
 }
 
-// rulingUsage counts the revocation records once the given ones have been added. A full table drops those of
-// evicted signers, so they are not used. It also returns the members that only such records refuse.
+// rulingUsage counts the revocation records once the given ones have been added. A full table drops the records of
+// evicted signers, so those do not count as used. If the table may drop them, rulingUsage also names the members that
+// would then regain access.
 func (n *Network) rulingUsage(added ...pki.Ruling) (u usage, exposed []string) {
 	u = n.newUsage("revocation records", rulings.Max)
 	all := lists.Filter(n.Existing, func(s rulings.Sealed) bool { return !slices.ContainsFunc(added, sameAs(s.Ruling)) })
 	all = append(all, n.asSigned(added)...)
 	set := n.with(added...)
-	kept := lists.Filter(all, func(s rulings.Sealed) bool { _, err := set.Judge(s.Chain); return err == nil })
-	var rest []pki.Ruling
-	for _, s := range kept {
+	ofValidSigners := lists.Filter(all, func(s rulings.Sealed) bool { _, err := set.Judge(s.Chain); return err == nil })
+	var remaining []pki.Ruling
+	for _, s := range ofValidSigners {
 		u.bySigner[s.Sealer]++
-		rest = append(rest, s.Ruling)
+		remaining = append(remaining, s.Ruling)
 	}
-	u.used, u.total = slots(kept), slots(all)
+	u.used, u.total = slots(ofValidSigners), slots(all)
 	if u.total > u.used && u.mayDrop() {
-		exposed = n.exposedBy(added, rest)
+		exposed = n.exposedBy(added, remaining)
 	}
 	return u, exposed
 }
@@ -126,7 +131,7 @@ func (n *Network) exposedBy(added, remaining []pki.Ruling) (names []string) {
 	for _, l := range n.links {
 		gains := n.allows(laterSet, l) && (!n.allows(set, l) || refusalEnds(history, laterHistory, l))
 		if _, pod := l.Chain.StandingToken(); pod && set.Names(l.id) && !n.allows(set, l) {
-			// If it loads another token, lists refuse it only while a record names it.
+			// If this member of a standing token loads another token, allow lists refuse it only while a record names it.
 			history.Add(l.Chain)
 			laterHistory.Add(l.Chain)
 			if !gains {
@@ -140,6 +145,8 @@ func (n *Network) exposedBy(added, remaining []pki.Ruling) (names []string) {
 	return names
 }
 
+// slots returns how much of a table the records fill, in records: their number, or their total size divided by the
+// space per record, whichever is larger.
 func slots(list []rulings.Sealed) float64 {
 	size := 0
 	for _, s := range list {
@@ -150,9 +157,10 @@ func slots(list []rulings.Sealed) float64 {
 
 const grantsNoun = "grants"
 
-// grantUsage counts the grants in a set that can affect a member's roles. With dormant, it includes those
-// of members that have been narrowed, which keep their own grants and can be widened again.
-func (n *Network) grantUsage(set *roles.Set, dormant bool) usage {
+// grantUsage counts the grants in a set that can affect a member's roles. With includeDormant, it also counts the
+// grants of members whose right to grant has been taken away, because those grants count again if the right is
+// restored.
+func (n *Network) grantUsage(set *roles.Set, includeDormant bool) usage {
 	u := n.newUsage(grantsNoun, roles.Max)
 	signers := map[pki.Key]roles.Signed{} // the newest grant of each
 	for _, g := range set.All() {
@@ -167,7 +175,11 @@ func (n *Network) grantUsage(set *roles.Set, dormant bool) usage {
 	needed := set.Needed(signers)
 	maps.DeleteFunc(u.bySigner, func(signer pki.Key, _ int) bool {
 		l := n.byChain[signers[signer].SignerChain.Hash()]
-		return !needed[signer] && (!dormant || !hasAccess(l) || !n.decision(set, l).Decides)
+		if needed[signer] {
+			return false
+		}
+		countsAsDormant := includeDormant && hasAccess(l) && n.decision(set, l).Decides
+		return !countsAsDormant
 	})
 	for _, count := range u.bySigner {
 		u.used += float64(count)
@@ -178,14 +190,14 @@ func (n *Network) grantUsage(set *roles.Set, dormant bool) usage {
 // checkGrowth returns an error if a plan takes a table beyond a fraction of its limit, and warns before that.
 func (p *planner) checkGrowth(before, after usage, fraction float64) error {
 	if after.used > before.used && after.used > fraction*after.limit {
-		reserve := map[float64]string{
+		reserveNote := map[float64]string{
 			additionFraction: ", and the rest is reserved for removals",
 			evictionFraction: ", and evictions use the rest only with --force, on one node at a time",
 		}[fraction]
 		if after.used > after.limit {
-			reserve = ""
+			reserveNote = ""
 		}
-		return fmt.Errorf("%w: %s%s; %s", records.ErrFull, before, reserve, p.howToFree(before))
+		return fmt.Errorf("%w: %s%s; %s", records.ErrFull, before, reserveNote, p.howToFree(before))
 	}
 	if after.used > before.used && after.isHigh() {
 		p.warn("%s; %s", after, p.howToFree(after))
@@ -193,12 +205,15 @@ func (p *planner) checkGrowth(before, after usage, fraction float64) error {
 	return nil
 }
 
-// checkGrantCapacity is checkGrowth for the plan's grants.
+// checkGrantCapacity is checkGrowth for the plan's grants. Dormant grants count unless the plan may use the whole
+// table.
 func (p *planner) checkGrantCapacity(fraction float64) error {
-	return p.checkGrowth(p.grantUsage(p.Granted, fraction < 1), p.grantUsage(p.rolesAfter(), fraction < 1), fraction)
+	includeDormant := fraction < 1
+	return p.checkGrowth(p.grantUsage(p.Granted, includeDormant), p.grantUsage(p.rolesAfter(), includeDormant), fraction)
 }
 
-// checkRulingCapacity is checkGrowth for the plan's revocation records. It lists those that they displace.
+// checkRulingCapacity is checkGrowth for the plan's revocation records. It also warns of the existing records that the
+// new ones displace, and of the members that could regain access as a result.
 func (p *planner) checkRulingCapacity(fraction float64) error {
 	before, exposedBefore := p.rulingUsage()
 	after, exposed := p.rulingUsage(p.Rulings...)
@@ -208,7 +223,8 @@ func (p *planner) checkRulingCapacity(fraction float64) error {
 	if len(exposed) > 0 {
 		why := "these can regain access once the records of evicted signers are dropped to free space, " +
 			"so evict them again, on an ancestor or with --founder-key: " + listFirst(exposed)
-		// A plan that frees space or resolves one of them must pass, or a member could make itself impossible to evict.
+		// A plan must pass if it takes no more space or leaves fewer members exposed. Otherwise, a member could make
+		// itself impossible to evict.
 		if after.used > before.used && len(exposed) >= len(exposedBefore) && after.total > fraction*after.limit {
 			return fmt.Errorf("%w: %s", records.ErrFull, why)
 		}
@@ -240,8 +256,9 @@ func (p *planner) checkCapacity() error {
 	return cmp.Or(p.checkReturningSigners(err != nil), err)
 }
 
-// checkReturningSigners handles the reinstated members whose records may have been dropped while they were
-// evicted. They still hold those records, which could overflow the tables.
+// checkReturningSigners checks the reinstated members whose records may have been dropped while they were evicted. Such
+// a member still holds its records and spreads them again, which could overflow the tables. With full, which means that
+// the plan itself does not fit, it refuses any reinstated member that may nominate.
 func (p *planner) checkReturningSigners(full bool) error {
 	after, _ := p.rulingUsage(p.Rulings...)
 	for _, l := range lists.Filter(p.sponsors(p.after()), func(l *link) bool { return !hasAccess(l) }) {
@@ -269,12 +286,14 @@ func (p *planner) checkRoleCapacity(target *link, removal bool) error {
 	if err == nil || target == nil {
 		return err
 	}
-	decides, planned := p.decision(p.Granted, target), p.Grants
+	decides := p.decision(p.Granted, target)
+	planned := p.Grants
+	// The token's grant can be replaced only if this signer made it, and no other node has used or can use the token.
 	if decides.Signer != p.signer || decides.Token.IsZero() || len(p.bySubject[subject{token: decides.Token}]) > 1 ||
 		slices.ContainsFunc(p.openTokens(), func(t openToken) bool { return t.id == decides.Token }) {
 		return fmt.Errorf("%w; until then, evict %s, or run g2g roles set where its grant was signed, with --token if it names a token", err, p.Name)
 	}
-	p.Grants = planned[1:]
+	p.Grants = planned[1:] // the first one is the grant about the member, which did not fit
 	p.addGrant(pki.Grant{Token: decides.Token, Name: decides.Name, Roles: planned[0].Roles, MayGrant: planned[0].MayGrant})
 	return p.checkGrantCapacity(1)
 }

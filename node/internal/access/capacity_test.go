@@ -75,6 +75,7 @@ func TestFullTablesChangeNoAccess(t *testing.T) {
 		for step := 0; step < 100 && !t.Failed(); step++ {
 			s.step()
 		}
+		// Each step checks access itself. This only makes sure that the run has filled the tables.
 		if s.refusals == 0 || s.dropped == 0 {
 			t.Errorf("seed %d: got %d refusals and %d dropped records, want some of each", seed, s.refusals, s.dropped)
 		}
@@ -102,8 +103,9 @@ func (s *smallWorld) step() {
 		}
 	}
 	s.apply(plans...)
+	// Follow the advice in the refusal, starting with the newest member. A retired root is replaced.
 	for _, m := range slices.Backward(s.active(func(m *member) bool { return strings.Contains(fmt.Sprint(refusal), m.ID().Short()) })) {
-		plan, _ := New(s.Facts).Plan(s.Founder, Request{Peer: m.ID(), KeepOthers: true, Force: true})
+		plan, _ := New(s.Facts).Plan(s.Founder, Request{Peer: m.ID(), KeepOthers: true, Force: true}) // a refused plan is empty
 		s.apply(plan)
 		if m.chain.Depth() == 1 {
 			s.addRoot(fmt.Sprint("root ", len(s.members)))
@@ -115,7 +117,7 @@ func (s *smallWorld) step() {
 func (s *smallWorld) randomPlan(signer *member) (Plan, error) {
 	children := s.active(func(m *member) bool { return m.chain.Nominator() == signer.ID() })
 	if i := s.choose.IntN(len(children) + 1); i < len(children) {
-		return New(s.Facts).Plan(signer.Key(), Request{Peer: children[i].ID()})
+		return New(s.Facts).Plan(signer.Key(), evict(children[i]))
 	}
 	name, req := fmt.Sprint("member ", len(s.members)), RoleRequest{Roles: named("web")}
 	if s.choose.IntN(3) == 0 {
@@ -153,22 +155,30 @@ func (s *smallWorld) apply(plans ...Plan) {
 func TestSignersLeaveHeadroomForEvictions(t *testing.T) {
 	w, root := newWorld(t)
 	w.TableLimit = 32
-	ops := w.admit(root, "ops", 1)
+	ops := w.admit(root, "ops", token1)
 	a, b, c := w.host(root, "a"), w.host(root, "b"), w.host(root, "c")
+
+	// At 7/8 of the limit, a new standing token is refused, but an eviction only warns.
 	w.fill(ops, 28)
-	wantText(t, New(w.Facts).CheckNewToken(root.Key(), false, true), "reserved for removals", "g2g evict "+ops.ID().Short())
-	wantText(t, w.do(root, Request{Peer: a.ID()}).Warnings, "stores 29 revocation records")
+	wantText(t, New(w.Facts).CheckNewToken(root.Key(), false /* hasRoles */, true /* standing */),
+		"reserved for removals", "g2g evict "+ops.ID().Short())
+	wantText(t, w.do(root, evict(a)).Warnings, "stores 29 revocation records")
+
+	// At 31/32, an eviction needs --force. It then takes the last place.
 	w.fill(ops, 31)
-	_, err := w.try(root, Request{Peer: b.ID()})
+	_, err := w.try(root, evict(b))
 	wantText(t, err, "only with --force")
 	w.do(root, Request{Peer: b.ID(), Force: true})
-	if _, err := w.try(nil, Request{Peer: c.ID(), Force: true}); !errors.Is(err, records.ErrFull) {
+	if _, err := w.try(founderKey, Request{Peer: c.ID(), Force: true}); !errors.Is(err, records.ErrFull) {
 		t.Errorf("eviction at a full table: got %v, want ErrFull", err)
 	}
-	w.do(root, Request{Peer: a.ID(), Vouch: true}) // it replaces a record
-	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "members drop these records", " by ops")
+
+	// A vouch replaces a record, so it fits. Evicting ops fits too, because that displaces the records of ops.
+	w.do(root, vouchFor(a))
+	wantText(t, w.do(root, evict(ops)).Warnings, "members drop these records", " by ops")
 }
 
+// 900 records are far fewer than a table holds, but at 4 KiB each they leave no space for a new standing token.
 func TestLargeRecordsCountByTheirSize(t *testing.T) {
 	w, root := newWorld(t)
 	for i := range 900 {
@@ -177,7 +187,7 @@ func TestLargeRecordsCountByTheirSize(t *testing.T) {
 			Statement: pki.Envelope{Payload: make([]byte, 4096)}, Chain: root.chain,
 		})
 	}
-	if err := New(w.Facts).CheckNewToken(root.Key(), false, true); !errors.Is(err, records.ErrFull) {
+	if err := New(w.Facts).CheckNewToken(root.Key(), false /* hasRoles */, true /* standing */); !errors.Is(err, records.ErrFull) {
 		t.Errorf("CheckNewToken with 900 records of 4 KiB: got %v, want ErrFull", err)
 	}
 }
@@ -187,55 +197,71 @@ func TestLargeRecordsCountByTheirSize(t *testing.T) {
 func TestRecordThatAllowListsNeedIsNotDisplaced(t *testing.T) {
 	w, root := newWorld(t)
 	w.TableLimit = 32
-	ops, old := w.admit(root, "ops", 1), w.host(root, "old")
+	ops, old := w.admit(root, "ops", token1), w.host(root, "old")
 	laptop := w.host(ops, "laptop")
-	w.do(ops, Request{Peer: laptop.ID()})
-	w.host(root, "laptop")
-	pod := w.pod(w.standing(ops), "pod") // this one could still join again
-	w.do(ops, Request{Peer: pod.ID()})
+	w.do(ops, evict(laptop))
+	w.host(root, "laptop")               // laptop joins again, outside the branch of ops
+	pod := w.pod(w.standing(ops), "pod") // pod could still join again, with another token
+	w.do(ops, evict(pod))
+
+	// Evicting ops makes its records droppable. An eviction that needs more space is then refused.
 	w.fill(ops, 30)
-	wantText(t, w.do(root, Request{Peer: ops.ID()}).Warnings, "regain access", "laptop", "pod")
-	_, err := w.try(root, Request{Peer: old.ID()})
+	wantText(t, w.do(root, evict(ops)).Warnings, "regain access", "laptop", "pod")
+	_, err := w.try(root, evict(old))
 	wantText(t, err, "the table is full", "laptop")
-	w.do(nil, Request{Peer: laptop.ID()})
-	w.do(root, Request{Peer: pod.ID()})
-	w.do(root, Request{Peer: old.ID()})
+
+	// Once other signers have evicted laptop and pod, nothing depends on the records of ops, and the eviction passes.
+	w.do(founderKey, evict(laptop))
+	w.do(root, evict(pod))
+	w.do(root, evict(old))
 }
 
+// A reinstated member spreads its old records again. A vouch is refused if those records could overflow a table.
 func TestSignerIsNotReinstatedIfItsRecordsNoLongerFit(t *testing.T) {
 	w, root := newWorld(t)
 	w.TableLimit = 32
-	ops := w.admit(root, "ops", 1)
+	ops := w.admit(root, "ops", token1)
 	w.host(ops, "host")
+
+	// The records of ops still fit, so the vouch only warns that some may have been dropped.
 	w.fill(ops, 24)
-	w.do(root, Request{Peer: ops.ID()})
-	wantText(t, w.do(root, Request{Peer: ops.ID(), Vouch: true}).Warnings, "check who returns")
-	w.do(root, Request{Peer: ops.ID()})
+	w.do(root, evict(ops))
+	wantText(t, w.do(root, vouchFor(ops)).Warnings, "check who returns")
+	w.do(root, evict(ops))
+
+	// Keep only the eviction of ops, as if its records had been dropped, and fill their space with newer ones.
 	w.Existing = w.Existing[:1]
 	w.fill(root, 24)
-	_, err := w.try(root, Request{Peer: ops.ID(), Vouch: true})
+	_, err := w.try(root, vouchFor(ops))
 	wantText(t, err, "may no longer fit")
 
+	// Remove the 23 newer records, and mark the grants of ops as dropped instead.
 	w.Existing = w.Existing[23:]
 	w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), []roles.Signed{{Grant: pki.Grant{Signer: ops.Key()}, Dropped: true}}).Set()
-	_, err = w.try(root, Request{Peer: ops.ID(), Vouch: true})
+	_, err = w.try(root, vouchFor(ops))
 	wantText(t, err, "may no longer fit")
 }
 
+// A role can be removed even if the table of grants is full, unless the member shares its token's grant with another.
 func TestRoleCanBeRemovedAtAFullTable(t *testing.T) {
 	w, root := newWorld(t)
 	w.TableLimit = 16
-	a, b, shared, other := w.host(root, "a"), w.host(root, "b"), w.admit(root, "shared", 1), w.admit(root, "other", 1)
+	// a and b each have a token of their own. shared and other have the same one. Each token gives the role web.
+	a, b, shared, other := w.host(root, "a"), w.host(root, "b"), w.admit(root, "shared", token1), w.admit(root, "other", token1)
 	for _, m := range []*member{a, b, shared} {
 		token, _ := m.chain.Token(1)
 		w.grant(root, pki.Grant{Token: token, Roles: named("web")})
 	}
+
+	// At 7/8 of the limit, a new role is refused, but a removal fits.
 	w.fillGrants(root, 14)
 	_, err := w.trySetRoles(root, RoleRequest{Peer: a.ID(), Roles: named("db")})
 	wantText(t, err, "reserved for removals")
-	w.setRoles(root, a, "", "")
+	w.setRoles(root, a, holds(""), mayGrant(""))
+
+	// At the limit, a removal replaces the grant of the member's token. That is refused for the shared token.
 	w.fillGrants(root, 16)
-	w.setRoles(root, b, "", "")
+	w.setRoles(root, b, holds(""), mayGrant(""))
 	w.wantRoles("after the removal", b, "")
 	_, err = w.trySetRoles(root, RoleRequest{Peer: shared.ID()})
 	wantText(t, err, "the table is full", "--token")
@@ -245,22 +271,27 @@ func TestRoleCanBeRemovedAtAFullTable(t *testing.T) {
 	}
 }
 
-// A signer's records about unknown IDs matter only below a kept member that can have descendants.
+// A signer with more records than a plan can carry over can still be retired. Its records about unknown IDs matter only
+// below a kept member that can have descendants, which here is ops.
 func TestSignerOfManyRecordsCanBeRetired(t *testing.T) {
 	w, root := newWorld(t)
-	ops := w.admit(root, "ops", 1)
+	ops := w.admit(root, "ops", token1)
 	w.host(ops, "host")
-	w.do(root, Request{Peer: w.host(ops, "laptop").ID()})
+	w.do(root, evict(w.host(ops, "laptop")))
 	w.fill(root, 2*maxCarried)
-	_, err := w.try(nil, Request{Peer: root.ID(), KeepOthers: true})
+	_, err := w.try(founderKey, evictKeepingOthers(root))
 	wantText(t, err, "may apply below ops")
+
+	// Preview the retirement with --force, without carrying it out.
 	forced, err := New(w.Facts).Plan(w.Founder, Request{Peer: root.ID(), KeepOthers: true, Force: true})
 	wantText(t, forced.Warnings, "regain access: ops", "stays so: laptop")
 	if err != nil {
 		t.Error(err)
 	}
-	w.do(root, Request{Peer: ops.ID(), KeepOthers: true})
-	w.do(nil, Request{Peer: root.ID(), KeepOthers: true})
+
+	// Once ops is retired, no kept member can have descendants, and the root can be retired without --force.
+	w.do(root, evictKeepingOthers(ops))
+	w.do(founderKey, evictKeepingOthers(root))
 	w.wantAccess("host")
 }
 
@@ -270,12 +301,13 @@ func TestGrantsOfANarrowedSignerKeepTheirSpace(t *testing.T) {
 	for _, narrowed := range []bool{false, true} {
 		w, root := newWorld(t)
 		w.TableLimit = 16
-		ops := w.admit(root, "ops", 1)
+		ops := w.admit(root, "ops", token1)
 		if narrowed {
-			w.setRoles(root, ops, "", "")
+			w.setRoles(root, ops, holds(""), mayGrant("")) // an explicit grant of nothing marks ops as narrowed
 		}
 		w.fillGrants(ops, 16)
-		if err := New(w.Facts).CheckNewToken(root.Key(), true, false); errors.Is(err, records.ErrFull) != narrowed {
+		err := New(w.Facts).CheckNewToken(root.Key(), true /* hasRoles */, false /* standing */)
+		if errors.Is(err, records.ErrFull) != narrowed {
 			t.Errorf("narrowed=%t: CheckNewToken returned %v, want ErrFull only for a narrowed signer", narrowed, err)
 		}
 	}

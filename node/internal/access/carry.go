@@ -13,27 +13,28 @@ import (
 // maxCarried limits the records of evicted members that one plan signs again.
 const maxCarried = 256
 
-// takeOver returns a copy of another signer's record that exempts exactly the known members for
-// which wanted is true. A plain copy could affect others, because the new signer has authority over
-// more chains and overrides the records of its descendants.
-func (p *planner) takeOver(r pki.Ruling, wanted func(*link) bool) pki.Ruling {
+// takeOver returns a copy of another signer's record whose kept list exempts the known members for which spare is true,
+// and the unknown members that the original exempts. A plain copy could affect other members, because the new signer
+// has authority over more chains and overrides the records of its descendants.
+func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
 	r.Until = 0
-	return p.exempt(r, append(p.unknownPins(r.Kept), pinsOf(p.branches(subjectOf(r), wanted, true))...))
+	return p.exempt(r, append(p.unknownPins(r.Kept), pinsOf(p.branches(subjectOf(r), spare, true))...))
 }
 
-// carryOver signs the revocation records of an evicted member again. They are void without it, so
-// keeping or reinstating its descendants would also restore the nodes and tokens that it evicted.
-// Only the records that pass the filter and may apply below an opened link are signed.
+// carryOver adds the revocation records of an evicted member to the plan, to be signed again. An evicted signer's
+// records are void, so keeping or reinstating its descendants would otherwise restore the nodes and tokens that it
+// evicted. A link is opened if the plan keeps or reinstates it. Only the records that pass the filter and may apply
+// below an opened link are added.
 func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
 	after := p.after()
-	open := p.openBranches(evicted, opened)
+	openNames := p.openBranches(evicted, opened)
 	// A member that signed many records must remain possible to retire. Those about unknown subjects can be left
 	// out if no branch stays open that could contain the subjects.
-	skipUnknown := (len(open) == 0 || p.req.Force) &&
+	skipUnknown := (len(openNames) == 0 || p.req.Force) &&
 		lists.Count(p.Existing, func(s rulings.Sealed) bool { return s.Sealer.ID() == evicted }) > maxCarried
-	if skipUnknown && len(open) > 0 {
+	if skipUnknown && len(openNames) > 0 {
 		p.warn("this drops the records of %s about IDs and tokens that no member knows; any that joined through these regain access: %s",
-			p.label(evicted), listFirst(open))
+			p.label(evicted), listFirst(openNames))
 	}
 	var names []string
 	for _, s := range p.Existing {
@@ -50,15 +51,15 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 		if len(p.Rulings) > maxCarried {
 			return fmt.Errorf("more than %d revocation records of %s would have to be signed again, because they may apply below %s; "+
 				"retire or revoke those first, or evict with --force to drop the records about IDs that no member knows",
-				maxCarried, p.label(evicted), listFirst(open))
+				maxCarried, p.label(evicted), listFirst(openNames))
 		}
-		alone := pki.NewRulings([]pki.Ruling{s.Ruling})
+		thisRecordOnly := pki.NewRulings([]pki.Ruling{s.Ruling})
 		p.add(p.takeOver(s.Ruling, func(l *link) bool {
 			if hasAccess(l) {
 				return true
 			}
 			// A vouch also exempts the members that it reinstates, unless this very record evicts them.
-			return p.req.Vouch && p.allows(after, l) && p.allows(alone, l)
+			return p.req.Vouch && p.allows(after, l) && p.allows(thisRecordOnly, l)
 		}))
 		names = append(names, p.subjectLabel(s.Ruling))
 	}
@@ -88,7 +89,7 @@ func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names [
 // appliesBelow reports whether s may decide on a chain that continues from an opened link.
 func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
 	links := p.bySubject[subjectOf(s.Ruling)]
-	if len(links) == 0 {
+	if len(links) == 0 { // an unknown subject could be anywhere, so s matters unless the plan's signer evicts it too
 		return !p.held(p.signer, subjectOf(s.Ruling)).Out
 	}
 	return slices.ContainsFunc(links, func(l *link) bool {
@@ -96,6 +97,7 @@ func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
 		if signer == nil || p.overridden(s.Ruling, signer) || p.held(p.signer, subjectOf(s.Ruling)).Out {
 			return false
 		}
+		// Look for an opened link between the subject and the signer of s.
 		for above := l.parent; above != signer; above = above.parent {
 			if opened(above) {
 				return true
@@ -105,7 +107,7 @@ func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
 	})
 }
 
-// overridden reports whether an authority over the signer of r has a record about the same subject.
+// overridden reports whether an authority over the signer of r has a record that evicts the same subject.
 func (n *Network) overridden(r pki.Ruling, signer *link) bool {
 	return slices.ContainsFunc(n.about[subjectOf(r)], func(s rulings.Sealed) bool {
 		return s.Out && n.hasAuthority(s.Sealer, signer)

@@ -9,23 +9,23 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// carryGrants adds the grants that replace those of the signers that the plan evicts, which would give
-// no roles to the members that it keeps.
+// carryGrants adds grants that preserve the roles of the members that the plan keeps. The plan may evict the signers of
+// their present grants, and an evicted signer's grants give no roles.
 func (p *planner) carryGrants() {
 	if p.Granted.IsEmpty() {
 		return
 	}
-	before := p.with()
-	rulings := p.after()
-	unevicted := p.Granted.With(nil)
-	after := p.rolesAfter()
+	rulingsBefore := p.with()
+	rulingsAfter := p.after()
+	grantsIgnoringEvictions := p.Granted.With(nil)
+	grantsAfter := p.rolesAfter()
 	for _, l := range p.links { // parents first, whose new grants limit what their descendants get
-		if l.viaStandingToken() || !p.hasAuthority(p.signer, l) || !p.keepsAccess(rulings, l) {
+		if l.viaStandingToken() || !p.hasAuthority(p.signer, l) || !p.keepsAccess(rulingsAfter, l) {
 			continue
 		}
-		was, is := p.decision(p.Granted, l), p.decision(after, l)
-		if !p.keepsAccess(before, l) && is.Signer.ID() == p.req.Peer { // Reinstate brings it back
-			was = p.decision(unevicted, l)
+		was, is := p.decision(p.Granted, l), p.decision(grantsAfter, l)
+		if !p.keepsAccess(rulingsBefore, l) && is.Signer.ID() == p.req.Peer { // Request.Reinstate restores this member
+			was = p.decision(grantsIgnoringEvictions, l)
 			if p.signedWhileEvicted(was) {
 				was.Effect = roles.Result{}
 			}
@@ -40,7 +40,7 @@ func (p *planner) carryGrants() {
 			g.Until = l.Chain.IssuedAt()
 		}
 		p.addGrant(g)
-		after = p.rolesAfter()
+		grantsAfter = p.rolesAfter()
 	}
 }
 
@@ -56,7 +56,8 @@ const maxWarnings = 64
 // warnOfReinstatedRoles names the members that return with other roles than they had. A vouch does not sign
 // the grants of an evicted signer again, because anyone with its key can backdate them.
 func (p *planner) warnOfReinstatedRoles() {
-	after, unevicted := p.rolesAfter(), p.Granted.With(nil)
+	after := p.rolesAfter()
+	unevicted := p.Granted.With(nil) // the grants as they would apply if nobody were evicted
 	for _, m := range lists.Filter(p.Members, func(m Member) bool { return m.Action == Reinstate }) {
 		l := p.current(m.ID)
 		command := "g2g roles set " + m.ID.String()
@@ -78,7 +79,8 @@ func (p *planner) warnOfReinstatedRoles() {
 	}
 }
 
-// keepsAccess reports whether a member has access, or some member of a standing token.
+// keepsAccess reports whether l has access under the given records. For the link of a standing token, it is enough that
+// one of the token's members has.
 func (p *planner) keepsAccess(rulings *pki.Rulings, l *link) bool {
 	if p.allows(rulings, l) {
 		return true

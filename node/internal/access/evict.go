@@ -29,13 +29,14 @@ func (p *planner) evictNode() error {
 	case !slices.ContainsFunc(links, func(l *link) bool { return p.hasAuthority(p.signer, l) }):
 		return fmt.Errorf("evict: %s %w%s", p.Name, ErrNotAbove, p.whereToRun(links...))
 	}
+	// The member could join again with its standing token, so the plan reports a token that is still valid.
 	if l := p.current(id); l != nil && l.viaStandingToken() && hasAccess(l.parent) {
 		p.Token = l.token
 	}
 	if err := p.revoke(pki.Ruling{Node: id, Name: p.name(id)}); err != nil {
 		return err
 	}
-	return p.checkCut("evict", links)
+	return p.checkAccessEnds("evict", links)
 }
 
 // evictToken plans the eviction or revocation of a token.
@@ -54,17 +55,17 @@ func (p *planner) evictToken() error {
 	}
 	links := p.bySubject[subject{token: id}]
 	if p.req.KeepOthers { // members stay, but a standing token must admit no more
-		return p.checkCut("revoke token "+p.Name, slices.DeleteFunc(slices.Clone(links), func(l *link) bool { return !l.standing }))
+		return p.checkAccessEnds("revoke token "+p.Name, slices.DeleteFunc(slices.Clone(links), func(l *link) bool { return !l.standing }))
 	}
 	var all []*link
 	for _, l := range links {
 		all = slices.AppendSeq(all, l.subtree())
 	}
-	return p.checkCut("evict token "+p.Name, all)
+	return p.checkAccessEnds("evict token "+p.Name, all)
 }
 
-// checkCut returns an error if one of the links still grants access after the plan.
-func (p *planner) checkCut(operation string, links []*link) error {
+// checkAccessEnds returns an error if one of the links still grants access after the plan.
+func (p *planner) checkAccessEnds(operation string, links []*link) error {
 	after := p.after()
 	for _, l := range links {
 		if !p.allows(after, l) {
@@ -104,8 +105,9 @@ func (n *Network) findToken(req Request) (pki.TokenID, error) {
 	return found[0], nil
 }
 
-// describeToken returns a record with what is known about a token. It fails unless the signer has
-// authority over the token.
+// describeToken returns the starting point for a revocation record about a token: the signer's own record, or else a
+// record that the signer can trust, or else one with only the token's ID. It fails unless the signer has authority over
+// the token.
 func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 	var statements []rulings.Sealed
 	for _, n := range p.Nominations {
@@ -114,7 +116,7 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 		}
 	}
 	statements = append(statements, p.about[subject{token: id}]...)
-	trusted := slices.IndexFunc(statements, func(s rulings.Sealed) bool {
+	trustedIndex := slices.IndexFunc(statements, func(s rulings.Sealed) bool {
 		if p.signer == p.Founder || s.Sealer == p.signer {
 			return true
 		}
@@ -124,11 +126,12 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 	// A chain proves who issued the token. Any member could sign a record about it.
 	links := p.bySubject[subject{token: id}]
 	where := "; pass --founder-key FILE"
-	authorized := trusted >= 0
+	authorized := trustedIndex >= 0
 	if len(links) > 0 {
 		authorized = slices.ContainsFunc(links, func(l *link) bool { return p.hasAuthority(p.signer, l) })
 		where = p.whereToRun(links[0])
 	} else if issuer := p.current(statements[len(statements)-1].Sealer.ID()); issuer != nil {
+		// The placeholder link stands for a member of the token, so that the issuer itself is named too.
 		where = p.whereToRun(&link{parent: issuer})
 	}
 	switch own := p.held(p.signer, subject{token: id}); {
@@ -136,10 +139,10 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 		return pki.Ruling{}, fmt.Errorf("evict token %s: the token's issuer %w%s", id, ErrNotAbove, where)
 	case own.Version != 0:
 		return own, nil
-	case trusted < 0:
+	case trustedIndex < 0:
 		return pki.Ruling{Token: id}, nil
 	}
-	r := statements[trusted].Ruling
+	r := statements[trustedIndex].Ruling
 	r.Until = 0 // another member must not decide when this record is discarded
 	return r, nil
 }
@@ -168,9 +171,10 @@ func (p *planner) revoke(r pki.Ruling) error {
 	if len(r.Kept) == 0 || r.Node.IsZero() || p.req.Reinstate {
 		return nil
 	}
+	// Kept descendants must not restore what the evicted member itself has evicted, so its records are signed again.
 	after := p.after()
 	inEffect := func(s rulings.Sealed) bool { return !s.Chain.IsZero() && hasAccess(p.byChain[s.Chain.Hash()]) }
 	err := p.carryOver(r.Node, inEffect, func(l *link) bool { return p.allows(after, l) })
-	p.add(r) // last, so that no peer applies it before the others
+	p.add(r) // moves r to the end, so that no peer applies it before the carried records
 	return err
 }

@@ -13,12 +13,13 @@ import (
 // running. It leaves space in the record to vouch for members that were dropped.
 const keptWhenCrowded = 192
 
-// branches returns the links that a record about s must exempt so that no member below s loses
-// access. Each is the first link with access on its path, so exempting it gives nobody access.
-func (p *planner) branches(s subject, hasAccess func(*link) bool, includeSubject bool) (found []*link) {
+// branches returns the links that a record about s must exempt so that no member below s for which keep is true loses
+// access. Each is the first such link on its path down from s, so exempting it gives nobody else access. The subject's
+// own link is a candidate only with includeSubject, and never if it admits a standing token.
+func (p *planner) branches(s subject, keep func(*link) bool, includeSubject bool) (found []*link) {
 	var descend func(l *link, eligible bool)
 	descend = func(l *link, eligible bool) {
-		if eligible && hasAccess(l) {
+		if eligible && keep(l) {
 			found = append(found, l)
 			return
 		}
@@ -34,6 +35,7 @@ func (p *planner) branches(s subject, hasAccess func(*link) bool, includeSubject
 	return found
 }
 
+// hasAccess reports whether the chain of l is valid now, before any plan.
 func hasAccess(l *link) bool { return l.denied == nil }
 
 // unknownPins returns the pins that match no known chain. Their members may be absent, so a new
@@ -52,12 +54,13 @@ func pinsOf(links []*link) []pki.ChainPin {
 	return lists.Map(links, func(l *link) pki.ChainPin { return l.Chain.Pin() })
 }
 
+// isStanding reports whether r is about a standing token. Only the records of such tokens state a mode.
 func (n *Network) isStanding(r pki.Ruling) bool {
 	return r.Mode != 0 || slices.ContainsFunc(n.bySubject[subjectOf(r)], func(l *link) bool { return l.standing })
 }
 
-// exempt returns r with the given kept list. The members of a standing token keep their expiry,
-// unless r is a record of an earlier version that has already made them permanent.
+// exempt returns r with the given kept list. Kept members of a standing token retain their expiry, unless r comes from
+// an earlier version of g2g and has already made them permanent.
 func (n *Network) exempt(r pki.Ruling, pins []pki.ChainPin) pki.Ruling {
 	switch {
 	case len(pins) == 0:
@@ -72,10 +75,12 @@ func (n *Network) exempt(r pki.Ruling, pins []pki.ChainPin) pki.Ruling {
 	return r
 }
 
-// chooseKept returns the kept list for the eviction r, given that of its previous version.
+// chooseKept returns the kept list for the eviction r. The argument previous is the kept list of the record that r
+// replaces. It fails if more members are to be kept than a record can hold.
 func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.ChainPin, error) {
 	eligible := hasAccess
 	if p.req.Reinstate {
+		// Verify the members as if the target had evicted nobody, and the signer had not evicted the target before.
 		set := p.without(func(other pki.Ruling) bool {
 			byTarget := other.Sealer.ID() == r.Node
 			earlierVersion := other.Sealer == p.signer && subjectOf(other) == subjectOf(r)
@@ -85,26 +90,27 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 	}
 	kept := p.branches(subjectOf(r), eligible, r.Node.IsZero())
 	// A branch is as recent as its most recently seen member. The oldest sort last, where they are dropped first.
-	seen := map[*link]int64{}
+	lastSeen := map[*link]int64{}
 	for _, branch := range kept {
 		for l := range branch.subtree() {
 			if eligible(l) {
-				seen[branch] = max(seen[branch], l.recency())
+				lastSeen[branch] = max(lastSeen[branch], l.recency())
 			}
 		}
 	}
-	slices.SortStableFunc(kept, func(a, b *link) int { return cmp.Compare(seen[b], seen[a]) })
+	slices.SortStableFunc(kept, func(a, b *link) int { return cmp.Compare(lastSeen[b], lastSeen[a]) })
 	pins := p.unknownPins(previous)
 	if within := p.req.SeenWithin; within != nil {
 		pins = nil
-		kept = slices.DeleteFunc(kept, func(l *link) bool { return seen[l] <= p.Now.Add(-*within).UnixMilli() })
+		kept = slices.DeleteFunc(kept, func(l *link) bool { return lastSeen[l] <= p.Now.Add(-*within).UnixMilli() })
 	}
 	limit := pki.MaxKept
 	if p.isStanding(r) {
 		limit--
 	}
 	if total := len(pins) + len(kept); total > limit && p.req.DropAbsent && p.isStanding(r) {
-		for len(kept) > 0 && len(pins)+len(kept) > keptWhenCrowded && seen[kept[len(kept)-1]] != running {
+		// Drop the branches that have been absent longest, but never one with a running member.
+		for len(kept) > 0 && len(pins)+len(kept) > keptWhenCrowded && lastSeen[kept[len(kept)-1]] != running {
 			kept = kept[:len(kept)-1]
 		}
 		p.warn("a revocation cannot keep more than %d members, so the %d that have been absent longest lose access; "+

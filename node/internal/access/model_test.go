@@ -28,6 +28,7 @@ func TestPlansDoWhatTheyReport(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 33))
 		var trace []string
 		for step := range 60 {
+			// The first steps only grow the network. After that, two steps in three are evictions or vouches.
 			if step < 12 || r.IntN(3) == 0 {
 				trace = append(trace, w.grow(r, fmt.Sprint("n", step)))
 				continue
@@ -43,7 +44,8 @@ func TestPlansDoWhatTheyReport(t *testing.T) {
 
 func pick[T any](r *rand.Rand, list []T) T { return list[r.IntN(len(list))] }
 
-// grow adds a member or a standing token. Sometimes an existing pod switches to another token.
+// grow adds a member below a random issuer, sometimes with a new standing token, and describes the step for the trace.
+// Sometimes an existing pod switches to another token instead.
 func (w *world) grow(r *rand.Rand, name string) string {
 	issuer := pick(r, w.members)
 	if _, pod := issuer.chain.StandingToken(); pod {
@@ -67,12 +69,14 @@ func (w *world) grow(r *rand.Rand, name string) string {
 	return fmt.Sprintf("%s admits %s with %s", issuer.name, name, token)
 }
 
-// randomRequest returns a request, usually with a signer that is an ancestor of its target.
+// randomRequest returns a random eviction or vouch, and its description for the trace. The signer is usually an
+// ancestor of the target or the founder key.
 func (w *world) randomRequest(r *rand.Rand) (signer *member, req Request, text string) {
 	target := pick(r, w.members)
 	signers := slices.DeleteFunc(slices.Clone(w.members), func(m *member) bool {
 		_, ancestor := target.chain.Place(m.ID())
 		_, ok := w.verify(m.chain)
+		// Drop the members that cannot sign, and seven in eight of those that are not ancestors.
 		return !ok || !m.chain.MayNominate() || !ancestor && r.IntN(8) > 0
 	})
 	signer, text = pick(r, append(signers, nil)), "the founder key"
@@ -83,7 +87,7 @@ func (w *world) randomRequest(r *rand.Rand) (signer *member, req Request, text s
 	req.Reinstate = req.KeepOthers && r.IntN(8) == 0
 	switch token, _ := target.chain.Token(target.chain.Depth() - 1); {
 	case r.IntN(3) == 0:
-		return signer, Request{Peer: target.ID(), Vouch: true}, text + " vouches for " + target.name
+		return signer, vouchFor(target), text + " vouches for " + target.name
 	case r.IntN(3) == 0 && !token.IsZero():
 		req.Peer, req.Token = pki.ID{}, token.String()
 		return signer, req, fmt.Sprintf("%s evicts token %s, keep %t, reinstate %t", text, token, req.KeepOthers, req.Reinstate)
@@ -118,12 +122,15 @@ func (w *world) checkRequest(signer *member, req Request) (problem string) {
 	}
 	before := w.verdicts(newcomers)
 	plan, err := w.try(signer, req)
+	// The only acceptable error is that a member lacks authority.
 	if err != nil && (!errors.Is(err, ErrNotAbove) || signer == nil || strings.Contains(err.Error(), "would reinstate")) {
 		return fmt.Sprint("unexpected error: ", err)
 	}
 	for i, is := range w.verdicts(newcomers) {
 		was := before[i]
-		if is.ok && (!was.ok && !req.Vouch && !req.Reinstate || was.ok && was.ends != is.ends) {
+		gainedWithoutRequest := !was.ok && !req.Vouch && !req.Reinstate
+		expiryChanged := was.ok && was.ends != is.ends
+		if is.ok && (gainedWithoutRequest || expiryChanged) {
 			return fmt.Sprintf("chain %d went from %v to %v", i, was, is)
 		}
 		if i < len(w.members) {
@@ -136,21 +143,23 @@ func (w *world) checkRequest(signer *member, req Request) (problem string) {
 }
 
 // checkMember compares a member's access before and after a request with what the plan lists for it.
-func checkMember(m *member, had, has bool, req Request, plan Plan, succeeded bool) (problem string) {
+func checkMember(m *member, hadAccess, hasAccessNow bool, req Request, plan Plan, succeeded bool) (problem string) {
 	var action Action
 	if i := slices.IndexFunc(plan.Members, func(listed Member) bool { return listed.ID == m.ID() }); i >= 0 {
 		action = plan.Members[i].Action
 	}
-	target := m.ID() == req.Peer
+	isTarget := m.ID() == req.Peer
 	_, below := m.chain.Place(req.Peer)
 	switch {
-	case (action == Evict) != (had && !has), (action == Reinstate) != (!had && has), action == Keep && !has:
-		return fmt.Sprintf("is listed as %q, but its access went from %t to %t", action, had, has)
-	case succeeded && target && has != req.Vouch:
+	case (action == Evict) != (hadAccess && !hasAccessNow),
+		(action == Reinstate) != (!hadAccess && hasAccessNow),
+		action == Keep && !hasAccessNow:
+		return fmt.Sprintf("is listed as %q, but its access went from %t to %t", action, hadAccess, hasAccessNow)
+	case succeeded && isTarget && hasAccessNow != req.Vouch:
 		return "is the target, but the request had no effect"
-	case req.KeepOthers && !req.Reinstate && !target && had && !has:
+	case req.KeepOthers && !req.Reinstate && !isTarget && hadAccess && !hasAccessNow:
 		return "was not kept"
-	case !req.Peer.IsZero() && !below && had != has:
+	case !req.Peer.IsZero() && !below && hadAccess != hasAccessNow:
 		return "is no descendant of the target, but was affected"
 	}
 	return ""

@@ -62,6 +62,7 @@ func (l *link) subtree() iter.Seq[*link] {
 	return func(yield func(*link) bool) { l.walk(yield) }
 }
 
+// walk yields l and its descendants, and reports false if yield has stopped the iteration.
 func (l *link) walk(yield func(*link) bool) bool {
 	return yield(l) && !slices.ContainsFunc(l.children, func(c *link) bool { return !c.walk(yield) })
 }
@@ -116,6 +117,7 @@ func New(f Facts) *Network {
 	return n
 }
 
+// insert returns the link of a chain. It adds that link and its ancestors to the tree if they are new.
 func (n *Network) insert(c pki.Chain) *link {
 	if l := n.byChain[c.Hash()]; l != nil {
 		return l
@@ -137,6 +139,7 @@ func (n *Network) insert(c pki.Chain) *link {
 	return l
 }
 
+// verify returns when the membership of l expires under the given records, and an error if l is evicted or has expired.
 func (n *Network) verify(set *pki.Rulings, l *link) (ends int64, err error) {
 	if ends, err = set.Judge(l.Chain); err == nil {
 		err = pki.Over(ends, n.Now)
@@ -154,10 +157,13 @@ func (n *Network) with(added ...pki.Ruling) *pki.Rulings {
 	return n.without(func(pki.Ruling) bool { return false }, added...)
 }
 
+// without is like with, but leaves out the existing records for which omit is true.
 func (n *Network) without(omit func(pki.Ruling) bool, added ...pki.Ruling) *pki.Rulings {
 	return pki.NewRulings(n.records(omit, added))
 }
 
+// records returns the added records, followed by the existing ones that they do not replace and that omit does not
+// match.
 func (n *Network) records(omit func(pki.Ruling) bool, added []pki.Ruling) []pki.Ruling {
 	list := slices.Clone(added)
 	for _, s := range n.Existing {
@@ -206,6 +212,7 @@ func (n *Network) current(id pki.ID) *link {
 // Chain returns the chain that a known member uses.
 func (n *Network) Chain(id pki.ID) pki.Chain { return n.current(id).Chain }
 
+// running is the recency of a running member. It is later than any last-seen time.
 const running = 1 << 62
 
 // recency is the last-seen time, or a later one if the member is running.
@@ -290,6 +297,7 @@ func (m Member) Former() []string { return strings.Fields(m.former) }
 // Label returns the member's name or short ID.
 func (m Member) Label() string { return cmp.Or(m.Name, m.ID.Short()) }
 
+// member describes the member that l admits.
 func (n *Network) member(l *link) Member {
 	m := Member{
 		ID: l.id, Name: n.name(l.id), Mode: l.Chain.Mode(), State: Absent, Nominator: l.Chain.Nominator(),
@@ -314,6 +322,7 @@ func (n *Network) member(l *link) Member {
 	return m
 }
 
+// isCurrent reports whether l admits a member, and is the chain that this member uses.
 func (n *Network) isCurrent(l *link) bool { return !l.standing && n.current(l.id) == l }
 
 // List returns the known members, sorted by name and then by ID.

@@ -76,7 +76,8 @@ type Plan struct {
 // any, and otherwise of those that are evicted.
 func (p Plan) Below(req Request) (names []string) {
 	for _, m := range p.Members {
-		if m.ID != req.Peer && !req.Vouch && req.KeepOthers == (m.Action != Evict) && m.Action != SetRoles {
+		stays := m.Action != Evict
+		if m.ID != req.Peer && !req.Vouch && req.KeepOthers == stays && m.Action != SetRoles {
 			names = append(names, m.Label())
 		}
 	}
@@ -136,7 +137,8 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	return p.Plan, nil
 }
 
-// add puts a record in the plan, in place of an earlier one about the same subject.
+// add appends a record to the plan as the signer's next version. It removes any planned record about the same subject,
+// so adding a record again moves it to the end.
 func (p *planner) add(r pki.Ruling) {
 	r.Sealer, r.Version = p.signer, p.version(subjectOf(r), p.Now)
 	if r.Out && r.Token.IsZero() {
@@ -149,7 +151,9 @@ func (p *planner) add(r pki.Ruling) {
 func (p *planner) version(s subject, at time.Time) uint64 {
 	version := p.held(p.signer, s).Next(at)
 	signer := p.current(p.signer.ID())
-	for _, vouch := range p.about[subject{node: p.signer.ID()}] { // or a slow clock would get the record discarded
+	// A vouch for the signer discards the records that are dated before it; see discardUnseen. If the signer's clock
+	// is behind that of the voucher, the new record must still come after the vouch.
+	for _, vouch := range p.about[subject{node: p.signer.ID()}] {
 		if !vouch.Out && vouch.Joins != 0 && signer != nil && p.hasAuthority(vouch.Sealer, signer) {
 			version = max(version, vouch.Version)
 		}
@@ -157,6 +161,7 @@ func (p *planner) version(s subject, at time.Time) uint64 {
 	return version
 }
 
+// after returns the revocation records in effect once the plan is carried out.
 func (p *planner) after() *pki.Rulings { return p.with(p.Rulings...) }
 
 func (p *planner) warn(format string, args ...any) {
@@ -178,12 +183,13 @@ func (n *Network) CheckNoGain(records []pki.Ruling) error {
 	return nil
 }
 
+// listMembers fills in Plan.Members by verifying every known member before and after the plan.
 func (p *planner) listMembers() {
-	below := map[*link]bool{}
+	inTargetSubtree := map[*link]bool{}
 	if p.req.KeepOthers && len(p.Rulings) > 0 {
 		for _, target := range p.bySubject[subjectOf(p.Rulings[len(p.Rulings)-1])] {
 			for l := range target.subtree() {
-				below[l] = true
+				inTargetSubtree[l] = true
 			}
 		}
 	}
@@ -198,7 +204,7 @@ func (p *planner) listMembers() {
 			action = Evict
 		case err == nil && (l.denied != nil || refusalEnds(p.history, history, l)):
 			action = Reinstate
-		case err == nil && below[l]:
+		case err == nil && inTargetSubtree[l]:
 			action = Keep
 		case err == nil && !grants.IsEmpty() && grants.Of(l.Chain) != p.Granted.Of(l.Chain):
 			action = SetRoles
@@ -262,6 +268,7 @@ func (n *Network) Scope(req Request) []uint64 {
 			scope = append(scope, s.prefix())
 		}
 	}
+	// A vouch affects the revoked nodes and tokens in the member's chains.
 	signers := []pki.ID{req.Peer}
 	for _, l := range n.bySubject[subject{node: req.Peer}] {
 		for ; l != nil && req.Vouch; l = l.parent {
@@ -272,6 +279,7 @@ func (n *Network) Scope(req Request) []uint64 {
 			include(subject{token: l.token})
 		}
 	}
+	// The records of the target, and of its evicted ancestors, may be signed again. That affects their subjects too.
 	for _, s := range n.Existing {
 		if (req.KeepOthers || req.Vouch) && slices.Contains(signers, s.Sealer.ID()) {
 			include(subjectOf(s.Ruling))

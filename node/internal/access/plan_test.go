@@ -16,8 +16,10 @@ import (
 // A member may evict only its own descendants. --force overrides that only if the target's chain is unknown.
 func TestAuthorityMustBeProven(t *testing.T) {
 	w, root := newWorld(t)
-	b, laptop := w.admit(root, "b", 1), w.admit(root, "laptop", 2)
+	b, laptop := w.admit(root, "b", token1), w.admit(root, "laptop", token2)
 	w.stop(laptop, time.Hour)
+
+	// b is a sibling of laptop, and nobody knows the chain of ID{1}.
 	for peer, want := range map[pki.ID]string{laptop.ID(): "run this on root, or pass", {1}: "cannot prove"} {
 		if _, err := w.try(b, Request{Peer: peer}); !errors.Is(err, ErrNotAbove) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want a refusal with %q", err, want)
@@ -37,7 +39,7 @@ func TestAuthorityMustBeProven(t *testing.T) {
 // Any member can sign a record about a token. That gives it no authority over the token.
 func TestAnnouncingATokenGivesNoAuthority(t *testing.T) {
 	w, root := newWorld(t)
-	token, b := w.standing(root), w.admit(root, "b", 1)
+	token, b := w.standing(root), w.admit(root, "b", token1)
 	w.pod(token, "pod")
 	w.store(b, pki.Ruling{Token: token.ID(), Version: 1, Mode: pki.Server})
 	if _, err := w.try(b, revoke(token)); !errors.Is(err, ErrNotAbove) {
@@ -48,17 +50,18 @@ func TestAnnouncingATokenGivesNoAuthority(t *testing.T) {
 // An evicted node that joins again through another issuer is out of the first signer's reach, but not of the root's.
 func TestEvictionCoversEveryChain(t *testing.T) {
 	w, root := newWorld(t)
-	b := w.admit(root, "b", 1)
-	ops := w.admit(b, "ops", 1)
-	w.do(b, Request{Peer: ops.ID()})
-	w.pod(w.standing(root), "ops")
+	b := w.admit(root, "b", token1)
+	ops := w.admit(b, "ops", token1)
+	w.do(b, evict(ops))
+	w.pod(w.standing(root), "ops") // the same identity joins again
+	// The newest record announces the standing token. The second is the eviction by b.
 	if got := New(w.Facts).Audit().Verdicts[1]; got.Status != Void || !strings.Contains(got.WhyVoid, "through root") {
 		t.Errorf("audit after the node joined again: got %+v, want a void record that names root", got)
 	}
-	if _, err := w.try(b, Request{Peer: ops.ID()}); err == nil || !strings.Contains(err.Error(), "run this on root") {
+	if _, err := w.try(b, evict(ops)); err == nil || !strings.Contains(err.Error(), "run this on root") {
 		t.Errorf("second eviction by b: got %v, want the advice to run it on root", err)
 	}
-	w.do(root, Request{Peer: ops.ID()})
+	w.do(root, evict(ops))
 	w.wantAccess("root", "b")
 }
 
@@ -66,20 +69,22 @@ func TestEvictionCoversEveryChain(t *testing.T) {
 func TestRecordsOfTheEvictedAreCarriedOver(t *testing.T) {
 	for _, how := range []string{"keep", "vouch", "keep, chain unknown"} {
 		w, root := newWorld(t)
-		b := w.admit(root, "b", 1)
-		c := w.admit(b, "c", 1)
-		stolen, token := w.admit(c, "stolen", 1), w.standing(c)
+		b := w.admit(root, "b", token1)
+		c := w.admit(b, "c", token1)
+		stolen, token := w.admit(c, "stolen", token1), w.standing(c)
 		w.pod(token, "pod")
-		w.do(b, Request{Peer: stolen.ID()})
+		w.do(b, evict(stolen))
 		w.do(b, revoke(token))
+
+		// Evict b, and either keep c at once or vouch for it afterward.
 		if how == "keep, chain unknown" {
 			w.Admissions = slices.DeleteFunc(w.Admissions, func(r admissions.Record) bool { return r.Name == "stolen" })
 		}
 		w.do(root, Request{Peer: b.ID(), KeepOthers: how != "vouch"})
 		if how == "vouch" {
-			w.do(root, Request{Peer: c.ID(), Vouch: true})
+			w.do(root, vouchFor(c))
 		}
-		w.wantAccess("root", "c", "pod")
+		w.wantAccess("root", "c", "pod") // not stolen; the revocation of the token has kept pod
 		if _, ok := w.verify(w.newcomer(token)); ok {
 			t.Errorf("%s: the revoked token admits nodes again", how)
 		}
@@ -90,23 +95,26 @@ func TestRecordsOfTheEvictedAreCarriedOver(t *testing.T) {
 // turn them against a node in another branch.
 func TestCarriedRecordsSpareOtherBranches(t *testing.T) {
 	w, root := newWorld(t)
-	rogue := w.admit(root, "rogue", 1)
-	forged := w.admit(w.admit(rogue, "accomplice", 1), "victim", 1)
-	w.do(rogue, Request{Peer: forged.ID()})
-	w.admit(root, "victim", 2)
-	w.store(rogue, pki.Ruling{Node: w.admit(root, "other", 3).ID(), Out: true, Version: 1})
-	w.do(root, Request{Peer: rogue.ID(), KeepOthers: true})
+	rogue := w.admit(root, "rogue", token1)
+	// rogue evicts the key of victim in its own branch, and other without any authority. Both really join through root.
+	forged := w.admit(w.admit(rogue, "accomplice", token1), "victim", token1)
+	w.do(rogue, evict(forged))
+	w.admit(root, "victim", token2)
+	w.store(rogue, pki.Ruling{Node: w.admit(root, "other", token3).ID(), Out: true, Version: 1})
+	w.do(root, evictKeepingOthers(rogue))
 	w.wantAccess("root", "accomplice", "victim", "other")
 }
 
+// Retiring a signer fails if more than maxCarried of its records would be signed again. With Reinstate, the plan
+// disregards those records and needs only the eviction itself.
 func TestCarriedRecordsAreLimited(t *testing.T) {
 	w, root := newWorld(t)
-	rogue := w.admit(root, "rogue", 1)
-	w.admit(rogue, "kept", 1)
+	rogue := w.admit(root, "rogue", token1)
+	w.admit(rogue, "kept", token1)
 	for i := range maxCarried + 1 {
 		w.store(rogue, pki.Ruling{Node: pki.ID{1, byte(i), byte(i >> 8)}, Out: true, Version: 1})
 	}
-	if _, err := w.try(root, Request{Peer: rogue.ID(), KeepOthers: true}); err == nil {
+	if _, err := w.try(root, evictKeepingOthers(rogue)); err == nil {
 		t.Error("a flood of records was signed again")
 	}
 	if plan := w.do(root, Request{Peer: rogue.ID(), KeepOthers: true, Reinstate: true}); len(plan.Rulings) != 1 {
@@ -117,20 +125,27 @@ func TestCarriedRecordsAreLimited(t *testing.T) {
 // CheckNoGain refuses a subset of a plan's records that would give an evicted node its access back.
 func TestIncompleteSetOfRecordsIsRefused(t *testing.T) {
 	w, root := newWorld(t)
-	b := w.admit(root, "b", 1)
-	w.do(b, Request{Peer: w.admit(w.admit(b, "c", 1), "stolen", 1).ID()})
+	b := w.admit(root, "b", token1)
+	c := w.admit(b, "c", token1)
+	stolen := w.admit(c, "stolen", token1)
+	w.do(b, evict(stolen))
 	n := New(w.Facts)
-	plan, err := n.Plan(w.Founder, Request{Peer: b.ID(), KeepOthers: true})
+	plan, err := n.Plan(w.Founder, evictKeepingOthers(b))
+	// The first record is the carried eviction of stolen. Without it, keeping c would restore stolen.
 	if err != nil || n.CheckNoGain(plan.Rulings) != nil || n.CheckNoGain(plan.Rulings[1:]) == nil {
 		t.Errorf("want a plan that passes CheckNoGain only when complete, got error %v and records %+v", err, plan.Rulings)
 	}
 }
 
+// A member of a standing token keeps its expiry, both when a revocation keeps it and when a vouch reinstates it.
 func TestRevocationKeepsTheExpiry(t *testing.T) {
 	w, root := newWorld(t)
 	token := w.standing(root)
 	pod := w.pod(token, "pod")
-	for _, reqs := range [][]Request{{revoke(token)}, {{Token: token.ID().String()}, {Peer: pod.ID(), Vouch: true}}} {
+	for _, reqs := range [][]Request{
+		{revoke(token)},
+		{{Token: token.ID().String()}, {Peer: pod.ID(), Vouch: true}}, // evict the token with its members, then vouch
+	} {
 		for _, req := range reqs {
 			w.do(root, req)
 		}
@@ -143,7 +158,8 @@ func TestRevocationKeepsTheExpiry(t *testing.T) {
 	}
 }
 
-// Thousands of pods have come and gone, and one is running.
+// Thousands of pods have come and gone, which is more than a revocation can keep. With DropAbsent, it keeps the running
+// pod and the most recently seen ones.
 func TestRevocationAfterManyGenerations(t *testing.T) {
 	testenv.Long(t)
 	w, root := newWorld(t)
@@ -165,18 +181,24 @@ func TestRevocationAfterManyGenerations(t *testing.T) {
 		t.Errorf("listed %d and kept %d members with warnings %q; want %d and %d, the most recent among them, and one warning",
 			len(plan.Members), len(kept), plan.Warnings, departed+1, keptWhenCrowded)
 	}
-	w.do(root, Request{Peer: w.members[2].ID(), Vouch: true})
+
+	// The record has space left to vouch for the oldest departed pod.
+	w.do(root, vouchFor(w.members[2]))
+
+	// A SeenWithin of zero keeps only the running members.
 	req.SeenWithin = new(time.Duration(0))
 	w.do(root, req)
 	w.wantAccess("root", "stays")
 }
 
+// When an issuer is retired, its unused standing token stops working. A token with kept members remains valid. The plan
+// warns of both.
 func TestTokensOfAnEvictedIssuerAreListedAsRevoked(t *testing.T) {
 	w, root := newWorld(t)
-	b := w.admit(root, "b", 1)
+	b := w.admit(root, "b", token1)
 	used, unused := w.standing(b), w.standing(b)
 	w.pod(used, "pod")
-	plan := w.do(root, Request{Peer: b.ID(), KeepOthers: true})
+	plan := w.do(root, evictKeepingOthers(b))
 	tokens := New(w.Facts).Audit().Tokens
 	if tokens[used.ID()].RevokedAt != 0 || tokens[unused.ID()].RevokedAt == 0 {
 		t.Errorf("got used token %+v and unused token %+v, want only the unused one revoked",
@@ -188,21 +210,23 @@ func TestTokensOfAnEvictedIssuerAreListedAsRevoked(t *testing.T) {
 	}
 }
 
-// A node still makes calls with its old chain for a moment after it has switched to a new one.
+// A node still makes calls with its old chain for a moment after it has switched to a new one. The new chain counts all
+// the same, so evicting the new token lists the node.
 func TestNewestChainCounts(t *testing.T) {
 	w, root := newWorld(t)
 	w.pod(w.standing(root), "pod")
 	token := w.standing(root)
 	w.stop(w.pod(token, "pod"), 0)
-	w.Admissions[1].Seen += 5000
+	w.Admissions[1].Seen += 5000 // the pod's old chain was seen later than its new one
 	if plan := w.do(root, Request{Token: token.ID().String()}); len(plan.Members) != 1 {
 		t.Errorf("the preview lists %+v, want one member", plan.Members)
 	}
 }
 
+// A vouch for a member that is not evicted needs no record.
 func TestVouchForAMemberChangesNothing(t *testing.T) {
 	w, root := newWorld(t)
-	if plan := w.do(root, Request{Peer: w.admit(root, "b", 1).ID(), Vouch: true}); len(plan.Rulings) > 0 {
+	if plan := w.do(root, vouchFor(w.admit(root, "b", token1))); len(plan.Rulings) > 0 {
 		t.Errorf("got plan %+v, want no records", plan)
 	}
 }

@@ -10,11 +10,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// historyWith returns what allow lists go by once the given records have been added.
+// historyWith returns the eviction history that allow lists consult, once the given records have been added.
 func (n *Network) historyWith(added ...pki.Ruling) *allow.History {
 	return n.historyOf(n.records(func(pki.Ruling) bool { return false }, added))
 }
 
+// historyOf returns the eviction history for the given records. It holds only members with several chains, because no
+// other member can have joined again.
 func (n *Network) historyOf(records []pki.Ruling) *allow.History {
 	h := allow.NewHistory(records)
 	for _, l := range n.links {
@@ -51,11 +53,11 @@ func (p *planner) keepRefusals() error {
 			return fmt.Errorf("more than %d evicted members have joined again and would regain access; evict them first", maxCarried)
 		}
 		p.add(p.takeOver(pki.Ruling{Node: l.id, Out: true, Name: p.name(l.id)}, func(l *link) bool { return p.allows(after, l) }))
-		// The time of the original eviction keeps the entries valid that have allowed the ID again.
+		// The record is dated like the original eviction, so that allow-list entries of the form ID@TIME stay valid.
 		p.Rulings[len(p.Rulings)-1].Version = p.version(subject{node: l.id}, time.UnixMilli(p.history.EvictedAt(l.id, l.Chain)))
 	}
 	for _, r := range planned {
-		p.add(r) // last, so that no peer applies them before the others
+		p.add(r) // moves the original records to the end, so that no peer applies them before the added ones
 	}
 	return nil
 }
@@ -63,7 +65,7 @@ func (p *planner) keepRefusals() error {
 // warnOfLists names the members whose standing in allow lists differs from what their action suggests.
 func (p *planner) warnOfLists() {
 	after, history := p.after(), p.historyWith(p.Rulings...)
-	var lose, unproven []string
+	var refusedNames, noLongerRefused []string
 	for _, l := range p.links {
 		if !p.isCurrent(l) || !p.allows(after, l) {
 			continue
@@ -72,20 +74,21 @@ func (p *planner) warnOfLists() {
 		newlyRefused := evictedAt > p.history.EvictedAt(l.id, l.Chain)
 		returnsRefused := evictedAt != 0 && !hasAccess(l)
 		if newlyRefused || returnsRefused {
-			lose = append(lose, p.label(l.id))
+			refusedNames = append(refusedNames, p.label(l.id))
 		}
-		s := p.held(p.keyOf(p.req.Peer), subject{node: l.id})
-		if s.Out && p.req.KeepOthers && l.ancestor(s.Sealer) == nil && !refused(history, l) {
-			unproven = append(unproven, p.label(l.id))
+		// The target may have evicted a member outside its own branch. That record ends with the target.
+		targetsRecord := p.held(p.keyOf(p.req.Peer), subject{node: l.id})
+		if targetsRecord.Out && p.req.KeepOthers && l.ancestor(targetsRecord.Sealer) == nil && !refused(history, l) {
+			noLongerRefused = append(noLongerRefused, p.label(l.id))
 		}
 	}
-	if len(lose) > 0 {
+	if len(refusedNames) > 0 {
 		p.warn("these are members, but allow lists that name them refuse them until you allow them again, "+
-			"because an earlier admission of theirs is evicted: %s", strings.Join(lose, ", "))
+			"because an earlier admission of theirs is evicted: %s", strings.Join(refusedNames, ", "))
 	}
-	if len(unproven) > 0 {
+	if len(noLongerRefused) > 0 {
 		p.warn("the allow lists of the kept members no longer refuse these, which %s evicted although they are not known "+
-			"to have joined through it: %s", p.Name, strings.Join(unproven, ", "))
+			"to have joined through it: %s", p.Name, strings.Join(noLongerRefused, ", "))
 	}
 }
 

@@ -14,17 +14,17 @@ import (
 // delegation returns a world in which ops may grant web and db, and has given web to host.
 func delegation(t *testing.T) (w *world, root, ops, host *member) {
 	w, root = newWorld(t)
-	ops = w.admit(root, "ops", 1)
-	host = w.admit(ops, "host", 2)
-	w.setRoles(root, ops, "", "web db")
-	w.setRoles(ops, host, "web", "")
+	ops = w.admit(root, "ops", token1)
+	host = w.admit(ops, "host", token2)
+	w.setRoles(root, ops, holds(""), mayGrant("web db"))
+	w.setRoles(ops, host, holds("web"), mayGrant(""))
 	return w, root, ops, host
 }
 
 // narrow sets the roles that subject may grant, and leaves the roles that it holds unchanged.
-func (w *world) narrow(signer, subject *member, mayGrant string) {
+func (w *world) narrow(signer, subject *member, grantable mayGrant) {
 	w.t.Helper()
-	testutil.Must(w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), KeepRoles: true, MayGrant: named(mayGrant)}))
+	testutil.Must(w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), KeepRoles: true, MayGrant: named(string(grantable))}))
 }
 
 // wantWarning checks that a warning of the plan contains want.
@@ -35,29 +35,35 @@ func (w *world) wantWarning(plan Plan, want string) {
 	}
 }
 
+// A role that a member has given itself lasts only while the member may grant it, whatever happened before. Here, host
+// has web from ops and gives itself db.
 func TestNarrowingRemovesSelfGrantedRoles(t *testing.T) {
-	for name, before := range map[string]func(w *world, root, ops, host *member){
+	for name, prepare := range map[string]func(w *world, root, ops, host *member){
 		"at once":            func(*world, *member, *member, *member) {},
-		"after widening":     func(w *world, root, _, host *member) { w.narrow(root, host, "db cache") },
-		"after it was kept":  func(w *world, root, ops, _ *member) { w.do(root, Request{Peer: ops.ID(), KeepOthers: true}) },
-		"after its ancestor": func(w *world, root, ops, _ *member) { w.narrow(root, ops, "web db cache") },
+		"after widening":     func(w *world, root, _, host *member) { w.narrow(root, host, mayGrant("db cache")) },
+		"after it was kept":  func(w *world, root, ops, _ *member) { w.do(root, evictKeepingOthers(ops)) },
+		"after its ancestor": func(w *world, root, ops, _ *member) { w.narrow(root, ops, mayGrant("web db cache")) },
 	} {
 		w, root, ops, host := delegation(t)
-		w.narrow(ops, host, "db")
-		w.setRoles(host, host, "web db", "")
-		before(w, root, ops, host)
+		w.narrow(ops, host, mayGrant("db"))
+		w.setRoles(host, host, holds("web db"), mayGrant(""))
+		prepare(w, root, ops, host)
 		w.wantRoles("before it is narrowed "+name, host, "web db")
-		w.narrow(root, host, "")
+		w.narrow(root, host, mayGrant(""))
 		w.wantRoles("narrowed "+name, host, "web")
-		w.narrow(root, host, "db")
+		w.narrow(root, host, mayGrant("db"))
 		w.wantRoles("widened again "+name, host, "web db")
 	}
+
+	// The same holds for a root, which only the founder key can narrow.
 	w, root := newWorld(t)
-	w.setRoles(root, root, "web db", "")
-	w.narrow(nil, root, "web")
+	w.setRoles(root, root, holds("web db"), mayGrant(""))
+	w.narrow(founderKey, root, mayGrant("web"))
 	w.wantRoles("narrowed by the founder key", root, "web")
 }
 
+// Taking the right to grant from a token does not affect ops, which joined with that token but has a grant of its own.
+// The plan warns of that.
 func TestNarrowingATokenWarnsOfUnaffectedMembers(t *testing.T) {
 	w, root, ops, _ := delegation(t)
 	token, _ := ops.chain.Token(1)
@@ -67,19 +73,23 @@ func TestNarrowingATokenWarnsOfUnaffectedMembers(t *testing.T) {
 // A node that was restored from a backup does not know all grants. Its removal must override them nevertheless.
 func TestRemovalOverridesForgottenGrants(t *testing.T) {
 	w, root := newWorld(t)
-	earlier := *w.admit(root, "host", 1)
-	host := w.admit(root, "host", 2)
-	w.setRoles(root, host, "", "")
+	// host joins twice. Both admissions get the role web after the backup is made.
+	earlier := *w.admit(root, "host", token1)
+	host := w.admit(root, "host", token2)
+	w.setRoles(root, host, holds(""), mayGrant(""))
 	backup := w.Granted
-	w.setRoles(root, host, "web", "")
+	w.setRoles(root, host, holds("web"), mayGrant(""))
 	w.grant(root, pki.Grant{Chain: earlier.chain.Hash(), Roles: named("web")})
 	atPeers := w.Granted
 
+	// The restored node plans the removal of all roles, and sees none to remove.
 	w.Granted = backup
 	plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: host.ID()}))
 	if !plan.Repeats {
 		t.Error("plan.Repeats is false, want true for a removal of nothing")
 	}
+
+	// The peers hold the forgotten grants, and receive the removal.
 	w.Granted = atPeers
 	w.grant(root, plan.Unsigned()...)
 	w.wantRoles("after the grants are merged", host, "")
@@ -91,48 +101,55 @@ func TestRemovalOverridesForgottenGrants(t *testing.T) {
 func TestNoOpRemovalWhileAncestorIsUnreachable(t *testing.T) {
 	w, root, ops, host := delegation(t)
 	w.Silent = []pki.ID{root.ID(), host.ID()}
-	w.setRoles(ops, host, "", "") // it has something to remove
+	w.setRoles(ops, host, holds(""), mayGrant("")) // succeeds, because host still has a role to remove
 	if _, err := w.trySetRoles(ops, RoleRequest{Peer: host.ID()}); !errors.Is(err, ErrNotAbove) {
 		t.Errorf("removal on a node that is cut off: got %v, want ErrNotAbove", err)
 	}
+
+	// Now host answers, and only the root is down.
 	w.Silent = nil
 	w.stop(root, 0)
 	w.wantWarning(testutil.Must(w.trySetRoles(ops, RoleRequest{Peer: host.ID()})), "cannot reach root")
 }
 
+// A member that is reinstated without the signer of its grant returns without its roles. The warning names the command
+// that restores them. Reinstating the signer itself needs no warning.
 func TestVouchSaysHowToRestoreRoles(t *testing.T) {
 	w, root, ops, host := delegation(t)
 	token := w.standing(ops)
 	pod := w.pod(token, "pod")
 	w.grant(ops, pki.Grant{Token: token.ID(), Roles: named("db")})
-	w.do(root, Request{Peer: ops.ID()})
-	w.wantWarning(w.do(root, Request{Peer: host.ID(), Vouch: true}), fmt.Sprintf("g2g roles set %s web", host.ID()))
-	w.wantWarning(w.do(root, Request{Peer: pod.ID(), Vouch: true}), fmt.Sprintf("g2g roles set --token %s db", token.ID()))
+	w.do(root, evict(ops))
+	w.wantWarning(w.do(root, vouchFor(host)), fmt.Sprintf("g2g roles set %s web", host.ID()))
+	w.wantWarning(w.do(root, vouchFor(pod)), fmt.Sprintf("g2g roles set --token %s db", token.ID()))
 	w.wantRoles("while its signer is evicted", host, "")
 	testutil.Must(w.trySetRoles(root, RoleRequest{Token: token.ID().String(), Roles: named("db")}))
 	w.wantRoles("after that command", pod, "db")
-	if plan := w.do(root, Request{Peer: ops.ID(), Vouch: true}); len(plan.Warnings) > 0 {
+	if plan := w.do(root, vouchFor(ops)); len(plan.Warnings) > 0 {
 		t.Errorf("no role is lost, but the warnings are %q", plan.Warnings)
 	}
 }
 
+// A grant that ops signs while it is evicted gives no role, however its subject is reinstated.
 func TestReinstatementGivesNoRoleSignedWhileEvicted(t *testing.T) {
 	for name, request := range map[string]func(ops, host *member) Request{
-		"vouch for the member": func(_, host *member) Request { return Request{Peer: host.ID(), Vouch: true} },
-		"vouch for the signer": func(ops, _ *member) Request { return Request{Peer: ops.ID(), Vouch: true} },
+		"vouch for the member": func(_, host *member) Request { return vouchFor(host) },
+		"vouch for the signer": func(ops, _ *member) Request { return vouchFor(ops) },
 		"keep and reinstate":   func(ops, _ *member) Request { return Request{Peer: ops.ID(), KeepOthers: true, Reinstate: true} },
 	} {
 		w, root, ops, host := delegation(t)
-		w.do(root, Request{Peer: ops.ID()})
+		w.do(root, evict(ops))
 		w.Now = w.Now.Add(time.Hour)
 		w.grant(ops, pki.Grant{Chain: host.chain.Hash(), Roles: named("db")})
 		w.wantWarning(w.do(root, request(ops, host)), "host has a grant that its signer made while evicted, and returns with no roles")
 		w.wantRoles(name, host, "")
 	}
+
+	// The same holds for a grant that an evicted member gives itself. It keeps only the role web from ops.
 	w, root, ops, host := delegation(t)
-	w.narrow(ops, host, "db")
-	w.do(root, Request{Peer: host.ID()})
+	w.narrow(ops, host, mayGrant("db"))
+	w.do(root, evict(host))
 	w.grant(host, pki.Grant{Chain: host.chain.Hash(), Roles: named("db")})
-	w.do(root, Request{Peer: host.ID(), Vouch: true})
+	w.do(root, vouchFor(host))
 	w.wantRoles("a signer without descendants", host, "web")
 }

@@ -84,6 +84,7 @@ func (n *Network) CheckAuthority(chain pki.Chain, wanted pki.Roles) error {
 	if missing.IsZero() {
 		return nil
 	}
+	// For the advice, find the nearest ancestor that may grant all of the wanted roles.
 	signer := n.Founder
 	for i := range chain.Depth() - 1 {
 		if above := chain.Until(i); wanted.Without(n.Granted.Of(above).MayGrant).IsZero() {
@@ -103,11 +104,11 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		where := n.whereToRun(cmp.Or(n.current(req.Peer), n.byChain[own.Hash()], &link{}))
 		return Plan{}, Refusal(fmt.Sprintf("this node cannot change roles: %v%s", err, where))
 	}
-	subject := p.memberToGrant
+	subjectToGrant := p.memberToGrant
 	if req.Peer.IsZero() {
-		subject = p.tokenToGrant
+		subjectToGrant = p.tokenToGrant
 	}
-	g, target, err := subject(req)
+	g, target, err := subjectToGrant(req)
 	if err != nil {
 		return Plan{}, err
 	}
@@ -117,8 +118,8 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		current, _ = n.explain(n.Granted, target)
 		p.Subject = target.Chain
 	}
-	self := target != nil && target.id == signer.ID()
-	if self && !req.KeepMayGrant && req.MayGrant.IsZero() {
+	grantsToSelf := target != nil && target.id == signer.ID()
+	if grantsToSelf && !req.KeepMayGrant && req.MayGrant.IsZero() {
 		req.KeepMayGrant = true // only a grant from above can change what this node may grant
 		if req.Roles.IsZero() && !current.MayGrant.IsZero() {
 			p.warn("this node may still grant %s; only an ancestor or the founder key can change that", current.MayGrant)
@@ -126,10 +127,10 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	}
 	want := req.apply(current)
 	g.Roles, g.MayGrant = want.Roles, want.MayGrant
-	if self { // a node's own grant only adds roles to those from above
+	if grantsToSelf { // a node's own grant only adds roles to those from above
 		g.Roles = want.Roles.Without(n.decision(n.Granted, target).Effect.Roles)
 		g.MayGrant = pki.Roles{}
-	} else if req.KeepRoles && target != nil { // what it gave itself must last only while it may grant that
+	} else if req.KeepRoles && target != nil { // roles that the target gave itself must not become a grant from above
 		g.Roles = n.decision(n.Granted, target).Effect.Roles
 		after, _ := n.explain(n.Granted.With(n.with(), g), target)
 		want.Roles = g.Roles.Union(after.Roles)
@@ -143,13 +144,15 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 	if err := cmp.Or(p.checkGrants(), p.checkEffect(target, want)); err != nil {
 		return Plan{}, err
 	}
+	// A removal that finds nothing to remove may mean that this node has missed a grant.
 	if current == want && req.Roles.Union(req.MayGrant).IsZero() && !own.IsZero() {
 		if err := p.checkAncestorsHeard(); err != nil {
 			return Plan{}, err
 		}
 	}
 	p.clearOtherAdmissions(req.Peer, target, want)
-	if err := p.checkRoleCapacity(target, want.Intersect(current) == want); err != nil {
+	addsNothing := want.Intersect(current) == want
+	if err := p.checkRoleCapacity(target, addsNothing); err != nil {
 		return Plan{}, err
 	}
 	p.Repeats = current == want && !slices.ContainsFunc(p.Grants, func(g Grant) bool {
@@ -222,7 +225,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 	switch {
 	case !req.KeepMayGrant && !req.MayGrant.IsZero() && (!mayNominate || l != nil):
 		err = Refusal(fmt.Sprintf("the members of token %s cannot grant roles because they may not nominate", g.Token))
-	case issuer == p.signer:
+	case issuer == p.signer: // the grant can name the token by its ID
 	case l != nil && p.hasAuthority(p.signer, l):
 		g.Token, g.Chain = pki.TokenID{}, l.Chain.Hash()
 	case l != nil:
@@ -235,6 +238,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 	return g, l, err
 }
 
+// addGrant appends g to the plan, with a version that replaces the signer's stored grant about the same subject.
 func (p *planner) addGrant(g pki.Grant) {
 	g.Signer = p.signer
 	g.Version = pki.Ruling{Version: p.Granted.Held(g).Version}.Next(p.Now)
@@ -246,6 +250,7 @@ func (p Plan) Unsigned() []pki.Grant {
 	return lists.Map(p.Grants, func(g Grant) pki.Grant { return g.Grant })
 }
 
+// checkGrants returns the error of the first planned grant that is not valid.
 func (p *planner) checkGrants() (err error) {
 	for _, g := range p.Grants {
 		err = cmp.Or(err, g.Check())
@@ -256,7 +261,8 @@ func (p *planner) checkGrants() (err error) {
 // rolesAfter returns the grants in effect once the plan is carried out.
 func (p *planner) rolesAfter() *roles.Set {
 	grants := p.Unsigned()
-	for _, r := range lists.Filter(p.Rulings, func(r pki.Ruling) bool { return !r.Out && r.Joins != 0 }) { // see discardUnseen
+	// A vouch discards the grants that its subject signed while evicted; see discardUnseen. Empty grants stand in for them.
+	for _, r := range lists.Filter(p.Rulings, func(r pki.Ruling) bool { return !r.Out && r.Joins != 0 }) {
 		for _, g := range p.Granted.All() {
 			if g.Signer.ID() == r.Node && signedAt(pki.Ruling{Version: g.Version}) >= r.Joins && g.Version < r.Version {
 				grants = append(grants, pki.Grant{Signer: g.Signer, Chain: g.Chain, Token: g.Token})

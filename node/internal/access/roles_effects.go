@@ -32,9 +32,9 @@ func (p *planner) clearOtherAdmissions(id pki.ID, current *link, want roles.Resu
 	}
 }
 
-// checkAncestorsHeard handles a removal that finds nothing to remove. The operator may know of a grant that
-// this node has missed, and an ancestor's would take precedence. It warns of each ancestor that did not answer,
-// and fails if no other server did either.
+// checkAncestorsHeard handles a removal that finds nothing to remove. The operator may know of a grant that this node
+// has missed, and an ancestor's grant would override the removal. It warns of each ancestor that did not answer, and
+// fails if no other server answered either.
 func (p *planner) checkAncestorsHeard() error {
 	answered := func(l *link) bool { return l.Running && !slices.Contains(p.Silent, l.id) }
 	connected := slices.ContainsFunc(p.links, func(l *link) bool {
@@ -58,7 +58,7 @@ func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
 	after := p.rolesAfter()
 	for _, l := range p.bySubject[subject{token: token}] {
 		switch got := after.Of(l.Chain); {
-		case l.denied != nil || !p.isCurrent(l):
+		case l.denied != nil || !p.isCurrent(l): // no member has access through this chain now
 		case !got.MayGrant.Without(want.MayGrant).IsZero():
 			p.warn("%s has a grant of its own, holds %s and may grant %s; change that with g2g roles set %s",
 				p.label(l.id), cmp.Or(got.Roles.String(), "no roles"), got.MayGrant, l.id.Short())
@@ -69,8 +69,8 @@ func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
 	}
 }
 
-// warnOfTokens names the other usable tokens whose roles the plan changes. If the target is a standing
-// token that loses a role, it also counts the former members whose older streams end.
+// warnOfTokens names the other usable tokens whose roles the plan changes. If the target is a standing token that loses
+// a role, it also warns that the older streams of members that have switched to another token end.
 func (p *planner) warnOfTokens(target *link) {
 	after := p.rolesAfter()
 	for _, t := range p.openTokens() {

@@ -19,8 +19,8 @@ import (
 // named parses a space-separated list of roles.
 func named(names string) pki.Roles { return testutil.Must(pki.NewRoles(strings.Fields(names)...)) }
 
-// grant stores grants of a member, or of the founder key if signer is nil, without any check. It also
-// applies the evictions to them.
+// grant stores grants of a member, or of the founder key if signer is nil, without any check. It also applies the
+// current evictions to all grants, so it is useful even with an empty list.
 func (w *world) grant(signer *member, list ...pki.Grant) {
 	identity, chain, all := w.founder, pki.Chain{}, w.Granted.All()
 	if signer != nil {
@@ -45,10 +45,16 @@ func (w *world) trySetRoles(signer *member, req RoleRequest) (Plan, error) {
 	return plan, err
 }
 
+// holds and mayGrant label the space-separated lists of roles that tests pass to setRoles and narrow.
+type (
+	holds    string
+	mayGrant string
+)
+
 // setRoles sets the roles that subject holds and may grant, and fails the test on an error.
-func (w *world) setRoles(signer, subject *member, held, mayGrant string) {
+func (w *world) setRoles(signer, subject *member, held holds, grantable mayGrant) {
 	w.t.Helper()
-	_, err := w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), Roles: named(held), MayGrant: named(mayGrant)})
+	_, err := w.trySetRoles(signer, RoleRequest{Peer: subject.ID(), Roles: named(string(held)), MayGrant: named(string(grantable))})
 	testutil.NoError(w.t, err)
 }
 
@@ -63,10 +69,10 @@ func (w *world) wantRoles(when string, m *member, want string) {
 // A request without authority fails, and its grant has no effect if it is signed all the same.
 func TestGrantsWithoutAuthority(t *testing.T) {
 	w, root := newWorld(t)
-	ops, other := w.admit(root, "ops", 1), w.admit(root, "other", 2)
-	host, token := w.admit(ops, "host", 3), w.standing(ops)
+	ops, other := w.admit(root, "ops", token1), w.admit(root, "other", token2)
+	host, token := w.admit(ops, "host", token3), w.standing(ops)
 	pod := w.pod(token, "pod")
-	w.setRoles(root, ops, "", "web")
+	w.setRoles(root, ops, holds(""), mayGrant("web"))
 	for name, c := range map[string]struct {
 		signer, subject *member
 		role            string
@@ -80,43 +86,49 @@ func TestGrantsWithoutAuthority(t *testing.T) {
 		w.grant(c.signer, pki.Grant{Chain: c.subject.chain.Hash(), Roles: named(c.role), MayGrant: named(c.role)})
 		w.wantRoles(name, c.subject, "")
 	}
+
+	// A token's grant is cut down to what its issuer may grant, and gives pods no right to grant.
 	w.grant(ops, pki.Grant{Token: token.ID(), Roles: named("web db"), MayGrant: named("web")})
 	if got := w.Granted.Of(pod.chain); got != (roles.Result{Roles: named("web")}) {
 		t.Errorf("the pod has %+v, want the role web and no right to grant", got)
 	}
 }
 
+// A member can give itself a role that it may grant, and remove it again. An ancestor removes that role only by taking
+// away the right to grant it.
 func TestMemberGivesItselfARole(t *testing.T) {
 	w, root := newWorld(t)
-	ops := w.admit(root, "ops", 1)
-	w.setRoles(root, ops, "", "web")
+	ops := w.admit(root, "ops", token1)
+	w.setRoles(root, ops, holds(""), mayGrant("web"))
 	for _, m := range []*member{root, ops} {
 		for _, held := range []string{"web", "", "web"} {
-			w.setRoles(m, m, held, "")
+			w.setRoles(m, m, holds(held), mayGrant(""))
 			w.wantRoles("by its own grant", m, held)
 		}
 	}
 	if _, err := w.trySetRoles(root, RoleRequest{Peer: ops.ID(), KeepMayGrant: true}); !errors.Is(err, ErrNotAbove) {
 		t.Errorf("removal without effect: got %v, want ErrNotAbove", err)
 	}
-	w.setRoles(root, ops, "", "")
+	w.setRoles(root, ops, holds(""), mayGrant(""))
 	w.wantRoles("once it may not grant it", ops, "")
 }
 
-// A member that has joined again can return to its earlier admission, unless that was evicted.
+// A member that has joined again can return to its earlier admission, so a removal of roles clears that admission too.
+// If the earlier admission came from a standing token, whose members share their roles, the plan only warns.
 func TestRemovalCoversEveryAdmission(t *testing.T) {
 	for _, pod := range []bool{false, true} {
 		w, root := newWorld(t)
 		token := w.standing(root)
 		w.grant(root, pki.Grant{Token: token.ID(), Roles: named("web")})
-		host := w.admit(root, "host", 1)
-		w.setRoles(root, host, "web", "")
+		host := w.admit(root, "host", token1)
+		w.setRoles(root, host, holds("web"), mayGrant(""))
 		if pod {
-			w.setRoles(root, host, "", "")
+			w.setRoles(root, host, holds(""), mayGrant(""))
 			w.pod(token, "host")
 		}
 		earlier := &member{name: "the earlier admission", chain: host.chain}
-		plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: w.admit(root, "host", 2).ID()}))
+		rejoined := w.admit(root, "host", token2)
+		plan := testutil.Must(w.trySetRoles(root, RoleRequest{Peer: rejoined.ID()}))
 		if len(plan.Warnings) > 0 != pod {
 			t.Errorf("pod=%t: got warnings %q, want some only for a pod", pod, plan.Warnings)
 		} else if !pod {
@@ -125,18 +137,23 @@ func TestRemovalCoversEveryAdmission(t *testing.T) {
 	}
 }
 
+// A change of roles warns of members that have switched away from the token, and of open tokens that lose roles because
+// their issuer may no longer grant them.
 func TestChangesToTokensAreReported(t *testing.T) {
 	w, root := newWorld(t)
-	ops := w.admit(root, "ops", 1)
-	w.setRoles(root, ops, "", "web")
+	ops := w.admit(root, "ops", token1)
+	w.setRoles(root, ops, holds(""), mayGrant("web"))
 	old, next := w.standing(ops), w.standing(ops)
 	w.grant(ops, pki.Grant{Token: old.ID(), Roles: named("web")}, pki.Grant{Token: next.ID(), Roles: named("web")})
 	w.pod(old, "pod")
-	w.pod(next, "pod")
+	w.pod(next, "pod") // the same pod switches tokens
 	for _, c := range []struct {
 		req  RoleRequest
 		want string
-	}{{RoleRequest{Token: old.ID().String()}, "have switched"}, {RoleRequest{Peer: ops.ID()}, next.ID().String() + " will hold no roles"}} {
+	}{
+		{RoleRequest{Token: old.ID().String()}, "have switched"},                  // removes the old token's roles
+		{RoleRequest{Peer: ops.ID()}, next.ID().String() + " will hold no roles"}, // removes the issuer's right to grant
+	} {
 		if plan := testutil.Must(w.trySetRoles(root, c.req)); !strings.Contains(fmt.Sprint(plan.Warnings), c.want) {
 			t.Errorf("the warnings are %q, want %q", plan.Warnings, c.want)
 		}
@@ -146,43 +163,45 @@ func TestChangesToTokensAreReported(t *testing.T) {
 // An issuer that copies the ID of another issuer's token into a link does not get that token's roles.
 func TestForgedTokenIDInLinkGivesNoRoles(t *testing.T) {
 	w, root := newWorld(t)
-	rogue, honest := w.admit(root, "rogue", 1), w.admit(root, "honest", 2)
+	rogue, honest := w.admit(root, "rogue", token1), w.admit(root, "honest", token2)
 	token, _ := honest.chain.Token(1)
 	w.grant(root, pki.Grant{Token: token, Roles: named("db")})
 	// Overwrite the token ID at the end of the last link, and sign the link again.
-	b := w.admit(rogue, "forged", 2).chain.Bytes()
-	payload := b[len(b)-pki.SealSize-116 : len(b)-pki.SealSize]
+	b := w.admit(rogue, "forged", token2).chain.Bytes()
+	const linkPayloadSize = 116
+	payload := b[len(b)-pki.SealSize-linkPayloadSize : len(b)-pki.SealSize]
 	copy(payload[len(payload)-len(token):], token[:])
 	copy(b[len(b)-pki.SealSize:], testutil.Must(rogue.Seal(pki.DomainAdmission, w.genesis.Network(), payload)).Seal)
 	w.wantRoles("with the token", honest, "db")
 	w.wantRoles("with its ID in the link", &member{name: "forged", chain: testutil.Must(pki.VerifyChain(b, w.genesis))}, "")
 }
 
+// host has the role web from ops, and loses it in each of these ways.
 func TestRolesAreLost(t *testing.T) {
 	for name, lose := range map[string]func(w *world, root, ops, host *member){
-		"removed":         func(w *world, _, ops, host *member) { w.setRoles(ops, host, "", "") },
-		"overridden":      func(w *world, root, _, host *member) { w.setRoles(root, host, "", "") },
-		"signer narrowed": func(w *world, root, ops, _ *member) { w.setRoles(root, ops, "", "db") },
-		"root narrowed":   func(w *world, root, _, _ *member) { w.setRoles(nil, root, "", "db") },
-		"signer evicted":  func(w *world, root, ops, _ *member) { w.do(root, Request{Peer: ops.ID()}) },
-		"evicted":         func(w *world, root, _, host *member) { w.do(root, Request{Peer: host.ID()}) },
-		"joined again":    func(w *world, _, ops, _ *member) { w.admit(ops, "host", 9) },
+		"removed":         func(w *world, _, ops, host *member) { w.setRoles(ops, host, holds(""), mayGrant("")) },
+		"overridden":      func(w *world, root, _, host *member) { w.setRoles(root, host, holds(""), mayGrant("")) },
+		"signer narrowed": func(w *world, root, ops, _ *member) { w.setRoles(root, ops, holds(""), mayGrant("db")) },
+		"root narrowed":   func(w *world, root, _, _ *member) { w.setRoles(founderKey, root, holds(""), mayGrant("db")) },
+		"signer evicted":  func(w *world, root, ops, _ *member) { w.do(root, evict(ops)) },
+		"evicted":         func(w *world, root, _, host *member) { w.do(root, evict(host)) },
+		"joined again":    func(w *world, _, ops, _ *member) { w.admit(ops, "host", token9) },
 		"kept without a grant": func(w *world, root, ops, host *member) {
 			w.store(root, pki.Ruling{Node: ops.ID(), Out: true, Version: 1, Kept: []pki.ChainPin{host.chain.Pin()}})
-			w.grant(nil)
+			w.grant(nil) // adds no grant, but applies the eviction to the existing ones
 		},
 		"signed while evicted": func(w *world, root, ops, host *member) {
-			w.do(root, Request{Peer: ops.ID()})
+			w.do(root, evict(ops))
 			w.Now = w.Now.Add(time.Hour)
 			w.grant(ops, pki.Grant{Chain: host.chain.Hash(), Roles: named("web db")})
-			w.do(root, Request{Peer: ops.ID(), Vouch: true})
+			w.do(root, vouchFor(ops))
 		},
 	} {
 		w, root := newWorld(t)
-		ops := w.admit(root, "ops", 1)
-		host := w.admit(ops, "host", 2)
-		w.setRoles(root, ops, "", "web db")
-		w.setRoles(ops, host, "web", "")
+		ops := w.admit(root, "ops", token1)
+		host := w.admit(ops, "host", token2)
+		w.setRoles(root, ops, holds(""), mayGrant("web db"))
+		w.setRoles(ops, host, holds("web"), mayGrant(""))
 		w.wantRoles("before it is "+name, host, "web")
 		lose(w, root, ops, host)
 		w.wantRoles(name, host, "")
@@ -192,19 +211,21 @@ func TestRolesAreLost(t *testing.T) {
 // An evicted signer's removal still overrides a lower signer, even if nothing signs it again.
 func TestRemovalsOutliveTheirSigner(t *testing.T) {
 	w, root := newWorld(t)
-	ops := w.admit(root, "ops", 1)
-	team := w.admit(ops, "team", 2)
-	host := w.admit(team, "host", 3)
-	w.setRoles(root, team, "", "web")
-	w.setRoles(team, host, "web", "")
-	w.setRoles(ops, host, "", "")
+	ops := w.admit(root, "ops", token1)
+	team := w.admit(ops, "team", token2)
+	host := w.admit(team, "host", token3)
+	w.setRoles(root, team, holds(""), mayGrant("web"))
+	w.setRoles(team, host, holds("web"), mayGrant(""))
+	w.setRoles(ops, host, holds(""), mayGrant(""))
+
+	// Plan the retirement of ops, but store only its revocation record, without the grant that carries the removal.
 	network := New(w.Facts)
-	plan := testutil.Must(network.Plan(root.Key(), Request{Peer: ops.ID(), KeepOthers: true}))
+	plan := testutil.Must(network.Plan(root.Key(), evictKeepingOthers(ops)))
 	if len(plan.Grants) != 1 || network.CheckCarried(root.Key(), plan.Rulings) == nil {
 		t.Errorf("got grants %+v, want exactly one, without which CheckCarried refuses the plan", plan.Grants)
 	}
 	w.store(root, plan.Rulings[0])
-	w.grant(nil)
+	w.grant(nil) // adds no grant, but applies the eviction to the existing ones
 	w.wantAccess("root", "team", "host")
 	w.wantRoles("after the eviction", host, "")
 	if _, err := w.trySetRoles(team, RoleRequest{Peer: host.ID(), Roles: named("web")}); !strings.Contains(fmt.Sprint(err), "run this on root") {
@@ -212,13 +233,14 @@ func TestRemovalsOutliveTheirSigner(t *testing.T) {
 	}
 }
 
+// A member that was evicted with the signer of its grant gets its roles back when Reinstate restores it.
 func TestReinstatedMembersKeepTheirRoles(t *testing.T) {
 	w, root := newWorld(t)
-	ops := w.admit(root, "ops", 1)
-	host := w.admit(ops, "host", 2)
-	w.setRoles(root, ops, "", "web")
-	w.setRoles(ops, host, "web", "")
-	w.do(root, Request{Peer: ops.ID()})
+	ops := w.admit(root, "ops", token1)
+	host := w.admit(ops, "host", token2)
+	w.setRoles(root, ops, holds(""), mayGrant("web"))
+	w.setRoles(ops, host, holds("web"), mayGrant(""))
+	w.do(root, evict(ops))
 	w.do(root, Request{Peer: ops.ID(), KeepOthers: true, Reinstate: true})
 	w.wantRoles("after it was reinstated", host, "web")
 }
@@ -250,11 +272,13 @@ func (m rolesModel) isMember(x *member) bool {
 	return ok
 }
 
-// change makes one change. It returns its plan, and whether it may add roles.
+// change makes one random change: an admission in the first steps, and then a change of roles, an eviction or a vouch.
+// It returns the plan, which is empty if the request was refused, and whether the change may add roles.
 func (m rolesModel) change(step int) (plan Plan, mayGain bool) {
 	target := m.pick(func(*member) bool { return true })
 	signer := m.pick(func(x *member) bool {
 		_, above := target.chain.Place(x.ID())
+		// The root can always sign. Other signers are ancestors of the target, or sometimes any sponsor.
 		return x == m.members[0] || m.isMember(x) && x.chain.MayNominate() && (above || m.random.IntN(8) == 0)
 	})
 	token, _ := target.chain.Token(target.chain.Depth() - 1)
@@ -269,15 +293,16 @@ func (m rolesModel) change(step int) (plan Plan, mayGain bool) {
 			req.Peer, req.Token = pki.ID{}, token.String()
 		}
 		plan, err := m.trySetRoles(signer, req)
+		// A successful request has its effect, unless the plan warns that the member's own grant overrides its token's.
 		if got := m.Granted.Of(target.chain).Roles; err == nil && !strings.Contains(fmt.Sprint(plan.Warnings), target.name+" has a grant") && m.isMember(target) && got != req.Roles {
 			m.t.Errorf("step %d: %s holds %q after a request for %q", step, target.name, got, req.Roles)
 		}
 		return plan, true
-	case target == m.members[0]:
+	case target == m.members[0]: // the root is never evicted
 	case m.isMember(target):
 		plan, _ = m.try(signer, Request{Peer: target.ID(), KeepOthers: n < 11})
 	default:
-		plan, _ = m.try(signer, Request{Peer: target.ID(), Vouch: true})
+		plan, _ = m.try(signer, vouchFor(target))
 		return plan, true
 	}
 	return plan, false
@@ -310,11 +335,11 @@ func TestRolesModel(t *testing.T) {
 				if i := slices.IndexFunc(plan.Members, func(p Member) bool { return p.ID == x.ID() }); i >= 0 {
 					previewed = plan.Members[i].RolesAfter
 				}
-				byRoot := len(plan.Rulings) > 0 && plan.Rulings[0].Sealer == root.Key()
+				signedByRoot := len(plan.Rulings) > 0 && plan.Rulings[0].Sealer == root.Key()
 				switch {
 				case is != previewed:
 					t.Errorf("seed %d, step %d: %s has %+v, but the preview says %+v", seed, step, x.name, is, previewed)
-				case !mayGain && (is.Intersect(was) != is || byRoot && m.isMember(x) && is != was):
+				case !mayGain && (is.Intersect(was) != is || signedByRoot && m.isMember(x) && is != was):
 					t.Errorf("seed %d, step %d: an eviction changed %s from %+v to %+v", seed, step, x.name, was, is)
 				case slices.ContainsFunc(is.Roles.Names(), func(role string) bool { return !m.justified(x, role) }):
 					t.Errorf("seed %d, step %d: no ancestor of %s may grant %s", seed, step, x.name, is.Roles)

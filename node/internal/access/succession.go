@@ -35,6 +35,7 @@ func (n *Network) LimitWarnings(self pki.ID) (warnings []LimitWarning) {
 	if u := n.grantUsage(n.Granted, true); u.isHigh() {
 		warnings = append(warnings, LimitWarning{"roles", u.String(), n.howToFree(u)})
 	}
+	// The founder key has authority over every branch, so its planner counts all that a retirement would have to keep.
 	founder := &planner{Network: n, signer: n.Founder}
 	for _, l := range n.sponsors(n.with()) {
 		if count := len(founder.branches(subject{node: l.id}, hasAccess, false)); count >= manyBranches {
@@ -62,7 +63,8 @@ func (n *Network) sponsors(set *pki.Rulings) []*link {
 	return lists.Filter(n.links, func(l *link) bool { return l.Chain.MayNominate() && n.isCurrent(l) && n.allows(set, l) })
 }
 
-// lackOfSponsors says what none of the sponsors offers, or returns "" if they suffice.
+// lackOfSponsors says what none of the sponsors offers, as a clause that follows "no running member". It returns "" if
+// the sponsors suffice.
 func lackOfSponsors(sponsors []*link, grants *roles.Set) string {
 	switch {
 	case len(sponsors) == 0:
@@ -75,7 +77,7 @@ func lackOfSponsors(sponsors []*link, grants *roles.Set) string {
 	return ""
 }
 
-// warnOfLastSponsor warns if the plan evicts a sponsor, and those that are running cannot take its place.
+// warnOfLastSponsor warns if the plan evicts a sponsor, and the remaining running sponsors cannot take its place.
 func (p *planner) warnOfLastSponsor() {
 	remaining := p.sponsors(p.after())
 	lack := lackOfSponsors(lists.Filter(remaining, func(l *link) bool { return l.Running }), p.rolesAfter())

@@ -17,6 +17,7 @@ func (w *world) wantLimitWarning(m *member, text string) {
 	}
 }
 
+// A warning appears when a table is three quarters full, and ends when the signer of its records is retired.
 func TestWarningsOfFullTablesEndWithTheirSigner(t *testing.T) {
 	for noun, fill := range map[string]func(*world, *member, int){"revocation records": (*world).fill, "grants": (*world).fillGrants} {
 		w, root := newWorld(t)
@@ -26,7 +27,7 @@ func TestWarningsOfFullTablesEndWithTheirSigner(t *testing.T) {
 		fill(w, root, 12)
 		w.wantLimitWarning(root, "stores 12 "+noun)
 		next := w.addRoot("next")
-		w.do(nil, Request{Peer: root.ID(), KeepOthers: true})
+		w.do(founderKey, evictKeepingOthers(root))
 		w.wantLimitWarning(next, "")
 	}
 }
@@ -34,7 +35,7 @@ func TestWarningsOfFullTablesEndWithTheirSigner(t *testing.T) {
 // The warning about a sponsor with many members comes before the limit at which it can no longer be retired.
 func TestSponsorOfManyMembers(t *testing.T) {
 	w, root := newWorld(t)
-	ops := w.admit(root, "ops", 1)
+	ops := w.admit(root, "ops", token1)
 	var last *member
 	for i := range pki.MaxKept + 1 {
 		switch i {
@@ -45,59 +46,69 @@ func TestSponsorOfManyMembers(t *testing.T) {
 		}
 		last = w.host(ops, fmt.Sprint("host ", i))
 	}
-	_, err := w.try(root, Request{Peer: ops.ID(), KeepOthers: true})
+
+	// ops has one member too many to be retired. After one eviction, the root can take over the rest.
+	_, err := w.try(root, evictKeepingOthers(ops))
 	wantText(t, err, "evict 1 of them first")
-	w.do(root, Request{Peer: last.ID()})
-	w.do(root, Request{Peer: ops.ID(), KeepOthers: true})
+	w.do(root, evict(last))
+	w.do(root, evictKeepingOthers(ops))
 	w.wantLimitWarning(root, "root has admitted or taken over 255 members")
 }
 
+// Each sponsor is replaced by a member that it admits, so the chain grows. The warnings begin at longChain links.
 func TestLongChainIsReportedEarly(t *testing.T) {
 	w, current := newWorld(t)
 	var plan Plan
 	for current.chain.Depth() < longChain {
 		w.wantLimitWarning(current, "")
 		previous := current
-		current = w.admit(previous, fmt.Sprint("generation ", len(w.members)), 1)
-		plan = w.do(nil, Request{Peer: previous.ID(), KeepOthers: true})
+		current = w.admit(previous, fmt.Sprint("generation ", len(w.members)), token1)
+		plan = w.do(founderKey, evictKeepingOthers(previous))
 	}
 	wantText(t, plan.Warnings, "fewer than 12 links", "g2g join --founder-key")
 	w.wantLimitWarning(current, "fewer than 12 links")
+
+	// With a new root, the network has a sponsor with a short chain again. Only the member with the long chain is
+	// warned.
 	w.wantLimitWarning(w.addRoot("next"), "")
 	w.wantLimitWarning(current, "chain has 12 links")
 }
 
+// A warning says when no running member can issue tokens, or none can issue them with roles. A new root ends it.
 func TestLossOfTheLastSponsorIsReported(t *testing.T) {
 	w, root := newWorld(t)
-	db, plain := w.host(root, "db"), w.admit(root, "plain", 1)
-	w.setRoles(root, db, "db", "")
-	wantText(t, w.do(nil, Request{Peer: root.ID(), KeepOthers: true}).Warnings, "issue tokens with roles")
+	// db may not nominate. plain may nominate, but not grant roles.
+	db, plain := w.host(root, "db"), w.admit(root, "plain", token1)
+	w.setRoles(root, db, holds("db"), mayGrant(""))
+	wantText(t, w.do(founderKey, evictKeepingOthers(root)).Warnings, "issue tokens with roles")
 	w.stop(plain, 0)
 	w.wantLimitWarning(db, "no running member has the right to issue tokens")
 	next := w.addRoot("next")
 	w.wantLimitWarning(db, "")
-	if plan := w.do(nil, Request{Peer: plain.ID()}); len(plan.Warnings) > 0 {
+	if plan := w.do(founderKey, evict(plain)); len(plan.Warnings) > 0 {
 		t.Errorf("warnings although %s remains: %q", next.name, plan.Warnings)
 	}
 }
 
+// A root cannot evict or set roles in another root's branch. Its evictions warn that the member could join again there,
+// unlike those of the founder key.
 func TestRootCoversOnlyItsOwnBranch(t *testing.T) {
 	w, root := newWorld(t)
 	laptop, db, second := w.host(root, "laptop"), w.host(root, "db"), w.addRoot("second")
 	for _, target := range []*member{root, db} {
-		_, err := w.try(second, Request{Peer: target.ID()})
+		_, err := w.try(second, evict(target))
 		wantText(t, err, "did not join through this node", "--founder-key")
 		_, err = w.trySetRoles(second, RoleRequest{Peer: target.ID()})
 		wantText(t, err, "did not join through this node", "--founder-key")
 	}
 	_, err := w.trySetRoles(db, RoleRequest{Peer: w.host(second, "app").ID()})
 	wantText(t, err, "run this on second")
-	wantText(t, w.do(root, Request{Peer: laptop.ID()}).Warnings, "could join again with a token from second")
+	wantText(t, w.do(root, evict(laptop)).Warnings, "could join again with a token from second")
 
 	w.pod(w.standing(second), "pod")
-	w.do(nil, Request{Peer: second.ID(), KeepOthers: true}) // its standing token stays valid
-	wantText(t, w.do(root, Request{Peer: laptop.ID()}).Warnings, "could join again with a token from second")
-	if plan := w.do(nil, Request{Peer: laptop.ID()}); len(plan.Warnings) > 0 {
+	w.do(founderKey, evictKeepingOthers(second)) // its standing token stays valid
+	wantText(t, w.do(root, evict(laptop)).Warnings, "could join again with a token from second")
+	if plan := w.do(founderKey, evict(laptop)); len(plan.Warnings) > 0 {
 		t.Errorf("warnings for the founder key: %q", plan.Warnings)
 	}
 }

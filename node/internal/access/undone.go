@@ -24,10 +24,10 @@ const (
 
 // UndoneRemovals warns of the evictions and removals of roles that a recent retirement has voided.
 func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
-	var admitted, granted []string
+	var undoneEvictions, undoneRoleRemovals []string
 	for _, s := range n.Existing {
 		if n.isUndone(s) {
-			admitted = append(admitted, fmt.Sprintf("%s (by %s)", n.subjectLabel(s.Ruling), n.label(s.Sealer.ID())))
+			undoneEvictions = append(undoneEvictions, fmt.Sprintf("%s (by %s)", n.subjectLabel(s.Ruling), n.label(s.Sealer.ID())))
 		}
 	}
 	for _, l := range n.links {
@@ -36,25 +36,26 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 			if l.standing {
 				name = "token " + l.token.String()
 			}
-			granted = append(granted, fmt.Sprintf("%s (%s)", name, regained))
+			undoneRoleRemovals = append(undoneRoleRemovals, fmt.Sprintf("%s (%s)", name, regained))
 		}
 	}
-	if len(admitted) > 0 {
+	if len(undoneEvictions) > 0 {
 		warnings = append(warnings, LimitWarning{
-			"rulings", "these evictions or revocations ended when their signer was evicted: " + listFirst(admitted),
+			"rulings", "these evictions or revocations ended when their signer was evicted: " + listFirst(undoneEvictions),
 			"unless you meant to restore that access, repeat g2g evict or g2g token revoke where you evicted the signer",
 		})
 	}
-	if len(granted) > 0 {
+	if len(undoneRoleRemovals) > 0 {
 		warnings = append(warnings, LimitWarning{
-			"roles", "these removals of roles ended when their signer was evicted: " + listFirst(granted),
+			"roles", "these removals of roles ended when their signer was evicted: " + listFirst(undoneRoleRemovals),
 			"remove or confirm the roles with g2g roles set where you evicted the signer",
 		})
 	}
 	return warnings
 }
 
-// retiredAfter returns the recent record that evicted a signer, and whether it is newer than version.
+// retiredAfter returns the record that evicted a signer, and reports whether that record is newer than version and
+// within undoneWarningPeriod.
 func (n *Network) retiredAfter(signer *link, version uint64) (pki.Ruling, bool) {
 	e, ok := errors.AsType[*pki.Eviction](signer.denied)
 	if !ok {
@@ -78,7 +79,8 @@ func (n *Network) isUndone(s rulings.Sealed) bool {
 	})
 }
 
-// regainedRoles returns what a grant that was signed with a retirement gives beyond the retired signer's last one.
+// regainedRoles returns the roles that l got back when the signer of its grant was retired. A retirement copies the
+// retired signer's grants. If it missed that signer's last grant, the copy can give more than the last grant does.
 func (n *Network) regainedRoles(l *link) (regained pki.Roles) {
 	inUse := hasAccess(l)
 	if !inUse && l.standing {
@@ -88,11 +90,13 @@ func (n *Network) regainedRoles(l *link) (regained pki.Roles) {
 		return regained
 	}
 	_, verdicts := n.explain(n.Granted, l)
+	// The copy decides, and the retired signer's last grant comes next in precedence.
 	if len(verdicts) < 2 || verdicts[1].Why != roles.SignerEvicted || verdicts[1].Signer.ID() == l.id {
 		return regained
 	}
 	copied, last := verdicts[0], verdicts[1]
 	retirement, ok := n.retiredAfter(l.ancestor(last.Signer), last.Version)
+	// A grant is a copy only if the signer of the retirement made it just before the retirement.
 	if !ok || copied.Signer != retirement.Sealer || copied.Version > retirement.Version ||
 		retirement.Version-copied.Version > uint64(maxGrantLead/time.Millisecond) {
 		return regained

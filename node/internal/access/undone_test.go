@@ -28,6 +28,7 @@ func (w *world) wantUndone(text string) {
 func (w *world) partitioned(first, second func()) {
 	existing, granted := slices.Clone(w.Existing), w.Granted
 	first()
+	// Set the results of the first change aside, and return to the state before it.
 	existing, w.Existing, granted, w.Granted = w.Existing, existing, w.Granted, granted
 	second()
 	for _, s := range existing {
@@ -46,51 +47,55 @@ func TestUndoneRemovalsAreReported(t *testing.T) {
 		root, ops, host *member
 		token           pki.Token
 	}
-	tokenRoles := func(s fixture, by *member, list string) {
+	setTokenRoles := func(s fixture, by *member, list string) {
 		testutil.Must(s.trySetRoles(by, RoleRequest{Token: s.token.ID().String(), Roles: named(list)}))
 	}
 	for name, c := range map[string]struct {
 		remove func(s fixture, by *member)
 		want   string
 	}{
-		"eviction":        {func(s fixture, by *member) { s.do(by, Request{Peer: s.host.ID()}) }, "host (by ops)"},
+		"eviction":        {func(s fixture, by *member) { s.do(by, evict(s.host)) }, "host (by ops)"},
 		"revocation":      {func(s fixture, by *member) { s.do(by, revoke(s.token)) }, "(by ops)"},
-		"role":            {func(s fixture, by *member) { s.setRoles(by, s.host, "", "db") }, "host (web)"},
-		"right to grant":  {func(s fixture, by *member) { s.narrow(by, s.host, "") }, "host (db)"},
-		"role of a token": {func(s fixture, by *member) { tokenRoles(s, by, "") }, "(web)"},
+		"role":            {func(s fixture, by *member) { s.setRoles(by, s.host, holds(""), mayGrant("db")) }, "host (web)"},
+		"right to grant":  {func(s fixture, by *member) { s.narrow(by, s.host, mayGrant("")) }, "host (db)"},
+		"role of a token": {func(s fixture, by *member) { setTokenRoles(s, by, "") }, "(web)"},
 	} {
 		for signer, founder := range map[string]bool{"root": false, "founder key": true} {
 			t.Run(name+"/"+signer, func(t *testing.T) {
 				var s fixture
 				reset := func() {
 					s.world, s.root, s.ops, s.host = delegation(t)
-					s.narrow(s.ops, s.host, "db")
+					s.narrow(s.ops, s.host, mayGrant("db"))
 					s.token = s.standing(s.ops)
 					s.pod(s.token, "pod")
-					tokenRoles(s, s.ops, "web")
-					s.admit(s.ops, "kept", 3)
+					setTokenRoles(s, s.ops, "web")
+					s.admit(s.ops, "kept", token3)
 					if founder {
-						s.root = nil
+						s.root = founderKey
 					}
 				}
 				remove := func() { c.remove(s, s.ops) }
-				retire := func() { s.do(s.root, Request{Peer: s.ops.ID(), KeepOthers: true}) }
+				retire := func() { s.do(s.root, evictKeepingOthers(s.ops)) }
 
+				// The retirement has seen the removal, and carries it over.
 				reset()
 				remove()
 				retire()
 				s.wantUndone("")
 
-				reset() // what an evicted member signs was never in force
+				// A removal that ops signs after its retirement was never in force.
+				reset()
 				s.partitioned(retire, remove)
 				s.wantUndone("")
 
+				// The retirement has missed the removal. The warning lasts until the removal is repeated.
 				reset()
 				s.partitioned(remove, retire)
 				s.wantUndone(c.want)
 				c.remove(s, s.root)
 				s.wantUndone("")
 
+				// If nobody repeats the removal, the warning ends with its period.
 				reset()
 				s.partitioned(remove, retire)
 				s.Now = s.Now.Add(undoneWarningPeriod)
@@ -100,17 +105,19 @@ func TestUndoneRemovalsAreReported(t *testing.T) {
 	}
 }
 
+// Roles that an ancestor gives on purpose, before or after a retirement, and a vouch for a member that the retired
+// signer had evicted, are not reported as undone removals.
 func TestDeliberateChangesAreNotUndoneRemovals(t *testing.T) {
 	w, root, ops, host := delegation(t)
-	guest := w.admit(ops, "guest", 3)
-	deeper := w.admit(guest, "deeper", 4)
-	w.do(ops, Request{Peer: deeper.ID()})
-	w.setRoles(root, host, "web db", "")
+	guest := w.admit(ops, "guest", token3)
+	deeper := w.admit(guest, "deeper", token4)
+	w.do(ops, evict(deeper))
+	w.setRoles(root, host, holds("web db"), mayGrant(""))
 	w.Now = w.Now.Add(time.Minute)
-	w.do(root, Request{Peer: ops.ID(), KeepOthers: true})
+	w.do(root, evictKeepingOthers(ops))
 	w.wantUndone("")
-	w.setRoles(root, host, "db", "")
-	w.do(root, Request{Peer: deeper.ID(), Vouch: true})
+	w.setRoles(root, host, holds("db"), mayGrant(""))
+	w.do(root, vouchFor(deeper))
 	w.wantUndone("")
 }
 

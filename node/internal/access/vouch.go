@@ -33,6 +33,7 @@ func (p *planner) vouch() error {
 	if err := p.reinstate(l); err != nil {
 		return err
 	}
+	// Allow lists refuse a member while one of its earlier chains is evicted, so reinstate those chains too.
 	for _, old := range p.historyWith(p.Rulings...).Evaded(l.Chain) {
 		planned := slices.Clone(p.Rulings)
 		if err := p.reinstate(p.byChain[old.Hash()]); err != nil {
@@ -61,19 +62,21 @@ func (p *planner) discardUnseen(l *link) {
 	if i := slices.IndexFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == l.id }); i >= 0 {
 		own = p.Rulings[i]
 	}
-	if own.Out || !p.hasAuthority(p.signer, l) { // a record that exempts the member cannot hold the time
+	if own.Out || !p.hasAuthority(p.signer, l) { // an eviction that merely exempts the member cannot state a period
 		return
 	}
-	from := signedAt(eviction.Ruling)
+	// The period starts at the eviction, but after every record of the member that this node has seen.
+	discardFrom := signedAt(eviction.Ruling)
 	for _, s := range p.Existing {
 		if s.Sealer.ID() == l.id {
-			from = max(from, signedAt(s.Ruling)+1)
+			discardFrom = max(discardFrom, signedAt(s.Ruling)+1)
 		}
 	}
-	p.add(pki.Ruling{Node: l.id, Name: cmp.Or(own.Name, p.name(l.id)), Reason: own.Reason, Joins: from})
+	p.add(pki.Ruling{Node: l.id, Name: cmp.Or(own.Name, p.name(l.id)), Reason: own.Reason, Joins: discardFrom})
 }
 
-// warnOfUnseen names the reinstated members whose undelivered evictions the plan does not discard.
+// warnOfUnseen names the reinstated members that may have signed records while they were evicted, if the plan does not
+// discard those records.
 func (p *planner) warnOfUnseen() {
 	after := p.after()
 	var names []string
@@ -108,7 +111,8 @@ func (p *planner) reinstate(l *link) error {
 	return errors.New("vouch: too many revocation records apply to this member")
 }
 
-// override adds a version of r that exempts l. The set holds the records in effect so far.
+// override adds to the plan a version of the eviction r that exempts l. The set holds the records in effect so far. It
+// fails if r is by another signer, over which the plan's signer has no authority.
 func (p *planner) override(r pki.Ruling, l *link, set *pki.Rulings) error {
 	if r.Sealer != p.signer {
 		evictor := l.ancestor(r.Sealer)
@@ -122,13 +126,14 @@ func (p *planner) override(r pki.Ruling, l *link, set *pki.Rulings) error {
 	return nil
 }
 
-// protectBelow carries over the records of the ancestors of l that stay evicted, except for those
-// that evict l itself.
+// protectBelow keeps the reinstatement of l from restoring descendants that an ancestor of l has evicted. It carries
+// over the records of the ancestors that stay evicted, except for those that evict l itself.
 func (p *planner) protectBelow(l *link) error {
 	if hasAccess(l) || !l.Chain.MayNominate() {
 		return nil
 	}
-	own, after := slices.Clone(p.Rulings), p.after()
+	planned := slices.Clone(p.Rulings)
+	after := p.after()
 	spares := func(s rulings.Sealed) bool { return p.allows(pki.NewRulings([]pki.Ruling{s.Ruling}), l) }
 	for above := l.parent; above != nil; above = above.parent {
 		if p.allows(after, above) {
@@ -138,8 +143,8 @@ func (p *planner) protectBelow(l *link) error {
 			return err
 		}
 	}
-	for _, r := range own {
-		p.add(r) // last, so that no peer applies them before the others
+	for _, r := range planned {
+		p.add(r) // moves the vouch's records to the end, so that no peer applies them before the carried ones
 	}
 	return nil
 }

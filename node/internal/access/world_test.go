@@ -33,6 +33,19 @@ type member struct {
 	chain pki.Chain
 }
 
+// founderKey is the signer that stands for the founder key.
+var founderKey *member
+
+// Token numbers for admit.
+const (
+	token1 = 1
+	token2 = 2
+	token3 = 3
+	token4 = 4
+	token5 = 5
+	token9 = 9
+)
+
 // newWorld returns a network whose only member is its root.
 func newWorld(t *testing.T) (w *world, root *member) {
 	t.Helper()
@@ -57,7 +70,8 @@ func (w *world) join(name string, admit func(pki.Key) (pki.Chain, error)) *membe
 	return m
 }
 
-// admit adds a member with the issuer's token of the given number.
+// admit adds a member that may nominate, or gives the member with that name another chain. Members that one issuer
+// admits with the same token number share a token.
 func (w *world) admit(issuer *member, name string, token int) *member {
 	n := pki.Nomination{Mode: pki.Server, MayNominate: true, TokenKey: testutil.Identity(fmt.Sprint("token", token)).Key()}
 	return w.join(name, func(key pki.Key) (pki.Chain, error) { return issuer.chain.Admit(issuer.Identity, key, n, w.Now) })
@@ -113,7 +127,7 @@ func (w *world) try(signer *member, req Request) (Plan, error) {
 	return plan, err
 }
 
-// do is like try, but fails the test on an error.
+// do plans a request and stores its records and grants, like try, but fails the test on an error.
 func (w *world) do(signer *member, req Request) Plan {
 	w.t.Helper()
 	plan, err := w.try(signer, req)
@@ -157,3 +171,12 @@ func (w *world) wantAccess(want ...string) {
 
 // revoke returns a request that revokes a token and keeps the members that used it.
 func revoke(token pki.Token) Request { return Request{Token: token.ID().String(), KeepOthers: true} }
+
+// evict returns a request that evicts m and its descendants.
+func evict(m *member) Request { return Request{Peer: m.ID()} }
+
+// evictKeepingOthers returns a request that retires m: it evicts m, but keeps its descendants.
+func evictKeepingOthers(m *member) Request { return Request{Peer: m.ID(), KeepOthers: true} }
+
+// vouchFor returns a request that reinstates m.
+func vouchFor(m *member) Request { return Request{Peer: m.ID(), Vouch: true} }
