@@ -13,7 +13,7 @@ import (
 // MaxReports limits the reports in one message.
 const MaxReports = 256
 
-// The first two match the rule by which package health groups the peers that are still listed.
+// silenceWindow and missingShare match the rule by which package health groups the peers that are still listed.
 const (
 	silenceWindow = 15 * time.Second // members that go silent within this time are assumed to share a cause
 	missingShare  = 10               // at least one in this many members must be affected
@@ -34,7 +34,7 @@ type Absence struct {
 	Since  int64 // when that happened, in Unix milliseconds
 }
 
-// A Report tells another node of an absence.
+// A Report informs another node of an absence.
 type Report struct {
 	ID pki.ID
 	Absence
@@ -50,7 +50,7 @@ func (t *Table) Absence(id pki.ID) (a Absence) {
 	return a
 }
 
-// SetAbsence changes all records of a member.
+// SetAbsence sets the absence in all records of a member.
 func (t *Table) SetAbsence(id pki.ID, a Absence) {
 	for _, e := range t.entries {
 		if e.id == id && e.Absence != a {
@@ -60,7 +60,7 @@ func (t *Table) SetAbsence(id pki.ID, a Absence) {
 	}
 }
 
-// Return ends the absence of a member, and says whether it is watched.
+// Return ends the absence of a member, and sets whether it is watched.
 func (t *Table) Return(id pki.ID, watched bool) {
 	for _, e := range t.entries {
 		if e.id == id && (e.Absence != Absence{} || e.Watched != watched) {
@@ -90,7 +90,8 @@ func (t *Table) Expect(id pki.ID, latest Record) {
 	}
 }
 
-// setSigned replaces an entry's member record with one of the same name, and reports whether it differs.
+// setSigned replaces an entry's signed member record with that of r, if r has the same name. It reports whether the
+// entry has changed.
 func (t *Table) setSigned(e *entry, r Record) bool {
 	if r.Name != e.Name || bytes.Equal(r.Signed.Payload, e.Signed.Payload) {
 		return false
@@ -136,6 +137,7 @@ func (t *Table) Unwatch(selected func(pki.ID) bool) {
 // that any peer that knows better overrules it.
 func (t *Table) Recover(now time.Time, running func(pki.ID) bool) {
 	var lost []*entry
+	// The node was still running at the latest last-seen time, so no silence can have begun before then.
 	var since int64
 	for _, e := range t.entries {
 		if e.Watched && e.Absence == (Absence{}) && !running(e.id) {
@@ -181,11 +183,11 @@ func (t *Table) Silent() (list []Record) {
 // the live ones, such a node counts only until another joins that way, and for at most a day.
 func Missing(now time.Time, silent, live []Record) []Record {
 	// The latest admissions, by name and with any standing token, in Unix milliseconds.
-	joined := map[string]int64{}
+	joinedByName := map[string]int64{}
 	var standingJoined int64
 	for _, r := range live {
 		at := r.Chain.IssuedAt() * 1000
-		joined[r.Name] = max(joined[r.Name], at)
+		joinedByName[r.Name] = max(joinedByName[r.Name], at)
 		if r.Standing() {
 			standingJoined = max(standingJoined, at)
 		}
@@ -194,14 +196,15 @@ func Missing(now time.Time, silent, live []Record) []Record {
 	silent = slices.DeleteFunc(silent, func(r Record) bool {
 		duplicate := counted[r.Chain.Subject()]
 		counted[r.Chain.Subject()] = true
-		return duplicate || joined[r.Name] > r.Absence.Since
+		return duplicate || joinedByName[r.Name] > r.Absence.Since
 	})
 	slices.SortStableFunc(silent, func(a, b Record) int { return cmp.Compare(b.Absence.Since, a.Absence.Since) })
 	silent = together(silent)
 	if len(silent) <= len(live) {
-		replaced := max(standingJoined, now.Add(-StandingPatience).UnixMilli())
-		silent = together(slices.DeleteFunc(silent, func(r Record) bool { return r.Standing() && r.Absence.Since < replaced }))
+		replacedBefore := max(standingJoined, now.Add(-StandingPatience).UnixMilli())
+		silent = together(slices.DeleteFunc(silent, func(r Record) bool { return r.Standing() && r.Absence.Since < replacedBefore }))
 	}
+	// Fewer than one in missingShare members are affected.
 	if len(silent)*missingShare < len(silent)+len(live) {
 		return nil
 	}
@@ -218,22 +221,25 @@ func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool 
 	if !slices.ContainsFunc(absent, Record.Standing) {
 		return nil
 	}
-	joined := map[pki.Key]int64{} // a renewal does not make a member young again
+	joined := map[pki.Key]int64{} // the first admission of each member, because a renewal does not make a member young again
 	for _, e := range t.entries {
 		joined[e.Chain.Subject()] = min(e.Chain.IssuedAt(), cmp.Or(joined[e.Chain.Subject()], e.Chain.IssuedAt()))
 	}
-	young := func(r Record, at int64, limit time.Duration) bool {
+	// youngPodAt reports whether r is a member of a standing token that had joined less than limit before the time at.
+	youngPodAt := func(r Record, at int64, limit time.Duration) bool {
 		return r.Standing() && at-1000*cmp.Or(joined[r.Chain.Subject()], r.Chain.IssuedAt()) < limit.Milliseconds()
 	}
-	brief := func(r Record) bool {
-		return young(r, r.Absence.Since, min(max(shortLife, now.Sub(time.UnixMilli(r.Absence.Since))), StandingPatience))
+	shortLived := func(r Record) bool {
+		return youngPodAt(r, r.Absence.Since, min(max(shortLife, now.Sub(time.UnixMilli(r.Absence.Since))), StandingPatience))
 	}
-	lost := lists.Filter(absent, func(r Record) bool { return r.Absence.Silent && !brief(r) })
+	lost := lists.Filter(absent, func(r Record) bool { return r.Absence.Silent && !shortLived(r) })
 	departed := map[pki.Key]bool{}
-	for _, r := range lists.Filter(absent, brief) {
+	for _, r := range lists.Filter(absent, shortLived) {
 		at := r.Absence.Since
-		lasting := lists.Count(live, func(o Record) bool { return !young(o, at, shortLife) })
-		outlived := lists.Count(live, func(o Record) bool { return !young(o, at, 0) })
+		// Count the live servers that were not young pods when r went absent, and those that were members at all by
+		// then.
+		lasting := lists.Count(live, func(o Record) bool { return !youngPodAt(o, at, shortLife) })
+		outlived := lists.Count(live, func(o Record) bool { return !youngPodAt(o, at, 0) })
 		soleSurvivor := lasting == 1 && outlived == 1
 		silentWithIt := func(o Record) bool {
 			return max(at-o.Absence.Since, o.Absence.Since-at) <= silenceWindow.Milliseconds()

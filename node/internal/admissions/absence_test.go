@@ -17,13 +17,14 @@ func TestMissing(t *testing.T) {
 	token, _, err := pki.NewStanding(rand.Reader, testutil.Identity("root"), root.Chain, genesis.Network(), pki.Server,
 		start, 30*24*time.Hour, "", []string{"a:1"})
 	testutil.NoError(t, err)
-	cut := start.Add(time.Hour)
-	later := cut.Add(time.Minute)
+	silentAt := start.Add(time.Hour)
+	afterSilence := silentAt.Add(time.Minute)
 	count := 0
-	members := func(n int, standing bool, admitted time.Time, silentEvery time.Duration) (list []Record) {
+	// newMembers returns n members that were admitted at the given time, and went silent one by one from silentAt.
+	newMembers := func(n int, standing bool, admitted time.Time, silentEvery time.Duration) (list []Record) {
 		for i := range n {
 			count++
-			r := Record{Name: fmt.Sprint("n", count), Absence: Absence{true, cut.Add(time.Duration(i) * silentEvery).UnixMilli()}}
+			r := Record{Name: fmt.Sprint("n", count), Absence: Absence{true, silentAt.Add(time.Duration(i) * silentEvery).UnixMilli()}}
 			key := testutil.Identity(r.Name).Key()
 			if standing {
 				r.Chain = testutil.Must(token.Admit(genesis, key, admitted))
@@ -34,30 +35,31 @@ func TestMissing(t *testing.T) {
 		}
 		return list
 	}
-	hosts := func(n int) []Record { return members(n, false, start, time.Second) }
-	pods := func(n int) []Record { return members(n, true, start, time.Second) }
-	lost, rebuilt, namesake := hosts(3), members(1, false, later, 0), hosts(1)
+	hosts := func(n int) []Record { return newMembers(n, false, start, time.Second) }
+	pods := func(n int) []Record { return newMembers(n, true, start, time.Second) }
+	// rebuilt and namesake both have the name of a lost member. Only rebuilt joined after the silence began.
+	lost, rebuilt, namesake := hosts(3), newMembers(1, false, afterSilence, 0), hosts(1)
 	rebuilt[0].Name, namesake[0].Name = lost[0].Name, lost[0].Name
 	const day = 24 * time.Hour
 	for name, c := range map[string]struct {
 		silent, live []Record
-		after        time.Duration
-		want         int
+		after        time.Duration // from silentAt to the check
+		want         int           // missing members
 	}{
 		"smaller side":                 {hosts(3), hosts(1), 20 * day, 3},
 		"larger side":                  {hosts(2), hosts(18), 20 * day, 2},
 		"less than a tenth":            {hosts(2), hosts(19), time.Hour, 0},
-		"one at a time":                {members(3, false, start, time.Minute), hosts(1), time.Hour, 0},
+		"one at a time":                {newMembers(3, false, start, time.Minute), hosts(1), time.Hour, 0},
 		"two records of one member":    {slices.Repeat(hosts(1), 2), hosts(1), time.Hour, 0},
 		"rebuilt under the same name":  {lost, rebuilt, time.Hour, 2},
 		"an older node has the name":   {lost, namesake, time.Hour, 3},
-		"smaller side of pods":         {pods(3), members(2, true, later, 0), 20 * day, 3},
+		"smaller side of pods":         {pods(3), newMembers(2, true, afterSilence, 0), 20 * day, 3},
 		"larger side of pods":          {pods(2), pods(2), time.Hour, 2},
-		"pods were replaced":           {pods(3), members(3, true, later, 0), time.Hour, 0},
+		"pods were replaced":           {pods(3), newMembers(3, true, afterSilence, 0), time.Hour, 0},
 		"pods were not replaced":       {pods(2), pods(2), 2 * day, 0},
-		"pods do not replace the rest": {slices.Concat(pods(2), hosts(2)), members(4, true, later, 0), time.Hour, 2},
+		"pods do not replace the rest": {slices.Concat(pods(2), hosts(2)), newMembers(4, true, afterSilence, 0), time.Hour, 2},
 	} {
-		if got := Missing(cut.Add(c.after), slices.Clone(c.silent), c.live); len(got) != c.want {
+		if got := Missing(silentAt.Add(c.after), slices.Clone(c.silent), c.live); len(got) != c.want {
 			t.Errorf("%s: %d members are missing, want %d", name, len(got), c.want)
 		}
 	}
@@ -73,13 +75,15 @@ func admitPod(name string, joined time.Time) Record {
 // Departed distinguishes short-lived pods that have finished from members that are expected to return.
 func TestDeparted(t *testing.T) {
 	_, root := root()
-	cut := start.Add(48 * time.Hour)
-	pod := func(name string, age time.Duration) Record { return admitPod(name, cut.Add(-age)) }
+	silentAt := start.Add(48 * time.Hour)
+	// pod returns a member of a standing token that had the given age at silentAt. With a negative age, it joined
+	// later.
+	pod := func(name string, age time.Duration) Record { return admitPod(name, silentAt.Add(-age)) }
 	job, servers := pod("job", time.Minute), []Record{root, root.admit("db", start)}
 	for name, c := range map[string]struct {
 		silent, live []Record
-		after        time.Duration
-		want         bool // of the first silent member
+		after        time.Duration // from silentAt to the check
+		want         bool          // whether the first silent member has departed
 	}{
 		"job":                      {[]Record{job}, servers, 0, true},
 		"long job":                 {[]Record{pod("p", 2*time.Hour)}, servers, time.Hour, false},
@@ -93,14 +97,17 @@ func TestDeparted(t *testing.T) {
 		"client without servers":   {[]Record{job}, nil, 0, false},
 	} {
 		for i := range c.silent {
-			c.silent[i].Absence = Absence{Silent: true, Since: cut.UnixMilli()}
+			c.silent[i].Absence = Absence{Silent: true, Since: silentAt.UnixMilli()}
 		}
-		if got := New(Log{Records: c.silent}).Departed(cut.Add(c.after), c.silent, c.live)[c.silent[0].Chain.Subject()]; got != c.want {
+		departed := New(Log{Records: c.silent}).Departed(silentAt.Add(c.after), c.silent, c.live)
+		if got := departed[c.silent[0].Chain.Subject()]; got != c.want {
 			t.Errorf("%s: departed is %t, want %t", name, got, c.want)
 		}
 	}
 }
 
+// Dismiss leaves a silence that began at the cutoff alone. It turns an earlier one into a backdated dismissal, which
+// survives a reload from the log.
 func TestDismissedSilenceIsSaved(t *testing.T) {
 	_, root := root()
 	table, id := New(Log{}), root.Chain.Subject().ID()

@@ -52,7 +52,7 @@ type Record struct {
 	// Absence is why the member is not running. Merging and adding records do not change it.
 	Absence Absence
 
-	// Watched is true if the member was running when the node last looked. Merging does not change it.
+	// Watched is true if the member was running when the node last checked. Merging does not change it.
 	Watched bool
 
 	// Expected is true if queries require the member's answer even while it is absent. Signed then has
@@ -102,6 +102,7 @@ func Contains(c pki.Chain, prefixes []uint64) bool {
 // A chain alone proves nothing, because a nominator can write one for any key.
 func (r Record) Used() bool { return r.Name != "" || r.Witnessed }
 
+// size estimates the encoded size of the record, in bytes.
 func (r Record) size() int {
 	const linkSize, nameSize, overhead = 192, 64, 128
 	return overhead + nameSize*len(r.Former) + max(len(r.Signed.Payload), linkSize*r.Chain.Depth())
@@ -196,9 +197,10 @@ func (t *Table) markUnsaved(e *entry) {
 	t.unsaved = true
 }
 
-// trim drops a sixteenth of a full table, so that the cost is shared by many additions. Permanent
-// members, members of standing tokens, evicted members and those of them that are listed share the table
-// 4:1:1:1, so that churn cannot displace the records that decide on access. A share that is not used goes to the others.
+// trim drops a sixteenth of a full table, so that the cost is shared by many additions. Four classes share the table
+// 4:1:1:1: permanent members, members of standing tokens, evicted members, and evicted members that allow lists name.
+// Churn therefore cannot displace the records that decide on access. A share that is not used goes to the other
+// classes.
 func (t *Table) trim() {
 	var permanent, standing, evicted, listed, ordered []*entry
 	for _, e := range t.entries {
@@ -277,7 +279,7 @@ func (t *Table) Prune(now time.Time, rulings *pki.Rulings) {
 			return false
 		}
 		ends, err := rulings.Judge(e.Chain)
-		if err != nil { // an eviction can be undone, but not beyond the expiry
+		if err != nil { // an eviction can be undone, so only the expiry without any records counts
 			ends, _ = (*pki.Rulings)(nil).Judge(e.Chain)
 		}
 		if pki.Over(ends, longAgo) == nil {

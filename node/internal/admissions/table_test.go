@@ -38,6 +38,8 @@ func TestFloodOfAdmissions(t *testing.T) {
 	_, root := root()
 	table, rogue := New(Log{}), root.admit("rogue", start)
 	table.Add(root.admit("laptop", start.Add(-time.Hour)))
+
+	// rogue exceeds the limit on the number of records. laptop is older than all of them, but is in another branch.
 	for i := range Max {
 		child := rogue.admit(fmt.Sprint("x", i), start.Add(time.Duration(i)*time.Second))
 		table.Add(child)
@@ -48,6 +50,8 @@ func TestFloodOfAdmissions(t *testing.T) {
 		t.Errorf("got %d records, laptop kept: %t, complete since %d; want at most Max, with laptop and the newest, and a nonzero time",
 			len(all.Records), has(table, "laptop"), all.Since)
 	}
+
+	// rogue exceeds the limit on their total size.
 	for i := range Max / 2 {
 		large := rogue.admit(fmt.Sprint("z", i), start.Add(24*time.Hour))
 		large.Signed.Payload = make([]byte, pki.MaxPayload)
@@ -58,6 +62,8 @@ func TestFloodOfAdmissions(t *testing.T) {
 	}
 }
 
+// Thousands of newer pods and evicted members displace neither a permanent member (laptop) nor an evicted one that an
+// allow list names (stolen).
 func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
 	testenv.Long(t)
 	_, root := root()
@@ -70,7 +76,7 @@ func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
 		id := testutil.Identity(fmt.Sprint("old", i)).ID()
 		evictions = append(evictions, pki.Ruling{Sealer: root.Chain.Subject(), Node: id, Out: true, Version: 1})
 	}
-	table.Prune(start, pki.NewRulings(evictions))
+	table.Prune(start, pki.NewRulings(evictions)) // passes the evictions to the table
 	for i := range Max {
 		table.Add(root.admit(fmt.Sprint("old", i), later))
 		table.Add(admitPod(fmt.Sprint("pod", i), later))
@@ -81,7 +87,8 @@ func TestChurnDoesNotDisplacePermanentMembers(t *testing.T) {
 	}
 }
 
-// The log reproduces the table, and stays proportional to it.
+// A member is seen every minute for 100 hours. The saved log reproduces the table, and is rewritten before it grows
+// beyond the table's size plus the slack of 64 records.
 func TestChanges(t *testing.T) {
 	_, root := root()
 	table, file := New(Log{}), Log{}
@@ -89,7 +96,8 @@ func TestChanges(t *testing.T) {
 	for minute := range 100 * 60 {
 		member.Seen = start.Add(time.Duration(minute) * time.Minute).UnixMilli()
 		table.Add(member)
-		changes := table.Changes(minute == 100*60-1)
+		isLast := minute == 100*60-1
+		changes := table.Changes(isLast) // the last save includes the exact last-seen time
 		if !changes.Rewrite {
 			changes.Records = append(file.Records, changes.Records...)
 		}
@@ -103,6 +111,8 @@ func TestChanges(t *testing.T) {
 	}
 }
 
+// Prune drops a member of a standing token once its membership has been over for expiredFor, and never a permanent
+// member.
 func TestPruneDropsOnlyExpiredMemberships(t *testing.T) {
 	genesis, root := root()
 	token, _, err := pki.NewStanding(bytes.NewReader(make([]byte, 64)), testutil.Identity("root"), root.Chain,

@@ -54,6 +54,7 @@ func (h *History) Add(used pki.Chain) {
 	if _, standing := used.StandingToken(); standing {
 		return // such a member is meant to recover by loading a new token
 	}
+	// No record names the identity, so it was evicted with an ancestor or a token. The earliest such record counts.
 	var times []int64
 	for i := range used.Depth() {
 		token, _ := used.Token(i)
@@ -81,7 +82,11 @@ func (h *History) evicting(c pki.Chain, s subject) (times []int64) {
 func (e eviction) evadedBy(current pki.Chain) bool {
 	joined := current.IssuedAt()
 	_, selfDated := current.StandingToken()
-	return e.chain.Hash() != current.Hash() && (e.named || selfDated || joined < e.chain.IssuedAt() || joined >= e.at/1000)
+	if e.chain.Hash() == current.Hash() {
+		return false
+	}
+	// An honest move lies between the evicted chain's admission and its eviction.
+	return e.named || selfDated || joined < e.chain.IssuedAt() || joined >= e.at/1000
 }
 
 // EvictedAt returns the value of [Member.EvictedAt] for the member with the given chain.

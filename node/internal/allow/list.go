@@ -43,8 +43,8 @@ type Member struct {
 // ParseEntry reads an entry of the form ID or ID@TIME. The second form allows the ID again after an
 // eviction: it disregards the evictions up to that time.
 func ParseEntry(entry string) (m Member, err error) {
-	id, at, again := strings.Cut(entry, "@")
-	if m.ID, err = pki.ParseID(id); err != nil || !again {
+	id, at, hasTime := strings.Cut(entry, "@")
+	if m.ID, err = pki.ParseID(id); err != nil || !hasTime {
 		return m, err
 	}
 	t, err := time.Parse(time.RFC3339, at)

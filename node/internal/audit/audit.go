@@ -60,6 +60,7 @@ func New(log *slog.Logger) *Trail { return &Trail{log: log, names: map[pki.ID]st
 func (t *Trail) SetName(id pki.ID, name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// If the map is full, forget an arbitrary name.
 	for other := range t.names {
 		if len(t.names) < maxKeys {
 			break
@@ -95,6 +96,8 @@ func (t *Trail) AddBytes(k Key, received, sent int64) {
 	})
 }
 
+// update applies change to the tally of k with the lock held, and starts a window if none is open. It does nothing if
+// the trail is nil or the log omits level info.
 func (t *Trail) update(k Key, change func(*tally)) {
 	if t == nil || !t.log.Enabled(context.Background(), slog.LevelInfo) {
 		return

@@ -54,7 +54,8 @@ type Program struct {
 	Subtype string // see [Subtype]
 }
 
-// registered returns the codec for the subtype, or else the "proto" codec. One result is nil.
+// registered returns the codec that is registered for the subtype, or for "proto" if the subtype is empty. The codec
+// implements one of gRPC's two interfaces, and the other result is nil.
 func (p Program) registered() (encoding.Codec, encoding.CodecV2) {
 	name := cmp.Or(p.Subtype, "proto")
 	return encoding.GetCodec(name), encoding.GetCodecV2(name)

@@ -48,6 +48,7 @@ type format struct{ subtype, compressor string }
 // encoders caches gRPC's private value for each format. Only registered names occur, so peers cannot grow it.
 var encoders sync.Map
 
+// encoder returns gRPC's private context value that selects the format's codec and compressor.
 func (f format) encoder() any {
 	encoder, ok := encoders.Load(f)
 	if !ok {
@@ -72,6 +73,7 @@ var encoderKey = func() any {
 	return ctx.key
 }()
 
+// A keyRecorder is a context that has no values, and records the last key that was looked up.
 type keyRecorder struct {
 	context.Context
 	key any
@@ -88,6 +90,7 @@ type unstartedStream struct {
 	ctx context.Context
 }
 
+// newUnstartedStream returns a stream whose context is that of a call with the given options. It makes no connection.
 func newUnstartedStream(options ...grpc.CallOption) *unstartedStream {
 	s := &unstartedStream{ctx: context.Background()}
 	conn, _ := grpc.NewClient("passthrough:///", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(s))

@@ -45,6 +45,7 @@ func BySubtype(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &desc
 }
 
+// withSubtype wraps a message so that it uses the codec of a subtype, unless the subtype is empty.
 func withSubtype(m any, subtype string) any {
 	if subtype == "" {
 		return m

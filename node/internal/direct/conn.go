@@ -42,6 +42,7 @@ type movable struct {
 	readBy, writeBy time.Time
 }
 
+// newMovable returns a stream on its first socket, from which read bytes have been taken already.
 func newMovable(first net.Conn, read uint64) *movable {
 	c := &movable{Conn: first, in: first, out: first, read: read, count: uncounted, drained: make(chan struct{})}
 	c.open, c.cancel = context.WithCancel(context.Background())
@@ -53,9 +54,11 @@ func newMovable(first net.Conn, read uint64) *movable {
 // socket, unless this end has sent or received a count. It is then closed. If the cause was that either
 // end closed the stream, the error is [context.Canceled].
 func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
+	// Closing decided unblocks a Read that waits on pending for the peer's count.
 	pending, decided := net.Pipe()
 	fail := func(err error) error {
 		_, _ = next.Close(), decided.Close()
+		// The cause may be that the peer closed the stream, which arrives later through the relay.
 		chans.Sleep(c.open, closeWait)
 		return cmp.Or(c.open.Err(), err)
 	}
@@ -69,19 +72,21 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 	if err != nil {
 		return fail(err)
 	}
+	// The edge switches first. The caller switches once it has the edge's count.
 	if p.edge {
 		c.switchWrites(p)
 	}
 	// There is no deadline, because the peer may have switched already.
 	count, err := p.receive(next, countMessage)
-	if err != nil && p.edge {
+	if err != nil && p.edge { // the edge has switched its writes, so it cannot return to the first socket
 		c.update(func() { c.count = lostCount })
 		return cmp.Or(fail(err), c.Close())
 	} else if err != nil {
 		return fail(err)
 	}
 	c.update(func() { c.count = count })
-	if _ = decided.Close(); !p.edge {
+	_ = decided.Close()
+	if !p.edge {
 		c.switchWrites(p)
 	}
 	select {
@@ -94,13 +99,15 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 	}
 }
 
+// switchWrites sends the number of bytes that were written to the first socket, and directs later writes to the next
+// one.
 func (c *movable) switchWrites(p prover) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	if c.broken { // gRPC has stopped writing, and waits for a read to fail
 		_ = c.next.Close()
 	}
-	_ = p.send(c.next, countMessage, c.written) // later reads and writes fail too
+	_ = p.send(c.next, countMessage, c.written) // if this fails, later reads and writes fail too
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.out = c.next
@@ -126,6 +133,8 @@ func (c *movable) Read(b []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
 	if !chans.Closed(c.drained) {
+		// If the reads have switched meanwhile, an empty result is only the interruption, and the next socket has the
+		// data.
 		if n, err := c.readFirst(b); n > 0 || !chans.Closed(c.drained) {
 			return n, err
 		}
@@ -133,6 +142,8 @@ func (c *movable) Read(b []byte) (int, error) {
 	return c.next.Read(b)
 }
 
+// readFirst reads from the first socket and counts the bytes. If that socket ends during a move, it waits for the
+// peer's count, and closes the stream if the count differs from the bytes that were read.
 func (c *movable) readFirst(b []byte) (int, error) {
 	var pending net.Conn
 	n, err := c.Conn.Read(b)

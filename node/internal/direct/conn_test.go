@@ -27,6 +27,7 @@ import (
 // ends holds the edge's and the caller's end of a connection.
 type ends [2]net.Conn
 
+// provers holds the edge's and the caller's prover, in the order of ends.
 var provers = [2]prover{{key: []byte("key"), edge: true}, {key: []byte("key")}}
 
 func (e ends) close() { _, _ = e[0].Close(), e[1].Close() }
@@ -93,7 +94,9 @@ func randomBytes(seed byte, n int) []byte {
 	return b
 }
 
-// sendDuringMove has both ends send while they move, and reports whether both streams arrived whole.
+// sendDuringMove has both ends send while they move. The cutter breaks the first socket if victim is 0, and the next
+// one if it is 1. The test fails if data is damaged or a read hangs. The results say whether both streams arrived
+// whole, and whether both moves succeeded.
 func sendDuringMove(t *testing.T, seed uint64, victim int, cut *cutter) (whole, moved bool) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	pause := func() time.Duration { return time.Duration(1 + random.Int64N(int64(30*time.Millisecond))) }
@@ -104,10 +107,11 @@ func sendDuringMove(t *testing.T, seed uint64, victim int, cut *cutter) (whole, 
 	var work sync.WaitGroup
 	var moves, reads [2]error
 	for i := range byte(2) {
-		c, start, spacing := newMovable(watched{sockets[0][i], cut}, 0), pause(), pause()
+		c := newMovable(watched{sockets[0][i], cut}, 0)
+		moveDelay, spacing := pause(), pause()
 		_ = c.SetDeadline(time.Now().Add(time.Hour))
 		work.Go(func() {
-			<-time.After(start)
+			<-time.After(moveDelay)
 			moves[i] = c.move(watched{sockets[1][i], cut}, provers[i], time.Now().Add(AttemptTime))
 		})
 		work.Go(func() {
@@ -134,12 +138,14 @@ func sendDuringMove(t *testing.T, seed uint64, victim int, cut *cutter) (whole, 
 	return errors.Join(reads[:]...) == nil, errors.Join(moves[:]...) == nil
 }
 
-// B6: whichever socket breaks, and whenever, a stream arrives whole and in order or fails.
+// B6: whichever socket breaks, and whenever, a stream arrives whole and in order or fails. sendDuringMove checks each
+// run.
 func TestCutAtEveryStep(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		outcomes := map[string]int{}
 		for seed := range uint64(12) {
+			// A run without a cut counts the reads and writes. Each of them is then tried as the moment of a cut.
 			uncut := &cutter{err: net.ErrClosed}
 			if whole, moved := sendDuringMove(t, seed, 0, uncut); !whole || !moved {
 				t.Fatalf("seed %d without a cut: got whole=%v moved=%v, want both true", seed, whole, moved)
@@ -151,6 +157,8 @@ func TestCutAtEveryStep(t *testing.T) {
 				}
 			}
 		}
+
+		// The runs must cover both a harmless and a fatal cut of each socket.
 		for _, want := range []string{
 			"first whole=true moved=true", "first whole=false moved=false", "next whole=true moved=false", "next whole=false moved=false",
 		} {
@@ -176,6 +184,7 @@ func TestCloseAtEveryStep(t *testing.T) {
 					}
 				})
 			}
+			// Each end is the one that closes in turn, at every millisecond of the move.
 			<-time.After(time.Duration(step/2) * time.Millisecond)
 			_, _ = c[step%2].Write([]byte("last"))
 			_ = c[step%2].Close()
@@ -195,7 +204,7 @@ func moveBoth(c [2]*movable, next ends) error {
 	return errors.Join(c[1].move(next[1], provers[1], time.Time{}), <-edge)
 }
 
-// A lateCloser closes only after the move, because a caller that closes during it causes an error instead of EOF.
+// A lateCloser closes only after the move, because closing during a move gives the other end an error instead of EOF.
 type lateCloser struct {
 	net.Conn
 	move *sync.WaitGroup
@@ -232,7 +241,8 @@ func TestConn(t *testing.T) {
 	}
 }
 
-// The sockets are full when the move begins, and each end closes the first one as soon as it can.
+// Both streams arrive intact if the sockets are full when the move begins, and each end closes the first socket as soon
+// as it can.
 func TestMoveUnderLoad(t *testing.T) {
 	first, next, data := relayed(tcpPair(), tcpPair()), tcpPair(), randomBytes(0, 16<<20)
 	var work sync.WaitGroup
@@ -242,7 +252,7 @@ func TestMoveUnderLoad(t *testing.T) {
 		work.Go(func() { _, _ = io.Copy(c, struct{ io.Reader }{bytes.NewReader(data)}) })
 		work.Go(func() {
 			got := make([]byte, len(data))
-			_, _ = io.ReadFull(c, got[:1<<20])
+			_, _ = io.ReadFull(c, got[:1<<20]) // the move begins after the first of 16 MiB
 			work.Go(func() {
 				if err := c.move(next[i], provers[i], time.Time{}); err != nil {
 					t.Error(err)
@@ -273,18 +283,18 @@ func TestFalseProofsAreRefused(t *testing.T) { synctest.Test(t, refuseFalseProof
 
 func refuseFalseProofs(t *testing.T) {
 	for i, own := range provers {
-		peer, earlier := provers[1-i], prover{[]byte("the key of another session"), !own.edge}
-		hello := func(then []byte) []byte { return append(peer.encode(helloMessage, 0), then...) }
+		peer, otherSession := provers[1-i], prover{[]byte("the key of another session"), !own.edge}
+		afterValidHello := func(then []byte) []byte { return append(peer.encode(helloMessage, 0), then...) }
 		altered := peer.encode(countMessage, 1)
-		altered[countOffset+7] = 0
+		altered[countOffset+7] = 0 // changes the count from 1 to 0, without its HMAC
 		for name, input := range map[string][]byte{
 			"reflected hello": append(own.encode(helloMessage, 0), peer.encode(countMessage, 0)...),
-			"replayed hello":  append(earlier.encode(helloMessage, 0), peer.encode(countMessage, 0)...),
+			"replayed hello":  append(otherSession.encode(helloMessage, 0), peer.encode(countMessage, 0)...),
 			"wrong hello":     append(randomBytes(0, int(helloMessage)), peer.encode(countMessage, 0)...),
-			"reflected count": hello(own.encode(countMessage, 0)),
-			"replayed count":  hello(earlier.encode(countMessage, 0)),
-			"altered count":   hello(altered),
-			"hello as count":  hello(hello(nil)),
+			"reflected count": afterValidHello(own.encode(countMessage, 0)),
+			"replayed count":  afterValidHello(otherSession.encode(countMessage, 0)),
+			"altered count":   afterValidHello(altered),
+			"hello as count":  afterValidHello(afterValidHello(nil)),
 		} {
 			first, next := memoryPair(t, 0), memoryPair(t, 0)
 			c := newMovable(first[0], 0)
@@ -293,10 +303,12 @@ func refuseFalseProofs(t *testing.T) {
 				t.Fatalf("%s, edge=%v: move returned %v, want errProof", name, own.edge, err)
 			}
 			sent, _ := io.ReadAll(next[1])
-			greeted := bytes.HasPrefix(input, hello(nil))
+			greeted := bytes.HasPrefix(input, afterValidHello(nil))
+			// Without a valid hello, the edge (i = 0) has sent only its own hello, and the caller nothing.
 			if limit := int(helloMessage) * (1 - i); !greeted && len(sent) != limit {
 				t.Errorf("%s, edge %v: sent %d bytes to a third party", name, own.edge, len(sent))
 			}
+			// The stream continues on the first socket, unless the edge has already switched its writes.
 			if !greeted || !own.edge {
 				expectEcho(t, ends{c, first[1]})
 			} else if _, err := c.Read(make([]byte, 1)); err == nil {
@@ -306,6 +318,7 @@ func refuseFalseProofs(t *testing.T) {
 	}
 }
 
+// The edge accepts exactly the messages that the caller has encoded, and returns their count.
 func FuzzReceive(f *testing.F) {
 	f.Add(provers[1].encode(countMessage, 7), false)
 	f.Add(provers[0].encode(countMessage, 7), false)

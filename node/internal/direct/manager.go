@@ -59,6 +59,7 @@ type lostSession struct {
 	at   time.Time
 }
 
+// obstacle returns the state that says why this node makes no attempts, or Trying if it makes them.
 func (m *Manager) obstacle() State {
 	if m.Dial == nil {
 		return CustomDialer
@@ -66,6 +67,7 @@ func (m *Manager) obstacle() State {
 	return m.Obstacle()
 }
 
+// full reports whether the limit on attempts is reached, for a connection that is for programs or for gossip.
 func (m *Manager) full(programs bool) bool {
 	n := m.attempts.Load()
 	if programs {
@@ -79,6 +81,7 @@ func (m *Manager) full(programs bool) bool {
 func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	// Trying is zero, so this picks the first obstacle, if there is one.
 	state = cmp.Or(s.outcome.State, m.obstacle(), state)
 	switch {
 	case state != Trying:
@@ -110,10 +113,10 @@ func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
 
 // failureOf returns the failure that applies to a session, or one without a delay. m.mu must be held.
 func (m *Manager) failureOf(s *Session) failure {
-	none := failure{peer: s.peer, caller: s.origin.Caller.Addr(), edge: s.origin.Edge.Addr()}
+	blank := failure{peer: s.peer, caller: s.origin.Caller.Addr(), edge: s.origin.Edge.Addr()}
 	return cmp.Or(lists.Find(m.failures, func(f failure) bool {
-		return f.peer == none.peer && f.caller == none.caller && f.edge == none.edge
-	}), none)
+		return f.peer == blank.peer && f.caller == blank.caller && f.edge == blank.edge
+	}), blank)
 }
 
 // run makes an attempt and records its result. Only the edge backs off, so that the ends always agree.
@@ -126,33 +129,34 @@ func (m *Manager) run(s *Session, to netip.AddrPort) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f := m.failureOf(s)
-	others := func() []failure { return slices.DeleteFunc(m.failures, func(other failure) bool { return other == f }) }
+	withoutThisFailure := func() []failure { return slices.DeleteFunc(m.failures, func(other failure) bool { return other == f }) }
 	s.outcome.State = Failed
 	switch {
 	case err == nil:
 		s.direct.Store(true)
 		s.outcome.State = Direct
-		m.failures = others()
+		m.failures = withoutThisFailure()
 		// A success frees its slot now, unless the timer already has. Any other attempt holds it for the whole minute.
 		if stopped := release.Stop(); stopped {
 			m.attempts.Add(-1)
 		}
 	case slices.ContainsFunc(m.sessions[s.peer], func(o *Session) bool { return o.Direct() && s.began.Sub(o.began) < AttemptTime }):
 		// A concurrent attempt has succeeded, so this one merely lost packets.
-	case s.inbound() && !time.Now().Before(f.until):
-		m.failures = others()
+	case s.inbound() && !time.Now().Before(f.until): // concurrent failures double the delay only once
+		m.failures = withoutThisFailure()
 		f.delay = min(max(2*f.delay, minBackoff), maxBackoff)
 		f.until = time.Now().Add(f.delay)
 		m.failures = remember(m.failures, f)
 	}
 }
 
+// remember appends latest to list, and drops the oldest elements beyond maxRemembered.
 func remember[T failure | lostSession](list []T, latest T) []T {
 	return append(list[max(0, len(list)+1-maxRemembered):], latest)
 }
 
-// Outcome describes a connection that this node has made. If that is direct or closed, it describes
-// any other open one to the same peer instead, preferring one that is still relayed.
+// Outcome describes a connection that this node has made. If that connection is direct or closed, it describes any
+// other open outbound one to the same peer instead, preferring one that is still relayed.
 func (s *Session) Outcome() Outcome {
 	s.manager.mu.Lock()
 	defer s.manager.mu.Unlock()
@@ -181,6 +185,7 @@ func (m *Manager) KeepPaths(peer pki.ID, paths []string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, s := range m.sessions[peer] {
+		// A connection works if its latest read, which heard measures from began, is more recent than silence.
 		if s.Direct() && !s.inbound() && !slices.Contains(paths, s.origin.Path) && time.Since(s.began)-time.Duration(s.heard.Load()) < silence {
 			paths = append(slices.Clip(paths), s.origin.Path)
 		}
@@ -222,8 +227,8 @@ func (m *Manager) Lose(s *Session) {
 	}
 }
 
-// Reconcile closes the sessions that a peer has lost, and returns those with that peer that this node
-// has lost recently.
+// Reconcile closes the sessions that a peer has lost, whose IDs are in theirs. It returns the IDs of the sessions with
+// that peer that this node has lost recently.
 func (m *Manager) Reconcile(peer pki.ID, theirs []uint64) (ours []uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

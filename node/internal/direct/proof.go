@@ -33,8 +33,9 @@ type prover struct {
 // encode returns the protocol's name, the sender, the count, padding, and the HMAC of these.
 func (p prover) encode(kind message, count uint64) []byte {
 	b := make([]byte, kind-sha256.Size)
-	if n := copy(b, Protocol); p.edge {
-		b[n] = 1
+	n := copy(b, Protocol)
+	if p.edge {
+		b[n] = 1 // marks the sender, so that a message cannot be reflected
 	}
 	binary.BigEndian.PutUint64(b[countOffset:], count)
 	mac := hmac.New(sha256.New, p.key)
@@ -60,7 +61,8 @@ func (p prover) receive(r io.Reader, kind message) (uint64, error) {
 	return count, nil
 }
 
-// greet exchanges hellos. The caller dials an address that its peer chose, so it only ever answers.
+// greet exchanges hellos, starting with the edge's. The caller dials an address that its peer chose, so it sends
+// nothing until it has verified the edge's hello.
 func (p prover) greet(conn net.Conn, deadline time.Time) error {
 	err := conn.SetDeadline(deadline)
 	if err == nil && p.edge {

@@ -71,6 +71,7 @@ func (s *Session) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// inbound reports whether this node is the edge, to which the peer has connected.
 func (s *Session) inbound() bool { return s.origin.Path == "" }
 
 // Negotiate adds [Protocol] to the configuration of the handshake, unless this end is a caller that
@@ -114,26 +115,30 @@ func (s *Session) Start(ctx context.Context, conn *tls.Conn, peer pki.ID, progra
 	return s.receiveOffer(conn)
 }
 
+// sendOffer starts the session on the edge, and sends its state to the caller. The offer includes the edge's public
+// address only if the edge makes an attempt.
 func (s *Session) sendOffer(w io.Writer) error {
-	state, own := Trying, s.origin.Edge
-	if s.peer.IsZero() || !own.IsValid() {
+	state := Trying
+	ownAddress := s.origin.Edge
+	if s.peer.IsZero() || !ownAddress.IsValid() {
 		state = Unsupported
-	} else if !dialable(own) || own.Addr().Is4() != s.origin.Caller.Addr().Is4() {
+	} else if !dialable(ownAddress) || ownAddress.Addr().Is4() != s.origin.Caller.Addr().Is4() {
 		state = Private
 	}
 	if state = s.manager.start(s, state, s.origin.Caller); state != Trying {
-		own = netip.AddrPort{}
+		ownAddress = netip.AddrPort{}
 	}
-	_, err := w.Write(AppendAddress([]byte{byte(state)}, own))
+	_, err := w.Write(AppendAddress([]byte{byte(state)}, ownAddress))
 	return err
 }
 
+// receiveOffer reads the edge's state and address, and starts the session on the caller.
 func (s *Session) receiveOffer(r io.Reader) error {
 	var offer [1 + AddressSize]byte
 	if _, err := io.ReadFull(r, offer[:]); err != nil {
 		return err
 	}
-	state := min(State(offer[0]), Unsupported)
+	state := min(State(offer[0]), Unsupported) // a peer cannot claim Direct or an unknown state
 	s.outcome.remote = state != Trying
 	s.manager.start(s, state, ParseAddress([AddressSize]byte(offer[1:])))
 	return nil
@@ -148,12 +153,12 @@ func (s *Session) attempt(to netip.AddrPort) error {
 	defer cancel()
 	for i := range maxDials {
 		// Behind routers that reset unexpected SYNs, the dials must overlap, so the first pauses are short.
-		next := time.Now().Add(rand.N(1 + time.Duration(i*i)*time.Millisecond/2))
+		nextDial := time.Now().Add(rand.N(1 + time.Duration(i*i)*time.Millisecond/2))
 		if socket, err := s.manager.Dial(ctx, s.Conn, to); err == nil {
 			s.origin.Tune(socket)
 			return s.move(socket, prover{s.key, s.inbound()}, time.Now().Add(AttemptTime))
 		}
-		if !chans.Sleep(ctx, time.Until(next)) || ctx.Err() != nil {
+		if !chans.Sleep(ctx, time.Until(nextDial)) || ctx.Err() != nil {
 			break
 		}
 	}

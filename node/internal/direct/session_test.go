@@ -54,6 +54,8 @@ func offer(s *Session) (State, netip.AddrPort) {
 	return State(b.Next(1)[0]), ParseAddress([AddressSize]byte(b.Bytes()))
 }
 
+// Neither a caller nor an edge dials a private or reserved address, or a port below minPort, when its peer or relay
+// names one.
 func TestOnlyPublicAddressesAreDialed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		allowed := []string{"203.0.113.9:1024", "[2001:db8::1]:65535", "[::ffff:203.0.113.9]:5000"}
@@ -63,10 +65,13 @@ func TestOnlyPublicAddressesAreDialed(t *testing.T) {
 			"[ff02::1]:5000", "[::ffff:10.0.0.1]:5000", "[64:ff9b::a00:1]:5000", "[2002:a00:1::]:5000",
 		) {
 			wire := AppendAddress([]byte{byte(Trying)}, netip.MustParseAddrPort(text))
-			caller, edge, o := newRefusing(), newRefusing(), Origin{Caller: ParseAddress([AddressSize]byte(wire[1:])), Edge: edgeAt}
+			caller, edge := newRefusing(), newRefusing()
+			o := Origin{Caller: ParseAddress([AddressSize]byte(wire[1:])), Edge: edgeAt}
 			if o.Caller.Addr().Is6() {
 				o.Edge = netip.MustParseAddrPort("[2001:db8::2]:5000")
 			}
+			// The caller gets the address in the edge's offer. The edge gets it from the relay, as the caller's
+			// address.
 			_ = caller.session(t, 1, Origin{Path: "path"}).receiveOffer(bytes.NewReader(wire))
 			offer(edge.session(t, 1, o))
 			<-time.After(time.Minute)
@@ -78,9 +83,11 @@ func TestOnlyPublicAddressesAreDialed(t *testing.T) {
 	})
 }
 
+// Failed attempts count toward maxAttempts for a minute. Gossip can use half of the limit, and programs the rest.
 func TestAttemptsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newRefusing()
+		// flood opens sessions with 200 peers, and returns how many of them start an attempt.
 		flood := func(programs bool) (tried int) {
 			for peer := range byte(200) {
 				s := m.session(t, peer+1, Origin{Caller: callerAt, Edge: edgeAt})
@@ -105,6 +112,8 @@ func TestAttemptsAreLimited(t *testing.T) {
 	})
 }
 
+// Failed attempts with a peer back off exponentially, even if its port changes. The backoff does not apply to another
+// peer, or once either end has another IP address.
 func TestBackoffLastsUntilAnAddressChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, tried := newRefusing(), 0
@@ -114,6 +123,8 @@ func TestBackoffLastsUntilAnAddressChanges(t *testing.T) {
 			}
 			<-time.After(10 * time.Second)
 		}
+		// The delay doubles from minBackoff, so the first seven delays add up to about 32 minutes, and the eighth ends
+		// after the hour.
 		if tried != 8 {
 			t.Errorf("got %d attempts in an hour, want 8", tried)
 		}
@@ -130,13 +141,14 @@ func TestBackoffLastsUntilAnAddressChanges(t *testing.T) {
 	})
 }
 
-// While another session with the peer is direct, the first failed attempt starts no backoff.
+// A failed attempt starts no backoff if another session with the peer began at about the same time and is direct. The
+// second failure comes later and does, so the third connection makes no attempt.
 func TestExistingDirectSessionDelaysBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, o := newRefusing(), Origin{Caller: callerAt, Edge: edgeAt}
 		succeeded := m.session(t, 1, Origin{})
 		succeeded.direct.Store(true)
-		offer(succeeded)
+		offer(succeeded) // makes the manager track the session
 		for i, want := range []State{Trying, Trying, Failed} {
 			if state, _ := offer(m.session(t, 1, o)); state != want {
 				t.Errorf("connection %d: state %d, want %d", i, state, want)
@@ -146,21 +158,27 @@ func TestExistingDirectSessionDelaysBackoff(t *testing.T) {
 	})
 }
 
+// An edge makes no attempt with a caller that is not a member, which is peer 0, and does not reveal its address.
 func TestNonMemberLearnsNoAddress(t *testing.T) {
 	if state, at := offer(newRefusing().session(t, 0, Origin{Caller: callerAt, Edge: edgeAt})); state == Trying || at == edgeAt {
 		t.Errorf("offered state %d and address %s, want no attempt and no address", state, at)
 	}
 }
 
+// When a peer reports lost sessions, only its own sessions are closed, and it learns nothing about those of other
+// peers.
 func TestPeerClosesOnlyItsOwnSessions(t *testing.T) {
 	m := newRefusing()
 	var sessions []*Session
 	for i, peer := range []byte{1, 1, 2} {
 		s := m.session(t, peer, Origin{})
-		s.id, sessions = uint64(i), append(sessions, s)
+		s.id = uint64(i)
+		sessions = append(sessions, s)
 		s.direct.Store(true)
-		_ = s.sendOffer(io.Discard)
+		_ = s.sendOffer(io.Discard) // makes the manager track the session
 	}
+
+	// This node has lost session 2, which belongs to peer 2. Peer 1 claims to have lost sessions 0 and 2.
 	m.Lose(sessions[2])
 	if lost := m.Reconcile(pki.ID{1}, []uint64{0, 2}); lost != nil {
 		t.Errorf("Reconcile returned the lost sessions %v, want none for this peer", lost)
@@ -187,6 +205,7 @@ func TestDialFromSharesThePort(t *testing.T) {
 	}
 }
 
+// A caller accepts any offer of full length, and no offer can make its connection count as direct.
 func FuzzOffer(f *testing.F) {
 	f.Add(AppendAddress([]byte{byte(Trying)}, edgeAt))
 	f.Add(AppendAddress([]byte{byte(Direct)}, edgeAt))

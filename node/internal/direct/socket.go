@@ -75,9 +75,10 @@ func DialFrom(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, 
 		return nil, errors.ErrUnsupported
 	}
 	d := net.Dialer{LocalAddr: from.LocalAddr(), Control: func(_, _ string, c syscall.RawConn) (err error) {
-		closed := c.Control(func(fd uintptr) { err = sharePort(fd) })
-		return cmp.Or(closed, err)
+		controlErr := c.Control(func(fd uintptr) { err = sharePort(fd) })
+		return cmp.Or(controlErr, err)
 	}}
+	// The existing socket must allow sharing its port too.
 	if raw, err := tcp.SyscallConn(); err == nil {
 		_ = d.Control("", "", raw) // after a failure, the dial fails too
 	}

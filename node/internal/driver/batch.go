@@ -38,7 +38,8 @@ func newBatch() *batch { return &batch{written: make(chan struct{}), done: make(
 
 func (b *batch) completed() bool { return chans.Closed(b.done) }
 
-// hasten marks the batch as one that a caller waits for, and returns it. It may be nil.
+// hasten marks the batch as one that a caller waits for, so that its write is not postponed. It returns b, which may be
+// nil.
 func (b *batch) hasten() *batch {
 	if b != nil && b.hastenedAt.IsZero() {
 		b.hastenedAt = time.Now()

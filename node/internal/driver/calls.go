@@ -47,13 +47,14 @@ func (l *Loop) send(s gossip.Send) {
 	}
 }
 
-// work makes a call, and then those that the worker is given.
+// work makes a call, and then every further call that is handed to this worker while it is idle.
 func (l *Loop) work(s gossip.Send) {
 	for more := true; more; s, more = l.workers.next(l.Life.Stopped) {
 		l.call(s)
 	}
 }
 
+// call makes one call to a peer and passes its result to the machine. It blocks, and runs in a worker.
 func (l *Loop) call(s gossip.Send) {
 	if outlivesTimeout(s) {
 		l.callPastTimeout(s)
@@ -66,8 +67,8 @@ func (l *Loop) call(s gossip.Send) {
 	l.finish(s, begun, resp, err)
 }
 
-// outlivesTimeout reports whether a call goes on after it has failed for lack of time. Every failure leads to
-// a probe or, at a dead peer, to a join, and neither does harm if it arrives late.
+// outlivesTimeout reports whether a call continues after the machine has been informed of its timeout. Only probes and
+// joins do. Every failure leads to one of the two, and neither does harm if it arrives late.
 func outlivesTimeout(s gossip.Send) bool {
 	switch s.Request.(type) {
 	case gossip.ProbeRequest, gossip.JoinRequest:
@@ -82,21 +83,21 @@ func (l *Loop) callPastTimeout(s gossip.Send) {
 	begun := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), patience.MaxResponseTime)
 	defer cancel()
-	counted := make(chan bool, 1)
+	tookOverdueSlot := make(chan bool, 1)
 	timeout := time.AfterFunc(s.Timeout, func() {
-		waits := !l.Life.Stopping.Reached() && chans.TrySend(l.workers.overdue, struct{}{})
-		if !waits {
+		keepsWaiting := !l.Life.Stopping.Reached() && chans.TrySend(l.workers.overdue, struct{}{})
+		if !keepsWaiting {
 			cancel()
 		}
 		l.finish(s, begun, nil, status.FromContextError(context.DeadlineExceeded).Err())
-		counted <- waits
+		tookOverdueSlot <- keepsWaiting
 	})
 	resp, err := l.network.Call(ctx, s)
-	if timeout.Stop() {
+	if timeout.Stop() { // the call has ended in time
 		l.finish(s, begun, resp, err)
 		return
 	}
-	if <-counted {
+	if <-tookOverdueSlot {
 		<-l.workers.overdue
 	}
 	if err == nil {
@@ -126,6 +127,7 @@ func (l *Loop) finish(s gossip.Send, begun time.Time, resp gossip.Message, err e
 	})
 }
 
+// called runs the Called hooks.
 func (l *Loop) called(now time.Time, err error) {
 	for i := range l.hooks {
 		if f := l.hooks[i].Called; f != nil {

@@ -48,7 +48,7 @@ func (l *Loop) retryDisk(ctx context.Context, submit Submit) error {
 	}
 	var b *batch
 	err := submit(ctx, func(time.Time, *gossip.Machine) {
-		l.disk.again = time.Time{}
+		l.disk.again = time.Time{} // so that Commit starts a write at once
 		l.Commit()
 		b = l.disk.writing
 	})
@@ -84,6 +84,7 @@ func (l *Loop) runOperation(now time.Time, m *gossip.Machine, op Operation) (*ba
 	return b, err
 }
 
+// operations returns the number of operations whose changes are not saved yet.
 func (w *writer) operations() (count int) {
 	for _, b := range w.pending() {
 		count += b.operations
@@ -125,6 +126,7 @@ func (l *Loop) emit(events []gossip.Notice) {
 		if l.skipRestored(e) {
 			continue
 		}
+		// A sender with an evicted ID has joined again and is a member, so its broadcast is delivered.
 		if err := l.network.CheckSender(e.Sender); err == nil || errors.Is(err, nodeerr.ErrEvictedID) {
 			l.Events.Emit(e)
 		}
@@ -135,9 +137,10 @@ func (l *Loop) emit(events []gossip.Notice) {
 // The node may have delivered it after the backup was made.
 func (l *Loop) skipRestored(e gossip.Notice) bool {
 	restored := l.Dir.RestoredAt()
-	if restored.After(l.Started) { // the clock has been set back since
+	if restored.After(l.Started) { // the clock has been set back since the restore
 		restored = l.Started
 	}
+	// A broadcast's number is the time at which it was sent, in Unix milliseconds.
 	if !isDelivery(e) || restored.IsZero() || e.Number > uint64(max(0, restored.UnixMilli())) {
 		return false
 	}

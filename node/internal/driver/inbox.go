@@ -79,6 +79,8 @@ func (l *Loop) DoWhenFree(ctx context.Context, f Func) error {
 	}
 }
 
+// await waits for a queued job and returns its error. If ctx ends or the node stops before the job has begun, await
+// takes the job so that it never runs.
 func (l *Loop) await(ctx context.Context, j *job) error {
 	select {
 	case <-j.done:
@@ -135,6 +137,7 @@ func (s *shares) enter(id pki.ID) bool {
 	return true
 }
 
+// leave ends a request that enter has counted.
 func (s *shares) leave(id pki.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

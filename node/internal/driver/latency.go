@@ -31,10 +31,12 @@ func (l *writeLatency) end(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	took := now.Sub(l.begun)
+	// An earlier write that was no slower than this one can never be the worst again.
 	l.slowest = slices.DeleteFunc(l.slowest, func(w finishedWrite) bool {
 		return w.took <= took || now.Sub(w.at) >= LatencyWindow
 	})
-	l.slowest, l.begun = append(l.slowest, finishedWrite{now, took}), time.Time{}
+	l.slowest = append(l.slowest, finishedWrite{now, took})
+	l.begun = time.Time{}
 }
 
 // worst returns the age of the write in progress or the duration of the slowest recent write,

@@ -191,6 +191,7 @@ func (l *Loop) untilDue(now time.Time) time.Duration {
 	return d
 }
 
+// perform runs one turn for a job, unless the job's caller has given up.
 func (l *Loop) perform(j *job) {
 	if !j.take() {
 		return
@@ -202,6 +203,7 @@ func (l *Loop) perform(j *job) {
 	l.endTurn(now)
 }
 
+// advance runs one turn for the timer.
 func (l *Loop) advance() {
 	if l.machine == nil {
 		return
@@ -222,9 +224,11 @@ func (l *Loop) Overloaded() bool { return l.overloaded.Load() }
 
 // trackOverload logs when an overload begins or ends.
 func (l *Loop) trackOverload() {
-	switch is := l.machine.Overloaded(); {
-	case is == l.overloaded.Swap(is):
-	case is:
+	overloaded := l.machine.Overloaded()
+	wasOverloaded := l.overloaded.Swap(overloaded)
+	switch {
+	case overloaded == wasOverloaded:
+	case overloaded:
 		l.Log.Info("gossip is overloaded for lack of CPU time or bandwidth; failure detection is slower")
 	default:
 		l.Log.Info("gossip has recovered from an overload")
@@ -248,6 +252,7 @@ func (l *Loop) endTurn(now time.Time) {
 	}
 }
 
+// runHooks runs the hook that kind selects, for each subsystem that has one.
 func (l *Loop) runHooks(now time.Time, kind func(*Hooks) Func) {
 	for i := range l.hooks {
 		if f := kind(&l.hooks[i]); f != nil && l.machine != nil {
@@ -299,7 +304,7 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 		close(j.done)
 	}
 	l.turns.Add(1)
-	l.holdRemovals(&effects.Notices) // the hooks have enforced them
+	l.holdRemovals(&effects.Notices) // the hooks have already enforced the removals; only their events wait
 	for _, event := range effects.Notices {
 		l.Events.Emit(event)
 	}

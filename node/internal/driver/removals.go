@@ -53,6 +53,7 @@ func (l *Loop) holdRemovals(events *[]gossip.Notice) {
 			return slices.ContainsFunc(b.events, func(held gossip.Notice) bool { return reportsAccess(held) && held.Peer == e.Peer })
 		})
 	})
+	// Too many events wait, so emit early all but the broadcast deliveries and token events.
 	if len(b.events) > maxHeldEvents {
 		var early []gossip.Notice
 		moveIf(&early, &b.events, func(e gossip.Notice) bool { return !isDelivery(e) && !isTokenEvent(e) })
@@ -60,11 +61,13 @@ func (l *Loop) holdRemovals(events *[]gossip.Notice) {
 	}
 }
 
+// reportsAccess reports whether e announces a change of membership, roles or a token's validity.
 func reportsAccess(e gossip.Notice) bool {
 	return e.Kind == gossip.KindEvicted || e.Kind == gossip.KindRoles || e.Kind == gossip.KindRevoked || e.Kind == gossip.KindVouched
 }
 
-// postpones reports whether the write of b has to wait for recordWriteSpacing.
+// postpones reports whether the write of b has to wait for recordWriteSpacing. If the rate limit applies to b and
+// allows the write, the call counts toward that limit.
 func (w *writer) postpones(now time.Time, b *batch) bool {
 	return b.records && b.hastenedAt.IsZero() && !w.stopping && !w.recordWrites.AllowN(now, 1)
 }
@@ -78,12 +81,14 @@ func (l *Loop) Saved(submit Submit, patience time.Duration, unsaved *error) Subm
 		var lost bool
 		err := submit(ctx, func(now time.Time, m *gossip.Machine) {
 			f(now, m)
-			b, lost = l.disk.lastRecords().hasten(), l.disk.recordsLost
+			b = l.disk.lastRecords().hasten()
+			lost = l.disk.recordsLost
 		})
 		if err == nil && b != nil {
 			limited, cancel := context.WithDeadline(ctx, b.hastenedAt.Add(patience))
 			defer cancel()
-			lost, err = b.wait(limited) != nil, ctx.Err()
+			lost = b.wait(limited) != nil
+			err = ctx.Err() // only the end of the caller's own context is an error
 		}
 		if lost {
 			*unsaved = errUnsaved

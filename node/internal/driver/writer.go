@@ -57,6 +57,7 @@ type writer struct {
 	recordsLost  bool // access records are only in memory, because their write failed
 }
 
+// err returns why the disk is not writable, or nil if it is.
 func (w *writer) err() error {
 	if failure := w.failure.Load(); failure != nil {
 		return *failure
@@ -108,7 +109,8 @@ func (l *Loop) save(e *gossip.Effects) {
 // not fatal, and the loop tries again. It runs in the loop.
 func (l *Loop) SaveSeeds() {
 	if seeds := l.machine.Seeds(); !slices.Equal(seeds, l.disk.seeds) {
-		l.disk.seeds, l.disk.next().seeds = seeds, seeds
+		l.disk.seeds = seeds
+		l.disk.next().seeds = seeds
 		l.advanceWriter()
 	}
 }
@@ -136,6 +138,7 @@ func (l *Loop) advanceWriter() {
 		return
 	}
 	if failure != nil {
+		// The changes since the failure are only in memory, so the retry writes the whole state.
 		w.next().hasten().whole = true
 	}
 	if b := w.queued; b != nil && !w.postpones(now, b) {
@@ -144,6 +147,7 @@ func (l *Loop) advanceWriter() {
 	}
 }
 
+// startWrite writes a batch in the background, and wakes the event loop when the write has ended.
 func (l *Loop) startWrite(now time.Time, b *batch) {
 	save := func() error { return l.Dir.Save(b.save) }
 	if b.whole {
@@ -167,24 +171,24 @@ func (l *Loop) startWrite(now time.Time, b *batch) {
 // recordResult updates the node's state after a write. While the disk is full or read-only, the
 // node runs from memory. Any other error is fatal.
 func (l *Loop) recordResult(now time.Time, b *batch) {
-	failed := l.disk.err() != nil
+	wasUnwritable := l.disk.err() != nil
 	switch err := b.err; {
 	case errors.Is(err, store.ErrNoRoom):
 		l.disk.failure.Store(&err)
 		l.disk.again = now.Add(saveAgain)
-		if failed {
+		if wasUnwritable {
 			return
 		}
 		advice := "; free up space or make the disk writable"
 		if errors.Is(err, store.ErrNoMemory) {
-			advice = "" // the error has its own
+			advice = "" // the error includes its own advice
 		}
 		l.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: fmt.Sprintf(
 			"%v%s. Until then, this node keeps its state in memory "+
 				"and cannot issue tokens, admit nodes or revoke access", err, advice)})
 	case err != nil:
 		l.fatal = cmp.Or(l.fatal, err)
-	case failed:
+	case wasUnwritable:
 		l.disk.failure.Store(nil)
 		l.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Info,
 			Detail: "the disk is writable again and all state has been saved"})
@@ -196,7 +200,8 @@ func (l *Loop) recordResult(now time.Time, b *batch) {
 func (l *Loop) complete(b *batch, err error) {
 	if failure := cmp.Or(b.seedsErr, err); b.seeds != nil && failure != nil {
 		l.Log.Debug("failed to save seed addresses", "error", failure)
-		l.disk.seeds, l.disk.seedsAt = nil, time.Now().Add(saveAgain)
+		l.disk.seeds = nil // so that the next check finds them changed
+		l.disk.seedsAt = time.Now().Add(saveAgain)
 	}
 	if l.fatal == nil {
 		for _, s := range b.sends {
@@ -257,13 +262,15 @@ func (l *Loop) Flush(ctx context.Context, submit Submit) error {
 // that are already pending. It returns ErrFlushTimeout if the disk does not finish in time.
 func (l *Loop) FinalFlush() error {
 	w := &l.disk
-	w.stopping, w.again = true, time.Time{}
-	sending := w.operations() > 0
+	w.stopping = true
+	w.again = time.Time{} // try an unwritable disk once more
+	mayHoldSends := w.operations() > 0
 	if l.machine != nil {
 		l.SaveSeeds()
 	}
 	l.Commit()
-	timeout, inTime := time.After(flushTimeout), true
+	timeout := time.After(flushTimeout)
+	inTime := true
 	for b := w.last(); inTime && b != nil && !b.completed(); {
 		select {
 		case j := <-l.inbox:
@@ -274,7 +281,8 @@ func (l *Loop) FinalFlush() error {
 			inTime = false
 		}
 	}
-	if sending && inTime {
+	// The saved operations have released their calls to peers. Give those calls time to finish.
+	if mayHoldSends && inTime {
 		l.awaitCalls()
 	}
 	if !inTime || !l.blockOn(w.last(), timeout) {

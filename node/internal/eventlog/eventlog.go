@@ -63,6 +63,7 @@ func (l *Log) Count(kind gossip.Kind) uint64 { return l.counts[kind].Load() }
 
 // Emit records an event. The log entry also gets the key-value pairs in attrs.
 func (l *Log) Emit(event gossip.Notice, attrs ...any) {
+	// An event about a signed record is only an audit entry. It is neither counted nor added to the ring.
 	if r := event.Record; r != nil {
 		if r.Trusted || l.Trail.Admit(audit.Key{Action: event.Detail, Peer: r.Signer, Service: r.Subject}) {
 			l.log.Info(event.Detail, r.Attrs...)

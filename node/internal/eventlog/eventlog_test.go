@@ -18,18 +18,23 @@ func TestHandlerFailuresDoNotFloodTheEventLog(t *testing.T) {
 		log.Emit(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: "it failed"})
 	}
 	log.Emit(gossip.Notice{Kind: gossip.KindRefused, Severity: gossip.Warning})
+	// The ring has the first Burst failures, and the one refusal.
 	if listed := log.Ring.Latest(); listed != Burst+1 {
 		t.Errorf("%d events are listed, want %d", listed, Burst+1)
 	}
 }
 
+// After one member has exceeded the limits on denials and grants, the log still shows those of another member, and how
+// many denials were suppressed.
 func TestFloodFromOneMemberDoesNotHideOthers(t *testing.T) {
 	var out strings.Builder
 	log := New(slog.New(slog.NewTextHandler(&out, nil)))
+	// emit records a denial of a peer and a grant about a subject.
 	emit := func(peer pki.ID, service, subject string) {
 		log.Emit(gossip.Notice{Kind: gossip.KindDenied, Peer: peer}, "service", service)
 		log.Emit(gossip.Notice{Detail: "grant signed", Record: &records.Audit{Signer: pki.ID{9}, Subject: subject, Attrs: []any{"peer", subject}}})
 	}
+	// The event log takes Burst denials, and the audit trail MaxPerKey more. The last 7 are suppressed.
 	for range Burst + audit.MaxPerKey + 7 {
 		emit(pki.ID{1}, "web", "")
 	}

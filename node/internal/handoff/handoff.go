@@ -35,7 +35,8 @@ func New(l net.Listener) *Socket {
 	return s
 }
 
-// accept also passes errors on, because the server knows which are temporary and how long to pause.
+// accept passes connections to the current listener until the socket is closed. It passes errors on too, because the
+// server knows which are temporary and how long to pause.
 func (s *Socket) accept() {
 	for {
 		conn, err := s.listener.Accept()

@@ -61,7 +61,9 @@ func (f *Finder) Admissions(ctx context.Context, peer string, subjects []uint64)
 		out.Gap = gap(s, result)
 	}
 	read := f.directory.admissionReader(l, local)
-	since, incomplete := local.Since, []string{}
+	// Collect the nodes whose records have a gap, and the latest time before which records may be missing.
+	since := local.Since
+	incomplete := []string{}
 	if since != 0 {
 		incomplete = append(incomplete, "this node")
 	}
@@ -72,7 +74,8 @@ func (f *Finder) Admissions(ctx context.Context, peer string, subjects []uint64)
 		}
 		out.Records = append(out.Records, a.Record)
 		if a.Since != 0 && a.Chain.MayNominate() && a.Chain.Subject() != s.Self.Key {
-			since, incomplete = max(since, a.Since), append(incomplete, a.Name)
+			since = max(since, a.Since)
+			incomplete = append(incomplete, a.Name)
 		}
 	}
 	if len(incomplete) > 0 {
@@ -97,6 +100,7 @@ func withoutRecords(s *overlay.Snapshot) (names []string) {
 	return names
 }
 
+// nameSome sorts names, joins the first few and counts the others.
 func nameSome(names []string) string {
 	slices.Sort(names)
 	if len(names) > maxNamed {
@@ -118,6 +122,7 @@ func gap(s *overlay.Snapshot, result fanout.Result) string {
 	return "some members run an older version of g2g"
 }
 
+// nameMissed is like nameSome for members that did not answer, each with the reason.
 func nameMissed(missed []fanout.Member) string {
 	return nameSome(lists.Map(missed, func(m fanout.Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) }))
 }
@@ -130,8 +135,8 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 		return fanout.Records{}, err
 	}
 	read := d.admissionReader(l, local)
-	records := fanout.Records{Rank: func(answer fanout.Answer) (uint64, bool) {
-		a, ok := read(answer)
+	records := fanout.Records{Rank: func(addAnswer fanout.Answer) (uint64, bool) {
+		a, ok := read(addAnswer)
 		return admissionRank(a), ok
 	}}
 	servers := uint64(len(s.Peers) + 1)
@@ -142,23 +147,26 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 		a := wire.Admission{Record: r}
 		hash := r.Chain.Hash()
 		e, listed := s.Get(r.Chain.Subject().ID())
-		due := r.Witnessed || l.Peer != "" || (s.Self.ID.Prefix()^binary.BigEndian.Uint64(hash[:]))%servers < copies
-		answer := func(a wire.Admission) {
+		// A node reports the members that few others may know, and any that was asked for by name. Of the rest, it
+		// reports a share that depends on its ID, so that each record comes from about as many nodes as the constant
+		// copies says.
+		shouldReport := r.Witnessed || l.Peer != "" || (s.Self.ID.Prefix()^binary.BigEndian.Uint64(hash[:]))%servers < copies
+		addAnswer := func(a wire.Admission) {
 			records.Answers = append(records.Answers,
 				fanout.Answer{ID: answerID(a.Record), Name: cmp.Or(r.Name, "unknown"), Body: wire.EncodeAdmission(a)})
 		}
 		a.Former = r.Former[:min(len(r.Former), admissions.MaxFormer)]
-		if due && len(a.Former) > 0 {
-			answer(a)
+		if shouldReport && len(a.Former) > 0 {
+			addAnswer(a)
 		}
 		a.Former = nil
 		switch {
-		case i == 0:
+		case i == 0: // this node's own record
 			a.Since = local.Since
-			answer(a)
-		case listed && e.Chain.Hash() == hash && answersItself(e, view.FeatureAdmissions):
-		case due:
-			answer(a)
+			addAnswer(a)
+		case listed && e.Chain.Hash() == hash && answersItself(e, view.FeatureAdmissions): // it sends its own record
+		case shouldReport:
+			addAnswer(a)
 		}
 	}
 	return records, nil
@@ -191,7 +199,8 @@ func (d *Directory) admissionReader(l wire.Lookup, local admissions.Log) func(fa
 	}
 }
 
-// admissionRank prefers a record with a name, then a running member's own, then the most recent.
+// admissionRank orders the answers about one chain. It prefers a record with a name, then one that reports a gap in its
+// sender's records, then that of a running member, then the most recently seen.
 func admissionRank(a wire.Admission) uint64 {
 	rank := uint64(a.Seen) //nolint:gosec // between 0 and now
 	for i, better := range []bool{a.Name != "", a.Since != 0, a.Running} {
@@ -202,6 +211,7 @@ func admissionRank(a wire.Admission) uint64 {
 	return rank
 }
 
+// matchesAdmission reports whether r has the lookup's name, former name or ID prefix, and one of its subjects.
 func matchesAdmission(l wire.Lookup, r admissions.Record) bool {
 	named := l.Peer == "" || r.Name == l.Peer || slices.Contains(r.Former, l.Peer) || hasPrefix(r.Chain.Subject().ID(), l.Peer)
 	return named && containsSubject(r.Chain, l.Subjects)

@@ -32,7 +32,8 @@ func (f *Finder) Widen(l wire.Lookup) {
 		return // the view holds the whole network, or only one member can match
 	}
 	if !t.busy() {
-		t.wanted, t.next = MaxProviders, time.Now()
+		t.wanted = MaxProviders
+		t.next = time.Now()
 	}
 	t.widened = time.Now()
 	if time.Until(t.next) > busyPause {
@@ -45,6 +46,7 @@ func (f *Finder) Widen(l wire.Lookup) {
 	}
 }
 
+// busy reports whether Widen has been called for the target within busyLife.
 func (t *target) busy() bool { return time.Since(t.widened) < busyLife }
 
 // quota returns how many matches of l to keep, and a channel that is closed when that may have grown.
@@ -55,13 +57,13 @@ func (f *Finder) quota(l wire.Lookup) (int, <-chan struct{}) {
 	if t == nil || !t.busy() {
 		return MaxProviders, f.raised
 	}
-	sharing := 1
+	busyTargets := 1
 	for _, other := range f.targets {
 		if other != t && other.busy() {
-			sharing++
+			busyTargets++
 		}
 	}
-	return max(MaxProviders, min(t.wanted, busyPins/sharing)), f.raised
+	return max(MaxProviders, min(t.wanted, busyPins/busyTargets)), f.raised
 }
 
 // An exploration is a series of searches for nearer providers.
@@ -71,8 +73,9 @@ type exploration struct {
 	last   time.Time
 }
 
-// explore looks for about MaxProviders providers that e has not seen, if that is due. That can take
-// as many searches, because each ends at its first answer. It returns the time until it is due again.
+// explore searches for about MaxProviders providers that e has not seen, if e's pause has passed. That can take one
+// search per provider, because each search ends at its first answer. It returns the time until the next exploration is
+// due.
 func (f *Finder) explore(ctx context.Context, e *exploration, have int) time.Duration {
 	f.excludeListed(ctx, &e.lookup)
 	if time.Since(e.last) >= e.pause {
@@ -81,7 +84,8 @@ func (f *Finder) explore(ctx context.Context, e *exploration, have int) time.Dur
 				break
 			}
 		}
-		e.pause, e.last = min(2*e.pause, refreshPause), time.Now()
+		e.pause = min(2*e.pause, refreshPause)
+		e.last = time.Now()
 	}
 	return e.pause - time.Since(e.last)
 }

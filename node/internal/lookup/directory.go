@@ -51,6 +51,7 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 		return fanout.Records{}, err
 	}
 	l.Signed = true
+	// Rank validates each answer that this node relays. It also caches the members that the view lacks.
 	records := fanout.Records{Rank: func(a fanout.Answer) (uint64, bool) {
 		r, ok := d.read(l, a)
 		if !ok || r.Mode != pki.Server || r.Left {
@@ -69,13 +70,14 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 		found = append(found, recordOf(e, false))
 	}
 	for _, r := range d.recent.matching(l) {
-		if _, listed := s.Get(r.ID); !listed && d.matches(l, r.Contact) { // otherwise, the view knows better
+		if _, listed := s.Get(r.ID); !listed && d.matches(l, r.Contact) { // the view is more current for a listed member
 			found = append(found, r)
 		}
 	}
 	for _, r := range found[:min(len(found), MaxProviders)] {
 		records.Answers = append(records.Answers, answer(r, true))
 	}
+	// Only a search that would be relayed further counts toward the limits.
 	records.Throttled = len(found) == 0 && hops > 0 && !d.throttle.allow(key(l), hops)
 	return records, nil
 }
@@ -151,6 +153,7 @@ func answersItself(e overlay.Entry, feature uint32) bool {
 	return e.State == view.Alive && !e.Unreachable && e.Mode == pki.Server && e.Features&feature != 0
 }
 
+// open parses a lookup, and returns it with the current snapshot of the peers.
 func (d *Directory) open(ctx context.Context, question []byte) (wire.Lookup, *overlay.Snapshot, error) {
 	l, err := wire.ParseLookup(question)
 	if err != nil {
@@ -175,7 +178,8 @@ func (d *Directory) read(l wire.Lookup, a fanout.Answer) (wire.Record, bool) {
 	return r, wantedAsLost || d.matches(l, r.Contact)
 }
 
-// matches is like the function of that name, but also requires the role, according to this node's grants.
+// matches is like the package-level function matches, but also requires the lookup's role, according to this node's
+// grants.
 func (d *Directory) matches(l wire.Lookup, c *view.Contact) bool {
 	if !matches(l, c) {
 		return false
@@ -186,6 +190,8 @@ func (d *Directory) matches(l wire.Lookup, c *view.Contact) bool {
 	return d.RolesOf != nil && d.RolesOf(c.Chain).Has(l.Role)
 }
 
+// matches reports whether a member record fits the lookup's name or ID, service, tags and subjects, and is newer than
+// any version that the lookup excludes. It ignores the role.
 func matches(l wire.Lookup, c *view.Contact) bool {
 	if l.Peer != "" && c.Name != l.Peer && !hasPrefix(c.ID, l.Peer) {
 		return false

@@ -31,6 +31,7 @@ func TestAnswersMustMatch(t *testing.T) {
 		{wire.Lookup{Peer: "db"}, true},
 		{wire.Lookup{Peer: c.ID.String()[:12]}, true},
 		{wire.Lookup{Service: "pkg.Search", Tags: []string{"zone=eu"}}, true},
+		// A lookup excludes the versions that it already knows, but not a newer one.
 		{wire.Lookup{Known: []wire.Version{{Node: c.ID.Prefix(), Sequence: 4}}}, true},
 		{wire.Lookup{Known: []wire.Version{{Node: c.ID.Prefix(), Sequence: 5}}}, false},
 		{wire.Lookup{Peer: "web"}, false},
@@ -48,6 +49,7 @@ func TestAnswersMustMatch(t *testing.T) {
 
 // When members report different records of one member, rank decides which wins. The first of each pair must.
 func TestRank(t *testing.T) {
+	// record returns the rank of a report. own says whether it comes from the member itself.
 	record := func(mode pki.Mode, sequence uint64, state view.State, own bool) uint64 {
 		return rank(wire.Record{Contact: &view.Contact{Mode: mode, Sequence: sequence}, State: state, Own: own})
 	}
@@ -64,10 +66,12 @@ func TestRank(t *testing.T) {
 	}
 }
 
+// A node relays RelayBurst searches for one target and ring, and then one per RelayEvery. Searches for ever new targets
+// are limited to RelayRate, and their buckets to maxBuckets.
 func TestRelayedSearchesAreLimited(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		limit := newThrottle()
-		count := func(tries int, key func(int) string) (allowed int) {
+		countAllowed := func(tries int, key func(int) string) (allowed int) {
 			for i := range tries {
 				if limit.allow(key(i), wide) {
 					allowed++
@@ -75,17 +79,18 @@ func TestRelayedSearchesAreLimited(t *testing.T) {
 			}
 			return allowed
 		}
-		one := func(int) string { return "one" }
-		if n := count(1000, one); n != RelayBurst || !limit.allow("one", 1) || !limit.allow("other", wide) {
+		sameTarget := func(int) string { return "one" }
+		if n := countAllowed(1000, sameTarget); n != RelayBurst || !limit.allow("one", 1) || !limit.allow("other", wide) {
 			t.Errorf("relayed %d searches for one target, want %d without blocking other searches", n, RelayBurst)
 		}
 		time.Sleep(RelayEvery)
-		if n := count(1000, one); n != 1 {
+		if n := countAllowed(1000, sameTarget); n != 1 {
 			t.Errorf("relayed %d searches after the interval, want 1", n)
 		}
 		for second := range 120 {
 			time.Sleep(time.Second)
-			n := count(1000, func(i int) string { return fmt.Sprint(second, " ", i) })
+			n := countAllowed(1000, func(i int) string { return fmt.Sprint(second, " ", i) })
+			// The first second can still use the burst.
 			if second > 0 && n > RelayRate || len(limit.buckets) > maxBuckets {
 				t.Fatalf("relayed %d searches in a second with %d buckets, want at most %v and %d",
 					n, len(limit.buckets), RelayRate, maxBuckets)
@@ -94,9 +99,12 @@ func TestRelayedSearchesAreLimited(t *testing.T) {
 	})
 }
 
+// After repeated misses, a search returns the cached error until a pause of about MissPause has passed. If MaxTargets
+// searches are running, another one is refused.
 func TestFailedSearchesAreCached(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		f, l := NewFinder(nil, nil, nil), wire.Lookup{Peer: "nobody"} // a search would panic
+		f := NewFinder(nil, nil, nil) // it has no network, so a real search would panic
+		l := wire.Lookup{Peer: "nobody"}
 		for range 10 {
 			f.target(key(l)).record(ErrNotFound, 0)
 		}
@@ -105,6 +113,8 @@ func TestFailedSearchesAreCached(t *testing.T) {
 			t.Errorf("got %v with the next search after %s, want ErrNotFound and a pause of at most MissPause and at least half of it",
 				err, pause)
 		}
+
+		// Fill the table with targets whose searches seem to be running.
 		for i := range 2 * MaxTargets {
 			if target := f.target(fmt.Sprint(i)); target != nil {
 				target.done = make(chan struct{})
@@ -144,7 +154,7 @@ func TestAdmissionAnswersMustMatch(t *testing.T) {
 	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", time.Now()))
 	chain := testutil.Must(pki.AdmitRoot(founder, genesis, testutil.Identity("db").Key(), time.Now()))
 	d := NewDirectory(nil, nil, wire.NewGate(genesis).Admission)
-	body := wire.EncodeAdmission(wire.Admission{Record: admissions.Record{Chain: chain, Seen: 1 << 62}})
+	body := wire.EncodeAdmission(wire.Admission{Record: admissions.Record{Chain: chain, Seen: 1 << 62}}) // far in the future
 	for _, test := range []struct {
 		id   pki.ID
 		l    wire.Lookup
@@ -153,7 +163,7 @@ func TestAdmissionAnswersMustMatch(t *testing.T) {
 		{chain.Hash(), wire.Lookup{Subjects: []uint64{1, chain.Subject().ID().Prefix()}}, true},
 		{chain.Hash(), wire.Lookup{Subjects: []uint64{1}}, false},
 		{chain.Hash(), wire.Lookup{Peer: "db"}, false}, // the name in an answer is not signed
-		{pki.ID{1}, wire.Lookup{}, false},
+		{pki.ID{1}, wire.Lookup{}, false},              // the answer's ID is not the hash of its chain
 	} {
 		got, ok := d.admissionReader(test.l, admissions.Log{})(fanout.Answer{ID: test.id, Name: "db", Body: body})
 		if ok != test.want || got.Seen > time.Now().UnixMilli() {

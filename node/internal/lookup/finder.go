@@ -81,17 +81,17 @@ func NewFinder(d *Directory, engine *fanout.Engine, loop overlay.Loop) *Finder {
 // Find returns server-mode members that match l and respond, and pins them in the view. It searches
 // the network only if the view has none. A failed search is cached, and concurrent calls share one.
 func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
-	var failed error
+	var searchErr error
 	for {
 		// Check the view even after a failed search, because gossip may have brought a match.
 		found, err := f.listed(ctx, l, MaxProviders)
 		if len(found) > 0 {
 			return found, nil
 		}
-		if err := cmp.Or(failed, err); err != nil {
+		if err := cmp.Or(searchErr, err); err != nil {
 			return nil, err
 		}
-		_, failed = f.extend(ctx, l, 0)
+		_, searchErr = f.extend(ctx, l, 0)
 	}
 }
 
@@ -102,7 +102,9 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 	nearer := exploration{lookup: l, pause: firstFarPause, last: time.Now()}
 	for ctx.Err() == nil {
 		var raised <-chan struct{}
-		change, wait := changed(), pinRefresh
+		change := changed()
+		wait := pinRefresh
+		// A view that holds the whole network already has every match.
 		if s, err := f.directory.peers.Get(ctx); err == nil && !s.Whole {
 			var quota int
 			quota, raised = f.quota(l)
@@ -113,7 +115,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 			if len(found) < quota {
 				next, _ := f.extend(ctx, l, len(found)) // the pause covers any error
 				wait = min(wait, time.Until(next))
-			} else if peersOf(s)[found[0].ID].Distance > farRTT {
+			} else if peersOf(s)[found[0].ID].Distance > farRTT { // even the nearest match is far away
 				wait = min(wait, f.explore(ctx, &nearer, len(found)))
 			}
 		}
@@ -150,9 +152,9 @@ func peersOf(s *overlay.Snapshot) map[pki.ID]fanout.Peer {
 	return peers
 }
 
-// extend searches for a match in addition to the given number that the node has, unless a search is
-// running or one ended recently. It returns the time from which another search is worthwhile. A nil
-// error means that the caller should check the view again.
+// extend searches for one more match than the node has, which is the number have. It starts no search if one is running
+// or ended recently. It returns the time from which another search is worthwhile. A nil error means that the caller
+// should check the view again.
 func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time.Time, err error) {
 	f.mu.Lock()
 	t := f.target(key(l))
@@ -160,7 +162,7 @@ func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time
 	case t == nil:
 		f.mu.Unlock()
 		return time.Now().Add(firstPause), ErrBusy
-	case t.done != nil:
+	case t.done != nil: // wait for the running search instead
 		done := t.done
 		f.mu.Unlock()
 		select {
@@ -169,17 +171,18 @@ func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time
 		case <-ctx.Done():
 			return time.Now(), ctx.Err()
 		}
-	case have >= t.had && time.Now().Before(t.next):
+	case have >= t.had && time.Now().Before(t.next): // no match was lost, so the cached result stands
 		defer f.mu.Unlock()
 		return t.next, t.err
 	case have != t.had:
 		t.pause = 0
 	}
 	t.done = make(chan struct{})
-	first := t.pause == 0
+	firstTry := t.pause == 0
 	f.mu.Unlock()
 
-	err = f.search(ctx, l, have > 0, first)
+	optional := have > 0
+	err = f.search(ctx, l, optional, firstTry)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()

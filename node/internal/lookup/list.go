@@ -40,11 +40,12 @@ func (f *Finder) askAll(ctx context.Context, l wire.Lookup, budget time.Duration
 	if err != nil {
 		return nil, fanout.Result{}, err
 	}
-	if s.Whole && !l.Admissions { // thousands of admissions take seconds to verify
+	// A small network needs only the default budget, except for admissions, thousands of which take seconds to verify.
+	if s.Whole && !l.Admissions {
 		budget = cmp.Or(budget, fanout.DefaultBudget)
 	}
 	result, err := f.engine.List(ctx, question, cmp.Or(budget, largeListBudget))
-	if len(result.Reached) > 0 { // the coverage says what is missing
+	if len(result.Reached) > 0 { // a partial result is no error, because its coverage says what is missing
 		err = nil
 	}
 	return s, result, err
@@ -55,12 +56,14 @@ func (f *Finder) List(ctx context.Context, l wire.Lookup) (Listing, error) {
 	return f.list(ctx, l, 0)
 }
 
+// list is List with a time budget. A zero budget selects one that suits the network's size.
 func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) (Listing, error) {
 	s, result, err := f.askAll(ctx, l, budget)
 	if err != nil {
 		return Listing{}, err
 	}
 	records := map[pki.ID]wire.Record{}
+	// Keep the highest-ranking report about each member other than this node.
 	for _, a := range result.Answers {
 		if r, ok := f.directory.read(l, a); ok && r.ID != s.Self.ID && (records[r.ID].Contact == nil || rank(r) > rank(records[r.ID])) {
 			records[r.ID] = r
@@ -91,15 +94,15 @@ func exhaustive(s *overlay.Snapshot, result fanout.Result) bool {
 	if result.Coverage == fanout.Complete {
 		return true
 	}
-	silent := 0
+	silentServers := 0
 	for _, m := range slices.Concat(result.Reached, result.Missed) {
 		e, listed := s.Get(m.ID)
 		if !listed && m.ID != s.Self.ID {
 			return false
 		}
 		if m.Reason != 0 && !e.Unreachable { // clients do not stay with a server that cannot be called
-			silent++
+			silentServers++
 		}
 	}
-	return s.Whole && !s.Isolated && result.LeftOut == 0 && silent < gossip.ClientServers
+	return s.Whole && !s.Isolated && result.LeftOut == 0 && silentServers < gossip.ClientServers
 }

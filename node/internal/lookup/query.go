@@ -29,7 +29,8 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	listCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var listing Listing
-	l, listed := wire.Lookup{Tags: pki.TagList(q.Tags), Lost: true}, make(chan error, 1)
+	l := wire.Lookup{Tags: pki.TagList(q.Tags), Lost: true}
+	listed := make(chan error, 1)
 	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
 	go func() {
 		var err error
@@ -43,11 +44,12 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	}
 	why := <-listed
 	lost := takeLost(&listing, s, r)
-	r.Unanswered, r.Exhaustive = unanswered(s, l, listing, r), listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
+	r.Unanswered = unanswered(s, l, listing, r)
+	r.Exhaustive = listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
 	switch {
 	case len(r.Unanswered) > 0:
 		why = errors.New("no answer from " + nameMissed(r.Unanswered))
-	case why != nil:
+	case why != nil: // the listing has failed
 	case len(lost) > 0:
 		why = errors.New("cannot tell which members match: " + nameSome(lost) + " went silent and did not return")
 	case !r.Exhaustive:
@@ -63,10 +65,12 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
 }
 
-// takeLost removes the records of lost members from a listing, except for those that are known to match
-// and that neither the view nor the query has found. It returns the names of others that may match.
+// takeLost removes the records of lost members from a listing. It keeps only those that are known to match the query
+// and that neither the view nor the query has found. It returns the names of the lost members that were not found and
+// of which it is unknown whether they match.
 func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []string) {
 	listing.Records = slices.DeleteFunc(listing.Records, func(m wire.Record) bool {
+		// Keep an ordinary record, and remove that of a lost member that has turned up.
 		if e, _ := s.Get(m.ID); !m.Lost() || e.Listed || slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
 			return m.Lost()
 		}
@@ -81,17 +85,19 @@ func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []s
 // unanswered returns the members that match l and have no successful answer in r, sorted by name.
 func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
 	due := map[pki.ID]fanout.Member{}
-	gone := map[pki.ID]bool{}
+	evicted := map[pki.ID]bool{}
 	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead, view.Left: fanout.Dead}
+	// An answer is due from every matching server that is not evicted.
 	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
-		gone[m.ID] = m.State == view.Evicted
-		if m.Mode == pki.Server && !gone[m.ID] && matches(l, m.Contact) {
+		evicted[m.ID] = m.State == view.Evicted
+		if m.Mode == pki.Server && !evicted[m.ID] && matches(l, m.Contact) {
 			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
 		}
 	}
+	// The query's own result has more exact reasons, and may name members that the listing lacks.
 	for _, m := range slices.Concat(r.Reached, r.Missed) {
 		e, known := s.Get(m.ID)
-		missed := m.Reason != 0 && !gone[m.ID]
+		missed := m.Reason != 0 && !evicted[m.ID]
 		if missed && len(l.Tags) > 0 {
 			missed = known && matches(l, e.Contact) // only its member record shows whether it has the tags
 		}
@@ -100,6 +106,7 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 			due[m.ID] = m
 		}
 	}
+	// A successful answer settles a member. A failed one replaces its reason.
 	for _, a := range r.Answers {
 		switch {
 		case strings.HasPrefix(a.Error, "refused: "): // see fanout.Refusal

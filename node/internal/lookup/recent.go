@@ -20,7 +20,7 @@ const (
 
 // recent caches the results of the searches that a node has relayed. A member that joined late may
 // be in only a handful of views. When many nodes search for it at once, relays throttle most of
-// them, and these find it here when they retry.
+// the searches, and the nodes that retry find the member in this cache.
 type recent struct {
 	mu      sync.Mutex
 	records map[pki.ID]cached
@@ -36,6 +36,7 @@ func (c cached) expired() bool {
 	return held >= recentLife || c.Age+held >= maxRecentAge
 }
 
+// add caches a record, unless the cache is full or has a version of it that is at least as new.
 func (r *recent) add(record wire.Record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

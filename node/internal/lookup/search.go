@@ -40,8 +40,8 @@ const (
 	confirmPoll = 10 * time.Millisecond
 )
 
-// search looks for a match that is not in the view yet, and pins it. With optional set, the node
-// can do without one.
+// search looks for a match that is not in the view yet, and pins it. With optional set, the node can do without one.
+// With retry set, a search that is not optional is repeated for up to retryTime while relays throttle it.
 func (f *Finder) search(ctx context.Context, l wire.Lookup, optional, retry bool) error {
 	if f.starts.Wait(ctx) != nil {
 		return ErrBusy
@@ -61,7 +61,8 @@ func (f *Finder) search(ctx context.Context, l wire.Lookup, optional, retry bool
 // errThrottled is a search that a relay throttled or that missed a node.
 var errThrottled = fmt.Errorf("%w; try again", ErrInconclusive)
 
-// widen searches one ring after another.
+// widen searches one ring after another until it has pinned a match that responds. It repeats a ring whose matches were
+// all outdated or unresponsive, without those matches, up to maxStale times in all.
 func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error {
 	s, err := f.directory.peers.Get(ctx)
 	if err != nil {
@@ -75,20 +76,22 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 	known = slices.DeleteFunc(known, func(c *view.Contact) bool { return !f.directory.matches(l, c) })
 	var silent *view.Contact // a match that did not respond
 	var coverage fanout.Coverage
-	for i, stale := 0, 0; i < len(rings) && stale <= maxStale; {
-		if optional && i > 0 && f.directory.throttle.flooded(key(l), quietTime) {
+	for ringIndex, stale := 0, 0; ringIndex < len(rings) && stale <= maxStale; {
+		// An optional search does not flood the network if another node has just done so.
+		if optional && ringIndex > 0 && f.directory.throttle.flooded(key(l), quietTime) {
 			break
 		}
 		var found []*view.Contact
-		if found, coverage, err = f.ask(ctx, l, known, i); err != nil {
+		if found, coverage, err = f.ask(ctx, l, known, ringIndex); err != nil {
 			return err
 		}
 		if len(found) == 0 {
-			i++
+			ringIndex++
 			continue
 		}
-		known, stale = append(known, found...), stale+1
-		// Others may still have a matching record, although this node has a newer one.
+		known = append(known, found...)
+		stale++ // counts unless one of these matches responds
+		// Other nodes may report an old record that matches. Drop it if this node has a newer one.
 		found = slices.DeleteFunc(found, func(c *view.Contact) bool {
 			e, listed := s.Get(c.ID)
 			return listed && e.Sequence > c.Sequence
@@ -162,6 +165,7 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*
 		if err != nil {
 			return nil, err
 		}
+		// Poll again only while no member has responded and a probe is still under way.
 		pending = pending && len(live) == 0 && time.Since(began) < confirmTime
 		if pending && !sleep(ctx, confirmPoll) {
 			return nil, ctx.Err()

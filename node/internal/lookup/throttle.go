@@ -50,6 +50,8 @@ func newThrottle() *throttle {
 	return &throttle{all: rate.NewLimiter(RelayRate, RelayBurstAll), buckets: map[ring]*bucket{}}
 }
 
+// allow reports whether this node may relay a search for the target key that has the given hops left, and counts the
+// search if so.
 func (t *throttle) allow(key string, hops int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

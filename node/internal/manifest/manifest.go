@@ -59,6 +59,7 @@ func (h Header) Hash() uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
+// append appends the origin and the version to b.
 func (h Header) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(append(b, h.Origin[:]...), h.Version)
 }
@@ -86,6 +87,7 @@ func Purge(origin pki.ID, version uint64) Manifest {
 	return Manifest{Header: h, Encoded: h.append(nil)}
 }
 
+// payload returns the bytes that a manifest's signature covers: the header and the hash of the encoded set.
 func payload(h Header, set []byte) []byte {
 	sum := sha256.Sum256(set)
 	return append(h.append(nil), sum[:]...)

@@ -12,15 +12,19 @@ import (
 // randomSet returns a random subset of the numbers below size, both as a Set and as a map.
 func randomSet(random *rand.Rand, size int) (Set, map[uint64]bool) {
 	var serials []uint64
-	members, density := map[uint64]bool{}, random.Float64()
+	members := map[uint64]bool{}
+	density := random.Float64()
 	for n := range uint64(size) {
 		if random.Float64() < density {
-			serials, members[n] = append(serials, n), true
+			serials = append(serials, n)
+			members[n] = true
 		}
 	}
 	return SetOf(serials), members
 }
 
+// A random set survives signing and parsing, and its operations agree with the same operations on maps. Shrink returns
+// a subset that fits its limit.
 func TestSetsMatchMaps(t *testing.T) {
 	random, origin := rand.New(rand.NewPCG(1, 1)), testutil.Identity("origin")
 	for range 300 {
@@ -30,20 +34,21 @@ func TestSetsMatchMaps(t *testing.T) {
 		if !slices.Equal(parsed.Live, a) || parsed.Origin != origin.ID() || parsed.Purge {
 			t.Fatalf("%v was parsed as %+v", a, parsed)
 		}
-		rest, more, small := a.Minus(b), a.With(Run{200, 205}), a.Shrink(16)
+		difference, extended, shrunk := a.Minus(b), a.With(Run{200, 205}), a.Shrink(16)
 		for n := range uint64(210) {
-			if a.Has(n) != inA[n] || rest.Has(n) != (inA[n] && !inB[n]) || more.Has(n) != (inA[n] || n >= 200 && n < 205) ||
-				small.Has(n) && !inA[n] {
+			if a.Has(n) != inA[n] || difference.Has(n) != (inA[n] && !inB[n]) || extended.Has(n) != (inA[n] || n >= 200 && n < 205) ||
+				shrunk.Has(n) && !inA[n] {
 				t.Fatalf("wrong result for %d in %v and %v", n, a, b)
 			}
 		}
-		if len(small.encode()) > 16 {
-			t.Fatalf("Shrink(16) returned %v, which takes more than 16 bytes", small)
+		if len(shrunk.encode()) > 16 {
+			t.Fatalf("Shrink(16) returned %v, which takes more than 16 bytes", shrunk)
 		}
 	}
 }
 
-// Replacing a random half of a full store, the worst case for one load, needs no renumbering.
+// The serial numbers that remain after a random half of a full store is replaced, which is the worst case for one load,
+// take at most half of MaxSet. Such a load therefore needs no renumbering.
 func TestHalfOfAFullStoreFits(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	var kept []uint64
@@ -57,6 +62,7 @@ func TestHalfOfAFullStoreFits(t *testing.T) {
 	}
 }
 
+// Parse rejects manifests that are malformed or not signed by their origin, and a valid one with any byte changed.
 func TestForgedManifestsAreRejected(t *testing.T) {
 	victim, attacker := testutil.Identity("victim"), testutil.Identity("attacker")
 	good := testutil.Must(Sign(victim, 100, Set{{3, 9}})).Encoded
@@ -85,6 +91,7 @@ func TestForgedManifestsAreRejected(t *testing.T) {
 	}
 }
 
+// Every set has one encoding: whatever decodes without an error encodes to the same bytes.
 func FuzzSet(f *testing.F) {
 	f.Add(Set{{0, 1}, {5, 900}, {1 << 50, 1<<50 + 7}}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -26,10 +26,11 @@ func SetOf(serials []uint64) (s Set) {
 // With returns the union of s and r, which must not start before the last run of s does.
 func (s Set) With(r Run) Set { return slices.Clone(s).extend(r) }
 
+// extend is like With, but modifies s.
 func (s Set) extend(r Run) Set {
 	last := len(s) - 1
 	switch {
-	case r.From >= r.To:
+	case r.From >= r.To: // r is empty
 	case last >= 0 && r.From <= s[last].To:
 		s[last].To = max(s[last].To, r.To)
 	default:
@@ -62,6 +63,7 @@ func (s Set) Minus(other Set) (rest Set) {
 
 // Union returns the numbers that are in s or in other.
 func (s Set) Union(other Set) Set {
+	// The union is the complement of what is in neither set.
 	all := Set{{0, math.MaxUint64}}
 	return all.Minus(all.Minus(s).Minus(other))
 }
@@ -84,15 +86,16 @@ func (s Set) Shrink(limit int) Set {
 // encode returns the lengths of the gaps and runs, alternating, in the Elias gamma code. The first
 // gap starts at -1, so that no length is 0.
 func (s Set) encode() (b []byte) {
-	used := 0
+	bitsUsed := 0
 	write := func(n uint64) {
 		width := bits.Len64(n)
+		// The code of n is width-1 zeros, followed by the width bits of n.
 		for i := 2*width - 2; i >= 0; i-- {
-			if used%8 == 0 {
+			if bitsUsed%8 == 0 {
 				b = append(b, 0)
 			}
-			b[used/8] |= byte(n>>i&1) << (7 - used%8)
-			used++
+			b[bitsUsed/8] |= byte(n>>i&1) << (7 - bitsUsed%8)
+			bitsUsed++
 		}
 	}
 	end := ^uint64(0)
@@ -114,7 +117,7 @@ func decodeSet(b []byte, limit uint64) (s Set, err error) {
 		from         uint64
 		inRun        bool
 	)
-	at := ^uint64(0)
+	at := ^uint64(0) // the first gap starts at -1
 	for i := range 8 * len(b) {
 		bit := uint64(b[i/8] >> (7 - i%8) & 1)
 		if width == 0 && bit == 0 {
@@ -138,6 +141,7 @@ func decodeSet(b []byte, limit uint64) (s Set, err error) {
 		n = 0
 		zeros, width = 0, 0
 	}
+	// The input must end after a whole run, with less than a byte of padding.
 	if inRun || width > 0 || zeros > 7 {
 		return nil, errSet
 	}

@@ -19,8 +19,8 @@ func (s *Self) Authorize(list config.AllowList, chain pki.Chain) error {
 	return allow.Of(list).Check(s.Identify(chain.Subject().ID(), chain))
 }
 
-// CheckSender returns an error if the owner of chain has lost its membership, or
-// [allow.ErrEvictedID]. It returns nil for a nil chain.
+// CheckSender returns an error if the owner of chain has lost its membership, and [allow.ErrEvictedID] if it has evaded
+// an eviction by joining again. It returns nil for a nil chain.
 func (s *Self) CheckSender(chain *pki.Chain) error {
 	if chain == nil {
 		return nil
@@ -28,6 +28,7 @@ func (s *Self) CheckSender(chain *pki.Chain) error {
 	return s.Authorize(config.Allow(chain.Subject().ID().String()), *chain)
 }
 
+// checkMembership returns an error if the chain is evicted or has expired.
 func (s *Self) checkMembership(chain pki.Chain) error {
 	ends, err := s.Trust().Rulings.Judge(chain)
 	if err == nil {
@@ -42,13 +43,16 @@ func (s *Self) checkMembership(chain pki.Chain) error {
 // Identify returns what allow lists need to know about a member. If chain is zero, the member must be
 // in the query order or a last resort. It does not block.
 func (s *Self) Identify(id pki.ID, chain pki.Chain) allow.Member {
-	member := allow.Member{ID: id, Unsynchronized: !s.RolesSynchronized()} // first, so that the roles are not older
+	// The flag is read before the roles, so that roles from before the synchronization never count as synchronized.
+	member := allow.Member{ID: id, Unsynchronized: !s.RolesSynchronized()}
 	if chain.IsZero() {
 		order := s.order.now.Load()
-		member.EvictedAt, member.Roles = order.evictedAt[id], s.RolesOf(order.chains[id])
+		member.EvictedAt = order.evictedAt[id]
+		member.Roles = s.RolesOf(order.chains[id])
 		return member
 	}
-	member.EvictedAt, member.Roles = s.history.Load().EvictedAt(id, chain), s.remainingRoles(id, chain)
+	member.EvictedAt = s.history.Load().EvictedAt(id, chain)
+	member.Roles = s.remainingRoles(id, chain)
 	// This node trusts itself and its ancestors, so their evictions count without proof.
 	if m, set := s.Member(), s.Trust().Rulings; m != nil && set.Names(id) {
 		if e, ok := errors.AsType[*pki.Eviction](set.JudgeSender(m.Chain(), chain)); ok {

@@ -16,20 +16,21 @@ const (
 	// without making a network that has lost a host wait for that host at every restart.
 	briefHold = 2 * time.Second
 
-	// roleHold limits the wait of the others, in case the event loop does not end it.
+	// roleHold limits the wait of calls that depend on a role, in case the event loop does not end that wait.
 	roleHold = records.CatchUpLimit + 3*time.Second
 )
 
 // A hold makes new calls wait while the node catches up after a start or a suspension.
 type hold struct {
 	mu       sync.Mutex
-	resumed  time.Time // see gossip.Machine.Resumed
-	all      bool
+	resumed  time.Time     // see gossip.Machine.Resumed
+	all      bool          // calls that depend on no role wait too
 	lastSeen time.Time     // when the process last ran, on the wall clock; zero before the node is a member
 	changed  chan struct{} // closed when resumed or all changes
 }
 
-// set records the state at a time. The caller holds the lock.
+// set records that the process ran at now, and the state of the hold. It wakes the waiting calls if that state has
+// changed. The caller holds the lock.
 func (h *hold) set(now, resumed time.Time, all bool) {
 	h.lastSeen = now.Round(0)
 	if !resumed.Equal(h.resumed) || all != h.all {
@@ -40,7 +41,8 @@ func (h *hold) set(now, resumed time.Time, all bool) {
 	}
 }
 
-// publishHold must follow the publication of the records that the calls have waited for.
+// publishHold copies the machine's catch-up state to the hold, which can release waiting calls. It must therefore
+// follow the publication of the records that those calls have waited for.
 func (s *Self) publishHold(now time.Time, machine *gossip.Machine) {
 	resumed, all := machine.Resumed(now)
 	s.hold.mu.Lock()
@@ -60,7 +62,7 @@ func (s *Self) heldFor(needsRoles bool) (left time.Duration, changed <-chan stru
 	}
 	if now.Sub(h.lastSeen) > records.SuspendedAfter && !s.Life.Stopping.Reached() {
 		h.set(now, now, true)
-		s.Loop.Offer(func(time.Time, *gossip.Machine) {}) // its timer may not have run either
+		s.Loop.Offer(func(time.Time, *gossip.Machine) {}) // wakes the event loop, whose timer may not have fired yet
 	}
 	h.lastSeen = now.Round(0) // without the monotonic clock, which can stop during a suspension
 	switch {
@@ -98,7 +100,8 @@ func (s *Self) AwaitRecords(ctx context.Context, needsRoles bool) error {
 	}
 }
 
-// AwaitRecordsFor is like AwaitRecords, and then verifies the caller again, unless it is zero.
+// AwaitRecordsFor is like AwaitRecords, and then verifies the caller again, because the fetched records may evict it. A
+// caller without a chain is not verified.
 func (s *Self) AwaitRecordsFor(ctx context.Context, caller pki.Member, needsRoles bool) error {
 	err := s.AwaitRecords(ctx, needsRoles)
 	switch {

@@ -98,12 +98,13 @@ func (m *Member) Ask(ctx context.Context, s gossip.Send) (gossip.Message, error)
 	if !transport.Unreached(err) {
 		return resp, err
 	}
-	again, end, ok := m.Pool.Reconnect(ctx, s.To, begun, s.Fresh)
+	// The call failed for lack of a connection. Try once more if the pool agrees to reconnect.
+	retryCtx, end, ok := m.Pool.Reconnect(ctx, s.To, begun, s.Fresh)
 	if !ok {
 		return nil, err
 	}
 	defer end()
-	return transport.Ask(again, conn, m.Gate, s.Request, grpc.WaitForReady(true))
+	return transport.Ask(retryCtx, conn, m.Gate, s.Request, grpc.WaitForReady(true))
 }
 
 // Call makes one of the machine's calls; see [driver.Network].
@@ -119,14 +120,16 @@ func (s *Self) Explain(to pki.ID, err error) error {
 // Classify says how a call that began at the given time failed.
 func (s *Self) Classify(to pki.ID, begun time.Time, err error) gossip.Failure {
 	waited := time.Since(begun)
-	timedOut := status.Code(err) == codes.DeadlineExceeded || waited >= gossip.ProbeTimeout // or its dial did
+	timedOut := status.Code(err) == codes.DeadlineExceeded || waited >= gossip.ProbeTimeout // the latter for a slow dial
 	switch {
 	case transport.Refused(err):
 		return gossip.Declined
 	case s.Member().Pool.Absent(to, begun):
 		return gossip.Absent
 	case timedOut && s.Member().Registry.SinceData(to) < waited/2:
-		return gossip.Congested // not for earlier data, which a peer may have sent just before it failed
+		// Data arrived in the second half of the wait. Earlier data does not count, because a peer may have sent it
+		// just before it failed.
+		return gossip.Congested
 	}
 	return gossip.Unanswered
 }

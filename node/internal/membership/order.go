@@ -60,6 +60,7 @@ func (q *queryOrder) providers(service string) []gossip.Place {
 	return part
 }
 
+// onlyServing returns the query order of the peers that match a service selector, or nil if the selector is not valid.
 func onlyServing(places []gossip.Place, service string) []gossip.Place {
 	want, err := pki.ParseSelector(service)
 	if err != nil {
@@ -72,6 +73,7 @@ func onlyServing(places []gossip.Place, service string) []gossip.Place {
 	return lists.Map(order.Only(all, matches), func(p order.Place[gossip.Place]) gossip.Place { return p.Peer })
 }
 
+// serves reports whether a peer offers the selector's service and has its tags.
 func serves(p gossip.Place, want pki.Selector) bool {
 	_, ok := slices.BinarySearch(p.Serves, want.Service)
 	return ok && pki.HasTags(p.Tags, want.Tags)
@@ -88,6 +90,7 @@ type publishedOrder struct {
 // next returns when another order may be published.
 func (o *publishedOrder) next() time.Time { return o.at.Add(OrderSpacing) }
 
+// deadline returns when a changed order is due to be published, or zero if the order has not changed.
 func (o *publishedOrder) deadline() time.Time {
 	if !o.changed {
 		return time.Time{}
@@ -120,7 +123,7 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	next := newQueryOrder(places)
 	history := machine.EvictionHistory()
 	next.before = s.order.now.Load().chains
-	learned := s.history.Swap(history) != history
+	historyChanged := s.history.Swap(history) != history
 	next.lastResorts, next.dead = s.findLastResorts(now, machine)
 	for _, p := range slices.Concat(places, lists.Map(next.lastResorts, func(r *LastResort) gossip.Place { return r.Place })) {
 		e := machine.Held(p.ID)
@@ -142,7 +145,7 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	s.order.changed = false
 	previous := s.order.now.Swap(next)
 	close(previous.replaced)
-	if learned || len(next.evictedAt) > 0 {
+	if historyChanged || len(next.evictedAt) > 0 {
 		s.RecheckAccess()
 	}
 	m := s.Member()
@@ -159,7 +162,10 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 // snapshot is in the order too, and gives the removals in it a moment to reach the disk.
 func (s *Self) Snapshot(ctx context.Context) (snapshot gossip.Snapshot, err error) {
 	do := s.Loop.Saved(s.Loop.Do, snapshotPatience, new(error)) // the status has its own findings for a slow or full disk
-	err = do(ctx, func(now time.Time, m *gossip.Machine) { snapshot, s.order.at = m.Snapshot(now), time.Time{} })
+	err = do(ctx, func(now time.Time, m *gossip.Machine) {
+		snapshot = m.Snapshot(now)
+		s.order.at = time.Time{} // lifts OrderSpacing, so that this turn publishes a pending order
+	})
 	return snapshot, err
 }
 

@@ -42,6 +42,7 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 	for _, e := range machine.Entries() {
 		chains = append(chains, e.Chain)
 	}
+	// Find the latest chain of each member that has joined with a standing token.
 	for _, c := range chains {
 		if known := s.roles.Load().standing[c.Subject().ID()]; known.IssuedAt() > c.IssuedAt() {
 			c = known // an old stream can outlive the connection that had the newer chain
@@ -58,7 +59,9 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 		close(s.rolesSynchronized)
 	}
 	if !old.set.IsEmpty() || !next.set.IsEmpty() { // otherwise, no call depends on a role
-		s.order.changed, s.order.at = true, time.Time{} // so that clients choose their providers again at once
+		// Publish a new order without waiting for OrderSpacing, so that clients choose their providers again at once.
+		s.order.changed = true
+		s.order.at = time.Time{}
 		if s.Member() != nil {
 			s.RecheckAccess()
 		}
@@ -104,8 +107,9 @@ func (s *Self) RolesOf(chain pki.Chain) pki.Roles {
 	return held
 }
 
-// remainingRoles is like RolesOf, but omits the roles that the member lacks with the standing token that
-// it has since switched to. Otherwise, no change of that token's roles would end its older streams.
+// remainingRoles is like RolesOf, but if the member has since switched to another standing token, it returns only the
+// roles that both chains have. Otherwise, removing a role from the new token would not end the streams that the member
+// opened with the old one.
 func (s *Self) remainingRoles(id pki.ID, chain pki.Chain) pki.Roles {
 	held := s.RolesOf(chain)
 	if latest, ok := s.roles.Load().standing[id]; ok && latest.IssuedAt() > chain.IssuedAt() {

@@ -77,6 +77,7 @@ func (s *Self) Hooks() driver.Hooks {
 	return driver.Hooks{Deadline: s.deadline, Effects: s.publish, After: s.review, Periodic: s.sweep, Called: s.noteCall}
 }
 
+// deadline returns when the next order or urgent review is due, whichever is earlier, or zero if neither is.
 func (s *Self) deadline() time.Time {
 	order, review := s.order.deadline(), s.silence.deadline()
 	reviewFirst := !review.IsZero() && review.Before(order)
@@ -137,7 +138,7 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		s.publishRoles(machine)
 	}
 	if effects.Trust {
-		s.history.Store(machine.EvictionHistory()) // first, so that no call is checked against an older one
+		s.history.Store(machine.EvictionHistory()) // first, so that no call sees new trust data with an old history
 		s.trust.Store(machine.Trust())
 		s.enforce(machine.Trust())
 	}

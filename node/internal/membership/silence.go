@@ -84,7 +84,8 @@ func (s *Self) GivenUp(id pki.ID) bool {
 	return dead
 }
 
-// doubt is [gossip.Machine.Doubted], with what the connections know.
+// doubt is like [gossip.Machine.Doubted], but also counts a peer as alive if one of its connections has read data
+// recently.
 func (s *Self) doubt(now time.Time, machine *gossip.Machine, e *view.Entry) (patience.Doubt, bool) {
 	d, ok := machine.Doubted(now, e)
 	if m := s.Member(); ok && m != nil && m.Registry.SinceRead(e.ID) < patience.Heard {
@@ -108,8 +109,8 @@ func (s *Self) findLastResorts(now time.Time, machine *gossip.Machine) (resorts 
 	return resorts, dead
 }
 
-// giveUp ends the calls to those of the former last resorts that have exited or stalled, or have been dead for
-// too long. It must not wait for the next review, by when a restarted peer can have new calls.
+// giveUp ends the calls to those of the former last resorts that have exited or stalled, or have been dead for too
+// long. It must not wait for the next review, because a restarted peer could have new calls by then.
 func giveUp(now time.Time, machine *gossip.Machine, registry *transport.Registry, former []*LastResort) {
 	for _, r := range former {
 		e := machine.Held(r.ID)
@@ -121,7 +122,8 @@ func giveUp(now time.Time, machine *gossip.Machine, registry *transport.Registry
 	}
 }
 
-// declaredDead ends the calls that a verdict ends. If the peer hangs, nothing else would.
+// declaredDead ends the calls to a peer that has just been declared dead. If the peer hangs, nothing else would end
+// them. If the peer may still return, only the impatient calls end, and a review becomes due.
 func (s *Self) declaredDead(now time.Time, machine *gossip.Machine, id pki.ID) {
 	if _, doubted := machine.Doubted(now, machine.Held(id)); !doubted {
 		s.Member().Registry.CloseCalls(id)
@@ -131,6 +133,7 @@ func (s *Self) declaredDead(now time.Time, machine *gossip.Machine, id pki.ID) {
 	s.silence.next = now
 }
 
+// noteCall records the time of a failed gossip call.
 func (s *Self) noteCall(now time.Time, _ *gossip.Machine, err error) {
 	if err != nil {
 		s.silence.failed = now
@@ -143,10 +146,11 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 	if m == nil || now.Before(s.silence.next) {
 		return
 	}
+	// Silence says nothing about a peer if this node itself was paused, or has heard from nobody while its calls fail.
 	paused := now.Sub(s.silence.reviewed) > 2*patience.Heard
 	cutOff := now.Sub(s.silence.failed) < patience.Heard && m.Registry.SinceRead(pki.ID{}) > patience.Heard
 	removed := s.recentlyRemoved(now, machine)
-	probe := m.Pool.Review(now, func(id pki.ID, relay string) patience.Path {
+	toProbe := m.Pool.Review(now, func(id pki.ID, relay string) patience.Path {
 		path := s.pathTo(now, machine, id, relay)
 		path.Deaf = paused || cutOff
 		path.Removed = removed
@@ -157,24 +161,25 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 			s.order.changed = true
 		}
 		if r.Recent && r.awaited.Load() {
-			probe = append(probe, r.ID)
+			toProbe = append(toProbe, r.ID)
 		}
 	}
 	s.silence.reviewed = now
-	s.silence.urgent = len(probe) > 0
+	s.silence.urgent = len(toProbe) > 0
 	if !s.silence.urgent {
 		s.silence.next = now.Add(reviewEvery)
 		return
 	}
 	s.silence.next = now.Add(reviewSoon)
-	for _, id := range probe {
+	for _, id := range toProbe {
 		machine.Await(now, id)
 	}
 	s.Loop.Commit()
 }
 
-// recentlyRemoved reports whether this node has lost its membership or a role within the time that calls outlast
-// silence. A provider that is silent has not heard of that, and would serve the open sessions when it returns.
+// recentlyRemoved reports whether this node has lost its membership or a role within patience.Limit, which is how long
+// calls outlast silence. A silent provider has not heard of the removal, and would serve the open sessions when it
+// returns.
 func (s *Self) recentlyRemoved(now time.Time, machine *gossip.Machine) bool {
 	roles := s.RolesOf(s.Member().Chain())
 	lostRole := roles != s.silence.roles && !s.silence.roles.Without(roles).IsZero()
@@ -185,7 +190,8 @@ func (s *Self) recentlyRemoved(now time.Time, machine *gossip.Machine) bool {
 	return now.Sub(s.silence.removed) < patience.Limit
 }
 
-// pathTo describes the way to a peer, through the relay at an address unless that is empty.
+// pathTo describes the path to a peer. The argument relay is the address of the relay on that path, or empty if there
+// is none.
 func (s *Self) pathTo(now time.Time, machine *gossip.Machine, id pki.ID, relay string) (path patience.Path) {
 	e := machine.Held(id)
 	if e == nil {
@@ -201,9 +207,9 @@ func (s *Self) pathTo(now time.Time, machine *gossip.Machine, id pki.ID, relay s
 	} else if dead := deadRelay(machine, relay); dead != nil {
 		path.Doubted = true
 		path.DiedAt = dead.Since
-		reachable := !doubted && len(e.Relays) == 0
-		works := func(r view.Relay) bool { return r.Address != relay && deadRelay(machine, r.Address) == nil }
-		path.Detour = reachable || slices.ContainsFunc(e.Relays, works)
+		reachableDirectly := !doubted && len(e.Relays) == 0
+		isOtherLiveRelay := func(r view.Relay) bool { return r.Address != relay && deadRelay(machine, r.Address) == nil }
+		path.Detour = reachableDirectly || slices.ContainsFunc(e.Relays, isOtherLiveRelay)
 	}
 	return path
 }

@@ -40,11 +40,15 @@ func TestPanicLoggingIsRateLimitedPerName(t *testing.T) {
 		if out := log.String(); strings.Count(out, "in=a") != 1 || strings.Count(out, "in=b") != 1 || !strings.Contains(out, "panics_test.go") {
 			t.Errorf("want one log record per name, with a stack trace, got: %s", out)
 		}
+
+		// After the interval, the same name is logged again.
 		time.Sleep(2 * logEvery)
 		_ = fail(r, "a")
 		if got := strings.Count(log.String(), "in=a"); got != 2 {
 			t.Errorf("after the interval, the panic was logged %d times in all, want 2", got)
 		}
+
+		// Names beyond maxNames share one more entry. The log has one record per entry, and two for "a".
 		for i := range 10 * maxNames {
 			_ = fail(r, fmt.Sprint("name ", i))
 		}
@@ -72,11 +76,12 @@ func (f panicky) Handle(ctx context.Context, r slog.Record) error {
 	return f.Handler.Handle(ctx, r)
 }
 
+// A panic in any method of a program's log handler loses at most that log record, and the first such panic is logged.
 func TestLogHandlersMayPanic(t *testing.T) {
 	var out bytes.Buffer
 	log := New(slog.New(panicky{slog.NewTextHandler(&out, nil)})).Log
-	log.Debug("hidden")
-	log.With("a", 1).WithGroup("b").Info("long")
+	log.Debug("hidden")                          // panics in Enabled
+	log.With("a", 1).WithGroup("b").Info("long") // panics in WithAttrs, WithGroup and Handle
 	log.Info("short")
 	if !strings.Contains(out.String(), "msg=short") || !strings.Contains(out.String(), "no such level") || strings.Contains(out.String(), "msg=long") {
 		t.Errorf("want the log to hold the short message and the first panic, but not the long message, got: %s", out.String())

@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// However many signers there are, the first record of each is pushed, and at most maxPushLimits signers are tracked.
 func TestPushLimitsAreBounded(t *testing.T) {
 	var limit PushLimit
 	for i := range 2 * maxPushLimits {

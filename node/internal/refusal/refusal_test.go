@@ -12,6 +12,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// The reason and detail of a refusal come from its cause, even if the message suggests another reason or a second node
+// passes the refusal on.
 func TestReasonDoesNotDependOnWording(t *testing.T) {
 	for want, cause := range map[Reason]error{
 		"EVICTED":            &pki.Eviction{Founder: true},
@@ -30,6 +32,7 @@ func TestReasonDoesNotDependOnWording(t *testing.T) {
 	}
 }
 
+// An error is no membership refusal just because its text resembles one.
 func TestOtherErrorsHaveNoReason(t *testing.T) {
 	local := errors.New("no peer named not a member of this network: evicted")
 	for _, err := range []error{nil, local, Status(codes.PermissionDenied, "evicted", local)} {

@@ -80,24 +80,25 @@ func (h *Hub) Pass(from Caller) {
 		return
 	}
 	defer h.finish(c)
-	unproven := time.AfterFunc(ProofTime, func() {
+	proofTimer := time.AfterFunc(ProofTime, func() {
 		if !c.isProven() {
 			c.cancel()
 		}
 	})
-	defer unproven.Stop()
-	to, err := c.await()
+	defer proofTimer.Stop()
+	edgeConn, err := c.await()
 	if err != nil {
 		return
 	}
 	context.AfterFunc(c.ctx, func() {
 		_ = from.Conn.Close()
-		_ = to.Close()
+		_ = edgeConn.Close()
 	})
 	var both sync.WaitGroup
-	both.Go(func() { h.copy(c, from.Conn, to, nil) })
-	if first := from.Opening.Bytes; h.send(c, to, first) {
-		h.copy(c, to, from.Conn, new(UnprovenBytes-len(first)))
+	// The edge's direction has no budget. The caller's starts with the opening, which counts toward UnprovenBytes.
+	both.Go(func() { h.copy(c, from.Conn, edgeConn, nil) })
+	if first := from.Opening.Bytes; h.send(c, edgeConn, first) {
+		h.copy(c, edgeConn, from.Conn, new(UnprovenBytes-len(first)))
 	}
 	both.Wait()
 }
@@ -134,7 +135,9 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 	if !e.attached() {
 		return nil, ErrNoEdge
 	}
-	if from.Known && from.Conn != nil && !from.Opening.programs { // the others do not compete with gossip
+	// Only gossip from known addresses is spaced out. Programs and unproven callers at other addresses have a lower
+	// priority, and the relay's own connections, which have no Conn, are not paced.
+	if from.Known && from.Conn != nil && !from.Opening.programs {
 		if h.pacer.congested() && time.Since(e.admitted) < congestedSpacing {
 			h.reached(LimitRate, e.id)
 			return nil, errTooMany
@@ -177,6 +180,7 @@ func (c *call) await() (net.Conn, error) {
 	}
 }
 
+// finish ends a call and forgets it. It closes a connection that the edge picked up too late.
 func (h *Hub) finish(c *call) {
 	c.cancel()
 	h.mu.Lock()
@@ -200,7 +204,7 @@ func (c *call) isProven() bool { return chans.Closed(c.proven) }
 // That direction then fails to read and ends the call.
 func (h *Hub) copy(c *call, dst, src net.Conn, budget *int) {
 	small := make([]byte, smallBuffer)
-	for large := false; ; {
+	for useLargeBuffer := false; ; {
 		limit := largeBuffer
 		if turn := h.pacer.turn(); turn > 0 {
 			limit = turn
@@ -215,11 +219,12 @@ func (h *Hub) copy(c *call, dst, src net.Conn, budget *int) {
 				}
 			}
 		}
-		n, ok := h.copyOnce(c, dst, src, small, large, limit)
+		n, ok := h.copyOnce(c, dst, src, small, useLargeBuffer, limit)
 		if !ok {
 			return
 		}
-		if large = n >= smallBuffer; budget != nil {
+		useLargeBuffer = n >= smallBuffer // a read that would fill the small buffer suggests that more follows
+		if budget != nil {
 			*budget = max(0, *budget-n)
 		}
 	}
@@ -240,8 +245,8 @@ func (h *Hub) copyOnce(c *call, dst, src net.Conn, buffer []byte, large bool, li
 	return n, ok && err == nil
 }
 
-// send waits for the rate and writes. Gossip has priority, unless it comes from an unauthenticated
-// caller at an unknown address.
+// send waits until the rate allows b, writes it, and reports whether that succeeded. Gossip has priority, unless it
+// comes from an unauthenticated caller at an unknown address.
 func (h *Hub) send(c *call, dst net.Conn, b []byte) bool {
 	class := gossipClass
 	if c.programs || (c.unknownHost && !c.isProven()) {

@@ -186,6 +186,7 @@ func (h *Hub) Attach(c Credentials) (*Session, error) {
 	return e.session, nil
 }
 
+// attached reports whether the edge has a session that has not ended. e may be nil.
 func (e *edge) attached() bool { return e != nil && e.session.Err == nil }
 
 func (h *Hub) reached(limit Limit, edge pki.ID) {
@@ -202,7 +203,7 @@ func (s *Session) Close() (detached bool) {
 	return !s.hub.edges[keyOf(s.edge.id)].attached()
 }
 
-// end requires the hub's lock.
+// end ends the session with the given error, unless it has ended already. The caller holds the hub's lock.
 func (s *Session) end(err error) {
 	if s.Err == nil {
 		s.Err = err
@@ -252,24 +253,25 @@ func (s *Session) Drop(tickets [][]byte) {
 // Enforce ends the sessions and connections of edges that are no longer members, and those that were
 // opened with a certificate from before an edge's minimum epoch.
 func (h *Hub) Enforce(minEpoch map[pki.ID]uint64) {
-	out := map[*edge]bool{}
+	nonMember := map[*edge]bool{}
 	h.mu.Lock()
 	for _, e := range h.edges {
 		c := e.session.credentials
-		out[e] = !c.Member()
-		if out[e] || c.Epoch < minEpoch[e.id] {
+		nonMember[e] = !c.Member()
+		if nonMember[e] || c.Epoch < minEpoch[e.id] {
 			e.session.end(ErrNotMember)
 		}
 	}
 	h.mu.Unlock()
-	h.closeIf(func(c *call) bool { return out[c.edge] || c.epoch < minEpoch[c.edge.id] })
+	h.closeIf(func(c *call) bool { return nonMember[c.edge] || c.epoch < minEpoch[c.edge.id] })
 }
 
-func (h *Hub) closeIf(which func(*call) bool) {
+// closeIf closes the connections for which match is true.
+func (h *Hub) closeIf(match func(*call) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range h.calls {
-		if which(c) {
+		if match(c) {
 			c.cancel()
 		}
 	}
@@ -296,6 +298,8 @@ func (h *Hub) noteWait(e *edge, d time.Duration) {
 	}
 }
 
+// setThrottled records whether the edge is throttled, and notifies its session of a change. The caller holds the hub's
+// lock.
 func (e *edge) setThrottled(throttled bool) {
 	if e.throttled == throttled {
 		return

@@ -91,11 +91,14 @@ func closedWithin(conn net.Conn, d time.Duration) bool {
 	return errors.Is(err, io.EOF)
 }
 
+// While gossip waits for the rate, an edge gets one new gossip connection per congestedSpacing. Connections for
+// programs are not affected.
 func TestCongestedRelaySpacesOutGossipConnections(t *testing.T) {
 	withHub(t, func(f fixture) {
-		s, programs := f.attach(1), f.attach(2)
+		s, programEdge := f.attach(1), f.attach(2)
+		// The fixture's connections are for programs. Make those to the first edge gossip connections.
 		f.openings[s.edge.id] = Opening{named: true, edge: keyOf(s.edge.id)}
-		expect := func(s *Session, want ...bool) {
+		expectOffered := func(s *Session, want ...bool) {
 			t.Helper()
 			for i := range want {
 				if _, _, offered := f.call(s, true); offered != want[i] {
@@ -104,19 +107,22 @@ func TestCongestedRelaySpacesOutGossipConnections(t *testing.T) {
 			}
 		}
 		f.Configure(true, 32<<10)
+
+		// A huge gossip request congests the relay until relieved is closed.
 		relieved := make(chan struct{})
 		go f.pacer.take(&s.edge.share, gossipClass, 1<<30, relieved)
 		synctest.Wait()
-		expect(s, true, false)
-		expect(programs, true, true)
+		expectOffered(s, true, false)
+		expectOffered(programEdge, true, true)
 		<-time.After(congestedSpacing)
-		expect(s, true, false)
+		expectOffered(s, true, false)
 		close(relieved)
 		synctest.Wait()
-		expect(s, true, true)
+		expectOffered(s, true, true)
 	})
 }
 
+// The relay refuses a ticket that has been used, was guessed, or has waited for longer than PickupTime.
 func TestTicketWorksOnce(t *testing.T) {
 	withHub(t, func(f fixture) {
 		s := f.attach(1)
@@ -148,13 +154,14 @@ func TestOnlyItsEdgeProvesACaller(t *testing.T) {
 	})
 }
 
+// An edge can drop its own connections by their tickets, but not those of another edge. An empty ticket is ignored.
 func TestOnlyItsEdgeDropsAConnection(t *testing.T) {
 	withHub(t, func(f fixture) {
 		own, other := f.attach(1), f.attach(2)
-		dropped, _, lost := f.join(own)
-		kept, _, alive := f.join(own)
-		own.Drop([][]byte{nil, lost[:]})
-		other.Drop([][]byte{alive[:]})
+		dropped, _, droppedTicket := f.join(own)
+		kept, _, keptTicket := f.join(own)
+		own.Drop([][]byte{nil, droppedTicket[:]})
+		other.Drop([][]byte{keptTicket[:]})
 		if !closedWithin(dropped, time.Second) || closedWithin(kept, time.Second) {
 			f.Error("the lost connection stayed open, or the other was closed")
 		}
@@ -168,29 +175,33 @@ func TestUnprovenCallerWaits(t *testing.T) {
 		caller, edge, ticket := f.join(s)
 		const sent = 1 << 20
 		go func() { _, _ = caller.Write(make([]byte, sent)) }()
-		read := func() int {
+		readForASecond := func() int {
 			_ = edge.SetReadDeadline(time.Now().Add(time.Second))
 			n, _ := io.Copy(io.Discard, edge)
 			return int(n)
 		}
-		before := read()
+		before := readForASecond()
 		s.Prove(ticket)
-		if after := read(); before+len(f.openings[s.edge.id].Bytes) != UnprovenBytes || before+after != sent {
+		if after := readForASecond(); before+len(f.openings[s.edge.id].Bytes) != UnprovenBytes || before+after != sent {
 			f.Errorf("%d bytes passed before the proof and %d after it, want UnprovenBytes including the first record, and %d in all",
 				before, after, sent)
 		}
 	})
 }
 
+// An edge gets a burst of NewBurst connections each from unknown and from known callers, and MaxEdgeConnections in all.
+// The hub holds at most MaxConnections.
 func TestLimitsOnConnections(t *testing.T) {
 	withHub(t, func(f fixture) {
-		offered := func(s *Session, known bool) (n int) {
+		// countBurst opens connections at once until one is refused, and returns how many were offered.
+		countBurst := func(s *Session, known bool) (n int) {
 			for _, _, ok := f.call(s, known); ok; _, _, ok = f.call(s, known) {
 				n++
 			}
 			return n
 		}
-		fill := func(s *Session) (n int) { // slowly, so that only the totals limit it
+		// fill opens and proves one connection per second, so that only the totals limit it, and returns their number.
+		fill := func(s *Session) (n int) {
 			for {
 				caller, offer, ok := f.call(s, true)
 				if !ok {
@@ -200,14 +211,16 @@ func TestLimitsOnConnections(t *testing.T) {
 				go func() { _, _ = io.Copy(io.Discard, edge) }()
 				f.Pickup(offer.Ticket, far)
 				s.Prove(offer.Ticket)
-				closedWithin(caller, time.Second)
+				closedWithin(caller, time.Second) // only to let a second pass
 				n++
 			}
 		}
 		first := f.attach(1)
-		if unknown, known := offered(first, false), offered(first, true); unknown != NewBurst || known != NewBurst {
+		if unknown, known := countBurst(first, false), countBurst(first, true); unknown != NewBurst || known != NewBurst {
 			f.Errorf("a burst admitted %d unknown and then %d known callers, want %v of each", unknown, known, NewBurst)
 		}
+
+		// Let the burst expire, and leave the hub capacity for the connections of exactly two edges.
 		<-time.After(time.Minute)
 		f.mu.Lock()
 		for i := range MaxConnections - 2*MaxEdgeConnections { // those of other edges
@@ -222,6 +235,7 @@ func TestLimitsOnConnections(t *testing.T) {
 	})
 }
 
+// An edge can replace its session even if the hub has MaxEdges, and its connections outlive both sessions.
 func TestNewSessionReplacesTheOld(t *testing.T) {
 	withHub(t, func(f fixture) {
 		old := f.attach(1)
@@ -238,13 +252,17 @@ func TestNewSessionReplacesTheOld(t *testing.T) {
 		if _, err := f.Attach(Credentials{ID: pki.ID{99, 99}}); !errors.Is(err, ErrFull) {
 			f.Errorf("Attach beyond MaxEdges: got %v, want ErrFull", err)
 		}
+
+		// Closing the new session detaches the edge, which frees its place for another.
 		if !next.Close() || closedWithin(caller, time.Minute) {
 			f.Error("the edge is still attached, or its connection was closed")
 		}
-		f.attach(999)
+		f.attach(999) // fails the test if the hub is still full
 	})
 }
 
+// ReadOpening reads at most MaxRecord bytes and returns all of them. An opening with a ticket names no edge, and a
+// plain pickup ends with its ticket.
 func FuzzReadOpening(f *testing.F) {
 	f.Add(hello(ServerName(pki.ID{1}, false)))
 	f.Add(hello("example.com"))

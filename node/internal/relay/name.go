@@ -78,6 +78,7 @@ func ReadOpening(r io.Reader) (o Opening, err error) {
 	if _, err := io.ReadFull(r, o.Bytes); err != nil {
 		return o, err
 	}
+	// The last two bytes of a TLS record header hold its length. Both kinds of pickup begin with the same five bytes.
 	size := recordHeader + int(binary.BigEndian.Uint16(o.Bytes[3:]))
 	pickup := strings.HasPrefix(pickupMagic, string(o.Bytes))
 	if pickup {
@@ -98,6 +99,7 @@ func ReadOpening(r io.Reader) (o Opening, err error) {
 	return o, nil
 }
 
+// parseName fills in the ticket or the edge that a TLS server name encodes. It ignores any other name.
 func (o *Opening) parseName(name string) {
 	switch key, err := nameEncoding.DecodeString(name[min(1, len(name)):]); {
 	case err != nil || len(key) != len(o.edge):

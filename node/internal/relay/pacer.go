@@ -60,6 +60,7 @@ type request struct {
 	canceled atomic.Bool
 }
 
+// setRate changes the rate, in bytes per second. A pacer that had no limit starts with a full burst.
 func (p *pacer) setRate(rate int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,6 +104,8 @@ func (p *pacer) take(s *share, c class, size int, done <-chan struct{}) time.Dur
 	return time.Since(began)
 }
 
+// refill adds the tokens for the time since its last call, and releases some of the held ones. The caller holds the
+// lock.
 func (p *pacer) refill() {
 	now, rate := time.Now(), float64(p.rate.Load())
 	passed := now.Sub(p.filled).Seconds()
@@ -124,6 +127,7 @@ func (p *pacer) dispatch() {
 		r := s.waiting[c][0]
 		if rate := float64(p.rate.Load()); rate > 0 && !r.canceled.Load() {
 			if missing := float64(r.size) + p.held - p.tokens; missing > 0 {
+				// Tokens become available at the rate, plus the rate at which held ones are released.
 				p.wake(time.Duration(missing/(rate+p.held/taper.Seconds())*float64(time.Second)) + time.Microsecond)
 				return
 			}
@@ -142,6 +146,7 @@ func (p *pacer) dispatch() {
 	}
 }
 
+// wake schedules the next call of dispatch. The caller holds the lock.
 func (p *pacer) wake(after time.Duration) {
 	if p.timer != nil {
 		p.timer.Reset(after)

@@ -27,6 +27,7 @@ func TestAtMostOnce(t *testing.T) {
 		for i := range 3000 {
 			now = now.Add(time.Duration(1+r.IntN(200)) * time.Millisecond)
 			sender := r.IntN(3)
+			// The three senders' clocks are 4 minutes behind, exact, and 4 minutes ahead.
 			skew := time.Duration(sender-1) * 4 * time.Minute
 			q := sent{pki.ID{1, byte(sender)}, query{[16]byte{byte(i), byte(i >> 8)}, now.Add(skew).UnixMilli()}}
 			if err := g.Accept(now, q.from, q.id, q.time); err != nil {
@@ -37,12 +38,14 @@ func TestAtMostOnce(t *testing.T) {
 			if restarted {
 				g = New(disk, save)
 			}
+			// Replay the latest query and a random earlier one.
 			for _, old := range []sent{q, history[r.IntN(len(history))]} {
 				if g.Accept(now, old.from, old.id, old.time) == nil {
 					t.Fatalf("seed %d: accepted %v twice", seed, old)
 				}
 			}
 			if restarted {
+				// The saved marks reach one lease into the future, so new queries are accepted only after that.
 				now = now.Add(lease)
 			}
 		}
@@ -52,6 +55,7 @@ func TestAtMostOnce(t *testing.T) {
 // The guard refuses queries that are too old, too far ahead or older than the saved mark, and any that it cannot record.
 func TestRefusals(t *testing.T) {
 	var diskErr error
+	// The saved mark of the zero ID rejects every query that is more than a minute old.
 	g := New(Marks{{}: start.Add(-time.Minute).UnixMilli()}, func(Marks) error { return diskErr })
 	accept := func(sender int, offset time.Duration) error {
 		return g.Accept(start, pki.ID{1, byte(sender), byte(sender >> 8)}, [16]byte{}, start.Add(offset).UnixMilli())
@@ -68,6 +72,8 @@ func TestRefusals(t *testing.T) {
 		t.Errorf("with a failing disk: got %v, want the disk's error", err)
 	}
 	diskErr = nil
+
+	// The mark of the zero ID takes one of the MaxSenders places, so the last sender does not fit.
 	for sender := range MaxSenders {
 		if err := accept(sender, 0); (err != nil) != (sender == MaxSenders-1) {
 			t.Fatalf("sender %d: got %v, want an error only for the last sender", sender, err)

@@ -29,6 +29,8 @@ func revocation(i int, at time.Time, chain pki.Chain) *view.Contact {
 	}
 }
 
+// Only a higher epoch replaces a revocation. A revocation is kept while a certificate that it revokes can be valid, and
+// is dropped after that, even if its epoch is far in the future.
 func TestRevocationsLastAsLongAsCertificates(t *testing.T) {
 	table, chain := New(), chainFrom(1)
 	first, second := revocation(1, now, chain), revocation(1, now.Add(time.Hour), chain)
@@ -38,19 +40,23 @@ func TestRevocationsLastAsLongAsCertificates(t *testing.T) {
 	future := revocation(2, now, chain)
 	future.MinEpoch = 1 << 63
 	table.Add(now, future)
-	keep := func(pki.Chain) bool { return false }
+	noneEvicted := func(pki.Chain) bool { return false }
 	epochs := map[pki.ID]uint64{}
-	table.Prune(now.Add(time.Hour+720*time.Hour), keep)
+	// The longest certificate from before the second revocation is valid for 720 hours.
+	table.Prune(now.Add(time.Hour+720*time.Hour), noneEvicted)
 	table.Raise(epochs)
 	if epochs[first.ID] != second.MinEpoch || epochs[future.ID] != future.MinEpoch {
 		t.Errorf("while the longest certificate is valid: got minimum epochs %v, want both revocations kept", epochs)
 	}
+	// The member records expire after 72 hours, which also limits the revocation with the future epoch.
 	later := now.Add(72*time.Hour + Life + time.Second)
-	if !table.Prune(later, keep) || table.Hash() != 0 || table.Add(later, second) {
+	if !table.Prune(later, noneEvicted) || table.Hash() != 0 || table.Add(later, second) {
 		t.Errorf("%d revocations remain after their certificates have expired", len(table.All()))
 	}
 }
 
+// A table takes MaxPerIssuer revocations from one issuer, and Max in all. When it is full, it still raises an epoch,
+// and evicting an issuer frees capacity.
 func TestTableIsBounded(t *testing.T) {
 	table, chains := New(), []pki.Chain{chainFrom(1), chainFrom(2), chainFrom(3)}
 	added := make([]int, len(chains))
@@ -71,11 +77,16 @@ func TestTableIsBounded(t *testing.T) {
 	}
 }
 
+// Two tables with random, partly conflicting revocations become equal by pulling batches of limited size from each
+// other in turn.
 func TestTablesConverge(t *testing.T) {
 	random, chain := rand.New(rand.NewPCG(1, 1)), chainFrom(1)
 	a, b := New(), New()
 	for range 500 {
-		[]*Table{a, b}[random.IntN(2)].Add(now, revocation(random.IntN(300), now.Add(time.Duration(random.IntN(3))*time.Second), chain))
+		table := []*Table{a, b}[random.IntN(2)]
+		member := random.IntN(300)
+		at := now.Add(time.Duration(random.IntN(3)) * time.Second)
+		table.Add(now, revocation(member, at, chain))
 	}
 	for round := 0; a.Hash() != b.Hash(); round++ {
 		if round == 20 {

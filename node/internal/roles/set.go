@@ -121,7 +121,8 @@ type signer struct {
 // grant about one of its links. It walks the chain from the founder key. At each link, the highest
 // signer that has a grant decides, within what that signer may grant.
 func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
-	if s == nil || len(s.grants)+len(s.void) == 0 { // the usual case, which needs no hashes
+	// Without grants, which is the usual case, a root may grant every role and nobody holds one. That needs no hashes.
+	if s == nil || len(s.grants)+len(s.void) == 0 {
 		if c.Depth() == 1 && c.MayNominate() {
 			r.MayGrant = All
 		}
@@ -162,7 +163,8 @@ func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
 	return r, verdicts
 }
 
-// fromAbove judges the signers' grants for one link, whose key holds its nominator, hash and token.
+// fromAbove returns the verdicts on the signers' grants for one link, in order of precedence. The key holds the link's
+// nominator, hash and token.
 func (s *Set) fromAbove(signers []signer, link key) (verdicts []Verdict) {
 	decided := false
 	add := func(v Verdict) {
@@ -174,13 +176,13 @@ func (s *Set) fromAbove(signers []signer, link key) (verdicts []Verdict) {
 		verdicts = append(verdicts, v)
 	}
 	for _, by := range signers {
-		if why := s.void[by.key]; why != "" && !by.evicted { // one of its grants may remove a role
+		if why := s.void[by.key]; why != "" && !by.evicted { // an unknown grant of this signer may remove a role
 			add(Verdict{Signed: Signed{Grant: pki.Grant{Signer: by.key}}, Why: why})
 		}
 		if g, ok := s.grants[key{signer: by.key, chain: link.chain}]; ok {
 			add(by.judge(g))
 		}
-		// Any nominator can write any token ID into a link.
+		// Any nominator can write any token ID into a link, so only the nominator's own grant about the token counts.
 		if g, ok := s.grants[key{signer: by.key, token: link.token}]; ok && by.key == link.signer && !link.token.IsZero() {
 			add(by.judge(g))
 		}
@@ -188,13 +190,14 @@ func (s *Set) fromAbove(signers []signer, link key) (verdicts []Verdict) {
 	return verdicts
 }
 
+// judge returns the effect of one of the signer's grants, which is limited to what the signer may grant.
 func (by signer) judge(g Signed) Verdict {
 	stated := Result{g.Roles, g.MayGrant}
 	v := Verdict{Signed: g, Effect: stated.Intersect(Result{by.mayGrant, by.mayGrant})}
 	switch {
 	case by.evicted: // it still decides, because it may have removed a role
 		v.Effect, v.Why = Result{}, SignerEvicted
-	case g.discarded: // the same holds for the grant that it replaced
+	case g.discarded: // it still decides, because the grant that it replaced may have removed a role
 		v.Effect, v.Why = Result{}, Discarded
 	case v.Effect != stated:
 		v.Why = Beyond

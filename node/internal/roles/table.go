@@ -62,6 +62,7 @@ func (s Signed) Replaces(held Signed) bool {
 	return held.Signer.IsZero() || cmp.Or(cmp.Compare(s.Version, held.Version), cmp.Compare(held.hash, s.hash)) > 0
 }
 
+// outdated reports whether the grant expired more than keptFor ago.
 func (s Signed) outdated(now time.Time) bool {
 	return s.Until != 0 && now.Add(-keptFor).Unix() > s.Until
 }
@@ -107,8 +108,8 @@ func New(self pki.Key, evictions Evictions, saved []Signed) *Table {
 	return t
 }
 
-// Take stores and returns the grants that are newer than those in the table. It takes those of a
-// dropped signer only if whole is true, which means that list has all that a peer could add.
+// Take stores and returns the grants that are newer than those in the table. It takes the grants of a dropped signer
+// only if whole is true, which means that list holds every grant that a peer has and this table lacks.
 func (t *Table) Take(now time.Time, list []Signed, whole bool) (taken []Signed) {
 	for _, s := range list {
 		if _, dropped := t.dropped[s.Signer]; dropped && !whole {
@@ -145,6 +146,7 @@ func (t *Table) Fits(now time.Time, list []Signed) bool {
 	return len(taken) == len(list)
 }
 
+// hasAuthority reports whether the signer of g is the founder key or may grant some role.
 func (s *Set) hasAuthority(g Signed) bool {
 	return g.SignerChain.IsZero() || !s.Of(g.SignerChain).MayGrant.IsZero()
 }
@@ -193,13 +195,14 @@ func (t *Table) shrink() {
 	t.Refresh()
 }
 
+// removeDropped removes the grants of the signers that are marked as dropped.
 func (t *Table) removeDropped() {
 	maps.DeleteFunc(t.entries, func(k key, _ Signed) bool { return t.dropped[k.signer].Dropped })
 }
 
-// byPriority sorts one grant of each signer into the order in which signers are dropped: first those
-// that neither have authority nor are above a signer that has, starting with the evicted ones, then the
-// deepest, then the largest.
+// byPriority sorts one grant of each signer into the order in which signers are dropped. Evicted signers come first,
+// then the others that are not needed, then those that [Set.Needed] returns, and this node last. Within each class, the
+// deepest signer comes first, and then the one with the most grants according to count.
 func (t *Table) byPriority(signers map[pki.Key]Signed, count map[pki.Key]int) []Signed {
 	rank := map[pki.Key]int{}
 	for signer, s := range signers { // the order does not matter

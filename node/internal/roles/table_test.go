@@ -45,7 +45,7 @@ func lineage() []member {
 
 var serial uint64
 
-// grants returns a grant without a signature, which the table does not read.
+// grants returns a grant by m about subject. It has no signature, because the table does not read one.
 func (m member) grants(subject member, version uint64, r Result) Signed {
 	serial++
 	return Signed{
@@ -66,6 +66,7 @@ func (m member) floods(n int) (list []Signed) {
 
 func tableWith(list ...Signed) *Table { return New(pki.Key{}, rulings.New(pki.Key{}, nil), list) }
 
+// randomGrants returns n grants about the role web, each signed by its subject or by one of the subject's ancestors.
 func randomGrants(random *rand.Rand, members []member, n int) (list []Signed) {
 	for range n {
 		subject := 1 + random.IntN(len(members)-1)
@@ -115,6 +116,7 @@ func TestFullTableGivesNoRole(t *testing.T) {
 		for _, stage := range []string{"dropped", "pushed again", "restarted"} {
 			for i, m := range members[1:] {
 				was, is := before.Of(m.chain), table.Set().Of(m.chain)
+				// Nobody gains a role, the flooder's ancestors lose none, and the table stays within its limit.
 				if is.Intersect(was) != is || i+1 < flooder && is != was || len(table.entries) > Max {
 					t.Fatalf("seed %d, %s: member %d has %+v instead of %+v, with %d grants", seed, stage, i+1, is, was, len(table.entries))
 				}
@@ -128,14 +130,18 @@ func TestFullTableGivesNoRole(t *testing.T) {
 	}
 }
 
+// A full table drops a signer that may grant nothing before any that has authority. A complete pull brings the dropped
+// signer back.
 func TestFullTableDropsSignersWithoutAuthorityFirst(t *testing.T) {
 	m := lineage()
 	rogue := m[1].admit("rogue")
 	table := tableWith(m[1].grants(m[3], 1, Result{MayGrant: web}), m[3].grants(m[4], 1, Result{Roles: web}))
-	table.Take(now, rogue.floods(Max-2), false)
+	table.Take(now, rogue.floods(Max-2), false) // the table is now exactly full
 	if more := m[1].floods(Max); !table.Fits(now, more[:Max-2]) || table.Fits(now, more[:Max-1]) || table.Fits(now, more) {
 		t.Error("a command must displace the signer without authority, and no other")
 	}
+
+	// One more grant overflows the table, which drops all grants of rogue.
 	table.Take(now, m[3].floods(1), false)
 	if table.Set().Of(m[4].chain).Roles != web || len(table.entries) != 3 {
 		t.Errorf("%d grants are left, want 3, including the role of the last member", len(table.entries))
@@ -146,6 +152,7 @@ func TestFullTableDropsSignersWithoutAuthorityFirst(t *testing.T) {
 	}
 }
 
+// The node's own grants fill the table, so all other signers are dropped. The table remembers only MaxDropped of them.
 func TestDroppedSignersAreBounded(t *testing.T) {
 	root := lineage()[1]
 	list := root.floods(Max)
@@ -164,22 +171,27 @@ func TestDroppedSignersAreBounded(t *testing.T) {
 func TestUnknownFormatVoidsItsSignerAndThoseBelow(t *testing.T) {
 	m := lineage()
 	table := tableWith(m[1].grants(m[2], 1, Result{web, web}), m[1].grants(m[3], 1, Result{web, web}), m[3].grants(m[4], 1, Result{Roles: web}))
+	// m[2] signs a grant in format 2, which this version cannot read.
 	e := testutil.Must(m[2].Seal(pki.DomainGrant, genesis.Network(), []byte{2}))
 	table.Take(now, []Signed{testutil.Must(Open(e, m[2].chain, genesis.Network()))}, false)
 	var got []bool
 	for _, x := range m[2:] {
 		got = append(got, table.Set().Of(x.chain).Roles == web)
 	}
+	// m[2] and m[3] have their role from m[1], which is above that signer. m[4] has it from m[3], which is below.
 	if want := []bool{true, true, false}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
+// A grant is forgotten once it has been expired for longer than keptFor, and is not taken again. A grant without an
+// expiry stays.
 func TestExpiredGrantsAreForgotten(t *testing.T) {
 	m := lineage()
 	expiring := m[1].floods(1)
 	expiring[0].Until = now.Unix()
-	table, later := tableWith(append(expiring, m[1].grants(m[2], 1, Result{}))...), now.Add(keptFor+time.Second)
+	table := tableWith(append(expiring, m[1].grants(m[2], 1, Result{}))...)
+	later := now.Add(keptFor + time.Second)
 	if table.Forget(now.Add(keptFor)) || !table.Forget(later) || len(table.Take(later, expiring, true)) > 0 || len(table.All()) != 1 {
 		t.Errorf("%d grants are left, want only the empty one", len(table.All()))
 	}

@@ -68,13 +68,14 @@ type Peer struct {
 	wait  time.Duration
 }
 
-// For returns the summary to send along to a peer, or nil if it holds it or was sent it recently.
+// For returns the summary to attach to a message to a peer, and records the send. It returns nil if the peer already
+// holds the summary or was sent one recently.
 func (o Own) For(now time.Time, to *Peer) *view.Summary {
 	if o.short == nil || to.Holds == o.short.Hash {
 		return nil
 	}
 	wait := spacing
-	if to.sent == o.short.Hash {
+	if to.sent == o.short.Hash { // the peer did not accept it last time, so back off
 		wait = min(max(spacing, 2*to.wait), maxSpacing)
 	}
 	if !to.at.IsZero() && now.Sub(to.at) < wait {

@@ -29,6 +29,8 @@ func next(t *testing.T, o Own, mean ...float64) Own {
 	return o
 }
 
+// Only a changed data signature gets a new version. Peers are sent its short form, and a failure to sign changes
+// nothing.
 func TestOnlyChangedContentIsSigned(t *testing.T) {
 	first := next(t, Own{}, 1)
 	if next(t, first, 1) != first {
@@ -38,8 +40,8 @@ func TestOnlyChangedContentIsSigned(t *testing.T) {
 	if first.Full().Version != 1 || second.Full().Version != 2 || second.Full().IsShort() {
 		t.Errorf("published %+v, then %+v; want versions 1 and 2, the second in full", first.Full(), second.Full())
 	}
-	var none Peer
-	if sent := second.For(start, &none); sent == nil || !sent.IsShort() || sent.Version != 2 {
+	var newPeer Peer
+	if sent := second.For(start, &newPeer); sent == nil || !sent.IsShort() || sent.Version != 2 {
 		t.Errorf("sent %+v, want the short form of version 2", sent)
 	}
 	signErr := errors.New("too long")
@@ -49,10 +51,11 @@ func TestOnlyChangedContentIsSigned(t *testing.T) {
 	}
 }
 
-// countSends returns how often a summary is sent to a peer within a minute, with ten messages per second.
-func countSends(o func(i int) Own, to *Peer, accepts bool) (n int) {
+// countSends returns how often a summary is sent to a peer within a minute, with ten messages per second. The function
+// ownAt returns the node's summary at each message. With accepts, the peer reports holding what it was sent.
+func countSends(ownAt func(i int) Own, to *Peer, accepts bool) (n int) {
 	for i := range 600 {
-		if sent := o(i).For(start.Add(time.Duration(i)*100*time.Millisecond), to); sent != nil {
+		if sent := ownAt(i).For(start.Add(time.Duration(i)*100*time.Millisecond), to); sent != nil {
 			n++
 			if accepts {
 				to.Holds = sent.Hash
@@ -62,6 +65,8 @@ func countSends(o func(i int) Own, to *Peer, accepts bool) (n int) {
 	return n
 }
 
+// A peer is sent a summary once if it accepts it, and with a growing backoff if it does not. A summary that keeps
+// changing is sent once per spacing, which is 30 times a minute.
 func TestSummariesAreRateLimited(t *testing.T) {
 	same := next(t, Own{}, 1)
 	changing := func(i int) Own { return next(t, same, float64(i)) }
